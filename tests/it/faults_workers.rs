@@ -129,6 +129,38 @@ fn a_disconnected_worker_keeps_its_tasks() {
 }
 
 #[test]
+fn workers_that_stall_together_keep_their_tasks() {
+    let cluster = Cluster::of(3);
+    cluster.set_heartbeat("2s");
+    cluster.load_everywhere("tick", &guest("tick"));
+    cluster.create_ticking(&["--replicas", "4"]);
+    let ids: Vec<String> = cluster.nodes().map(Node::id).collect();
+    let one_each: Vec<(&str, usize)> = ids.iter().map(|id| (id.as_str(), 1)).collect();
+    let placed = cluster.wait_placed("ticking", &one_each);
+
+    for worker in &cluster.workers {
+        kill(worker.pid(), Signal::STOP);
+    }
+    // A single one would be down by now.
+    for id in &ids[1..] {
+        cluster.wait_state(id, "unknown");
+    }
+    for worker in &cluster.workers[..2] {
+        kill(worker.pid(), Signal::CONT);
+    }
+    cluster.wait_state(&ids[3], "down");
+    let running = || cluster.placed("ticking");
+    let after = until_value("the successor of the lost task", running, |after| {
+        after.values().flatten().count() == 4 && !after.contains_key(&ids[3])
+    });
+    for id in &ids[..3] {
+        assert!(after[id].is_superset(&placed[id]), "the task of {id} stays");
+    }
+    kill(cluster.workers[2].pid(), Signal::CONT);
+    cluster.wait_state(&ids[3], "ready");
+}
+
+#[test]
 fn a_stopped_worker_is_replaced() {
     let mut cluster = Cluster::of(1);
     cluster.load_everywhere("tick", &guest("tick"));

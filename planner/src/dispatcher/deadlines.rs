@@ -1,28 +1,32 @@
 //! Deadlines after which a silent node is down.
 //!
 //! Owns: one deadline per node that is expected to send frames. If an evaluation is late because
-//! the leader itself was stalled, all deadlines move. When many nodes are silent at once, the
-//! network is the likelier cause: they become unknown first and go down one after the other.
+//! the leader itself was stalled, all deadlines move.
+//! Invariant: when many nodes are silent at once, the network or an overload is the likelier cause,
+//! and replacing all their tasks would add to it. They become *suspects*: unknown first, then down one
+//! after the other, and not while others of them return.
 
 use super::Heartbeat;
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::id::NodeId;
 use wsw_api::object::NodeState;
-use wsw_api::time::{MILLISECOND, Nanos, Time};
+use wsw_api::time::{MILLISECOND, Nanos, SECOND, Time};
 
-/// Minimum number of silent nodes, besides a third of all, that counts as a common cause.
-const COMMON_CAUSE: usize = 3;
-/// Minimum interval between two nodes that go down with a common cause: each requires replacements
-/// elsewhere.
+/// Minimum number of silent nodes that has a common cause if it is more than a third of all.
+const FEW: usize = 3;
+/// Number of silent nodes that has a common cause in a swarm of any size.
+const MANY: usize = 10;
+/// Minimum interval between two suspects that go down: each requires replacements elsewhere.
 const DOWN_EVERY: Nanos = 100 * MILLISECOND;
+/// Longest time for which the return of others delays a suspect. A dead machine among nodes that keep
+/// coming and going is replaced after it.
+const MAX_DELAY: Nanos = 60 * SECOND;
 
 /// Reason for a deadline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reason {
     /// The node has a session and sends nothing.
     Silent,
-    /// It became silent together with many others.
-    Suspect,
     /// The leader or the node is new; its session has not begun yet.
     NewLeader,
     /// It announced a restart.
@@ -33,24 +37,36 @@ impl Reason {
     /// Message of the node's status; SwarmKit's where it has one.
     fn message(self) -> &'static str {
         match self {
-            Self::Silent | Self::Suspect => "heartbeat failure",
+            Self::Silent => "heartbeat failure",
             Self::NewLeader => "heartbeat failure for node in \"unknown\" state",
             Self::Restarting => "node did not come back from its restart",
         }
     }
 }
 
+/// New state of a node, with the message of its status.
+pub(super) type Verdict = (NodeId, NodeState, &'static str);
+
 /// All deadlines.
 #[derive(Debug, Default)]
 pub(super) struct Deadlines {
     by_node: BTreeMap<NodeId, (Time, Reason)>,
+    /// Deadlines of all nodes but the suspects.
     queue: BTreeSet<(Time, NodeId)>,
+    suspects: BTreeSet<(Time, NodeId)>,
+    /// Earliest time at which another suspect goes down.
+    next_down: Time,
+    /// End of the wait for further suspects after one has returned.
+    returning_until: Time,
 }
 
 impl Deadlines {
     pub(super) fn set(&mut self, node: NodeId, at: Time, why: Reason) {
-        if let Some((old, _)) = self.by_node.insert(node, (at, why)) {
-            self.queue.remove(&(old, node));
+        if let Some((old, _)) = self.by_node.insert(node, (at, why))
+            && !self.queue.remove(&(old, node))
+        {
+            self.suspects.remove(&(old, node));
+            self.returning_until = self.returning_until.max(at);
         }
         self.queue.insert((at, node));
     }
@@ -58,6 +74,7 @@ impl Deadlines {
     pub(super) fn clear(&mut self, node: &NodeId) {
         if let Some((old, _)) = self.by_node.remove(node) {
             self.queue.remove(&(old, *node));
+            self.suspects.remove(&(old, *node));
         }
     }
 
@@ -65,58 +82,173 @@ impl Deadlines {
         self.by_node.contains_key(node)
     }
 
+    /// Time of the next verdict.
     pub(super) fn first(&self) -> Option<Time> {
-        self.queue.first().map(|(at, _)| *at)
+        let queued = self.queue.first().copied();
+        let firsts = queued.into_iter().chain(self.first_suspect());
+        firsts.map(|(at, _)| at).min()
+    }
+
+    /// Suspect that goes down next, and when.
+    fn first_suspect(&self) -> Option<(Time, NodeId)> {
+        let (at, node) = *self.suspects.first()?;
+        let delayed = self.returning_until.clamp(at, at.after(MAX_DELAY));
+        Some((delayed.max(self.next_down), node))
     }
 
     /// Returns the nodes whose deadline has passed, with their new state.
-    pub(super) fn judge(
-        &mut self,
-        now: Time,
-        heartbeat: &Heartbeat,
-        nodes: usize,
-    ) -> Vec<(NodeId, NodeState, &'static str)> {
-        let late = self.first().map_or(0, |first| now.since(first));
+    pub(super) fn judge(&mut self, now: Time, heartbeat: &Heartbeat, nodes: usize) -> Vec<Verdict> {
+        let Some(first) = self.first().filter(|first| *first <= now) else {
+            return Vec::new();
+        };
+        let late = now.since(first);
         if late > heartbeat.period {
             self.postpone(late.saturating_add(heartbeat.period));
             return Vec::new();
         }
-        let due: Vec<(NodeId, Reason)> = self
-            .queue
-            .iter()
-            .take_while(|(at, _)| *at <= now)
-            .filter_map(|(_, id)| Some((*id, self.by_node.get(id)?.1)))
-            .collect();
-        let silent = due.iter().filter(|(_, why)| *why == Reason::Silent).count();
-        let common = silent >= COMMON_CAUSE && silent.saturating_mul(3) > nodes;
-        let mut suspects: Nanos = 0;
-        let mut judged = Vec::with_capacity(due.len());
-        for (id, why) in due {
-            if common && why == Reason::Silent {
-                self.set(
-                    id,
-                    now.after(heartbeat.timeout()).after(suspects * DOWN_EVERY),
-                    Reason::Suspect,
-                );
-                suspects += 1;
-                judged.push((
-                    id,
-                    NodeState::Unknown,
-                    "silent together with many other nodes",
-                ));
+        let is_common = self.has_common_cause(now.after(heartbeat.period), nodes);
+        let mut verdicts = Vec::new();
+        while let Some(&(at, node)) = self.queue.first().filter(|(at, _)| *at <= now) {
+            self.queue.remove(&(at, node));
+            verdicts.push(if is_common {
+                self.suspect(node, now.after(heartbeat.timeout()))
             } else {
-                self.clear(&id);
-                judged.push((id, NodeState::Down, why.message()));
-            }
+                self.down(node)
+            });
         }
-        judged
+        if let Some((_, node)) = self.first_suspect().filter(|(at, _)| *at <= now) {
+            self.next_down = now.after(DOWN_EVERY);
+            verdicts.push(self.down(node));
+        }
+        verdicts
+    }
+
+    /// True if many nodes are suspects, or become due until `soon`. Nodes that were cut off at one
+    /// moment have deadlines as far apart as their last heartbeats.
+    fn has_common_cause(&self, soon: Time, nodes: usize) -> bool {
+        let due = self.queue.iter().take_while(|(at, _)| *at <= soon);
+        let silent = self.suspects.len() + due.take(MANY).count();
+        silent >= MANY || (silent >= FEW && silent * 3 > nodes)
+    }
+
+    fn suspect(&mut self, node: NodeId, until: Time) -> Verdict {
+        if let Some((at, _)) = self.by_node.get_mut(&node) {
+            *at = until;
+            self.suspects.insert((until, node));
+        }
+        let message = "silent together with many other nodes";
+        (node, NodeState::Unknown, message)
+    }
+
+    fn down(&mut self, node: NodeId) -> Verdict {
+        let why = self.by_node.get(&node).map(|(_, why)| *why);
+        self.clear(&node);
+        (node, NodeState::Down, why.map_or("", Reason::message))
     }
 
     fn postpone(&mut self, by: Nanos) {
-        self.queue.clear();
-        for (id, (at, _)) in &mut self.by_node {
-            *at = at.after(by);
-            self.queue.insert((*at, *id));
+        for queue in [&mut self.queue, &mut self.suspects] {
+            let later = queue.iter().map(|(at, node)| (at.after(by), *node));
+            *queue = later.collect();
         }
+        let deadlines = self.by_node.values_mut().map(|(at, _)| at);
+        for at in deadlines.chain([&mut self.next_down, &mut self.returning_until]) {
+            *at = at.after(by);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::node_id;
+
+    const NODES: u64 = 1_000;
+    const START: Time = Time(100 * SECOND);
+
+    /// Swarm whose nodes send a heartbeat twice a second, each at moments of its own.
+    struct Swarm {
+        deadlines: Deadlines,
+        now: Time,
+        down: Vec<(Time, NodeId)>,
+    }
+
+    impl Swarm {
+        fn new() -> Self {
+            let mut swarm = Self {
+                deadlines: Deadlines::default(),
+                now: START,
+                down: Vec::new(),
+            };
+            swarm.run(SECOND, |_, _| false);
+            swarm
+        }
+
+        /// Lets time pass. `is_silent` gets the number of a node and the time since the call.
+        fn run(&mut self, duration: Nanos, is_silent: impl Fn(u64, Nanos) -> bool) {
+            const STEP: Nanos = 10 * MILLISECOND;
+            const STEPS_OF_HEARTBEAT: u64 = 50;
+            let heartbeat = Heartbeat::default();
+            for step in 0..duration / STEP {
+                self.now = self.now.after(STEP);
+                let turns = (0..NODES / STEPS_OF_HEARTBEAT)
+                    .map(|round| round * STEPS_OF_HEARTBEAT + step % STEPS_OF_HEARTBEAT);
+                for number in turns.filter(|number| !is_silent(*number, step * STEP)) {
+                    let at = self.now.after(heartbeat.timeout());
+                    self.deadlines.set(node_id(number), at, Reason::Silent);
+                }
+                let nodes = usize::try_from(NODES).unwrap();
+                for (node, state, _) in self.deadlines.judge(self.now, &heartbeat, nodes) {
+                    if state == NodeState::Down {
+                        self.down.push((self.now, node));
+                    }
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_few_nodes_go_down_at_their_deadlines() {
+        let mut swarm = Swarm::new();
+        swarm.run(3 * SECOND, |number, _| number < 9);
+        assert_eq!(swarm.down.len(), 9);
+    }
+
+    #[test]
+    fn many_nodes_go_down_one_after_the_other() {
+        let mut swarm = Swarm::new();
+        swarm.run(5 * SECOND, |number, _| number < 100);
+        assert_eq!(swarm.down, []);
+        swarm.run(11 * SECOND, |number, _| number < 100);
+        assert_eq!(swarm.down.len(), 100);
+        let mut pairs = swarm.down.windows(2);
+        assert!(pairs.all(|pair| pair[1].0.since(pair[0].0) >= DOWN_EVERY));
+    }
+
+    #[test]
+    fn no_node_goes_down_while_others_return() {
+        let mut swarm = Swarm::new();
+        // All are cut off, and return between the fifth and the twenty-fifth second.
+        swarm.run(30 * SECOND, |number, since| {
+            since < 5 * SECOND + number * 20 * MILLISECOND
+        });
+        assert_eq!(swarm.down, []);
+        // A single failure afterwards is found as fast as ever.
+        swarm.run(3 * SECOND, |number, _| number == 7);
+        assert_eq!(swarm.down.len(), 1);
+    }
+
+    #[test]
+    fn a_dead_node_among_flapping_ones_goes_down_at_last() {
+        let mut swarm = Swarm::new();
+        // Each of 200 nodes is heard for one second in five. Node 0 never is.
+        let is_silent = |number: u64, since: Nanos| {
+            number == 0 || (number <= 200 && !(since / SECOND + number).is_multiple_of(5))
+        };
+        swarm.run(MAX_DELAY, is_silent);
+        assert_eq!(swarm.down, []);
+        swarm.run(10 * SECOND, is_silent);
+        let down: Vec<NodeId> = swarm.down.iter().map(|(_, node)| *node).collect();
+        assert_eq!(down, [node_id(0)]);
     }
 }

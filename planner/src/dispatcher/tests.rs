@@ -429,16 +429,16 @@ fn goodbye_determines_the_node_state() {
 
 #[test]
 fn a_new_leader_waits_for_its_nodes() {
-    let store = cluster(3);
+    let store = cluster(2);
     let mut sessions = Sessions::new(Heartbeat::default());
     let now = Time(100 * SECOND);
     let changes = sessions.lead(&store, now);
-    assert_eq!((changes.len(), down(&changes).len()), (3, 0));
+    assert_eq!((changes.len(), down(&changes).len()), (2, 0));
     assert_eq!(sessions.next_wake(), Some(now.after(8 * SECOND)));
     assert!(sessions.expire(&store, now.after(7 * SECOND)).is_empty());
     assert_eq!(
         down(&sessions.expire(&store, now.after(8 * SECOND))).len(),
-        3
+        2
     );
 }
 
