@@ -5,7 +5,8 @@
 //!   frames ──┼─> drain ─> Draft (workers, writes, plan) ─> entries ─> Raft ─> applied ─> answers, acknowledgements, assignments ─┐
 //!   timers ──┘      ^───────────────────────────────────────────────────────────────────────────────────────────────────────────┘
 //! ```
-//! Everything that arrives while an entry is in flight forms the next one (group commit).
+//! Everything that arrives while an entry is in flight, or in the rest after it (`pace`), forms the
+//! next one (group commit).
 //!
 //! Owns: the order of these steps.
 //! Invariants: every decision is based on applied state; nothing is answered before it is applied;
@@ -15,6 +16,7 @@
 pub mod clock;
 pub mod inbox;
 pub mod members;
+mod pace;
 mod propose;
 #[cfg(test)]
 mod wakes;
@@ -90,6 +92,8 @@ pub struct Leader<'a, RT: AsyncRuntime> {
     /// Index of the state in which the end of a root rotation was checked last.
     trust_checked: Option<u64>,
     swept: Instant,
+    /// Time before which only a write begins the next round.
+    rests_until: Instant,
 }
 
 impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
@@ -128,6 +132,7 @@ impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
             changes,
             trust_checked: None,
             swept: Instant::now(),
+            rests_until: Instant::now(),
         }
     }
 
@@ -137,7 +142,9 @@ impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
             if let Some(exit) = self.health() {
                 break exit;
             }
-            if let Err(exit) = self.round().await {
+            if !self.rests()
+                && let Err(exit) = self.round().await
+            {
                 break exit;
             }
             let view = self.view.store();
@@ -146,13 +153,14 @@ impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
             // A copy that stays would keep replaced objects in memory.
             drop(view);
             self.count_sessions(self.workers.sessions());
-            if !self.is_due() {
-                let wake = self.wake();
+            let rests = self.rests();
+            if rests || !self.is_due() {
+                let wake = self.wake(rests);
                 tokio::select! {
                     biased;
                     () = stop.cancelled() => break Exit::Stopped,
                     Some(queued) = self.inbox.writes.recv() => self.writes.push(queued),
-                    Some(arrival) = self.inbox.arrivals.recv() => self.arrive(arrival),
+                    Some(arrival) = self.inbox.arrivals.recv(), if !rests => self.arrive(arrival),
                     () = self.members.over() => {}
                     () = tokio::time::sleep_until(wake) => {}
                 }
@@ -256,6 +264,11 @@ impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
         self.changes.extend(changes);
     }
 
+    /// Reports whether the next round waits for more changes.
+    fn rests(&self) -> bool {
+        self.writes.is_empty() && Instant::now() < self.rests_until
+    }
+
     /// Reports whether the next round already has work.
     fn is_due(&self) -> bool {
         !self.node.space.is_low()
@@ -265,13 +278,16 @@ impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
     }
 
     /// Returns when to run the next round without an event.
-    fn wake(&self) -> Instant {
+    fn wake(&self, rests: bool) -> Instant {
         let behind = if self.workers.is_behind() {
             BEHIND
         } else {
             LOOK
         };
         let soonest = (self.swept + SWEEP).min(Instant::now() + behind);
+        if rests {
+            return soonest.min(self.rests_until);
+        }
         // With a full disk the agenda waits until there is room.
         let agenda = self
             .agenda

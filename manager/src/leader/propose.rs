@@ -6,7 +6,7 @@
 //! writes are evaluated again on the new state.
 
 use super::inbox::{QueuedWrite, WriteOutcome};
-use super::{Exit, Leader, members};
+use super::{Exit, Leader, members, pace};
 use crate::errors::{NO_LEADER, describe};
 use crate::raft::RaftOf;
 use crate::raft::types::{Command, Types};
@@ -63,7 +63,11 @@ impl<RT: AsyncRuntime> Leader<'_, RT> {
         }
         draft.plan(&mut self.agenda, &mut || self.ids.mint());
         let entries = draft.finish();
-        self.view.work.plans.observe(begun.elapsed());
+        let planning = begun.elapsed();
+        self.view.work.plans.observe(planning);
+        if let Some(rest) = pace::rest(self.workers.sessions(), planning) {
+            self.rests_until = Instant::now() + rest;
+        }
         self.propose_all(entries, waiting).await
     }
 

@@ -4,12 +4,13 @@
 //! Owns: the mapping of connections to sessions, the frames queued for slow workers, and the
 //! measurements of this leadership.
 //! Invariants: a status is acknowledged after its entry is applied, never before; new assignments
-//! are created only for a worker that has taken the previous ones, and complete sets only for a few
-//! workers at a time.
+//! are created only for a worker that has taken the previous ones, at a limited rate, and complete
+//! sets only for a few workers at a time.
 //! Never: decides what a worker is sent (`planner::dispatcher`) or how many replicas a service needs
 //! (`planner::autoscale`).
 
 use super::inbox::{Arrival, ConnectionId, WorkerLink};
+use super::pace::FrameRate;
 use crate::managers;
 use crate::own_addr::OwnAddr;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -52,7 +53,8 @@ pub struct Workers {
     by_node: BTreeMap<NodeId, ConnectionId>,
     /// Status frames whose changes are part of the next entries.
     unacknowledged: Vec<(ConnectionId, u64)>,
-    /// Some workers wait for their complete sets.
+    rate: FrameRate,
+    /// Some workers wait for their turn.
     is_full: bool,
     /// Connections that may have frames that wait. Only these are looked at after a change.
     waiting: BTreeSet<ConnectionId>,
@@ -60,7 +62,7 @@ pub struct Workers {
     managers: Managers,
     /// Counts the changes of this list.
     managers_number: u64,
-    /// Node that received a complete set last. The nodes after it are next, so that nodes whose
+    /// Node that received assignments last. The nodes after it are next, so that nodes whose
     /// sessions keep failing do not delay the others.
     last_served: NodeId,
     /// Address of workers in this process.
@@ -79,6 +81,7 @@ impl Workers {
             connections,
             by_node,
             unacknowledged: Vec::new(),
+            rate: FrameRate::default(),
             is_full: false,
             waiting: BTreeSet::new(),
             managers: Managers {
@@ -345,6 +348,10 @@ impl Workers {
         let next = pending.partition_point(|node| *node <= self.last_served);
         pending.rotate_left(next);
         for node in pending {
+            if !self.rate.has_room(now) {
+                self.is_full = true;
+                break;
+            }
             let is_complete = self.sessions.needs_complete_set(&node);
             if is_complete && free == 0 {
                 self.is_full = true;
@@ -360,10 +367,14 @@ impl Workers {
             if connection.waiting.is_empty() {
                 if is_complete {
                     free -= 1;
-                    self.last_served = node;
                     connection.complete_at = Some(now);
                 }
+                // Differences do not pass the turn of those that wait for their complete sets.
+                if !self.is_full {
+                    self.last_served = node;
+                }
                 for frame in self.sessions.frames(view, node, now) {
+                    self.rate.count(&frame, now);
                     connection.assign(frame);
                 }
             }
@@ -386,7 +397,7 @@ impl Workers {
         self.by_node.len()
     }
 
-    /// Reports whether a worker has unread frames, or waits for its complete set.
+    /// Reports whether a worker has unread frames, or waits for its turn.
     pub fn is_behind(&self) -> bool {
         self.is_full || !self.waiting.is_empty()
     }
