@@ -19,13 +19,19 @@ use wsw_api::session::{AssignedTask, Assignments, MAX_TASKS};
 use wsw_api::task::{DesiredState, Task, TaskState};
 use wsw_api::time::{MILLISECOND, Nanos, Time};
 
-/// Interval of the moments at which differences of the shared tables are sent.
+/// Shortest interval of the moments at which differences of the shared tables are sent.
 const TABLES_EVERY: Nanos = 100 * MILLISECOND;
-/// Number of nodes that make the interval longer by its first length: each difference is a frame for
-/// every node. With the longest one, others still learn of the end of a task while it accepts
-/// connections.
-const NODES_OF_INTERVAL: usize = 1_000;
-const MAX_INTERVALS: u64 = 3;
+/// Published services and the addresses of nodes. A connection that follows an outdated row is offered
+/// again for three seconds.
+const ROUTES: Interval = Interval {
+    nodes_of_step: 100,
+    max_steps: 20,
+};
+/// Overlay networks: others have to learn of the end of a task while it accepts connections.
+const NETWORKS: Interval = Interval {
+    nodes_of_step: 1_000,
+    max_steps: 3,
+};
 /// Maximum removed ids in one frame.
 const MAX_REMOVED: usize = 10_000;
 
@@ -49,7 +55,10 @@ pub(super) struct AssignmentSet {
     /// Tasks that may have changed.
     dirty: BTreeSet<TaskId>,
     seen: Progress,
-    tables_at: Time,
+    /// Earliest times for the next differences of the routes and of the networks. When one is sent,
+    /// the other one is, too.
+    routes_at: Time,
+    networks_at: Time,
 }
 
 /// Task that the worker has.
@@ -72,7 +81,8 @@ impl AssignmentSet {
             networks: AttachedNetworks::default(),
             dirty: BTreeSet::new(),
             seen: Progress::default(),
-            tables_at: Time(0),
+            routes_at: Time(0),
+            networks_at: Time(0),
         }
     }
 
@@ -107,13 +117,14 @@ impl AssignmentSet {
 
     /// Time at which the next difference of the tables may be sent, if there is one.
     pub(super) fn flush_at(&self, tables: &Tables) -> Option<Time> {
-        let is_current = self.seen == tables.last() && self.networks.is_current();
-        (!is_current).then_some(self.tables_at)
+        let routes = (self.seen != tables.last()).then_some(self.routes_at);
+        let networks = (!self.networks.is_current()).then_some(self.networks_at);
+        routes.into_iter().chain(networks).min()
     }
 
     /// Sends the next difference of the tables without the usual interval: a client waits for it.
     pub(super) fn send_tables_now(&mut self) {
-        self.tables_at = Time(0);
+        (self.routes_at, self.networks_at) = (Time(0), Time(0));
     }
 
     pub(super) fn is_pending(&self, tables: &Tables, now: Time) -> bool {
@@ -154,7 +165,8 @@ impl AssignmentSet {
             self.tables(tables, &mut frames);
             self.networks
                 .send_all(&mut tables.networks, &node, &mut frames);
-            self.tables_at = next_moment(now, view.node_count());
+            self.routes_at = ROUTES.next_moment(now, view.node_count());
+            self.networks_at = NETWORKS.next_moment(now, view.node_count());
         }
         frames.finish()
     }
@@ -205,6 +217,8 @@ impl AssignmentSet {
             for own in &addresses {
                 self.networks
                     .send(own.network, &mut tables.networks, &node, frames);
+                // The task may need a node that has just joined.
+                self.routes_at = self.routes_at.min(self.networks_at);
             }
         }
         frames.open.tasks.push(AssignedTask {
@@ -231,10 +245,19 @@ impl AssignmentSet {
     }
 }
 
-/// Next moment after `now` at which all sessions get differences of the tables.
-fn next_moment(now: Time, nodes: usize) -> Time {
-    let intervals = u64::try_from(1 + nodes / NODES_OF_INTERVAL).unwrap_or(u64::MAX);
-    let every = TABLES_EVERY * intervals.min(MAX_INTERVALS);
-    let moment = now.0 / every;
-    Time(moment.saturating_add(1).saturating_mul(every))
+/// Interval of the differences of a table, in steps of [`TABLES_EVERY`]. It grows with the swarm,
+/// because each difference is a frame for every node.
+struct Interval {
+    nodes_of_step: usize,
+    max_steps: u64,
+}
+
+impl Interval {
+    /// Next moment after `now` at which all sessions get differences.
+    fn next_moment(&self, now: Time, nodes: usize) -> Time {
+        let steps = u64::try_from(1 + nodes / self.nodes_of_step).unwrap_or(u64::MAX);
+        let every = TABLES_EVERY * steps.min(self.max_steps);
+        let moment = now.0 / every;
+        Time(moment.saturating_add(1).saturating_mul(every))
+    }
 }

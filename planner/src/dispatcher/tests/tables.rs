@@ -98,8 +98,10 @@ fn earlier_versions_get_whole_rows() {
 
 #[test]
 fn large_clusters_get_changes_less_often() {
-    for (nodes, interval) in [(10, 100), (1_003, 200)] {
+    for (nodes, interval) in [(10, 100), (903, 1_000), (2_500, 2_000)] {
         let mut desk = Desk::new(nodes);
+        // A moment of all these intervals.
+        desk.world.now = Time(desk.world.now.0.next_multiple_of(2 * SECOND));
         desk.hello(1);
         desk.frames(1);
         let mut moved = (**desk.world.store.node(&node_id(2)).unwrap()).clone();
