@@ -14,7 +14,6 @@ use crate::overlay::TableChange;
 use crate::session::{Assignments, PeerNode, ServiceEndpoint};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Changes of the tables.
@@ -44,25 +43,15 @@ pub struct EndpointChange {
 impl EndpointChange {
     /// Applies the change to the nodes of the row, which stay ordered by id.
     pub fn apply(&self, nodes: &mut Vec<(NodeId, u32)>) {
-        let mut changed: BTreeMap<NodeId, Option<u32>> = self.nodes.iter().copied().collect();
-        // Most changes are those of a rolling update: nodes that stay, with another number.
-        changed.retain(|node, running| {
+        for (node, running) in &self.nodes {
             let place = nodes.binary_search_by_key(node, |(other, _)| *other);
-            let known = place.ok().and_then(|place| nodes.get_mut(place));
-            let Some(((_, known), running)) = known.zip(*running) else {
-                return true;
-            };
-            *known = running;
-            false
-        });
-        if changed.is_empty() {
-            return;
+            match (place, *running) {
+                (Ok(place), Some(running)) => nodes[place].1 = running,
+                (Ok(place), None) => drop(nodes.remove(place)),
+                (Err(place), Some(running)) => nodes.insert(place, (*node, running)),
+                (Err(_), None) => {}
+            }
         }
-        nodes.retain(|(node, _)| !changed.contains_key(node));
-        let present = changed.into_iter();
-        nodes.extend(present.filter_map(|(node, running)| Some((node, running?))));
-        // Two ordered parts: the stable sort only merges them.
-        nodes.sort_by_key(|(node, _)| *node);
     }
 }
 

@@ -20,7 +20,9 @@ pub struct Table {
     /// Number of rows with a link, by node.
     linked: BTreeMap<NodeId, u32>,
     addresses: BTreeMap<Ipv4Addr, Key>,
-    pub(super) names: BTreeMap<String, BTreeSet<(NetworkId, Key)>>,
+    /// Owners of each name, in order. Most names have one, for which a set would take ten times the
+    /// memory.
+    pub(super) names: BTreeMap<String, Vec<(NetworkId, Key)>>,
 }
 
 /// Row that an address or a name belongs to.
@@ -103,8 +105,16 @@ impl Table {
 
     fn put_task(&mut self, row: TaskRow) {
         let key = (row.network, row.task);
-        self.remove_task(&key);
         let index = Key::Task(key.0, key.1);
+        // Most rows arrive again because their task begins or ceases to serve, which is in no index.
+        if let Some(known) = self.tasks.get_mut(&key) {
+            known.serving = row.serving;
+            if *known == row {
+                self.addresses.insert(row.address, index);
+                return;
+            }
+        }
+        self.remove_task(&key);
         self.addresses.insert(row.address, index);
         for name in row.container_names() {
             self.name(&name, key.0, index);
@@ -154,14 +164,19 @@ impl Table {
     }
 
     fn name(&mut self, name: &str, network: NetworkId, key: Key) {
-        let keys = self.names.entry(name.to_ascii_lowercase()).or_default();
-        keys.insert((network, key));
+        let keys = self.names.entry(name.to_ascii_lowercase());
+        let keys = keys.or_insert_with(|| vec![(network, key)]);
+        if let Err(place) = keys.binary_search(&(network, key)) {
+            keys.insert(place, (network, key));
+        }
     }
 
     fn unname(&mut self, name: &str, network: NetworkId, key: Key) {
         let name = name.to_ascii_lowercase();
         if let Some(keys) = self.names.get_mut(&name) {
-            keys.remove(&(network, key));
+            if let Ok(place) = keys.binary_search(&(network, key)) {
+                keys.remove(place);
+            }
             if keys.is_empty() {
                 self.names.remove(&name);
             }
@@ -259,13 +274,8 @@ impl Table {
 impl TaskRow {
     /// Names of the task's container: its name, its host name, and the first digits of its id.
     pub(super) fn container_names(&self) -> impl Iterator<Item = String> {
-        let id: String = self
-            .task
-            .as_bytes()
-            .iter()
-            .take(6)
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
+        // The first 12 digits of the container's id.
+        let id = format!("{:012x}", u128::from_be_bytes(*self.task.as_bytes()) >> 80);
         let own = [self.name.clone(), self.hostname.clone(), id];
         own.into_iter().filter(|name| !name.is_empty())
     }
