@@ -7,8 +7,9 @@
 //! ```
 //! Owns: the previous measurement of each task, the report that waits to be sent.
 //! Invariants: a service is reported only with measurements of two moments, so neither a restart of
-//! the daemon nor the start of a task looks like load. A report that is not sent yet is replaced by a
-//! newer one that covers both periods. Without such services nothing is measured.
+//! the daemon nor the start of a task looks like load. Only the requests of a new replica count from
+//! its start: the others have that many fewer. A report that is not sent yet is replaced by a newer one
+//! that covers both periods. Without such services nothing is measured.
 //! Never: decides about replicas.
 
 use crate::board::Board;
@@ -139,6 +140,8 @@ pub struct Meter {
 /// Measurements of one moment.
 #[derive(Debug, Default)]
 struct Sample {
+    /// Tasks that ran, including those whose measurement has failed.
+    running: BTreeSet<TaskId>,
     tasks: BTreeMap<TaskId, (ServiceId, Usage)>,
     /// Connections to containers.
     served: BTreeMap<ServiceId, ServedCount>,
@@ -162,6 +165,12 @@ impl Sample {
                 |usage: &Usage| usage.traffic.map_or(0, |traffic| traffic.received.packets);
             let packets = received(usage).saturating_sub(received(before));
             totals.has_traffic |= packets > QUIET_PACKETS;
+        }
+        for (task, (service, usage)) in &self.tasks {
+            let is_new = !earlier.running.contains(task);
+            if let Some(totals) = grown.get_mut(service).filter(|_| is_new) {
+                totals.served = totals.served.plus(usage.served);
+            }
         }
         for (service, served) in &self.served {
             let before = earlier.served.get(service);
@@ -204,6 +213,7 @@ impl Meter {
         }
         let here: BTreeSet<ServiceId> = running.iter().map(|(service, _)| *service).collect();
         let here: Vec<ServiceId> = here.into_iter().collect();
+        let ids = running.iter().map(|(_, task)| *task).collect();
         let usages = stream::iter(running).map(|(service, task)| {
             let board = Arc::clone(&self.board);
             async move {
@@ -215,6 +225,7 @@ impl Meter {
         let usages = usages.buffer_unordered(MAX_CALLS);
         let tasks = usages.take_until(tokio::time::sleep(MEASUREMENT_LIMIT));
         Sample {
+            running: ids,
             tasks: tasks.filter_map(std::future::ready).collect().await,
             served: self.handover.served(&here).await.into_iter().collect(),
         }
@@ -241,6 +252,7 @@ mod tests {
         };
         let served = connections.map(|begun| (service_id(1), ServedCount { begun, busy: 0 }));
         Sample {
+            running: rows.iter().map(|(number, ..)| task_id(*number)).collect(),
             tasks: rows.iter().map(task).collect(),
             served: served.into_iter().collect(),
         }
@@ -248,8 +260,10 @@ mod tests {
 
     #[test]
     fn tasks_count_from_their_second_measurement() {
-        let first = sample(&[(1, 700, 90)], Some(1_000));
+        let mut first = sample(&[(1, 700, 90)], Some(1_000));
         assert_eq!(first.since(&Sample::default()), BTreeMap::new());
+        // Its shim has not answered.
+        first.running.insert(task_id(2));
         let second = sample(&[(1, 900, 94), (2, 5_000, 50)], Some(1_003));
         let grown = second.since(&first);
         let load = grown[&service_id(1)].load(2 * SECOND);
@@ -260,6 +274,14 @@ mod tests {
             elapsed: 2 * SECOND,
         };
         assert_eq!(load, expected);
+    }
+
+    #[test]
+    fn requests_of_a_new_replica_count_at_once() {
+        let first = sample(&[(1, 700, 90)], None);
+        let second = sample(&[(1, 900, 94), (2, 5_000, 6)], None);
+        let load = second.since(&first)[&service_id(1)].load(SECOND);
+        assert_eq!((load.in_flight, load.begun, load.cpu), (10, 10, 200));
     }
 
     #[test]
