@@ -17,7 +17,13 @@ use std::{
 use tokio::time::{Sleep, sleep};
 use wasmtime::{Store, UpdateDeadline};
 
+/// Time that each poll may compute before an epoch ends it. An instance that has waited for its next
+/// request finds its epoch over at once, and would wait for a whole round of the queue.
+const MIN_SLICE: Duration = Duration::from_micros(200);
+
 thread_local! {
+    /// Beginning of the current poll on this thread.
+    static BEGUN: Cell<Option<Instant>> = const { Cell::new(None) };
     /// The current poll on this thread was ended by an epoch.
     static INTERRUPTED: Cell<bool> = const { Cell::new(false) };
 }
@@ -32,6 +38,9 @@ pub fn is_interrupted() -> bool {
 pub fn interrupt_by_epochs<T: 'static>(store: &mut Store<T>) {
     store.set_epoch_deadline(1);
     store.epoch_deadline_callback(|_| {
+        if BEGUN.get().is_some_and(|at| at.elapsed() < MIN_SLICE) {
+            return Ok(UpdateDeadline::Continue(1));
+        }
         INTERRUPTED.set(true);
         Ok(UpdateDeadline::YieldCustom(
             1,
@@ -62,6 +71,7 @@ impl Meter {
         cx: &mut Context<'_>,
     ) -> Slice<F::Output> {
         INTERRUPTED.set(false);
+        BEGUN.set(Some(Instant::now()));
         let polled = self.ticker.enter_guest();
         let mut spent = 0;
         let charge = Charge {
