@@ -106,7 +106,8 @@ impl Deadlines {
             self.postpone(late.saturating_add(heartbeat.period));
             return Vec::new();
         }
-        let is_common = self.has_common_cause(now.after(heartbeat.period), nodes);
+        let after_one_period = heartbeat.timeout().saturating_sub(heartbeat.period);
+        let is_common = self.has_common_cause(now.after(after_one_period), nodes);
         let mut verdicts = Vec::new();
         while let Some(&(at, node)) = self.queue.first().filter(|(at, _)| *at <= now) {
             self.queue.remove(&(at, node));
@@ -123,10 +124,10 @@ impl Deadlines {
         verdicts
     }
 
-    /// True if many nodes are suspects, or become due until `soon`. Nodes that were cut off at one
-    /// moment have deadlines as far apart as their last heartbeats.
+    /// True if many nodes are suspects, or have missed a heartbeat: their deadlines end before `soon`.
+    /// Nodes that one cause has silenced are not due at the same moment.
     fn has_common_cause(&self, soon: Time, nodes: usize) -> bool {
-        let due = self.queue.iter().take_while(|(at, _)| *at <= soon);
+        let due = self.queue.iter().take_while(|(at, _)| *at < soon);
         let silent = self.suspects.len() + due.take(MANY).count();
         silent >= MANY || (silent >= FEW && silent * 3 > nodes)
     }
