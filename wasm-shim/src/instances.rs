@@ -21,6 +21,7 @@ use crate::{
     replica::Replica,
     response_body::RequestBody,
     reuse::{Limits, Occupancy, RequestEnd},
+    settle::Settler,
 };
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use http::{
@@ -36,6 +37,7 @@ use std::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
     },
+    task::Context,
     time::{Duration, Instant},
 };
 use tokio::sync::{mpsc, oneshot};
@@ -288,16 +290,23 @@ async fn serve(
                 observed.await
             });
             let mut serving = pin!(serving);
+            let settler = Settler::default();
+            let mut settle = |cx: &Context<'_>| {
+                let poll = |cx: &mut Context<'_>| {
+                    is_polled.store(false, Ordering::Relaxed);
+                    serving.as_mut().poll(cx)
+                };
+                settler.poll(cx, poll, || !is_interrupted())
+            };
             let ended = poll_fn(|cx| {
                 instance.change(|occupancy| occupancy.computes(Instant::now()));
-                let polled = serving.as_mut().poll(cx);
+                let polled = settle(cx);
                 if polled.is_ready() || is_interrupted() {
                     return polled;
                 }
                 // A guest that waits in a blocking call of the host occupies its store: wasmtime
                 // then polls only this call, and no other request.
-                is_polled.store(false, Ordering::Relaxed);
-                let polled = serving.as_mut().poll(cx);
+                let polled = settle(cx);
                 let waits = is_polled.load(Ordering::Relaxed) && !is_interrupted();
                 if polled.is_pending() && waits {
                     instance.change(Occupancy::waits);

@@ -64,6 +64,7 @@ mod request_checks;
 mod response_body;
 mod reuse;
 mod sandbox;
+mod settle;
 #[cfg(feature = "compiler")]
 mod skeleton;
 mod stats;
