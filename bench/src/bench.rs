@@ -108,10 +108,19 @@ impl Bench {
         }
     }
 
-    /// Ends all tasks of a service and removes it.
+    /// Ends all tasks of a service and removes it. Waits until their nodes have reported their ends,
+    /// which would be part of the next measurement otherwise.
     pub async fn remove(&mut self, name: &str) -> Result<()> {
         self.scale(name, 0).await?;
-        self.wait_running(name, 0).await?;
+        let mut progress = Progress::new(format!("tasks of {name} left"));
+        loop {
+            let left = self.tasks(name).await?.len() as u64;
+            if left == 0 {
+                break;
+            }
+            progress.note(left, 0)?;
+            progress.pause().await;
+        }
         self.api.delete(&format!("/services/{name}")).await
     }
 
