@@ -12,7 +12,7 @@
 
 use crate::id::{ServiceId, TaskId};
 use crate::shim::HandoverOutcome;
-use crate::spec::Protocol;
+use crate::spec::{Protocol, is_false};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
@@ -36,10 +36,26 @@ pub struct Opening {
     /// versions ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub task: Option<TaskId>,
+    /// The sender can use the [bypass](crate::overlay::bypass) instead of this stream. Nodes of older
+    /// versions ignore it.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub may_bypass: bool,
 }
 
 /// Answer of the node that has the tasks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answer {
     pub outcome: HandoverOutcome,
+    /// The connection was not taken, because it is to use the bypass.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub bypass: bool,
+}
+
+impl From<HandoverOutcome> for Answer {
+    fn from(outcome: HandoverOutcome) -> Self {
+        Self {
+            outcome,
+            bypass: false,
+        }
+    }
 }

@@ -1,13 +1,13 @@
 //! Control socket: commands of the daemon (`wsw_api::overlay::shim`).
 //!
-//! Invariants: each message has one response, in order; a large state has several, and `Drain` alone
-//! is answered later. A command that fails changes nothing. All state belongs to the process, so it
+//! Invariants: each message has one response, in order; a large state has several, and `Drain` and
+//! `Bypass` are answered later. A command that fails changes nothing. All state belongs to the process, so it
 //! stays when a connection ends, except for the parts of an incomplete change.
 
 #[cfg(test)]
 mod tests;
 
-use crate::forward::Services;
+use crate::forward::{Bypass, BypassRequest, Services};
 use crate::frames::{Frames, Refusal};
 use crate::names::Resolvers;
 use crate::shared::Shared;
@@ -19,10 +19,11 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use wsw_api::id::{NodeId, ServiceId, TaskId};
-use wsw_api::overlay::TableChange;
 use wsw_api::overlay::shim::{
     Answer, CONTRACT, Command, MAX_MESSAGE, MAX_STATE_ENTRIES, Request, Response, State,
 };
+use wsw_api::overlay::{TableChange, bypass};
+use wsw_api::shim::HandoverOutcome;
 
 /// Unfinished `Drain` commands: more than a node has containers.
 const MAX_DRAINS: usize = 4_096;
@@ -33,6 +34,7 @@ const MAX_PART_ROWS: usize = 1_000_000;
 pub struct Control {
     shared: Arc<Shared>,
     services: Arc<Services>,
+    bypass: Arc<Bypass>,
     resolvers: Resolvers,
     /// Node whose packets are carried.
     carrier: Mutex<Option<(NodeId, Frames)>>,
@@ -45,6 +47,7 @@ impl Control {
     pub fn new(shared: Arc<Shared>, services: Arc<Services>) -> Arc<Self> {
         Arc::new(Self {
             resolvers: Resolvers::new(shared.clone()),
+            bypass: Bypass::new(services.clone()),
             shared,
             services,
             carrier: Mutex::default(),
@@ -91,6 +94,22 @@ impl Control {
                         Err(reason) => Err(reason),
                     }
                 }
+                Command::Bypass {
+                    node,
+                    opening,
+                    limit_ms,
+                } => {
+                    let request = BypassRequest {
+                        node,
+                        address: (bypass::address(node), bypass::PORT).into(),
+                        opening,
+                        limit: Duration::from_millis(limit_ms),
+                    };
+                    match self.offer(&connection, seq, request, descriptors) {
+                        Some(result) => result,
+                        None => continue,
+                    }
+                }
                 Command::TablePart(change) => collect(&mut parts, change),
                 Command::Table(change) => {
                     let collected = collect(&mut parts, change);
@@ -120,7 +139,7 @@ impl Control {
     /// Executes a command that is answered at once.
     async fn execute(&self, command: Command, descriptors: Vec<OwnedFd>) -> Result<Answer, String> {
         match command {
-            Command::Carry { node } => self.carry(node, pair(descriptors)?)?,
+            Command::Carry { node } => self.carry(node, exactly(descriptors)?)?,
             Command::Receive(keys) => self.with_frames(|frames| frames.receive(keys))?,
             Command::Send(keys) => self.with_frames(|frames| frames.send(keys))?,
             Command::Forget(node) => {
@@ -129,7 +148,7 @@ impl Control {
                 }
             }
             Command::Resolve(resolver) => {
-                let [udp, tcp] = pair(descriptors)?;
+                let [udp, tcp] = exactly(descriptors)?;
                 self.resolvers
                     .serve(resolver, udp, tcp)
                     .map_err(|error| format!("name service: {error}"))?;
@@ -139,13 +158,19 @@ impl Control {
                 let asked = services.get(..MAX_STATE_ENTRIES).unwrap_or(&services);
                 return Ok(Answer::Served(self.services.served(asked)));
             }
+            Command::AcceptBypass => {
+                let [listener] = exactly(descriptors)?;
+                let listening = self.bypass.listen(listener);
+                listening.map_err(|error| format!("connections of other nodes: {error}"))?;
+            }
             Command::Admit(target) => self.services.admit(target),
             Command::Dismiss { service, task } => self.services.dismiss(service, task),
-            // The connection handles the first four; the process ends after the response.
+            // The connection handles the first five; the process ends after the response.
             Command::State
             | Command::Table(_)
             | Command::TablePart(_)
             | Command::Drain { .. }
+            | Command::Bypass { .. }
             | Command::Exit => {}
         }
         Ok(Answer::Done)
@@ -190,6 +215,36 @@ impl Control {
         Ok(())
     }
 
+    /// Begins to offer a published connection to another node. Returns the result if it is known at
+    /// once; otherwise the response follows.
+    fn offer(
+        &self,
+        connection: &Arc<Connection>,
+        seq: u64,
+        request: BypassRequest,
+        descriptors: Vec<OwnedFd>,
+    ) -> Option<Result<Answer, String>> {
+        let client = match exactly(descriptors) {
+            Ok([client]) => client,
+            Err(reason) => return Some(Err(reason)),
+        };
+        let reaches = |(_, frames): &(NodeId, Frames)| frames.reaches(request.node);
+        if !self.carrier().as_ref().is_some_and(reaches) {
+            return Some(Ok(Answer::Bypassed(None)));
+        }
+        let Some(permit) = self.bypass.reserve() else {
+            return Some(Ok(Answer::Bypassed(Some(HandoverOutcome::Full))));
+        };
+        let (bypass, connection) = (self.bypass.clone(), connection.clone());
+        tokio::spawn(async move {
+            let outcome = bypass.offer(&request, client, permit).await;
+            if let Err(error) = respond(&connection, seq, Answer::Bypassed(outcome)).await {
+                tracing::debug!("control: the daemon left before a node had answered: {error}");
+            }
+        });
+        None
+    }
+
     fn state(&self) -> State {
         let (carries, tunnels) = match &*self.carrier() {
             Some((node, frames)) if frames.is_running() => (Some(*node), frames.tunnels()),
@@ -202,6 +257,7 @@ impl Control {
             targets: self.services.targets(),
             tunnels,
             counters: self.shared.counters.read(),
+            bypass: Some(self.bypass.state()),
         }
     }
 
@@ -255,6 +311,7 @@ fn decode(message: Message) -> Result<(Command, Vec<OwnedFd>), String> {
         .map_err(|error| format!("the message is not a known command: {error}"))?;
     let wanted = match request.command {
         Command::Carry { .. } | Command::Resolve(_) => 2,
+        Command::AcceptBypass | Command::Bypass { .. } => 1,
         _ => 0,
     };
     let count = message.descriptors.len();
@@ -264,9 +321,9 @@ fn decode(message: Message) -> Result<(Command, Vec<OwnedFd>), String> {
     Ok((request.command, message.descriptors))
 }
 
-fn pair(descriptors: Vec<OwnedFd>) -> Result<[OwnedFd; 2], String> {
-    <[OwnedFd; 2]>::try_from(descriptors)
-        .map_err(|descriptors| format!("{} descriptors instead of 2", descriptors.len()))
+fn exactly<const N: usize>(descriptors: Vec<OwnedFd>) -> Result<[OwnedFd; N], String> {
+    <[OwnedFd; N]>::try_from(descriptors)
+        .map_err(|descriptors| format!("{} descriptors instead of {N}", descriptors.len()))
 }
 
 async fn respond(connection: &Connection, seq: u64, answer: Answer) -> io::Result<()> {

@@ -6,6 +6,7 @@
 //! TUN device ◄── frames ──► UDP port of the node          packets between nodes
 //! containers ── names ──► table, other name servers       127.0.0.11 in each container
 //! daemon ── forward ──► containers                        published connections, as descriptors
+//!              └── bypass ──► net shims of other nodes    the same, to their containers
 //! ```
 //! Never: decides where an address is (the daemon's table does), opens a device or enters a
 //! container's namespace (the daemon passes descriptors).

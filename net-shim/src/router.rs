@@ -24,21 +24,29 @@ impl RouterSockets {
     /// Enters the namespace, which needs the rights of root.
     pub fn enter(namespace: &Path) -> io::Result<Self> {
         let file = File::open(namespace)?;
+        let sockets = Self::spawn()?;
+        sockets.run(move || {
+            let kind = Some(rustix::thread::LinkNameSpaceType::Network);
+            Ok(rustix::thread::move_into_link_name_space(
+                file.as_fd(),
+                kind,
+            )?)
+        })?;
+        Ok(sockets)
+    }
+
+    /// Stays in the calling thread's namespace.
+    #[cfg(test)]
+    pub fn here() -> Self {
+        Self::spawn().unwrap()
+    }
+
+    fn spawn() -> io::Result<Self> {
         let (jobs, received) = mpsc::sync_channel::<Job>(MAX_JOBS);
-        let (entered, result) = mpsc::sync_channel(1);
         thread::Builder::new()
             .name("router".into())
             .stack_size(128 << 10)
-            .spawn(move || {
-                let kind = rustix::thread::LinkNameSpaceType::Network;
-                let done = rustix::thread::move_into_link_name_space(file.as_fd(), Some(kind));
-                let is_inside = done.is_ok();
-                let _ = entered.send(done);
-                while is_inside && let Ok(job) = received.recv() {
-                    job();
-                }
-            })?;
-        result.recv().map_err(io::Error::other)??;
+            .spawn(move || received.into_iter().for_each(|job| job()))?;
         Ok(Self(jobs))
     }
 

@@ -85,7 +85,9 @@ pub use executor::{
 };
 pub use layer_mount::LayerMount;
 pub use metrics::ShimCounts;
-pub use networks::{ConnectedContainer, JoinWatch, NetworkChange, Overlay, ServiceDialer};
+pub use networks::{
+    AdoptedTunnels, ConnectedContainer, JoinWatch, NetworkChange, Overlay, ServiceDialer,
+};
 #[cfg(feature = "containers")]
 pub use oci::host::runtime_probe;
 pub use pools::parse as address_pools;

@@ -10,10 +10,12 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::watch;
 use wsw_api::confine::Dns;
 use wsw_api::overlay::TableChange;
 use wsw_api::overlay::tunnel::{ReceiveKeys, SendKeys};
+use wsw_api::relay::Opening;
 use wsw_api::shim::HandoverOutcome;
 use wsw_api::standalone::LocalNetwork;
 use wsw_api::{NodeId, TaskId};
@@ -41,6 +43,37 @@ pub trait Overlay: Send + Sync + 'static {
     async fn forget(&self, node: NodeId);
     /// Sets the way in which connections from and to Wasm tasks are made.
     fn set_dialer(&self, dialer: Arc<dyn ServiceDialer>);
+    /// Returns the tunnels that the net shim of an earlier daemon process had.
+    fn adopted(&self) -> AdoptedTunnels {
+        AdoptedTunnels::default()
+    }
+    /// Returns false if published connections cannot use the [bypass](wsw_api::overlay::bypass).
+    fn can_bypass(&self) -> bool {
+        false
+    }
+    /// Begins to open this node's end of the bypass, unless it is open.
+    fn prepare_bypass(&self) {}
+    /// Offers a published connection to the containers of another node. Returns none if there is no way
+    /// to it yet, or no answer within the limit. The caller keeps its copy until the answer; after an
+    /// error it has to close the connection, because the net shim may have it.
+    async fn bypass(
+        &self,
+        _node: NodeId,
+        _opening: &Opening,
+        _connection: BorrowedFd<'_>,
+        _limit: Duration,
+    ) -> Result<Option<HandoverOutcome>> {
+        Ok(None)
+    }
+}
+
+/// Tunnels that outlived a daemon process.
+#[derive(Debug, Clone, Default)]
+pub struct AdoptedTunnels {
+    /// Nodes to which there are keys.
+    pub nodes: Vec<NodeId>,
+    /// Those with open published connections.
+    pub bypassed: Vec<NodeId>,
 }
 
 /// Connections in overlay networks that do not travel as packets: those that Wasm tasks open, and

@@ -146,6 +146,12 @@ impl Runtime {
         }
     }
 
+    /// Returns true if containers of the service accept connections here, and no Wasm tasks.
+    pub fn has_only_containers(&self, service: ServiceId) -> bool {
+        let containers = self.containers.as_ref();
+        containers.is_ok_and(|containers| containers.serves(service)) && !self.wasm.serves(service)
+    }
+
     /// Offers a connection to one task of this node, under the same conditions.
     pub async fn handover_to(
         &self,

@@ -120,6 +120,7 @@ mod overlay_containers;
 mod overlay_load;
 mod overlay_names;
 mod overlay_nodes;
+mod overlay_restarts;
 mod overlay_stack;
 mod overlay_vips;
 mod overlay_wasm;

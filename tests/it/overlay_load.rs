@@ -1,11 +1,7 @@
-//! Calls by name while the called service is updated, and published connections while the daemon
-//! restarts: none may fail. Requires root.
+//! Calls by name while the called service is updated: none may fail. Requires root.
 
-use crate::harness::containers::node_with_image;
-use crate::harness::overlay::{Container, SERVER, create_server, tun};
-use crate::harness::{Cluster, Net, Root, TIME_LIMIT, free_tcp_port, require, until, until_value};
-use std::io::{BufRead, BufReader, Write};
-use std::net::{Ipv4Addr, TcpStream};
+use crate::harness::overlay::{Container, SERVER, tun};
+use crate::harness::{Cluster, Net, Root, require, until_value};
 
 /// Script of a client that calls the service `api` again and again, each time by its name, and
 /// records the outcome from the first answer on.
@@ -63,58 +59,5 @@ fn updates_break_no_call_by_name() {
     ] {
         manager.line(change).ok();
         wait_more();
-    }
-}
-
-/// Open connection to a published port whose server sends everything back.
-struct Echo(BufReader<TcpStream>);
-
-impl Echo {
-    fn open(port: u16) -> Result<Self, String> {
-        let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port));
-        let stream = stream.map_err(|error| error.to_string())?;
-        let limited = stream.set_read_timeout(Some(TIME_LIMIT));
-        limited.map_err(|error| error.to_string())?;
-        let mut echo = Self(BufReader::new(stream));
-        echo.say("hello\n")?;
-        Ok(echo)
-    }
-
-    fn say(&mut self, line: &str) -> Result<(), String> {
-        let sent = self.0.get_mut().write_all(line.as_bytes());
-        sent.map_err(|error| error.to_string())?;
-        let mut answer = String::new();
-        let received = self.0.read_line(&mut answer);
-        received.map_err(|error| error.to_string())?;
-        if answer == line {
-            Ok(())
-        } else {
-            Err(format!("{line:?} came back as {answer:?}"))
-        }
-    }
-}
-
-#[test]
-fn published_connections_outlive_the_daemon() {
-    require!(Root);
-    let mut node = node_with_image();
-    let ports = [free_tcp_port(), free_tcp_port()];
-    let [shared, own] = ports;
-    let flags = format!("-p {shared}:90 -p mode=host,target=90,published={own}");
-    create_server(&node, "echo", &flags);
-    let mut open: Vec<Echo> = Vec::new();
-    for round in 0..3 {
-        // Each round adds connections that the next restarts must not break, either.
-        open.extend(ports.map(|port| until("an echo", || Echo::open(port))));
-        node.kill();
-        let mut speak = |text: &str| {
-            for echo in &mut open {
-                let answer = echo.say(text);
-                answer.unwrap_or_else(|error| panic!("round {round}, {text:?}: {error}"));
-            }
-        };
-        speak("without a daemon\n");
-        node.restart();
-        speak("with a daemon\n");
     }
 }

@@ -196,11 +196,12 @@ impl Dialer {
             client,
             hit: target,
             task: destination.task,
+            may_bypass: false,
         };
         let relayed = match self.relay.request(node, &opening).await {
             RelayOutcome::Taken(relayed) => relayed,
             RelayOutcome::Refused(outcome) => return Ok(outcome),
-            RelayOutcome::NoResponse => return Ok(HandoverOutcome::None),
+            RelayOutcome::Bypass | RelayOutcome::NoResponse => return Ok(HandoverOutcome::None),
         };
         let socket = own_copy(connection)
             .map_err(|error| Error::Temporary(format!("cannot relay a connection: {error}")))?;

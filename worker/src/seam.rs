@@ -52,6 +52,10 @@ pub trait Handover: Send + Sync + 'static {
         client: SocketAddr,
         socket: BorrowedFd<'_>,
     ) -> wsw_runtime::Result<HandoverOutcome>;
+    /// Returns true if containers of the service accept connections here, and no other tasks.
+    fn has_only_containers(&self, _service: ServiceId) -> bool {
+        false
+    }
     /// Counts of the connections to those services that have containers here.
     async fn served(&self, _services: &[ServiceId]) -> Vec<(ServiceId, ServedCount)> {
         Vec::new()
@@ -102,6 +106,9 @@ impl Handover for Runtime {
         socket: BorrowedFd<'_>,
     ) -> wsw_runtime::Result<HandoverOutcome> {
         Runtime::flow(self, service, port, client, socket).await
+    }
+    fn has_only_containers(&self, service: ServiceId) -> bool {
+        Runtime::has_only_containers(self, service)
     }
     async fn served(&self, services: &[ServiceId]) -> Vec<(ServiceId, ServedCount)> {
         Runtime::served(self, services).await

@@ -5,12 +5,14 @@
 //!                            ├──> runtime: links, routes, VIP rules
 //!                            └──> net shim: frames between nodes, name service     (`shim`)
 //! node ⇄ node: keys of a tunnel, over a QUIC connection                             (`tunnel`)
+//! net shim ⇄ net shim: published connections, in frames                             (`bypass`)
 //! ```
 //! Owns: the rows of the table. A node has the rows of a network while one of its tasks or standalone
 //! containers is attached to it. A standalone container has the rows of a task and of a service with
 //! the same bytes as id ([`service_of`](crate::standalone::service_of)).
 //! Invariant: addresses are unique in the swarm, so an address implies its network.
 
+pub mod bypass;
 mod container;
 mod names;
 pub mod shim;

@@ -14,6 +14,8 @@
 use super::TableChange;
 use super::tunnel::{ReceiveKeys, SendKeys};
 use crate::id::{NetworkId, NodeId, ServiceId, TaskId};
+use crate::relay::Opening;
+use crate::shim::HandoverOutcome;
 use crate::usage::ServedCount;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
@@ -52,7 +54,7 @@ pub struct Request {
     pub command: Command,
 }
 
-/// See each variant. All but `Drain` are answered at once, in order.
+/// See each variant. All but `Drain` and `Bypass` are answered at once, in order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// Asks for the shim's state.
@@ -96,6 +98,17 @@ pub enum Command {
     /// Asks for the connections of these services, at most [`MAX_STATE_ENTRIES`]. A shim of an earlier
     /// version does not know the command and answers `Failed`.
     Served(Vec<ServiceId>),
+    /// Accepts published connections of other nodes. One descriptor: a listening TCP socket on this
+    /// node's [address](super::bypass::address). This and the next command are for a shim whose state
+    /// has `bypass`.
+    AcceptBypass,
+    /// Offers a published connection to another node's containers. One descriptor: the connection.
+    /// Answered with `Bypassed`, after the limit at the latest.
+    Bypass {
+        node: NodeId,
+        opening: Opening,
+        limit_ms: u64,
+    },
 }
 
 /// Name service of one container.
@@ -139,6 +152,9 @@ pub enum Answer {
     StatePart(State),
     /// Connections of the services that have containers here.
     Served(Vec<(ServiceId, ServedCount)>),
+    /// Answer of the other node; none if there was no way to it, or no answer in time. Unless it is
+    /// `Taken`, nothing was read from the connection.
+    Bypassed(Option<HandoverOutcome>),
 }
 
 /// State that a shim keeps while daemons come and go.
@@ -153,9 +169,25 @@ pub struct State {
     /// Nodes to which it has keys.
     pub tunnels: Vec<NodeId>,
     pub counters: Counters,
+    /// None in a shim of a version without the bypass.
+    pub bypass: Option<BypassState>,
+}
+
+/// Published connections between this shim and those of other nodes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BypassState {
+    pub is_listening: bool,
+    /// Nodes with containers that clients of this node are connected to.
+    pub nodes: Vec<NodeId>,
 }
 
 impl State {
+    /// Nodes with containers that clients of this node are connected to.
+    pub fn bypassed(&self) -> &[NodeId] {
+        self.bypass.as_ref().map_or(&[], |bypass| &bypass.nodes)
+    }
+
     /// Splits the state into parts of at most `max` entries. There is at least one.
     pub fn split(mut self, max: usize) -> Vec<Self> {
         fn part<T>(entries: &mut Vec<T>, room: &mut usize) -> Vec<T> {
@@ -170,6 +202,10 @@ impl State {
                 resolvers: part(&mut self.resolvers, &mut room),
                 targets: part(&mut self.targets, &mut room),
                 tunnels: part(&mut self.tunnels, &mut room),
+                bypass: self.bypass.as_mut().map(|bypass| BypassState {
+                    nodes: part(&mut bypass.nodes, &mut room),
+                    ..*bypass
+                }),
                 ..self
             });
         }
@@ -177,7 +213,7 @@ impl State {
     }
 
     fn entries(&self) -> usize {
-        self.resolvers.len() + self.targets.len() + self.tunnels.len()
+        self.resolvers.len() + self.targets.len() + self.tunnels.len() + self.bypassed().len()
     }
 
     /// Adds the entries of the next part.
@@ -187,6 +223,11 @@ impl State {
         self.tunnels.extend(next.tunnels);
         (self.contract, self.carries) = (next.contract, next.carries);
         self.counters = next.counters;
+        if let Some(next) = next.bypass {
+            let bypass = self.bypass.get_or_insert_default();
+            bypass.is_listening = next.is_listening;
+            bypass.nodes.extend(next.nodes);
+        }
     }
 }
 
@@ -300,6 +341,10 @@ mod tests {
                 queries: 7,
                 ..Counters::default()
             },
+            bypass: Some(BypassState {
+                is_listening: true,
+                nodes: vec![NodeId::from_bytes([2; 16])],
+            }),
         }
     }
 

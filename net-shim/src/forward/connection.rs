@@ -118,7 +118,8 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(client: TcpStream, server: TcpStream, open: OpenConnection) -> Self {
+    /// Without `open` the server is another node, which drains the connection itself.
+    pub(super) fn new(client: TcpStream, server: TcpStream, open: Option<OpenConnection>) -> Self {
         Self {
             client,
             server,
@@ -129,7 +130,7 @@ impl Connection {
             has_begun: false,
             has_refused: false,
             is_draining: false,
-            open: Some(open),
+            open,
         }
     }
 

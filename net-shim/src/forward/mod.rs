@@ -4,8 +4,10 @@
 //! ```text
 //! daemon ── channel ──► services ──► connection ⇄ container
 //!           descriptor  least busy   bytes; http1 finds the end of a drain
+//! other nodes ── bypass ──┘
 //! ```
 
+mod bypass;
 mod channel;
 mod connection;
 mod counter;
@@ -14,4 +16,5 @@ mod harness;
 mod http1;
 mod services;
 
+pub use bypass::{Bypass, Request as BypassRequest};
 pub use services::Services;

@@ -23,6 +23,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use wsw_api::overlay::shim::Target;
+use wsw_api::relay::Opening;
 use wsw_api::shim::{Handover, HandoverOutcome};
 use wsw_api::usage::ServedCount;
 use wsw_api::{ServiceId, TaskId};
@@ -245,12 +246,12 @@ impl Services {
     }
 
     /// Containers that may take the connection, the least busy first.
-    fn containers(&self, handover: &Handover) -> Vec<Arc<Container>> {
-        let is_wanted = |task: &TaskId| handover.task.is_none_or(|only| only == *task);
+    fn containers(&self, service: ServiceId, only: Option<TaskId>) -> Vec<Arc<Container>> {
+        let is_wanted = |task: &TaskId| only.is_none_or(|only| only == *task);
         let mut containers = self
             .lock()
             .admitted
-            .get(&handover.service)
+            .get(&service)
             .map(|tasks| {
                 let wanted = tasks.iter().filter(|(task, _)| is_wanted(task));
                 wanted
@@ -284,8 +285,28 @@ impl Services {
             }
         };
         let _ = client.set_nodelay(true);
+        let opening = Opening {
+            service: handover.service,
+            port: handover.port,
+            protocol: handover.protocol,
+            client: handover.client,
+            hit: client.local_addr().unwrap_or(handover.client),
+            task: handover.task,
+            may_bypass: false,
+        };
+        match self.find(&opening).await {
+            Some((server, open)) => {
+                let connection = Connection::new(client, server, Some(open));
+                (HandoverOutcome::Taken, Some(connection))
+            }
+            None => (HandoverOutcome::None, None),
+        }
+    }
+
+    /// Connects to the first container that accepts.
+    pub(super) async fn find(&self, opening: &Opening) -> Option<(TcpStream, OpenConnection)> {
         let end = Instant::now() + ATTEMPTS;
-        for container in self.containers(handover) {
+        for container in self.containers(opening.service, opening.task) {
             let now = Instant::now();
             if now >= end {
                 break;
@@ -294,42 +315,39 @@ impl Services {
                 continue;
             };
             let limit = end.min(now + CONNECT);
-            let connecting = self.open(&container.target, handover, &client);
-            if let Ok(Ok(server)) = timeout_at(limit, connecting).await {
-                let connection = Connection::new(client, server, open.accepted());
-                return (HandoverOutcome::Taken, Some(connection));
+            if let Ok(Ok(server)) = timeout_at(limit, self.open(&container.target, opening)).await {
+                return Some((server, open.accepted()));
             }
         }
-        (HandoverOutcome::None, None)
+        None
     }
 
     /// Opens a connection to a container, and sends the PROXY header if it wants one.
-    async fn open(
-        &self,
-        target: &Target,
-        handover: &Handover,
-        client: &TcpStream,
-    ) -> io::Result<TcpStream> {
-        let address = SocketAddr::from((target.address, handover.port));
+    async fn open(&self, target: &Target, opening: &Opening) -> io::Result<TcpStream> {
+        let address = SocketAddr::from((target.address, opening.port));
         let mut server = if target.in_router {
-            let router = self.router.as_ref();
-            let router = router.ok_or_else(|| io::Error::other("there is no router namespace"))?;
-            let socket = StdStream::from(router.tcp(target.address)?);
-            TcpSocket::from_std_stream(socket).connect(address).await?
+            self.connect_in_router(address).await?
         } else {
             TcpStream::connect(address).await?
         };
         let _ = server.set_nodelay(true);
         if target.proxy_protocol {
-            let local = client.local_addr().unwrap_or(address);
-            let header = proxy_header(handover.client, local);
+            let header = proxy_header(opening.client, opening.hit);
             server.write_all(&header).await?;
         }
         Ok(server)
     }
+
+    /// Opens a connection from the router namespace.
+    pub(super) async fn connect_in_router(&self, address: SocketAddr) -> io::Result<TcpStream> {
+        let router = self.router.as_ref();
+        let router = router.ok_or_else(|| io::Error::other("there is no router namespace"))?;
+        let socket = StdStream::from(router.tcp(address.ip())?);
+        TcpSocket::from_std_stream(socket).connect(address).await
+    }
 }
 
-fn stream(descriptor: OwnedFd) -> io::Result<TcpStream> {
+pub(super) fn stream(descriptor: OwnedFd) -> io::Result<TcpStream> {
     let stream = StdStream::from(descriptor);
     stream.set_nonblocking(true)?;
     TcpStream::from_std(stream)
@@ -364,15 +382,14 @@ fn proxy_header(client: SocketAddr, local: SocketAddr) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::harness::{SERVICE, TASK, offer, target};
+    use super::super::harness::{SERVICE, TASK, target};
     use super::*;
 
     #[test]
     fn chosen_container_can_still_be_dismissed() {
         let services = Services::new(None);
         services.admit(target(TASK));
-        let handover = offer(80, "192.0.2.1:1000".parse().unwrap());
-        let container = services.containers(&handover).remove(0);
+        let container = services.containers(SERVICE, None).remove(0);
         drop(OpenConnection::new(&container).unwrap());
         services.dismiss(SERVICE, TASK);
         assert!(OpenConnection::new(&container).is_none());

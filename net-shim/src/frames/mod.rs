@@ -57,7 +57,7 @@ struct State {
     port: Port,
     shared: Arc<Shared>,
     tunnels: Arc<RwLock<Tunnels>>,
-    /// Number of changes of the table.
+    /// Number of changes of the table and of the keys for sending.
     version: AtomicU64,
     /// Zero of all times in `tunnels`.
     started: Instant,
@@ -156,12 +156,20 @@ impl Frames {
     /// repeat.
     pub fn send(&self, keys: SendKeys) -> Result<(), Refusal> {
         let now = self.state.now();
-        self.state.tunnels_mut().send(keys, now)
+        self.state.tunnels_mut().send(keys, now)?;
+        // The node's own address has a way now.
+        self.state.version.fetch_add(1, Ordering::Release);
+        Ok(())
     }
 
     /// Deletes all keys of a node.
     pub fn forget(&self, node: NodeId) {
         self.state.tunnels_mut().forget(node);
+    }
+
+    /// Returns true if frames can be sent to a node.
+    pub fn reaches(&self, node: NodeId) -> bool {
+        self.state.tunnels().sender(node).is_some()
     }
 
     /// Nodes that frames can be sent to.

@@ -4,9 +4,9 @@
 //! Invariant: a cached answer is used only until the table changes.
 
 use super::packet::Addresses;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use wsw_api::id::NodeId;
-use wsw_api::overlay::{Owner, Table, TaskRow};
+use wsw_api::overlay::{Owner, Table, TaskRow, bypass};
 
 /// Connections whose answers are cached.
 const SLOTS: usize = 256;
@@ -17,9 +17,21 @@ pub fn next_hop(table: &Table, own: NodeId, addresses: &Addresses) -> Option<Nod
     (row.node != own).then_some(row.node)
 }
 
+/// Destination of a packet that goes to a node itself, not to one of its tasks.
+pub fn node_address(addresses: &Addresses) -> Option<Ipv6Addr> {
+    match addresses.destination {
+        IpAddr::V6(address) if bypass::is_in_range(address) => Some(address),
+        _ => None,
+    }
+}
+
 /// True if a node may send such a packet to this one: the source is one of its tasks, the
-/// destination is one of ours, and both are in the same network.
+/// destination is one of ours, and both are in the same network; or the addresses are those of the
+/// two nodes.
 pub fn is_allowed(table: &Table, own: NodeId, peer: NodeId, addresses: &Addresses) -> bool {
+    if let Some(destination) = node_address(addresses) {
+        return destination == bypass::address(own) && addresses.source == bypass::address(peer);
+    }
     let source = task(table, addresses.source).filter(|row| row.node == peer);
     let destination = task(table, addresses.destination).filter(|row| row.node == own);
     source
@@ -140,6 +152,23 @@ mod tests {
         ] {
             let addresses = pair(source, destination);
             let found = is_allowed(&table, OWN, OTHER, &addresses);
+            assert_eq!(found, expected, "{source} {destination}");
+        }
+    }
+
+    #[test]
+    fn addresses_of_nodes_reach_only_each_other() {
+        let table = table();
+        let third = NodeId::from_bytes([3; 16]);
+        let [own, other, third] = [OWN, OTHER, third].map(|id| bypass::address(id).to_string());
+        for (source, destination, expected) in [
+            (&*other, &*own, true),
+            (&third, &own, false),
+            (&other, &third, false),
+            (&other, "fd00:1::a00:103", false),
+            ("fd00:1::a00:104", &own, false),
+        ] {
+            let found = is_allowed(&table, OWN, OTHER, &pair(source, destination));
             assert_eq!(found, expected, "{source} {destination}");
         }
     }

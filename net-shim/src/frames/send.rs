@@ -7,7 +7,7 @@ use super::codec::{OVERHEAD, text_mut};
 use super::offload::{self, Offload};
 use super::packet::Addresses;
 use super::port::{Port, is_temporary};
-use super::routes::{Cache, next_hop};
+use super::routes::{Cache, next_hop, node_address};
 use super::segments::CutPacket;
 use super::tunnels::Sender;
 use super::{State, wait};
@@ -165,7 +165,10 @@ impl Sending<'_> {
         let addresses = Addresses::of(packet)?;
         let state = self.state;
         let node = self.routes.get(state.version(), (), &addresses, || {
-            next_hop(&state.shared.table(), state.node, &addresses)
+            match node_address(&addresses) {
+                Some(address) => state.tunnels().peer_at(address),
+                None => next_hop(&state.shared.table(), state.node, &addresses),
+            }
         })?;
         let sender = Arc::clone(state.tunnels().sender(node)?);
         let path = sender.begin(now);

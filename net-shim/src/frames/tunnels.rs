@@ -7,10 +7,11 @@
 use super::codec::{OVERHEAD, Opener, Sealer};
 use ring::error::Unspecified;
 use std::collections::HashMap;
-use std::net::SocketAddr;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use wsw_api::id::NodeId;
+use wsw_api::overlay::bypass;
 use wsw_api::overlay::tunnel::{ReceiveKeys, SendKeys};
 
 /// Keys per node and direction: those of connections that replace each other.
@@ -192,6 +193,12 @@ impl Tunnels {
         let mut peers: Vec<_> = self.senders.keys().copied().collect();
         peers.sort_unstable();
         peers
+    }
+
+    /// Node with this address of its own, if frames can be sent to it.
+    pub fn peer_at(&self, address: Ipv6Addr) -> Option<NodeId> {
+        let mut peers = self.senders.keys().copied();
+        peers.find(|peer| bypass::address(*peer) == address)
     }
 
     /// Keys for frames to a node.

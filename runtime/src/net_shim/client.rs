@@ -95,7 +95,9 @@ impl Control {
     /// Sends a command and returns its answer.
     pub(super) async fn call(&self, command: Command, descriptors: &[OwnedFd]) -> Result<Answer> {
         let limit = match &command {
-            Command::Drain { limit_ms, .. } => self.limit + Duration::from_millis(*limit_ms),
+            Command::Drain { limit_ms, .. } | Command::Bypass { limit_ms, .. } => {
+                self.limit + Duration::from_millis(*limit_ms)
+            }
             _ => self.limit,
         };
         match tokio::time::timeout(limit, self.exchange(command, descriptors)).await {

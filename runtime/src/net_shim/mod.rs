@@ -30,7 +30,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use wsw_api::overlay::shim::{Answer, CONTRACT, Command, Counters, State};
+use wsw_api::overlay::shim::{Answer, CONTRACT, Command, State};
 use wsw_api::shim::{HandoverOutcome, OLDEST_HANDOVER};
 use wsw_api::spec::Protocol;
 use wsw_api::{ServiceId, TaskId};
@@ -124,13 +124,13 @@ impl NetShim {
         }
     }
 
-    /// Returns the counters of the running process; none without one.
-    pub(crate) async fn counters(&self) -> Option<Counters> {
+    /// Returns the state of the running process; none without one.
+    pub(crate) async fn state(&self) -> Option<State> {
         let mut slot = self.slot.lock().await;
         let control = slot.connected()?.control.clone();
         drop(slot);
         match control.call(Command::State, &[]).await {
-            Ok(Answer::State(state)) => Some(state.counters),
+            Ok(Answer::State(state)) => Some(state),
             _ => None,
         }
     }
@@ -357,9 +357,9 @@ fn ended() -> Error {
     Error::Temporary("the net shim has ended".into())
 }
 
-/// Returns true if containers need this process.
+/// Returns true if containers or clients need this process.
 fn is_used(state: &State) -> bool {
-    !state.targets.is_empty() || !state.resolvers.is_empty()
+    !state.targets.is_empty() || !state.resolvers.is_empty() || !state.bypassed().is_empty()
 }
 
 /// Returns true for commands that processes of all versions understand: those that end the service

@@ -297,7 +297,7 @@ impl Containers {
 
     /// Packets between nodes and name queries of containers; none without a net shim.
     pub(crate) async fn traffic(&self) -> Option<Counters> {
-        self.router.shim().counters().await
+        Some(self.router.shim().state().await?.counters)
     }
 
     /// Counts of the connections to those services that have containers here.
@@ -334,7 +334,12 @@ impl Containers {
         // Their processes may be the last ones of their shims.
         this.removals.all_ended().await;
         this.groups.end_all_idle().await;
-        if this.bundles.is_empty() {
+        // Clients of this node may be connected to containers of others.
+        let has_clients = async || {
+            let state = this.router.shim().state().await;
+            state.is_some_and(|state| !state.bypassed().is_empty())
+        };
+        if this.bundles.is_empty() && !has_clients().await {
             this.router.close().await;
         }
         let _ = files::blocking(move || {

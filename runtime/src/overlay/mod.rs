@@ -7,7 +7,8 @@
 //!                                  ├─ links, streams              routes, connections to Wasm tasks
 //!                                  ├─ datagrams                   UDP to services that sleep
 //!                                  ├─ plain                       packets without encryption
-//!                                  └─ carrier, names              descriptors for the net shim
+//!                                  └─ shim_record                 the net shim; its descriptors are
+//!                                                                 from carrier, names, bypass
 //! containers ── links (namespace)
 //! ```
 //! Owns: the router namespace; sending all names to the net shim, also those in the node's own
@@ -17,6 +18,7 @@
 //! Never: changes routes or rules of the node's own network.
 
 mod attachments;
+mod bypass;
 mod carrier;
 mod changes;
 mod conntrack;
@@ -33,6 +35,7 @@ mod probe;
 mod router;
 mod rules;
 mod script;
+mod shim_record;
 mod state;
 mod streams;
 mod sync;

@@ -108,7 +108,8 @@ fn configure() -> io::Result<()> {
     set(&format!("ipv4/conf/{TUN}/proxy_arp"), "0")
 }
 
-fn has_ipv6() -> bool {
+/// Returns true if the kernel has IPv6, whether or not the node uses it.
+pub(super) fn has_ipv6() -> bool {
     Path::new("/proc/sys/net/ipv6").exists()
 }
 

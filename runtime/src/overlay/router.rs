@@ -10,13 +10,15 @@ mod swarm;
 mod tests;
 
 use super::local::{LocalContainer, LocalRows};
+use super::namespace::has_ipv6;
 use super::plain::Nodes;
 use super::state::State;
 use super::sync::{self, Kernel};
-use super::{names, probe};
+use super::{names, probe, shim_record};
 use crate::error::{Error, Result};
 use crate::files;
 use crate::net_shim::NetShim;
+use crate::networks::AdoptedTunnels;
 use crate::oci::network::namespace as namespaces;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -43,6 +45,8 @@ pub(crate) struct Router {
     pub(super) wake: Arc<Notify>,
     /// Version of the state that kernel and net shim have.
     pub(super) applied: watch::Sender<u64>,
+    /// Notified when the net shim has begun to carry packets.
+    pub(super) carrying: Notify,
     /// Reason why this node has no overlay networks.
     missing: Option<String>,
 }
@@ -57,14 +61,21 @@ impl Router {
         adopted: &ShimState,
     ) -> Arc<Self> {
         let namespace = folder.join(NAMESPACE);
-        let shared_port = sync::shared_port(&folder, adopted);
+        let shared_port = shim_record::shared_port(&folder, adopted);
         let kernel = Kernel::new(namespaces::exists(&namespace), shared_port, adopted);
+        let is_earlier_version = adopted.contract != 0 && adopted.bypass.is_none();
         let state = State {
             nodes: Nodes {
                 own: node,
                 ..Nodes::default()
             },
             shared_port: shared_port.map(|(_, addr)| addr),
+            wants_bypass: !adopted.bypassed().is_empty(),
+            lacks_bypass: is_earlier_version || !has_ipv6(),
+            adopted: AdoptedTunnels {
+                nodes: adopted.tunnels.clone(),
+                bypassed: adopted.bypassed().to_vec(),
+            },
             ..State::default()
         };
         let router = Arc::new(Self {
@@ -75,6 +86,7 @@ impl Router {
             kernel: tokio::sync::Mutex::new(kernel),
             wake: Arc::default(),
             applied: watch::Sender::new(0),
+            carrying: Notify::new(),
             missing: probe::missing(),
         });
         // Networks of this node have names also where overlay networks are missing.
@@ -188,7 +200,10 @@ impl Router {
             };
         }
         self.shim.close().await;
-        let (namespace, port) = (self.namespace.clone(), self.folder.join(sync::PORT_FILE));
+        let (namespace, port) = (
+            self.namespace.clone(),
+            self.folder.join(shim_record::PORT_FILE),
+        );
         let removed = files::blocking(move || {
             namespaces::remove(&namespace)
                 .and_then(|()| files::remove(&port))

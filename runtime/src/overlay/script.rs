@@ -11,6 +11,7 @@ use std::fmt::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use wsw_api::network::ipv6_of;
 use wsw_api::overlay::NetworkRow;
+use wsw_api::overlay::bypass::{PREFIX, RANGE};
 use wsw_api::subnet::Subnet;
 
 /// Name of the table, and of the TUN device in its rules.
@@ -243,15 +244,16 @@ const SOURCES: &str = r#" set sources { type ifname . ipv6_addr
 /// keep packets to such a task from the net shim.
 ///
 /// `wake` leads datagrams to the daemon without tracking them: a tracked flow would keep its way when
-/// the service has a task. `local` drops what the daemon sends to a VIP that has lost its task again.
+/// the service has a task. `local` drops what the daemon sends to a VIP that has lost its task again,
+/// and lets the net shim reach other nodes.
 fn rules(family: Family) -> String {
     let (ip, address, unreachable, loopback) = match family {
         Family::Ipv4 => ("ip", "ipv4_addr", "icmp host-unreachable", "127.0.0.1"),
         Family::Ipv6 => ("ip6", "ipv6_addr", "icmpv6 addr-unreachable", "[::1]"),
     };
-    let sources = match family {
-        Family::Ipv4 => "",
-        Family::Ipv6 => SOURCES,
+    let (sources, nodes) = match family {
+        Family::Ipv4 => ("", String::new()),
+        Family::Ipv6 => (SOURCES, format!("  ip6 daddr {RANGE}/{PREFIX} accept\n")),
     };
     let port = streams::PORT;
     format!(
@@ -313,7 +315,7 @@ table {ip} {TABLE} {{
   jump refuse
  }}
  chain local {{ type filter hook output priority 0
-  {ip} daddr @asleep meta l4proto udp drop
+{nodes}  {ip} daddr @asleep meta l4proto udp drop
   oifname "wsw0" {ip} daddr != @remote {ip} daddr != @streams {ip} daddr . {ip} daddr != @self {ip} daddr . {ip} daddr != @plain jump refuse
  }}
 }}

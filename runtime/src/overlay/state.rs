@@ -8,7 +8,7 @@ use super::local::LocalNames;
 use super::plain::Nodes;
 use super::rules::Containers;
 use crate::error::Error;
-use crate::networks::ServiceDialer;
+use crate::networks::{AdoptedTunnels, ServiceDialer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -37,6 +37,12 @@ pub(super) struct State {
     pub listen: Option<SocketAddr>,
     /// Port that the net shim shares with the daemon.
     pub shared_port: Option<SocketAddr>,
+    /// Published connections go from or to other nodes, or have done so.
+    pub wants_bypass: bool,
+    /// The kernel or the net shim's version rules the bypass out.
+    pub lacks_bypass: bool,
+    /// Tunnels of the net shim of an earlier daemon process.
+    pub adopted: AdoptedTunnels,
     pub dialer: Option<Arc<dyn ServiceDialer>>,
     /// Reason why the last change is not applied yet.
     pub problem: Option<String>,

@@ -174,6 +174,7 @@ macro_rules! require_router {
     };
 }
 
+mod large;
 mod sleeping;
 
 #[test]

@@ -8,13 +8,13 @@
 //! answer. When a shim is full, waiting connections are queued and only the first one retries, so
 //! that a flood causes no more requests than there are free slots.
 //! Never: reads from a connection before a task has taken it. A connection taken by a task of this
-//! node no longer passes through this process.
+//! node, or through the bypass, no longer passes through this process.
 
 use super::choice;
 use super::refusal;
 use super::table::PublishedPort;
 use crate::board::Board;
-use crate::relay::{Relay, RelayOutcome, RelayedConnection, copy_both_ways};
+use crate::relay::{Delivery, Relay, RelayedConnection, copy_both_ways};
 use crate::seam::Handover;
 use socket2::{SockRef, Socket, TcpKeepalive};
 use std::io;
@@ -205,6 +205,8 @@ enum OfferOutcome {
     Taken,
     /// Another node took it.
     Relayed(RelayedConnection),
+    /// Another node took it, and the net shim copies its bytes.
+    Bypassed,
     None,
     Full,
     /// Unknown: a shim may have it, so it is closed without a reset.
@@ -233,6 +235,11 @@ impl Port {
             match self.offer(&connection, client).await {
                 OfferOutcome::Taken => {
                     counters.taken.fetch_add(1, Ordering::Relaxed);
+                    counters.handovers.observe(accepted.elapsed());
+                    return None;
+                }
+                OfferOutcome::Bypassed => {
+                    counters.relayed.fetch_add(1, Ordering::Relaxed);
                     counters.handovers.observe(accepted.elapsed());
                     return None;
                 }
@@ -372,11 +379,17 @@ impl Port {
             client,
             hit,
             task: None,
+            may_bypass: false,
         };
-        match relay.request(node, &opening).await {
-            RelayOutcome::Taken(relayed) => OfferOutcome::Relayed(relayed),
-            RelayOutcome::Refused(HandoverOutcome::Full) => OfferOutcome::Full,
-            RelayOutcome::Refused(_) | RelayOutcome::NoResponse => OfferOutcome::None,
+        match relay.deliver(node, &opening, connection.as_fd()).await {
+            Ok(Delivery::Relayed(relayed)) => OfferOutcome::Relayed(relayed),
+            Ok(Delivery::Final(HandoverOutcome::Taken)) => OfferOutcome::Bypassed,
+            Ok(Delivery::Final(HandoverOutcome::Full)) => OfferOutcome::Full,
+            Ok(Delivery::Final(HandoverOutcome::None)) => OfferOutcome::None,
+            Err(error) => {
+                tracing::debug!(%error, service = %self.target.name, "hand-off failed");
+                OfferOutcome::Lost
+            }
         }
     }
 }

@@ -13,6 +13,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::AsFd;
 use std::sync::Arc;
 use tokio::net::{TcpStream, UdpSocket};
+use wsw_api::ServiceId;
 use wsw_api::relay::Opening;
 use wsw_api::shim::HandoverOutcome;
 
@@ -25,6 +26,8 @@ pub trait Backends: Send + Sync + 'static {
     async fn flow(&self, opening: &Opening) -> io::Result<Result<UdpSocket, HandoverOutcome>>;
     /// Returns true while the task at this address takes the datagrams of its flows.
     fn accepts_flow(&self, opening: &Opening, task: SocketAddr) -> bool;
+    /// Returns true if containers of the service accept connections, and no other tasks.
+    fn has_only_containers(&self, service: ServiceId) -> bool;
 }
 
 /// Tasks in shims, which receive connections as file descriptors.
@@ -70,6 +73,10 @@ impl Backends for Shims {
 
     fn accepts_flow(&self, opening: &Opening, task: SocketAddr) -> bool {
         self.0.accepts_flow(opening.service, task)
+    }
+
+    fn has_only_containers(&self, service: ServiceId) -> bool {
+        self.0.has_only_containers(service)
     }
 }
 

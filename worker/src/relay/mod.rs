@@ -5,18 +5,21 @@
 //!                                  Opening >  < Answer, then bytes (`copy`)
 //! ```
 //! Owns: the protocol of a stream, the number of relayed connections, and the list of nodes that
-//! recently did not respond. Unused connections between nodes are closed (`uses`).
+//! recently did not respond. Unused connections between nodes are closed (`uses`). Published
+//! connections to containers leave the daemons where they can (`bypass`).
 //! Invariants: none of the client's bytes are sent before the other node has answered `Taken`, so
 //! after any other answer, or none in time, the connection can be offered elsewhere. Memory for
 //! relayed connections is limited to a share of the machine's.
 //! Never: chooses a node or a task.
 
+mod bypass;
 mod copy;
 mod flow;
 mod local;
 mod pool;
 mod uses;
 
+pub use bypass::{Carrier, Delivery};
 pub use copy::copy_both_ways;
 pub use flow::{Flow, Path};
 pub use local::{Backends, Shims};
@@ -24,6 +27,7 @@ pub use uses::Permit;
 
 use crate::routes::Routes;
 use async_trait::async_trait;
+use bypass::Ways;
 use pool::Pool;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -64,6 +68,7 @@ pub struct Relay {
     routes: Routes,
     pool: Arc<Pool>,
     backends: Box<dyn Backends>,
+    ways: Ways,
     permits: Arc<Semaphore>,
     unresponsive: Mutex<BTreeMap<NodeId, Instant>>,
     /// Connections of other nodes that this node's tasks have taken.
@@ -88,6 +93,8 @@ pub struct Counters {
 pub enum RelayOutcome {
     Taken(RelayedConnection),
     Refused(HandoverOutcome),
+    /// The node asks for the bypass, which the opening has offered.
+    Bypass,
     /// No answer in time: the node is now asked last.
     NoResponse,
 }
@@ -135,6 +142,7 @@ impl Relay {
             routes,
             pool,
             backends,
+            ways: Ways::default(),
             permits,
             unresponsive: Mutex::default(),
             open: watch::Sender::default(),
@@ -190,17 +198,20 @@ impl Relay {
         }
     }
 
+    /// Returns the time limit for an answer of a node.
+    fn response_limit(&self, node: NodeId) -> Duration {
+        let round_trip = self.pool.open(node).map(|open| open.connection.rtt());
+        RESPONSE_LIMIT.max(round_trip.unwrap_or_default() * ROUND_TRIPS)
+    }
+
     /// Asks another node to take a connection.
     pub async fn request(self: &Arc<Self>, node: NodeId, opening: &Opening) -> RelayOutcome {
         let Ok(permit) = self.permits.clone().try_acquire_owned() else {
             self.counters.full.fetch_add(1, Ordering::Relaxed);
             return RelayOutcome::Refused(HandoverOutcome::Full);
         };
-        let open = self.pool.open(node);
-        let mut was_open = open.is_some();
-        let limit = open.map_or(RESPONSE_LIMIT, |open| {
-            RESPONSE_LIMIT.max(open.connection.rtt() * ROUND_TRIPS)
-        });
+        let mut was_open = self.pool.open(node).is_some();
+        let limit = self.response_limit(node);
         let mut has_stream = false;
         let opened = self.open_stream(node, opening, &mut has_stream);
         let mut asked = tokio::time::timeout(limit, opened).await;
@@ -211,7 +222,7 @@ impl Relay {
             asked = tokio::time::timeout(limit, opened).await;
         }
         match asked {
-            Ok(Ok((HandoverOutcome::Taken, send, receive, path))) => {
+            Ok(Ok((answer, send, receive, path))) if answer.outcome == HandoverOutcome::Taken => {
                 self.counters.sent.fetch_add(1, Ordering::Relaxed);
                 return RelayOutcome::Taken(RelayedConnection {
                     send,
@@ -220,7 +231,8 @@ impl Relay {
                     path,
                 });
             }
-            Ok(Ok((outcome, ..))) => return RelayOutcome::Refused(outcome),
+            Ok(Ok((answer, ..))) if answer.bypass => return RelayOutcome::Bypass,
+            Ok(Ok((answer, ..))) => return RelayOutcome::Refused(answer.outcome),
             // All streams to this node are in use: it is reachable but full.
             Err(_) if was_open && !has_stream => {
                 self.counters.full.fetch_add(1, Ordering::Relaxed);
@@ -241,7 +253,7 @@ impl Relay {
         node: NodeId,
         opening: &Opening,
         has_stream: &mut bool,
-    ) -> Result<(HandoverOutcome, SendStream, RecvStream, Path), Error> {
+    ) -> Result<(Answer, SendStream, RecvStream, Path), Error> {
         let peer = self
             .routes
             .peer(node)
@@ -263,12 +275,7 @@ impl Relay {
             .next()
             .await?
             .ok_or_else(|| Error::Frame("it ended without an answer".into()))?;
-        Ok((
-            answer.outcome,
-            send.into_stream(),
-            receive.into_stream(),
-            path,
-        ))
+        Ok((answer, send.into_stream(), receive.into_stream(), path))
     }
 
     /// Accepts requests of the other node until the connection is closed.
@@ -329,6 +336,14 @@ impl Relay {
         if self.draining.load(Ordering::SeqCst) {
             return refuse(send, HandoverOutcome::None).await;
         }
+        let peer = path.connection.peer();
+        if peer.is_some_and(|peer| self.redirects(peer.node, &opening)) {
+            let answer = Answer {
+                outcome: HandoverOutcome::None,
+                bypass: true,
+            };
+            return refuse(send, answer).await;
+        }
         let socket = match self.backends.connect(&opening).await {
             Ok(Ok(socket)) => socket,
             Ok(Err(outcome)) => return refuse(send, outcome).await,
@@ -337,10 +352,7 @@ impl Relay {
                 return refuse(send, HandoverOutcome::None).await;
             }
         };
-        send.send(&Answer {
-            outcome: HandoverOutcome::Taken,
-        })
-        .await?;
+        send.send(&HandoverOutcome::Taken.into()).await?;
         self.counters.received.fetch_add(1, Ordering::Relaxed);
         copy_both_ways(socket, send.into_stream(), receive.into_stream()).await;
         Ok(())
@@ -363,10 +375,7 @@ impl Relay {
                 return refuse(send, HandoverOutcome::None).await;
             }
         };
-        send.send(&Answer {
-            outcome: HandoverOutcome::Taken,
-        })
-        .await?;
+        send.send(&HandoverOutcome::Taken.into()).await?;
         self.counters.received.fetch_add(1, Ordering::Relaxed);
         let mut flow = Flow::new(path, send.into_stream(), receive, permit);
         let mut buffer = Vec::with_capacity(MAX_DATAGRAM);
@@ -420,8 +429,8 @@ impl Drop for OpenConnection<'_> {
     }
 }
 
-async fn refuse(mut send: FrameSender<Answer>, outcome: HandoverOutcome) -> Result<(), Error> {
-    send.send(&Answer { outcome }).await?;
+async fn refuse(mut send: FrameSender<Answer>, answer: impl Into<Answer>) -> Result<(), Error> {
+    send.send(&answer.into()).await?;
     send.finish().await
 }
 

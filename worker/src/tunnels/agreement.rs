@@ -82,7 +82,7 @@ impl Tunnels {
         let agreed = agreed.unwrap_or(Err(AgreementError::Silent));
         let result = agreed.as_ref().map(|_| ()).map_err(AgreementError::failure);
         self.plan().end(&dial, result, Instant::now());
-        self.ended.notify_one();
+        self.replanned.notify_one();
         match agreed {
             Ok(mut agreed) => {
                 self.follow_size(&agreed.connection, agreed.keys).await;
@@ -90,7 +90,7 @@ impl Tunnels {
                 agreed.connection.close(Close::Done, "");
             }
             Err(error) if self.plan().failures(dial.node) == REPORTED_FAILURE => {
-                tracing::warn!(node = %dial.node, addr = %dial.addr, %error, "cannot agree on keys with a node, so its overlay networks are out of reach; retrying");
+                tracing::warn!(node = %dial.node, addr = %dial.addr, %error, "cannot agree on keys with a node, so its containers are out of reach; retrying");
             }
             Err(error) => {
                 tracing::debug!(node = %dial.node, addr = %dial.addr, %error, "cannot agree on keys with a node");
@@ -150,14 +150,14 @@ impl Tunnels {
             Err(error) => {
                 tracing::debug!(%node, %error, "a node could not agree on keys");
                 self.plan().reject(node, Instant::now());
-                self.ended.notify_one();
+                self.replanned.notify_one();
                 return connection.close(Close::Busy, &error.to_string());
             }
         };
         if let Some(member) = self.relay.routes().peer(node) {
             self.plan()
                 .accept(node, member.addr, process, Instant::now());
-            self.ended.notify_one();
+            self.replanned.notify_one();
         }
         self.follow_size(&connection, keys).await;
         let ended = async {

@@ -1,4 +1,5 @@
-//! Tunnels to the other nodes with tasks in this node's networks.
+//! Tunnels to the other nodes with tasks in this node's networks, or with published connections from
+//! or to it.
 //!
 //! ```text
 //!   networks, members, net shim ──> Plan ──due──> agreement: Offer, Answer, Confirm ──keys──> Overlay
@@ -15,15 +16,20 @@ mod plan;
 
 pub use agreement::Server;
 
-use crate::relay::Relay;
+use crate::relay::{Carrier, Relay};
+use async_trait::async_trait;
 use plan::Plan;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
+use std::os::fd::BorrowedFd;
 use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use wsw_api::NodeId;
+use wsw_api::relay::Opening;
+use wsw_api::shim::HandoverOutcome;
 use wsw_net::Endpoint;
 use wsw_runtime::Overlay;
 
@@ -33,8 +39,8 @@ pub struct Tunnels {
     relay: Arc<Relay>,
     overlay: Arc<dyn Overlay>,
     plan: Mutex<Plan>,
-    /// Wakes [`Self::keep`] when a dial has ended.
-    ended: Notify,
+    /// Wakes [`Self::keep`] when the plan has changed.
+    replanned: Notify,
     /// Index of the newest keys for frames to each node. Locked while keys are added or deleted, so
     /// that none are added after a node's removal.
     current: tokio::sync::Mutex<BTreeMap<NodeId, u32>>,
@@ -54,15 +60,23 @@ impl Tunnels {
     /// that other nodes ask for.
     pub fn new(relay: Arc<Relay>, overlay: Arc<dyn Overlay>) -> Arc<Self> {
         let process = *overlay.process().borrow();
-        Arc::new(Self {
-            plan: Mutex::new(Plan::new(relay.node(), process)),
+        let mut plan = Plan::new(relay.node(), process);
+        let adopted = overlay.adopted();
+        plan.adopt(adopted.nodes);
+        for node in adopted.bypassed {
+            plan.require(node);
+        }
+        let tunnels = Arc::new(Self {
+            plan: Mutex::new(plan),
             relay,
             overlay,
-            ended: Notify::new(),
+            replanned: Notify::new(),
             current: tokio::sync::Mutex::default(),
             // The net shim may still have keys of an earlier daemon process.
             next_index: AtomicU32::new(rand::random()),
-        })
+        });
+        tunnels.relay.set_carrier(Arc::<Self>::downgrade(&tunnels));
+        tunnels
     }
 
     /// Returns the id of this node.
@@ -108,7 +122,7 @@ impl Tunnels {
                 () = changed(&mut wanted) => {}
                 () = changed(&mut members) => {}
                 () = changed(&mut process) => {}
-                () = self.ended.notified() => {}
+                () = self.replanned.notified() => {}
                 () = until(next) => {}
             }
         }
@@ -118,6 +132,35 @@ impl Tunnels {
         let mut current = self.current.lock().await;
         current.remove(&node);
         self.overlay.forget(node).await;
+    }
+}
+
+#[async_trait]
+impl Carrier for Tunnels {
+    fn can_bypass(&self) -> bool {
+        self.overlay.can_bypass()
+    }
+
+    fn prepare(&self, node: NodeId) {
+        self.overlay.prepare_bypass();
+        if self.plan().require(node) {
+            self.replanned.notify_one();
+        }
+    }
+
+    fn renew(&self, node: NodeId) {
+        self.plan().renew(node, Instant::now());
+        self.replanned.notify_one();
+    }
+
+    async fn offer(
+        &self,
+        node: NodeId,
+        opening: &Opening,
+        connection: BorrowedFd<'_>,
+        limit: Duration,
+    ) -> wsw_runtime::Result<Option<HandoverOutcome>> {
+        self.overlay.bypass(node, opening, connection, limit).await
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! Owns: for each node the time of the next dial.
 //! Invariants: of two nodes, the one with the lower id dials at once; the other one only after it has
-//! waited in vain for [`PATIENCE`]. A node is dialled once at a time, and at most [`MAX_DIALS`] are.
+//! waited in vain for [`PATIENCE`], or at once, too, if a client waits. A node is dialled once at a
+//! time, and at most [`MAX_DIALS`] are.
 //! Never: reads a clock or does I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,7 +45,7 @@ pub struct Dial {
 #[derive(Debug)]
 struct Tunnel {
     addr: SocketAddr,
-    /// The node has tasks in this node's networks.
+    /// The node has tasks in this node's networks, or is required.
     is_wanted: bool,
     /// Number of the current dial.
     dial: Option<u64>,
@@ -89,6 +90,10 @@ pub struct Plan {
     /// Process of the net shim that has the keys.
     process: u64,
     tunnels: BTreeMap<NodeId, Tunnel>,
+    /// Nodes with published connections from or to this one, now or earlier.
+    required: BTreeSet<NodeId>,
+    /// Nodes to which the net shim got keys from an earlier daemon process.
+    adopted: BTreeSet<NodeId>,
     dials: u64,
 }
 
@@ -99,7 +104,27 @@ impl Plan {
             own,
             process,
             tunnels: BTreeMap::new(),
+            required: BTreeSet::new(),
+            adopted: BTreeSet::new(),
             dials: 0,
+        }
+    }
+
+    /// Notes keys of an earlier daemon process, so that they are deleted when their node is removed.
+    pub fn adopt(&mut self, nodes: impl IntoIterator<Item = NodeId>) {
+        self.adopted.extend(nodes);
+    }
+
+    /// Wants a tunnel from the next update on, for as long as the node is a member. Returns false if
+    /// that was so before.
+    pub fn require(&mut self, node: NodeId) -> bool {
+        self.required.insert(node)
+    }
+
+    /// Replaces the keys for a node that may have lost its own.
+    pub fn renew(&mut self, node: NodeId, now: Instant) {
+        if let Some(tunnel) = self.tunnels.get_mut(&node) {
+            tunnel.due = tunnel.due.min(now);
         }
     }
 
@@ -123,15 +148,26 @@ impl Plan {
         members: &BTreeMap<NodeId, PeerNode>,
         now: Instant,
     ) -> Vec<NodeId> {
-        let is_removed = |node: &NodeId| !members.contains_key(node);
-        let removed: Vec<NodeId> = self.tunnels.keys().copied().filter(is_removed).collect();
-        self.tunnels.retain(|node, _| members.contains_key(node));
+        // Without any member the leader may not have sent them yet.
+        let adopted = self.adopted.iter().filter(|_| !members.is_empty());
+        let known = self.tunnels.keys().chain(adopted).copied();
+        let removed: BTreeSet<NodeId> = known.filter(|node| !members.contains_key(node)).collect();
+        for node in &removed {
+            self.tunnels.remove(node);
+            self.required.remove(node);
+            self.adopted.remove(node);
+        }
         for (node, member) in members {
-            let is_wanted = wanted.contains(node);
+            let is_required = self.required.contains(node);
+            let is_wanted = is_required || wanted.contains(node);
             if !is_wanted && !self.tunnels.contains_key(node) {
                 continue;
             }
-            let due = now + patience(self.own, *node);
+            let due = if is_required {
+                now
+            } else {
+                now + patience(self.own, *node)
+            };
             let tunnel = self
                 .tunnels
                 .entry(*node)
@@ -146,7 +182,7 @@ impl Plan {
             }
             tunnel.is_wanted = is_wanted;
         }
-        removed
+        removed.into_iter().collect()
     }
 
     /// Begins the dials that are due, the longest overdue first.

@@ -1,23 +1,39 @@
-//! Changes that the worker passes on from the swarm: tables, other nodes and keys.
+//! Changes that the worker passes on from the swarm: tables, other nodes and keys; published
+//! connections to other nodes.
 
 use super::Router;
 use crate::error::{Error, Result};
-use crate::networks::{Overlay, ServiceDialer};
+use crate::networks::{AdoptedTunnels, Overlay, ServiceDialer};
 use crate::overlay::namespace;
 use async_trait::async_trait;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::BorrowedFd;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::watch;
 use wsw_api::NodeId;
 use wsw_api::overlay::TableChange;
-use wsw_api::overlay::shim::Command;
+use wsw_api::overlay::shim::{Answer, Command};
 use wsw_api::overlay::tunnel::{ReceiveKeys, SendKeys};
+use wsw_api::relay::Opening;
+use wsw_api::shim::HandoverOutcome;
+
+/// Time for which keys wait for a net shim that is being started.
+const CARRIER_LIMIT: Duration = Duration::from_secs(3);
 
 impl Router {
     /// Refuses keys that no process could use. None is started for them: the node may be leaving its
-    /// swarm.
-    fn check_carrier(&self) -> Result<()> {
+    /// swarm. A client may wait for those of a bypass, so they wait for a process that is coming.
+    async fn check_carrier(&self) -> Result<()> {
+        let carrying = self.carrying.notified();
+        let is_coming = {
+            let state = self.lock();
+            state.wants_bypass && state.shared_port.is_none()
+        };
+        if is_coming {
+            let _in_time = tokio::time::timeout(CARRIER_LIMIT, carrying).await;
+        }
         let is_there = self.lock().shared_port.is_some();
         let missing = || Error::Temporary("the net shim carries no packets yet".into());
         is_there.then_some(()).ok_or_else(missing)
@@ -69,13 +85,13 @@ impl Overlay for Router {
     }
 
     async fn receive(&self, keys: ReceiveKeys) -> Result<()> {
-        self.check_carrier()?;
+        self.check_carrier().await?;
         self.shim.call(Command::Receive(keys), Vec::new()).await?;
         Ok(())
     }
 
     async fn send(&self, keys: SendKeys) -> Result<()> {
-        self.check_carrier()?;
+        self.check_carrier().await?;
         self.shim.call(Command::Send(keys), Vec::new()).await?;
         Ok(())
     }
@@ -92,5 +108,45 @@ impl Overlay for Router {
 
     fn set_dialer(&self, dialer: Arc<dyn ServiceDialer>) {
         self.change(|state| state.dialer = Some(dialer));
+    }
+
+    fn adopted(&self) -> AdoptedTunnels {
+        self.lock().adopted.clone()
+    }
+
+    fn can_bypass(&self) -> bool {
+        !self.lock().lacks_bypass
+    }
+
+    fn prepare_bypass(&self) {
+        if !self.lock().wants_bypass {
+            self.change(|state| state.wants_bypass = !state.lacks_bypass);
+        }
+    }
+
+    async fn bypass(
+        &self,
+        node: NodeId,
+        opening: &Opening,
+        connection: BorrowedFd<'_>,
+        limit: Duration,
+    ) -> Result<Option<HandoverOutcome>> {
+        if self.lock().shared_port.is_none() {
+            return Ok(None);
+        }
+        let Ok(connection) = connection.try_clone_to_owned() else {
+            // No descriptor is left.
+            return Ok(Some(HandoverOutcome::Full));
+        };
+        let command = Command::Bypass {
+            node,
+            opening: opening.clone(),
+            limit_ms: u64::try_from(limit.as_millis()).unwrap_or(u64::MAX),
+        };
+        match self.shim.call(command, vec![connection]).await {
+            Ok(Answer::Bypassed(outcome)) => Ok(outcome),
+            Ok(_) | Err(Error::Refused(_)) => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 }

@@ -20,7 +20,7 @@ fn keys() -> ReceiveKeys {
 
 /// Router of a daemon that adopted this net shim, which shares its port.
 async fn adopted(shim: &Shim, folder: &Path, addr: SocketAddr) -> Arc<Router> {
-    std::fs::write(folder.join(sync::PORT_FILE), format!("{OWN} {addr}")).unwrap();
+    std::fs::write(folder.join(shim_record::PORT_FILE), format!("{OWN} {addr}")).unwrap();
     let client = shim.client();
     client.adopt().await.unwrap();
     let state = ShimState {

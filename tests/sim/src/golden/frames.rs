@@ -187,6 +187,7 @@ pub(super) fn others() -> Vec<Form> {
         client: address("[fe80::1]:4000"),
         hit: address("10.0.0.1:80"),
         task: None,
+        may_bypass: false,
     };
     vec![
         form(How::Named, "join.request", &join),
@@ -264,9 +265,7 @@ pub(super) fn others() -> Vec<Form> {
         form(
             How::Named,
             "relay.answer",
-            &Answer {
-                outcome: HandoverOutcome::None,
-            },
+            &Answer::from(HandoverOutcome::None),
         ),
         form(
             How::Named,

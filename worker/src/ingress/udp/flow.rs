@@ -245,10 +245,11 @@ impl Flow {
             client,
             hit,
             task: None,
+            may_bypass: false,
         };
         match relay.request(node, &opening).await {
             RelayOutcome::Taken(relayed) => Some(TaskConnection::Remote(relayed.into_flow())),
-            RelayOutcome::Refused(_) | RelayOutcome::NoResponse => None,
+            RelayOutcome::Refused(_) | RelayOutcome::Bypass | RelayOutcome::NoResponse => None,
         }
     }
 

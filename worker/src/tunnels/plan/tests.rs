@@ -212,3 +212,30 @@ fn rejected_dials_are_answered_by_an_own_one() {
     case.plan.reject(id(1), case.start);
     assert_eq!(case.next(), Some(FIRST_PAUSE));
 }
+
+#[test]
+fn required_node_is_dialled_at_once_whatever_its_id() {
+    let mut case = Case::new([]);
+    case.members = members([1, 2]);
+    assert!(case.plan.require(id(1)) && !case.plan.require(id(1)));
+    case.update(Duration::ZERO);
+    let dials = case.plan.begin(case.start);
+    assert_eq!(dials.iter().map(|it| it.node).collect::<Vec<_>>(), [id(1)]);
+    case.plan.end(&dials[0], Ok(()), case.start);
+    case.update(Duration::ZERO);
+    assert_eq!(case.plan.next(), Some(case.start + RENEWAL + PATIENCE));
+    case.plan.renew(id(1), case.start);
+    assert_eq!(case.plan.begin(case.start).len(), 1);
+}
+
+#[test]
+fn adopted_keys_are_deleted_when_their_node_is_removed() {
+    let mut case = Case::new([]);
+    case.plan.adopt([id(1), id(2)]);
+    assert_eq!(case.update(Duration::ZERO), [], "members are not known yet");
+    case.members = members([2, 3]);
+    assert_eq!(case.update(Duration::ZERO), [id(1)]);
+    assert_eq!(case.plan.next(), None);
+    case.members = members([3]);
+    assert_eq!(case.update(Duration::ZERO), [id(2)]);
+}
