@@ -5,6 +5,7 @@
 
 use crate::error::{Close, Error};
 use crate::peer::Peer;
+use crate::silence::{LOOK, Silence, Traffic};
 use crate::stream::{RecvStream, SendStream};
 use bytes::Bytes;
 use quinn::SendDatagramError;
@@ -126,6 +127,24 @@ impl Connection {
     /// Waits for the end of the connection.
     pub async fn closed(&self) -> Error {
         Error::of(&self.inner.closed().await)
+    }
+
+    /// Waits until the peer has left something unacknowledged for two seconds, and closes the
+    /// connection.
+    pub async fn unanswered(&self) -> Error {
+        let mut silence = Silence::default();
+        loop {
+            let stats = self.inner.stats();
+            let traffic = Traffic {
+                asked: stats.frame_tx.stream + stats.frame_tx.ping,
+                received: stats.udp_rx.datagrams,
+            };
+            if silence.look(traffic, stats.path.rtt) {
+                self.close(Close::Done, "");
+                return Error::of(&quinn::ConnectionError::TimedOut);
+            }
+            tokio::time::sleep(LOOK).await;
+        }
     }
 
     pub(crate) fn grant(&self, streams: u32, window: u32) {

@@ -23,6 +23,7 @@ mod port;
 mod protocol;
 mod provider;
 mod shared_port;
+mod silence;
 mod stream;
 mod timeless;
 mod tls;

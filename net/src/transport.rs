@@ -6,8 +6,8 @@ use crate::credentials::Credentials;
 use crate::error::Error;
 use crate::protocol::{Protocol, STREAM_WINDOW};
 use quinn::{
-    ConnectionId, ConnectionIdGenerator, EndpointConfig, IdleTimeout, MtuDiscoveryConfig,
-    TransportConfig, VarInt,
+    AckFrequencyConfig, ConnectionId, ConnectionIdGenerator, EndpointConfig, IdleTimeout,
+    MtuDiscoveryConfig, TransportConfig, VarInt,
 };
 use ring::rand::{SecureRandom, SystemRandom};
 use socket2::{Domain, Socket, Type};
@@ -17,12 +17,14 @@ use std::time::Duration;
 
 /// Interval of keep-alive packets on a quiet connection, from the side that has dialled.
 const KEEP_ALIVE: Duration = Duration::from_millis(500);
-/// The same for the other side. Each received packet restarts it, so this side only confirms the
-/// packets of the first one, unless they are lost.
-const ACCEPTED_KEEP_ALIVE: Duration = Duration::from_millis(800);
 /// Time without any packet after which a connection is dead. Connecting again is faster than
 /// waiting for probes, whose interval grows.
 const IDLE: Duration = Duration::from_millis(2_500);
+/// Keep-alive interval of a session. The leader has one with each node, so heartbeats set their pace,
+/// and [`crate::Connection::unanswered`] finds a dead one.
+const SESSION_KEEP_ALIVE: Duration = Duration::from_secs(6);
+/// [`IDLE`] of a session, and the longest time that a dialling side can choose.
+const SESSION_IDLE: Duration = Duration::from_secs(20);
 /// Initial estimate of the round-trip time, above any LAN's. A lost first packet is resent after
 /// three times this value instead of a second.
 const INITIAL_RTT: Duration = Duration::from_millis(50);
@@ -41,11 +43,12 @@ const SOCKET_BUFFER: usize = 2 << 20;
 /// Length of connection ids: long enough for random ids to be unique.
 const ID_BYTES: usize = 8;
 
-/// Settings of incoming connections. They allow no streams until the protocol is known.
+/// Settings of incoming connections. They allow no streams until the protocol is known. The shorter
+/// idle timeout of both sides applies.
 pub(crate) fn accepting() -> TransportConfig {
     let mut config = common();
     config
-        .keep_alive_interval(Some(ACCEPTED_KEEP_ALIVE))
+        .max_idle_timeout(IdleTimeout::try_from(SESSION_IDLE).ok())
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
         .receive_window(VarInt::from_u32(FIRST_WINDOW));
     config
@@ -53,10 +56,22 @@ pub(crate) fn accepting() -> TransportConfig {
 
 /// Settings of outgoing connections. The peer may not open streams until they are allowed.
 pub(crate) fn dialling(protocol: Protocol) -> TransportConfig {
+    let (keep_alive, idle) = match protocol {
+        Protocol::Session => (SESSION_KEEP_ALIVE, SESSION_IDLE),
+        _ => (KEEP_ALIVE, IDLE),
+    };
     let mut config = common();
     config
+        .keep_alive_interval(Some(keep_alive))
+        .max_idle_timeout(IdleTimeout::try_from(idle).ok())
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
         .receive_window(VarInt::from_u32(4 * BLOB_WINDOW));
+    if protocol == Protocol::Session {
+        // The leader acknowledges a heartbeat while it is awake, not with a timer of its own.
+        let mut at_once = AckFrequencyConfig::default();
+        at_once.ack_eliciting_threshold(VarInt::from_u32(0));
+        config.ack_frequency_config(Some(at_once));
+    }
     if protocol == Protocol::Blob {
         config.stream_receive_window(VarInt::from_u32(BLOB_WINDOW));
     }
@@ -66,8 +81,6 @@ pub(crate) fn dialling(protocol: Protocol) -> TransportConfig {
 fn common() -> TransportConfig {
     let mut config = TransportConfig::default();
     config
-        .keep_alive_interval(Some(KEEP_ALIVE))
-        .max_idle_timeout(IdleTimeout::try_from(IDLE).ok())
         .initial_rtt(INITIAL_RTT)
         .max_concurrent_uni_streams(VarInt::from_u32(0))
         .stream_receive_window(VarInt::from_u32(STREAM_WINDOW))

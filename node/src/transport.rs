@@ -102,7 +102,11 @@ impl SessionStream for QuicSession {
         to_worker: mpsc::Sender<ManagerFrame>,
     ) -> Error {
         let receive = FrameReceiver::new(self.receive, MAX_MANAGER_FRAME);
-        match carry(self.send, receive, from_worker, to_worker).await {
+        let end = tokio::select! {
+            end = carry(self.send, receive, from_worker, to_worker) => end,
+            error = self.connection.unanswered() => return error,
+        };
+        match end {
             TransferEnd::Local => Error::Lost("the worker ended it".into()),
             // The manager has sent the reason in a frame, or closes the connection with it.
             TransferEnd::Remote => tokio::time::timeout(REASON, self.connection.closed())

@@ -314,16 +314,10 @@ fn count_rows(changes: &[Change]) -> usize {
     changes.iter().map(rows).sum()
 }
 
-/// Returns the heartbeat settings of the cluster.
+/// Returns the timing of heartbeats for the cluster's setting and size.
 fn heartbeat(store: &Store) -> Heartbeat {
-    let period = store
-        .cluster()
-        .map(|cluster| cluster.spec.heartbeat_period)
-        .filter(|period| *period != 0);
-    period.map_or_else(Heartbeat::default, |period| Heartbeat {
-        period,
-        ..Heartbeat::default()
-    })
+    let setting = store.cluster().map(|it| it.spec.heartbeat_period);
+    Heartbeat::new(setting.unwrap_or_default(), store.node_count())
 }
 
 /// Returns the change that updates this manager's address in the state, if it differs.

@@ -136,10 +136,8 @@ impl<RT: AsyncRuntime> Leader<'_, RT> {
         let (store, touched) = (self.view.store(), self.view.take_touched());
         self.agenda.touch(&touched);
         self.workers.touched(&store, &touched);
-        if touched.cluster {
-            self.workers
-                .set_heartbeat(super::heartbeat(&store), self.clock.now());
-        }
+        self.workers
+            .set_heartbeat(super::heartbeat(&store), self.clock.now());
     }
 
     /// Returns the writes of a refused entry to their senders, who send them again, and queues

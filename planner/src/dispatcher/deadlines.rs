@@ -106,13 +106,13 @@ impl Deadlines {
             self.postpone(late.saturating_add(heartbeat.period));
             return Vec::new();
         }
-        let after_one_period = heartbeat.timeout().saturating_sub(heartbeat.period);
+        let after_one_period = heartbeat.timeout.saturating_sub(heartbeat.period);
         let is_common = self.has_common_cause(now.after(after_one_period), nodes);
         let mut verdicts = Vec::new();
         while let Some(&(at, node)) = self.queue.first().filter(|(at, _)| *at <= now) {
             self.queue.remove(&(at, node));
             verdicts.push(if is_common {
-                self.suspect(node, now.after(heartbeat.timeout()))
+                self.suspect(node, now.after(heartbeat.timeout))
             } else {
                 self.down(node)
             });
@@ -195,7 +195,7 @@ mod tests {
                 let turns = (0..NODES / STEPS_OF_HEARTBEAT)
                     .map(|round| round * STEPS_OF_HEARTBEAT + step % STEPS_OF_HEARTBEAT);
                 for number in turns.filter(|number| !is_silent(*number, step * STEP)) {
-                    let at = self.now.after(heartbeat.timeout());
+                    let at = self.now.after(heartbeat.timeout);
                     self.deadlines.set(node_id(number), at, Reason::Silent);
                 }
                 let nodes = usize::try_from(NODES).unwrap();

@@ -18,6 +18,7 @@ mod dependencies;
 mod encoded;
 mod endpoints;
 mod frames;
+mod heartbeat;
 mod networks;
 mod node_changes;
 mod rows;
@@ -27,6 +28,8 @@ mod touched;
 
 #[cfg(test)]
 mod tests;
+
+pub use heartbeat::Heartbeat;
 
 use crate::control::Mint;
 use crate::store::Store;
@@ -62,30 +65,6 @@ const RETURN_OF_NODE: Nanos = 4 * MILLISECOND;
 const MAX_STATUS_TEXT: usize = 1_024;
 /// Time of an event that is not expected.
 const NEVER: Time = Time(u64::MAX);
-
-/// Timing of heartbeats.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Heartbeat {
-    /// Maximum interval between two frames of a worker (ours send twice as often).
-    pub period: Nanos,
-    /// Number of silent periods after which a node is down.
-    pub grace: u32,
-}
-
-impl Default for Heartbeat {
-    fn default() -> Self {
-        Self {
-            period: SECOND,
-            grace: 3,
-        }
-    }
-}
-
-impl Heartbeat {
-    fn timeout(&self) -> Nanos {
-        self.period.saturating_mul(u64::from(self.grace))
-    }
-}
 
 /// Answer to a worker's `Hello`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -147,13 +126,13 @@ impl Sessions {
         }
     }
 
-    /// Applies a change of the cluster's setting. Returns whether the workers must be notified;
+    /// Applies a change of the cluster's setting or size. Returns whether the workers must be notified;
     /// none is down for having kept the old interval.
     pub fn set_heartbeat(&mut self, heartbeat: Heartbeat, now: Time) -> bool {
         if heartbeat == self.heartbeat {
             return false;
         }
-        let patience = self.heartbeat.timeout().max(heartbeat.timeout());
+        let patience = self.heartbeat.timeout.max(heartbeat.timeout);
         self.heartbeat = heartbeat;
         for node in self.live.keys() {
             self.deadlines
@@ -220,7 +199,7 @@ impl Sessions {
         self.live.insert(node, Session { id: session, sent });
         self.unsent.insert(node);
         self.deadlines
-            .set(node, now.after(self.heartbeat.timeout()), Reason::Silent);
+            .set(node, now.after(self.heartbeat.timeout), Reason::Silent);
         let mut changes = vec![Change::NodeSession { id: node, session }];
         if known.description != *description {
             changes.push(Change::NodeDescription {
@@ -279,7 +258,7 @@ impl Sessions {
             )));
         }
         self.deadlines
-            .set(node, now.after(self.heartbeat.timeout()), Reason::Silent);
+            .set(node, now.after(self.heartbeat.timeout), Reason::Silent);
         let mut received = Effects::default();
         let known = view.node(&node);
         if let Some(known) = known.filter(|known| known.status.state == NodeState::Unknown) {
@@ -358,7 +337,7 @@ impl Sessions {
             Goodbye::Restarting => {
                 self.deadlines.set(
                     node,
-                    now.after(RESTART_GRACE.max(self.heartbeat.timeout())),
+                    now.after(RESTART_GRACE.max(self.heartbeat.timeout)),
                     Reason::Restarting,
                 );
                 (NodeState::Unknown, "node is restarting")
@@ -398,7 +377,7 @@ impl Sessions {
     /// Time that a node has to begin its session. The pauses between its attempts do not depend on the
     /// heartbeat.
     fn patience(&self, view: &Store) -> Nanos {
-        let usual = self.heartbeat.timeout().saturating_mul(2);
+        let usual = self.heartbeat.timeout.saturating_mul(2);
         let usual = usual.saturating_add(2 * SECOND).max(RESTART_GRACE);
         let further = view.node_count().saturating_sub(FEW_NODES);
         let further = u64::try_from(further).unwrap_or(u64::MAX);

@@ -326,10 +326,7 @@ fn new_heartbeat_period_tolerates_the_old_one() {
     let mut desk = Desk::new(1);
     let session = desk.hello(1);
     let (store, start) = (desk.world.store.clone(), desk.world.now);
-    let slow = Heartbeat {
-        period: 5 * SECOND,
-        ..Heartbeat::default()
-    };
+    let slow = Heartbeat::new(5 * SECOND, 1);
     assert!(desk.sessions.set_heartbeat(slow, start));
     assert!(!desk.sessions.set_heartbeat(slow, start), "once is enough");
     assert_eq!(desk.sessions.next_wake(), Some(start.after(15 * SECOND)));
