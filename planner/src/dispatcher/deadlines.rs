@@ -102,12 +102,12 @@ impl Deadlines {
             return Vec::new();
         };
         let late = now.since(first);
-        if late > heartbeat.period {
+        if late > heartbeat.overdue {
             self.postpone(late.saturating_add(heartbeat.period));
             return Vec::new();
         }
-        let after_one_period = heartbeat.timeout.saturating_sub(heartbeat.period);
-        let is_common = self.has_common_cause(now.after(after_one_period), nodes);
+        let left_when_overdue = heartbeat.timeout.saturating_sub(heartbeat.overdue);
+        let is_common = self.has_common_cause(now.after(left_when_overdue), nodes);
         let mut verdicts = Vec::new();
         while let Some(&(at, node)) = self.queue.first().filter(|(at, _)| *at <= now) {
             self.queue.remove(&(at, node));

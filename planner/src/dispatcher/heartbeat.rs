@@ -23,6 +23,8 @@ const RETURN: Nanos = 2_500 * MILLISECOND;
 pub struct Heartbeat {
     /// Twice the time between two heartbeats of a worker.
     pub period: Nanos,
+    /// Silence after which a node is late. Many late nodes are a sign of overload.
+    pub overdue: Nanos,
     /// Silence after which a node is down.
     pub timeout: Nanos,
 }
@@ -43,6 +45,7 @@ impl Heartbeat {
         };
         let usual = Self {
             period: setting,
+            overdue: setting,
             timeout: setting.saturating_mul(SILENT_PERIODS),
         };
         let seconds = u64::try_from(nodes.div_ceil(NODES_PER_SECOND)).unwrap_or(u64::MAX);
@@ -54,6 +57,7 @@ impl Heartbeat {
         let least = (interval * MISSED).max(interval + RETURN);
         Self {
             period,
+            overdue: interval + setting / 4,
             timeout: usual.timeout.max(least),
         }
     }
@@ -65,18 +69,19 @@ mod tests {
 
     #[test]
     fn large_swarms_have_a_longer_period() {
-        for (setting, nodes, period, timeout) in [
-            (0, 1, 1_000, 3_000),
-            (100, 350, 100, 300),
-            (0, 351, 2_000, 3_500),
-            (0, 1_003, 3_000, 4_500),
-            (2_000, 1_003, 3_000, 6_000),
-            (5_000, 1_003, 5_000, 15_000),
-            (0, 5_000, 10_000, 15_000),
-            (0, usize::MAX, 10_000, 15_000),
+        for (setting, nodes, period, overdue, timeout) in [
+            (0, 1, 1_000, 1_000, 3_000),
+            (100, 350, 100, 100, 300),
+            (0, 351, 2_000, 1_250, 3_500),
+            (0, 1_003, 3_000, 1_750, 4_500),
+            (2_000, 1_003, 3_000, 2_000, 6_000),
+            (5_000, 1_003, 5_000, 5_000, 15_000),
+            (0, 5_000, 10_000, 5_250, 15_000),
+            (0, usize::MAX, 10_000, 5_250, 15_000),
         ] {
             let expected = Heartbeat {
                 period: period * MILLISECOND,
+                overdue: overdue * MILLISECOND,
                 timeout: timeout * MILLISECOND,
             };
             assert_eq!(Heartbeat::new(setting * MILLISECOND, nodes), expected);
