@@ -142,14 +142,27 @@ debian_architecture() { # TRIPLE
 # default one. `scripts/setup-target` writes it.
 toolchain_file() { echo "$cache/toolchain-$1"; } # TRIPLE
 
+# Prints the folder of the toolchain's own linker, lld; fails for toolchains without it, such as Debian's.
+lld_folder() {
+  local folder
+  folder=$(rustc --print sysroot)/lib/rustlib/$(host_target)/bin/gcc-ld
+  [ -d "$folder" ] && echo "$folder"
+}
+
 # Sets the environment for `cargo build --target TRIPLE` after `scripts/setup-target TRIPLE`: the
 # toolchain, the linker and the C compiler.
 target_environment() { # TRIPLE
-  local toolchain prefix name
+  local toolchain prefix name lld flags=()
   toolchain=$(cat "$(toolchain_file "$1")" 2>/dev/null) || true
   [ -z "$toolchain" ] || export RUSTUP_TOOLCHAIN=$toolchain
   prefix=$(gnu_prefix "$1") || return 0
   [ "$1" != "$(host_target)" ] || return 0
   name=${1//-/_}
   export "CARGO_TARGET_${name^^}_LINKER=$prefix-gcc" "CC_$name=$prefix-gcc" "CXX_$name=$prefix-g++" "AR_$name=$prefix-ar"
+  # GNU ld needs minutes and gigabytes for a program of this size.
+  ! lld=$(lld_folder) || flags+=("-Clink-arg=-B$lld" -Clink-arg=-fuse-ld=lld)
+  # Thumb-2 instructions, as in Debian's armhf, take a quarter less space. The compiler would warn once
+  # per crate that the option's name is not stable.
+  [[ $1 != armv7-* ]] || flags+=(-Ctarget-feature=+thumb-mode -Awarnings)
+  export "CARGO_TARGET_${name^^}_RUSTFLAGS=${flags[*]}"
 }
