@@ -96,6 +96,8 @@ transfer() {
   awk -v cpu="$(($(busy) - before))" -v s="$seconds" \
     '/receiver/ { for (i = 2; i <= NF; i++) if ($i == "Mbits/sec") rate = $(i - 1) } END { printf "%.0f %.0f\n", rate, rate * s * 100 / cpu }' <<<"$report"
 }
+# column NUMBER RESULT…: prints the median of one figure of several transfers.
+column() { printf '%s\n' "${@:2}" | cut -d ' ' -f "$1" | median; }
 
 measure_overlay() {
   local ours=() theirs=() there trip
@@ -113,7 +115,6 @@ measure_overlay() {
     ours+=("$(transfer "$there" within box 1)")
     theirs+=("$(transfer 10.79.0.2 inside 1)")
   done
-  column() { printf '%s\n' "${@:2}" | cut -d ' ' -f "$1" | median; }
   row "TCP between containers on two nodes, for each second of processor time" "1.3 × boringtun" \
     "$(awk -v o="$(column 2 "${ours[@]}")" -v t="$(column 2 "${theirs[@]}")" 'BEGIN { printf "%.2f (%d : %d Mbit)", o / t, o, t }'); $(column 1 "${ours[@]}") : $(column 1 "${theirs[@]}") Mbit/s"
   stop_servers
@@ -139,11 +140,38 @@ measure_plain() {
     ours+=("$(transfer "$there" within box 1)")
     theirs+=("$(transfer 10.80.0.2 inside 1-box)")
   done
-  column() { printf '%s\n' "${@:2}" | cut -d ' ' -f "$1" | median; }
   row "TCP between containers on two nodes, without encryption" "0.95 × the kernel's VXLAN bridge" \
     "$(awk -v o="$(column 1 "${ours[@]}")" -v t="$(column 1 "${theirs[@]}")" 'BEGIN { printf "%.2f (%d : %d Mbit/s)", o / t, o, t }'); $(column 2 "${ours[@]}") : $(column 2 "${theirs[@]}") Mbit for each second of processor time"
   stop_servers
   end_boxes
+}
+
+# Adds a transfer to `transferred`, through a port of the first node to a container on the second.
+published_transfer() {
+  swarm 1 1
+  boxes
+  at 1 service create -q --name far -p 5201:5201 --constraint "node.id==$(node_id 2)" --stop-grace-period 0s eon01/infinite >/dev/null
+  attach far 2
+  serve "/proc/${container[far-2]}/ns/net" iperf3 -s
+  until inside 1 iperf3 -c 10.78.0.1 -t 1 >/dev/null 2>&1; do sleep 0.1; done
+  transferred+=("$(transfer 10.78.0.1 inside 1)")
+  stop_servers
+  end_boxes
+}
+
+measure_published() {
+  local transferred=() ours=() earlier=() shown
+  have iperf3 || install_packages iperf3
+  for _ in 1 2 3; do
+    published_transfer
+    ours+=("${transferred[-1]}")
+    [ -n "${BEFORE:-}" ] || continue
+    wsw=$BEFORE published_transfer
+    earlier+=("${transferred[-1]}")
+  done
+  shown="$(column 1 "${ours[@]}") Mbit/s, $(column 2 "${ours[@]}") Mbit for each second of processor time"
+  [ -z "${BEFORE:-}" ] || shown+="; before: $(column 1 "${earlier[@]}") and $(column 2 "${earlier[@]}")"
+  row "TCP through a published port to a container on another node" none "$shown"
 }
 
 # Number of tasks that a container's name service knows for the service `web`.
