@@ -93,9 +93,9 @@ cargo_environment() {
   local shared=${HOME:-}/.cache/wsw-target
   if [ -z "${CARGO_TARGET_DIR:-}" ]; then
     if [ -n "${HOME:-}" ] && mkdir -p "$shared" 2>/dev/null && [ -w "$shared" ]; then
-      # The folder only grows (a build of one feature set takes about 6 GB): clear it above 14 GB.
-      if [ "$(du -s --block-size=1G "$shared" | cut -f 1)" -gt 14 ]; then
-        say "$shared is over 14 GB: starting over"
+      # The folder only grows (`make test` fills about 10 GB): clear it above 20 GB.
+      if [ "$(du -s --block-size=1G "$shared" | cut -f 1)" -gt 20 ]; then
+        say "$shared is over 20 GB: starting over"
         rm -rf "${shared:?}"/*
       fi
       CARGO_TARGET_DIR=$shared
