@@ -152,7 +152,7 @@ lld_folder() {
 # Sets the environment for `cargo build --target TRIPLE` after `scripts/setup-target TRIPLE`: the
 # toolchain, the linker and the C compiler.
 target_environment() { # TRIPLE
-  local toolchain prefix name lld flags=()
+  local toolchain prefix name lld rust_flags=()
   toolchain=$(cat "$(toolchain_file "$1")" 2>/dev/null) || true
   [ -z "$toolchain" ] || export RUSTUP_TOOLCHAIN=$toolchain
   prefix=$(gnu_prefix "$1") || return 0
@@ -160,9 +160,9 @@ target_environment() { # TRIPLE
   name=${1//-/_}
   export "CARGO_TARGET_${name^^}_LINKER=$prefix-gcc" "CC_$name=$prefix-gcc" "CXX_$name=$prefix-g++" "AR_$name=$prefix-ar"
   # GNU ld needs minutes and gigabytes for a program of this size.
-  ! lld=$(lld_folder) || flags+=("-Clink-arg=-B$lld" -Clink-arg=-fuse-ld=lld)
+  ! lld=$(lld_folder) || rust_flags+=("-Clink-arg=-B$lld" -Clink-arg=-fuse-ld=lld)
   # Thumb-2 instructions, as in Debian's armhf, take a quarter less space. The compiler would warn once
   # per crate that the option's name is not stable.
-  [[ $1 != armv7-* ]] || flags+=(-Ctarget-feature=+thumb-mode -Awarnings)
-  export "CARGO_TARGET_${name^^}_RUSTFLAGS=${flags[*]}"
+  [[ $1 != armv7-* ]] || rust_flags+=(-Ctarget-feature=+thumb-mode -Awarnings)
+  export "CARGO_TARGET_${name^^}_RUSTFLAGS=${rust_flags[*]}"
 }
