@@ -43,11 +43,13 @@ fn instances_serve_several_requests() {
     assert!(cut.is_err(), "{cut:?}");
 }
 
-/// Waits until the only place for a request is free again.
+/// Waits until the only place for a request is free again. A request that has queued for it may get
+/// it just before its own deadline, which then cuts the response.
 fn wait_for_place(port: u16) {
-    until("the place to be free", || match get(port, "/instance") {
-        (200, _) => Ok(()),
-        other => Err(format!("{other:?}")),
+    until("the place to be free", || {
+        let answer = harness::get(port, "/instance").map(|answer| answer.status);
+        let is_free = matches!(answer, Ok(200));
+        is_free.then_some(()).ok_or(format!("{answer:?}"))
     });
 }
 
