@@ -25,8 +25,6 @@ const OWN_PAGES: (&str, &str) = ("MALLOC_MMAP_THRESHOLD_", "131072");
 pub struct NodeProcess {
     /// Number of its first node.
     pub first: u32,
-    /// Number of its nodes.
-    pub count: u32,
     folder: PathBuf,
     child: Child,
     input: ChildStdin,
@@ -56,7 +54,6 @@ impl NodeProcess {
         let output = child.stdout.take().context("it has no standard output")?;
         let mut process = Self {
             first: order.first,
-            count: order.count,
             folder,
             child,
             input,
@@ -73,7 +70,7 @@ impl NodeProcess {
         sent.with_context(|| self.end_of_log())
     }
 
-    /// Waits for the next report.
+    /// Waits for the next report. Nothing is lost when the future is dropped.
     pub async fn report(&mut self) -> Result<Report> {
         match self.reports.next_line().await? {
             Some(line) => serde_json::from_str(&line).context("a report cannot be read"),

@@ -8,6 +8,7 @@ use crate::node_process::NodeProcess;
 use crate::orders::{Order, Report};
 use crate::progress::{Progress, step, within};
 use anyhow::{Result, bail};
+use futures_util::future::select_all;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -42,18 +43,7 @@ pub async fn run(bench: &mut Bench, addresses: Addresses, folder: &Path) -> Resu
         };
         bench.nodes.push(NodeProcess::start(&order).await?);
     }
-    let mut joined = 0;
-    for process in &mut bench.nodes {
-        let mut of_process = 0;
-        while of_process < process.count {
-            let Report::Joined(count) = within("nodes joined", process.report()).await? else {
-                bail!("a process of nodes reports before it has joined");
-            };
-            joined += u64::from(count.saturating_sub(of_process));
-            of_process = count;
-            progress.note(joined, nodes)?;
-        }
-    }
+    wait_joined(&mut bench.nodes, &mut progress, nodes).await?;
     wait_ready(bench, &mut progress, nodes).await?;
     let seconds = progress.elapsed().as_secs_f64();
     let after = bench.managers.usage()?;
@@ -82,6 +72,31 @@ pub async fn run(bench: &mut Bench, addresses: Addresses, folder: &Path) -> Resu
         memory,
     );
     Ok(())
+}
+
+/// Waits until the processes have reported all their nodes.
+async fn wait_joined(
+    processes: &mut [NodeProcess],
+    progress: &mut Progress,
+    nodes: u64,
+) -> Result<()> {
+    let mut counts = vec![0; processes.len()];
+    loop {
+        let joined = counts.iter().copied().map(u64::from).sum();
+        progress.note(joined, nodes)?;
+        if joined >= nodes {
+            return Ok(());
+        }
+        let reports = processes.iter_mut().map(|it| Box::pin(it.report()));
+        let first = async {
+            let (report, number, _) = select_all(reports).await;
+            Ok((report?, number))
+        };
+        let (Report::Joined(count), number) = within("nodes joined", first).await? else {
+            bail!("a process of nodes reports before it has joined");
+        };
+        counts[number] = count;
+    }
 }
 
 /// Divides the nodes among processes. The last one has a process of its own, so that it can be killed.
