@@ -99,8 +99,11 @@ transfer() {
 # column NUMBER RESULT…: prints the median of one figure of several transfers.
 column() { printf '%s\n' "${@:2}" | cut -d ' ' -f "$1" | median; }
 
+# round_trip PAUSE SERVER COMMAND…: runs ping with this prefix and prints the median of 500 times in ms.
+round_trip() { "${@:3}" busybox ping -c 500 -i "$1" "$2" | sed -n 's/.* time=\([0-9.]*\) ms.*/\1/p' | median; }
+
 measure_overlay() {
-  local ours=() theirs=() there trip
+  local ours=() theirs=() there pause
   have iperf3 || install_packages iperf3
   swarm 1 1
   boxes
@@ -117,11 +120,13 @@ measure_overlay() {
   done
   row "TCP between containers on two nodes, for each second of processor time" "1.3 × boringtun" \
     "$(awk -v o="$(column 2 "${ours[@]}")" -v t="$(column 2 "${theirs[@]}")" 'BEGIN { printf "%.2f (%d : %d Mbit)", o / t, o, t }'); $(column 1 "${ours[@]}") : $(column 1 "${theirs[@]}") Mbit/s"
-  stop_servers
 
   at 1 service create -q --name far --network bench --constraint "node.id==$(node_id 2)" --stop-grace-period 0s eon01/infinite >/dev/null
-  trip=$(within box 1 busybox ping -q -c 500 -i 0.01 "$(vip far)" | awk -F / '/round-trip/ { print $4 }')
-  row "round trip through a VIP to another node" "0.15 ms" "${trip:-no answer} ms (mean of 500)"
+  for pause in 0.0002 0.01; do
+    row "round trip through a VIP to another node, a ping every $pause s" "0.15 ms" \
+      "$(round_trip "$pause" "$(vip far)" within box 1) ms; boringtun $(round_trip "$pause" 10.79.0.2 inside 1) ms"
+  done
+  stop_servers
   end_boxes
 }
 

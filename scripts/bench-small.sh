@@ -34,7 +34,7 @@ measure_armhf() {
     create "$number"
     times+=($(($(now) - begin)))
   done
-  row "\`service create\` → running on the emulated armhf worker, whose code exists" "0.3 s" "$(spread "${durations[@]}")"
+  row "\`service create\` → running on the emulated armhf worker, whose code exists" "0.3 s" "$(spread "${times[@]}")"
   stop_worker
   stop_node
 }
