@@ -1,5 +1,5 @@
-//! Clusters of nodes with different processors: x86_64 (or that of this machine), and emulated armhf
-//! and s390x, which differ in the width of numbers and in the order of their bytes.
+//! Clusters of nodes with different processors: x86_64 (or that of this machine), and emulated
+//! armhf, arm64 and s390x, which differ in the width of numbers and in the order of their bytes.
 
 use crate::harness::{
     Cluster, Managers, Net, Node, Processor, Root, WAN, guest_path, kill_below, require, until, wat,
@@ -12,21 +12,18 @@ const PORT: u16 = 8080;
 const REPLICAS: usize = 12;
 
 /// Starts a manager with this machine's processor, and a worker of each emulated one.
-fn mixed_cluster(net: &Net) -> Cluster {
-    let armhf = Processor::Armhf.node(net, 1, &[]);
-    let s390x = Processor::S390x.node(net, 2, &[]);
+fn cluster_of(net: &Net, emulated: &[Processor]) -> Cluster {
+    let hosts = emulated.iter().zip(1..);
+    let workers = hosts.map(|(it, host)| it.node(net, host, &[])).collect();
     let manager = net.node(0, &[]);
     manager.line("swarm init").ok();
-    let cluster = Cluster {
-        manager,
-        workers: vec![armhf, s390x],
-    };
+    let cluster = Cluster { manager, workers };
     // A worker counts as down after three periods, and an emulated one is late at times.
     cluster.set_heartbeat("10s");
     for worker in &cluster.workers {
         cluster.join(worker);
     }
-    cluster.wait_states(&["ready"], 3);
+    cluster.wait_states(&["ready"], emulated.len() + 1);
     cluster
 }
 
@@ -103,7 +100,7 @@ fn refuse_threads(cluster: &Cluster) {
 fn services_spread_over_all_processors() {
     require!(Root, Processor::Armhf.runs(), Processor::S390x.runs(),);
     let net = Net::of(3);
-    let cluster = mixed_cluster(&net);
+    let cluster = cluster_of(&net, &[Processor::Armhf, Processor::S390x]);
     let ids: Vec<String> = cluster.nodes().map(Node::id).collect();
     let own = std::env::consts::ARCH;
     let shown: Vec<String> = cluster
@@ -159,6 +156,17 @@ fn services_spread_over_all_processors() {
     }
     cluster.wait_placed("hello", &remaining);
     reach_all_tasks(&net, &[0, 1]);
+}
+
+#[test]
+fn an_arm64_worker_computes_the_same() {
+    require!(Root, Processor::Arm64.runs());
+    let net = Net::of(2);
+    let cluster = cluster_of(&net, &[Processor::Arm64]);
+    assert_eq!(
+        computed(&cluster, Processor::Arm64.name()),
+        computed(&cluster, std::env::consts::ARCH)
+    );
 }
 
 #[test]

@@ -19,6 +19,8 @@ const SLOWDOWN: u32 = 4;
 pub enum Processor {
     /// 32-bit ARM with hardware floating point, without a compiler for modules.
     Armhf,
+    /// 64-bit ARM. It has the numbers of x86_64, so `make test` builds no program for it.
+    Arm64,
     /// Big-endian, 64 bits.
     S390x,
 }
@@ -28,6 +30,7 @@ impl Processor {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Armhf => "armv7l",
+            Self::Arm64 => "aarch64",
             Self::S390x => "s390x",
         }
     }
@@ -36,18 +39,23 @@ impl Processor {
     fn program(self) -> PathBuf {
         let variable = match self {
             Self::Armhf => "WSW_ARMHF",
+            Self::Arm64 => "WSW_ARM64",
             Self::S390x => "WSW_S390X",
         };
         std::env::var_os(variable).map_or_else(|| PathBuf::from(variable), PathBuf::from)
     }
 
-    /// Prerequisite of tests with this processor: the program was built (`scripts/test-architectures`,
-    /// `WSW_ARMHF`, `WSW_S390X`), and the kernel starts it, which may be impossible in a container.
+    /// Prerequisite of tests with this processor: its variable names a program, and the kernel starts
+    /// it, which may be impossible in a container.
     pub fn runs(self) -> Prerequisite<'static> {
         let mut command = Command::new(self.program());
         let status = command.arg("--version").stdout(Stdio::null()).status();
         let runs = status.is_ok_and(|status| status.success());
-        Prerequisite::Feature("emulation", runs)
+        let feature = match self {
+            Self::Arm64 => "arm64",
+            Self::Armhf | Self::S390x => "emulation",
+        };
+        Prerequisite::Feature(feature, runs)
     }
 
     /// Starts a node with this processor on a host of a test network. The calling test's time limits
