@@ -7,7 +7,7 @@
 //! after the other, and not while others of them return.
 
 use super::Heartbeat;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use wsw_api::id::NodeId;
 use wsw_api::object::NodeState;
 use wsw_api::time::{MILLISECOND, Nanos, SECOND, Time};
@@ -47,6 +47,11 @@ impl Reason {
 /// New state of a node, with the message of its status.
 pub(super) type Verdict = (NodeId, NodeState, &'static str);
 
+/// Returns the time before which the deadlines of late nodes end.
+fn late_before(now: Time, heartbeat: &Heartbeat) -> Time {
+    now.after(heartbeat.timeout.saturating_sub(heartbeat.overdue))
+}
+
 /// All deadlines.
 #[derive(Debug, Default)]
 pub(super) struct Deadlines {
@@ -58,9 +63,22 @@ pub(super) struct Deadlines {
     next_down: Time,
     /// End of the wait for further suspects after one has returned.
     returning_until: Time,
+    /// Times at which the last late nodes were heard again; at most [`MANY`].
+    late_returns: VecDeque<Time>,
 }
 
 impl Deadlines {
+    /// Renews the deadline of a node that has sent a frame.
+    pub(super) fn heard(&mut self, node: NodeId, now: Time, heartbeat: &Heartbeat) {
+        if let Some(&(at, Reason::Silent)) = self.by_node.get(&node)
+            && (at < late_before(now, heartbeat) || self.suspects.contains(&(at, node)))
+        {
+            self.late_returns.push_front(now);
+            self.late_returns.truncate(MANY);
+        }
+        self.set(node, now.after(heartbeat.timeout), Reason::Silent);
+    }
+
     pub(super) fn set(&mut self, node: NodeId, at: Time, why: Reason) {
         if let Some((old, _)) = self.by_node.insert(node, (at, why))
             && !self.queue.remove(&(old, node))
@@ -106,8 +124,7 @@ impl Deadlines {
             self.postpone(late.saturating_add(heartbeat.period));
             return Vec::new();
         }
-        let left_when_overdue = heartbeat.timeout.saturating_sub(heartbeat.overdue);
-        let is_common = self.has_common_cause(now.after(left_when_overdue), nodes);
+        let is_common = self.has_common_cause(now, heartbeat, nodes);
         let mut verdicts = Vec::new();
         while let Some(&(at, node)) = self.queue.first().filter(|(at, _)| *at <= now) {
             self.queue.remove(&(at, node));
@@ -124,11 +141,14 @@ impl Deadlines {
         verdicts
     }
 
-    /// True if many nodes are suspects, or have missed a heartbeat: their deadlines end before `soon`.
-    /// Nodes that one cause has silenced are not due at the same moment.
-    fn has_common_cause(&self, soon: Time, nodes: usize) -> bool {
-        let due = self.queue.iter().take_while(|(at, _)| *at < soon);
-        let silent = self.suspects.len() + due.take(MANY).count();
+    /// True if many nodes are suspects, are late, or were late a moment ago. Nodes that one cause has
+    /// silenced are neither due nor back at the same moment.
+    fn has_common_cause(&self, now: Time, heartbeat: &Heartbeat, nodes: usize) -> bool {
+        let soon = late_before(now, heartbeat);
+        let late = self.queue.iter().take_while(|(at, _)| *at < soon);
+        let returns = self.late_returns.iter();
+        let back = returns.take_while(|at| now.since(**at) < heartbeat.overdue);
+        let silent = self.suspects.len() + late.take(MANY).count() + back.count();
         silent >= MANY || (silent >= FEW && silent * 3 > nodes)
     }
 
@@ -195,8 +215,7 @@ mod tests {
                 let turns = (0..NODES / STEPS_OF_HEARTBEAT)
                     .map(|round| round * STEPS_OF_HEARTBEAT + step % STEPS_OF_HEARTBEAT);
                 for number in turns.filter(|number| !is_silent(*number, step * STEP)) {
-                    let at = self.now.after(heartbeat.timeout);
-                    self.deadlines.set(node_id(number), at, Reason::Silent);
+                    self.deadlines.heard(node_id(number), self.now, &heartbeat);
                 }
                 let nodes = usize::try_from(NODES).unwrap();
                 for (node, state, _) in self.deadlines.judge(self.now, &heartbeat, nodes) {
@@ -237,6 +256,17 @@ mod tests {
         // A single failure afterwards is found as fast as ever.
         swarm.run(3 * SECOND, |number, _| number == 7);
         assert_eq!(swarm.down.len(), 1);
+    }
+
+    #[test]
+    fn the_last_node_of_a_stall_stays() {
+        let mut swarm = Swarm::new();
+        // 200 nodes stall. All are back before their deadlines, except for node 0.
+        swarm.run(10 * SECOND, |number, since| {
+            let stall = if number == 0 { 4_000 } else { 1_800 };
+            number < 200 && since < stall * MILLISECOND
+        });
+        assert_eq!(swarm.down, []);
     }
 
     #[test]

@@ -198,8 +198,7 @@ impl Sessions {
         let sent = AssignmentSet::new(boot, reads_shared);
         self.live.insert(node, Session { id: session, sent });
         self.unsent.insert(node);
-        self.deadlines
-            .set(node, now.after(self.heartbeat.timeout), Reason::Silent);
+        self.deadlines.heard(node, now, &self.heartbeat);
         let mut changes = vec![Change::NodeSession { id: node, session }];
         if known.description != *description {
             changes.push(Change::NodeDescription {
@@ -257,8 +256,7 @@ impl Sessions {
                 "session {session} of node {node} is over; begin a new one"
             )));
         }
-        self.deadlines
-            .set(node, now.after(self.heartbeat.timeout), Reason::Silent);
+        self.deadlines.heard(node, now, &self.heartbeat);
         let mut received = Effects::default();
         let known = view.node(&node);
         if let Some(known) = known.filter(|known| known.status.state == NodeState::Unknown) {
