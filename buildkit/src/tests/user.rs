@@ -254,6 +254,8 @@ async fn answer(files: &[File], target: &RequestLog, request: Request<Incoming>)
 async fn receive(mut messages: Messages, answers: mpsc::Sender<Bytes>, target: RequestLog) {
     let mut files = Vec::new();
     let mut archive = Vec::new();
+    // The list and the requested files, until each has ended.
+    let mut awaited = 1;
     // An archive's pieces have their content in the field of a packet's kind, but as bytes.
     while let Some(content) = messages.next_bytes().await.unwrap() {
         if let Ok(Piece { data }) = Piece::decode(content.clone())
@@ -272,9 +274,13 @@ async fn receive(mut messages: Messages, answers: mpsc::Sender<Bytes>, target: R
                 };
                 files.push(stat.path + &link);
                 let id = files.len() as u32 - 1;
+                awaited += usize::from(is_file);
                 is_file.then_some((Packet::REQUEST, id))
             }
-            (Packet::DATA, _) if packet.data.is_empty() => Some((Packet::FINISH, 0)),
+            (Packet::STAT | Packet::DATA, _) if packet.data.is_empty() => {
+                awaited -= 1;
+                (awaited == 0).then_some((Packet::FINISH, 0))
+            }
             (Packet::DATA, _) => {
                 let content = String::from_utf8(packet.data.to_vec()).unwrap();
                 files[packet.id as usize] += &format!(" = {content}");
