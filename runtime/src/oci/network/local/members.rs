@@ -1,27 +1,23 @@
-//! Containers in the node's own networks: connecting, disconnecting, names and links.
+//! Containers in the node's own networks: connecting, disconnecting and renaming.
 //!
-//! Owns: what follows from a change: the container's default route, its `hosts`, the rows of the name
-//! service, and the `hosts` of containers with a link to it.
+//! Owns: the container's default route, and the order of the steps that follow from a change.
 //! Invariant: a container's record is written after its links are made, and a later daemon process
 //! finds all of them in it.
 
 use super::container::{self, BridgeMember, ContainerRecord, Member};
-use super::{LocalNetworks, Place, State, failed, links, refused, variables};
+use super::{LocalNetworks, Place, failed, links, refused, variables};
 use crate::error::{Error, Result};
-use crate::oci::bundle::etc_files;
-use crate::overlay::{LocalContainer, LocalRows};
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use wsw_api::network::mac;
-use wsw_api::overlay::{Attachment, ServiceRow, TaskRow};
+use wsw_api::overlay::Attachment;
 use wsw_api::standalone::{DEFAULT_BRIDGE, Endpoint, LocalNetwork};
-use wsw_api::{NetworkId, NodeId, ServiceId, TaskId};
+use wsw_api::{NetworkId, TaskId};
 
 /// Link that leads a container's packets to other machines.
-struct WayOut {
+pub(super) struct WayOut {
     position: u32,
     address: Ipv4Addr,
     gateway: Ipv4Addr,
@@ -240,41 +236,7 @@ impl LocalNetworks {
         Ok(all)
     }
 
-    /// Brings the container's `hosts` up to date. Called once its files exist; later changes do it
-    /// themselves. Blocking.
-    pub(crate) fn refresh(&self, task: TaskId) -> Result<()> {
-        // Another container that joins or leaves now changes the same file.
-        let _changing = self.change();
-        self.write_hosts(task)
-    }
-
-    fn write_hosts(&self, task: TaskId) -> Result<()> {
-        let overlay = self.router.attachments(task);
-        let (bundle, old, new) = {
-            let state = self.lock();
-            let Some(place) = state.containers.get(&task) else {
-                return Ok(());
-            };
-            let mut lines = place.joined.own_lines();
-            // A container that was started in overlay networks has their lines already.
-            let joined_later = overlay.iter().filter(|_| place.joined.is_standalone);
-            lines.extend(joined_later.map(|own| place.joined.own_line(own.address)));
-            lines.extend(link_lines(&state, &place.joined));
-            (place.bundle.clone(), place.joined.lines.clone(), lines)
-        };
-        container::replace_lines(&bundle, &old, &new)?;
-        let joined = {
-            let mut state = self.lock();
-            let Some(place) = state.containers.get_mut(&task) else {
-                return Ok(());
-            };
-            place.joined.lines = new;
-            place.joined.clone()
-        };
-        joined.write(&bundle)
-    }
-
-    fn place(&self, task: TaskId) -> Result<Place> {
+    pub(super) fn place(&self, task: TaskId) -> Result<Place> {
         let place = self.lock().containers.get(&task).cloned();
         place.ok_or_else(|| Error::Conflict("the container is not running".into()))
     }
@@ -343,22 +305,8 @@ impl LocalNetworks {
         Ok(())
     }
 
-    /// Changes the files of a running container after its places have changed.
-    pub(crate) fn refresh_running(&self, task: TaskId) -> Result<()> {
-        self.refresh(task)?;
-        let place = self.place(task)?;
-        let has_links = self.router.has_links(task);
-        // Containers that were started in overlay networks ask the name service anyway.
-        if place.joined.has_overlay && has_links {
-            return Ok(());
-        }
-        let has_names = has_links || !place.joined.members.is_empty();
-        let settings = etc_files::resolver_settings(&place.joined.dns, has_names);
-        container::replace_resolver(&place.bundle, &settings)
-    }
-
     /// Chooses the link to other machines as Docker does: by priority, then by the network's name.
-    fn way_out(&self, task: TaskId) -> Option<WayOut> {
+    pub(super) fn way_out(&self, task: TaskId) -> Option<WayOut> {
         let state = self.lock();
         let joined = &state.containers.get(&task)?.joined;
         let members = joined.members.iter().filter_map(|member| {
@@ -384,119 +332,4 @@ impl LocalNetworks {
         let (_, way) = all.min_by(|(one, _), (other, _)| one.cmp(other))?;
         Some(way)
     }
-
-    /// Name service of a container; none without a network that has names.
-    fn resolver(&self, task: TaskId) -> Option<LocalContainer> {
-        let has_way_out = self.way_out(task).is_some();
-        let state = self.lock();
-        let place = state.containers.get(&task)?;
-        let joined = &place.joined;
-        let networks: Vec<NetworkId> = joined.members.iter().map(|member| member.network).collect();
-        let servers = if has_way_out || !joined.is_standalone {
-            etc_files::forwarders(&joined.dns)
-        } else {
-            Vec::new()
-        };
-        (!networks.is_empty()).then(|| LocalContainer {
-            networks,
-            servers,
-            namespace: place.namespace.clone(),
-        })
-    }
-
-    /// Tells the name service of the containers in these networks.
-    fn publish(&self, networks: impl IntoIterator<Item = NetworkId>) {
-        let networks: BTreeSet<NetworkId> = networks.into_iter().collect();
-        for id in networks {
-            let rows = rows(&self.lock(), id);
-            self.router.put_local(id, rows);
-        }
-    }
-
-    /// Updates the `hosts` of all containers with links: addresses may have changed.
-    fn relink(&self) {
-        let linked: Vec<TaskId> = {
-            let state = self.lock();
-            let all = state.containers.iter();
-            // Without lines its files do not exist yet.
-            let has_files = |place: &Place| !place.joined.lines.is_empty();
-            all.filter(|(_, place)| !place.joined.links.is_empty() && has_files(place))
-                .map(|(task, _)| *task)
-                .collect()
-        };
-        for task in linked {
-            if let Err(error) = self.write_hosts(task) {
-                tracing::warn!(%task, %error, "cannot update the links of a container");
-            }
-        }
-    }
-}
-
-/// Rows of a network; none without containers.
-pub(super) fn rows(state: &State, id: NetworkId) -> Option<LocalRows> {
-    let network = state.networks.get(&id)?;
-    let (mut services, mut tasks) = (Vec::new(), Vec::new());
-    for (task, place) in &state.containers {
-        let mut members = place.joined.members.iter();
-        let Some(member) = members.find(|member| member.network == id) else {
-            continue;
-        };
-        let names = place.joined.names(*task, member);
-        // Each container is a service of its own, so that several can have the same alias.
-        let service = ServiceId::from_bytes(*task.as_bytes());
-        tasks.push(TaskRow {
-            network: id,
-            task: *task,
-            service,
-            // No node of a swarm: packets to the address never leave this node.
-            node: NodeId::from_bytes([0; 16]),
-            address: member.address,
-            name: names.first().cloned().unwrap_or_default(),
-            hostname: String::new(),
-            serving: true,
-            relayed: false,
-        });
-        services.push(ServiceRow {
-            network: id,
-            service,
-            names,
-            vip: None,
-            can_sleep: false,
-        });
-    }
-    (!tasks.is_empty()).then(|| LocalRows {
-        network: Arc::new(network.row()),
-        services,
-        tasks,
-    })
-}
-
-/// Lines of `hosts` for the running containers that this one has links to, by the addresses that it
-/// reaches.
-fn link_lines(state: &State, joined: &ContainerRecord) -> Vec<String> {
-    let line = |(target, alias): &(String, String)| {
-        let mut others = state.containers.iter();
-        let (_, other) = others.find(|(task, other)| other.joined.is(**task, target))?;
-        let other = &other.joined;
-        let is_common = |member: &&Member| {
-            let mut own = joined.members.iter();
-            own.any(|own| own.network == member.network)
-        };
-        let bridge = other.bridge.filter(|_| joined.bridge.is_some());
-        let address = other
-            .members
-            .iter()
-            .find(is_common)
-            .map(|member| member.address);
-        let address = address.or(bridge.map(|member| member.address))?;
-        Some(container::link_line(address, alias, other))
-    };
-    let mut lines = Vec::new();
-    for text in joined.links.iter().filter_map(line) {
-        // Compose repeats the links of a container in each of its networks.
-        if !lines.contains(&text) {
-            lines.push(text);
-        }
-    }
-    lines
 }

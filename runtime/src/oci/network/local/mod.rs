@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! store       <data root>/networks/<id>.json
-//! members     places of containers: connect, disconnect, names, links
+//! members     places of containers: connect, disconnect, rename
+//! names       rows of the name service   files   `hosts` and `resolv.conf`
 //! container   record of one container's places, in its bundle
 //! links       bridges and links        firewall   the way out, isolation
 //! variables   environment of containers with links to others
@@ -14,9 +15,11 @@
 //! Never: answers a name (the net shim does, see [`crate::overlay`]).
 
 mod container;
+mod files;
 mod firewall;
 mod links;
 mod members;
+mod names;
 mod store;
 mod variables;
 

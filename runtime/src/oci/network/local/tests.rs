@@ -230,7 +230,7 @@ async fn addresses_and_names_are_as_asked() {
         let taken = node.networks.connect(two, &endpoint(Some(9))).unwrap_err();
         assert_eq!(taken.to_string(), "Address already in use");
         assert_eq!(node.join(two, &endpoint(None)), Ipv4Addr::new(10, 7, 0, 2));
-        let rows = members::rows(&node.networks.lock(), network.id).unwrap();
+        let rows = names::rows(&node.networks.lock(), network.id).unwrap();
         let mut table = Table::default();
         table.apply(&wsw_api::overlay::TableChange {
             networks: vec![rows.network],
