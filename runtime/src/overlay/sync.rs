@@ -199,7 +199,7 @@ pub(super) fn write(update: &Update, retired: &RetiredFlows) -> io::Result<()> {
     if update.is_complete {
         // Takes the routes of an earlier daemon process along.
         socket.remove(STREAMS)?;
-        socket.add_bridge(STREAMS)?;
+        socket.add_bridge(STREAMS, None)?;
     }
     for (network, is_new) in &update.networks {
         if *is_new {

@@ -266,13 +266,14 @@ impl Network {
         };
         state.subnet = Some(subnet);
         if there.is_none() {
-            host.add_bridge(&self.bridge)
+            let gateway = Ipv4Addr::from(subnet.base + 1);
+            host.add_bridge(&self.bridge, Some(gateway))
                 .map_err(|e| failed("make a bridge", &e))?;
             let index = host
                 .index(&self.bridge)
                 .map_err(|e| failed("list links", &e))?
                 .unwrap_or_default();
-            host.add_address(index, Ipv4Addr::from(subnet.base + 1), subnet.prefix)
+            host.add_address(index, gateway, subnet.prefix)
                 .map_err(|e| failed("give the bridge its address", &e))?;
         }
         state.blocked = nat::open(&self.id, &self.bridge, &subnet.to_string()).err();
@@ -296,7 +297,8 @@ impl Network {
         Ok(subnet)
     }
 
-    /// Removes links and namespaces of tasks that are not kept.
+    /// Takes over the bridge of an earlier daemon process, and removes links and namespaces of tasks
+    /// that are not kept.
     pub(crate) fn sweep(&self, keeps: &BTreeSet<TaskId>) {
         let kept = keeps
             .iter()
@@ -322,16 +324,15 @@ impl Network {
             .collect::<BTreeSet<_>>();
         let Ok(host) = Socket::open() else { return };
         let all = host.links().unwrap_or_default();
-        let Some(bridge) = all
-            .iter()
-            .find(|link| link.name == self.bridge)
-            .map(|link| link.index)
-        else {
+        let Some(bridge) = all.iter().find(|link| link.name == self.bridge) else {
             return;
         };
+        if let Err(error) = host.pin_mac(bridge) {
+            tracing::warn!(%error, "cannot pin the hardware address of the bridge");
+        }
         for link in all
             .iter()
-            .filter(|link| link.master == bridge && !links.contains(&link.name))
+            .filter(|link| link.master == bridge.index && !links.contains(&link.name))
         {
             let _ = host.remove(&link.name);
         }
@@ -409,76 +410,4 @@ fn servers() -> impl Iterator<Item = Ipv4Addr> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::net_shim::tests::Shim;
-    use wsw_api::overlay::shim::{CONTRACT, State as ShimState};
-    use wsw_test_support::prerequisites::Prerequisite::Root;
-    use wsw_test_support::require;
-
-    #[tokio::test]
-    async fn internal_containers_never_join_the_bridge() {
-        require!(Root);
-        let folder = tempfile::tempdir().unwrap();
-        let network = Network::open(folder.path(), "0123456789ab", Vec::new()).unwrap();
-        let shim = Shim::start(CONTRACT, Vec::new()).client();
-        let router = Router::open(folder.path().join("net"), None, shim, &ShimState::default());
-        let task = TaskId::from_bytes([1; 16]);
-        // As on a node without overlay networks.
-        let links = Attachments::default();
-        let (address, path) = network.attach(task, &links, false, &router).unwrap();
-        let found = namespace::enter(&path, || Socket::open()?.links()).unwrap();
-        network.detach(task, address).unwrap();
-        assert_eq!(address, None);
-        assert!(found.iter().all(|link| link.name != link_inside(0)));
-    }
-
-    #[test]
-    fn does_not_reuse_a_released_address_at_once() {
-        let mut state = State::default();
-        let task = |n: u16| {
-            TaskId::from_bytes([
-                (n >> 8) as u8,
-                n as u8,
-                0,
-                0,
-                0,
-                0,
-                0,
-                0,
-                0,
-                0,
-                0,
-                0,
-                0,
-                0,
-                0,
-                0,
-            ])
-        };
-        let base = Subnet::parse("10.128.0.0/22").unwrap();
-        let first = take_address(&mut state, base, task(0)).unwrap();
-        assert_eq!(
-            (first, take_address(&mut state, base, task(0)).unwrap()),
-            (Ipv4Addr::new(10, 128, 0, 2), first)
-        );
-        state.taken.clear();
-        assert_eq!(
-            take_address(&mut state, base, task(1)).unwrap(),
-            Ipv4Addr::new(10, 128, 0, 3)
-        );
-        let all = (1..1_022)
-            .filter(|n| take_address(&mut state, base, task(*n)).is_ok())
-            .count();
-        assert_eq!(
-            (all, state.taken.values().collect::<BTreeSet<_>>().len()),
-            (1_021, 1_021)
-        );
-        assert!(
-            take_address(&mut state, base, task(2_000))
-                .unwrap_err()
-                .to_string()
-                .contains("all 1021 addresses")
-        );
-    }
-}
+mod tests;

@@ -4,19 +4,17 @@
 //! network namespace in which it was opened.
 //! Never: decides names or addresses.
 
+mod links;
 mod vxlan;
 
+pub(crate) use links::Pair;
 pub(crate) use vxlan::Encapsulation;
 
-use rustix::io::Errno;
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
+use std::os::fd::OwnedFd;
 
-const NEWLINK: u16 = 16;
-const DELLINK: u16 = 17;
-const GETLINK: u16 = 18;
 const NEWADDR: u16 = 20;
 const NEWROUTE: u16 = 24;
 const DELROUTE: u16 = 25;
@@ -29,15 +27,6 @@ const REPLACE: u16 = 0x100;
 const EXCL: u16 = 0x200;
 const CREATE: u16 = 0x400;
 pub(crate) const DUMP: u16 = 0x300;
-const IFLA_ADDRESS: u16 = 1;
-const IFLA_IFNAME: u16 = 3;
-const IFLA_MTU: u16 = 4;
-const IFLA_MASTER: u16 = 10;
-const IFLA_LINKINFO: u16 = 18;
-const IFLA_NET_NS_FD: u16 = 28;
-const INFO_KIND: u16 = 1;
-const INFO_DATA: u16 = 2;
-const VETH_PEER: u16 = 1;
 const IFA_ADDRESS: u16 = 1;
 const IFA_LOCAL: u16 = 2;
 const IFA_BROADCAST: u16 = 4;
@@ -48,7 +37,6 @@ const RTA_OIF: u16 = 4;
 const RTA_GATEWAY: u16 = 5;
 const RTA_METRICS: u16 = 8;
 const RTAX_MTU: u16 = 2;
-const IFF_UP: u32 = 1;
 const AF_INET: u8 = 2;
 const AF_INET6: u8 = 10;
 const MAIN_TABLE: u8 = 254;
@@ -59,32 +47,6 @@ pub(crate) const HEADER: usize = 16;
 const ROUTE_BODY: usize = 12;
 /// Buffer for one answer: the kernel splits dumps at 32 KiB.
 const ANSWER: usize = 64 << 10;
-/// Maximum number of listed links: the kernel's limit for one bridge is 1,024.
-const MAX_LINKS: usize = 65_536;
-
-/// Entry of a dump of links.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Link {
-    pub index: u32,
-    pub name: String,
-    /// Index of the bridge that it is a port of; zero for none.
-    pub master: u32,
-}
-
-/// Pair of links to create: one in the socket's namespace, one in another.
-#[derive(Debug)]
-pub(crate) struct Pair<'a> {
-    pub name: &'a str,
-    /// Index of the bridge that the near link becomes a port of.
-    pub bridge: Option<u32>,
-    /// Name of the link in the other namespace.
-    pub inside: &'a str,
-    pub namespace: BorrowedFd<'a>,
-    /// Hardware address of the link in the other namespace.
-    pub mac: [u8; 6],
-    /// Packet size of both links; none for the kernel's default.
-    pub mtu: Option<u16>,
-}
 
 /// Route of one address range.
 #[derive(Debug, Clone, Copy)]
@@ -132,10 +94,6 @@ impl Message {
         self
     }
 
-    fn name(self, name: &str) -> Self {
-        self.attribute(IFLA_IFNAME, &[name.as_bytes(), &[0]].concat())
-    }
-
     fn finish(mut self) -> Vec<u8> {
         let length = u32::try_from(self.0.len())
             .unwrap_or(u32::MAX)
@@ -163,15 +121,6 @@ pub(crate) fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::new();
     push(&mut bytes, kind, value);
     bytes
-}
-
-/// Encodes `struct ifinfomsg`.
-fn link_body(index: u32, flags: u32) -> Vec<u8> {
-    let mut body = vec![0, 0, 0, 0];
-    body.extend_from_slice(&index.to_ne_bytes());
-    body.extend_from_slice(&flags.to_ne_bytes());
-    body.extend_from_slice(&flags.to_ne_bytes());
-    body
 }
 
 impl Socket {
@@ -206,59 +155,6 @@ impl Socket {
         }
     }
 
-    pub(crate) fn add_bridge(&self, name: &str) -> io::Result<()> {
-        let info = attribute(INFO_KIND, b"bridge");
-        self.ask(
-            Message::new(NEWLINK, ACK | CREATE | EXCL, &link_body(0, IFF_UP))
-                .name(name)
-                .attribute(IFLA_LINKINFO | NESTED, &info),
-        )
-    }
-
-    /// Creates a pair of links. The one in this namespace is up.
-    pub(crate) fn add_pair(&self, pair: &Pair<'_>) -> io::Result<()> {
-        let mtu = pair.mtu.map(|mtu| u32::from(mtu).to_ne_bytes());
-        let namespace = pair.namespace.as_raw_fd().to_ne_bytes();
-        let mut peer = link_body(0, 0);
-        push(
-            &mut peer,
-            IFLA_IFNAME,
-            &[pair.inside.as_bytes(), &[0]].concat(),
-        );
-        push(&mut peer, IFLA_ADDRESS, &pair.mac);
-        push(&mut peer, IFLA_NET_NS_FD, &namespace);
-        if let Some(mtu) = &mtu {
-            push(&mut peer, IFLA_MTU, mtu);
-        }
-        let data = attribute(VETH_PEER | NESTED, &peer);
-        let info = [
-            attribute(INFO_KIND, b"veth"),
-            attribute(INFO_DATA | NESTED, &data),
-        ]
-        .concat();
-        let mut message =
-            Message::new(NEWLINK, ACK | CREATE | EXCL, &link_body(0, IFF_UP)).name(pair.name);
-        if let Some(bridge) = pair.bridge {
-            message = message.attribute(IFLA_MASTER, &bridge.to_ne_bytes());
-        }
-        if let Some(mtu) = &mtu {
-            message = message.attribute(IFLA_MTU, mtu);
-        }
-        self.ask(message.attribute(IFLA_LINKINFO | NESTED, &info))
-    }
-
-    /// Removes a link, if it exists.
-    pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
-        match self.ask(Message::new(DELLINK, ACK, &link_body(0, 0)).name(name)) {
-            Err(error) if error.raw_os_error() == Some(libc::ENODEV) => Ok(()),
-            other => other,
-        }
-    }
-
-    pub(crate) fn up(&self, index: u32) -> io::Result<()> {
-        self.ask(Message::new(NEWLINK, ACK, &link_body(index, IFF_UP)))
-    }
-
     pub(crate) fn add_address(&self, index: u32, address: Ipv4Addr, prefix: u8) -> io::Result<()> {
         let mut body = vec![AF_INET, prefix, 0, 0];
         body.extend_from_slice(&index.to_ne_bytes());
@@ -283,12 +179,6 @@ impl Socket {
         )
     }
 
-    /// Sets the packet size of a link.
-    pub(crate) fn set_mtu(&self, index: u32, mtu: u32) -> io::Result<()> {
-        let message = Message::new(NEWLINK, ACK, &link_body(index, 0));
-        self.ask(message.attribute(IFLA_MTU, &mtu.to_ne_bytes()))
-    }
-
     /// Adds a route, or replaces the one to the same range.
     pub(crate) fn put_route(&self, route: &Route) -> io::Result<()> {
         self.ask(route.message(NEWROUTE, ACK | CREATE | REPLACE))
@@ -310,17 +200,6 @@ impl Socket {
             Err(error) if error.raw_os_error() == Some(libc::ESRCH) => Ok(()),
             other => other,
         }
-    }
-
-    /// Lists all links of the namespace.
-    pub(crate) fn links(&self) -> io::Result<Vec<Link>> {
-        let mut links = Vec::new();
-        self.dump(Message::new(GETLINK, DUMP, &link_body(0, 0)), |message| {
-            if links.len() < MAX_LINKS {
-                links.extend(link(message));
-            }
-        })?;
-        Ok(links)
     }
 
     /// Lists the single addresses that have a route to a link.
@@ -361,15 +240,6 @@ impl Socket {
                 }
                 rest = rest.get(size.next_multiple_of(4)..).unwrap_or_default();
             }
-        }
-    }
-
-    /// Index of a link. A list of all links would take milliseconds on a node with many containers.
-    pub(crate) fn index(&self, name: &str) -> io::Result<Option<u32>> {
-        match rustix::net::netdevice::name_to_index(&self.0, name) {
-            Ok(index) => Ok(Some(index)),
-            Err(Errno::NODEV) => Ok(None),
-            Err(error) => Err(error.into()),
         }
     }
 }
@@ -456,42 +326,4 @@ fn host(message: &[u8], link: u32) -> Option<IpAddr> {
     let is_single = usize::from(*body.get(1)?) == destination.len() * 8;
     let is_main = *body.get(4)? == MAIN_TABLE;
     (is_single && is_main && index == link.to_ne_bytes()).then_some(address)
-}
-
-fn link(message: &[u8]) -> Option<Link> {
-    let mut found = Link {
-        index: u32::from_ne_bytes(number(message, HEADER + 4)?),
-        name: String::new(),
-        master: 0,
-    };
-    for (kind, value) in attributes(message.get(HEADER + 16..)?) {
-        match kind {
-            IFLA_IFNAME => {
-                found.name =
-                    String::from_utf8_lossy(value.strip_suffix(&[0]).unwrap_or(value)).into_owned()
-            }
-            IFLA_MASTER => found.master = u32::from_ne_bytes(value.try_into().ok()?),
-            _ => {}
-        }
-    }
-    Some(found)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn finds_the_loopback_link() {
-        let socket = Socket::open().unwrap();
-        assert_eq!(socket.index("lo").unwrap(), Some(1));
-        assert_eq!(socket.index("nosuch").unwrap(), None);
-        let links = socket.links().unwrap();
-        assert!(
-            links
-                .iter()
-                .any(|link| link.name == "lo" && link.index == 1 && link.master == 0),
-            "{links:?}"
-        );
-    }
 }

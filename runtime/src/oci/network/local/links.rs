@@ -13,6 +13,7 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::os::fd::AsFd;
 use std::path::Path;
+use std::sync::Arc;
 use wsw_api::TaskId;
 use wsw_api::network::ipv6_of;
 use wsw_api::standalone::LocalNetwork;
@@ -21,7 +22,7 @@ use wsw_api::standalone::LocalNetwork;
 pub(super) fn make_bridge(network: &LocalNetwork) -> io::Result<()> {
     let host = Socket::open()?;
     if host.index(&network.link)?.is_none() {
-        host.add_bridge(&network.link)?;
+        host.add_bridge(&network.link, Some(network.gateway))?;
     }
     let index = host.index(&network.link)?.ok_or_else(|| gone(network))?;
     let is_there = |error: &io::Error| error.kind() == io::ErrorKind::AlreadyExists;
@@ -36,6 +37,14 @@ pub(super) fn make_bridge(network: &LocalNetwork) -> io::Result<()> {
     }
     host.set_mtu(index, network.row().mtu.into())?;
     host.up(index)
+}
+
+/// Keeps the hardware addresses of the networks' bridges from changing with their ports.
+pub(super) fn pin_bridges(networks: &[Arc<LocalNetwork>]) -> io::Result<()> {
+    let host = Socket::open()?;
+    let mut bridges = host.links()?;
+    bridges.retain(|link| networks.iter().any(|network| network.link == link.name));
+    bridges.iter().try_for_each(|bridge| host.pin_mac(bridge))
 }
 
 /// Removes the bridge of a network.

@@ -165,6 +165,9 @@ impl LocalNetworks {
         if networks.is_empty() {
             return;
         }
+        if let Err(error) = links::pin_bridges(&networks) {
+            tracing::warn!(%error, "cannot pin the hardware address of a bridge");
+        }
         for network in &networks {
             if let Err(error) = links::make_bridge(network) {
                 tracing::warn!(network = network.name(), %error, "cannot make the bridge of a network");

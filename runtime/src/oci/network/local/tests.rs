@@ -3,6 +3,7 @@
 use super::*;
 use crate::net_shim::tests::Shim;
 use crate::oci::network::namespace;
+use crate::oci::network::tests::{add_lowest_port, ip, mac_of};
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
@@ -160,6 +161,27 @@ async fn networks_are_isolated_from_each_other() {
         assert!(node.reach(web, inside).is_err());
         // The node reaches all of them, for published ports.
         assert!(TcpStream::connect((inside, PORT)).is_ok());
+    });
+}
+
+#[tokio::test]
+async fn bridges_keep_their_hardware_addresses() {
+    require!(Root);
+    Node::run(|node| {
+        let bridge = &node.create(1, spec("front", "")).link;
+        let known = mac_of(bridge);
+        add_lowest_port(bridge);
+        assert_eq!(mac_of(bridge), known);
+
+        // As an earlier version has left it.
+        ip("link del low");
+        ip(&format!("link del {bridge}"));
+        ip(&format!("link add {bridge} type bridge"));
+        add_lowest_port(bridge);
+        let known = mac_of(bridge);
+        node.networks.restore();
+        ip("link del low");
+        assert_eq!(mac_of(bridge), known);
     });
 }
 

@@ -2,10 +2,8 @@
 //!
 //! Owns: the encoding of the device, and of routes that say to which machine a packet goes.
 
-use super::{
-    ACK, CREATE, EXCL, IFLA_LINKINFO, IFLA_NET_NS_FD, INFO_DATA, INFO_KIND, Message, NESTED,
-    NEWLINK, Socket, attribute, link_body,
-};
+use super::links::{IFLA_LINKINFO, IFLA_NET_NS_FD, INFO_DATA, INFO_KIND, NEWLINK, link_body};
+use super::{ACK, CREATE, EXCL, Message, NESTED, Socket, attribute};
 use std::io;
 use std::net::IpAddr;
 use std::os::fd::{AsRawFd, BorrowedFd};
