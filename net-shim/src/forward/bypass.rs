@@ -7,9 +7,8 @@
 //! Never: checks who connects. The listener belongs to the TUN device, and only nodes with keys reach
 //! that, each from its own address (`frames/routes.rs`).
 
-use super::connection::Connection;
+use super::connection::{Connection, configure};
 use super::services::{Services, stream};
-use rustix::net::sockopt;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
@@ -35,9 +34,6 @@ const MAX_OPENINGS: usize = 1_024;
 const OPENING_LIMIT: Duration = Duration::from_secs(5);
 /// Pause after a failure to accept, probably for want of descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Silence before the first probe, time between probes, and their number: a connection to a node that
-/// has vanished is reset after 30 s.
-const KEEPALIVE: (Duration, Duration, u32) = (Duration::from_secs(10), Duration::from_secs(5), 4);
 
 /// See the module's documentation.
 pub struct Bypass {
@@ -194,15 +190,6 @@ async fn answer(
     };
     send(&mut other, &Answer::from(HandoverOutcome::Taken)).await?;
     Ok(Some((Connection::new(other, server, Some(open)), permit)))
-}
-
-fn configure(other: &TcpStream) -> io::Result<()> {
-    let (silence, interval, probes) = KEEPALIVE;
-    other.set_nodelay(true)?;
-    sockopt::set_tcp_keepidle(other, silence)?;
-    sockopt::set_tcp_keepintvl(other, interval)?;
-    sockopt::set_tcp_keepcnt(other, probes)?;
-    Ok(sockopt::set_socket_keepalive(other, true)?)
 }
 
 async fn send(other: &mut TcpStream, message: &impl Serialize) -> io::Result<()> {

@@ -16,7 +16,7 @@
 use super::http1::Messages;
 use super::services::OpenConnection;
 use bytes::{Buf, BytesMut};
-use rustix::net::sockopt::set_socket_linger;
+use rustix::net::sockopt::{self, set_socket_linger};
 use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
@@ -36,6 +36,20 @@ const NEXT_REQUEST: Duration = Duration::from_millis(500);
 /// Time for a client to close its side of a closed connection. Closing with unread bytes of the
 /// client would reset the connection, and with it the response.
 const LINGER: Duration = Duration::from_secs(2);
+/// Silence before the first probe, time between probes, and their number: a connection to a container
+/// or node that has vanished is reset after 30 s.
+const KEEPALIVE: (Duration, Duration, u32) = (Duration::from_secs(10), Duration::from_secs(5), 4);
+
+/// Sets the options of a socket to a container or to another node. Without probes, a client would
+/// wait forever for a server whose link is gone.
+pub(super) fn configure(socket: &TcpStream) -> io::Result<()> {
+    let (silence, interval, probes) = KEEPALIVE;
+    socket.set_nodelay(true)?;
+    sockopt::set_tcp_keepidle(socket, silence)?;
+    sockopt::set_tcp_keepintvl(socket, interval)?;
+    sockopt::set_tcp_keepcnt(socket, probes)?;
+    Ok(sockopt::set_socket_keepalive(socket, true)?)
+}
 
 /// One direction of a connection.
 #[derive(Default)]

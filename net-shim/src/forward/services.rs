@@ -7,7 +7,7 @@
 //! on the node; a connection counts as taken only when the container has accepted it.
 //! Never: reads or writes a connection, except for the PROXY header (`connection` copies).
 
-use super::connection::Connection;
+use super::connection::{Connection, configure};
 use super::counter::Counter;
 use crate::router::RouterSockets;
 use std::collections::BTreeMap;
@@ -330,7 +330,7 @@ impl Services {
         } else {
             TcpStream::connect(address).await?
         };
-        let _ = server.set_nodelay(true);
+        configure(&server)?;
         if target.proxy_protocol {
             let header = proxy_header(opening.client, opening.hit);
             server.write_all(&header).await?;
@@ -411,6 +411,23 @@ mod tests {
             proxy_header("[::1]:1".parse().unwrap(), "192.0.2.2:80".parse().unwrap()).len(),
             16 + 36
         );
+    }
+
+    #[tokio::test]
+    async fn connections_to_containers_are_probed() {
+        let container = super::super::harness::Container::start().await;
+        let anywhere = SocketAddr::from(([192, 0, 2, 1], 80));
+        let opening = Opening {
+            service: SERVICE,
+            port: container.port,
+            protocol: wsw_api::spec::Protocol::Tcp,
+            client: anywhere,
+            hit: anywhere,
+            task: None,
+            may_bypass: false,
+        };
+        let (server, _open) = container.services.find(&opening).await.unwrap();
+        assert!(rustix::net::sockopt::socket_keepalive(&server).unwrap());
     }
 
     #[tokio::test]

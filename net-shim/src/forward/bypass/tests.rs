@@ -90,7 +90,7 @@ async fn bytes_and_ends_pass_in_both_directions() {
 async fn reset_of_the_container_reaches_the_client() {
     let pair = Pair::start().await;
     let (mut client, server) = pair.connect(b"").await;
-    sockopt::set_socket_linger(&server, Some(Duration::ZERO)).unwrap();
+    rustix::net::sockopt::set_socket_linger(&server, Some(Duration::ZERO)).unwrap();
     drop(server);
     let error = client.read_u8().await.unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::ConnectionReset);
