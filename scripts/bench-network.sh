@@ -182,22 +182,52 @@ measure_published() {
 # Number of tasks that a container's name service knows for the service `web`.
 known() { within box "$1" busybox nslookup -type=a tasks.web. 127.0.0.11 | grep -c '^Address: ' || true; }
 
+# Returns true once a netfilter socket (protocol 12) in a node's router namespace has joined a group.
+is_monitored() {
+  nsenter --net="$execs/$1/net/router" -- cat /proc/net/netlink | awk '$2 == 12 && $4 !~ /^0+$/ { found = 1 } END { exit !found }'
+}
+# watch_node NODE ADDRESS: prints the time at which a task's address has left the node's virtual IPs,
+# and then the time at which its name service knows one task only. It waits for the kernel's report:
+# asking ten nodes in a loop would take the processors from them.
+watch_node() {
+  local line
+  while read -r line; do
+    [[ $line != "delete element "*" $2 "* ]] || break
+  done
+  echo "${EPOCHREALTIME/[.,]/}000"
+  until [ "$(known "$1")" = 1 ]; do :; done
+  echo "${EPOCHREALTIME/[.,]/}000"
+}
+
 measure_names() {
-  local times=() round n begin
+  local vips=() names=() watchers round n begin ending events
   swarm 1 9
   boxes
   for round in $(seq "${ROUNDS:-5}"); do
     at 1 service create -q --name web --replicas 2 --restart-condition none --network bench --constraint "node.id==$(node_id 2)" --stop-grace-period 0s eon01/infinite >/dev/null
-    for n in $(seq "$members"); do until [ "$(known "$n")" = 2 ]; do sleep 0.05; done; done
     attach web 2
+    ending=$(address web 2) watchers=()
+    for n in $(seq "$members"); do
+      exec {events}< <(exec nsenter --net="$execs/$n/net/router" -- stdbuf -oL nft monitor elements)
+      servers+=($!)
+      watch_node "$n" "$ending" <&"$events" >"$base/gone-$n" &
+      watchers+=($!)
+      exec {events}<&-
+    done
+    for n in $(seq "$members"); do
+      until [ "$(known "$n")" = 2 ] && is_monitored "$n"; do sleep 0.05; done
+    done
     begin=$(now)
     kill -9 "${container[web-2]}"
-    for n in $(seq "$members"); do until [ "$(known "$n")" = 1 ]; do :; done; done
-    times+=($(($(now) - begin)))
+    wait "${watchers[@]}"
+    stop_servers
+    vips+=($(($(head -qn 1 "$base"/gone-* | sort -n | tail -n 1) - begin)))
+    names+=($(($(tail -qn 1 "$base"/gone-* | sort -n | tail -n 1) - begin)))
     at 1 service rm web >/dev/null
     for n in $(seq "$members"); do until [ "$(known "$n")" = 0 ]; do sleep 0.05; done; done
   done
-  row "a task ends → its name is gone on all of $members nodes" "0.2 s" "$(spread "${times[@]}")"
+  row "a task ends → its virtual IP entry is gone on all of $members nodes" "0.2 s" "$(spread "${vips[@]}")"
+  row "→ its name is gone, too" "0.2 s" "$(spread "${names[@]}")"
   end_boxes
 }
 
