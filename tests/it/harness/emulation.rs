@@ -19,7 +19,7 @@ const SLOWDOWN: u32 = 4;
 pub enum Processor {
     /// 32-bit ARM with hardware floating point, without a compiler for modules.
     Armhf,
-    /// 64-bit ARM. It has the numbers of x86_64, so `make test` builds no program for it.
+    /// 64-bit ARM.
     Arm64,
     /// Big-endian, 64 bits.
     S390x,
@@ -51,11 +51,7 @@ impl Processor {
         let mut command = Command::new(self.program());
         let status = command.arg("--version").stdout(Stdio::null()).status();
         let runs = status.is_ok_and(|status| status.success());
-        let feature = match self {
-            Self::Arm64 => "arm64",
-            Self::Armhf | Self::S390x => "emulation",
-        };
-        Prerequisite::Feature(feature, runs)
+        Prerequisite::Feature("emulation", runs)
     }
 
     /// Starts a node with this processor on a host of a test network. The calling test's time limits
