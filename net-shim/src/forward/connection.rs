@@ -7,6 +7,7 @@
 //!                     without a request for a moment: closed
 //!            others   not awaited once the server has answered; they go on until the container ends
 //! ```
+//! Owns: the options of sockets to containers and to other nodes.
 //! Invariants: the end of one direction is passed on while the other one continues, and a reset is
 //! passed on as a reset, unless the client has a complete response that it would destroy. A
 //! connection is closed only between two requests, and a request that has reached this process is

@@ -1,6 +1,7 @@
 //! Containers in the node's own networks: connecting, disconnecting and renaming.
 //!
-//! Owns: the container's default route, and the order of the steps that follow from a change.
+//! Owns: the container's addresses, its default route, the targets of its `--link` options, and the
+//! order of the steps that follow from a change.
 //! Invariant: a container's record is written after its links are made, and a later daemon process
 //! finds all of them in it.
 

@@ -67,9 +67,10 @@ pub(super) fn link_body(index: u32, flags: u32) -> Vec<u8> {
 }
 
 impl Socket {
-    /// Creates a bridge. That of a gateway gets a fixed hardware address, or it would take the lowest
-    /// one of its ports. Each time that changed, containers would send to the old one until their ARP
-    /// entry expires, and their connections would stall.
+    /// Creates a bridge, with a fixed hardware address derived from `gateway` if there is one.
+    ///
+    /// Without a fixed address, a bridge takes the lowest address of its ports. When that changes,
+    /// containers send to the old address until their ARP entry expires, and their connections stall.
     pub(crate) fn add_bridge(&self, name: &str, gateway: Option<Ipv4Addr>) -> io::Result<()> {
         let info = attribute(INFO_KIND, b"bridge");
         let mut message =
@@ -80,8 +81,8 @@ impl Socket {
         self.ask(message.attribute(IFLA_LINKINFO | NESTED, &info))
     }
 
-    /// Makes the present hardware address of a bridge its fixed one. Earlier versions created bridges
-    /// without one, and their containers know the present address.
+    /// Keeps the current hardware address of a bridge from changing. Earlier versions created bridges
+    /// without a fixed address, and their running containers use the current one.
     pub(crate) fn pin_mac(&self, bridge: &Link) -> io::Result<()> {
         let Some(mac) = bridge.mac else {
             return Ok(());
