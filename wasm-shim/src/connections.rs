@@ -131,7 +131,8 @@ impl Connections {
                 .is_some_and(|since| now.saturating_sub(since) >= MIN_IDLE)
         };
         let mut waiting: Vec<_> = open.watches.values().filter(waits).collect();
-        waiting.sort_unstable_by_key(|(service, watch)| {
+        // Each key is read once: requests change them meanwhile, and a sort may panic if it notices.
+        waiting.sort_by_cached_key(|(service, watch)| {
             (
                 open.held_by(*service) <= reserved,
                 watch.has_sent_request(),
