@@ -6,11 +6,12 @@
 
 use crate::harness::{
     self, Client, Node, TIME_LIMIT, free_tcp_port, guest_path, lab, memory_kib, shims_below, until,
+    until_value,
 };
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, SocketAddr};
-use std::process::{Child, ChildStdin, Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -34,7 +35,7 @@ const REQUESTS: usize = 5;
 /// about 30 KiB.
 const MEMORY_KIB: u64 = 1 << 20;
 
-/// Outcomes of a process's connections. Each connection counts in one of the first six.
+/// Outcomes of a process's connections. Each connection counts in one of them.
 #[derive(Default)]
 struct Counts {
     /// Every request got a response.
@@ -49,8 +50,6 @@ struct Counts {
     broken: AtomicUsize,
     /// Neither a response nor the end of the connection within the time limit.
     hung: AtomicUsize,
-    /// Served and silent connections that the server closed before the clients ended.
-    displaced: AtomicUsize,
 }
 
 fn add(count: &AtomicUsize) {
@@ -88,8 +87,6 @@ fn clients() {
             Arc::new(Counts::default()),
             Arc::new(tokio::sync::Semaphore::new(OPENING)),
         );
-        let (settled, mut all_settled) = tokio::sync::mpsc::channel::<()>(1);
-        let (go, _) = tokio::sync::broadcast::channel::<()>(1);
         let mut clients = tokio::task::JoinSet::new();
         for number in 0..connections {
             let source = SocketAddr::from((
@@ -101,27 +98,10 @@ fn clients() {
                 ),
                 0,
             ));
-            let (counts, opening, settled, mut gone) = (
-                counts.clone(),
-                opening.clone(),
-                settled.clone(),
-                go.subscribe(),
-            );
-            clients.spawn(async move {
-                let stream = client(number, source, port, &opening, &counts).await;
-                drop(settled);
-                let Some(mut stream) = stream else { return };
-                let mut nothing = [0; 1];
-                tokio::select! {
-                    biased;
-                    // No request was sent, so only the end of the connection can arrive.
-                    _ = stream.read(&mut nothing) => add(&counts.displaced),
-                    _ = gone.recv() => {}
-                }
-            });
+            let (counts, opening) = (counts.clone(), opening.clone());
+            clients.spawn(async move { client(number, source, port, &opening, &counts).await });
         }
-        drop(settled);
-        let _ = all_settled.recv().await;
+        let _open = clients.join_all().await;
         let Counts {
             served,
             ended,
@@ -129,18 +109,12 @@ fn clients() {
             silent,
             broken,
             hung,
-            ..
         } = &*counts;
         let numbers = [served, ended, refused, silent, broken, hung]
             .map(|count| count.load(Ordering::Relaxed).to_string());
         println!("\ncrowd {}", numbers.join(" "));
-        tokio::task::spawn_blocking(|| std::io::stdin().read_line(&mut String::new()))
-            .await
-            .expect("no panic")
-            .expect("a word");
-        drop(go);
-        while clients.join_next().await.is_some() {}
-        println!("\ncrowd {}", counts.displaced.load(Ordering::Relaxed));
+        // The connections stay open until the test ends this process, or ends itself.
+        let _ = std::io::stdin().read_line(&mut String::new());
     });
 }
 
@@ -254,7 +228,6 @@ async fn exchange(stream: &mut TcpStream) -> Answer {
 /// Handle of a client process.
 struct Crowd {
     child: Child,
-    stdin: Option<ChildStdin>,
     lines: Box<dyn Iterator<Item = Vec<usize>>>,
 }
 
@@ -286,7 +259,6 @@ impl Crowd {
             )
         };
         Self {
-            stdin: child.stdin.take(),
             child,
             lines: Box::new(lines.filter_map(numbers)),
         }
@@ -306,6 +278,19 @@ impl Drop for Crowd {
 
 fn descriptors(pid: i32) -> usize {
     std::fs::read_dir(format!("/proc/{pid}/fd")).map_or(0, Iterator::count)
+}
+
+/// Waits until no process has more file descriptors than its limit, besides a few for log files.
+fn wait_for_descriptors(pids: [i32; 2], limits: [usize; 2]) {
+    until_value(
+        &format!("at most {limits:?} descriptors"),
+        || pids.map(descriptors),
+        |now| {
+            now.iter()
+                .zip(limits)
+                .all(|(now, limit)| *now <= limit + 16)
+        },
+    );
 }
 
 #[test]
@@ -383,40 +368,11 @@ fn serves_twenty_thousand_concurrent_connections() {
             other => Err(format!("{other:?}")),
         }
     });
-    assert!(
-        descriptors(shim) < places + 512,
-        "{} descriptors",
-        descriptors(shim)
-    );
-
-    let mut displaced = 0;
-    for crowd in &mut crowds {
-        crowd
-            .stdin
-            .take()
-            .expect("it is piped")
-            .write_all(b"go\n")
-            .expect("it is taken");
-        displaced += crowd.counts()[0];
-    }
-    eprintln!("{displaced} of {} were displaced", served + silent);
-    assert!(
-        served + silent - displaced <= places,
-        "no more than there are places"
-    );
-    until("all descriptors to be given back", || {
-        let now = watched.map(descriptors);
-        // The new service may have a few log files open.
-        if now
-            .iter()
-            .zip(before)
-            .all(|(now, before)| *now <= before + 16)
-        {
-            Ok(())
-        } else {
-            Err(format!("{now:?}, before {before:?}"))
-        }
-    });
+    // The server's descriptors are counted, not the clients': the kernel drops the last packet of a
+    // handshake if the backlog is full, and a silent client takes such a connection for open.
+    wait_for_descriptors(watched, [before[0], before[1] + places]);
+    drop(crowds);
+    wait_for_descriptors(watched, before);
     done.store(true, Ordering::Relaxed);
     let pings: usize = pinger.join().expect("each ping was answered");
     assert!(pings > 0);
