@@ -113,7 +113,7 @@ fn clients() {
         let numbers = [served, ended, refused, silent, broken, hung]
             .map(|count| count.load(Ordering::Relaxed).to_string());
         println!("\ncrowd {}", numbers.join(" "));
-        // The connections stay open until the test ends this process, or ends itself.
+        // Keeps the connections open until this process is killed or its parent exits.
         let _ = std::io::stdin().read_line(&mut String::new());
     });
 }
@@ -368,8 +368,8 @@ fn serves_twenty_thousand_concurrent_connections() {
             other => Err(format!("{other:?}")),
         }
     });
-    // The server's descriptors are counted, not the clients': the kernel drops the last packet of a
-    // handshake if the backlog is full, and a silent client takes such a connection for open.
+    // Only the server knows how many connections are open. With a full backlog, the kernel leaves
+    // handshakes incomplete, and silent clients do not notice that.
     wait_for_descriptors(watched, [before[0], before[1] + places]);
     drop(crowds);
     wait_for_descriptors(watched, before);

@@ -131,7 +131,7 @@ impl Connections {
                 .is_some_and(|since| now.saturating_sub(since) >= MIN_IDLE)
         };
         let mut waiting: Vec<_> = open.watches.values().filter(waits).collect();
-        // Each key is read once: requests change them meanwhile, and a sort may panic if it notices.
+        // The keys are cached because requests change them, and a sort may panic on changing keys.
         waiting.sort_by_cached_key(|(service, watch)| {
             (
                 open.held_by(*service) <= reserved,
