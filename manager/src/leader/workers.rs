@@ -379,17 +379,13 @@ impl Workers {
                 }
             }
         }
-        let mut gone = Vec::new();
         self.waiting.retain(|id| {
             let Some(connection) = self.connections.get_mut(id) else {
                 return false;
             };
-            if !connection.flush() {
-                gone.push(*id);
-            }
+            connection.flush();
             !connection.waiting.is_empty()
         });
-        gone.into_iter().for_each(|id| self.close(id));
     }
 
     /// Number of workers with a session.
@@ -471,18 +467,19 @@ impl Connection {
         !is_taken && self.complete_at.is_some_and(|at| now.since(at) < SLOW)
     }
 
-    /// Sends as many frames as the channel accepts. Returns false when the worker has disconnected.
-    fn flush(&mut self) -> bool {
+    /// Sends as many frames as the channel accepts, and discards those for a worker that has
+    /// disconnected. Its connection stays until [`Arrival::Closed`], because its last frames, such as
+    /// a goodbye, may still be in the queue.
+    fn flush(&mut self) {
         while let Some(frame) = self.waiting.pop_front() {
             match self.link.frames.try_send(frame) {
                 Ok(()) => {}
                 Err(TrySendError::Full(frame)) => {
                     self.waiting.push_front(frame);
-                    return true;
+                    return;
                 }
-                Err(TrySendError::Closed(_)) => return false,
+                Err(TrySendError::Closed(_)) => self.waiting.clear(),
             }
         }
-        true
     }
 }

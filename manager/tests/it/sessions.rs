@@ -201,6 +201,28 @@ async fn unknown_node_and_missing_hello_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn goodbye_counts_after_the_worker_has_stopped_reading() {
+    let root = tempfile::tempdir().unwrap();
+    let manager = init(root.path()).await;
+    let mut worker = Worker::connect(&manager, 1).await;
+    create(&manager, "web", 1).await;
+    worker.until(|tasks| tasks.len() == 1).await;
+    worker.from.close();
+    // The leader tries to send the new task before it takes the next write.
+    for name in ["second", "third"] {
+        worker.to.send(WorkerFrame::Heartbeat).await.unwrap();
+        create(&manager, name, 1).await;
+    }
+    let goodbye = WorkerFrame::Goodbye(Goodbye::Restarting);
+    worker.to.send(goodbye).await.unwrap();
+    let node = manager.node_id();
+    let status = |store: &wsw_planner::Store| store.node(&node).unwrap().status.clone();
+    until(&manager, |store| status(store).state != NodeState::Ready).await;
+    assert_eq!(status(&manager.store()).message, "node is restarting");
+    manager.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn restart_assigns_the_same_tasks() {
     let root = tempfile::tempdir().unwrap();
     let manager = init(root.path()).await;
