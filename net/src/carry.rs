@@ -2,7 +2,8 @@
 //! a local one.
 //!
 //! Invariants: closing the local channel ends the stream after all queued frames were delivered.
-//! When the stream ends or fails, both channels close. Both directions have backpressure.
+//! When the stream ends or fails, both channels close; frames that arrived before are still passed on.
+//! Both directions have backpressure.
 
 use crate::error::Error;
 use crate::frames::{FrameReceiver, FrameSender};
@@ -57,11 +58,15 @@ where
         Ok::<_, Error>(())
     };
     tokio::pin!(incoming);
-    tokio::select! {
+    let sent = tokio::select! {
         ended = &mut incoming => return ended,
-        sent = outgoing => if let Err(error) = sent { return TransferEnd::Failed(error) },
+        sent = outgoing => sent,
+    };
+    // The last frame of either side can be important: the reason for refusing a session, or a goodbye.
+    if let Err(error) = sent {
+        let _ = tokio::time::timeout(FLUSH, incoming).await;
+        return TransferEnd::Failed(error);
     }
-    // The last frame can be important: the reason for refusing a session, or a goodbye.
     let finished = async {
         tokio::select! {
             _ = send.finish() => {}

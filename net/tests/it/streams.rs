@@ -164,6 +164,32 @@ async fn session_delivers_its_last_frame() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn received_frames_outlast_a_failure_to_send() {
+    let pair = session().await;
+    let (send, receive) = pair.connection.open().await.unwrap();
+    let mut send = FrameSender::new(send, LIMIT);
+    let goodbye = WorkerFrame::Goodbye(Goodbye::Leaving);
+    send.send(&goodbye).await.unwrap();
+    let refused = async {
+        while send.send(&WorkerFrame::Heartbeat).await.is_ok() {
+            tokio::task::yield_now().await;
+        }
+    };
+    soon("the manager to stop reading", refused).await;
+
+    let (tx, out) = mpsc::channel(1);
+    tx.send(WorkerFrame::Heartbeat).await.unwrap();
+    // Only the first of the manager's two frames fits.
+    let (into, mut rx) = mpsc::channel::<ManagerFrame>(1);
+    let carried = carry(send, FrameReceiver::new(receive, LIMIT), out, into);
+    let received = async { (rx.recv().await, rx.recv().await) };
+    let (ended, (_, last)) = soon("the end", async { tokio::join!(carried, received) }).await;
+    assert!(matches!(ended, TransferEnd::Failed(_)), "{ended:?}");
+    let reason = "farewell".into();
+    assert_eq!(last, Some(ManagerFrame::Refused { reason }));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn invalid_frames_end_their_session() {
     let body = rmp_serde::to_vec_named(&WorkerFrame::Heartbeat).unwrap();
     let framed = |length: u32, body: &[u8]| [&length.to_le_bytes()[..], body].concat();
