@@ -86,6 +86,8 @@ fn begin(node: &Node, client: &Client, port: u16) {
         init.contains("Swarm initialized: current node (") && init.contains("SWMTKN-1-"),
         "{init}"
     );
+    // The command returns when the node is ready.
+    assert_eq!(node.json("/nodes")[0]["Status"]["State"], "ready");
 
     let created = client
         .run(

@@ -17,6 +17,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use tracing::info;
 use wsw_api::join::JoinRequest;
+use wsw_api::object::NodeState;
 use wsw_api::spec::NodeRole;
 use wsw_api::{ClusterId, Error, NodeId};
 use wsw_dockerapi::backend::{InitRequest, JoinSwarm};
@@ -26,6 +27,8 @@ use wsw_settings::address;
 
 /// Longest wait for a session with a manager that a user has named.
 const FIND: Duration = Duration::from_secs(8);
+/// Longest wait of `swarm init` for the node to become ready.
+const READY_LIMIT: Duration = Duration::from_secs(20);
 /// moby's error texts.
 const NOT_A_MEMBER: &str = "This node is not part of a swarm";
 const ALREADY: &str = "This node is already part of a swarm. Use \"docker swarm leave\" to leave this swarm and join another one.";
@@ -77,6 +80,8 @@ impl Node {
         match self.begin(record, Control::Manager(manager.clone())).await {
             Ok(()) => {
                 info!(%node, "swarm initialized");
+                // As in Docker, the next command finds the node ready. The swarm exists either way.
+                let _ = tokio::time::timeout(READY_LIMIT, until_ready(&manager)).await;
                 Ok(node)
             }
             Err(error) => {
@@ -221,6 +226,17 @@ impl Node {
         info!("left the swarm");
         Ok(())
     }
+}
+
+/// Waits until the cluster's state shows the manager's own node as ready, or the manager has ended.
+async fn until_ready(manager: &Manager) {
+    let is_ready = || {
+        let store = manager.store();
+        let own = store.node(&manager.node_id());
+        own.is_some_and(|node| node.status.state == NodeState::Ready)
+    };
+    let mut applied = manager.applied();
+    while !is_ready() && applied.changed().await.is_ok() {}
 }
 
 /// Gives a worker without a session the address of a manager, for example after the managers were
