@@ -1,40 +1,71 @@
-//! Data roots of the released version, opened with the program under test: every object that the
+//! Data roots of the released versions, opened with the program under test: every object that a
 //! release printed before it was stopped is there and unchanged.
 
-use crate::harness::{Net, Node, Prerequisite, Release, Root, require, run_with_input, until};
-use serde_json::Value;
+use crate::harness::{Net, Node, Release, Version, WSW, for_each_release, run_with_input, until};
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// Programs that unpack the release.
-const ZSTD: Prerequisite<'static> = Prerequisite::Program("zstd");
-const SERVICES: [&str; 5] = ["tick", "hello", "box", "once", "every"];
+for_each_release!(
+    one_manager_keeps_all_objects,
+    a_locked_manager_opens_with_its_key,
+    three_managers_keep_all_objects,
+);
+
+/// Services of 0.2 whose state follows the clock: one goes to sleep, one runs each New Year.
+const AUTOMATED: [&str; 2] = ["sleepy", "nightly"];
 /// Files of a node's identity that only a renewal of its certificate changes.
 const CERTIFICATES: [&str; 2] = ["identity/root-ca.crt", "identity/node.crt"];
 
-/// Output of the release's clients by command.
-struct ReleaseOutput(BTreeMap<String, String>);
+/// What the release's clients printed.
+struct ReleaseOutput {
+    version: Version,
+    by_command: BTreeMap<String, String>,
+    /// Output of `service inspect` for all services.
+    services: Vec<Value>,
+}
 
 impl ReleaseOutput {
-    fn read(name: &str) -> Self {
-        let text = Release::text(name);
-        // The last part has no command before it: `service inspect` of all services.
+    fn read(version: Version, archive: &str) -> Self {
+        let text = version.text(&format!("{archive}.txt"));
         let (tables, services) = text
             .split_once("\n[\n")
             .expect("services follow the tables");
-        let mut outputs: BTreeMap<String, String> = tables
+        let by_command = tables
             .split("$ wsw ")
             .filter_map(|part| part.split_once('\n'))
             .map(|(command, output)| (command.to_owned(), output.to_owned()))
             .collect();
-        outputs.insert("service inspect".into(), format!("[\n{services}"));
-        Self(outputs)
+        Self {
+            version,
+            by_command,
+            services: serde_json::from_str(&format!("[{services}")).expect("it is JSON"),
+        }
+    }
+
+    fn output(&self, command: &str) -> &str {
+        let output = self.by_command.get(command);
+        output.unwrap_or_else(|| panic!("{command} was not recorded"))
     }
 
     /// Rows of a table, without its header, as lists of columns.
     fn rows(&self, command: &str) -> Vec<Vec<String>> {
-        let output = self.0.get(command);
-        rows(output.unwrap_or_else(|| panic!("{command} was not recorded")))
+        rows(self.output(command))
+    }
+
+    /// IDs of the tasks of `tick` that the record names.
+    fn ticking(&self) -> Vec<String> {
+        match self.version {
+            Version::V0_1 => {
+                let tasks = self.rows("service ps tick").into_iter();
+                tasks.map(|row| row[0].clone()).collect()
+            }
+            Version::V0_2 => {
+                let names = self.output("ps -a").split_whitespace();
+                let slots = names.filter_map(|name| name.strip_prefix("tick.")?.split_once('.'));
+                slots.map(|(_, id)| id.to_owned()).collect()
+            }
+        }
     }
 }
 
@@ -56,11 +87,16 @@ fn same_table(node: &Node, recorded: &ReleaseOutput, command: &str, only: bool) 
     let words: Vec<&str> = command.split(' ').collect();
     let mut expected = recorded.rows(command);
     assert!(!expected.is_empty(), "nothing was recorded of {command}");
-    // A column that changes with time, between the image's ID and its size.
-    let is_images = command.starts_with("image ls");
     let comparable = |mut rows: Vec<Vec<String>>| {
-        if is_images {
-            rows.iter_mut().for_each(|row| drop(row.remove(4)));
+        for row in &mut rows {
+            // Columns that change with time.
+            row.retain(|column| !column.ends_with(" ago"));
+            if AUTOMATED
+                .iter()
+                .any(|name| row.get(1).is_some_and(|found| found == name))
+            {
+                row.remove(3);
+            }
         }
         rows.sort();
         rows
@@ -108,27 +144,49 @@ fn same_nodes(node: &Node, recorded: &ReleaseOutput) {
 
 /// Services as the release's `service inspect` printed them.
 fn same_services(node: &Node, recorded: &ReleaseOutput) {
-    let mut expected: Value =
-        serde_json::from_str(&recorded.0["service inspect"]).expect("it is JSON");
-    for service in expected.as_array_mut().into_iter().flatten() {
-        // The release reported the mode of an endpoint without ports, which Docker leaves out.
-        if service["Endpoint"]["Ports"].is_null() {
-            service["Endpoint"]["Spec"] = serde_json::json!({});
+    for mut expected in recorded.services.clone() {
+        let name = expected["Spec"]["Name"].as_str().expect("it has one");
+        let printed = node.wsw(&["service", "inspect", name]).ok();
+        let [mut found]: [Value; 1] = serde_json::from_str(&printed).expect("it is JSON");
+        if AUTOMATED.contains(&name) {
+            (found, expected) = (timeless(&found), timeless(&expected));
         }
+        if recorded.version == Version::V0_1 {
+            // 0.1 reported the mode of an endpoint without ports, which Docker leaves out.
+            if expected["Endpoint"]["Ports"].is_null() {
+                expected["Endpoint"]["Spec"] = json!({});
+            }
+            // It allocated no addresses. Services get them once it may not come back.
+            let endpoint = found["Endpoint"].as_object_mut();
+            endpoint.expect("it has one").remove("VirtualIPs");
+        }
+        assert_eq!(found, expected);
     }
-    let words = [&["service", "inspect"], &SERVICES[..]].concat();
-    let mut found: Value = serde_json::from_str(&node.wsw(&words).ok()).expect("it is JSON");
-    for service in found.as_array_mut().into_iter().flatten() {
-        // The release allocated no addresses. Services get them once it may not come back.
-        let endpoint = service["Endpoint"].as_object_mut();
-        endpoint.expect("it has one").remove("VirtualIPs");
+}
+
+/// The parts of an automated service that are the same whenever the test runs.
+fn timeless(service: &Value) -> Value {
+    let mut spec = service["Spec"].clone();
+    if let Some(replicas) = spec.pointer_mut("/Mode/Replicated/Replicas") {
+        replicas.take();
     }
-    assert_eq!(found, expected);
+    let next_run = service["NextRun"].as_str();
+    let without_year = next_run
+        .and_then(|time| time.split_once('-'))
+        .map(|parts| parts.1);
+    json!([
+        service["ID"],
+        service["CreatedAt"],
+        spec,
+        service["Endpoint"],
+        without_year
+    ])
 }
 
 /// Tasks of the release: ended ones as they were, running ones continued or replaced.
 fn same_tasks(node: &Node, recorded: &ReleaseOutput) {
-    for service in SERVICES {
+    let commands = recorded.by_command.keys();
+    for service in commands.filter_map(|command| command.strip_prefix("service ps ")) {
         let found: BTreeMap<String, Value> = node
             .tasks(service)
             .into_iter()
@@ -148,13 +206,16 @@ fn same_tasks(node: &Node, recorded: &ReleaseOutput) {
     }
 }
 
-/// Every line that the release logged is printed: `tick` counts the seconds, from 1.
-fn same_logs(node: &Node, tasks: &[String]) {
+/// Every line that the release logged is printed. The `tick` of 0.1 counts the seconds, from 1.
+fn same_logs(node: &Node, version: Version, tasks: &[String]) {
     assert!(!tasks.is_empty());
     for task in tasks {
         let printed = node.wsw(&["service", "logs", "--raw", task]).ok();
         let expected: String = (1..=printed.lines().count())
-            .map(|number| format!("tick {number}\n"))
+            .map(|number| match version {
+                Version::V0_1 => format!("tick {number}\n"),
+                Version::V0_2 => "tick\n".to_owned(),
+            })
             .collect();
         assert_eq!(printed, expected, "{task}");
         let stored = stored_lines(node.data_root(), task);
@@ -166,15 +227,13 @@ fn same_logs(node: &Node, tasks: &[String]) {
 fn stored_lines(data_root: &Path, task: &str) -> usize {
     let file = data_root.join(format!("logs/1/{task}.log"));
     let bytes = std::fs::read(&file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
-    bytes.windows(5).filter(|bytes| bytes == b"tick ").count()
+    bytes.windows(5).filter(|bytes| bytes == b" tick").count()
 }
 
 /// Ended tasks of `tick` with a log on this node.
 fn logged(data_root: &Path, recorded: &ReleaseOutput) -> Vec<String> {
-    let tasks = recorded.rows("service ps tick");
+    let tasks = recorded.ticking().into_iter();
     tasks
-        .into_iter()
-        .map(|row| row[0].clone())
         .filter(|task| data_root.join(format!("logs/1/{task}.log")).is_file())
         .collect()
 }
@@ -190,9 +249,70 @@ fn certificates(data_root: &Path) -> Vec<Vec<u8>> {
 fn same_details(node: &Node) {
     let network = node.json("/networks/backend");
     assert_eq!(network["IPAM"]["Config"][0]["Subnet"], "10.7.0.0/24");
-    assert_eq!(network["Labels"], serde_json::json!({"tier": "back"}));
+    assert_eq!(network["Labels"], json!({"tier": "back"}));
     let labels = node.json("/volumes/data")["Labels"].clone();
-    assert_eq!(labels, serde_json::json!({"keep": "yes"}));
+    assert_eq!(labels, json!({"keep": "yes"}));
+}
+
+/// Secrets with their versions, and configs. Only a task sees the content of a secret.
+fn same_payloads(node: &Node, recorded: &ReleaseOutput) {
+    same_table(node, recorded, "secret ls", true);
+    same_table(node, recorded, "config ls", true);
+    let config = node.line("config inspect --pretty box.conf").ok();
+    assert!(config.contains("name={{.Service.Name}}"), "{config}");
+}
+
+/// The task of `box` gets the secret's second version and the expanded config, on whichever node.
+fn payloads_reach_their_task(nodes: &[&Node]) {
+    let read = until("the task of box to run", || {
+        let mut runs = nodes.iter().map(|node| {
+            let id = node.line("ps -q --filter name=box.").ok();
+            node.wsw(&[
+                "exec",
+                id.trim(),
+                "cat",
+                "/box.conf",
+                "/run/secrets/password",
+            ])
+        });
+        runs.find(|run| run.code == 0).ok_or_else(String::new)
+    });
+    assert_eq!(read.out, "name=box\nsecond");
+    let mount = "--secret source=password.v1,target=old";
+    let create = format!("service create --name old --mode replicated-job {mount} bb:1");
+    nodes[0]
+        .line(&format!("{create} cat /run/secrets/old"))
+        .ok();
+    until("the first version to be printed", || {
+        let printed = nodes[0].line("service logs --raw old");
+        let is_first = printed.out.trim_end() == "first";
+        is_first.then_some(()).ok_or_else(|| printed.to_string())
+    });
+}
+
+/// The stopped container has its state, log and files; its image, volume and network work.
+fn same_container(node: &Node, recorded: &ReleaseOutput) {
+    same_table(node, recorded, "network ls", true);
+    let mut containers = recorded.rows("ps -a").into_iter();
+    let row = containers.find(|row| row.contains(&"ended".to_owned()));
+    let format = "{{slice .Id 0 12}} {{.State.Status}} {{.State.ExitCode}} {{.Config.Image}}";
+    assert_eq!(
+        node.wsw(&["inspect", "--format", format, "ended"]).ok(),
+        format!("{} exited 0 built:1\n", row.expect("it was listed")[0])
+    );
+    for command in ["logs ended", "diff ended"] {
+        assert_eq!(node.line(command).ok(), recorded.output(command));
+    }
+    let copy = node.folder().join("written");
+    node.line(&format!("cp ended:/written {}", copy.display()))
+        .ok();
+    assert_eq!(std::fs::read_to_string(copy).unwrap(), "written\n");
+    let run = "run --rm --network local -v data:/data built:1 cat /built /data/file";
+    assert_eq!(node.line(run).ok(), "built\nvolume\n");
+    let network = node.json("/networks/local");
+    assert_eq!(network["IPAM"]["Config"][0]["Subnet"], "172.30.7.0/24");
+    assert_eq!(node.line("start -a ended").ok(), "logged\n");
+    assert_eq!(node.line("logs ended").ok(), "logged\nlogged\n");
 }
 
 /// Compares all objects with the record, as this node shows them.
@@ -200,7 +320,10 @@ fn same_objects(node: &Node, recorded: &ReleaseOutput) {
     same_services(node, recorded);
     same_tasks(node, recorded);
     same_table(node, recorded, "service ls", true);
-    same_table(node, recorded, "network ls", false);
+    match recorded.version {
+        Version::V0_1 => same_table(node, recorded, "network ls", false),
+        Version::V0_2 => same_payloads(node, recorded),
+    }
 }
 
 /// The same for what belongs to the node that the clients of the record used.
@@ -213,73 +336,78 @@ fn same_node(node: &Node, recorded: &ReleaseOutput, certificates_before: &[Vec<u
     let root = node.wsw(&["swarm", "ca"]).ok();
     assert_eq!(root.as_bytes(), certificates_before[0]);
     assert_eq!(certificates(node.data_root()), certificates_before);
+    if recorded.version == Version::V0_2 {
+        same_container(node, recorded);
+    }
 }
 
-#[test]
-fn one_manager_keeps_all_objects() {
-    require!(Root, ZSTD, Release::prerequisite());
-    let (release, recorded) = (
-        Release::unpack("one-manager"),
-        ReleaseOutput::read("one-manager.txt"),
-    );
-    let before = certificates(&release.data_root(1));
-    let tasks = logged(&release.data_root(1), &recorded);
-    let net = Net::of(1);
-    let node = release.start(&net, 1, None);
-    same_logs(&node, &tasks);
-    same_nodes(&node, &recorded);
-    same_objects(&node, &recorded);
-    same_node(&node, &recorded, &before);
+/// Data roots of an archive, and what is compared with them after they were opened.
+struct Opened {
+    release: Release,
+    recorded: ReleaseOutput,
+    certificates: Vec<Vec<u8>>,
+    logged: Vec<String>,
 }
 
-#[test]
-fn a_locked_manager_opens_with_its_key() {
-    require!(Root, ZSTD, Release::prerequisite());
-    let (release, recorded) = (
-        Release::unpack("autolock"),
-        ReleaseOutput::read("autolock.txt"),
-    );
-    let before = certificates(&release.data_root(1));
-    let tasks = logged(&release.data_root(1), &recorded);
-    let net = Net::of(1);
-    let mut node = release.start(&net, 1, None);
-    // A restart by the new version must leave the keys sealed.
-    for _ in 0..2 {
+impl Opened {
+    fn unpack(version: Version, archive: &str) -> Self {
+        let release = Release::unpack(version, archive);
+        let recorded = ReleaseOutput::read(version, archive);
+        Self {
+            certificates: certificates(&release.data_root(1)),
+            logged: logged(&release.data_root(1), &recorded),
+            release,
+            recorded,
+        }
+    }
+
+    /// Compares the objects of the swarm with the record, as this manager shows them.
+    fn same_swarm(&self, node: &Node) {
+        same_nodes(node, &self.recorded);
+        same_objects(node, &self.recorded);
+    }
+
+    /// Compares what belongs to the first node, and uses the secrets. It adds objects, so it comes last.
+    fn same_rest(&self, nodes: &[&Node]) {
+        same_logs(nodes[0], self.recorded.version, &self.logged);
+        same_node(nodes[0], &self.recorded, &self.certificates);
+        if self.recorded.version == Version::V0_2 {
+            payloads_reach_their_task(nodes);
+        }
+    }
+}
+
+fn one_manager_keeps_all_objects(version: Version) {
+    let (opened, net) = (Opened::unpack(version, "one-manager"), Net::of(1));
+    let node = opened.release.start(&net, 1, None);
+    opened.same_swarm(&node);
+    opened.same_rest(&[&node]);
+}
+
+fn a_locked_manager_opens_with_its_key(version: Version) {
+    let (opened, net) = (Opened::unpack(version, "autolock"), Net::of(1));
+    let unlock = |node: &Node| {
         let refused = node.wsw(&["service", "ls"]).failed();
         assert!(refused.contains("encrypted"), "{refused}");
-        let key = Release::text("autolock.key");
-        let program = Path::new(env!("CARGO_BIN_EXE_wsw"));
-        let mut unlock = node.client(program, &["swarm", "unlock"]);
+        let key = version.text("autolock.key");
+        let mut unlock = node.client(Path::new(WSW), &["swarm", "unlock"]);
         assert_eq!(run_with_input(&mut unlock, key.as_bytes()).1, 0);
-        same_nodes(&node, &recorded);
-        same_objects(&node, &recorded);
+        opened.same_swarm(node);
+    };
+    let mut node = opened.release.start(&net, 1, None);
+    unlock(&node);
+    // A restart by the new version must leave the keys sealed.
+    for _ in 0..2 {
         node.terminate();
         node.restart();
+        unlock(&node);
     }
-    let key = Release::text("autolock.key");
-    let program = Path::new(env!("CARGO_BIN_EXE_wsw"));
-    let mut unlock = node.client(program, &["swarm", "unlock"]);
-    assert_eq!(run_with_input(&mut unlock, key.as_bytes()).1, 0);
-    same_nodes(&node, &recorded);
-    same_logs(&node, &tasks);
-    same_node(&node, &recorded, &before);
+    opened.same_rest(&[&node]);
 }
 
-#[test]
-fn three_managers_keep_all_objects() {
-    require!(Root, ZSTD, Release::prerequisite());
-    let (release, recorded) = (
-        Release::unpack("three-managers"),
-        ReleaseOutput::read("three-managers.txt"),
-    );
-    let before = certificates(&release.data_root(1));
-    let tasks = logged(&release.data_root(1), &recorded);
-    let net = Net::of(1);
-    let nodes = [1, 2, 3].map(|number| release.start(&net, number, None));
-    for node in &nodes {
-        same_nodes(node, &recorded);
-        same_objects(node, &recorded);
-    }
-    same_logs(&nodes[0], &tasks);
-    same_node(&nodes[0], &recorded, &before);
+fn three_managers_keep_all_objects(version: Version) {
+    let (opened, net) = (Opened::unpack(version, "three-managers"), Net::of(1));
+    let nodes = [1, 2, 3].map(|number| opened.release.start(&net, number, None));
+    nodes.iter().for_each(|node| opened.same_swarm(node));
+    opened.same_rest(&nodes.each_ref());
 }

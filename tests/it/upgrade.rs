@@ -1,18 +1,23 @@
-//! A rolling upgrade from the released version: one node after the other, while clients send
+//! A rolling upgrade from each released version: one node after the other, while clients send
 //! requests, change services and scale them.
 //!
-//! The released version closes the connections between nodes when it receives SIGTERM, which
-//! resets the requests that these carry. The test therefore accepts a failure of requests in flight
-//! at that moment, and none when an upgraded node stops.
+//! Version 0.1 closes the connections between nodes when it receives SIGTERM, which resets the
+//! requests that these carry. The test therefore accepts a failure of requests in flight at that
+//! moment, and none when a later version stops.
 
 use crate::harness::{
-    Failure, Load, Net, Node, Prerequisite, Recorder, Release, Root, Setup, daemon_permit, require,
-    until,
+    Failure, Load, Net, Node, Recorder, Release, Setup, Version, for_each_release, until,
+    until_value,
 };
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Instant;
 
+for_each_release!(a_rolling_upgrade_loses_nothing);
+
+/// What the programs of both releases report as their version.
+const OLD: &str = "0.1.0";
+const NEW: &str = env!("CARGO_PKG_VERSION");
 /// Published port of the service `hello` in the released data roots.
 const PORT: u16 = 8080;
 /// Services that the test does not change once the upgrade has begun.
@@ -42,6 +47,24 @@ fn wait_ready(node: &Node, count: usize) {
             Err(output.to_string())
         }
     });
+}
+
+/// Waits until `node ls` shows these versions for these nodes, and checks that `version` agrees.
+#[track_caller]
+fn wait_versions(manager: &Node, expected: [(&Node, &str); 3]) {
+    for (node, version) in expected {
+        let id = node.line("info --format {{.Swarm.NodeID}}").ok();
+        let list = format!(
+            "node ls -f id={} --format {{{{.EngineVersion}}}}",
+            id.trim()
+        );
+        let listed = || manager.line(&list).ok();
+        until_value("the node's version", listed, |found| {
+            found.trim() == version
+        });
+        let own = node.line("version --format {{.Server.Version}}").ok();
+        assert_eq!(own.trim(), version);
+    }
 }
 
 /// Scales through one manager and waits until another one shows the tasks.
@@ -107,11 +130,8 @@ fn mixed_cluster(release: &Release, net: &Net) -> ([Node; 3], Node) {
     (managers, worker)
 }
 
-#[test]
-fn a_rolling_upgrade_loses_nothing() {
-    require!(Root, Prerequisite::Program("zstd"), Release::prerequisite());
-    let release = Release::unpack("three-managers");
-    let (_permit, net) = (daemon_permit(4), Net::of(1));
+fn a_rolling_upgrade_loses_nothing(version: Version) {
+    let (release, net) = (Release::unpack(version, "three-managers"), Net::of(1));
     let ([mut old, running, mut new], mut worker) = mixed_cluster(&release, &net);
     let before = tasks(&running);
     let sockets = [&old, &running, &new].map(Node::socket).to_vec();
@@ -132,15 +152,18 @@ fn a_rolling_upgrade_loses_nothing() {
     };
     wait_answers();
 
+    wait_versions(&running, [(&worker, OLD), (&old, OLD), (&new, NEW)]);
     scale(&old, &new, 7);
     let mut old_stops = vec![Stop::of(&mut worker)];
     worker.restart_upgraded();
     wait_ready(&running, 4);
+    wait_versions(&old, [(&worker, NEW), (&old, OLD), (&new, NEW)]);
     scale(&new, &old, 4);
     recorder.goes_on();
     old_stops.push(Stop::of(&mut old));
     old.restart_upgraded();
     wait_ready(&running, 4);
+    wait_versions(&running, [(&worker, NEW), (&old, NEW), (&new, NEW)]);
     scale(&old, &running, 6);
     wait_answers();
 
@@ -155,9 +178,12 @@ fn a_rolling_upgrade_loses_nothing() {
 
     assert_eq!(tasks(&running), before, "no task was replaced");
     let (answered, failures) = load.end();
+    let is_excused = |failure: &Failure| {
+        version == Version::V0_1 && old_stops.iter().any(|stop| stop.affects(failure))
+    };
     let lost: Vec<&Failure> = failures
         .iter()
-        .filter(|failure| !old_stops.iter().any(|stop| stop.affects(failure)))
+        .filter(|failure| !is_excused(failure))
         .collect();
     assert!(lost.is_empty(), "of {answered} requests: {lost:#?}");
     assert!(recorder.check(&old, "every") > 0);

@@ -55,7 +55,8 @@ pub use node::{Node, Setup};
 pub use proxy::Proxy;
 pub use recorder::Recorder;
 pub use registry::{Authority, Registry, digest};
-pub use release::Release;
+pub(crate) use release::for_each_release;
+pub use release::{Release, Version};
 pub use terminal::on_a_terminal;
 pub use user::{give_to_ordinary_user, ordinary_user};
 pub use wait::{

@@ -1,5 +1,5 @@
-//! The released version that later ones stay compatible with: its program, and data roots that it
-//! wrote.
+//! The released versions that later ones stay compatible with: their programs, and data roots that
+//! they wrote.
 //!
 //! They are no part of the source tree: `WSW_RELEASES` names their folder, by default
 //! `../shared/releases` beside the checkout. Invariant: nothing is written there.
@@ -9,31 +9,69 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Commit of the release.
-const BASELINE: &str = "d232055";
 /// Port of the nodes that wrote the data roots.
 const PORT: u16 = 2377;
 
-/// A copy of the release's files, removed with this value.
+/// A released version.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Version {
+    V0_1,
+    V0_2,
+}
+
+/// Makes a test for each released version of each of these functions, which take the [`Version`].
+macro_rules! for_each_release {
+    ($($test:ident),+ $(,)?) => {
+        $crate::harness::for_each_release!(@module v0_1, V0_1, $($test),+);
+        $crate::harness::for_each_release!(@module v0_2, V0_2, $($test),+);
+    };
+    (@module $module:ident, $version:ident, $($test:ident),+) => {
+        mod $module {
+            use $crate::harness::{Prerequisite, Root, Version, require};
+            $(#[test]
+            fn $test() {
+                let version = Version::$version;
+                require!(version.is_present(), Root, Prerequisite::Program("zstd"));
+                super::$test(version);
+            })+
+        }
+    };
+}
+pub(crate) use for_each_release;
+
+impl Version {
+    /// Folder with the files of the release, named after its commit.
+    fn source(self) -> PathBuf {
+        let default = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../shared/releases");
+        let releases = std::env::var_os("WSW_RELEASES").map_or_else(default, PathBuf::from);
+        releases.join(match self {
+            Self::V0_1 => "d232055",
+            Self::V0_2 => "212c550",
+        })
+    }
+
+    /// Prerequisite of tests with this version, whose files a checkout alone does not have.
+    pub fn is_present(self) -> Prerequisite<'static> {
+        let remedy = "set WSW_RELEASES to the folder of the releases";
+        Prerequisite::Path(self.source(), remedy)
+    }
+
+    /// Contents of a text file of the release.
+    pub fn text(self, name: &str) -> String {
+        let file = self.source().join(name);
+        std::fs::read_to_string(&file).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
+    }
+}
+
+/// A copy of a release's files, removed with this value.
 pub struct Release {
+    version: Version,
     folder: tempfile::TempDir,
 }
 
-fn source() -> PathBuf {
-    let default = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../shared/releases");
-    std::env::var_os("WSW_RELEASES")
-        .map_or_else(default, PathBuf::from)
-        .join(BASELINE)
-}
-
 impl Release {
-    /// Folder of the release, which a checkout alone does not have.
-    pub fn prerequisite() -> Prerequisite<'static> {
-        Prerequisite::Path(source(), "set WSW_RELEASES to the folder of the releases")
-    }
-
     /// Unpacks the data roots of an archive.
-    pub fn unpack(archive: &str) -> Self {
+    pub fn unpack(version: Version, archive: &str) -> Self {
         let folder = tempfile::Builder::new()
             .prefix("r")
             .rand_bytes(5)
@@ -42,29 +80,22 @@ impl Release {
         // Shims run as another user.
         let open = std::os::unix::fs::PermissionsExt::from_mode(0o755);
         std::fs::set_permissions(folder.path(), open).expect("the folder is the test's own");
-        let packed = source().join(format!("{archive}.tar.zst"));
+        let packed = version.source().join(format!("{archive}.tar.zst"));
         let mut tar = Command::new("tar");
         succeed(
-            tar.arg("--zstd")
-                .arg("-xf")
+            tar.args(["--zstd", "--xattrs", "--xattrs-include=*", "-xf"])
                 .arg(packed)
                 .arg("-C")
                 .arg(folder.path()),
         );
-        Self { folder }
-    }
-
-    /// Contents of a text file of the release.
-    pub fn text(name: &str) -> String {
-        let file = source().join(name);
-        std::fs::read_to_string(&file).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
+        Self { version, folder }
     }
 
     /// Unpacks the released program.
     pub fn program(&self) -> PathBuf {
         let file = self.folder.path().join("wsw");
         let mut zstd = Command::new("zstd");
-        let packed = source().join("wsw-x86_64.zst");
+        let packed = self.version.source().join("wsw-x86_64.zst");
         succeed(zstd.args(["-q", "-d"]).arg(packed).arg("-o").arg(&file));
         let executable = std::os::unix::fs::PermissionsExt::from_mode(0o755);
         std::fs::set_permissions(&file, executable).expect("the file is the test's own");
