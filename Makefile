@@ -1,13 +1,22 @@
 # Each target runs a script in scripts/, which documents the details.
-.PHONY: demo test lint guests bench fuzz vm release dist
+.PHONY: demo check test test-long stress lint guests bench fuzz vm release dist
 
 demo:            ## the demo, in a temporary folder (KEEP=1 leaves the node running)
 	@scripts/demo
 
-test:            ## all checks: packages, guests, lints, all tests, the demo
-	@scripts/test
+check:           ## formatting, rules of the source tree, links of the manual
+	@scripts/check
 
-lint:            ## formatting, clippy and shellcheck, warnings as errors
+test:            ## what CI runs: check, lints, tests, the demo; TEST=WORD runs only tests with that word in their name
+	@scripts/test $(TEST)
+
+test-long:       ## everything that is too slow for `make test`; PART=NAME runs one part
+	@scripts/test-long $(PART)
+
+stress:          ## repeats the tests with TEST=WORD in their name, with a busy CPU and a slow disk (RUNS=50)
+	@scripts/stress $(TEST)
+
+lint:            ## check, and clippy on all targets and on the smallest build
 	@scripts/lint
 
 guests:          ## the WebAssembly examples: guest-examples/target/<target>/release/*.wasm
@@ -16,14 +25,14 @@ guests:          ## the WebAssembly examples: guest-examples/target/<target>/rel
 bench:           ## the figures of docs/performance.md, on this machine
 	@scripts/bench
 
-fuzz:            ## simulated clusters and corrupted input for minutes instead of seconds as in the tests
-	@scripts/fuzz
+fuzz:            ## corrupted input and simulated clusters with new seeds
+	@scripts/test-long fuzz simulation
 
 vm:              ## tests that need another kernel (control groups of version 2, AppArmor, netem), in a virtual machine
 	@scripts/vm
 
-release:         ## stripped release binary, without link-time optimization
+release:         ## the binary that `cargo install` builds
 	@scripts/release
 
-dist:            ## binary and packages for distribution; TARGET=aarch64-unknown-linux-gnu (armv7-…, s390x-…, x86_64-…) for another processor
+dist:            ## that binary and its packages; TARGET=aarch64-unknown-linux-gnu (armv7-…, s390x-…, x86_64-…) for another processor
 	@scripts/release dist

@@ -52,7 +52,7 @@ start_tunnel() {
   have wg || install_packages wireguard-tools
   if ! [ -x "$wireguard" ]; then
     say "building boringtun $boringtun_version"
-    cargo install -q --locked boringtun-cli --version "$boringtun_version" --root "$cache/boringtun-$boringtun_version"
+    without_checksums cargo install -q --locked boringtun-cli --version "$boringtun_version" --root "$cache/boringtun-$boringtun_version"
   fi
   [[ $wireguard != *boringtun* ]] || flags=(--disable-drop-privileges)
   for n in 1 2; do

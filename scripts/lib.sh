@@ -12,6 +12,12 @@ say() { printf '== %s\n' "$*" >&2; }
 die() { printf '%s: %s\n' "${0##*/}" "$*" >&2; exit 1; }
 have() { command -v "$1" >/dev/null 2>&1; }
 
+# Reports a check that cannot run on this machine, as `require!` does for tests.
+skip() { # "WHAT: REASON"
+  [ "${WSW_TEST_ALL:-}" != 1 ] || die "must not be skipped in this run: $1"
+  echo "skipped: $1" | tee -a "${WSW_TEST_SKIPPED:-/dev/null}" >&2
+}
+
 wait_until() { # COMMAND…: repeats it until it succeeds, for at most $wait_limit seconds
   local end=$((SECONDS + ${wait_limit:-10}))
   until "$@" >/dev/null 2>&1; do
@@ -22,7 +28,8 @@ wait_until() { # COMMAND…: repeats it until it succeeds, for at most $wait_lim
 
 # Cargo's programs are often missing from the PATH of CI machines.
 case ":$PATH:" in *":${CARGO_HOME:-$HOME/.cargo}/bin:"*) ;; *) PATH=${CARGO_HOME:-$HOME/.cargo}/bin:$PATH ;; esac
-export PATH
+# `scripts/setup` builds cargo-nextest there if the machine has none that is new enough.
+export PATH=$cache/nextest/bin:$PATH
 
 as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else have sudo || die "needs root (or sudo) for: $*"; sudo -n "$@"; fi; }
 
@@ -39,15 +46,33 @@ install_packages() {
   as_root env DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends "${missing[@]}" >&2
 }
 
+# The same for packages that only some tests need: returns failure for a user who cannot install any.
+try_install_packages() {
+  if ! have apt-get || ! { [ "$(id -u)" = 0 ] || sudo -n true 2>/dev/null; }; then
+    say "not installed, because that needs apt-get and root: $*"
+    return 1
+  fi
+  install_packages "$@" || die "cannot install $*"
+}
+
+# Installs what containers need, as root: the shim (a file of the package containerd, whose daemon is
+# not used), runtimes, busybox for images, and programs for networks.
+install_container_programs() {
+  [ "$(id -u)" = 0 ] || return 0
+  have containerd-shim-runc-v2 && have runc && have busybox && have nft && have ip && have tini-static && have crun ||
+    try_install_packages containerd runc crun busybox-static nftables iproute2 tini || true
+}
+
 # Installs Node.js and, in the cache folder, the packages that check and test the dashboard's page.
+# Returns failure if Node.js cannot be installed.
 page_tools=$cache/page-tools
 install_page_tools() {
-  { have node && have npm; } || install_packages nodejs npm
+  { have node && have npm; } || try_install_packages nodejs npm || return
   cmp -s "$root/dashboard/package.json" "$page_tools/package.json" && return
   say "fetching the tools for the dashboard's page"
   rm -rf "$page_tools" "$page_tools.part" && mkdir -p "$page_tools.part"
   cp "$root/dashboard/package.json" "$page_tools.part/"
-  (cd "$page_tools.part" && npm install --no-audit --no-fund --no-package-lock >&2)
+  (cd "$page_tools.part" && npm install --no-audit --no-fund --no-package-lock >&2) || die "npm cannot install them"
   mv "$page_tools.part" "$page_tools"
 }
 
@@ -88,14 +113,14 @@ unpack_deb() {
 }
 
 # Sets cargo's environment for a complete build: one target folder per machine, so that all
-# checkouts share the compiled dependencies, and no incremental files.
+# checkouts share the compiled crates, and no incremental files.
 cargo_environment() {
   local shared=${HOME:-}/.cache/wsw-target
   if [ -z "${CARGO_TARGET_DIR:-}" ]; then
     if [ -n "${HOME:-}" ] && mkdir -p "$shared" 2>/dev/null && [ -w "$shared" ]; then
-      # The folder only grows (`make test` fills about 10 GB): clear it above 20 GB.
-      if [ "$(du -s --block-size=1G "$shared" | cut -f 1)" -gt 20 ]; then
-        say "$shared is over 20 GB: starting over"
+      # The folder only grows (`make test-long` fills about 15 GB): clear it above 30 GB.
+      if [ "$(du -s --block-size=1G "$shared" | cut -f 1)" -gt 30 ]; then
+        say "$shared is over 30 GB: starting over"
         rm -rf "${shared:?}"/*
       fi
       CARGO_TARGET_DIR=$shared
@@ -104,7 +129,17 @@ cargo_environment() {
     fi
   fi
   export CARGO_TARGET_DIR CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
+  # Cargo then compares the contents of sources instead of their times. Otherwise a fresh clone compiles
+  # all crates again, and a checkout with older files gets the code of another one. The option is
+  # unstable, so builds that ship use `without_checksums`.
+  export RUSTC_BOOTSTRAP=1 CARGO_UNSTABLE_CHECKSUM_FRESHNESS=true
 }
+
+without_checksums() { env -u RUSTC_BOOTSTRAP -u CARGO_UNSTABLE_CHECKSUM_FRESHNESS "$@"; }
+
+# Runs cargo in the one configuration that tests are built in. Clippy compiles the workspace's crates,
+# so they are linted without a second pass.
+test_cargo() { RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings cargo "$@"; }
 
 # Prints the path of the program: the one that WSW names, else a debug build.
 wsw_program() {

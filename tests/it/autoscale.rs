@@ -3,7 +3,7 @@
 
 use crate::harness::containers::node_with_image;
 use crate::harness::{
-    Load, Node, Root, free_tcp_port, guest_path, newest_docker, require, run, stays,
+    self, Load, Node, Root, free_tcp_port, guest_path, newest_docker, require, run, stays,
 };
 use crate::sleep::connect;
 use serde_json::Value;
@@ -199,12 +199,13 @@ const REFUSED: &[(&str, &[&str])] = &[
 #[test]
 fn contradictory_labels_are_refused() {
     let node = Node::swarm();
-    node.line("service create -d --name kept --replicas 0 nothing:1")
+    harness::load_everywhere([&node], "tick", &harness::guest("tick"));
+    node.line("service create -d --name kept --replicas 0 tick")
         .ok();
     let before = node.json("/services/kept");
     for (flags, wanted) in REFUSED {
         let message = node
-            .line(&format!("service create -d --name new {flags} nothing:1"))
+            .line(&format!("service create -d --name new {flags} tick"))
             .failed();
         let names_all = wanted.iter().all(|word| message.contains(word));
         assert!(names_all, "{flags}: {message}");
@@ -212,7 +213,7 @@ fn contradictory_labels_are_refused() {
     for (cron, wanted) in [("60 * * * *", "minute"), ("0 0 30 2 *", "never occurs")] {
         let label = format!("wsw.cron={cron}");
         let create = "service create -d --name new --mode replicated-job --label";
-        let message = node.line_with(create, &[&[&label, "nothing:1"]]).failed();
+        let message = node.line_with(create, &[&[&label, "tick"]]).failed();
         assert!(message.contains(wanted), "{cron}: {message}");
     }
     let message = node

@@ -1,7 +1,7 @@
 //! Small runs of `wsw-bench`.
 
 use crate::harness::{
-    Follow, Prerequisite, WSW, daemon_permit, kill, multiply_limits, processes_below, require, run,
+    Follow, Prerequisite, WSW, kill, multiply_limits, processes_below, require, run,
 };
 use rustix::process::Signal;
 use serde_json::Value;
@@ -53,7 +53,6 @@ fn measures_a_small_swarm() {
         program(),
         "run `cargo build -p wsw-bench`"
     ));
-    let _permit = daemon_permit(5);
     multiply_limits(SLOWER);
     let parent = open_folder();
     let (folder, json) = (parent.path().join("run"), parent.path().join("json"));
@@ -96,7 +95,6 @@ fn an_interrupted_run_leaves_nothing() {
         program(),
         "run `cargo build -p wsw-bench`"
     ));
-    let _permit = daemon_permit(3);
     let parent = open_folder();
     let (folder, json) = (parent.path().join("run"), parent.path().join("json"));
     let mut command = Command::new(program());

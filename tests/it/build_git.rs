@@ -44,7 +44,6 @@ impl GitServer {
             .env("HOME", folder)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
-            .stderr(Stdio::null())
             .spawn()
             .expect("git is installed: run scripts/setup");
         let server = Self { child, port };

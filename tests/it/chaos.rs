@@ -1,13 +1,12 @@
-//! Kills the daemon and shims at random for a minute or longer while clients count responses. No
+//! Kills the daemon and shims at random while clients count responses, at full size for a minute. No
 //! response is wrong, and only requests in flight during a kill are lost.
 
 use crate::harness::{
-    self, Failure, Load, Node, free_tcp_port, guest_path, kill_and_wait, shims_below, until,
+    self, Failure, Load, Node, free_tcp_port, guest_path, kill_and_wait, shims_below, sized, until,
 };
 use std::time::{Duration, Instant};
 
-const FOR: Duration = Duration::from_secs(60);
-/// Least number of kills, one of them the daemon's. On a busy machine they take longer than [`FOR`].
+/// Least number of kills, one of them the daemon's.
 const DEATHS: usize = 11;
 const CLIENTS: usize = 4;
 
@@ -95,7 +94,8 @@ fn random_kills_lose_only_requests_in_flight() {
     let is_enough = |deaths: &[Death]| {
         deaths.len() >= DEATHS && deaths.iter().any(|death| death.what == "daemon")
     };
-    while begun.elapsed() < FOR || !is_enough(&deaths) {
+    let at_least = Duration::from_secs(sized(0, 60));
+    while begun.elapsed() < at_least || !is_enough(&deaths) {
         if chance.below(3) == 0 {
             deaths.push(kill_daemon(&mut node, port, &mut chance));
         } else {

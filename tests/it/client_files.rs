@@ -1,7 +1,7 @@
 //! Files of the user that the client reads and writes: accepted in the encodings of common editors,
 //! and never damaged.
 
-use crate::harness::{Node, Registry, WSW, guest, newest_docker, run};
+use crate::harness::{Node, Registry, WSW, guest, newest_docker, require, run};
 use serde_json::{Value, json};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
@@ -76,6 +76,7 @@ fn stack_files_are_read_in_common_encodings() {
 
 #[test]
 fn login_and_logout_keep_other_settings() {
+    require!(Registry::PROGRAM, Registry::LOGIN);
     let (node, registry) = (Node::swarm(), Registry::with_login());
     let (folder, host) = (tempfile::tempdir().unwrap(), registry.host());
     let (file, link) = (
@@ -126,6 +127,7 @@ fn login_and_logout_keep_other_settings() {
 
 #[test]
 fn credentials_can_come_from_the_environment() {
+    require!(Registry::PROGRAM, Registry::LOGIN);
     let (node, registry) = (Node::swarm(), Registry::with_login());
     registry.artifact("private/sum", "1", &guest("sum"));
     let image = format!("{}/private/sum:1", registry.host());

@@ -2,9 +2,9 @@
 //! whether they work.
 
 use crate::harness::{Home, WSW, newest_docker, run};
-use crate::tidy::none;
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
+use wsw_tidy::none;
 
 const PAGE: &str = include_str!("../../docs/docker-compatibility.md");
 const ROUTER: &str = include_str!("../../dockerapi/src/router.rs");

@@ -2,8 +2,8 @@
 //! die during changes.
 
 use crate::harness::{
-    Cluster, Managers, Node, Recorder, Root, Setup, SmallDisk, WAN, daemon_permit, guest,
-    image_tar, require, until, until_value,
+    Cluster, Managers, Node, Prerequisite, Recorder, Root, Setup, SmallDisk, WAN, guest, image_tar,
+    require, sized, until, until_value,
 };
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ fn faketime() -> PathBuf {
     folders
         .into_iter()
         .find(|file| file.is_file())
-        .expect("libfaketime is not on this machine: run scripts/setup")
+        .unwrap_or_else(|| "libfaketime.so.1".into())
 }
 
 /// Starts a node whose wall clock differs from the machine's by the offset in a file.
@@ -49,6 +49,7 @@ fn step(file: &Path, hours: i32) {
 
 #[test]
 fn clock_jumps_do_not_disturb_the_cluster() {
+    require!(Prerequisite::Path(faketime(), "run scripts/setup"));
     let folder = tempfile::tempdir().unwrap();
     let clocks: Vec<PathBuf> = (0..3)
         .map(|at| folder.path().join(at.to_string()))
@@ -109,6 +110,7 @@ fn clock_jumps_do_not_disturb_the_cluster() {
 
 #[test]
 fn a_wrong_clock_is_reported() {
+    require!(Prerequisite::Path(faketime(), "run scripts/setup"));
     let folder = tempfile::tempdir().unwrap();
     let clock = folder.path().join("clock");
     step(&clock, 0);
@@ -173,6 +175,7 @@ fn wait_active(node: &Node) {
 
 #[test]
 fn lone_manager_continues_when_its_clock_is_corrected() {
+    require!(Prerequisite::Path(faketime(), "run scripts/setup"));
     let folder = tempfile::tempdir().unwrap();
     let clock = folder.path().join("clock");
     step(&clock, 0);
@@ -265,7 +268,6 @@ fn a_leader_with_a_full_disk_is_replaced() {
 
 #[test]
 fn nodes_can_join_during_an_election() {
-    let _permit = daemon_permit(24);
     let mut managers = Managers::of(3);
     let token = managers.nodes[0]
         .wsw(&["swarm", "join-token", "-q", "worker"])
@@ -323,7 +325,7 @@ fn scaling_continues_when_leaders_die() {
     managers.nodes[0]
         .line("service create -d --name ticking --replicas 0 tick:latest")
         .ok();
-    for round in 0..10 {
+    for round in 0..sized(4, 10) {
         let leader = managers.leader(round % 3);
         let other = managers.others(leader)[0];
         let replicas = if round % 2 == 0 { 200 } else { 0 };

@@ -2,12 +2,9 @@
 //! the name of what they import.
 
 use crate::harness::{self, Node, foreign, foreign_guest, free_tcp_port, multiply_limits, require};
-use std::sync::{Mutex, PoisonError};
 
-/// Held by a test while it compiles a guest with a whole interpreter, which takes a processor half a
-/// minute: the limits of several at once would end together.
-static COMPILING: Mutex<()> = Mutex::new(());
-/// Factor of the time limits for such a guest on a busy machine.
+/// Factor of the time limits for a guest with a whole interpreter, which takes a CPU half a minute to
+/// compile.
 const SLOWER: u32 = 4;
 
 #[test]
@@ -60,7 +57,6 @@ fn names_an_unknown_import() {
 }
 
 fn serves(name: &str, greeting: &str) {
-    let _one_at_a_time = COMPILING.lock().unwrap_or_else(PoisonError::into_inner);
     multiply_limits(SLOWER);
     let node = Node::swarm();
     let port = free_tcp_port();

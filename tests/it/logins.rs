@@ -2,7 +2,7 @@
 //! configuration file, the same calls of credential helpers. Each client has its own
 //! `DOCKER_CONFIG` folder and credential store, which are compared after each command.
 
-use crate::harness::{self, Comparison, Node, Registry, Run, guest, run};
+use crate::harness::{self, Comparison, Node, Registry, Run, guest, require, run};
 use serde_json::{Value, json};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -208,6 +208,7 @@ fn lines<'a>(host: &'a str, image: &'a str) -> Vec<Line<'a>> {
 
 #[test]
 fn login_commands_equal_docker() {
+    require!(Registry::PROGRAM, Registry::LOGIN);
     let (node, registry) = (Node::swarm(), Registry::with_login());
     registry.artifact("private/sum", "1", &guest("sum"));
     let (host, helpers) = (registry.host(), helpers(&node));
@@ -249,6 +250,7 @@ fn login_commands_equal_docker() {
 
 #[test]
 fn services_use_credentials_from_helpers() {
+    require!(Registry::PROGRAM, Registry::LOGIN);
     let (node, registry) = (Node::swarm(), Registry::with_login());
     registry.artifact("private/sum", "1", &guest("sum"));
     let helpers = helpers(&node);

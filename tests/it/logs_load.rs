@@ -1,6 +1,6 @@
 //! Task logs under load: fast writers, slow followers, and shims that are killed.
 
-use crate::harness::{self, Node, peak_memory_kib, until};
+use crate::harness::{self, Node, Root, peak_memory_kib, require, until};
 use crate::logs::{files, flood, id, log_files, numbers, without_gap};
 use rustix::process::Signal;
 use std::collections::{BTreeMap, BTreeSet};
@@ -120,6 +120,8 @@ fn connection(node: &Node, service: &str) -> UnixStream {
 #[test]
 fn slow_followers_block_nobody() {
     const LINES: u64 = 60_000;
+    // The daemon hides its descriptors from its own user.
+    require!(Root);
     let node = Node::swarm();
     let descriptors = || {
         std::fs::read_dir(format!("/proc/{}/fd", node.pid()))

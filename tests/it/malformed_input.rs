@@ -3,7 +3,7 @@
 
 use crate::harness::root_authority::{CertificateSpec, RootAuthority, identity_text};
 use crate::harness::untrusted_peer::UntrustedPeer;
-use crate::harness::{Cluster, Node, guest, memory_kib, until};
+use crate::harness::{Cluster, Node, guest, memory_kib, sized, until};
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
@@ -167,8 +167,8 @@ fn nonsense(bytes: &mut Bytes, limit: u32, valid: &[u8]) -> Vec<Vec<u8>> {
         whole(&deep),
         whole(&[]),
     ];
-    input.extend((0..30).map(|_| bytes.some(2_000)));
-    input.extend((0..30).map(|_| whole(&bytes.some(2_000))));
+    input.extend((0..sized(4, 30)).map(|_| bytes.some(2_000)));
+    input.extend((0..sized(4, 30)).map(|_| whole(&bytes.some(2_000))));
     input
 }
 

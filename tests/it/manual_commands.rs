@@ -8,11 +8,12 @@ use crate::harness::{
     Home, Node, docker_compose, free_tcp_port, free_udp_port, give_to_ordinary_user, guest,
     image_tar, is_root, link_plugins, newest_docker, ordinary_user, processes_below, run, until,
 };
-use crate::manual::{code, commands, pages, search_path, shown_files};
+use crate::manual::search_path;
 use serde_json::json;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use wsw_tidy::pages::{code, commands, pages, shown_files};
 
 /// Words that begin a command line, as opposed to other text in a code block.
 const PROGRAMS: [&str; 5] = ["wsw ", "docker ", "curl ", "printf ", "source "];
@@ -40,11 +41,12 @@ const SHORTENED: [(&str, &str); 3] = [
 ];
 
 /// Parts of commands that need containers or networks of the node, which only root has.
-const ROOT_ONLY: [&str; 6] = [
+const ROOT_ONLY: [&str; 7] = [
     "docker build -t site",
     "docker run ",
     "wsw exec tool",
     "docker compose",
+    "curl http://127.0.0.1:8082/",
     "network create app",
     "--network app",
 ];
@@ -214,7 +216,7 @@ fn first_commands_work_in_an_empty_folder() {
     let up = format!("wsw up --listen-addr 127.0.0.1:{}", free_udp_port());
     let mut answers = 0;
     for command in code(section).into_iter().flat_map(commands) {
-        if command.is_empty() || command.starts_with("cargo install") {
+        if command.is_empty() || command.starts_with("cargo ") || command.starts_with("make ") {
             continue;
         }
         let line = match command {

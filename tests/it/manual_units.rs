@@ -3,12 +3,9 @@
 //! Never starts a unit or asks the machine's service manager.
 
 use crate::harness::{Home, Prerequisite, require, run};
-use crate::manual::{code, commands, pages, quoted};
-use crate::tidy::none;
-use std::path::Path;
 use std::process::Command;
-
-const DIST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/dist");
+use wsw_tidy::pages::{code, commands, pages, quoted};
+use wsw_tidy::{none, root};
 
 #[test]
 fn systemctl_commands_name_existing_units() {
@@ -24,7 +21,7 @@ fn systemctl_commands_name_existing_units() {
                 // A name without a type is that of a service.
                 let kind = if unit.contains('.') { "" } else { ".service" };
                 checked += 1;
-                if !Path::new(DIST).join(format!("{unit}{kind}")).is_file() {
+                if !root().join("dist").join(format!("{unit}{kind}")).is_file() {
                     offences.push(format!("{name}: {command}"));
                 }
             }
@@ -44,7 +41,8 @@ fn systemd_accepts_units_and_users() {
     let mut verify = Command::new("systemd-analyze");
     verify.args(["verify", "--man=no"]);
     for name in ["wsw.service", "wsw.socket", "wsw-docker.socket"] {
-        let unit = std::fs::read_to_string(Path::new(DIST).join(name)).expect("the unit exists");
+        let unit =
+            std::fs::read_to_string(root().join("dist").join(name)).expect("the unit exists");
         // systemd refuses a unit whose program is not installed.
         let unit = unit.replace("/usr/bin/wsw", env!("CARGO_BIN_EXE_wsw"));
         let file = home.path().join(name);
@@ -60,6 +58,6 @@ fn systemd_accepts_units_and_users() {
     let mut users = Command::new("systemd-sysusers");
     run(users
         .arg("--dry-run")
-        .arg(Path::new(DIST).join("wsw.sysusers")))
+        .arg(root().join("dist").join("wsw.sysusers")))
     .ok();
 }

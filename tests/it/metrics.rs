@@ -10,9 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/dist/prometheus-rules.yml");
+const RULES: &str = "dist/prometheus-rules.yml";
 const DASHBOARD: &str = include_str!("../../dist/grafana-dashboard.json");
-const ALERTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/alerts.yml");
+const ALERTS: &str = "tests/it/alerts.yml";
 
 /// Samples by their name with labels, and the families, of a page that follows the format.
 struct Metrics {
@@ -189,8 +189,9 @@ struct Server {
 impl Server {
     /// Starts Prometheus with files in this folder. It scrapes one node and loads the alerts.
     fn start(program: &Path, folder: &Path, node: u16) -> Self {
+        let rules = wsw_tidy::root().join(RULES).display().to_string();
         let config = format!(
-            "global: {{scrape_interval: 1s, evaluation_interval: 1s}}\nrule_files: ['{RULES}']\nscrape_configs:\n  - job_name: wsw\n    static_configs: [{{targets: ['127.0.0.1:{node}']}}]\n"
+            "global: {{scrape_interval: 1s, evaluation_interval: 1s}}\nrule_files: ['{rules}']\nscrape_configs:\n  - job_name: wsw\n    static_configs: [{{targets: ['127.0.0.1:{node}']}}]\n"
         );
         let file = folder.join("prometheus.yml");
         std::fs::write(&file, config).expect("the folder is writable");

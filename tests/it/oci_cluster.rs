@@ -157,7 +157,7 @@ fn containers_and_wasm_tasks_run_side_by_side() {
 
 #[test]
 fn docker_runs_images_from_a_registry() {
-    require!(Root);
+    require!(Root, Registry::PROGRAM);
     let cluster = cluster();
     let (docker, registry) = (newest_docker(), Registry::start());
     let image = format!("{}/eon01/infinite:1.0", registry.host());

@@ -3,7 +3,7 @@
 use crate::harness::containers::node_with_image;
 use crate::harness::overlay::{create_server, net_shim, tun};
 use crate::harness::{
-    Cluster, Net, Root, TIME_LIMIT, free_tcp_port, kill, require, until, until_value,
+    Cluster, Net, Root, TIME_LIMIT, free_tcp_port, kill, require, sized, until, until_value,
 };
 use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Write};
@@ -14,7 +14,6 @@ use std::thread::{self, JoinHandle};
 
 /// Published port of the service on another node.
 const PORT: u16 = 9_000;
-const RESTARTS: usize = 20;
 
 /// Open connection to a published port whose server sends everything back.
 struct Echo(BufReader<TcpStream>);
@@ -128,7 +127,7 @@ fn connections_to_another_node_outlive_both_daemons() {
     let open = || until("an echo", || Echo::open(PORT));
     let talker = Talker::start(open());
     let mut quiet = Vec::new();
-    for round in 0..RESTARTS {
+    for round in 0..sized(4, 20) {
         quiet.push(open());
         let node = match round % 2 {
             0 => &mut cluster.manager,

@@ -4,24 +4,17 @@
 use crate::harness::overlay::{Container, tun};
 use crate::harness::programs::{program_images, programs};
 use crate::harness::{
-    Cluster, Load, Net, Root, guest, newest_docker, require, run, until, until_value,
+    Cluster, Load, Net, Root, guest, newest_docker, require, run, sized, until, until_value,
 };
 use std::net::SocketAddr;
 
 /// Stack file; its comment shows which service calls which.
-const STACK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/web_shop/stack.yml");
+const STACK: &str = "tests/it/web_shop/stack.yml";
 /// Port that the stack publishes.
 const PORT: u16 = 8080;
-/// Updates under load, unless the variable `WSW_STACK_UPDATES` has another number.
-const UPDATES: u32 = 10;
 /// Pages of the updated service: through a name that nginx resolves for each request, one that it
 /// resolves when it starts, and by way of the WebAssembly component.
 const PAGES: [&str; 3] = ["/", "/fixed", "/fetch/web/"];
-
-fn updates() -> u32 {
-    let wanted = std::env::var("WSW_STACK_UPDATES").ok();
-    wanted.map_or(UPDATES, |text| text.parse().expect("it is a number"))
-}
 
 /// Loads the images on all nodes and deploys the stack with the stock client.
 fn deploy(cluster: &Cluster) {
@@ -110,7 +103,7 @@ fn updates_of_a_stack_fail_no_request() {
         Load::inside(&net.hosts[0], address, path, 1, is_page)
     });
     let clients: Vec<Load> = clients.collect();
-    let updates = updates();
+    let updates = sized(3, 50);
     for round in 1..=updates {
         let change = format!("ROUND={round}");
         docker(&["service", "update", "-q", "--env-add", &change, "shop_web"]);

@@ -2,13 +2,16 @@
 //! `python_client.py`.
 
 use crate::harness::containers::infinite;
-use crate::harness::{Node, Root, docker_python, free_tcp_port, require, run};
+use crate::harness::{Node, Prerequisite, Root, docker_python, free_tcp_port, require, run};
 
-const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/python_client.py");
+const SCRIPT: &str = "tests/it/python_client.py";
 
 #[test]
 fn python_sdk_works_with_containers_images_and_services() {
-    require!(Root);
+    require!(
+        Root,
+        Prerequisite::Path(docker_python(), "run scripts/setup")
+    );
     let node = Node::swarm();
     let image = infinite(node.folder());
     node.wsw(&["load", "-i", &image.to_string_lossy()]).ok();

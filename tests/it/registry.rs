@@ -1,7 +1,7 @@
 //! Images from a real registry: pulled, run, pinned by digest, saved and pushed, with and without a
 //! login.
 
-use crate::harness::{self, Comparison, Node, Registry, guest, run, until};
+use crate::harness::{self, Comparison, Node, Registry, guest, require, run, until};
 use serde_json::json;
 use std::path::Path;
 
@@ -18,6 +18,7 @@ fn log_in(node: &Node, host: &str, auth: &str) {
 
 #[test]
 fn a_service_runs_an_image_from_a_registry() {
+    require!(Registry::PROGRAM);
     let (node, registry) = (Node::swarm(), Registry::start());
     let pushed = registry.artifact("team/sum", "1.0", &guest("sum"));
     let image = format!("{}/team/sum:1.0", registry.host());
@@ -79,6 +80,7 @@ const UNSERVED: &str = r#"(component
 
 #[test]
 fn unserved_imports_are_refused_before_a_service_exists() {
+    require!(Registry::PROGRAM, Registry::LOGIN);
     const REASON: &str =
         "it imports `acme:mail/send@1.0.0`, `acme:mail/read@1.0.0`, which are not served here";
     let (node, registry) = (Node::swarm(), Registry::with_login());
@@ -119,6 +121,7 @@ fn unserved_imports_are_refused_before_a_service_exists() {
 
 #[test]
 fn missing_images_are_reported_as_in_docker() {
+    require!(Registry::PROGRAM);
     let (node, registry) = (Node::swarm(), Registry::start());
     registry.artifact("team/sum", "1.0", &guest("sum"));
     let host = registry.host();
@@ -154,6 +157,7 @@ fn missing_images_are_reported_as_in_docker() {
 
 #[test]
 fn credentials_appear_in_no_output() {
+    require!(Registry::PROGRAM, Registry::LOGIN);
     let (node, registry) = (Node::swarm(), Registry::with_login());
     registry.artifact("private/sum", "1", &guest("sum"));
     let image = format!("{}/private/sum:1", registry.host());
@@ -225,6 +229,7 @@ fn credentials_appear_in_no_output() {
 
 #[test]
 fn selects_the_wasm_image_of_an_index() {
+    require!(Registry::PROGRAM);
     let (node, registry) = (Node::swarm(), Registry::start());
     let wasm = registry.artifact("multi", "wasm-only", &guest("sum"));
     let layer = registry.blob(
@@ -283,6 +288,7 @@ fn selects_the_wasm_image_of_an_index() {
 
 #[test]
 fn images_can_be_tagged_pushed_and_removed() {
+    require!(Registry::PROGRAM);
     let (node, registry) = (Node::swarm(), Registry::start());
     let tar = harness::image_tar(node.folder(), "sum", &guest("sum"));
     node.wsw(&["load", "-i", &tar.to_string_lossy()]).ok();
@@ -357,6 +363,7 @@ fn images_can_be_tagged_pushed_and_removed() {
 
 #[test]
 fn all_tags_can_be_pushed_and_pulled() {
+    require!(Registry::PROGRAM);
     let (node, registry) = (Node::swarm(), Registry::start());
     let repository = format!("{}/many/app", registry.host());
     for (name, tags) in [("sum", &["1", "1.0", "latest"][..]), ("tick", &["2"])] {

@@ -2,7 +2,7 @@
 //! `--insecure-registry`. A proxy gives the real registries names such as `reg.example`, because
 //! loopback is always trusted.
 
-use crate::harness::{Authority, Node, Proxy, Registry, Setup, guest};
+use crate::harness::{Authority, Node, Proxy, Registry, Setup, guest, require};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -37,6 +37,7 @@ fn put(certs: &TempDir, host: &str, name: &str, text: &str) {
 
 #[test]
 fn a_private_authority_applies_to_one_registry() {
+    require!(Registry::PROGRAM);
     let (proxy, authority, registry) = (Proxy::start(), Authority::new(), Registry::start());
     registry.artifact("team/sum", "1", &guest("sum"));
     let registry = registry.with_tls(&authority, "reg.example", false);
@@ -93,6 +94,7 @@ fn a_private_authority_applies_to_one_registry() {
 
 #[test]
 fn sends_a_client_certificate_if_required() {
+    require!(Registry::PROGRAM);
     let (proxy, authority, registry) = (Proxy::start(), Authority::new(), Registry::start());
     registry.artifact("team/sum", "1", &guest("sum"));
     let registry = registry.with_tls(&authority, "reg.example", true);
@@ -121,6 +123,7 @@ fn sends_a_client_certificate_if_required() {
 
 #[test]
 fn only_listed_registries_may_be_insecure() {
+    require!(Registry::PROGRAM);
     let (proxy, plain, encrypted) = (Proxy::start(), Registry::start(), Registry::start());
     plain.artifact("team/sum", "1", &guest("sum"));
     encrypted.artifact("team/sum", "1", &guest("sum"));

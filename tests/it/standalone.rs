@@ -2,13 +2,12 @@
 //! codes, restarts, a restart of the daemon, removal.
 
 use crate::harness::containers::{INFINITE, infinite, wait_gone};
-use crate::harness::{self, Node, Root, Run, require, run, until};
+use crate::harness::{self, Node, Root, Run, require, run, sized, until};
 use serde_json::json;
 use std::path::Path;
 
 /// Clients of the test with many containers, and containers of each.
 const CLIENTS: usize = 8;
-const EACH: usize = 25;
 /// Characters of an id in the names of files.
 const ID_LENGTH: usize = 25;
 
@@ -145,7 +144,7 @@ fn many_clients_leave_no_trace() {
         for client in 0..CLIENTS {
             let (ask, body) = (&ask, &body);
             scope.spawn(move || {
-                for number in 0..EACH {
+                for number in 0..sized(5, 25) {
                     let name = format!("c{client}-{number}");
                     ask("POST", &format!("/containers/create?name={name}"), body);
                     ask("POST", &format!("/containers/{name}/start"), "");

@@ -2,7 +2,7 @@
 //! complete, no files accumulate, and the image of a running task remains.
 
 use crate::harness::archive::Layout;
-use crate::harness::{self, Node, Registry, digest, guest, stays};
+use crate::harness::{self, Node, Registry, digest, guest, require, stays};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -112,6 +112,7 @@ fn begin(node: &Node, words: &[&str]) -> Child {
 
 #[test]
 fn the_store_survives_kills_at_any_time() {
+    require!(Registry::PROGRAM);
     let (mut node, registry) = (Node::swarm(), Registry::start());
     // This task runs throughout, so its image is in use.
     let echo = harness::image_tar(node.folder(), "kept", &guest("tick"));

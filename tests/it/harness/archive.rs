@@ -46,7 +46,7 @@ pub fn tar_of(entries: &[Vec<u8>]) -> Vec<u8> {
 /// Compresses with the system's gzip.
 pub fn gzip(bytes: &[u8]) -> Vec<u8> {
     let mut child = Command::new("gzip")
-        .arg("-c")
+        .args(["-c", "--fast"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()

@@ -5,7 +5,8 @@
 
 use super::guests::guest;
 use super::node::Node;
-use super::wait::{TIME_LIMIT, free_tcp_port};
+use super::ports::free_tcp_port;
+use super::wait::TIME_LIMIT;
 use rustix::net::{AddressFamily, SocketType};
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};

@@ -11,6 +11,7 @@ use super::command::{Run, run, words_of};
 use super::node::Node;
 use super::wait::TIME_LIMIT;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Instant;
 
 const ATTEMPTS: usize = 10;
@@ -22,6 +23,8 @@ pub struct Comparison {
     attempts: usize,
     ignore_case: bool,
     exact: bool,
+    /// The client is Debian's build: see [`without_library_wording`].
+    is_debians: bool,
     differences: Vec<String>,
 }
 
@@ -31,7 +34,9 @@ type Normalized = (i32, String, String);
 impl Comparison {
     /// Compares this docker client with `wsw`.
     pub fn new(docker: &Path) -> Self {
+        let version = run(Command::new(docker).arg("--version")).ok();
         Self {
+            is_debians: version.contains("+dfsg"),
             docker: docker.to_owned(),
             attempts: ATTEMPTS,
             ignore_case: false,
@@ -75,10 +80,18 @@ impl Comparison {
         let (mut attempt, begun) = (1, Instant::now());
         loop {
             let (docker, wsw) = (run(&self.docker), run(Path::new(WSW)));
-            let is_same = if self.exact {
-                (docker.code, &docker.out, &docker.err) == (wsw.code, &wsw.out, &wsw.err)
+            let (theirs, ours) = if self.exact {
+                (unchanged(&docker), unchanged(&wsw))
             } else {
-                self.normalize(of_docker(&docker)) == self.normalize(of_wsw(&wsw))
+                (
+                    self.normalize(of_docker(&docker)),
+                    self.normalize(of_wsw(&wsw)),
+                )
+            };
+            let is_same = if self.is_debians {
+                without_library_wording(theirs) == without_library_wording(ours)
+            } else {
+                theirs == ours
             };
             if is_same {
                 return wsw;
@@ -134,6 +147,22 @@ pub fn renamed(text: &str) -> String {
     text.replace("DOCKER", "WSW")
         .replace("docker", "wsw")
         .replace("com.wsw.", "com.docker.")
+}
+
+/// Debian builds docker with other versions of the libraries that parse ports and decode stack files.
+/// Their errors differ in case, and in all but the name of the field; wsw has those of Docker's build.
+fn without_library_wording((code, out, err): Normalized) -> Normalized {
+    let err = if err.contains("decoding failed due to the following error") {
+        let fields = err.lines().filter_map(|line| line.split('\'').nth(1));
+        fields.collect::<Vec<_>>().join("\n")
+    } else {
+        err.to_lowercase()
+    };
+    (code, out, err)
+}
+
+fn unchanged(run: &Run) -> Normalized {
+    (run.code, run.out.clone(), run.err.clone())
 }
 
 fn of_docker(run: &Run) -> Normalized {

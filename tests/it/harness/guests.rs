@@ -4,10 +4,11 @@
 use super::Prerequisite;
 use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
+use wsw_tidy::root;
 
 /// Folder with the built guests: `WSW_GUESTS`, or that of the checkout.
 fn folder() -> PathBuf {
-    let default = || Path::new(env!("CARGO_MANIFEST_DIR")).join("guest-examples/target");
+    let default = || root().join("guest-examples/target");
     std::env::var_os("WSW_GUESTS").map_or_else(default, PathBuf::from)
 }
 
@@ -55,8 +56,7 @@ pub fn foreign(name: &str) -> Prerequisite<'static> {
 
 /// Assembles `guest-examples/limits/<name>.wat` into `folder`.
 pub fn wat(folder: &Path, name: &str) -> PathBuf {
-    let source =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("guest-examples/limits/{name}.wat"));
+    let source = root().join(format!("guest-examples/limits/{name}.wat"));
     let file = folder.join(format!("{name}.wasm"));
     std::fs::write(
         &file,

@@ -6,6 +6,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
+use std::time::Duration;
 
 /// Response with a decoded body.
 #[derive(Debug, Clone)]
@@ -59,9 +60,20 @@ pub fn over_unix(
     path: &str,
     body: &[u8],
 ) -> std::io::Result<Response> {
+    over_unix_within(TIME_LIMIT, socket, method, path, body)
+}
+
+/// The same with another time limit for each read and write.
+pub fn over_unix_within(
+    limit: Duration,
+    socket: &Path,
+    method: &str,
+    path: &str,
+    body: &[u8],
+) -> std::io::Result<Response> {
     let mut stream = UnixStream::connect(socket)?;
-    stream.set_read_timeout(Some(TIME_LIMIT))?;
-    stream.set_write_timeout(Some(TIME_LIMIT))?;
+    stream.set_read_timeout(Some(limit))?;
+    stream.set_write_timeout(Some(limit))?;
     exchange(&mut stream, method, path, body)
 }
 

@@ -5,6 +5,7 @@
 
 use super::http::{Response, get_from};
 use super::net::Host;
+use super::sized;
 use super::wait::TIME_LIMIT;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -15,6 +16,9 @@ use std::time::{Duration, Instant};
 
 /// Pause of a client after a failed request.
 const PAUSE: Duration = Duration::from_millis(5);
+/// Time from one request of a client to its next one, except in a run at full size. Without it a few
+/// clients take all CPUs from the other tests.
+const INTERVAL: Duration = Duration::from_millis(10);
 
 /// Request without a complete response.
 #[derive(Debug, Clone)]
@@ -98,6 +102,7 @@ impl Load {
             Arc::new(AtomicBool::new(false)),
             Arc::new(AtomicU64::new(0)),
         );
+        let interval = sized(INTERVAL, Duration::ZERO);
         let client = |_| {
             let (done, answered, mut get) = (Arc::clone(&done), Arc::clone(&answered), make());
             std::thread::spawn(move || {
@@ -111,6 +116,7 @@ impl Load {
                                 "a wrong answer: {answer:?}"
                             );
                             answered.fetch_add(1, Ordering::Relaxed);
+                            std::thread::sleep(interval.saturating_sub(begun.elapsed()));
                         }
                         Err(error) => {
                             failures.push(Failure {

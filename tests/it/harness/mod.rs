@@ -10,7 +10,6 @@ mod cluster;
 mod command;
 mod comparison;
 pub mod containers;
-mod daemon_permit;
 mod disk;
 mod emulation;
 mod guests;
@@ -24,11 +23,13 @@ mod name_server;
 mod net;
 mod node;
 pub mod overlay;
+mod ports;
 pub mod programs;
 mod proxy;
 mod recorder;
 mod registry;
 mod release;
+mod remains;
 pub mod root_authority;
 mod terminal;
 pub mod untrusted_peer;
@@ -39,7 +40,6 @@ pub use client::{Client, connect_from, has, lab};
 pub use cluster::{Cluster, load_everywhere};
 pub use command::{Follow, Run, run, run_with_input};
 pub use comparison::{Comparison, renamed};
-pub use daemon_permit::daemon_permit;
 pub use disk::SmallDisk;
 pub use emulation::Processor;
 pub use guests::{foreign, foreign_guest, guest, guest_path, image_tar, large_guest, module, wat};
@@ -52,6 +52,7 @@ pub use memory::{memory_kib, peak_memory_kib};
 pub use name_server::NameServer;
 pub use net::Net;
 pub use node::{Node, Setup};
+pub use ports::{free_tcp_port, free_udp_port};
 pub use proxy::Proxy;
 pub use recorder::Recorder;
 pub use registry::{Authority, Registry, digest};
@@ -59,11 +60,12 @@ pub(crate) use release::for_each_release;
 pub use release::{Release, Version};
 pub use terminal::on_a_terminal;
 pub use user::{give_to_ordinary_user, ordinary_user};
-pub use wait::{
-    TIME_LIMIT, free_tcp_port, free_udp_port, multiply_limits, settled, stays, until, until_value,
-};
+pub use wait::{TIME_LIMIT, multiply_limits, settled, stays, until, until_value};
 pub use wsw_test_support::prerequisites::Prerequisite::{self, Root};
 pub use wsw_test_support::require;
+pub use wsw_test_support::size::sized;
+
+use std::sync::LazyLock;
 
 /// Program under test.
 pub const WSW: &str = env!("CARGO_BIN_EXE_wsw");
@@ -162,12 +164,13 @@ pub fn is_root() -> bool {
 /// Newest docker client. Exact comparisons use it alone, because older versions differ among
 /// themselves.
 pub fn newest_docker() -> std::path::PathBuf {
-    let newest = docker_clients()
-        .into_iter()
-        .max_by_key(|docker| major(docker))
-        .expect("there is one");
+    static NEWEST: LazyLock<Option<(u32, std::path::PathBuf)>> = LazyLock::new(|| {
+        let clients = docker_clients().into_iter();
+        clients.map(|docker| (major(&docker), docker)).max()
+    });
+    let (version, newest) = NEWEST.clone().expect("there is one");
     assert!(
-        major(&newest) >= 28,
+        version >= 28,
         "no docker client of version 28 or newer on this machine: run scripts/setup"
     );
     newest

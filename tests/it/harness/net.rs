@@ -10,7 +10,6 @@
 //! is removed on drop, after a panic too, and leftovers of a killed run when the next one starts.
 //! Requires root. Clients reach the daemons over Unix sockets and need no namespace.
 
-use super::daemon_permit::{DaemonPermit, daemon_permit};
 use super::http::{Response, get_from};
 use super::node::{Node, Setup};
 use std::collections::BTreeSet;
@@ -38,7 +37,6 @@ pub struct Net {
     pub hosts: Vec<Host>,
     /// Pairs of switch ports, source first, between which frames are dropped.
     cuts: Mutex<BTreeSet<(u8, u8)>>,
-    _permit: DaemonPermit,
 }
 
 impl Host {
@@ -82,7 +80,6 @@ impl Net {
         static SWEPT: Once = Once::new();
         static NEXT: AtomicU32 = AtomicU32::new(1);
         SWEPT.call_once(sweep);
-        let permit = daemon_permit(hosts);
         let switch = format!(
             "{PREFIX}{}-{}",
             std::process::id(),
@@ -93,7 +90,6 @@ impl Net {
             switch,
             hosts: Vec::new(),
             cuts: Mutex::default(),
-            _permit: permit,
         };
         ip(None, &format!("netns add {}", net.switch));
         // Plain switch without multicast snooping or spanning tree.

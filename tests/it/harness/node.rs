@@ -2,15 +2,17 @@
 //! path.
 //!
 //! Invariant: drop removes everything: daemon, shims, mounts and files. After a failed test it
-//! prints the end of the daemon's log.
+//! keeps the evidence first.
 
+use super::WAN;
 use super::command::{Run, run, wait, words_of};
-use super::containers::remove_containers;
 use super::http::{Response, over_unix};
-use super::leftovers::{kill, kill_below, payload_folders, remove_groups, unmount_below};
+use super::leftovers::{kill, payload_folders};
 use super::net::Host;
+use super::ports::free_udp_port;
+use super::remains::Remains;
 use super::user::{give_to_ordinary_user, ordinary_user};
-use super::wait::{free_udp_port, limit, until};
+use super::wait::{limit, until};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -62,6 +64,7 @@ pub struct Node {
     prefix: Vec<String>,
     udp_port: u16,
     daemon: Option<Child>,
+    remains: Remains,
 }
 
 impl Node {
@@ -75,8 +78,10 @@ impl Node {
         Self::swarm_with(Setup::default())
     }
 
-    /// Starts a node with other settings and initializes a swarm.
-    pub fn swarm_with(setup: Setup) -> Self {
+    /// Starts a node with other settings and initializes a swarm. Raft's timing decides nothing for a
+    /// single manager, and the slow one wakes it a fifth as often.
+    pub fn swarm_with(mut setup: Setup) -> Self {
+        setup.flags.extend(WAN.map(str::to_owned));
         let node = Self::start_with(setup);
         node.line("swarm init --advertise-addr 127.0.0.1").ok();
         node
@@ -118,6 +123,7 @@ impl Node {
             setup.port.unwrap_or_else(free_udp_port),
         );
         let mut node = Self {
+            remains: Remains::of(folder.path(), &data_root),
             folder,
             data_root,
             flags,
@@ -206,6 +212,10 @@ impl Node {
         };
         if let Some(user) = self.user {
             command.uid(user).gid(user);
+        }
+        let slow_disk = std::env::var_os("WSW_TEST_PRELOAD");
+        if let Some(library) = slow_disk.filter(|file| !file.is_empty()) {
+            command.env("LD_PRELOAD", library);
         }
         let path = |name: &str| self.folder.path().join(format!("{name}{suffix}"));
         command
@@ -446,22 +456,13 @@ fn summary(tasks: &[Value]) -> String {
 
 impl Drop for Node {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.remains.keep_evidence();
+        }
         if let Some(mut child) = self.daemon.take() {
             let _ = child.kill();
             let _ = child.wait();
         }
-        kill_below(self.folder.path());
-        remove_groups(&self.folder.path().join("e"));
-        remove_containers(&self.data_root);
-        unmount_below(self.folder.path());
-        for folder in self.payload_folders() {
-            let _ = std::fs::remove_dir_all(folder);
-        }
-        if std::thread::panicking() {
-            let log = self.log();
-            let lines: Vec<&str> = log.lines().collect();
-            let end = lines[lines.len().saturating_sub(60)..].join("\n");
-            eprintln!("--- the end of the daemon's log\n{end}\n---");
-        }
+        self.remains.remove();
     }
 }

@@ -1,7 +1,9 @@
 //! Image registry (Debian's `docker-registry`) on a free loopback port with its own storage folder,
 //! and functions that push to it.
 
-use super::wait::{free_tcp_port, until};
+use super::Prerequisite;
+use super::ports::free_tcp_port;
+use super::wait::until;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::io::{Read, Write};
@@ -19,6 +21,11 @@ pub struct Registry {
 }
 
 impl Registry {
+    /// Prerequisite of tests with a registry.
+    pub const PROGRAM: Prerequisite<'static> = Prerequisite::Program("docker-registry");
+    /// Further prerequisite of [`Self::with_login`].
+    pub const LOGIN: Prerequisite<'static> = Prerequisite::Program("htpasswd");
+
     /// Starts a registry without login.
     pub fn start() -> Self {
         Self::with(None)

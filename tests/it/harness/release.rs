@@ -42,7 +42,7 @@ pub(crate) use for_each_release;
 impl Version {
     /// Folder with the files of the release, named after its commit.
     fn source(self) -> PathBuf {
-        let default = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../shared/releases");
+        let default = || wsw_tidy::root().join("../shared/releases");
         let releases = std::env::var_os("WSW_RELEASES").map_or_else(default, PathBuf::from);
         releases.join(match self {
             Self::V0_1 => "d232055",

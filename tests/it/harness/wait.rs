@@ -1,17 +1,17 @@
-//! Waiting for a state with a time limit, and free ports.
+//! Waiting for a state with a time limit.
 //!
 //! Tests sleep only inside the harness (here, and for processes in `command` and `leftovers`),
 //! between two checks of the expected state.
 
 use std::cell::Cell;
-use std::net::{TcpListener, UdpSocket};
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
 /// Time limit for one state. It is generous because CI machines are slow and busy; no test asserts
 /// that something is fast.
 pub const TIME_LIMIT: Duration = Duration::from_secs(90);
-const BETWEEN_LOOKS: Duration = Duration::from_millis(25);
+/// Pauses between two checks. They grow, because most states come at once, and a check may start a client.
+const FIRST_PAUSE: Duration = Duration::from_millis(5);
+const LONGEST_PAUSE: Duration = Duration::from_millis(200);
 
 thread_local! {
     /// Factor of [`TIME_LIMIT`] in the test that runs on this thread.
@@ -29,6 +29,11 @@ pub fn limit() -> Duration {
     TIME_LIMIT * FACTOR.get()
 }
 
+/// Sleeps for a quarter of the time since `start`, within the bounds of a pause.
+fn pause(start: Instant) {
+    std::thread::sleep((start.elapsed() / 4).clamp(FIRST_PAUSE, LONGEST_PAUSE));
+}
+
 /// Repeats `look` until it returns a value. Panics with `what` and the last error after [`limit`].
 pub fn until<T>(what: &str, mut look: impl FnMut() -> Result<T, String>) -> T {
     let (start, limit) = (Instant::now(), limit());
@@ -38,7 +43,7 @@ pub fn until<T>(what: &str, mut look: impl FnMut() -> Result<T, String>) -> T {
             Err(complaint) if start.elapsed() > limit => {
                 panic!("waited {limit:?} for {what}; last seen: {complaint}")
             }
-            Err(_) => std::thread::sleep(BETWEEN_LOOKS),
+            Err(_) => pause(start),
         }
     }
 }
@@ -68,7 +73,7 @@ pub fn stays(what: &str, period: Duration, mut holds: impl FnMut() -> Result<(),
         if let Err(complaint) = holds() {
             panic!("{what}: {complaint}");
         }
-        std::thread::sleep(BETWEEN_LOOKS);
+        pause(start);
     }
 }
 
@@ -90,26 +95,4 @@ pub fn settled<T: PartialEq + std::fmt::Debug>(
             None => Err(format!("{:?}", last.0)),
         }
     })
-}
-
-/// Ports below the kernel's ephemeral range, so that no outgoing connection takes one between the
-/// check and its use, and below those that a swarm chooses for its services, from 30,000 on.
-fn next_port() -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let start = 20_000 + (std::process::id() % 90) as u16 * 100;
-    start + NEXT.fetch_add(1, Ordering::Relaxed) % 1_000
-}
-
-/// Free TCP port.
-pub fn free_tcp_port() -> u16 {
-    std::iter::repeat_with(next_port)
-        .find(|port| TcpListener::bind(("0.0.0.0", *port)).is_ok())
-        .expect("some port is free")
-}
-
-/// Free UDP port.
-pub fn free_udp_port() -> u16 {
-    std::iter::repeat_with(next_port)
-        .find(|port| UdpSocket::bind(("0.0.0.0", *port)).is_ok())
-        .expect("some port is free")
 }

@@ -135,11 +135,23 @@ mod tests {
     /// Largest number of seeds that are tried.
     const SEEDS: u64 = 50;
 
+    /// Seed that is tried first, because it is known to find the bug. A change of the simulation
+    /// changes that: the tests print the seed that has found each.
+    const fn first_seed(bug: Bug) -> u64 {
+        match bug {
+            Bug::AcknowledgesEarly => 2,
+            Bug::HearsOldLeader | Bug::LosesNames => 4,
+            Bug::RestoredUnheard | Bug::VotesUnsynced => 5,
+            Bug::OlderSnapshotWins => 33,
+            _ => 1,
+        }
+    }
+
     /// Runs seeds until one reports an offence that contains one of these texts.
     #[track_caller]
     fn assert_found(bug: Bug, words: &[&str]) {
         let mut others = Vec::new();
-        for seed in 1..=SEEDS {
+        for seed in (first_seed(bug)..=SEEDS).chain(1..first_seed(bug)) {
             let Err(report) = run_with_bug(seed, bug) else {
                 continue;
             };

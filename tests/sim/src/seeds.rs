@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// Seeds that once failed. A change of the simulation changes the history of every seed, so they no
 /// longer stand for particular bugs.
 const FOUND: &[u64] = &[4, 452];
-/// Number of seeds in a plain `cargo test`.
-const SEEDS: u64 = 300;
+/// Number of seeds unless `WSW_SIM_SEEDS` is set.
+const SEEDS: u64 = 60;
 /// Number of runs at once.
 const THREADS: u64 = 2;
 

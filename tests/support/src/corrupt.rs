@@ -3,17 +3,19 @@
 //!
 //! Invariants: all mutations follow from a seed, so that a failure can be repeated; the bytes that
 //! made a decoder panic are printed. `WSW_FUZZ_SECONDS=60 cargo test` tries each kind of input
-//! for that long; without it a test takes a second or two.
+//! for that long; without it a test takes a second or two. `WSW_FUZZ_SEED=7` gives other input.
 
 use serde_json::{Map, Value};
 use std::time::{Duration, Instant};
 
+fn number(variable: &str) -> Option<u64> {
+    std::env::var(variable).ok()?.parse().ok()
+}
+
 /// Numbers the cases of one kind of input: `minimum` of them, and more until `WSW_FUZZ_SECONDS`
 /// have passed.
 pub fn cases(minimum: usize) -> impl Iterator<Item = usize> {
-    let seconds = std::env::var("WSW_FUZZ_SECONDS")
-        .ok()
-        .and_then(|text| text.parse().ok());
+    let seconds = number("WSW_FUZZ_SECONDS");
     let end = seconds.map(|seconds| Instant::now() + Duration::from_secs(seconds));
     (0..).take_while(move |number| *number < minimum || end.is_some_and(|end| Instant::now() < end))
 }
@@ -44,9 +46,9 @@ impl Drop for Input<'_> {
 pub struct Mutator(u64);
 
 impl Mutator {
-    /// Starts the sequence of a seed.
+    /// Starts the sequence of a seed, or another one for each value of `WSW_FUZZ_SEED`.
     pub fn new(seed: u64) -> Self {
-        Self(seed)
+        Self(seed ^ number("WSW_FUZZ_SEED").unwrap_or(0).rotate_left(32))
     }
 
     /// Next pseudorandom number.

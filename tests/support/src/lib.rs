@@ -2,3 +2,4 @@
 
 pub mod corrupt;
 pub mod prerequisites;
+pub mod size;

@@ -1,13 +1,13 @@
 //! Prerequisites of a test: root, a program, a file, a kernel feature.
 //!
-//! [`require!`](crate::require) is the only way for a test to end early. Invariants: with `CI=true`
-//! or `WSW_TEST_ALL=1` in the environment a missing prerequisite fails the test, so that a run
-//! there never passes without having tested anything; elsewhere the test is reported as `skipped:
-//! NAME: REASON` on standard error, which the test runner does not capture, and in the file that
-//! `WSW_TEST_SKIPPED` names, which `scripts/test` prints at the end.
+//! [`require!`](crate::require) is the only way for a test to end early. Invariants: with
+//! `WSW_TEST_ALL=1`, which `.ci/run` sets, a missing prerequisite fails the test, so that such a run
+//! never passes without having tested anything; otherwise the test is reported as `skipped: NAME:
+//! REASON` on standard error, and in the file that `WSW_TEST_SKIPPED` names, which `make test`
+//! prints at the end.
 //!
 //! `WSW_TEST_WITHOUT` lists features, separated by commas, whose tests are skipped in such a run,
-//! too: those that the machine cannot have, because its kernel was built without them.
+//! too: those that the machine cannot have, for example because its kernel was built without them.
 
 #![allow(clippy::panic, reason = "a failed test is a panic")]
 
@@ -110,8 +110,7 @@ fn test_name(inner: &str) -> String {
 }
 
 fn must_run_all() -> bool {
-    let is = |name, value| std::env::var(name).is_ok_and(|found| found == value);
-    is("CI", "true") || is("WSW_TEST_ALL", "1")
+    std::env::var_os("WSW_TEST_ALL").is_some_and(|value| value == "1")
 }
 
 fn report(line: &str) {

@@ -65,7 +65,7 @@ fn records() -> [Record; 2] {
 }
 
 fn golden() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("src/tests/assignments.1")
+    PathBuf::from("src/tests/assignments.1")
 }
 
 #[test]

@@ -19,7 +19,7 @@ use std::time::{Duration, SystemTime};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
-const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/shapes/docker-28.txt");
+const FILE: &str = "tests/shapes/docker-28.txt";
 /// Interval between two requests for the state of the tasks: the engine has no event for it.
 const POLL: Duration = Duration::from_millis(500);
 /// Time limit for the tasks of a service to start.

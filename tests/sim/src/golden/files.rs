@@ -70,7 +70,7 @@ async fn write(folder: &Folder) {
 }
 
 fn golden() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("golden/raft")
+    PathBuf::from("golden/raft")
 }
 
 #[test]

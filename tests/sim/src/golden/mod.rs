@@ -79,7 +79,7 @@ pub fn all() -> Vec<Form> {
 }
 
 fn path() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("golden/forms.txt")
+    PathBuf::from("golden/forms.txt")
 }
 
 fn hex(bytes: &[u8]) -> String {

@@ -72,7 +72,7 @@ fn resolve(path: &str, module: &[String], modules: &Modules) -> Option<Vec<Strin
 fn files_have_no_import_cycles() {
     for name in CRATES {
         let mut modules = Modules::new();
-        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(name);
+        let source = crate::root().join(name);
         read(&source.join("src"), &[], &mut modules);
         let mut imports: BTreeMap<&Vec<String>, BTreeSet<Vec<String>>> = BTreeMap::new();
         for (module, code) in modules.iter().filter(|(module, _)| !module.is_empty()) {

@@ -1,6 +1,7 @@
 //! Consistency of `docs/limits.md` with the source: each row names a constant and its value, and
 //! each limit named in an error message has a row.
 
+use crate::root;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -9,10 +10,6 @@ struct Row {
     limit: String,
     file: String,
     name: String,
-}
-
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
 fn read(file: &str) -> String {

@@ -1,7 +1,7 @@
 //! Rules of the source tree that no compiler checks: sizes, module documentation, purity,
 //! dependencies, and words that do not belong into a repository.
 
-use std::path::{Path, PathBuf};
+use crate::{files, none, root};
 
 const LONGEST_FILE: usize = 900;
 const LONGEST_FUNCTION: usize = 125;
@@ -63,49 +63,8 @@ const BELOW: [(&str, &[&str]); 18] = [
     ),
 ];
 
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-}
-
-/// Text files of the repository, without build output, by their path relative to its root.
-pub fn files(keep: impl Fn(&str) -> bool) -> Vec<(String, String)> {
-    let mut folders: Vec<PathBuf> = vec![root().to_owned()];
-    let mut found = Vec::new();
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(&folder)
-            .expect("the checkout is readable")
-            .flatten()
-        {
-            let name = entry.file_name().to_string_lossy().into_owned();
-            let path = entry.path();
-            if path.is_dir() {
-                if name != "target" && name != ".git" {
-                    folders.push(path);
-                }
-            } else if keep(&name)
-                && let Ok(text) = std::fs::read_to_string(&path)
-            {
-                found.push((
-                    path.strip_prefix(root())
-                        .expect("it is below")
-                        .display()
-                        .to_string(),
-                    text,
-                ));
-            }
-        }
-    }
-    found.sort();
-    found
-}
-
 fn rust_files() -> Vec<(String, String)> {
     files(|name| name.ends_with(".rs"))
-}
-
-#[track_caller]
-pub fn none(what: &str, offences: &[String]) {
-    assert!(offences.is_empty(), "{what}:\n{}", offences.join("\n"));
 }
 
 #[test]
@@ -165,11 +124,20 @@ fn no_stubs_or_ignored_tests() {
         ["#[ig", "nore"].concat(),
         ["FIX", "ME"].concat(),
         ["dbg", "!("].concat(),
+        // The scripts' builds accept unstable features: see `cargo_environment`.
+        ["#![fea", "ture("].concat(),
     ];
     none(
         "stubs and switched-off tests",
         &lines_with(&rust_files(), &words),
     );
+}
+
+/// Checkouts share compiled tests, which would read the files of the one that compiled them.
+#[test]
+fn no_checkout_is_compiled_in() {
+    let words = [["env!(\"CARGO_MANI", "FEST_DIR"].concat()];
+    none("use a relative path", &lines_with(&rust_files(), &words));
 }
 
 /// A test that returns early by itself would pass in CI without having tested anything.
@@ -178,7 +146,7 @@ fn tests_are_skipped_only_by_require() {
     let mut offences = Vec::new();
     for (name, text) in rust_files() {
         let is_test = name.contains("test") && !name.starts_with("tests/support/");
-        if !is_test || name == "tests/it/tidy.rs" {
+        if !is_test || name == file!() {
             continue;
         }
         let lines: Vec<&str> = text.lines().map(str::trim).collect();
@@ -369,7 +337,7 @@ fn scripts_are_executable_and_strict() {
 /// Names of the crates that a package is built from.
 fn crates_of(arguments: &[&str]) -> Vec<String> {
     let tree = std::process::Command::new(env!("CARGO"))
-        .args(["tree", "--locked", "--offline", "-e", "normal"])
+        .args(["tree", "--locked", "-e", "normal"])
         .args(["--prefix", "none"])
         .args(arguments)
         // With this setting cargo lists the dependencies of the whole workspace.

@@ -1,0 +1,55 @@
+//! Linker options of the binary. They are set here, and not in a script, so that `cargo install` and
+//! `make dist` build the same program.
+
+use std::path::Path;
+use std::process::Command;
+
+const X86_64: &str = "x86_64-unknown-linux-gnu";
+/// First version of glibc that reads packed relocations.
+const PACKED_RELOCATIONS: (u32, u32) = (2, 36);
+
+fn main() {
+    println!("cargo::rerun-if-changed=build.rs");
+    if variable("PROFILE") == "release" && links_with_lld() {
+        // Both make the program smaller. The first merges identical functions.
+        link_with("-Wl,--icf=all");
+        if glibc_version() >= Some(PACKED_RELOCATIONS) {
+            link_with("-Wl,-z,pack-relative-relocs");
+        }
+    }
+    if variable("PROFILE") == "debug" && variable("TARGET") == X86_64 {
+        // Tests start the program thousands of times, and relocating it is most of a client's work.
+        link_with("-no-pie");
+    }
+}
+
+fn link_with(option: &str) {
+    println!("cargo::rustc-link-arg-bins={option}");
+}
+
+fn variable(name: &str) -> String {
+    std::env::var(name).unwrap_or_default()
+}
+
+fn output(program: &str, arguments: &[&str]) -> Option<String> {
+    let output = Command::new(program).args(arguments).output().ok()?;
+    Some(String::from_utf8(output.stdout).ok()?.trim().to_owned())
+}
+
+/// Toolchains that contain lld use it for x86_64, unless flags choose another linker.
+fn links_with_lld() -> bool {
+    let flags = variable("CARGO_ENCODED_RUSTFLAGS");
+    if flags.contains("-fuse-ld=") || flags.contains("linker-features") {
+        return flags.contains("-fuse-ld=lld");
+    }
+    let sysroot = output(&variable("RUSTC"), &["--print", "sysroot"]).unwrap_or_default();
+    let lld = format!("{sysroot}/lib/rustlib/{}/bin/gcc-ld", variable("HOST"));
+    variable("TARGET") == X86_64 && Path::new(&lld).is_dir()
+}
+
+/// Version of this machine's glibc. Debian's libraries for other processors have the same one.
+fn glibc_version() -> Option<(u32, u32)> {
+    let name = output("getconf", &["GNU_LIBC_VERSION"])?;
+    let mut numbers = name.strip_prefix("glibc ")?.split('.');
+    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
+}
