@@ -20,7 +20,7 @@ guest_resident() { # PID
 
 measure_armhf() {
   local program=${ARMHF:-} times=() number begin
-  [ -n "$program" ] || program=$(TARGET=armv7-unknown-linux-gnueabihf "$root/scripts/release" "$profile")
+  [ -n "$program" ] || program=$(TARGET=armv7-unknown-linux-gnueabihf "$root/scripts/release")
   "$root/scripts/setup-emulation"
   row "the stripped armhf binary, without a compiler" "16 MB" "$(stat -c %s "$program" | awk '{ printf "%.1f MB", $1 / 1e6 }')"
   start_node
