@@ -172,7 +172,11 @@ impl Rollout {
             }
         }
         if let Some(task) = new {
-            return self.progress_of_new(work, task);
+            return match work.verdict_of(task) {
+                None | Some(Verdict::Fine) => self.progress_of_new(work, task),
+                // This plan replaces the task because of its node.
+                Some(_) => Progress::Busy { until: None },
+            };
         }
         let newest = place
             .tasks

@@ -127,3 +127,28 @@ fn change_of_the_replicas_continues_an_update() {
         "the previous spec has the same tasks"
     );
 }
+
+#[test]
+fn updated_task_of_a_lost_node_counts_in_the_budget() {
+    let mut world = World::latest(2);
+    let config = UpdateConfig {
+        delay: 10 * SECOND,
+        ..UpdateConfig::default()
+    };
+    let web = world.create(service(2, config));
+    world.settle();
+    set_image(&mut world, web, "app:2");
+    world.settle();
+    assert_eq!(running(&world, web), (1, 1), "{}", world.show(web));
+    let updated = new_tasks(&world, web).remove(0);
+    let is_its_node = |number: &u64| updated.node == Some(crate::fixture::node_id(*number));
+    // The delay ends in the same plan as the node goes down.
+    world.now = world.now.after(10 * SECOND);
+    world.node_status((1..=2).find(is_its_node).unwrap(), NodeState::Down);
+    world.plan();
+    assert_eq!(running(&world, web), (0, 1), "{}", world.show(web));
+    world.settle();
+    world.now = world.now.after(10 * SECOND);
+    world.settle();
+    assert_eq!(running(&world, web), (2, 0), "{}", world.show(web));
+}
