@@ -76,7 +76,11 @@ impl<RT: AsyncRuntime> Link<RT> {
             let mut pause = CHECK;
             match manager.leading() {
                 Leadership::Here => {
-                    self.local(manager).await;
+                    tokio::select! {
+                        biased;
+                        () = self.local(manager) => {}
+                        () = quorum_lost(manager) => {}
+                    }
                     backoff = Backoff::new(self.node);
                     seen = Instant::now();
                 }
@@ -260,6 +264,19 @@ impl<RT: AsyncRuntime> Link<RT> {
         } else {
             self.record.lead(leader_addr(managers));
         }
+    }
+}
+
+/// Returns once a leader has had no quorum at two checks in a row. Its session with its own node does
+/// not end by that, and if it was demoted meanwhile, no manager tells it of its successor.
+async fn quorum_lost<RT: AsyncRuntime>(manager: &Manager<RT>) {
+    let mut misses = 0;
+    while misses < 2 {
+        tokio::time::sleep(SESSIONLESS).await;
+        misses = match manager.leading() {
+            Leadership::Here => 0,
+            _ => misses + 1,
+        };
     }
 }
 

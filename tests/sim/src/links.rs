@@ -1,7 +1,7 @@
-//! Unreliable links: a node that is offline for an hour, and a hundred nodes that lose the leader
-//! together and return together.
+//! Unreliable links: a node that is offline for an hour, a hundred nodes that lose the leader
+//! together and return together, and a leader that is demoted while it is cut off.
 //!
-//! Owns: these two scenarios, which have no other faults.
+//! Owns: these scenarios, which have no other faults.
 
 use crate::bugs::Bug;
 use crate::chance;
@@ -235,6 +235,40 @@ fn most_within(moments: &[Instant], interval: Duration) -> usize {
 pub fn return_together(bug: Option<Bug>) -> Result<(), String> {
     chance::begin(1);
     with_panics(|| block_on(return_of_all(bug)))
+}
+
+/// Demotes the leader while it is cut off. The other managers refuse its heartbeats from then on.
+async fn demote_an_absent_leader() -> Result<(), String> {
+    let mut small = SmallCluster::new(0, ServiceMode::Global, None).await?;
+    for number in 1..=2 {
+        small.world.add_host(&small.outside);
+        operator::join(&small.world, number, NodeRole::Manager).await?;
+        small.world.hosts[number].tasks.lock().unwrap().flaky = 0;
+    }
+    settle(&mut small.world).await?;
+    (1..=2).for_each(|other| small.cut(other, true));
+    sleep(Duration::from_secs(10)).await;
+    let id = small.world.hosts[0].node;
+    let store = small.world.common.checks.newest();
+    let store = store.ok_or("there is no state")?;
+    let node = store.node(&id).ok_or("the node is unknown")?;
+    let mut spec = Box::new(node.spec.clone());
+    spec.role = NodeRole::Worker;
+    let version = node.meta.version;
+    match ask(&small.world.common, Write::UpdateNode { id, version, spec }).await {
+        Fate::Done(_) => sleep(Duration::from_secs(10)).await,
+        fate => return Err(format!("it is not demoted: {fate:?}")),
+    }
+    (1..=2).for_each(|other| small.cut(other, false));
+    settle(&mut small.world).await?;
+    assert!(!small.world.hosts[0].is_managing());
+    Ok(())
+}
+
+#[test]
+fn leader_that_was_demoted_while_cut_off_becomes_a_worker() {
+    chance::begin(1);
+    with_panics(|| block_on(demote_an_absent_leader())).unwrap();
 }
 
 #[test]

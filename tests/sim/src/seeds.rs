@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Seeds that once failed. A change of the simulation changes the history of every seed, so they no
 /// longer stand for particular bugs.
-const FOUND: &[u64] = &[4, 452];
+const FOUND: &[u64] = &[4, 452, 1_798_321_412, 1_798_321_637];
 /// Number of seeds unless `WSW_SIM_SEEDS` is set.
 const SEEDS: u64 = 60;
 /// Number of runs at once.
