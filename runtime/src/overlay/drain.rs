@@ -8,9 +8,10 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
+use tokio::time::Instant;
 
-/// Time until the other nodes know that the task does not serve any more. New connections may arrive
-/// until then.
+/// Time without a new connection after which the other nodes are taken to know that the task does not
+/// serve any more. A busy node learns it late, and keeps sending connections until then.
 const ANNOUNCEMENT: Duration = Duration::from_millis(500);
 /// Pause between two looks at the list, which takes less than a millisecond.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -19,14 +20,22 @@ const MAX_LIST: u64 = 8 << 20;
 const ESTABLISHED: &str = "01";
 const LISTENING: &str = "0A";
 
-/// Returns once the container with this process has no such connections, or after the limit.
+/// Returns once the container with this process has no such connections and gets no new ones, or
+/// after the limit.
 pub(crate) async fn drain(pid: u32, networks: &Attachments, limit: Duration) {
+    let look = move || {
+        let lists = read(pid, "tcp") + &read(pid, "tcp6");
+        (lists, passive_opens(&read(pid, "snmp")))
+    };
     let ended = async {
-        tokio::time::sleep(ANNOUNCEMENT).await;
-        while files::blocking(move || lists(pid))
-            .await
-            .is_ok_and(|lists| has_inbound(&lists, networks))
-        {
+        let (mut known, mut quiet_since) = (None, Instant::now());
+        while let Ok((lists, opens)) = files::blocking(look).await {
+            if opens != known {
+                (known, quiet_since) = (opens, Instant::now());
+            }
+            if quiet_since.elapsed() >= ANNOUNCEMENT && !has_inbound(&lists, networks) {
+                return;
+            }
             tokio::time::sleep(PAUSE).await;
         }
     };
@@ -34,14 +43,20 @@ pub(crate) async fn drain(pid: u32, networks: &Attachments, limit: Duration) {
     let _ = tokio::time::timeout(limit, ended).await;
 }
 
-/// The sockets of the process's network namespace; empty when it has ended.
-fn lists(pid: u32) -> String {
-    let read = |name: &str| {
-        let path = format!("/proc/{pid}/net/{name}");
-        let bytes = files::read_bounded(Path::new(&path), MAX_LIST).unwrap_or_default();
-        String::from_utf8_lossy(&bytes).into_owned()
-    };
-    read("tcp") + &read("tcp6")
+/// A table of the process's network namespace; empty when the process has ended.
+fn read(pid: u32, name: &str) -> String {
+    let path = format!("/proc/{pid}/net/{name}");
+    let bytes = files::read_bounded(Path::new(&path), MAX_LIST).unwrap_or_default();
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
+/// Number of TCP connections that a network namespace has accepted so far, from its table `snmp`.
+/// Most requests begin and end between two looks at the sockets.
+fn passive_opens(snmp: &str) -> Option<u64> {
+    let mut rows = snmp.lines().filter(|line| line.starts_with("Tcp:"));
+    let mut columns = rows.next()?.split(' ').zip(rows.next()?.split(' '));
+    let (_, count) = columns.find(|(name, _)| *name == "PassiveOpens")?;
+    count.parse().ok()
 }
 
 /// Returns true if a connection to a listening port of an overlay address is open.
@@ -98,6 +113,17 @@ mod tests {
             "   0: {address}:{:04X} 0401000A:C001 {state} 00000000:00000000\n",
             local.port()
         )
+    }
+
+    #[test]
+    fn counts_connections_that_have_ended() {
+        let opens = || passive_opens(&read(std::process::id(), "snmp")).unwrap();
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let before = opens();
+        drop(std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap());
+        drop(listener.accept().unwrap());
+        assert!(opens() > before);
+        assert_eq!(passive_opens(""), None);
     }
 
     #[test]
