@@ -173,10 +173,14 @@ fn an_outdated_data_root_catches_up() {
     copy(&data_root, copied.path(), &KEPT);
     managers.nodes[restored].restart();
     managers.wait_settled(leader, 3);
+    // A manager shows entries before it has acknowledged them, but without the third one the leader
+    // waits for that.
+    managers.nodes[third].kill();
     for label in ["since", "and", "more"] {
         managers.wait_writes(leader, label);
     }
-    managers.wait_shows(restored, "more");
+    managers.nodes[third].restart();
+    managers.wait_shows(third, "more");
 
     managers.nodes[restored].kill();
     for name in KEPT {
