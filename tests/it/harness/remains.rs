@@ -60,12 +60,17 @@ impl Remains {
         remains
     }
 
-    /// Copies the node's logs, and the lists that its daemon still gives. Never panics, because the
-    /// test already has.
+    /// Copies the logs of the node and its containers, and the lists that its daemon still gives.
+    /// Never panics, because the test already has.
     pub fn keep_evidence(&self) {
         let _ = std::fs::create_dir_all(&self.kept_in);
         for (name, file) in LOGS {
             let _ = std::fs::copy(self.directory.join(file), self.kept_in.join(name));
+        }
+        let tasks = std::fs::read_dir(self.data_root.join("logs"));
+        for log in tasks.into_iter().flatten().flatten() {
+            // Directories, which have the logs of Wasm tasks, are not copied.
+            let _ = std::fs::copy(log.path(), self.kept_in.join(log.file_name()));
         }
         let socket = self.directory.join("s");
         for (name, path) in LISTS {
