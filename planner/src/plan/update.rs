@@ -241,12 +241,14 @@ impl Rollout {
         }
     }
 
-    /// Time for which the end of a new task counts as a failure of the update.
+    /// Time for which the end of a new task counts as a failure of the update: at least the delay,
+    /// as in SwarmKit.
     fn monitor(&self) -> Nanos {
-        match self.config.monitor {
+        let monitor = match self.config.monitor {
             0 => UpdateConfig::default().monitor,
             monitor => monitor,
-        }
+        };
+        monitor.max(self.config.delay)
     }
 
     /// True for a task that was created since the update began. Older ones in progress count in the

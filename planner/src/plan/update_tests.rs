@@ -305,11 +305,30 @@ fn end_after_the_monitored_time_is_no_failure() {
     world.settle();
     set_image(&mut world, web, "app:2");
     world.settle();
-    world.now = world.now.after(6 * SECOND);
+    world.now = world.now.after(61 * SECOND);
     let new = new_tasks(&world, web)[0].clone();
     world.say(&new, TaskState::Failed);
     world.plan();
     assert_eq!(status(&world, web).state, UpdateState::Updating);
+}
+
+#[test]
+fn end_within_the_delay_is_a_failure() {
+    let mut world = World::latest(1);
+    let config = UpdateConfig {
+        delay: 20 * SECOND,
+        monitor: 5 * SECOND,
+        ..UpdateConfig::default()
+    };
+    let web = world.create(service(1, config));
+    world.settle();
+    set_image(&mut world, web, "app:2");
+    world.settle();
+    world.now = world.now.after(8 * SECOND);
+    let task = new_tasks(&world, web).remove(0);
+    world.say(&task, TaskState::Failed);
+    world.plan();
+    assert_eq!(status(&world, web).state, UpdateState::Paused);
 }
 
 #[test]
