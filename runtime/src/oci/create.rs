@@ -296,6 +296,7 @@ fn write_spec(
         ulimits: &oci.defaults.ulimits,
         kernel: &oci.kernel,
         apparmor: oci.tools.apparmor.as_ref().ok().and_then(Option::as_deref),
+        masked: &oci.tools.masked,
     };
     let mut spec = spec::runtime_spec(request, image, found)?;
     if !host.device_requests.is_empty() {

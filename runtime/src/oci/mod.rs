@@ -455,5 +455,6 @@ async fn find_tools(config: &Config, folder: &Path, id: &str) -> Result<Tools, S
         cgroup2: tools::is_cgroup2(),
         apparmor,
         capabilities: tools::own_capabilities(),
+        masked: tools::thermal_counters(),
     })
 }

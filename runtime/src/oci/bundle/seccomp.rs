@@ -279,6 +279,26 @@ mod tests {
     }
 
     #[test]
+    fn sockets_of_two_families_are_refused() {
+        let profile = profile(&Seccomp::Default, &[], "6.1").unwrap().unwrap();
+        let rules = profile["syscalls"].as_array().unwrap().iter();
+        let rules =
+            rules.filter(|rule| rule["names"].as_array().unwrap().contains(&json!("socket")));
+        let allows = |rule: &Value, family: i64| {
+            let bound = rule["args"][0]["value"].as_i64().unwrap();
+            match rule["args"][0]["op"].as_str().unwrap() {
+                "SCMP_CMP_LT" => family < bound,
+                "SCMP_CMP_EQ" => family == bound,
+                "SCMP_CMP_GT" => family > bound,
+                other => panic!("{other}"),
+            }
+        };
+        let refused = (0..64).filter(|family| !rules.clone().any(|rule| allows(rule, *family)));
+        let expected = [libc::AF_ALG, libc::AF_VSOCK].map(i64::from);
+        assert_eq!(refused.collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
     fn dangerous_calls_require_their_capability() {
         let plain = allowed(&["CAP_CHOWN", "CAP_SYS_CHROOT"], "6.1.0");
         for name in [

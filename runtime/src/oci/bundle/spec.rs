@@ -50,6 +50,8 @@ pub(crate) struct BundleInputs<'a> {
     pub kernel: &'a str,
     /// Name of the node's AppArmor profile.
     pub apparmor: Option<&'a str>,
+    /// Paths of this machine that are masked besides [`MASKED_PATHS`].
+    pub masked: &'a [String],
 }
 
 /// Command line; an image may have none.
@@ -120,11 +122,13 @@ pub(crate) fn runtime_spec(
     if let Some(profile) = inputs.apparmor.filter(|_| is_confined) {
         process["apparmorProfile"] = profile.into();
     }
+    let of_machine = inputs.masked.iter().map(String::as_str);
+    let masked: Vec<&str> = MASKED_PATHS.into_iter().chain(of_machine).collect();
     let mut linux = json!({
         "namespaces": namespaces(host, &inputs),
         "cgroupsPath": inputs.cgroup,
         "resources": resources::of(request, inputs.limits, &inputs.device_rules)?,
-        "maskedPaths": hidden(host, host.masked_paths.as_deref(), &MASKED_PATHS),
+        "maskedPaths": hidden(host, host.masked_paths.as_deref(), &masked),
         "readonlyPaths": hidden(host, host.read_only_paths.as_deref(), &READ_ONLY_PATHS),
         "sysctl": confine::sysctls(asked, inputs.netns.is_some() && !inputs.shares_network),
     });

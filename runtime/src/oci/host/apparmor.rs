@@ -22,6 +22,8 @@ profile wsw-default flags=(attach_disconnected,mediate_deleted) {
   #include <abstractions/base>
 
   network,
+  # Seccomp refuses this family too, but cannot see the arguments of socketcall(2).
+  deny network alg,
   capability,
   file,
   umount,

@@ -37,6 +37,8 @@ pub(crate) struct Tools {
     pub apparmor: Result<Option<String>, String>,
     /// Capabilities that the daemon can pass on, as a bit set.
     pub capabilities: u64,
+    /// See [`thermal_counters`].
+    pub masked: Vec<String>,
 }
 
 impl Tools {
@@ -146,6 +148,20 @@ pub(crate) fn own_capabilities() -> u64 {
     bounding
         .and_then(|digits| u64::from_str_radix(digits.trim(), 16).ok())
         .unwrap_or_default()
+}
+
+/// Directories with the CPUs' counts of thermal throttling. They are masked in containers, because
+/// they show what other programs of the machine do.
+pub(crate) fn thermal_counters() -> Vec<String> {
+    let cpus = std::fs::read_dir("/sys/devices/system/cpu").into_iter();
+    let counters = cpus
+        .flatten()
+        .flatten()
+        .map(|cpu| cpu.path().join("thermal_throttle"));
+    counters
+        .filter(|path| path.exists())
+        .map(|path| path.display().to_string())
+        .collect()
 }
 
 pub(crate) fn is_cgroup2() -> bool {

@@ -27,7 +27,23 @@ fn inputs() -> BundleInputs<'static> {
         ulimits: &[],
         kernel: "6.1",
         apparmor: Some("wsw-default"),
+        masked: &[],
     }
+}
+
+#[test]
+fn paths_of_the_machine_are_masked_too() {
+    let request = request(ContainerSpec {
+        args: vec!["true".into()],
+        ..ContainerSpec::default()
+    });
+    let inputs = BundleInputs {
+        masked: &["/sys/devices/system/cpu/cpu0/thermal_throttle".to_owned()],
+        ..inputs()
+    };
+    let spec = runtime_spec(&request, &Image::default(), inputs).unwrap();
+    let masked = spec["linux"]["maskedPaths"].as_array().unwrap();
+    assert_eq!(masked.len(), MASKED_PATHS.len() + 1);
 }
 
 #[test]
