@@ -9,7 +9,8 @@
 //! earlier version opens the file again when a module needs more instances than its pool has.
 //!
 //! Owns: the cache (read-only files; the modification time is that of the last use), its size
-//! limit, and the limits on time, memory and number of compiler processes.
+//! limit, and the limits on memory and number of compiler processes. The process limits its own CPU
+//! time; elapsed time has no limit, because it depends on the machine's load.
 //! Invariants: a file in the cache is complete and never changes; new tasks use only code of this
 //! node's engine; the compiler runs as a user of its own, with access to two files and nothing else.
 //! Never: reads a module itself.
@@ -34,10 +35,7 @@ use wsw_api::Time;
 use wsw_api::code::{CodeRequest, Engine};
 use wsw_api::shim::{CompileReport, Kind};
 
-/// Time limit of a compilation. A 13 MB guest takes 5 s on a fast machine; this leaves room for
-/// slow boards but stops modules that are made to be slow.
-const TIME_LIMIT: Duration = Duration::from_secs(120);
-/// Memory limit of a compilation. The same guest takes 0.5 GB.
+/// Memory limit of a compilation. A 13 MB guest takes 0.5 GB.
 const MEMORY_LIMIT: u64 = 2 << 30;
 /// Concurrent compilations, limited by their use of memory.
 const AT_ONCE: usize = 2;
@@ -270,25 +268,13 @@ impl Compiler {
             .spawn()
             .map_err(|e| Error::io("start the compiler", &e))?;
         let mut messages = Vec::new();
-        let stderr = child.stderr.take();
-        let ended = tokio::time::timeout(TIME_LIMIT, async {
-            if let Some(stderr) = stderr {
-                // Only the start of very long output is kept; the rest would lack the report
-                // anyway.
-                stderr.take(MAX_MESSAGES).read_to_end(&mut messages).await?;
-            }
-            child.wait().await
-        });
-        let status = match ended.await {
-            Ok(status) => status.map_err(|e| Error::io("wait for the compiler", &e))?,
-            Err(_) => {
-                let _ = child.kill().await;
-                return Err(Error::Invalid(format!(
-                    "compiling took longer than {} s",
-                    TIME_LIMIT.as_secs()
-                )));
-            }
-        };
+        let failed = |e| Error::io("wait for the compiler", &e);
+        if let Some(stderr) = child.stderr.take() {
+            // Only the start of very long output is kept; the rest would lack the report anyway.
+            let mut start = stderr.take(MAX_MESSAGES);
+            start.read_to_end(&mut messages).await.map_err(failed)?;
+        }
+        let status = child.wait().await.map_err(failed)?;
         report(status, &messages)
     }
 }
@@ -315,9 +301,8 @@ fn report(status: ExitStatus, messages: &[u8]) -> Result<Kind> {
                 format!(": {last}")
             };
             Err(Error::Invalid(format!(
-                "the compiler failed on it ({status}; its limits are {} MiB of memory and {} s){what}",
-                MEMORY_LIMIT >> 20,
-                TIME_LIMIT.as_secs()
+                "the compiler failed on it ({status}; it may use {} MiB of memory){what}",
+                MEMORY_LIMIT >> 20
             )))
         }
     }

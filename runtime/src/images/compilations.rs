@@ -15,8 +15,8 @@ use wsw_api::NodeId;
 /// as its module, and half a GB of memory for the larger guests.
 const AT_ONCE: usize = 2;
 
-/// Time for which a failed compilation is not repeated, while tasks that need it are restarted: as
-/// long as the slowest compilation, so that such a module takes at most half of the time.
+/// Time for which a failed compilation is not repeated, while tasks that need it are restarted, so
+/// that such a module does not keep the compiler busy.
 const FAILED_FOR: Duration = Duration::from_secs(120);
 
 /// Number of remembered failures. Each has a text of up to 2 KB.

@@ -40,8 +40,22 @@ pub(crate) struct ProbeRequest {
     pub cgroup: String,
 }
 
+/// Reason why a probe has no result.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum ProbeError {
+    /// A time limit has passed, which says nothing about the runtime on a busy machine.
+    Slow,
+    Failed(String),
+}
+
+impl From<String> for ProbeError {
+    fn from(why: String) -> Self {
+        Self::Failed(why)
+    }
+}
+
 /// Runs the probe in a process of its own.
-pub(crate) async fn run_probe(exe: &Path, request: &ProbeRequest) -> Result<Duration, String> {
+pub(crate) async fn run_probe(exe: &Path, request: &ProbeRequest) -> Result<Duration, ProbeError> {
     let mut command = Command::new(exe);
     command
         .arg0("wsw")
@@ -52,15 +66,15 @@ pub(crate) async fn run_probe(exe: &Path, request: &ProbeRequest) -> Result<Dura
         .kill_on_drop(true);
     let ended = tokio::time::timeout(PROBE_LIMIT, command.output())
         .await
-        .map_err(|_| format!("the probe did not end within {} s", PROBE_LIMIT.as_secs()))?;
+        .map_err(|_| ProbeError::Slow)?;
     let output = ended.map_err(|error| error.to_string())?;
-    match serde_json::from_slice::<Result<Duration, String>>(&output.stdout) {
+    match serde_json::from_slice::<Result<Duration, ProbeError>>(&output.stdout) {
         Ok(answer) => answer,
-        Err(_) => Err(format!(
+        Err(_) => Err(ProbeError::Failed(format!(
             "the probe ended with {}: {}",
             output.status,
             String::from_utf8_lossy(&output.stderr).trim()
-        )),
+        ))),
     }
 }
 
@@ -79,6 +93,7 @@ pub fn main(words: &[String]) -> ExitCode {
         .map_err(|error| error.to_string());
     let answer = made
         .and(runtime)
+        .map_err(ProbeError::Failed)
         .and_then(|runtime| runtime.block_on(probe(&request)));
     reap_all();
     println!("{}", json!(answer));
@@ -105,8 +120,9 @@ pub(crate) async fn probe(
         path,
         cgroup,
     }: &ProbeRequest,
-) -> Result<Duration, String> {
-    let failed = |error: std::io::Error| format!("{}: {error}", folder.display());
+) -> Result<Duration, ProbeError> {
+    let failed =
+        |error: std::io::Error| ProbeError::Failed(format!("{}: {error}", folder.display()));
     files::remove_tree(folder).map_err(failed)?;
     let root = folder.join("rootfs");
     for made in [&root.join("proc"), &root.join("dev"), &folder.join("state")] {
@@ -142,7 +158,7 @@ pub(crate) async fn probe(
 
 /// Runs one step. Output goes to a file, because the container's first process inherits it and
 /// would keep a pipe open.
-async fn run(folder: &Path, program: &Path, path: &str, words: &[&str]) -> Result<(), String> {
+async fn run(folder: &Path, program: &Path, path: &str, words: &[&str]) -> Result<(), ProbeError> {
     let log = folder.join("output");
     let output =
         std::fs::File::create(&log).map_err(|error| format!("{}: {error}", log.display()))?;
@@ -161,7 +177,7 @@ async fn run(folder: &Path, program: &Path, path: &str, words: &[&str]) -> Resul
         .kill_on_drop(true);
     let ended = tokio::time::timeout(STEP_LIMIT, command.status())
         .await
-        .map_err(|_| format!("no end of {} within {} s", words[0], STEP_LIMIT.as_secs()))?;
+        .map_err(|_| ProbeError::Slow)?;
     let status = ended.map_err(|error| error.to_string())?;
     if status.success() {
         return Ok(());
@@ -171,11 +187,11 @@ async fn run(folder: &Path, program: &Path, path: &str, words: &[&str]) -> Resul
         .chars()
         .take(MAX_ERROR)
         .collect::<String>();
-    Err(if text.is_empty() {
+    Err(ProbeError::Failed(if text.is_empty() {
         status.to_string()
     } else {
         text
-    })
+    }))
 }
 
 #[cfg(test)]

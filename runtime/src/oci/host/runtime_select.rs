@@ -5,10 +5,11 @@
 //! ([`super::runtime_probe`]), and the fastest is taken. A program that fails (crun refuses
 //! machines with control groups of both versions) is skipped, and its error is reported if none is
 //! left. The result is stored next to the shims and stays valid while the programs are the same
-//! files.
+//! files, unless a probe was too slow: then the next daemon process chooses again.
 //! Never: runs a container itself.
 
 use crate::files;
+use crate::oci::host::runtime_probe::ProbeError;
 use crate::oci::host::tools;
 use serde::{Deserialize, Serialize};
 use std::os::unix::fs::MetadataExt;
@@ -49,7 +50,7 @@ impl OciRuntime {
 pub(crate) async fn choose(
     folder: &Path,
     path: &str,
-    probe: impl AsyncFn(&Path) -> Result<Duration, String>,
+    probe: impl AsyncFn(&Path) -> Result<Duration, ProbeError>,
 ) -> Result<OciRuntime, String> {
     let found = PROGRAMS
         .iter()
@@ -71,6 +72,8 @@ pub(crate) async fn choose(
         return Ok(known);
     }
     let (mut best, mut why): (Option<(Duration, &str, &PathBuf)>, Vec<String>) = (None, Vec::new());
+    // The last one, because runc works on more machines.
+    let mut slow = None;
     for (name, program) in &found {
         match probe(program).await {
             Ok(took) => {
@@ -79,19 +82,25 @@ pub(crate) async fn choose(
                     best = Some((took, name, program));
                 }
             }
-            Err(error) => {
+            Err(ProbeError::Slow) => {
+                tracing::warn!(program = %program.display(), "container runtime is too slow to be probed");
+                slow = Some((Duration::MAX, *name, program));
+            }
+            Err(ProbeError::Failed(error)) => {
                 tracing::info!(program = %program.display(), error, "container runtime rejected");
                 why.push(format!("{name} ({}) fails: {error}", program.display()));
             }
         }
     }
-    let (_, name, program) = best.ok_or_else(|| why.join("; "))?;
+    let (_, name, program) = best.or(slow).ok_or_else(|| why.join("; "))?;
     let chosen = OciRuntime {
         name: name.to_owned(),
         program: program.clone(),
         stamp,
     };
-    if let Ok(bytes) = serde_json::to_vec(&chosen) {
+    if slow.is_none()
+        && let Ok(bytes) = serde_json::to_vec(&chosen)
+    {
         // If it cannot be stored, it is determined again next time.
         let _ = std::fs::write(&remembered, bytes);
     }
@@ -166,6 +175,19 @@ mod tests {
             "as long as the files are the same"
         );
         assert!(!dir.path().join("probe").exists());
+    }
+
+    #[tokio::test]
+    async fn a_slow_probe_is_no_failure_and_is_not_stored() {
+        let dir = tempfile::tempdir().unwrap();
+        for name in PROGRAMS {
+            program(dir.path(), name, "");
+        }
+        let search = dir.path().to_str().unwrap();
+        let slow = choose(dir.path(), search, async |_| Err(ProbeError::Slow));
+        assert_eq!(slow.await.unwrap().name, "runc");
+        let fast = choose(dir.path(), search, async |_| Ok(Duration::ZERO));
+        assert_eq!(fast.await.unwrap().name, "crun");
     }
 
     #[test]
