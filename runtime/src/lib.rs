@@ -42,6 +42,7 @@ mod files;
 mod handovers;
 pub mod heap;
 mod layer_mount;
+mod liveness;
 mod local_networks;
 mod metrics;
 mod mounts;

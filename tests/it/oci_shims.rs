@@ -1,46 +1,10 @@
-//! Shims of containers: unresponsive ones, also while the daemon is not running, and the number of
-//! tasks per shim.
+//! Shims that are stopped, also while the daemon is not running, and the number of containers per
+//! shim.
 
-use crate::harness::containers::{contained, group_bases, node_with_image, shims_of, wait_gone};
-use crate::harness::{Node, Root, kill, require, until};
+use crate::harness::containers::{group_bases, node_with_image, shims_of, wait_gone};
+use crate::harness::{Node, Root, guest, kill, require, until};
 use rustix::process::Signal;
-use std::collections::BTreeMap;
 use std::path::PathBuf;
-
-/// Waits until all of a service's tasks have been replaced.
-fn wait_replaced(
-    node: &Node,
-    service: &str,
-    before: &BTreeMap<String, i64>,
-) -> BTreeMap<String, i64> {
-    until("as many new tasks", || {
-        let now = node.running(service);
-        if now.len() == before.len() && now.keys().all(|task| !before.contains_key(task)) {
-            Ok(now)
-        } else {
-            Err(format!("{now:?}"))
-        }
-    })
-}
-
-/// Waits for a process to exit. A zombie counts as ended.
-fn wait_ended(pid: i32) {
-    until("the process to end", || {
-        match std::fs::read_to_string(format!("/proc/{pid}/status")) {
-            Ok(status) if !status.contains("\nState:\tZ") => Err(status),
-            _ => Ok(()),
-        }
-    });
-}
-
-fn wait_contained(node: &Node, count: usize) {
-    until("the processes of ended tasks to go", || {
-        match contained(node.data_root()).len() {
-            found if found == count => Ok(()),
-            found => Err(format!("{found} processes")),
-        }
-    });
-}
 
 /// Sockets of the node's shims.
 fn sockets(node: &Node) -> Vec<PathBuf> {
@@ -58,72 +22,41 @@ fn sockets(node: &Node) -> Vec<PathBuf> {
 }
 
 #[test]
-fn an_unresponsive_shim_is_killed() {
+fn a_stopped_shim_loses_no_container() {
     require!(Root);
-    let node = node_with_image();
-    for service in ["web", "other"] {
-        node.line(&format!(
-            "service create --name {service} --replicas 3 --restart-delay 10ms \
-             eon01/infinite"
-        ))
+    let mut node = node_with_image();
+    node.line("service create --name web --replicas 3 eon01/infinite")
         .ok();
-    }
-    let (before, kept) = (node.running("web"), node.running("other"));
-    let shims = shims_of(&node, "web");
+    let (before, shims) = (node.running("web"), shims_of(&node, "web"));
     assert_eq!(shims.len(), 1, "the tasks of a service share one");
     let names = node.wsw(&["ps", "--format", "{{.Names}}"]).ok();
-    let name = names
-        .lines()
-        .find(|name| name.starts_with("web."))
-        .expect("three of it run");
+    let name = names.lines().next().expect("three run");
     kill(shims[0], Signal::STOP);
-    // More tasks than the node starts concurrently. The other service does not have to wait for
-    // them.
-    node.wsw(&["service", "scale", "-d", "web=12"]).ok();
-    node.wsw(&["service", "scale", "other=5"]).ok();
-    node.wsw(&["service", "scale", "-d", "web=3"]).ok();
-    node.wsw(&["exec", name, "true"]).failed();
-    let dead = node.wait_task("web", "failed");
-    assert!(
-        dead["Status"]["Err"]
-            .as_str()
-            .is_some_and(|why| why.contains("shim died: it did not answer for ")),
-        "{dead}"
-    );
-    wait_replaced(&node, "web", &before);
-    wait_ended(shims[0]);
-    wait_contained(&node, 8);
-    let now = node.running("other");
-    assert!(
-        kept.iter().all(|(task, pid)| now.get(task) == Some(pid)),
-        "{kept:?} {now:?}"
-    );
+    node.line("service create --name other eon01/infinite").ok();
+    node.wsw(&["exec", name, "true"]).ok();
+
+    node.kill();
+    kill(shims[0], Signal::STOP);
+    node.restart();
+    node.wsw(&["exec", name, "true"]).ok();
+    assert_eq!(node.running("web"), before);
     node.wsw(&["service", "rm", "web", "other"]).ok();
     wait_gone(&node);
 }
 
 #[test]
-fn a_restarted_daemon_kills_an_unresponsive_shim() {
-    require!(Root);
-    let mut node = node_with_image();
-    for service in ["web", "other"] {
-        node.line(&format!(
-            "service create --name {service} --replicas 3 --restart-delay 10ms \
-             eon01/infinite"
-        ))
-        .ok();
-    }
-    let (before, kept) = (node.running("web"), node.running("other"));
-    let shims = shims_of(&node, "web");
+fn a_stopped_wasm_shim_loses_no_task() {
+    let mut node = Node::swarm();
+    let create = format!("service create --name ticks {}", guest("tick").display());
+    node.line(&create).ok();
+    let before = node.running("ticks");
+    let shim = *before.values().next().expect("one runs") as i32;
     node.kill();
-    kill(shims[0], Signal::STOP);
+    kill(shim, Signal::STOP);
     node.restart();
-    wait_replaced(&node, "web", &before);
-    wait_ended(shims[0]);
-    wait_contained(&node, 6);
-    assert_eq!(node.running("other"), kept);
-    node.wsw(&["service", "rm", "web", "other"]).ok();
-    wait_gone(&node);
+    node.line("service scale ticks=2").ok();
+    let now = node.running("ticks");
+    assert!(before.iter().all(|(task, pid)| now.get(task) == Some(pid)));
 }
 
 #[test]

@@ -22,8 +22,6 @@ use wsw_api::{TaskId, Time};
 
 /// Exit code that stands for a probe that could not run or timed out.
 const NO_CODE: i32 = -1;
-/// Limit for starting the probe's command. Like in moby, it is not part of the probe's timeout.
-const START_LIMIT: Duration = Duration::from_secs(30);
 
 /// Latest results of the tasks that have a health check.
 #[derive(Debug, Default)]
@@ -157,15 +155,10 @@ async fn probe(board: &Arc<Board>, task: TaskId, check: &Check) -> (i32, String)
         let streams = execs::start(board, &id, None).await?;
         Ok::<_, wsw_api::Error>((id, streams))
     };
-    let (id, mut streams) = match tokio::time::timeout(START_LIMIT, begun).await {
-        Ok(Ok(begun)) => begun,
-        Ok(Err(error)) => return (NO_CODE, error.message),
-        Err(_) => {
-            return (
-                NO_CODE,
-                format!("timed out starting health check for task {task}"),
-            );
-        }
+    // The timeout begins after the start, which depends on the node and not on the task.
+    let (id, mut streams) = match begun.await {
+        Ok(begun) => begun,
+        Err(error) => return (NO_CODE, error.message),
     };
     let (mut output, mut cut) = (Vec::new(), false);
     let timeout = Duration::from_nanos(check.timeout);
@@ -189,7 +182,9 @@ async fn probe(board: &Arc<Board>, task: TaskId, check: &Check) -> (i32, String)
     if cut {
         text.push_str("...");
     }
-    if late {
+    let code = board.execs.status(&id).ok().and_then(|status| status.code);
+    // A slow shim may report a success only after the timeout.
+    if late && code != Some(0) {
         let words = format!("Health check exceeded timeout ({timeout:?})");
         return (
             NO_CODE,
@@ -200,7 +195,6 @@ async fn probe(board: &Arc<Board>, task: TaskId, check: &Check) -> (i32, String)
             },
         );
     }
-    let code = board.execs.status(&id).ok().and_then(|status| status.code);
     (
         code.and_then(|code| i32::try_from(code).ok())
             .unwrap_or(NO_CODE),

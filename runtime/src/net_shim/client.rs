@@ -2,10 +2,11 @@
 //!
 //! Owns: the control socket, the assignment of answers to commands.
 //! Invariants: commands are sent in the order of the calls; at most [`MAX_PENDING`] wait for their
-//! answers; a missing answer is a temporary error and ends the connection, so that a process that
-//! hangs is found and replaced.
+//! answers; a slow process is waited for; a call to one that hangs is a temporary error and ends the
+//! connection, so that the process is replaced.
 
 use crate::error::{Error, Result};
+use crate::liveness;
 use crate::seqpacket::Seqpacket;
 use std::collections::BTreeMap;
 use std::io;
@@ -21,7 +22,7 @@ use wsw_api::overlay::shim::{Answer, Command, MAX_MESSAGE, Request, Response, St
 /// Commands without an answer, above the number of a node's containers: each may drain for half a
 /// minute. Further ones wait.
 const MAX_PENDING: usize = 4_096;
-/// Time limit of an answer: the shim only changes its tables.
+/// Time after which a missing answer is a reason to look at the process: it only changes its tables.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
@@ -100,14 +101,18 @@ impl Control {
             }
             _ => self.limit,
         };
-        match tokio::time::timeout(limit, self.exchange(command, descriptors)).await {
-            Ok(answer) => answer,
-            Err(_) => {
+        let hung = async {
+            tokio::time::sleep(limit).await;
+            if let Some(pid) = self.pid() {
+                Box::pin(liveness::hung(pid)).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            answer = self.exchange(command, descriptors) => answer,
+            () = hung => {
                 self.close();
-                Err(Error::Temporary(format!(
-                    "the net shim did not answer within {} s",
-                    limit.as_secs()
-                )))
+                Err(Error::Temporary("the net shim hangs".into()))
             }
         }
     }

@@ -8,7 +8,6 @@
 
 use crate::oci::shim::address::Address;
 use crate::oci::shim::order::in_order;
-use crate::oci::shim::watchdog;
 use crate::task_api::{MonitoredStream, Refusal, TaskState, timestamp};
 use containerd_shim_protos::api;
 use containerd_shim_protos::protobuf::Message;
@@ -26,8 +25,9 @@ use ttrpc::{Code, Error as Rpc};
 use wsw_api::Time;
 use wsw_api::exec::Size;
 
-/// Time limit of a call. `Create` runs runc, and on a busy machine 50 of them wait for each other.
-pub(super) const CALL_LIMIT: Duration = Duration::from_secs(60);
+/// Time limit of a call, at which the shim kills its runc. It is meant for a runc that never returns:
+/// calls wait for each other, and on an overloaded machine for minutes.
+pub(super) const CALL_LIMIT: Duration = Duration::from_secs(600);
 /// Concurrent calls per shim that run runc. The shim reports each exit (of a container, of a runc)
 /// to queues of 32 entries, and a call blocks those of its own container until the exit of its runc
 /// is reported: once a queue is full, containerd 1.6 shims deadlock. With so few calls at a time a
@@ -40,9 +40,6 @@ const RECONNECT_LIMIT: Duration = Duration::from_secs(2);
 const NOTICE_LIMIT: Duration = Duration::from_secs(2);
 /// Service names of the Task API, version 2 and version 3.
 const SERVICES: [&str; 2] = ["containerd.task.v2.Task", "containerd.task.v3.Task"];
-/// Method that no version of the Task API has: every shim refuses it without taking a lock or
-/// running runc.
-const UNKNOWN: &str = "Pulse";
 /// containerd's type name of the OCI runtime specification's `Process`.
 const PROCESS: &str = "types.containerd.io/opencontainers/runtime-spec/1/Process";
 /// The same for its `LinuxResources`.
@@ -129,11 +126,7 @@ impl Shim {
 
     async fn call_connect(&self) -> Result<api::ConnectResponse, Refusal> {
         let request = api::ConnectRequest::default();
-        tokio::select! {
-            answer = self.call("Connect", &request, Some(CALL_LIMIT)) => answer,
-            // A shim that was stopped while no daemon watched it.
-            reason = watchdog::unresponsive(self, Duration::ZERO) => Err(Refusal::Silent(reason)),
-        }
+        self.call("Connect", &request, Some(CALL_LIMIT)).await
     }
 
     /// Version of the Task API that the shim serves.
@@ -141,20 +134,10 @@ impl Shim {
         if self.service == SERVICES[0] { 2 } else { 3 }
     }
 
-    /// True if the shim's process answers at all.
-    pub(crate) async fn responds(&self, limit: Duration) -> bool {
-        let answer: Result<api::Empty, Refusal> = self
-            .call(UNKNOWN, &api::Empty::default(), Some(limit))
-            .await;
-        !matches!(answer, Err(Refusal::Silent(_)))
-    }
-
-    /// True if the shim's calls make progress.
-    pub(crate) async fn accepts_calls(&self, limit: Duration) -> bool {
-        let answer: Result<api::ConnectResponse, Refusal> = self
-            .call("Connect", &api::ConnectRequest::default(), Some(limit))
-            .await;
-        !matches!(answer, Err(Refusal::Silent(_)))
+    /// Returns once the shim has answered a call, or is dead.
+    pub(crate) async fn ping(&self) {
+        let request = api::ConnectRequest::default();
+        let _: Result<api::ConnectResponse, Refusal> = self.call("Connect", &request, None).await;
     }
 
     pub(crate) fn set_suspect(&self, suspect: bool) {
@@ -487,7 +470,6 @@ mod tests {
                 .await
                 .unwrap();
             assert_eq!((shim.api(), shim.pid()), (3, 77), "{text}");
-            assert!(shim.responds(CALL_LIMIT).await && shim.accepts_calls(CALL_LIMIT).await);
         }
     }
 }

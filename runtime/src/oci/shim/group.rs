@@ -8,7 +8,7 @@ use crate::error::{Error, Result};
 use crate::files;
 use crate::oci::host::tools::Tools;
 use crate::oci::shim::address::Address;
-use crate::oci::shim::client::Shim;
+use crate::oci::shim::client::{CALL_LIMIT, Shim};
 use crate::oci::shim::process::Process;
 use crate::oci::shim::watchdog;
 use rustix::fs::{FileType, Mode};
@@ -16,15 +16,12 @@ use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 use tokio_util::task::AbortOnDropHandle;
 
 const RECORD: &str = "shim.json";
 const MAX_RECORD: u64 = 64 << 10;
-/// Time limit for a shim's `start`: it takes milliseconds, on a busy machine seconds.
-const START_LIMIT: Duration = Duration::from_secs(20);
 /// containerd's annotation: tasks with the same value share a shim.
 const ANNOTATION: &str = "io.containerd.runc.v2.group";
 /// Logged bytes per line of a shim's output.
@@ -170,9 +167,9 @@ impl Group {
         let failed = |why: String| {
             Error::Temporary(format!("shim {} did not start: {why}", runtime.display()))
         };
-        let output = tokio::time::timeout(START_LIMIT, command.output()).await;
+        let output = tokio::time::timeout(CALL_LIMIT, command.output()).await;
         let output = output
-            .map_err(|_| failed(format!("no answer within {} s", START_LIMIT.as_secs())))?
+            .map_err(|_| failed(format!("no answer within {} s", CALL_LIMIT.as_secs())))?
             .map_err(|error| failed(error.to_string()))?;
         if !output.status.success() {
             let errors = String::from_utf8_lossy(&output.stderr);
@@ -253,7 +250,7 @@ pub(crate) async fn clean_up(
         .env("TTRPC_ADDRESS", &tools.events)
         .stdin(Stdio::null())
         .kill_on_drop(true);
-    let output = tokio::time::timeout(START_LIMIT, command.output())
+    let output = tokio::time::timeout(CALL_LIMIT, command.output())
         .await
         .map_err(|_| Error::Temporary("the shim's delete does not end".into()))?;
     let output = output.map_err(|e| Error::io("run the shim's delete", &e))?;

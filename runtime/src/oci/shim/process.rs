@@ -21,7 +21,7 @@ const START_TIME: usize = 19;
 /// Identity of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Process {
-    pid: u32,
+    pub(super) pid: u32,
     /// In clock ticks since the machine's boot.
     began: u64,
 }

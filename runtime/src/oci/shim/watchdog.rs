@@ -1,87 +1,52 @@
-//! Liveness checks of a shim; kills one that no longer answers.
+//! Liveness checks of a shim; kills one that is deadlocked.
 //!
-//! Owns: the checks and the decision. There are two requests. One calls an unknown method, which
-//! the shim's process refuses without taking a lock: no answer means that the process is stopped or
-//! blocked in the kernel, which is detected soon. The other is `Connect`, which takes the lock that
-//! creating a container holds: no answer means that the shim's calls are deadlocked, or that the
-//! disk is slow for a while.
-//! Invariants: a single late answer has no consequence (the daemon itself may have been stopped); a
-//! shim is killed first, then all its calls fail like those of a dead one.
+//! Owns: the checks. They call `Connect`, which takes the lock that creating a container holds, so a
+//! late answer is usual on a busy machine. [`liveness`] decides whether one can still come.
+//! Invariants: a slow shim only gets no new tasks; a shim is killed first, then all its calls fail
+//! like those of a dead one.
 //! Never: decides what that means for a task.
 
+use crate::liveness;
 use crate::oci::shim::client::Shim;
 use crate::oci::shim::process::Process;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
 
-/// Pause between two requests.
+/// Pause between two checks.
 const PAUSE: Duration = Duration::from_secs(5);
-/// Time limit of the first check: a running process answers within a millisecond, on a busy machine
-/// within a second.
-const PROCESS_LIMIT: Duration = Duration::from_secs(4);
-/// Time limit of `Connect`, which may wait for a container that is being created.
-const CALL_LIMIT: Duration = Duration::from_secs(20);
-/// Unanswered requests in a row until the process counts as unresponsive.
-const MAX_MISSES: u32 = 3;
-/// Unanswered `Connect` calls in a row until the shim counts as deadlocked.
-const MAX_MISSED_CALLS: u32 = 2;
+/// Time without an answer after which new tasks go to other shims.
+const LATE: Duration = Duration::from_secs(4);
 
-/// Checks the shim until the handle is dropped or the shim is killed.
+/// Checks the shim until the handle is dropped or the shim is dead.
 pub(crate) fn watch(
     shim: Arc<Shim>,
     process: Option<Process>,
     group: String,
 ) -> AbortOnDropHandle<()> {
     AbortOnDropHandle::new(tokio::spawn(async move {
-        let reason = tokio::select! {
-            reason = unresponsive(&shim, PAUSE) => reason,
-            reason = deadlocked(&shim) => reason,
-        };
-        tracing::error!(group, pid = shim.pid(), reason, "killing unresponsive shim");
-        kill(&shim, process, reason).await;
+        while !shim.is_dead() {
+            if !shim.is_suspect() {
+                tokio::time::sleep(PAUSE).await;
+            }
+            tokio::select! {
+                biased;
+                () = shim.ping() => shim.set_suspect(false),
+                () = deadlocked(&shim, process) => {
+                    tracing::error!(group, pid = shim.pid(), "killing a deadlocked shim");
+                    return kill(&shim, process, "it was deadlocked".into()).await;
+                }
+            }
+        }
     }))
 }
 
-/// Returns a reason once the process is unresponsive.
-pub(crate) async fn unresponsive(shim: &Shim, pause: Duration) -> String {
-    let mut misses = 0;
-    tokio::time::sleep(pause).await;
-    loop {
-        misses = if shim.responds(PROCESS_LIMIT).await {
-            0
-        } else {
-            misses + 1
-        };
-        shim.set_suspect(misses > 0);
-        match misses {
-            0 => tokio::time::sleep(PAUSE).await,
-            MAX_MISSES => {
-                return format!(
-                    "it did not answer for {} s",
-                    PROCESS_LIMIT.as_secs() * u64::from(MAX_MISSES)
-                );
-            }
-            _ => {}
-        }
-    }
-}
-
-async fn deadlocked(shim: &Shim) -> String {
-    let mut misses = 0;
-    loop {
-        tokio::time::sleep(PAUSE).await;
-        misses = if shim.accepts_calls(CALL_LIMIT).await {
-            0
-        } else {
-            misses + 1
-        };
-        if misses == MAX_MISSED_CALLS {
-            return format!(
-                "its calls stood still for {} s",
-                CALL_LIMIT.as_secs() * u64::from(MAX_MISSED_CALLS)
-            );
-        }
+async fn deadlocked(shim: &Shim, process: Option<Process>) {
+    tokio::time::sleep(LATE).await;
+    shim.set_suspect(true);
+    match process {
+        Some(process) => liveness::hung(process.pid).await,
+        None => std::future::pending().await,
     }
 }
 

@@ -7,6 +7,7 @@
 use super::process::Place;
 use crate::error::{Error, Result};
 use crate::handovers::Handovers;
+use crate::liveness;
 use crate::shim_process::Process;
 use crate::task_api::{MonitoredStream, Refusal, TaskState, timestamp};
 use crate::wasm::shim::guests::{Admission, Guests, SharedDialer};
@@ -19,15 +20,15 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::net::UnixStream;
 use tokio_util::sync::CancellationToken;
+use ttrpc::Error as Rpc;
 use ttrpc::asynchronous::transport::Socket;
-use ttrpc::context::{self, Context};
-use ttrpc::{Code, Error as Rpc};
+use ttrpc::context::Context;
 use wsw_api::shim::{CONTRACT, Confinement, METRIC_BEGUN, METRIC_BUSY};
 use wsw_api::usage::{ServedCount, Usage};
 use wsw_api::{TaskId, Time};
 
-/// Time limit of a call. The slowest step is loading 40 MB of compiled code from a slow disk.
-const CALL_LIMIT: Duration = Duration::from_secs(30);
+/// Time after which a missing answer is a reason to look at the process.
+const LATE: Duration = Duration::from_secs(10);
 /// Time limit for a new process to listen.
 const START_LIMIT: Duration = Duration::from_secs(10);
 /// First and last pause between two attempts to connect; the pause doubles.
@@ -122,6 +123,7 @@ impl Shim {
         stream: UnixStream,
         process: Process,
     ) -> Result<Self> {
+        let peer = stream.peer_cred().ok().and_then(|peer| peer.pid());
         let closed = CancellationToken::new();
         let tasks = TaskClient::new(Client::new(Socket::new(MonitoredStream::new(
             stream,
@@ -131,7 +133,7 @@ impl Shim {
         tokio::spawn(watch(closed, process, life.clone(), place.clone()));
         let mut shim = Self {
             number,
-            pid: 0,
+            pid: peer.map_or(0, i32::unsigned_abs),
             confinement: Confinement::default(),
             place,
             tasks,
@@ -142,7 +144,7 @@ impl Shim {
         };
         let request = api::ConnectRequest::default();
         let answer = shim
-            .call("Connect", shim.tasks.connect(limit(), &request))
+            .call("Connect", shim.tasks.connect(Context::default(), &request))
             .await?;
         shim.pid = answer.shim_pid;
         shim.confinement = Confinement::parse(&answer.version);
@@ -205,7 +207,7 @@ impl Shim {
             stderr: streams,
             ..Default::default()
         };
-        self.call("Create", self.tasks.create(limit(), &request))
+        self.call("Create", self.tasks.create(Context::default(), &request))
             .await
             .map(drop)
     }
@@ -216,7 +218,7 @@ impl Shim {
             id: id.into(),
             ..Default::default()
         };
-        self.call("Start", self.tasks.start(limit(), &request))
+        self.call("Start", self.tasks.start(Context::default(), &request))
             .await
             .map(|answer| answer.pid)
     }
@@ -228,7 +230,7 @@ impl Shim {
             ..Default::default()
         };
         let answer = self
-            .call("Wait", self.tasks.wait(Context::default(), &request))
+            .answer("Wait", self.tasks.wait(Context::default(), &request))
             .await?;
         Ok((
             answer.exit_status,
@@ -243,7 +245,7 @@ impl Shim {
             all: true,
             ..Default::default()
         };
-        self.call("Kill", self.tasks.kill(limit(), &request))
+        self.call("Kill", self.tasks.kill(Context::default(), &request))
             .await
             .map(drop)
     }
@@ -253,7 +255,7 @@ impl Shim {
             id: id.into(),
             ..Default::default()
         };
-        self.call("Delete", self.tasks.delete(limit(), &request))
+        self.call("Delete", self.tasks.delete(Context::default(), &request))
             .await
             .map(drop)
     }
@@ -265,7 +267,7 @@ impl Shim {
             ..Default::default()
         };
         let answer = self
-            .call("Stats", self.tasks.stats(limit(), &request))
+            .call("Stats", self.tasks.stats(Context::default(), &request))
             .await?;
         let metrics = answer
             .stats
@@ -310,7 +312,7 @@ impl Shim {
             ..Default::default()
         };
         let answer = self
-            .call("State", self.tasks.state(limit(), &request))
+            .call("State", self.tasks.state(Context::default(), &request))
             .await?;
         Ok(match answer.status.enum_value_or_default() {
             api::Status::CREATED => TaskState::Created,
@@ -332,11 +334,31 @@ impl Shim {
             ..Default::default()
         };
         let _ = self
-            .call("Shutdown", self.tasks.shutdown(limit(), &request))
+            .call(
+                "Shutdown",
+                self.tasks.shutdown(Context::default(), &request),
+            )
             .await;
     }
 
+    /// Waits for the answer to a call, unless the shim hangs.
     async fn call<T>(
+        &self,
+        name: &str,
+        call: impl Future<Output = ttrpc::Result<T>>,
+    ) -> Result<T, Refusal> {
+        let hung = async {
+            tokio::time::sleep(LATE).await;
+            Box::pin(liveness::hung(self.pid)).await;
+        };
+        tokio::select! {
+            biased;
+            answer = self.answer(name, call) => answer,
+            () = hung => Err(Refusal::Silent(format!("Wasm shim {} hangs in {name}", self.number))),
+        }
+    }
+
+    async fn answer<T>(
         &self,
         name: &str,
         call: impl Future<Output = ttrpc::Result<T>>,
@@ -348,13 +370,6 @@ impl Shim {
         };
         let error = match result {
             Ok(answer) => return Ok(answer),
-            Err(Rpc::RpcStatus(status)) if status.code() == Code::DEADLINE_EXCEEDED => {
-                return Err(Refusal::Silent(format!(
-                    "Wasm shim {} did not answer {name} within {} s",
-                    self.number,
-                    CALL_LIMIT.as_secs()
-                )));
-            }
             Err(Rpc::RpcStatus(status)) => {
                 return Err(Refusal::Status(status.code(), status.message().to_owned()));
             }
@@ -368,10 +383,6 @@ impl Shim {
             ))),
         }
     }
-}
-
-fn limit() -> Context {
-    context::with_duration(CALL_LIMIT)
 }
 
 async fn connect_soon(place: &Place) -> UnixStream {
