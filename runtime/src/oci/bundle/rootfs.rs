@@ -9,11 +9,11 @@ use crate::error::{Error, Result};
 use crate::files;
 use crate::mounts::kernel;
 use crate::oci::ended_files;
-use rustix::mount::{FsMountFlags, FsOpenFlags, MountAttrFlags, MountFlags};
+use rustix::mount::MountFlags;
 use std::ffi::CString;
 use std::fs;
 use std::io;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
 /// Folder in the working folder of an overlay with which the kernel marks a mount that was not synced.
@@ -83,52 +83,39 @@ fn overlay(
             ))
         })
     };
-    // The topmost comes first.
-    let lower = layers
-        .iter()
-        .rev()
-        .map(|layer| text(layer))
-        .collect::<io::Result<Vec<_>>>()?;
-    let upper = text(upper)?;
-    let work = text(work)?;
-    // Renamed folders and changed files are complete in the writable folder, which becomes a layer of
-    // an image, whatever the kernel's defaults are.
-    let mut options = format!(
-        "redirect_dir=off,metacopy=off,lowerdir={},upperdir={upper},workdir={work}",
-        lower.join(":")
-    );
-    if !option.is_empty() {
-        options = format!("{option},{options}");
+    let (upper, work) = (text(upper)?, text(work)?);
+    let options = |lower: Vec<String>| {
+        // Renamed folders and changed files are complete in the writable folder, which becomes a
+        // layer of an image, whatever the kernel's defaults are.
+        let options = format!(
+            "{option},redirect_dir=off,metacopy=off,lowerdir={},upperdir={upper},workdir={work}",
+            lower.join(":")
+        );
+        CString::new(options.trim_start_matches(',')).map_err(io::Error::other)
+    };
+    let topmost_first = || layers.iter().rev();
+    let paths = topmost_first().map(|layer| text(layer));
+    let mut data = options(paths.collect::<io::Result<_>>()?)?;
+    // Paths of descriptors are short enough for 128 layers; `lowerdir+` would need Linux 6.8.
+    let opened: Vec<OwnedFd>;
+    if data.count_bytes() > MAX_OPTIONS {
+        let descriptors = topmost_first().map(|layer| kernel::open_source(layer));
+        opened = descriptors.collect::<io::Result<_>>()?;
+        let path = |layer: &OwnedFd| format!("/proc/self/fd/{}", layer.as_raw_fd());
+        data = options(opened.iter().map(path).collect())?;
     }
-    if options.len() <= MAX_OPTIONS {
-        let options = CString::new(options).map_err(io::Error::other)?;
-        return Ok(rustix::mount::mount(
-            "overlay",
-            root,
-            "overlay",
-            MountFlags::empty(),
-            options.as_c_str(),
-        )?);
+    // The kernel would cut them off.
+    if data.count_bytes() > MAX_OPTIONS {
+        return Err(io::Error::other("the path of the data root is too long"));
     }
-    let context = rustix::mount::fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC)?;
-    for layer in &lower {
-        rustix::mount::fsconfig_set_string(context.as_fd(), "lowerdir+", layer)?;
-    }
-    for option in ["redirect_dir", "metacopy"] {
-        rustix::mount::fsconfig_set_string(context.as_fd(), option, "off")?;
-    }
-    if !option.is_empty() {
-        rustix::mount::fsconfig_set_flag(context.as_fd(), option)?;
-    }
-    rustix::mount::fsconfig_set_string(context.as_fd(), "upperdir", upper)?;
-    rustix::mount::fsconfig_set_string(context.as_fd(), "workdir", work)?;
-    rustix::mount::fsconfig_create(context.as_fd())?;
-    let tree = rustix::mount::fsmount(
-        context.as_fd(),
-        FsMountFlags::FSMOUNT_CLOEXEC,
-        MountAttrFlags::empty(),
-    )?;
-    kernel::attach(tree.as_fd(), root)
+    let flags = MountFlags::empty();
+    Ok(rustix::mount::mount(
+        "overlay",
+        root,
+        "overlay",
+        flags,
+        data.as_c_str(),
+    )?)
 }
 
 /// True if a root is mounted on the folder.
@@ -187,6 +174,7 @@ pub(crate) fn remove(writable: &Path) -> Result<()> {
 
 /// Checks whether overlays work in this folder.
 pub(crate) fn probe(folder: &Path) -> Result<()> {
+    files::folder(folder, 0o700)?;
     let scratch = folder.join(".probe");
     files::remove_tree(&scratch)
         .and_then(|()| fs::create_dir_all(scratch.join("lower")))
