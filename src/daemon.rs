@@ -146,7 +146,7 @@ async fn serve(paths: Paths, sockets: Sockets, flags: Flags) -> Result<()> {
         metrics,
         dashboard,
     } = sockets.bind(&paths.exec_root).await?;
-    let _pidfile = PidFile::write(&paths.pidfile)?;
+    let _pidfile = PidFile::write(&paths)?;
     let node = Node::start(paths.clone(), flags).await?;
     let backend = Arc::new(DaemonBackend::new(node.clone()));
     backend.start_sweeping();

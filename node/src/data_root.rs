@@ -2,19 +2,32 @@
 //!
 //! Owns: the folder itself, its lock, its format version, the pid file.
 //! Invariants: a data root of a newer format is refused and left unchanged; a second daemon on it
-//! is refused. The shims' user may traverse the folder (compiled code and logs are below it); its
-//! contents have modes of their own.
+//! is refused. Other users may traverse both roots, because the API socket and the files of Wasm shims
+//! are below them, so every entry has to close itself to others, whatever the umask.
 
 use anyhow::{Context, Result, bail};
 use rustix::fs::{FlockOperation, flock};
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{ErrorKind, Read, Write};
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use wsw_settings::Paths;
 
 /// Version of the folder's layout that this build writes and the newest that it reads.
 const FORMAT: u32 = 1;
+/// Entries of the data root and of the exec root that 0.1.0 and 0.2.0 left open to other users.
+const ONCE_OPEN: [&[&str]; 2] = [
+    &[
+        "containers",
+        "daemon.log",
+        "format",
+        "installation-id",
+        "lock",
+        "swarm.json",
+        "tasks",
+    ],
+    &["oci", "ports"],
+];
 
 /// Lock of the data root, held by the daemon; the kernel releases it with the process.
 #[derive(Debug)]
@@ -33,7 +46,34 @@ pub fn prepare(paths: &Paths) -> Result<Lock> {
     }
     let lock = lock(&paths.data_root)?;
     check_format(&paths.data_root)?;
+    for (root, names) in [&paths.data_root, &paths.exec_root]
+        .into_iter()
+        .zip(ONCE_OPEN)
+    {
+        for path in names.iter().map(|name| root.join(name)) {
+            close_to_others(&path)
+                .with_context(|| format!("cannot set the mode of {}", path.display()))?;
+        }
+    }
     Ok(lock)
+}
+
+fn close_to_others(path: &Path) -> std::io::Result<()> {
+    match fs::metadata(path) {
+        Ok(found) => {
+            let mode = found.permissions().mode() & 0o700;
+            fs::set_permissions(path, Permissions::from_mode(mode))
+        }
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+/// Creates or empties a file that only the daemon's user can read.
+fn create_private(path: &Path) -> std::io::Result<File> {
+    let mut options = OpenOptions::new();
+    options.write(true).create(true).truncate(true).mode(0o600);
+    options.open(path)
 }
 
 fn lock(root: &Path) -> Result<Lock> {
@@ -43,6 +83,7 @@ fn lock(root: &Path) -> Result<Lock> {
         .write(true)
         .create(true)
         .truncate(false)
+        .mode(0o600)
         .open(&path)
         .with_context(|| format!("cannot open {}", path.display()))?;
     if flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
@@ -84,7 +125,7 @@ fn check_format(root: &Path) -> Result<()> {
 pub fn write_synced(path: &Path, bytes: &[u8]) -> Result<()> {
     let temporary = path.with_extension("tmp");
     let write = || -> std::io::Result<()> {
-        let mut file = File::create(&temporary)?;
+        let mut file = create_private(&temporary)?;
         file.write_all(bytes)?;
         file.sync_all()?;
         fs::rename(&temporary, path)?;
@@ -100,14 +141,21 @@ pub fn write_synced(path: &Path, bytes: &[u8]) -> Result<()> {
 pub struct PidFile(PathBuf);
 
 impl PidFile {
-    /// Writes this process's id.
-    pub fn write(path: &Path) -> Result<Self> {
+    /// Writes this process's id. Other users may read it only outside of the exec root.
+    pub fn write(paths: &Paths) -> Result<Self> {
+        let path = &paths.pidfile;
         if let Some(parent) = path.parent() {
             fs::create_dir_all(parent).with_context(|| {
                 format!("--pidfile {}: cannot create its folder", path.display())
             })?;
         }
-        fs::write(path, std::process::id().to_string())
+        let created = if path.starts_with(&paths.exec_root) {
+            create_private(path)
+        } else {
+            File::create(path)
+        };
+        created
+            .and_then(|mut file| file.write_all(std::process::id().to_string().as_bytes()))
             .with_context(|| format!("--pidfile {}: cannot write it", path.display()))?;
         Ok(Self(path.to_owned()))
     }

@@ -10,7 +10,7 @@ use crate::files;
 use crate::images::{Images, Insecure, RetryPolicy, Trust};
 use crate::payloads::Payloads;
 use crate::program::Program;
-use crate::users::{self, Users};
+use crate::users::{self, User, Users};
 use crate::volumes::Volumes;
 use crate::wasm::shim;
 use sha2::{Digest, Sha256};
@@ -65,14 +65,9 @@ impl Stores {
         let wasm = config.exec_root.join("wasm");
         users::check_reachable("exec root", &wasm, users.shim)?;
         users::check_reachable("data root", &images, users.shim)?;
-        files::folder(&images, passable)?;
-        files::folder(&logs, passable)?;
-        if is_root {
-            // The folders in it belong to the shims' user, it does not.
-            std::os::unix::fs::chown(&logs, Some(0), Some(0))
-                .map_err(|e| Error::io(format_args!("chown {}", logs.display()), &e))?;
+        for folder in [&images, &logs, &wasm] {
+            open_to_shims(folder, users.shim)?;
         }
-        files::folder(&wasm, passable)?;
         let code = images.join("compiled");
         let program = Arc::new(Program::open(&config.exe)?);
         let compiler: Arc<dyn Compile> = Arc::new(Compiler::open(
@@ -82,7 +77,7 @@ impl Stores {
             config.engine.clone(),
             &shim::engines(&wasm),
         )?);
-        let volumes = Volumes::open(data_root.join("volumes"), passable)?;
+        let volumes = Volumes::open(data_root.join("volumes"), 0o700)?;
         let images = Images::open(&images, compiler, trust, RetryPolicy::default())?;
         let id = hex::encode(Sha256::digest(data_root.as_os_str().as_bytes()))
             .chars()
@@ -100,6 +95,18 @@ impl Stores {
             id,
         })
     }
+}
+
+/// Makes a directory that the user of the Wasm shims may traverse, and no other user.
+fn open_to_shims(folder: &Path, shim: Option<User>) -> Result<()> {
+    let Some(shim) = shim else {
+        return files::folder(folder, 0o700);
+    };
+    // In this order, so that running shims never lose their access.
+    std::fs::create_dir_all(folder)
+        .and_then(|()| std::os::unix::fs::chown(folder, Some(0), Some(shim.gid)))
+        .map_err(|e| Error::io(format_args!("make {}", folder.display()), &e))?;
+    files::folder(folder, 0o710)
 }
 
 fn check_socket_room(exec_root: &Path) -> Result<()> {

@@ -77,6 +77,7 @@ mod jobs;
 mod labels;
 mod limits;
 mod local_networks;
+mod local_users;
 mod logins;
 mod logs;
 mod logs_load;

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use wsw_api::session::{AssignedTask, PeerNode, ServiceEndpoint};
@@ -172,7 +173,12 @@ impl Store {
             path: path.clone(),
             source,
         };
-        fs::create_dir_all(folder).map_err(at)?;
+        // Assignments contain the environment of tasks.
+        let made = fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(folder);
+        made.map_err(at)?;
         let mut bytes = Vec::new();
         match File::open(&path) {
             Ok(mut file) => file.read_to_end(&mut bytes).map(drop).map_err(at)?,

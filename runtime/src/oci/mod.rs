@@ -427,7 +427,7 @@ async fn find_tools(config: &Config, folder: &Path, id: &str) -> Result<Tools, S
     let shim = files::blocking(move || tools::probe(&writable, &search))
         .await
         .map_err(|error| error.to_string())??;
-    files::folder(folder, 0o711).map_err(|error| error.to_string())?;
+    files::folder(folder, 0o700).map_err(|error| error.to_string())?;
     let cgroups = format!("/wsw/{id}/oci");
     let request = |program: &Path| runtime_probe::ProbeRequest {
         folder: folder.join("probe"),

@@ -14,6 +14,7 @@ use socket2::Socket;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::task::JoinHandle;
@@ -151,7 +152,10 @@ impl ContainerPorts {
     }
 
     fn write(&self, container: TaskId, ports: &[PortBinding]) -> io::Result<()> {
-        std::fs::create_dir_all(&self.folder)?;
+        std::fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&self.folder)?;
         let bytes = serde_json::to_vec(ports).map_err(io::Error::other)?;
         // A file that is cut off only loses the preference.
         std::fs::write(self.file(container), bytes)

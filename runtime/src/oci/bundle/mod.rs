@@ -124,7 +124,7 @@ pub(crate) struct Bundles {
 
 impl Bundles {
     pub(crate) fn open(folder: PathBuf) -> Result<Self> {
-        files::folder(&folder, 0o711)?;
+        files::folder(&folder, 0o700)?;
         Ok(Self { folder })
     }
 
@@ -168,8 +168,7 @@ impl Bundles {
         let failed =
             |e: std::io::Error| Error::io(format_args!("make bundle {}", path.display()), &e);
         files::remove_tree(&path).map_err(failed)?;
-        // Mounts below it have to be reachable for the container's own user.
-        files::folder(&path, 0o711)?;
+        files::folder(&path, 0o700)?;
         Ok(path)
     }
 

@@ -229,6 +229,34 @@ mod tests {
     }
 
     #[test]
+    fn mounts_128_layers_without_options_of_new_kernels() {
+        wsw_test_support::require!(Prerequisite::Root);
+        let dir = tempfile::tempdir().unwrap();
+        let layer = |number: u32| {
+            let layer = dir.path().join(format!("{number:064}"));
+            fs::create_dir(&layer).unwrap();
+            fs::write(layer.join("top"), number.to_string()).unwrap();
+            fs::write(layer.join(number.to_string()), "").unwrap();
+            layer
+        };
+        let layers: Vec<PathBuf> = (1..=128).map(layer).collect();
+        let root = dir.path().join("root");
+        let done = mount(&layers, &dir.path().join("own"), &root);
+        let top = fs::read_to_string(root.join("top"));
+        let count = fs::read_dir(&root).map(Iterator::count);
+        let table = fs::read_to_string("/proc/self/mountinfo");
+        // Before the checks: the folder cannot be removed with mounts in it.
+        unmount(dir.path()).unwrap();
+        done.unwrap();
+        assert_eq!((top.unwrap().as_str(), count.unwrap()), ("128", 129));
+        let table = table.unwrap();
+        let own = table
+            .lines()
+            .find(|line| line.contains(root.to_str().unwrap()));
+        assert!(!own.unwrap().contains("lowerdir+"));
+    }
+
+    #[test]
     fn detects_mounted_roots() {
         assert!(is_mounted(Path::new("/proc")));
         let dir = tempfile::tempdir().unwrap();

@@ -82,7 +82,6 @@ impl Pool {
     /// Creates the folders. The sockets' folder belongs to the shims' user, that of the records
     /// does not.
     pub(crate) fn open(settings: Settings) -> Result<Arc<Self>> {
-        files::folder(&settings.folder, 0o711)?;
         files::folder(&settings.folder.join(HOMES), 0o711)?;
         let sockets = settings.folder.join(SOCKETS);
         files::folder(&sockets, 0o700)?;
