@@ -28,7 +28,7 @@ const PROBE_LIMIT: Duration = Duration::from_secs(25);
 const KILL_LIMIT: Duration = Duration::from_secs(2);
 const REAP_PAUSE: Duration = Duration::from_millis(2);
 /// Length limit of a program's error text.
-const MAX_ERROR: usize = 300;
+const MAX_ERROR: usize = 400;
 const MAX_OUTPUT: u64 = 64 << 10;
 
 /// Program to probe, and the folder and control group to use.
@@ -182,11 +182,11 @@ async fn run(folder: &Path, program: &Path, path: &str, words: &[&str]) -> Resul
     if status.success() {
         return Ok(());
     }
-    let text = String::from_utf8_lossy(&files::read_bounded(&log, MAX_OUTPUT).unwrap_or_default())
-        .trim()
-        .chars()
-        .take(MAX_ERROR)
-        .collect::<String>();
+    let output = files::read_bounded(&log, MAX_OUTPUT).unwrap_or_default();
+    let output = String::from_utf8_lossy(&output);
+    // runc prints its warnings before the error.
+    let last = output.trim().lines().last().unwrap_or_default();
+    let text: String = last.chars().take(MAX_ERROR).collect();
     Err(ProbeError::Failed(if text.is_empty() {
         status.to_string()
     } else {

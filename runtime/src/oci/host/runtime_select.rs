@@ -152,7 +152,7 @@ mod tests {
         };
         // The programs of the machine itself are not used.
         program(&path, "crun", "echo refused here >&2; exit 1");
-        program(&path, "runc", "echo broken >&2; exit 2");
+        program(&path, "runc", "echo warning >&2; echo broken >&2; exit 2");
         let why = choose().await.unwrap_err();
         assert!(
             why.contains("crun (")
