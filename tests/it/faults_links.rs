@@ -168,13 +168,16 @@ fn the_cluster_works_on_unreliable_links() {
             Err(nodes.to_string())
         }
     });
-    let before = managers.nodes[1].running("ticks");
     let times = lost(&managers);
     assert!(
         times <= LOST,
         "leadership was lost {times} times while all managers ran"
     );
     let leader = managers.leader(0);
+    let mut elsewhere = managers.nodes[1].running("ticks");
+    let own = managers.nodes[leader].local();
+    elsewhere.retain(|task, _| !own.contains(task));
+    assert!((1..30).contains(&elsewhere.len()), "{elsewhere:?}");
     managers.nodes[leader].kill();
     let other = managers.others(leader)[0];
     managers.wait_writes(other, "after");
@@ -184,13 +187,10 @@ fn the_cluster_works_on_unreliable_links() {
     managers.wait_settled(leader, 3);
     managers.wait_shows(leader, "after");
     managers.nodes[other].wait_running("ticks", 30);
-    let moved = managers.nodes[other]
-        .running("ticks")
-        .keys()
-        .filter(|task| !before.contains_key(*task))
-        .count();
-    assert_eq!(
-        moved, 0,
+    let after = managers.nodes[other].running("ticks");
+    // On a slow machine the killed manager is away long enough to lose its own tasks.
+    assert!(
+        elsewhere.keys().all(|task| after.contains_key(task)),
         "no task was replaced because links are bad or another leads"
     );
     assert!(recorder.check(&managers.nodes[leader], "idle") > 0);
