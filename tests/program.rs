@@ -6,7 +6,7 @@
 use std::process::{Command, Output};
 
 fn run(arguments: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_wsw"));
+    let mut command = Command::new(wsw_test_support::programs::built("wsw"));
     command.args(arguments).env_clear();
     command.output().expect("the program starts")
 }

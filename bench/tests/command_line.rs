@@ -6,7 +6,7 @@
 use std::process::{Command, Output, Stdio};
 
 fn run(arguments: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_wsw-bench"));
+    let mut command = Command::new(wsw_test_support::programs::built("wsw-bench"));
     command.args(arguments).stdin(Stdio::null());
     command.output().unwrap()
 }

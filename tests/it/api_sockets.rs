@@ -1,6 +1,6 @@
 //! Sockets of the Engine API: passed by a service manager, on loopback, and several at once.
 
-use crate::harness::{Home, free_tcp_port, free_udp_port, over_unix, run, until};
+use crate::harness::{Home, WSW, free_tcp_port, free_udp_port, over_unix, run, until};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixListener;
 use std::path::Path;
@@ -14,7 +14,7 @@ fn activated(folder: &Path, listener: &UnixListener, hosts: &[&str]) -> Child {
         "-c",
         r#"exec 3<&0 </dev/null; export LISTEN_PID=$$ LISTEN_FDS=1; exec "$@""#,
         "sh",
-        env!("CARGO_BIN_EXE_wsw"),
+        *WSW,
         "daemon",
     ]);
     command
@@ -65,7 +65,7 @@ fn a_passed_socket_outlives_the_daemon() {
     let mut daemon = activated(folder, &listener, &["fd://", &tcp, &second]);
     answers(folder, "mounted");
     answers(folder, "second");
-    let wsw = |words: &[&str]| run(Command::new(env!("CARGO_BIN_EXE_wsw")).args(words));
+    let wsw = |words: &[&str]| run(Command::new(*WSW).args(words));
     assert!(wsw(&["-H", &tcp, "version"]).ok().contains("Server"));
     // The peer process of the socket is the daemon, not the process that created it.
     let host = format!("unix://{}", folder.join("s").display());
@@ -96,7 +96,7 @@ fn rejects_unavailable_sockets_by_name() {
         ("tcp://192.0.2.1", "has no TLS"),
         ("ssh://somewhere", "listens on unix://"),
     ] {
-        let message = run(Command::new(env!("CARGO_BIN_EXE_wsw")).args([
+        let message = run(Command::new(*WSW).args([
             "daemon",
             "--data-root",
             &roots[0],

@@ -19,7 +19,7 @@ fn programs(node: &Node, names: &[&str]) -> PathBuf {
     let folder = node.folder().join(names.concat());
     std::fs::create_dir(&folder).unwrap();
     for name in names {
-        symlink(WSW, folder.join(name)).unwrap();
+        symlink(*WSW, folder.join(name)).unwrap();
     }
     let ssh = folder.join("ssh");
     std::fs::write(&ssh, SSH).unwrap();
@@ -31,7 +31,7 @@ fn programs(node: &Node, names: &[&str]) -> PathBuf {
 fn dial_stdio_passes_requests_and_answers() {
     let node = Node::start();
     let mut dial = node
-        .client(Path::new(WSW), &["system", "dial-stdio"])
+        .client(Path::new(*WSW), &["system", "dial-stdio"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
@@ -56,8 +56,8 @@ fn both_clients_connect_over_ssh() {
     let named = path(programs(&node, &["wsw"]));
     for (client, path) in [
         (newest_docker(), &linked),
-        (WSW.into(), &linked),
-        (WSW.into(), &named),
+        ((*WSW).into(), &linked),
+        ((*WSW).into(), &named),
     ] {
         let words = ["-H", "ssh://somebody@elsewhere", "version"];
         let shown = run(node.client(&client, &words).env("PATH", path)).ok();

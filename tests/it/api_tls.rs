@@ -86,7 +86,7 @@ fn clients_need_a_certificate() {
     }
     // A daemon of another authority is refused.
     std::fs::write(bare.path().join("ca.pem"), &other.pem).expect("the folder is writable");
-    let refused = secured.version(Path::new(WSW), bare.path()).failed();
+    let refused = secured.version(Path::new(*WSW), bare.path()).failed();
     assert!(refused.contains("TLS"), "{refused}");
     // Flags instead of variables.
     let file = |name: &str| secured.home.path().join(name).display().to_string();

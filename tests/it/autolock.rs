@@ -1,6 +1,6 @@
 //! Autolock: managers store their keys encrypted, and a restarted manager requires the unlock key.
 
-use crate::harness::{Managers, Node, Run, guest, image_tar, run, until};
+use crate::harness::{Managers, Node, Run, WSW, guest, image_tar, run, until};
 use std::path::Path;
 
 /// Error text of moby.
@@ -14,7 +14,7 @@ fn unlock(node: &Node, key: &str) -> Run {
         &[
             "-c",
             "printf '%s\\n' \"$1\" | exec \"$0\" swarm unlock",
-            env!("CARGO_BIN_EXE_wsw"),
+            *WSW,
             key,
         ],
     ))

@@ -1,7 +1,7 @@
 //! Copies of a manager's data root: a backup restored at another address, and an outdated copy that
 //! returns among other managers.
 
-use crate::harness::{Cluster, Managers, Node, Recorder, Setup, guest, run, until};
+use crate::harness::{Cluster, Managers, Node, Recorder, Setup, WSW, guest, run, until};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -67,11 +67,7 @@ fn restore(autolock: bool) {
                 .contains("needs to be unlocked")
         );
         let unlock = "printf '%s\\n' \"$1\" | exec \"$0\" swarm unlock";
-        run(&mut restored.client(
-            Path::new("sh"),
-            &["-c", unlock, env!("CARGO_BIN_EXE_wsw"), &key],
-        ))
-        .ok();
+        run(&mut restored.client(Path::new("sh"), &["-c", unlock, *WSW, &key])).ok();
     }
     restored
         .line(&format!(

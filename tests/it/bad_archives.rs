@@ -6,7 +6,7 @@ use crate::harness::archive::{
     ARTIFACT_CONFIG, LAYER, Layout, OCI_CONFIG, OCI_INDEX, OCI_MANIFEST, WASM, entry, file, gzip,
     saved, tar_of, zstd_bomb,
 };
-use crate::harness::{self, Comparison, Node, digest, peak_memory_kib, run};
+use crate::harness::{self, Comparison, Node, WSW, digest, peak_memory_kib, run};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -461,10 +461,6 @@ fn disconnected_clients_leave_no_files() {
     });
     let file = node.folder().join("app.tar");
     std::fs::write(&file, archive).expect("the folder is writable");
-    run(&mut node.client(
-        Path::new(env!("CARGO_BIN_EXE_wsw")),
-        &["load", "-i", &file.to_string_lossy()],
-    ))
-    .ok();
+    run(&mut node.client(Path::new(*WSW), &["load", "-i", &file.to_string_lossy()])).ok();
     goes_on(&mut node);
 }

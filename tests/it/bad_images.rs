@@ -1,6 +1,6 @@
 //! Files and images that cannot run: rejected with the reason before a task is created.
 
-use crate::harness::{Node, guest, guest_path, run, wat};
+use crate::harness::{Node, WSW, guest, guest_path, run, wat};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -65,7 +65,7 @@ fn rejects_files_that_cannot_run() {
 fn rejects_precompiled_code() {
     let node = Node::swarm();
     let input = std::fs::File::open(guest("sum")).expect("it is built");
-    let compiled = Command::new(env!("CARGO_BIN_EXE_wsw"))
+    let compiled = Command::new(*WSW)
         .args(["wasm-compile", "--memory", "1000000000"])
         .stdin(input)
         .stderr(Stdio::inherit())
@@ -126,7 +126,7 @@ fn rejects_corrupted_image_archives() {
     );
 
     run(&mut node.client(
-        Path::new(env!("CARGO_BIN_EXE_wsw")),
+        Path::new(*WSW),
         &["image", "load", "-i", &tar.to_string_lossy()],
     ))
     .ok();

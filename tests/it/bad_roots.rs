@@ -1,11 +1,11 @@
 //! Folders with which a daemon refuses to start.
 
-use crate::harness::{Node, free_udp_port, run};
+use crate::harness::{Node, WSW, free_udp_port, run};
 use std::path::Path;
 use std::process::Command;
 
 fn daemon(folder: &Path, data_root: &Path, exec_root: &Path) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_wsw"));
+    let mut command = Command::new(*WSW);
     command
         .arg("daemon")
         .arg("-H")

@@ -1,8 +1,6 @@
 //! Small runs of `wsw-bench`.
 
-use crate::harness::{
-    Follow, Prerequisite, WSW, kill, multiply_limits, processes_below, require, run,
-};
+use crate::harness::{Follow, Prerequisite, kill, multiply_limits, processes_below, require, run};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -31,7 +29,7 @@ const FIGURES: [&str; 14] = [
 ];
 
 fn program() -> PathBuf {
-    Path::new(WSW).with_file_name("wsw-bench")
+    wsw_test_support::programs::built("wsw-bench")
 }
 
 /// Folder for the managers' one. Shims of root run as another user, who must be able to enter it.

@@ -47,7 +47,7 @@ fn stack_files_are_read_in_common_encodings() {
             expected,
             "docker reads it: {stack:x?}"
         );
-        assert_eq!(config(Path::new(WSW)).ok(), expected, "{stack:x?}");
+        assert_eq!(config(Path::new(*WSW)).ok(), expected, "{stack:x?}");
     }
     // docker's client does not read the encoding that PowerShell writes here.
     std::fs::write(
@@ -55,9 +55,9 @@ fn stack_files_are_read_in_common_encodings() {
         utf16(variables, u16::to_le_bytes),
     )
     .unwrap();
-    assert_eq!(config(Path::new(WSW)).ok(), expected);
+    assert_eq!(config(Path::new(*WSW)).ok(), expected);
     std::fs::write(folder.path().join("v.env"), b"A=1\nB=\xe9t\xe9\n").unwrap();
-    let refused = config(Path::new(WSW)).failed();
+    let refused = config(Path::new(*WSW)).failed();
     assert!(
         refused.contains("v.env") && refused.contains("invalid utf8 bytes at line 2"),
         "{refused}"
@@ -67,7 +67,7 @@ fn stack_files_are_read_in_common_encodings() {
         b"services:\n  w:\n    image: \"\xe9\"\n",
     )
     .unwrap();
-    let refused = config(Path::new(WSW)).failed();
+    let refused = config(Path::new(*WSW)).failed();
     assert!(
         refused.contains("s.yml") && refused.contains("line 3"),
         "{refused}"
@@ -85,7 +85,7 @@ fn login_and_logout_keep_other_settings() {
     );
     let client = |words: &[&str]| {
         run(node
-            .client(Path::new(WSW), words)
+            .client(Path::new(*WSW), words)
             .env("DOCKER_CONFIG", folder.path()))
     };
     let login = || client(&["login", "-u", "wendy", "-p", "s3cret-pass", &host]);
@@ -135,7 +135,7 @@ fn credentials_can_come_from_the_environment() {
         json!({"auths": {registry.host(): {"auth": "d2VuZHk6czNjcmV0LXBhc3M="}}}).to_string();
     let pull = |given: &str| {
         run(node
-            .client(Path::new(WSW), &["pull", "-q", &image])
+            .client(Path::new(*WSW), &["pull", "-q", &image])
             .env("DOCKER_AUTH_CONFIG", given))
     };
     let refused = pull("{\"auths\": {\"x\": {}}}").failed();

@@ -6,7 +6,7 @@ use std::process::Command;
 
 /// The words that a shell is offered for the last one typed.
 fn offered(host: &str, typed: &[&str]) -> Vec<String> {
-    let mut command = Command::new(WSW);
+    let mut command = Command::new(*WSW);
     command
         .env("WSW_HOST", host)
         .env("WSW_COMPLETE", "bash")
@@ -63,7 +63,7 @@ fn completion_offers_object_names() {
 fn a_missing_daemon_is_reported() {
     let folder = tempfile::tempdir().unwrap();
     let socket = format!("unix://{}", folder.path().join("s").display());
-    let message = run(Command::new(WSW).args(["-H", &socket, "service", "ls"])).failed();
+    let message = run(Command::new(*WSW).args(["-H", &socket, "service", "ls"])).failed();
     assert_eq!(
         message,
         format!(
@@ -71,7 +71,7 @@ fn a_missing_daemon_is_reported() {
         )
     );
     let elsewhere = format!("tcp://127.0.0.1:{}", free_tcp_port());
-    let message = run(Command::new(WSW).args(["-H", &elsewhere, "service", "ls"])).failed();
+    let message = run(Command::new(*WSW).args(["-H", &elsewhere, "service", "ls"])).failed();
     assert!(
         message.ends_with("Is the wsw daemon running?\n"),
         "{message}"
@@ -132,7 +132,7 @@ fn times_without_a_zone_are_local() {
     let theirs = in_tokyo(&mut node.client(&docker, &words)).ok();
     assert_eq!(theirs, "create\n");
     assert_eq!(
-        in_tokyo(&mut node.client(Path::new(WSW), &words)).ok(),
+        in_tokyo(&mut node.client(Path::new(*WSW), &words)).ok(),
         theirs
     );
 }

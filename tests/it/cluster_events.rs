@@ -1,6 +1,6 @@
 //! Cluster events: every manager reports each event exactly once, whichever node caused it.
 
-use crate::harness::{Follow, Managers, Node, until, until_value};
+use crate::harness::{Follow, Managers, Node, WSW, until, until_value};
 use std::path::Path;
 
 /// Streams all events about services and nodes from a manager, from the beginning.
@@ -18,7 +18,7 @@ fn follow(node: &Node) -> Follow {
         "--format",
         format,
     ];
-    Follow::start(&mut node.client(Path::new(env!("CARGO_BIN_EXE_wsw")), &arguments))
+    Follow::start(&mut node.client(Path::new(*WSW), &arguments))
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Commands that print the same with `wsw` as with docker's client, against the same daemon.
 
-use crate::harness::{self, Comparison, Node, free_tcp_port, guest, guest_path, renamed, run};
+use crate::harness::{self, Comparison, Node, WSW, free_tcp_port, guest, guest_path, renamed, run};
 use std::path::Path;
 
 /// Commands with the same output in all docker clients.
@@ -354,7 +354,7 @@ fn formats_from_config_json_apply() {
             .client(program, words)
             .env("DOCKER_CONFIG", folder.path()))
     };
-    let wsw = |words: &[&str]| client(Path::new(env!("CARGO_BIN_EXE_wsw")), words);
+    let wsw = |words: &[&str]| client(Path::new(*WSW), words);
     let mut comparison = Comparison::new(&newest);
     std::fs::write(folder.path().join("config.json"), settings).unwrap();
     for words in [

@@ -72,7 +72,7 @@ fn lists_every_command_of_docker() {
             continue;
         };
         for name in names {
-            let mut wsw = Command::new(WSW);
+            let mut wsw = Command::new(*WSW);
             wsw.args(name.split(' ')).arg("--help");
             let exists = run(wsw.env("DOCKER_CONFIG", home.path())).code == 0;
             if exists != (*state == "yes") {

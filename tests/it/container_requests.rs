@@ -140,7 +140,7 @@ fn both_clients_send_the_same() {
     let mut differences = Vec::new();
     for (number, line) in REQUESTS.iter().enumerate() {
         let theirs = sent_by(&docker, line, &format!("d{number}"));
-        let ours = sent_by(Path::new(WSW), line, &format!("w{number}"));
+        let ours = sent_by(Path::new(*WSW), line, &format!("w{number}"));
         assert!(!theirs.is_empty(), "{line}: docker sends nothing");
         if theirs != ours {
             differences.push(format!("{line}\n docker {theirs:?}\n wsw    {ours:?}"));

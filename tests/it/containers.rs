@@ -17,7 +17,7 @@ fn containers(node: &Node) -> Vec<String> {
 fn a_killed_task_is_replaced() {
     let node = Node::swarm();
     let events = Follow::start(&mut node.client(
-        Path::new(WSW),
+        Path::new(*WSW),
         &[
             "events",
             // From the beginning: the client may connect after the first event.
@@ -35,7 +35,7 @@ fn a_killed_task_is_replaced() {
     ))
     .ok();
     let first = containers(&node).pop().expect("one runs");
-    let waited = Follow::start(&mut node.client(Path::new(WSW), &["container", "wait", &first]));
+    let waited = Follow::start(&mut node.client(Path::new(*WSW), &["container", "wait", &first]));
     assert_eq!(node.wsw(&["kill", &first]).ok().trim(), first);
     waited.line("the exit code", |line| line.trim() == "137");
     let second = until("the replacement", || match containers(&node).as_slice() {
@@ -173,7 +173,7 @@ fn removed_containers_remain_in_the_history() {
         guest_path("tick")
     ))
     .ok();
-    for program in std::iter::once(Path::new(WSW).to_owned()).chain(harness::docker_clients()) {
+    for program in std::iter::once(Path::new(*WSW).to_owned()).chain(harness::docker_clients()) {
         let first = containers(&node).pop().expect("one runs");
         assert_eq!(
             run(&mut node.client(&program, &["rm", "-f", &first]))
@@ -233,7 +233,7 @@ fn attach_returns_the_exit_code() {
         guest_path("tick")
     ))
     .ok();
-    let programs: Vec<_> = std::iter::once(Path::new(WSW).to_owned())
+    let programs: Vec<_> = std::iter::once(Path::new(*WSW).to_owned())
         .chain(harness::docker_clients())
         .collect();
     for (program, id) in programs.iter().zip(containers(&node)) {
@@ -257,7 +257,7 @@ fn stats_show_actual_usage() {
         guest_path("tick")
     ))
     .ok();
-    for program in std::iter::once(Path::new(WSW).to_owned()).chain(harness::docker_clients()) {
+    for program in std::iter::once(Path::new(*WSW).to_owned()).chain(harness::docker_clients()) {
         let program = program.as_path();
         let format = "{{.Name}} {{.CPUPerc}} {{.MemUsage}} {{.PIDs}}";
         let words = ["stats", "--no-stream", "--format", format];

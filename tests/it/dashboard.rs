@@ -96,7 +96,7 @@ fn dashboards_show_and_scale_services() {
     check(&node, port, token.trim(), 2);
     assert!(!node.log().contains(token.trim()), "no log has the token");
 
-    let client = Follow::start(&mut node.client(Path::new(WSW), &["dashboard"]));
+    let client = Follow::start(&mut node.client(Path::new(*WSW), &["dashboard"]));
     let link = client.line("the link", |line| line.starts_with("http://127.0.0.1:"));
     let (address, token) = link.split_once("/#").expect("a link with a token");
     let (_, port) = address.rsplit_once(':').expect("a port");

@@ -1,7 +1,7 @@
 //! Logs of tasks on other nodes, read through the manager: complete, followed, and partial while a
 //! node is unavailable.
 
-use crate::harness::{Cluster, Follow, guest_path, newest_docker, until};
+use crate::harness::{Cluster, Follow, WSW, guest_path, newest_docker, until};
 use std::path::Path;
 
 /// Starts a cluster with one task on each worker and none on the manager.
@@ -32,7 +32,7 @@ fn tasks_in(text: &str) -> std::collections::BTreeSet<String> {
 #[test]
 fn the_manager_shows_logs_of_all_nodes() {
     let mut cluster = ticking();
-    for client in [Path::new(env!("CARGO_BIN_EXE_wsw")), &newest_docker()] {
+    for client in [Path::new(*WSW), &newest_docker()] {
         until("lines of both tasks", || {
             let run = crate::harness::run(
                 &mut cluster
@@ -65,7 +65,7 @@ fn the_manager_shows_logs_of_all_nodes() {
     );
     // A follower receives new lines of both tasks.
     let follow = Follow::start(&mut cluster.manager.client(
-        Path::new(env!("CARGO_BIN_EXE_wsw")),
+        Path::new(*WSW),
         &[
             "service",
             "logs",

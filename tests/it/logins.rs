@@ -2,7 +2,7 @@
 //! configuration file, the same calls of credential helpers. Each client has its own
 //! `DOCKER_CONFIG` folder and credential store, which are compared after each command.
 
-use crate::harness::{self, Comparison, Node, Registry, Run, guest, require, run};
+use crate::harness::{self, Comparison, Node, Registry, Run, WSW, guest, require, run};
 use serde_json::{Value, json};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -219,7 +219,7 @@ fn login_commands_equal_docker() {
         "theirs",
         &helpers,
     );
-    let ours = Client::new(&node, env!("CARGO_BIN_EXE_wsw").into(), "ours", &helpers);
+    let ours = Client::new(&node, (*WSW).into(), "ours", &helpers);
     let lines = lines(&host, &image);
     let mut comparison = Comparison::new(&docker.program).once().exact();
     for (config, words, stdin) in lines {
@@ -255,7 +255,7 @@ fn services_use_credentials_from_helpers() {
     registry.artifact("private/sum", "1", &guest("sum"));
     let helpers = helpers(&node);
     let (client, host) = (
-        Client::new(&node, env!("CARGO_BIN_EXE_wsw").into(), "ours", &helpers),
+        Client::new(&node, (*WSW).into(), "ours", &helpers),
         registry.host(),
     );
     let image = format!("{host}/private/sum:1");

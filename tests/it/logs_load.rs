@@ -1,6 +1,6 @@
 //! Task logs under load: fast writers, slow followers, and shims that are killed.
 
-use crate::harness::{self, Node, Root, peak_memory_kib, require, until};
+use crate::harness::{self, Node, Root, WSW, peak_memory_kib, require, until};
 use crate::logs::{files, flood, id, log_files, numbers, without_gap};
 use rustix::process::Signal;
 use std::collections::{BTreeMap, BTreeSet};
@@ -91,10 +91,8 @@ fn dropped_lines_of_a_fast_writer_are_counted() {
 
 /// Client that follows a log and does not read yet.
 fn follower(node: &Node, task: &str) -> std::process::Child {
-    let mut command: Command = node.client(
-        Path::new(env!("CARGO_BIN_EXE_wsw")),
-        &["service", "logs", "-f", "--raw", task],
-    );
+    let mut command: Command =
+        node.client(Path::new(*WSW), &["service", "logs", "-f", "--raw", task]);
     command
         .stdin(Stdio::null())
         .stdout(Stdio::piped())

@@ -1,7 +1,7 @@
 //! Several managers: each serves reads and writes, and the swarm recovers from the loss of a
 //! minority, the leader, a majority, and all managers.
 
-use crate::harness::{Managers, Recorder, guest, load_everywhere, run, until};
+use crate::harness::{Managers, Recorder, WSW, guest, load_everywhere, run, until};
 use std::path::Path;
 
 #[test]
@@ -130,7 +130,7 @@ fn without_a_majority_requests_fail_with_a_reason() {
     // A client that requests stale reads gets this manager's own state.
     let listed = ["node", "ls", "--format", "{{.ManagerStatus}}"];
     let stale = run(managers.nodes[0]
-        .client(Path::new(env!("CARGO_BIN_EXE_wsw")), &listed)
+        .client(Path::new(*WSW), &listed)
         .env("WSW_READ", "stale"))
     .ok();
     let mut shown: Vec<&str> = stale.lines().collect();

@@ -3,7 +3,7 @@
 //! `manual_commands.rs` runs the commands. `walkthrough.rs` and others have their expected results;
 //! this file only keeps the text true.
 
-use crate::harness::{Home, buildx, docker_compose, link_plugins, newest_docker, run};
+use crate::harness::{Home, WSW, buildx, docker_compose, link_plugins, newest_docker, run};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -43,7 +43,7 @@ fn is_endless(command: &str) -> bool {
 fn clients_accept_all_commands() {
     let (home, docker) = (Home::new(), newest_docker());
     link_plugins(home.path(), &[buildx(), docker_compose()]);
-    let path = search_path(&[Path::new(env!("CARGO_BIN_EXE_wsw")), &docker]);
+    let path = search_path(&[Path::new(*WSW), &docker]);
     let (mut checked, mut offences) = (0, Vec::new());
     for (name, text) in pages() {
         let lines = code(&text);
@@ -84,7 +84,7 @@ fn commands_in_sentences_exist() {
         let words = words.map(|word| word.trim_matches('\''));
         if command.starts_with("wsw ") {
             let help = is_endless(command).then_some("--help");
-            let mut wsw = client(home.path(), Path::new(env!("CARGO_BIN_EXE_wsw")));
+            let mut wsw = client(home.path(), Path::new(*WSW));
             let run = run(wsw.args(words.chain(help)));
             if run.err.contains("unknown ") || run.err.contains("unexpected argument") {
                 offences.push(run.to_string());

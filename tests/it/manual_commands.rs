@@ -5,7 +5,7 @@
 
 use crate::harness::containers::{config, docker_save, system};
 use crate::harness::{
-    Home, Node, docker_compose, free_tcp_port, free_udp_port, give_to_ordinary_user, guest,
+    Home, Node, WSW, docker_compose, free_tcp_port, free_udp_port, give_to_ordinary_user, guest,
     image_tar, is_root, link_plugins, newest_docker, ordinary_user, processes_below, run, until,
 };
 use crate::manual::search_path;
@@ -141,7 +141,7 @@ fn finish_page(node: &Node) {
 fn commands_of_all_pages_work_in_order() {
     let (node, docker) = (Node::swarm(), newest_docker());
     let folder = prepare(&node);
-    let path = search_path(&[Path::new(env!("CARGO_BIN_EXE_wsw")), &docker]);
+    let path = search_path(&[Path::new(*WSW), &docker]);
     let ports = PORTS.map(|typed| (typed, free_tcp_port().to_string()));
     let (mut of_docker, mut unused) = (0, PARSED_ONLY.to_vec());
     // The README's commands start and end a daemon: see below.

@@ -2,7 +2,7 @@
 //!
 //! Never starts a unit or asks the machine's service manager.
 
-use crate::harness::{Home, Prerequisite, require, run};
+use crate::harness::{Home, Prerequisite, WSW, require, run};
 use std::process::Command;
 use wsw_tidy::pages::{code, commands, pages, quoted};
 use wsw_tidy::{none, root};
@@ -44,7 +44,7 @@ fn systemd_accepts_units_and_users() {
         let unit =
             std::fs::read_to_string(root().join("dist").join(name)).expect("the unit exists");
         // systemd refuses a unit whose program is not installed.
-        let unit = unit.replace("/usr/bin/wsw", env!("CARGO_BIN_EXE_wsw"));
+        let unit = unit.replace("/usr/bin/wsw", *WSW);
         let file = home.path().join(name);
         std::fs::write(&file, unit).expect("the folder is writable");
         verify.arg(file);

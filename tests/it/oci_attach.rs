@@ -2,7 +2,7 @@
 //! size and detach keys, signals, and a restart of the daemon.
 
 use crate::harness::containers::{container_of, node_with_image};
-use crate::harness::{self, Follow, Node, Root, clients, on_a_terminal, require, until};
+use crate::harness::{self, Follow, Node, Root, WSW, clients, on_a_terminal, require, until};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
@@ -181,7 +181,7 @@ fn follow_events(node: &Node) -> Follow {
         "--format",
         "{{.Action}}",
     ];
-    Follow::start(&mut node.client(Path::new(env!("CARGO_BIN_EXE_wsw")), &words))
+    Follow::start(&mut node.client(Path::new(*WSW), &words))
 }
 
 const ECHO: &str = "while read -r line; do echo \"got $line\"; done; echo over";

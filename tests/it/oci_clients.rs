@@ -2,11 +2,11 @@
 //! network statistics.
 
 use crate::harness::containers::infinite;
-use crate::harness::{self, Comparison, Follow, Node, Root, require, run, until};
+use crate::harness::{self, Comparison, Follow, Node, Root, WSW, require, run, until};
 use std::path::{Path, PathBuf};
 
 fn ours() -> PathBuf {
-    PathBuf::from(env!("CARGO_BIN_EXE_wsw"))
+    PathBuf::from(*WSW)
 }
 
 /// Commands with the same output in all clients. `ID` stands for the container's ID, `NAME` for its

@@ -2,7 +2,7 @@
 //! effect is complete, events are in Docker's order, and the service keeps its task.
 
 use crate::harness::containers::{INFINITE, node_with_image};
-use crate::harness::{Follow, Node, Root, clients, guest, require, run, until, until_value};
+use crate::harness::{Follow, Node, Root, WSW, clients, guest, require, run, until, until_value};
 use serde_json::{Value, json};
 use std::path::Path;
 
@@ -39,7 +39,7 @@ fn follow(node: &Node) -> Follow {
         "--format",
         "{{.Type}} {{.Action}}{{with .Actor.Attributes.signal}} {{.}}{{end}}",
     ];
-    Follow::start(&mut node.client(Path::new(env!("CARGO_BIN_EXE_wsw")), &words))
+    Follow::start(&mut node.client(Path::new(*WSW), &words))
 }
 
 #[track_caller]

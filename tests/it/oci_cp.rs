@@ -2,13 +2,13 @@
 //! through pipes.
 
 use crate::harness::containers::node_with_container;
-use crate::harness::{self, Follow, Node, Root, Run, clients, require, run, run_with_input};
+use crate::harness::{self, Follow, Node, Root, Run, WSW, clients, require, run, run_with_input};
 use std::collections::BTreeMap;
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 
 fn ours() -> PathBuf {
-    PathBuf::from(env!("CARGO_BIN_EXE_wsw"))
+    PathBuf::from(*WSW)
 }
 
 fn sh(node: &Node, id: &str, script: &str) -> String {

@@ -2,7 +2,7 @@
 //! the end of the client, the container or the daemon.
 
 use crate::harness::containers::node_with_container;
-use crate::harness::{self, Follow, Node, Root, require, until};
+use crate::harness::{self, Follow, Node, Root, WSW, require, until};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
@@ -89,7 +89,7 @@ fn exit_codes_survive_clients_and_daemon() {
     require!(Root);
     let (mut node, id) = node_with_container(&["--container-label", "team=a"]);
     let events = Follow::start(&mut node.client(
-        Path::new(env!("CARGO_BIN_EXE_wsw")),
+        Path::new(*WSW),
         &[
             "events",
             "--since",

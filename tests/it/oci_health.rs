@@ -3,7 +3,7 @@
 
 use crate::harness::containers::{config, docker_save, node_with_image, system};
 use crate::harness::{
-    self, Follow, Node, Root, clients, free_tcp_port, guest, require, run, until,
+    self, Follow, Node, Root, WSW, clients, free_tcp_port, guest, require, run, until,
 };
 use serde_json::{Value, json};
 use std::path::Path;
@@ -44,7 +44,7 @@ const CHECK: [&str; 10] = [
 fn unhealthy_tasks_are_replaced() {
     require!(Root);
     let node = node_with_image();
-    let wsw = Path::new(env!("CARGO_BIN_EXE_wsw"));
+    let wsw = Path::new(*WSW);
     let events = Follow::start(&mut node.client(
         wsw,
         &[

@@ -2,7 +2,7 @@
 //! clients without a connection upgrade.
 
 use crate::harness::containers::{INFINITE, node_with_image};
-use crate::harness::{Follow, Node, Root, clients, require, run, run_with_input, until_value};
+use crate::harness::{Follow, Node, Root, WSW, clients, require, run, run_with_input, until_value};
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -70,7 +70,7 @@ fn empty_input_ends_the_command() {
     let node = node_with_image();
     node.wsw(&["service", "create", "--name", "box", INFINITE])
         .ok();
-    let (id, wsw) = (only(&node), Path::new(env!("CARGO_BIN_EXE_wsw")));
+    let (id, wsw) = (only(&node), Path::new(*WSW));
     std::thread::scope(|scope| {
         for _ in 0..4 {
             scope.spawn(|| {
@@ -117,7 +117,7 @@ fn exec_works_without_a_connection_upgrade() {
     let mut head = [0; 15];
     stream.read_exact(&mut head).expect("the daemon answers");
     assert_eq!(&head, b"HTTP/1.1 200 OK");
-    run(&mut node.client(Path::new(env!("CARGO_BIN_EXE_wsw")), &["kill", &id])).ok();
+    run(&mut node.client(Path::new(*WSW), &["kill", &id])).ok();
     let mut rest = Vec::new();
     stream
         .read_to_end(&mut rest)

@@ -1,7 +1,7 @@
 //! Images from a real registry: pulled, run, pinned by digest, saved and pushed, with and without a
 //! login.
 
-use crate::harness::{self, Comparison, Node, Registry, guest, require, run, until};
+use crate::harness::{self, Comparison, Node, Registry, WSW, guest, require, run, until};
 use serde_json::json;
 use std::path::Path;
 
@@ -94,7 +94,7 @@ fn unserved_imports_are_refused_before_a_service_exists() {
     let (mail, tick) = (image("mail"), image("tick"));
     let create = ["service", "create", "--with-registry-auth", "--name"];
     let refused = [&create[..], &["mail", &mail]].concat();
-    let ours = Path::new(env!("CARGO_BIN_EXE_wsw")).to_owned();
+    let ours = Path::new(*WSW).to_owned();
     for program in std::iter::once(ours).chain(harness::docker_clients()) {
         let message = run(&mut node.client(&program, &refused)).failed();
         assert!(message.contains(REASON), "{}: {message}", program.display());
@@ -174,7 +174,7 @@ fn credentials_appear_in_no_output() {
             .contains("pull access denied")
     );
     let mut command = node.client(
-        Path::new(env!("CARGO_BIN_EXE_wsw")),
+        Path::new(*WSW),
         &[
             "login",
             "-u",

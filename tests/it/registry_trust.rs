@@ -2,7 +2,7 @@
 //! `--insecure-registry`. A proxy gives the real registries names such as `reg.example`, because
 //! loopback is always trusted.
 
-use crate::harness::{Authority, Node, Proxy, Registry, Setup, guest, require};
+use crate::harness::{Authority, Node, Proxy, Registry, Setup, WSW, guest, require};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -164,7 +164,7 @@ fn only_listed_registries_may_be_insecure() {
     for wrong in ["http://reg.example", "10.0.0.0/40", ""] {
         let other = tempfile::tempdir().expect("there is a temporary folder");
         let path = |name: &str| other.path().join(name).display().to_string();
-        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_wsw"));
+        let mut command = std::process::Command::new(*WSW);
         command.args([
             "daemon",
             "-H",

@@ -390,7 +390,7 @@ fn a_locked_manager_opens_with_its_key(version: Version) {
         let refused = node.wsw(&["service", "ls"]).failed();
         assert!(refused.contains("encrypted"), "{refused}");
         let key = version.text("autolock.key");
-        let mut unlock = node.client(Path::new(WSW), &["swarm", "unlock"]);
+        let mut unlock = node.client(Path::new(*WSW), &["swarm", "unlock"]);
         assert_eq!(run_with_input(&mut unlock, key.as_bytes()).1, 0);
         opened.same_swarm(node);
     };

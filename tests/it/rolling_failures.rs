@@ -134,7 +134,7 @@ fn clients_report_the_outcome_equally() {
     }
     let (theirs, ours) = std::thread::scope(|scope| {
         let theirs = scope.spawn(|| take_steps(&node, &docker, "theirs"));
-        let ours = take_steps(&node, Path::new(WSW), "ours");
+        let ours = take_steps(&node, Path::new(*WSW), "ours");
         (theirs.join().expect("the client ends"), ours)
     });
     let mut comparison = Comparison::new(&docker).once();

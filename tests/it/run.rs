@@ -131,7 +131,7 @@ fn build_sends_the_files_of_the_context() {
     let id_file = node.folder().join("iid").display().to_string();
     let context = folder.display().to_string();
     let words = ["build", "-t", "made:1", "--iidfile", &id_file, &context];
-    let shown = run(&mut node.client(Path::new(WSW), &words)).ok();
+    let shown = run(&mut node.client(Path::new(*WSW), &words)).ok();
     assert!(shown.contains("Successfully tagged made:1"), "{shown}");
     assert!(
         std::fs::read_to_string(&id_file)

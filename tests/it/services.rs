@@ -1,7 +1,7 @@
 //! Service life cycle: pending tasks with a reason, restart policies, history, detached creation
 //! and events.
 
-use crate::harness::{self, Node, guest_path, until, until_value};
+use crate::harness::{self, Node, WSW, guest_path, until, until_value};
 
 #[test]
 fn pending_tasks_have_a_reason() {
@@ -154,10 +154,9 @@ fn a_service_can_scale_to_zero() {
 #[test]
 fn events_describe_service_changes() {
     let node = Node::swarm();
-    let events = harness::Follow::start(&mut node.client(
-        std::path::Path::new(env!("CARGO_BIN_EXE_wsw")),
-        &["events", "--since", "1h"],
-    ));
+    let events = harness::Follow::start(
+        &mut node.client(std::path::Path::new(*WSW), &["events", "--since", "1h"]),
+    );
     node.wsw(&[
         "service",
         "create",

@@ -165,7 +165,7 @@ fn both_clients_deploy_the_same() {
             ))
         };
         let said_theirs = run_with(&docker, words(&theirs, "theirs"));
-        let said_ours = run_with(Path::new(WSW), words(&ours, "ours"));
+        let said_ours = run_with(Path::new(*WSW), words(&ours, "ours"));
         assert_eq!(
             (said_theirs.code, said_ours.code),
             (0, 0),
@@ -291,7 +291,7 @@ fn a_stack_can_be_updated_and_removed() {
         2
     );
     // File on standard input (`-c -`).
-    let mut child = Command::new(WSW);
+    let mut child = Command::new(*WSW);
     let typed = child.args([
         "-H",
         &node.host(),

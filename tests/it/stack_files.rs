@@ -150,7 +150,7 @@ fn syntax_errors_name_the_line() {
     ] {
         std::fs::write(folder.path().join("f.yml"), text).unwrap();
         let ours = in_folder(
-            Path::new(WSW),
+            Path::new(*WSW),
             folder.path(),
             &["stack", "config", "-c", "f.yml"],
         );

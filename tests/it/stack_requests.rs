@@ -172,7 +172,7 @@ fn both_clients_send_the_same() {
         all.sort_by_key(|(path, body)| format!("{path} {}", body["Name"]));
         all
     };
-    let (theirs, ours) = (sent_by(&docker, "d"), sent_by(Path::new(WSW), "w"));
+    let (theirs, ours) = (sent_by(&docker, "d"), sent_by(Path::new(*WSW), "w"));
     assert_eq!(
         theirs.len(),
         6,

@@ -98,7 +98,7 @@ fn changed_files_update_the_services() {
     node.wsw(&["secret", "create", "shared", &shared]).ok();
     let stacks = [
         Stack::new(&node, &newest_docker(), "theirs"),
-        Stack::new(&node, Path::new(WSW), "ours"),
+        Stack::new(&node, Path::new(*WSW), "ours"),
     ];
     for stack in &stacks {
         let message = stack.deploy(&node, "one", "");
@@ -172,7 +172,7 @@ fn secrets_can_come_from_the_environment() {
         &file,
         "s",
     ];
-    let mut command = node.client(Path::new(WSW), &words);
+    let mut command = node.client(Path::new(*WSW), &words);
     let refused = run(command.env_remove("STACK_TOKEN")).failed();
     assert!(refused.contains("STACK_TOKEN"), "{refused}");
     assert_eq!(node.json("/services"), serde_json::json!([]));

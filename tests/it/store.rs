@@ -2,7 +2,7 @@
 //! complete, no files accumulate, and the image of a running task remains.
 
 use crate::harness::archive::Layout;
-use crate::harness::{self, Node, Registry, digest, guest, require, stays};
+use crate::harness::{self, Node, Registry, WSW, digest, guest, require, stays};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -101,7 +101,7 @@ fn check(node: &Node) {
 
 /// Starts a client without waiting for it.
 fn begin(node: &Node, words: &[&str]) -> Child {
-    let mut command = node.client(Path::new(env!("CARGO_BIN_EXE_wsw")), words);
+    let mut command = node.client(Path::new(*WSW), words);
     command
         .stdin(Stdio::null())
         .stdout(Stdio::null())

@@ -14,7 +14,7 @@ fn top_scales_shows_logs_and_restores_terminal() {
     node.wsw(&["service", "create", "-q", "--name", "tick", &guest])
         .ok();
 
-    let mut command = on_a_terminal(&node, Path::new(WSW), &["top"]);
+    let mut command = on_a_terminal(&node, Path::new(*WSW), &["top"]);
     command.env("TERM", "xterm").env("NO_COLOR", "1");
     let mut top = AttachClient::of(&mut command);
     top.shows("1/1 tasks");

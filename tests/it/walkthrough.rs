@@ -2,7 +2,7 @@
 //! everything. With `wsw` and with each stock docker client.
 
 use crate::harness::{
-    self, Node, Run, Setup, free_tcp_port, guest, guest_path, image_tar, run, until,
+    self, Node, Run, Setup, WSW, free_tcp_port, guest, guest_path, image_tar, run, until,
 };
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ impl Client {
     fn wsw() -> Self {
         let path = |name: &str| guest_path(name);
         Self {
-            program: PathBuf::from(env!("CARGO_BIN_EXE_wsw")),
+            program: PathBuf::from(*WSW),
             tick: path("tick"),
             hello: path("hello_http"),
         }

@@ -79,7 +79,7 @@ impl Comparison {
     pub fn run(&mut self, title: &str, run: impl Fn(&Path) -> Run) -> Run {
         let (mut attempt, begun) = (1, Instant::now());
         loop {
-            let (docker, wsw) = (run(&self.docker), run(Path::new(WSW)));
+            let (docker, wsw) = (run(&self.docker), run(Path::new(*WSW)));
             let (theirs, ours) = if self.exact {
                 (unchanged(&docker), unchanged(&wsw))
             } else {

@@ -68,7 +68,10 @@ pub use wsw_test_support::size::sized;
 use std::sync::LazyLock;
 
 /// Program under test.
-pub const WSW: &str = env!("CARGO_BIN_EXE_wsw");
+pub static WSW: LazyLock<&str> = LazyLock::new(|| {
+    let path = wsw_test_support::programs::built("wsw");
+    path.display().to_string().leak()
+});
 
 /// Cache folder of `scripts/setup`.
 fn cache() -> Option<std::path::PathBuf> {
@@ -151,7 +154,7 @@ pub fn docker_clients() -> Vec<std::path::PathBuf> {
 
 /// `wsw` and all docker clients.
 pub fn clients() -> Vec<std::path::PathBuf> {
-    std::iter::once(std::path::PathBuf::from(WSW))
+    std::iter::once(std::path::PathBuf::from(*WSW))
         .chain(docker_clients())
         .collect()
 }

@@ -5,6 +5,7 @@
 //! keeps the evidence first.
 
 use super::WAN;
+use super::WSW;
 use super::command::{Run, run, wait, words_of};
 use super::http::{Response, over_unix};
 use super::leftovers::{kill, payload_folders};
@@ -101,7 +102,7 @@ impl Node {
         let (binary, user) = if setup.ordinary_user {
             ordinary_user(folder.path())
         } else {
-            let current = || PathBuf::from(env!("CARGO_BIN_EXE_wsw"));
+            let current = || PathBuf::from(*WSW);
             (setup.binary.unwrap_or_else(current), None)
         };
         if setup.ordinary_user {
@@ -292,7 +293,7 @@ impl Node {
 
     /// Starts the program under test on the data root of a stopped daemon.
     pub fn restart_upgraded(&mut self) {
-        self.binary = PathBuf::from(env!("CARGO_BIN_EXE_wsw"));
+        self.binary = PathBuf::from(*WSW);
         self.restart();
     }
 
@@ -335,7 +336,7 @@ impl Node {
     /// Runs `wsw` against this node.
     #[track_caller]
     pub fn wsw(&self, arguments: &[&str]) -> Run {
-        run(&mut self.client(Path::new(env!("CARGO_BIN_EXE_wsw")), arguments))
+        run(&mut self.client(Path::new(*WSW), arguments))
     }
 
     /// Runs `wsw` with this command line against this node. Spaces separate the words, except in a

@@ -48,7 +48,7 @@ impl Remains {
         let variable = std::env::var("NEXTEST_TEST_NAME").ok();
         let test = variable.or_else(|| std::thread::current().name().map(str::to_owned));
         let evidence = std::env::var_os("WSW_TEST_EVIDENCE");
-        let evidence = evidence.unwrap_or_else(|| env!("CARGO_TARGET_TMPDIR").into());
+        let evidence = evidence.unwrap_or_else(|| "target/test-results/evidence".into());
         let remains = Self {
             directory: directory.to_owned(),
             data_root: data_root.to_owned(),

@@ -1,5 +1,6 @@
 //! Running as an ordinary user when the tests run as root, as they do in CI.
 
+use super::WSW;
 use std::path::{Path, PathBuf};
 
 /// Numeric ID of `nobody`, a user without rights and groups.
@@ -8,7 +9,7 @@ const NOBODY: u32 = 65_534;
 /// Copy of `wsw` that an ordinary user can execute, because the build folder is often closed to
 /// others, and that user's ID. None if the tests run as an ordinary user already.
 pub fn ordinary_user(folder: &Path) -> (PathBuf, Option<u32>) {
-    let built = PathBuf::from(env!("CARGO_BIN_EXE_wsw"));
+    let built = PathBuf::from(*WSW);
     if !rustix::process::geteuid().is_root() {
         return (built, None);
     }

@@ -2,4 +2,5 @@
 
 pub mod corrupt;
 pub mod prerequisites;
+pub mod programs;
 pub mod size;

@@ -133,11 +133,15 @@ fn no_stubs_or_ignored_tests() {
     );
 }
 
-/// Checkouts share compiled tests, which would read the files of the one that compiled them.
+/// Checkouts share compiled tests, and a cache can be restored in another place.
 #[test]
-fn no_checkout_is_compiled_in() {
-    let words = [["env!(\"CARGO_MANI", "FEST_DIR"].concat()];
-    none("use a relative path", &lines_with(&rust_files(), &words));
+fn no_path_is_compiled_in() {
+    let words = ["MANIFEST_DIR", "BIN_EXE", "TARGET_TMPDIR"];
+    let words = words.map(|name| format!("env!(\"CARGO_{name}"));
+    none(
+        "use a relative path, or `programs::built`",
+        &lines_with(&rust_files(), &words),
+    );
 }
 
 /// A test that returns early by itself would pass in CI without having tested anything.
