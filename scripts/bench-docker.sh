@@ -3,10 +3,8 @@
 # Debian's development suite; `scripts/bench` sources this file. Needs root.
 # Both engines run at the same time, and the same stock clients measure them in turn. Each has
 # network, mount and process namespaces of its own, so that its processes end with the first of them.
-# Owns: both engines with their data, and Docker's programs in the cache folder, which are unpacked
-# and not installed.
+# Owns: both engines with their data.
 
-engine_programs=$cache/dockerd-newest
 engines='' engines_exec='' # folders of both engines
 declare -A engine_pid=()   # of `unshare`
 # `scripts/setup` fetches this client if the installed one is older.
@@ -14,21 +12,6 @@ stock_client=$cache/docker-newest/usr/bin/docker
 [ -x "$stock_client" ] || stock_client=docker
 # on ENGINE ARGUMENT…: runs the stock client with `wsw` or `docker`.
 on() { DOCKER_CONFIG=$engines/config DOCKER_HOST=unix://$engines/$1/s "$stock_client" "${@:2}"; }
-
-fetch_engine() {
-  local codename folder=$engine_programs.part
-  [ ! -x "$engine_programs/usr/sbin/dockerd" ] || return 0
-  say "fetching Docker's engine"
-  rm -rf "$folder"
-  unpack_deb sid docker.io "$folder" || return 1
-  # The engine redirects the DNS queries of containers with iptables; names of services do not
-  # resolve without it. Installing the package would create these links.
-  codename=$(. /etc/os-release && echo "$VERSION_CODENAME")
-  unpack_deb "$codename" iptables "$folder" || return 1
-  ln -s xtables-nft-multi "$folder/usr/sbin/iptables"
-  ln -s xtables-nft-multi "$folder/usr/sbin/ip6tables"
-  mv "$folder" "$engine_programs"
-}
 
 # Prints the first of the usual folders that can hold the layers of overlay file systems. On others,
 # Docker copies whole images (`vfs`), which would be an unfair comparison.
@@ -77,7 +60,7 @@ prepare_engine() {
 
 start_engines() {
   local base tree
-  fetch_engine || return 1
+  fetch_dockerd || return 1
   base=$(overlay_folder) || { say "no folder can hold an overlay file system" && return 1; }
   engines=$(mktemp -d "$base/bXXXXX")
   engines_exec=$(mktemp -d "$memory_folder/bXXXXX")

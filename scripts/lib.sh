@@ -112,6 +112,23 @@ unpack_deb() {
   return $result
 }
 
+# Unpacks Docker's engine from Debian's development suite in the cache folder, for comparisons.
+engine_programs=$cache/dockerd-newest
+fetch_dockerd() {
+  local codename folder=$engine_programs.part
+  [ ! -x "$engine_programs/usr/sbin/dockerd" ] || return 0
+  say "fetching Docker's engine"
+  rm -rf "$folder"
+  unpack_deb sid docker.io "$folder" || return 1
+  # The engine redirects the DNS queries of containers with iptables; names of services do not
+  # resolve without it. Installing the package would create these links.
+  codename=$(. /etc/os-release && echo "$VERSION_CODENAME")
+  unpack_deb "$codename" iptables "$folder" || return 1
+  ln -s xtables-nft-multi "$folder/usr/sbin/iptables"
+  ln -s xtables-nft-multi "$folder/usr/sbin/ip6tables"
+  mv "$folder" "$engine_programs"
+}
+
 # Sets cargo's environment for a complete build: one target folder per machine, so that all
 # checkouts share the compiled crates, and no incremental files.
 cargo_environment() {

@@ -58,6 +58,7 @@ mod crash;
 mod cron;
 mod dashboard;
 mod dependencies;
+mod differential_json;
 mod discovery;
 mod evidence;
 mod faults_links;

@@ -71,10 +71,31 @@ pub fn over_unix_within(
     path: &str,
     body: &[u8],
 ) -> std::io::Result<Response> {
-    let mut stream = UnixStream::connect(socket)?;
+    exchange(&mut connect(socket, limit)?, method, path, &[], body)
+}
+
+/// The same with further headers.
+pub fn over_unix_with(
+    socket: &Path,
+    method: &str,
+    path: &str,
+    headers: &[(&str, &str)],
+    body: &[u8],
+) -> std::io::Result<Response> {
+    exchange(
+        &mut connect(socket, TIME_LIMIT)?,
+        method,
+        path,
+        headers,
+        body,
+    )
+}
+
+fn connect(socket: &Path, limit: Duration) -> std::io::Result<UnixStream> {
+    let stream = UnixStream::connect(socket)?;
     stream.set_read_timeout(Some(limit))?;
     stream.set_write_timeout(Some(limit))?;
-    exchange(&mut stream, method, path, body)
+    Ok(stream)
 }
 
 /// Sends a request to a published port, on its own connection.
@@ -87,7 +108,7 @@ pub fn over_tcp(
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(TIME_LIMIT))?;
     stream.set_write_timeout(Some(TIME_LIMIT))?;
-    exchange(&mut stream, method, path, body)
+    exchange(&mut stream, method, path, &[], body)
 }
 
 /// Sends a `GET` request to a published port on 127.0.0.1.
@@ -105,10 +126,13 @@ fn exchange(
     stream: &mut (impl Read + Write),
     method: &str,
     path: &str,
+    headers: &[(&str, &str)],
     body: &[u8],
 ) -> std::io::Result<Response> {
+    let line = |(name, value): &(&str, &str)| format!("{name}: {value}\r\n");
+    let headers: String = headers.iter().map(line).collect();
     let head = format!(
-        "{method} {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n",
+        "{method} {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{headers}Content-Type: application/json\r\nContent-Length: {}\r\n\r\n",
         body.len()
     );
     // A server that rejects the body may close before reading all of it. Its response counts, not
