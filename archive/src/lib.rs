@@ -7,7 +7,7 @@
 //! path     names as Go and docker split them       local    files of the calling user (`docker cp` at the client)
 //! glob     patterns with wildcards                 ignore   `.dockerignore`, for client and builder
 //! portable the same without the functions of Linux
-//! linux/   root    a tree that another user may change while it is copied
+//! linux/   root    a tree that another user may change while it is copied          open     `openat2`, repeated
 //!          pack    a path of it → tar              unpack   tar → a folder of it      remove   emptying a folder
 //! ```
 //!
@@ -38,7 +38,9 @@ pub use chunks::ChunkWriter;
 pub use error::{CopyError, Error, Result, go_error_text};
 pub use header::{BLOCK, EntryHeader, write_padding};
 #[cfg(target_os = "linux")]
-pub use linux::{Owner, Packer, Root, UnpackOptions, empty_folder, remove_tree, unpack};
+pub use linux::{
+    Owner, Packer, Root, UnpackOptions, empty_folder, open_resolved, remove_tree, unpack,
+};
 pub use local::Renames;
 pub use reader::{Entry, EntryKind, MAX_LAYER_ENTRIES, TarReader};
 pub use sparse::SparseMap;

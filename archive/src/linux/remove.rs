@@ -60,7 +60,7 @@ fn empty_level(top: &OwnedFd, folder: &OwnedFd, levels_left: u32) -> io::Result<
             continue;
         }
         let resolve = ResolveFlags::NO_XDEV | ResolveFlags::NO_SYMLINKS;
-        let inner = rustix::fs::openat2(folder, name, FOLDER, Mode::empty(), resolve);
+        let inner = super::open_resolved(folder, name, FOLDER, resolve);
         let inner = unless_gone(inner).map_err(|error| match error {
             Errno::XDEV => io::Error::new(
                 io::ErrorKind::ResourceBusy,

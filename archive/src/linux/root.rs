@@ -8,7 +8,7 @@
 
 use crate::error::CopyError;
 use crate::path;
-use rustix::fs::{FileType, Mode, OFlags, ResolveFlags, Stat};
+use rustix::fs::{FileType, OFlags, ResolveFlags, Stat};
 use rustix::io::Errno;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use wsw_api::Time;
@@ -19,9 +19,6 @@ pub(super) const HANDLE: OFlags = OFlags::PATH.union(OFlags::NOFOLLOW).union(OFl
 pub(super) const FOLDER: OFlags = OFlags::RDONLY
     .union(OFlags::DIRECTORY)
     .union(OFlags::CLOEXEC);
-/// Attempts to open a path. The kernel returns `EAGAIN` when something was moved at the same time;
-/// without a limit, a process that moves folders all the time could block a copy forever.
-const MAX_ATTEMPTS: usize = 128;
 /// Links in one path, as with Docker.
 const MAX_LINKS: usize = 255;
 /// File systems that show the kernel's state. They are neither read nor written, wherever they are
@@ -80,13 +77,7 @@ impl Root {
     fn open_with(&self, path: &str, flags: OFlags, more: ResolveFlags) -> Result<OwnedFd, Errno> {
         let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS | more;
         let path = if path.is_empty() { "." } else { path };
-        for _ in 0..MAX_ATTEMPTS {
-            match rustix::fs::openat2(&self.fd, path, flags, Mode::empty(), resolve) {
-                Err(Errno::AGAIN | Errno::INTR) => {}
-                other => return other,
-            }
-        }
-        Err(Errno::AGAIN)
+        super::open_resolved(&self.fd, path, flags, resolve)
     }
 
     /// Opens a folder and follows links. Folders of an excluded file system are refused.

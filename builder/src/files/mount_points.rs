@@ -13,13 +13,7 @@ fn open(folder: &Path, path: &str) -> Result<OwnedFd, Errno> {
     let top = rustix::fs::open(folder, HANDLE | OFlags::DIRECTORY, Mode::empty())?;
     let path = if path.is_empty() { "." } else { path };
     let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
-    rustix::fs::openat2(
-        &top,
-        path,
-        HANDLE | OFlags::NOFOLLOW,
-        Mode::empty(),
-        resolve,
-    )
+    wsw_archive::open_resolved(&top, path, HANDLE | OFlags::NOFOLLOW, resolve)
 }
 
 /// Removes the mount points of a process from the files that it has written, and their new parents.

@@ -15,8 +15,6 @@ const HANDLE: OFlags = OFlags::PATH.union(OFlags::CLOEXEC);
 const FOLDER: OFlags = OFlags::RDONLY
     .union(OFlags::DIRECTORY)
     .union(OFlags::CLOEXEC);
-/// Attempts to open a path that is moved at the same time.
-const MAX_ATTEMPTS: usize = 128;
 
 #[derive(Debug)]
 pub(crate) struct Tree(OwnedFd);
@@ -105,13 +103,7 @@ impl Tree {
             path => path,
         };
         let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS | more;
-        for _ in 0..MAX_ATTEMPTS {
-            match rustix::fs::openat2(&self.0, path, flags, Mode::empty(), resolve) {
-                Err(Errno::AGAIN | Errno::INTR) => {}
-                other => return other,
-            }
-        }
-        Err(Errno::AGAIN)
+        wsw_archive::open_resolved(&self.0, path, flags, resolve)
     }
 
     /// Finds a file and follows links.

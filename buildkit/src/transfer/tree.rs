@@ -7,7 +7,6 @@
 
 use rustix::fs::{
     AtFlags, CWD, Mode, OFlags, ResolveFlags, Timespec, Timestamps, UTIME_OMIT, mkdirat, openat,
-    openat2,
 };
 use rustix::io::Errno;
 use std::fs::File;
@@ -15,6 +14,7 @@ use std::io::{self, Read};
 use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::time::Duration;
+use wsw_archive::open_resolved;
 
 const FOLDER: OFlags = OFlags::RDONLY
     .union(OFlags::DIRECTORY)
@@ -61,7 +61,7 @@ impl Tree {
         if matches!(name, "" | "." | "..") {
             return Err(Errno::INVAL);
         }
-        let folder = openat2(&self.0, folder, FOLDER, Mode::empty(), BELOW)?;
+        let folder = open_resolved(&self.0, folder, FOLDER, BELOW)?;
         Ok((folder, name))
     }
 
@@ -101,13 +101,13 @@ impl Tree {
     /// Opens an existing file for writing.
     pub fn write(&self, path: &str) -> io::Result<File> {
         let flags = OFlags::WRONLY | OFlags::CLOEXEC;
-        let file = openat2(&self.0, path, flags, Mode::empty(), BELOW)?;
+        let file = open_resolved(&self.0, path, flags, BELOW)?;
         Ok(File::from(file))
     }
 
     /// Sets the metadata of a folder that is complete.
     pub fn finish_folder(&self, path: &str, metadata: Metadata) -> io::Result<()> {
-        let folder = openat2(&self.0, path, FOLDER, Mode::empty(), BELOW)?;
+        let folder = open_resolved(&self.0, path, FOLDER, BELOW)?;
         set_metadata(&File::from(folder), metadata)
     }
 
@@ -117,7 +117,7 @@ impl Tree {
         // An archive may contain a pipe of this name, which must not block here.
         let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let inside = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
-        let file = match openat2(&self.0, path, flags, Mode::empty(), inside) {
+        let file = match open_resolved(&self.0, path, flags, inside) {
             Ok(file) => file,
             Err(Errno::NOENT | Errno::NOTDIR) => return Ok(None),
             Err(error) => return Err(error.into()),

@@ -74,11 +74,10 @@ fn copy(from: &mut dyn Read, to: &mut File, path: &[u8]) -> Result<u64> {
 /// Returns the status of a path in a layer. Links are resolved inside the layer.
 pub(super) fn status_in(layer: &Path, path: &[u8]) -> Option<rustix::fs::Stat> {
     let root = rustix::fs::open(layer, FOLDER, Mode::empty()).ok()?;
-    let found = rustix::fs::openat2(
+    let found = wsw_archive::open_resolved(
         &root,
         path,
         OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC,
-        Mode::empty(),
         ResolveFlags::IN_ROOT,
     )
     .ok()?;
@@ -88,7 +87,7 @@ pub(super) fn status_in(layer: &Path, path: &[u8]) -> Option<rustix::fs::Stat> {
 pub(super) fn copy_up(layer: &Path, path: &[u8], parent: &OwnedFd, name: &[u8]) -> io::Result<()> {
     let root = rustix::fs::open(layer, FOLDER, Mode::empty())?;
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    let from = rustix::fs::openat2(&root, path, flags, Mode::empty(), ResolveFlags::IN_ROOT)?;
+    let from = wsw_archive::open_resolved(&root, path, flags, ResolveFlags::IN_ROOT)?;
     let status = rustix::fs::fstat(&from)?;
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let mut to = File::from(rustix::fs::openat(

@@ -194,11 +194,10 @@ impl<'a> LayerUnpacker<'a> {
 
     fn open_below(&self, folder: &[u8]) -> rustix::io::Result<OwnedFd> {
         let folder = if folder.is_empty() { b"." } else { folder };
-        rustix::fs::openat2(
+        wsw_archive::open_resolved(
             &self.root,
             folder,
             FOLDER,
-            Mode::empty(),
             ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS | ResolveFlags::NO_XDEV,
         )
     }
@@ -220,11 +219,10 @@ impl<'a> LayerUnpacker<'a> {
     }
 
     fn entry_at(&self, path: &[u8]) -> io::Result<LayerEntry> {
-        match rustix::fs::openat2(
+        match wsw_archive::open_resolved(
             &self.root,
             path,
             FOLDER | OFlags::NOFOLLOW,
-            Mode::empty(),
             ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS,
         ) {
             Ok(folder) => Ok(LayerEntry::Folder(folder)),

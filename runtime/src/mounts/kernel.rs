@@ -299,50 +299,46 @@ fn unescape(field: &[u8]) -> Vec<u8> {
 
 /// Opens a path only for mounting from it. `NO_MAGICLINKS` blocks paths through `/proc/<pid>/fd`.
 pub(crate) fn open_source(path: &Path) -> io::Result<OwnedFd> {
-    use rustix::fs::{Mode, OFlags, ResolveFlags};
-    Ok(rustix::fs::openat2(
+    use rustix::fs::{OFlags, ResolveFlags};
+    Ok(wsw_archive::open_resolved(
         CWD,
         path,
         OFlags::PATH | OFlags::CLOEXEC,
-        Mode::empty(),
         ResolveFlags::NO_MAGICLINKS,
     )?)
 }
 
 /// Opens a path below a folder only for mounting from it. Links cannot lead out of the folder.
 pub(super) fn open_below(folder: BorrowedFd<'_>, path: &Path) -> io::Result<OwnedFd> {
-    use rustix::fs::{Mode, OFlags, ResolveFlags};
+    use rustix::fs::{OFlags, ResolveFlags};
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    Ok(rustix::fs::openat2(
+    Ok(wsw_archive::open_resolved(
         folder,
         path,
         flags,
-        Mode::empty(),
         ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS,
     )?)
 }
 
 /// Opens a folder of a container's root by a path as the container sees it.
 pub(crate) fn open_in_root(root: BorrowedFd<'_>, path: &Path) -> io::Result<OwnedFd> {
-    use rustix::fs::{Mode, OFlags, ResolveFlags};
+    use rustix::fs::{OFlags, ResolveFlags};
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    Ok(rustix::fs::openat2(
+    Ok(wsw_archive::open_resolved(
         root,
         path,
         flags,
-        Mode::empty(),
         ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS,
     )?)
 }
 
 /// Opens any file of a container's root by a path as the container sees it.
 pub(crate) fn open_place(root: BorrowedFd<'_>, path: &Path) -> io::Result<OwnedFd> {
-    use rustix::fs::{Mode, OFlags, ResolveFlags};
-    Ok(rustix::fs::openat2(
+    use rustix::fs::{OFlags, ResolveFlags};
+    Ok(wsw_archive::open_resolved(
         root,
         path,
         OFlags::PATH | OFlags::CLOEXEC,
-        Mode::empty(),
         ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS,
     )?)
 }

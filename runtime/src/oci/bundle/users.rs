@@ -6,6 +6,7 @@
 
 use crate::error::{Error, Result};
 use rustix::fs::{Mode, OFlags, ResolveFlags};
+use rustix::io::Errno;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Read;
@@ -39,21 +40,17 @@ pub(crate) fn find(root: &Path, user: &str, groups: &[String]) -> Result<User> {
 
 /// Reads a file of the image, following links within its root; empty if it is missing.
 pub(crate) fn read(root: &Path, path: &str) -> Result<String> {
-    let failed =
-        |e: rustix::io::Errno| Error::io(format_args!("read /{path} of the image"), &e.into());
+    let failed = |e: Errno| Error::io(format_args!("read /{path} of the image"), &e.into());
     let root = rustix::fs::open(root, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())
         .map_err(failed)?;
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    let Ok(file) = rustix::fs::openat2(
-        &root,
-        path,
-        flags,
-        Mode::empty(),
-        ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS,
-    ) else {
-        return Ok(String::new());
+    let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
+    let file = match wsw_archive::open_resolved(&root, path, flags, resolve) {
+        Ok(file) => File::from(file),
+        // Only what is wrong with the image counts as an empty file.
+        Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::NXIO) => return Ok(String::new()),
+        Err(error) => return Err(failed(error)),
     };
-    let file = File::from(file);
     if !file.metadata().is_ok_and(|meta| meta.is_file()) {
         return Ok(String::new());
     }
