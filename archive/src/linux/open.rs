@@ -1,7 +1,7 @@
-//! The one caller of `openat2`.
+//! `openat2` with retries.
 //!
 //! The kernel refuses to resolve `..` below a directory while anything on the machine is renamed or
-//! mounted, and expects the caller to try again. `clippy.toml` forbids direct calls.
+//! mounted, and expects the caller to try again.
 
 use rustix::fs::{Mode, OFlags, ResolveFlags};
 use rustix::io::Errno;
@@ -20,7 +20,6 @@ pub fn open_resolved(
 ) -> Result<OwnedFd, Errno> {
     path.into_with_c_str(|path| {
         for _ in 0..MAX_ATTEMPTS {
-            #[allow(clippy::disallowed_methods, reason = "this is the replacement")]
             match rustix::fs::openat2(&directory, path, flags, Mode::empty(), resolve) {
                 Err(Errno::AGAIN | Errno::INTR) => {}
                 other => return other,
