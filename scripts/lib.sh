@@ -1,5 +1,5 @@
 # Functions shared by the scripts in this folder; source it, do not run it. Owns: messages, the
-# cache folder, apt, the names and compilers of other targets.
+# cache folder, apt, the dockerd that comparisons use, the names and compilers of other targets.
 # shellcheck shell=bash
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
