@@ -48,7 +48,7 @@ use crate::object::NodeDescription;
 /// Level of the first release.
 pub const FIRST_LEVEL: u32 = 1;
 /// Highest level that this version reads and writes.
-pub const LATEST_LEVEL: u32 = 4;
+pub const LATEST_LEVEL: u32 = 5;
 
 /// Engine label that announces a node's level.
 const LABEL: &str = "wsw.feature-level";
@@ -69,6 +69,10 @@ pub enum Feature {
     /// Changes of published services, nodes and networks in a form that is encoded once for all
     /// workers.
     SharedTables,
+    /// Placement preferences by other attributes of a node than its labels.
+    SpreadDescriptors,
+    /// Removal of a secret or config that only earlier versions of a service refer to.
+    PayloadRotation,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -81,6 +85,7 @@ impl Feature {
             Self::UpdateProgress | Self::Payloads => 2,
             Self::Networks => 3,
             Self::AttachedContainers | Self::Scaling | Self::SharedTables => 4,
+            Self::SpreadDescriptors | Self::PayloadRotation => 5,
             Self::Test => 1_000,
         }
     }
