@@ -13,8 +13,9 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use wsw_settings::Paths;
 
-/// Version of the folder's layout that this build writes and the newest that it reads.
-const FORMAT: u32 = 1;
+/// Version of the folder's layout that this build writes and the newest that it reads. It is
+/// raised whenever the previous release would misread a record or could not take over from the shims.
+const FORMAT: u32 = 2;
 /// Entries of the data root and of the exec root that 0.1.0 and 0.2.0 left open to other users.
 const ONCE_OPEN: [&[&str]; 2] = [
     &[
@@ -104,7 +105,9 @@ fn check_format(root: &Path) -> Result<()> {
     let path = root.join("format");
     match fs::read_to_string(&path) {
         Ok(text) => match text.trim().parse::<u32>() {
-            Ok(found) if found <= FORMAT => Ok(()),
+            Ok(FORMAT) => Ok(()),
+            // Older records are read as they are. The number changes before the first new one is written.
+            Ok(found) if found < FORMAT => write_synced(&path, format!("{FORMAT}\n").as_bytes()),
             Ok(found) => bail!(
                 "data root {} has format {found}, this wsw reads up to {FORMAT}: run a newer wsw, nothing was changed",
                 root.display()

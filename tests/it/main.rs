@@ -60,6 +60,7 @@ mod dashboard;
 mod dependencies;
 mod differential_json;
 mod discovery;
+mod downgrade;
 mod evidence;
 mod faults_links;
 mod faults_managers;
