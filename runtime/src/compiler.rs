@@ -4,6 +4,7 @@
 //! ```text
 //! compiled/<module>-<engine>.cwasm            code for this node
 //! compiled/<module>-<other>-<engine>.cwasm    code for another engine, made by this one
+//! compiled/<name of the code>.sha256          its checksum
 //! ```
 //! After an update, code of the previous engine stays while shims of that engine run: a shim of an
 //! earlier version opens the file again when a module needs more instances than its pool has.
@@ -14,6 +15,8 @@
 //! Invariants: a file in the cache is complete and never changes; new tasks use only code of this
 //! node's engine; the compiler runs as a user of its own, with access to two files and nothing else.
 //! Never: reads a module itself.
+
+mod checksums;
 
 use crate::error::{Error, Result};
 use crate::files;
@@ -81,6 +84,10 @@ pub(crate) trait Compile: Send + Sync + 'static {
     fn artifact(&self, digest: &str) -> PathBuf;
     /// Path of the requested code, which may not exist.
     fn artifact_for(&self, request: &CodeRequest) -> PathBuf;
+    /// Returns true if this file of the cache exists and is undamaged. Blocking.
+    fn is_intact(&self, code: &Path) -> bool;
+    /// Moves verified code of another node to its place in the cache. Blocking.
+    fn publish(&self, file: &Path, code: &Path) -> std::io::Result<()>;
     /// Removes all code of a module.
     fn forget(&self, digest: &str);
     /// Records a use of the code in this file of the cache.
@@ -109,6 +116,7 @@ pub(crate) struct Compiler {
     suffix: String,
     is_eager: bool,
     slots: Semaphore,
+    verified: checksums::Verified,
 }
 
 /// File that is removed unless it was renamed.
@@ -188,8 +196,12 @@ impl Compiler {
             is_eager: engine.compiles && memory() >= ENOUGH_MEMORY,
             engine,
             slots: Semaphore::new(AT_ONCE),
+            verified: checksums::Verified::default(),
         };
-        this.sweep(|name| !kept.iter().any(|suffix| name.ends_with(suffix)));
+        this.sweep(|name| {
+            let code = name.trim_end_matches(checksums::SUFFIX);
+            !kept.iter().any(|suffix| code.ends_with(suffix))
+        });
         Ok(this)
     }
 
@@ -228,7 +240,7 @@ impl Compiler {
             output.map_err(|e| Error::io(format_args!("write {}", temp.0.display()), &e))?;
         let kind = self.run(module, output.into(), arguments).await?;
         let from = temp.0.clone();
-        files::blocking(move || files::publish(&from, &target, 0o444))
+        files::blocking(move || checksums::publish(&from, &target))
             .await?
             .map_err(|e| Error::io("keep compiled code", &e))?;
         Ok(kind)
@@ -374,6 +386,14 @@ impl Compile for Compiler {
         self.folder.join(format!("{module}-{other}{}", self.suffix))
     }
 
+    fn is_intact(&self, code: &Path) -> bool {
+        self.verified.check(code)
+    }
+
+    fn publish(&self, file: &Path, code: &Path) -> std::io::Result<()> {
+        checksums::publish(file, code)
+    }
+
     fn forget(&self, digest: &str) {
         let module = digest.trim_start_matches("sha256:");
         self.sweep(|name| name.starts_with(module));
@@ -388,7 +408,7 @@ impl Compile for Compiler {
         }
         // If the time cannot be stored, the cache may drop code in use too early, and compiles it
         // again.
-        let _ = File::open(code).and_then(|file| file.set_modified(now));
+        let _ = self.verified.touch(code, now);
     }
 
     fn kept(&self) -> Vec<Code> {

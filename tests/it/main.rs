@@ -157,3 +157,4 @@ mod update;
 mod upgrade;
 mod volumes;
 mod walkthrough;
+mod wasm_damaged_code;

@@ -2,7 +2,7 @@
 //!
 //! Owns: the cache, and the only `unsafe` loading of machine code.
 //! Invariant: an artefact is loaded only from the path that the daemon named. The daemon wrote that
-//! file from the output of `compile_main`, its own or that of a manager, and it never changes.
+//! file from the output of `compile_main`, its own or that of a manager, and has verified its checksum.
 //! wasmtime checks version, target and settings. A program is unloaded with its last task.
 
 #![allow(unsafe_code)]
@@ -15,7 +15,7 @@ use std::{
     collections::HashMap,
     fs::File,
     io,
-    os::unix::fs::FileExt,
+    os::unix::fs::{FileExt, MetadataExt},
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex, OnceLock, PoisonError, Weak,
@@ -70,6 +70,12 @@ impl Artefact {
                 source,
             }),
         }
+    }
+
+    /// Returns true when the path names another file by now: the daemon replaces damaged code.
+    fn is_replaced(&self) -> bool {
+        let files = (self.file.metadata(), std::fs::metadata(&self.path));
+        matches!(files, (Ok(open), Ok(named)) if open.ino() != named.ino())
     }
 
     fn bytes(&self) -> io::Result<Vec<u8>> {
@@ -220,6 +226,7 @@ impl Programs {
             .unwrap_or_else(PoisonError::into_inner)
             .get(path)
             .and_then(Weak::upgrade)
+            .filter(|program| !program.artefact.is_replaced())
     }
 
     /// Returns the program of this artefact; loads it on a blocking thread if necessary.

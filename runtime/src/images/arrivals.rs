@@ -61,10 +61,7 @@ impl Images {
 
     /// Gets the missing code of a module that is on this node.
     pub(super) async fn obtain(&self, digest: &str) -> Result<()> {
-        if self.compiler.artifact(digest).exists() {
-            return Ok(());
-        }
-        let module = self.blobs().path(digest);
+        let module = self.verified_module(digest).await?;
         let engine = self.compiler.engine();
         if self.compiler.is_eager() {
             return self.compile_or_copy(digest, &module).await.map(drop);
@@ -150,7 +147,8 @@ impl Images {
             return Ok(false);
         }
         let (target, offers) = (self.compiler.artifact(digest), self.offers.clone());
-        files::blocking(move || offers.publish(&path, target, offer))
+        let compiler = self.compiler.clone();
+        files::blocking(move || offers.publish(&*compiler, &path, target, offer))
             .await?
             .map_err(|e| Error::io("keep compiled code", &e))?;
         self.downloads.forget([&want.digest]);

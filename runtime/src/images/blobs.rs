@@ -4,7 +4,7 @@
 //! Invariant: every file there is complete and matches its name, because the digest is computed
 //! while the file is staged.
 
-use super::digest::same_kind;
+use super::digest::{Hash, same_kind};
 use crate::error::{Error, Result};
 use crate::files;
 use sha2::{Digest, Sha256};
@@ -58,6 +58,21 @@ impl Blobs {
         unwanted
             .filter(|entry| fs::remove_file(entry.path()).is_ok())
             .count()
+    }
+
+    /// Returns the path of a blob after comparing its content with its digest.
+    pub(crate) fn verified(&self, digest: &str) -> Result<PathBuf> {
+        let (path, mut hash) = (self.path(digest), Hash::like(digest));
+        fs::File::open(&path)
+            .and_then(|mut file| io::copy(&mut file, &mut hash))
+            .map_err(|e| Error::io(format_args!("read {}", path.display()), &e))?;
+        if hash.finish() == digest {
+            return Ok(path);
+        }
+        Err(Error::Refused(format!(
+            "{} is damaged; remove its image, then pull or load it again",
+            path.display()
+        )))
     }
 
     pub(crate) fn read(&self, digest: &str, max: u64) -> Result<Vec<u8>> {

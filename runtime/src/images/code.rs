@@ -7,8 +7,9 @@
 
 use super::store::Images;
 use crate::error::Result;
+use crate::files;
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use wsw_api::Time;
 use wsw_api::image::{Code, Image};
@@ -71,20 +72,34 @@ impl Images {
 
     /// Returns the compiled code of an image's module and registers its use by the calling task.
     /// Gets it if it is missing: on a node that compiles nothing at import, after an engine update,
-    /// or when it was removed for space.
+    /// or when it was removed for space or is damaged.
     pub(crate) async fn artifact(&self, image: &Image) -> Result<(PathBuf, CodeUse)> {
         // Register the use first, so that the code cannot be removed meanwhile.
         let (module, held) = (&image.module_digest, self.hold_code(&image.module_digest));
         let path = self.compiler.artifact(module);
-        if !path.exists() {
-            // All tasks of a service arrive here together; one of them gets it.
-            self.arrivals
-                .run(module, Box::pin(self.obtain(module)))
-                .await?;
-            self.trim_code();
-        }
+        let ensure = Box::pin(async {
+            if !self.has_code(&path).await? {
+                Box::pin(self.obtain(module)).await?;
+                self.trim_code();
+            }
+            Ok(())
+        });
+        // All tasks of a service arrive here together; one of them does the work.
+        self.arrivals.run(module, ensure).await?;
         self.compiler.used(&path);
         Ok((path, held))
+    }
+
+    /// Returns true if this file of the cache exists and is undamaged.
+    pub(super) async fn has_code(&self, path: &Path) -> Result<bool> {
+        let (compiler, path) = (self.compiler.clone(), path.to_owned());
+        files::blocking(move || compiler.is_intact(&path)).await
+    }
+
+    /// Returns the file of a stored module, unless it is damaged.
+    pub(super) async fn verified_module(&self, digest: &str) -> Result<PathBuf> {
+        let (blobs, digest) = (self.blobs().clone(), digest.to_owned());
+        files::blocking(move || blobs.verified(&digest)).await?
     }
 
     /// Lists all stored code.

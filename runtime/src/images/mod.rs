@@ -80,6 +80,7 @@ pub use temporary::TemporaryImage;
 pub use written::WrittenFolder;
 pub use wsw_api::image::{Code, Image, ImageDescriptor, ImageRemoval, Progress, Prune, Step};
 
+pub(crate) use blobs::copy_hashed;
 #[cfg(test)]
 pub(crate) use choose::native;
 pub(crate) use choose::{fits, runnable};

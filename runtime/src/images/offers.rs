@@ -12,6 +12,7 @@ use super::classify::MAX_MODULE;
 use super::reference;
 use super::staging::StagingArea;
 use super::store::Images;
+use crate::compiler::Compile;
 use crate::error::{Error, Result};
 use crate::files;
 use std::collections::BTreeMap;
@@ -62,9 +63,15 @@ impl Offers {
     }
 
     /// Moves a verified file to its place in the cache, and registers its digest. Blocking.
-    pub(super) fn publish(&self, file: &Path, path: PathBuf, offer: CodeOffer) -> io::Result<()> {
+    pub(super) fn publish(
+        &self,
+        cache: &dyn Compile,
+        file: &Path,
+        path: PathBuf,
+        offer: CodeOffer,
+    ) -> io::Result<()> {
         let inode = std::fs::metadata(file)?.ino();
-        files::publish(file, &path, 0o444)?;
+        cache.publish(file, &path)?;
         self.add(path, KnownCode { inode, offer });
         Ok(())
     }
@@ -143,6 +150,9 @@ impl Images {
         kind: Option<Kind>,
     ) -> Result<Option<CodeOffer>> {
         let path = self.compiler.artifact_for(request);
+        if !self.has_code(&path).await? {
+            return Ok(None);
+        }
         let kind = kind.or_else(|| self.snapshot().kind_of(&request.module));
         let (offers, file) = (self.offers.clone(), path.clone());
         let offer = files::blocking(move || offers.describe(&file, kind))
@@ -201,7 +211,7 @@ impl Images {
         from: Option<NodeId>,
     ) -> Result<Option<(PathBuf, Option<StagingArea>)>> {
         if self.snapshot().has_blob(digest) {
-            return Ok(Some((self.blobs().path(digest), None)));
+            return Ok(Some((self.verified_module(digest).await?, None)));
         }
         let Some(peers) = self.peers() else {
             return Ok(None);

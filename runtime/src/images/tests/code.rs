@@ -106,3 +106,29 @@ async fn removes_leftovers_of_a_previous_daemon_process() {
         .map(|entry| entry.unwrap().file_name().into_string().unwrap());
     assert_eq!(left.collect::<Vec<_>>(), [format!("{stray}.part")]);
 }
+
+#[tokio::test]
+async fn other_nodes_get_neither_damaged_code_nor_that_of_a_damaged_module() {
+    use crate::compiler::Compile;
+    use crate::images::CodeAnswer;
+    let store = Store::new();
+    store.load(artifact("a:1", &module("a"))).await.unwrap();
+    let image = store.images.resolve("a:1").unwrap();
+    let engine = store.compiler.engine();
+    let request = wsw_api::code::CodeRequest {
+        module: image.module_digest.clone(),
+        target: engine.target.clone(),
+        engine: engine.key.clone(),
+    };
+    let path = store.compiler.artifact(&image.module_digest);
+    std::fs::write(&path, "").unwrap();
+    let answer = store.images.code_for(&request, false, None).await;
+    assert!(matches!(answer, CodeAnswer::Offer(offer) if offer.size > 0));
+
+    std::fs::write(&path, "").unwrap();
+    std::fs::write(store.images.blobs().path(&request.module), module("b")).unwrap();
+    let answer = store.images.code_for(&request, false, None).await;
+    assert_eq!(answer, CodeAnswer::Missing);
+    let error = store.images.artifact(&image).await.unwrap_err().to_string();
+    assert!(error.contains("is damaged; remove its image"), "{error}");
+}

@@ -113,6 +113,12 @@ impl Compile for FakeCompiler {
             own.with_extension(&request.engine)
         }
     }
+    fn is_intact(&self, file: &Path) -> bool {
+        std::fs::metadata(file).is_ok_and(|data| data.len() > 0)
+    }
+    fn publish(&self, file: &Path, code: &Path) -> std::io::Result<()> {
+        std::fs::rename(file, code)
+    }
     fn forget(&self, digest: &str) {
         let _ = std::fs::remove_file(self.artifact(digest));
     }
