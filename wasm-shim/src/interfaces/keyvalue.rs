@@ -99,7 +99,14 @@ async fn call<T: Send + 'static>(
 ) -> wasmtime::Result<Result<T, Error>> {
     let guest = store.data_mut();
     let bucket = guest.ctx().table.get(bucket)?.clone();
-    let done = guest.task.files.run(move || call(&bucket)).await?;
+    let (done, bucket) = guest
+        .task
+        .files
+        .run(move || (call(&bucket), bucket))
+        .await?;
+    if let Some(damage) = bucket.damage() {
+        guest.net.note(damage, || format!("wsw: {damage}"));
+    }
     Ok(done.map_err(Error::from))
 }
 

@@ -2,13 +2,15 @@
 //!
 //! ```text
 //! <folder>/lock           locked by each change; contains the number and total size of the values
+//! <folder>/counted        its modification time is that of the last count of a full store
 //! <folder>/b/<bucket>/<key>    both are digests of the names; the file begins with the key itself
 //! ```
 //! Owns: the files and their limits.
 //! Invariants: a value is replaced as a whole, by renaming, so a reader sees the old or the new one.
 //! Changes lock the store, because tasks of one service may be in different processes. The totals
-//! are counted again before a change is refused, so a crash between two steps does not take space
-//! forever. The volume may also be mounted in other tasks, so no link in it is followed (`folder`).
+//! of a full store are counted again now and then, so a crash between two steps does not take space
+//! forever. A damaged file stays, and affects no other key. The volume may also be mounted in other
+//! tasks, so no link in it is followed (`folder`).
 //! Never: waits for the disk to have written a value: after a power failure the last ones may be
 //! missing.
 
@@ -18,6 +20,8 @@ use std::{
     fs::File,
     io::{self, ErrorKind, Read, Seek, Write},
     path::{Path, PathBuf},
+    sync::{Arc, OnceLock},
+    time::Duration,
 };
 
 /// Size of a key or of a bucket's name.
@@ -34,6 +38,10 @@ const PAGE: usize = 1_000;
 const BUCKETS: &str = "b";
 /// File that becomes the next value.
 const NEW: &str = "new";
+/// File that is written whenever a full store is counted.
+const COUNTED: &str = "counted";
+/// Shortest time between two counts of a full store, each of which locks it for a third of a second.
+const RECOUNT: Duration = Duration::from_secs(600);
 /// Size of the file with the totals: more than two numbers need.
 const MAX_TOTALS: u64 = 64;
 
@@ -50,6 +58,10 @@ pub enum Error {
     Full,
     #[error("the value is not a decimal number that can be changed by {0}")]
     NotANumber(i128),
+    #[error(
+        "the file {0} in the volume of wasi:keyvalue is damaged: set or delete its key, or remove the file"
+    )]
+    Damaged(String),
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -76,8 +88,14 @@ impl Totals {
     fn after(self, old: Option<u64>, new: Option<u64>) -> Self {
         let count = |size: Option<u64>| u64::from(size.is_some());
         Self {
-            values: (self.values + count(new)).saturating_sub(count(old)),
-            bytes: (self.bytes + new.unwrap_or(0)).saturating_sub(old.unwrap_or(0)),
+            values: self
+                .values
+                .saturating_add(count(new))
+                .saturating_sub(count(old)),
+            bytes: self
+                .bytes
+                .saturating_add(new.unwrap_or(0))
+                .saturating_sub(old.unwrap_or(0)),
         }
     }
 
@@ -98,6 +116,8 @@ pub struct Bucket {
     store: PathBuf,
     /// Digest of its name.
     name: String,
+    /// Error text of the first damaged file that a call has met.
+    damage: Arc<OnceLock<String>>,
 }
 
 /// Page of keys, and the position of the next one.
@@ -133,7 +153,7 @@ fn read_key(file: &mut File) -> io::Result<String> {
     }
     let mut key = vec![0; length];
     file.read_exact(&mut key)?;
-    String::from_utf8(key).map_err(io::Error::other)
+    String::from_utf8(key).map_err(|_| ErrorKind::InvalidData.into())
 }
 
 impl Bucket {
@@ -142,7 +162,34 @@ impl Bucket {
         Ok(Self {
             store: store.to_owned(),
             name: digest(name)?,
+            damage: Arc::default(),
         })
+    }
+
+    /// Describes a damaged file that a call has met, for the task's log.
+    pub fn damage(&self) -> Option<&str> {
+        self.damage.get().map(String::as_str)
+    }
+
+    /// Path of a value's file in the volume.
+    fn path(&self, name: &str) -> String {
+        format!("{BUCKETS}/{}/{name}", self.name)
+    }
+
+    /// Reads the key of a value's file, which has to match the file's name.
+    fn key(&self, name: &str, file: &mut File) -> Result<String> {
+        use ErrorKind::{InvalidData, IsADirectory, UnexpectedEof};
+        match read_key(file) {
+            Ok(key) if digest(&key)? == name => Ok(key),
+            Err(error) if !matches!(error.kind(), InvalidData | IsADirectory | UnexpectedEof) => {
+                Err(error.into())
+            }
+            _ => {
+                let error = Error::Damaged(self.path(name));
+                self.damage.get_or_init(|| error.to_string());
+                Err(error)
+            }
+        }
     }
 
     /// Opens the folder with all buckets; none before the store's first value.
@@ -167,7 +214,7 @@ impl Bucket {
         let Some(mut file) = existing(folder.read(&name))? else {
             return Ok(None);
         };
-        read_key(&mut file)?;
+        self.key(&name, &mut file)?;
         let mut value = Vec::new();
         file.take(MAX_VALUE as u64 + 1).read_to_end(&mut value)?;
         if value.len() > MAX_VALUE {
@@ -254,7 +301,10 @@ impl Bucket {
         for name in names {
             // A value may have been deleted meanwhile.
             if let Some(mut file) = existing(folder.read(&name))? {
-                keys.push(read_key(&mut file)?);
+                match self.key(&name, &mut file) {
+                    Err(Error::Damaged(_)) => {}
+                    key => keys.push(key?),
+                }
             }
         }
         Ok(Keys { keys, next })
@@ -276,13 +326,30 @@ impl Bucket {
     }
 
     fn totals(&self, lock: &mut File) -> io::Result<Totals> {
-        let mut text = String::new();
+        let mut text = Vec::new();
         lock.rewind()?;
-        lock.take(MAX_TOTALS).read_to_string(&mut text)?;
-        match Totals::parse(&text) {
+        lock.take(MAX_TOTALS).read_to_end(&mut text)?;
+        match Totals::parse(&String::from_utf8_lossy(&text)) {
             Some(totals) => Ok(totals),
-            None => self.count(),
+            None => self.recount(lock),
         }
+    }
+
+    fn recount(&self, lock: &mut File) -> io::Result<Totals> {
+        let totals = self.count()?;
+        store_totals(lock, totals)?;
+        Ok(totals)
+    }
+
+    /// Returns true at most once in [`RECOUNT`], for all processes that use the store.
+    fn may_recount(&self) -> io::Result<bool> {
+        let mut file = Folder::open(&self.store)?.write(COUNTED)?;
+        let data = file.metadata()?;
+        if data.len() > 0 && data.modified()?.elapsed().is_ok_and(|age| age < RECOUNT) {
+            return Ok(false);
+        }
+        file.write_all(b"\n")?;
+        Ok(true)
     }
 
     /// Counts the values of the whole store.
@@ -292,7 +359,10 @@ impl Bucket {
             return Ok(totals);
         };
         for bucket in buckets.names()? {
-            let folder = buckets.folder(&bucket)?;
+            let folder = match buckets.folder(&bucket) {
+                Err(error) if error.kind() == ErrorKind::NotADirectory => continue,
+                folder => folder?,
+            };
             for value in folder.names()? {
                 totals = totals.after(None, folder.size(&value)?);
             }
@@ -310,8 +380,8 @@ impl Bucket {
         let new = u64::try_from(content.len()).unwrap_or(u64::MAX);
         let old = self.size(&name)?;
         let totals = match self.totals(lock)?.after(old, Some(new)).check() {
-            Ok(totals) => totals,
-            Err(_) => self.count()?.after(old, Some(new)).check()?,
+            Err(_) if self.may_recount()? => self.recount(lock)?.after(old, Some(new)).check()?,
+            totals => totals?,
         };
         let store = Folder::open(&self.store)?;
         let mut file = store.write(NEW)?;
@@ -333,112 +403,4 @@ fn store_totals(lock: &mut File, totals: Totals) -> io::Result<()> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use std::{fs, os::unix::fs::symlink};
-
-    #[test]
-    fn values_survive_in_their_buckets() {
-        let folder = tempfile::tempdir().unwrap();
-        let open = |name| Bucket::new(folder.path(), name).unwrap();
-        let (one, two) = (open("one"), open("../two"));
-        assert_eq!(one.get("a").unwrap(), None);
-        one.set("a", b"1").unwrap();
-        two.set("a", b"2").unwrap();
-        one.set("a", b"3").unwrap();
-        assert_eq!(open("one").get("a").unwrap().as_deref(), Some(&b"3"[..]));
-        assert!(two.exists("a").unwrap() && !two.exists("b").unwrap());
-        one.delete("a").unwrap();
-        one.delete("a").unwrap();
-        assert_eq!(one.get("a").unwrap(), None);
-        assert!(one.folder().unwrap().is_none());
-        assert_eq!(two.get("a").unwrap().as_deref(), Some(&b"2"[..]));
-        let totals = two.totals(&mut two.lock().unwrap()).unwrap();
-        assert_eq!(totals, two.count().unwrap());
-        assert_eq!(totals.values, 1);
-    }
-
-    #[test]
-    fn links_in_the_store_lead_nowhere() {
-        let folder = tempfile::tempdir().unwrap();
-        let (place, other) = (folder.path().join("store"), folder.path().join("other"));
-        fs::create_dir(&place).unwrap();
-        // Has the form of a value with an empty key.
-        fs::write(&other, b"\0\0\0\0secret").unwrap();
-        let bucket = Bucket::new(&place, "b").unwrap();
-        bucket.set("k", b"v").unwrap();
-        let values = place.join(BUCKETS).join(&bucket.name);
-        symlink("../../../other", values.join(digest("link").unwrap())).unwrap();
-        assert!(bucket.get("link").is_err());
-        symlink("../other", place.join(NEW)).unwrap();
-        assert!(bucket.set("k", b"w").is_err());
-        assert_eq!(fs::read(&other).unwrap(), b"\0\0\0\0secret");
-        assert_eq!(bucket.get("k").unwrap().as_deref(), Some(&b"v"[..]));
-    }
-
-    #[test]
-    fn lists_every_key_once() {
-        let folder = tempfile::tempdir().unwrap();
-        let bucket = Bucket::new(folder.path(), "").unwrap();
-        let all: Vec<String> = (0..=PAGE).map(|number| format!("key {number}")).collect();
-        for key in &all {
-            bucket.set(key, b"").unwrap();
-        }
-        let first = bucket.list(None).unwrap();
-        let second = bucket.list(first.next.as_deref()).unwrap();
-        assert_eq!((first.keys.len(), second.keys.len()), (PAGE, 1));
-        assert_eq!(second.next, None);
-        let mut listed = [first.keys, second.keys].concat();
-        listed.sort_unstable();
-        let mut all = all;
-        all.sort_unstable();
-        assert_eq!(listed, all);
-    }
-
-    #[test]
-    fn numbers_and_swaps_are_atomic() {
-        let folder = tempfile::tempdir().unwrap();
-        let bucket = Bucket::new(folder.path(), "n").unwrap();
-        let count = |bucket: Bucket| {
-            move || {
-                for _ in 0..50 {
-                    bucket.increment("n", 2_u64).unwrap();
-                }
-            }
-        };
-        let threads = [0, 1, 2].map(|_| std::thread::spawn(count(bucket.clone())));
-        for thread in threads {
-            thread.join().unwrap();
-        }
-        assert_eq!(bucket.get("n").unwrap().as_deref(), Some(&b"300"[..]));
-        assert_eq!(bucket.increment("n", -301_i64).unwrap(), -1);
-        assert!(bucket.increment("n", 0_u64).is_err());
-        bucket.set("n", b"x").unwrap();
-        assert!(matches!(
-            bucket.increment("n", 1_i64),
-            Err(Error::NotANumber(1))
-        ));
-        let present = bucket.swap("n", None, b"y").unwrap().unwrap_err();
-        assert_eq!(present.as_deref(), Some(&b"x"[..]));
-        assert_eq!(bucket.swap("n", Some(b"x"), b"y").unwrap(), Ok(()));
-    }
-
-    #[test]
-    fn refuses_what_exceeds_its_limits() {
-        let folder = tempfile::tempdir().unwrap();
-        let bucket = Bucket::new(folder.path(), "b").unwrap();
-        let long = "k".repeat(MAX_KEY + 1);
-        assert!(matches!(bucket.set(&long, b""), Err(Error::KeyTooLong)));
-        let large = vec![0; MAX_VALUE + 1];
-        assert!(matches!(bucket.set("k", &large), Err(Error::ValueTooLarge)));
-        // Wrong totals are counted again instead of refusing the value.
-        let full = Totals {
-            values: MAX_VALUES,
-            bytes: MAX_STORE,
-        };
-        store_totals(&mut bucket.lock().unwrap(), full).unwrap();
-        bucket.set("k", b"v").unwrap();
-        assert!(full.after(None, Some(1)).check().is_err());
-        assert!(full.after(Some(5), Some(5)).check().is_ok());
-    }
-}
+mod tests;
