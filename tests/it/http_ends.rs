@@ -131,3 +131,34 @@ fn a_stopping_service_completes_its_requests() {
     let (status, head) = busy.answer();
     assert!(status == 200 && has(&head, "connection: close"), "{head:?}");
 }
+
+#[test]
+fn half_closed_clients_are_answered_unless_others_wait() {
+    let node = Node::swarm();
+    let labels = ["wsw.wasm.max-instances=1", "wsw.wasm.request-timeout=1h"];
+    let port = lab(
+        &node,
+        &labels.map(|label| ["--container-label", label]).concat(),
+    );
+    let half_closed = |request: &str| {
+        let mut client = Client::saying(port, request.as_bytes());
+        client
+            .stream()
+            .shutdown(std::net::Shutdown::Write)
+            .expect("it is open");
+        client
+    };
+    let requests = [
+        "GET /unread/200 HTTP/1.1\r\nHost: lab\r\n\r\n",
+        "GET /request HTTP/1.0\r\n\r\n",
+        "GET /bytes/10000 HTTP/1.1\r\nHost: lab\r\nConnection: close\r\n\r\n",
+        "POST /count HTTP/1.1\r\nHost: lab\r\nContent-Length: 3\r\n\r\nabc",
+    ];
+    for (request, mut client) in requests.map(|request| (request, half_closed(request))) {
+        assert!(client.line().contains(" 200 "), "{request}");
+        assert!(client.rest().is_some(), "the connection ends");
+    }
+    let mut stuck = half_closed("GET /late HTTP/1.1\r\nHost: lab\r\n\r\n");
+    assert!(stuck.line().contains(" 200 "));
+    assert_eq!(Client::connect(port).get("/request").0, 200);
+}

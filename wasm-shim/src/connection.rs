@@ -54,6 +54,7 @@ static HTTP: LazyLock<auto::Builder<TokioExecutor>> = LazyLock::new(|| {
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder
         .http1()
+        .half_close(true)
         .max_buf_size(MAX_BUFFER)
         .header_read_timeout(None);
     let header_list = u32::try_from(MAX_BUFFER).unwrap_or(u32::MAX);

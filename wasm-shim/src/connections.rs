@@ -5,7 +5,8 @@
 //! - There is no idle timeout. When the limit is reached, the connections that have been idle for
 //!   longest are closed, those without any request first, so slow clients cannot block others.
 //! - A connection with a request in flight is closed only when its client reads nothing or has
-//!   disconnected.
+//!   disconnected. TCP does not tell a client that has left from one that has only closed its
+//!   sending side, so a half-closed connection is served unless another request needs its place.
 //! - The last part of the limit is reserved for services with few connections, so a flood of one
 //!   service cannot block the clients of another.
 //!
@@ -19,7 +20,7 @@ use rustix::{
     event::{Timespec, epoll},
 };
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     io,
     os::fd::{BorrowedFd, OwnedFd},
     sync::{
@@ -59,6 +60,8 @@ struct OpenConnections {
     next: u64,
     watches: HashMap<u64, (ServiceId, Arc<Watch>)>,
     services: HashMap<ServiceId, usize>,
+    /// Connections whose clients have closed their sending side during a request.
+    half_closed: BTreeSet<u64>,
     /// Connections that have to close and are still open.
     ending: usize,
     /// Tick of the last search for connections to close.
@@ -175,7 +178,7 @@ impl Connections {
 
     /// Watches for the client closing its side, which is detected even behind unread data.
     pub fn watch_disconnect(&self, id: u64, descriptor: BorrowedFd<'_>) {
-        let flags = epoll::EventFlags::RDHUP | epoll::EventFlags::ONESHOT;
+        let flags = epoll::EventFlags::RDHUP | epoll::EventFlags::ET;
         let added = self.disconnects.as_ref().map(|disconnects| {
             epoll::add(
                 disconnects,
@@ -203,17 +206,42 @@ impl Connections {
                 guard.clear_ready();
                 continue;
             }
-            let open = self.lock();
-            // A connection that has already ended is missing here. Ids are not reused.
-            gone.iter()
-                .filter_map(|id| open.watches.get(id))
-                .for_each(|(_, watch)| watch.client_disconnected());
+            let mut open = self.lock();
+            for (id, is_gone) in gone {
+                // A connection that has already ended is missing here. Ids are not reused.
+                match open.watches.get(&id) {
+                    Some((_, watch)) if is_gone => watch.client_disconnected(),
+                    Some(_) => {
+                        open.half_closed.insert(id);
+                    }
+                    None => {}
+                }
+            }
         }
+    }
+
+    /// Closes the oldest half-closed connection with a request for `replica`, in favour of the
+    /// connection `id`, unless that is half-closed too. Returns true if one was closed.
+    pub fn displace(&self, id: u64, replica: usize) -> bool {
+        let open = &mut *self.lock();
+        if open.half_closed.contains(&id) {
+            return false;
+        }
+        let found = open.half_closed.iter().find_map(|other| {
+            let (_, watch) = open.watches.get(other)?;
+            watch.occupies(replica).then_some((*other, watch))
+        });
+        let Some((other, watch)) = found else {
+            return false;
+        };
+        watch.client_disconnected();
+        open.half_closed.remove(&other)
     }
 }
 
-/// Returns the ids of connections whose clients have disconnected.
-fn read_disconnects(disconnects: &OwnedFd) -> io::Result<Vec<u64>> {
+/// Returns the ids of connections whose clients have closed their side, each with true if the client
+/// cannot receive either.
+fn read_disconnects(disconnects: &OwnedFd) -> io::Result<Vec<(u64, bool)>> {
     let mut events = Vec::with_capacity(DISCONNECT_BATCH);
     epoll::wait(
         disconnects,
@@ -223,7 +251,9 @@ fn read_disconnects(disconnects: &OwnedFd) -> io::Result<Vec<u64>> {
             tv_nsec: 0,
         }),
     )?;
-    Ok(events.iter().map(|event| event.data.u64()).collect())
+    let gone = epoll::EventFlags::HUP | epoll::EventFlags::ERR;
+    let read = |event: &epoll::Event| (event.data.u64(), gone.intersects(event.flags));
+    Ok(events.iter().map(read).collect())
 }
 
 /// Registration of a connection; removed on drop.
@@ -237,6 +267,7 @@ impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         let mut open = self.watch.connections().lock();
         open.watches.remove(&self.id);
+        open.half_closed.remove(&self.id);
         if let Some(count) = open.services.get_mut(&self.service) {
             *count -= 1;
             if *count == 0 {

@@ -1,19 +1,23 @@
 //! Queue for the instances of a replica.
 //!
 //! Owns: the permits and the number of waiting requests.
-//! Invariants: permits are granted in order of arrival. The number of waiting requests never
-//! exceeds the limit.
+//! Invariants: permits are granted in order of arrival. The number of waiting requests exceeds
+//! the limit only by those that take the place of an ending one.
 //! Never: inspects a request.
 
 use std::sync::{
     Arc,
     atomic::{AtomicUsize, Ordering},
 };
+use std::time::Duration;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::Instant,
 };
 use tokio_util::sync::CancellationToken;
+
+/// Time for which a request waits behind others that may have been abandoned.
+const DISPLACE_AFTER: Duration = Duration::from_secs(2);
 
 /// Permits for the instances of one replica, with a queue.
 pub struct Queue {
@@ -45,26 +49,35 @@ impl Queue {
     }
 
     /// Waits for a permit until `deadline` or until `cut` is cancelled. Calls `waits` when no
-    /// permit is free at once.
+    /// permit is free at once. `displace` ends a request that may have been abandoned, and returns
+    /// false if there is none.
     pub async fn admit(
         &self,
         deadline: Instant,
         cut: &CancellationToken,
         waits: impl FnOnce(),
+        displace: impl Fn() -> bool,
     ) -> Admission {
         if let Ok(permit) = self.instances.clone().try_acquire_owned() {
             return Admission::Granted(permit);
         }
         let waiting = QueuePosition::new(self);
-        if waiting.position >= self.limit {
+        if waiting.position >= self.limit && !displace() {
             return Admission::QueueFull;
         }
         waits();
+        let make_room = async {
+            loop {
+                tokio::time::sleep(DISPLACE_AFTER).await;
+                while displace() {}
+            }
+        };
         tokio::select! {
             biased;
             permit = self.instances.clone().acquire_owned() => permit.map_or(Admission::Cancelled, Admission::Granted),
             () = cut.cancelled() => Admission::Cancelled,
             () = tokio::time::sleep_until(deadline) => Admission::TimedOut,
+            never = make_room => never,
         }
     }
 }
@@ -93,7 +106,7 @@ impl Drop for QueuePosition<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::{pin::Pin, task::Poll, time::Duration};
+    use std::{pin::Pin, task::Poll};
 
     /// Polls a future once and returns its output if it is ready.
     async fn now<F: Future>(future: &mut Pin<Box<F>>) -> Option<F::Output> {
@@ -111,7 +124,7 @@ mod tests {
             CancellationToken::new(),
             Instant::now() + Duration::from_secs(3_600),
         );
-        let come = || Box::pin(queue.admit(later, &cut, || ()));
+        let come = || Box::pin(queue.admit(later, &cut, || (), || false));
         let Some(Admission::Granted(first)) = now(&mut come()).await else {
             panic!("the first request gets a permit at once")
         };
@@ -146,7 +159,7 @@ mod tests {
         assert!(matches!(now(&mut waits).await, Some(Admission::Cancelled)));
         assert!(matches!(
             queue
-                .admit(Instant::now(), &CancellationToken::new(), || ())
+                .admit(Instant::now(), &CancellationToken::new(), || (), || false)
                 .await,
             Admission::TimedOut
         ));

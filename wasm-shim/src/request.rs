@@ -58,9 +58,15 @@ pub async fn serve(
 ) -> Result<Response<ResponseBody>, TaskKilled> {
     let replica = in_flight.replica().clone();
     let deadline = Instant::now() + replica.task.spec.request_timeout;
+    busy.assign(Arc::as_ptr(&replica).addr());
     let permit = match replica
         .queue
-        .admit(deadline, &replica.cut, || busy.watch_disconnect())
+        .admit(
+            deadline,
+            &replica.cut,
+            || busy.watch_disconnect(),
+            || busy.displace(),
+        )
         .await
     {
         Admission::Granted(permit) => permit,

@@ -44,7 +44,9 @@ pub struct Watch {
     stuck_since: AtomicU64,
     ending: AtomicBool,
     end: Notify,
-    /// The client has closed its side.
+    /// Identifies the replica of the latest request.
+    replica: AtomicUsize,
+    /// The client has disconnected.
     gone: AtomicBool,
     is_watched: AtomicBool,
     /// Descriptor of the open connection.
@@ -66,6 +68,7 @@ impl Watch {
             stuck_since: AtomicU64::new(0),
             ending: AtomicBool::new(false),
             end: Notify::new(),
+            replica: AtomicUsize::new(0),
             gone: AtomicBool::new(false),
             is_watched: AtomicBool::new(false),
             descriptor: Mutex::default(),
@@ -131,6 +134,11 @@ impl Watch {
     pub fn client_disconnected(&self) {
         self.gone.store(true, Ordering::Relaxed);
         self.end.notify_one();
+    }
+
+    /// Returns true while a request runs in this replica or waits for it.
+    pub fn occupies(&self, replica: usize) -> bool {
+        self.waits_since().is_none() && self.replica.load(Ordering::Relaxed) == replica
     }
 
     fn watch_disconnect(&self) {
@@ -206,10 +214,19 @@ impl ActiveRequest {
         self.0.is_http2.load(Ordering::Relaxed)
     }
 
+    /// Records which replica serves the request, by any number that identifies it.
+    pub fn assign(&self, replica: usize) {
+        self.0.replica.store(replica, Ordering::Relaxed);
+    }
+
+    /// Ends a request for the same replica whose client may have left. Returns false if there is none.
+    pub fn displace(&self) -> bool {
+        let replica = self.0.replica.load(Ordering::Relaxed);
+        self.0.connections.displace(self.0.id, replica)
+    }
+
     /// Called when a request takes longer than a moment. From now on the shim detects that the
-    /// client has closed its side, even while nothing reads the connection. HTTP/1.1 has no other
-    /// way to cancel a request, so a client that only closes its sending side counts as
-    /// disconnected.
+    /// client has closed its side, even while nothing reads the connection.
     pub fn watch_disconnect(&self) {
         self.0.watch_disconnect();
     }
