@@ -10,6 +10,7 @@ use crate::shim;
 use std::collections::BTreeMap;
 
 pub const ALLOW_OUTBOUND: &str = "wsw.wasm.allow-outbound";
+pub const LOOPBACK: &str = "wsw.wasm.loopback";
 pub const MAX_INSTANCES: &str = "wsw.wasm.max-instances";
 pub const QUEUE: &str = "wsw.wasm.queue";
 pub const REQUEST_TIMEOUT: &str = "wsw.wasm.request-timeout";
@@ -48,6 +49,8 @@ pub struct WasmLabels {
     pub group: Group,
     /// Addresses that its tasks may reach.
     pub outbound: Outbound,
+    /// Its guests may listen on any TCP port, for their own connections.
+    pub loopback: bool,
     /// Shim that the user requested; none to choose one by the image.
     pub runtime: Option<String>,
     /// Each connection to a socket server begins with a PROXY header, version 2.
@@ -64,6 +67,7 @@ impl Default for WasmLabels {
             keyvalue: None,
             group: Group::Shared,
             outbound: Outbound::default(),
+            loopback: false,
             runtime: None,
             proxy_protocol: false,
         }
@@ -94,6 +98,11 @@ pub fn parse(labels: &BTreeMap<String, String>) -> Result<WasmLabels> {
             ALLOW_OUTBOUND => {
                 out.outbound = Outbound::parse(value)
                     .map_err(|why| Error::invalid(format!("label {name}: {why}")))?
+            }
+            LOOPBACK => {
+                out.loopback = value
+                    .parse()
+                    .map_err(|_| bad(name, value, "true or false"))?
             }
             RUNTIME => out.runtime = Some(runtime(name, value)?),
             PROXY_PROTOCOL => {

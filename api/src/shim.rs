@@ -30,7 +30,7 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// Version of this contract. A hand-off contains the shim's version.
-pub const CONTRACT: u32 = 4;
+pub const CONTRACT: u32 = 5;
 /// Oldest version whose shims understand today's hand-offs: they ignore the fields that they do not
 /// know.
 pub const OLDEST_HANDOVER: u32 = 2;
@@ -234,7 +234,7 @@ impl Listen {
         }
     }
 
-    /// Adds all TCP ports, for a task that others reach over its networks.
+    /// Adds all TCP ports, for a task that is reached over its networks or its own loopback.
     pub fn and_all_tcp(self) -> Self {
         Self {
             all_tcp: true,

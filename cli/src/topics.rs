@@ -77,6 +77,7 @@ mod tests {
     fn labels_page_is_complete() {
         let named = [
             labels::ALLOW_OUTBOUND,
+            labels::LOOPBACK,
             labels::MAX_INSTANCES,
             labels::QUEUE,
             labels::REQUEST_TIMEOUT,

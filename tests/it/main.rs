@@ -158,3 +158,4 @@ mod upgrade;
 mod volumes;
 mod walkthrough;
 mod wasm_damaged_code;
+mod wasm_loopback;

@@ -2,11 +2,12 @@
 //! as `reach` does with WASI 0.2.
 //!
 //! `tcp=IPV4:PORT` connects and reads until the end, `udp=IPV4:PORT` sends "ping" and waits for an
-//! answer, `name=HOST` resolves a name.
+//! answer, `name=HOST` resolves a name, `own=IPV4:PORT` listens and connects to itself, `stdin` reads
+//! its input to the end.
 
 use std::fmt::Debug;
 use std::net::SocketAddrV4;
-use wasip3::cli::{environment, stdout};
+use wasip3::cli::{environment, stdin, stdout};
 use wasip3::sockets::ip_name_lookup;
 use wasip3::sockets::types::{
     IpAddressFamily, IpSocketAddress, Ipv4SocketAddress, TcpSocket, UdpSocket,
@@ -27,6 +28,10 @@ impl wasip3::exports::cli::run::Guest for Reach {
                 "tcp" => tcp(target).await,
                 "udp" => udp(target).await,
                 "name" => name(target).await,
+                "own" => own(target).await,
+                "stdin" => {
+                    String::from_utf8(stdin::read_via_stream().0.collect().await).map_err(text)
+                }
                 _ => Err("unknown word".to_owned()),
             };
             let line = match outcome {
@@ -50,6 +55,17 @@ async fn tcp(target: &str) -> Result<String, String> {
     let data = data.collect().await;
     received.await.map_err(text)?;
     Ok(String::from_utf8_lossy(&data).into_owned())
+}
+
+async fn own(local: &str) -> Result<String, String> {
+    let listener = TcpSocket::create(IpAddressFamily::Ipv4).map_err(text)?;
+    listener.bind(address(local)?).map_err(text)?;
+    let mut accepted = listener.listen().map_err(text)?;
+    let client = TcpSocket::create(IpAddressFamily::Ipv4).map_err(text)?;
+    let target = listener.get_local_address().map_err(text)?;
+    client.connect(target).await.map_err(text)?;
+    accepted.next().await.ok_or("no connection")?;
+    Ok("itself".to_owned())
 }
 
 async fn udp(target: &str) -> Result<String, String> {

@@ -3,9 +3,10 @@
 //!
 //! `tcp=HOST:PORT` connects and reads until the end, `udp=HOST:PORT` sends "ping" and waits for an
 //! answer, `name=HOST` resolves a name, `http=URL` and `https=URL` load a page, `listen=ADDRESS`
-//! binds and listens, `sockets=N` opens N sockets, `stay` sleeps forever.
+//! binds and listens, `own=ADDRESS` also connects to itself there, `sockets=N` opens N sockets,
+//! `stay` sleeps forever.
 
-use std::io::Read;
+use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream, ToSocketAddrs, UdpSocket};
 use std::time::Duration;
 use wasip2::http::{outgoing_handler, types};
@@ -22,6 +23,7 @@ fn main() {
             "listen" => TcpListener::bind(target)
                 .map(|_| "listening".to_owned())
                 .map_err(|error| format!("{:?}", error.kind())),
+            "own" => own(target).map_err(kind),
             "sockets" => sockets(target),
             "stay" => loop {
                 std::thread::sleep(Duration::from_secs(3_600));
@@ -44,6 +46,12 @@ fn tcp(target: &str) -> Result<String, String> {
     let mut stream = TcpStream::connect(target).map_err(kind)?;
     stream.read_to_string(&mut text).map_err(kind)?;
     Ok(text)
+}
+
+fn own(address: &str) -> std::io::Result<String> {
+    let listener = TcpListener::bind(address)?;
+    TcpStream::connect(listener.local_addr()?)?.write_all(b"itself")?;
+    std::io::read_to_string(listener.accept()?.0)
 }
 
 fn udp(target: &str) -> Result<String, String> {

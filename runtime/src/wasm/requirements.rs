@@ -23,7 +23,11 @@ pub(super) fn of(
     };
     Requirements {
         group,
-        network: network(request, kind),
+        network: if labels.loopback && kind != Some(Kind::Module) {
+            Network::Inet
+        } else {
+            network(request, kind)
+        },
         service: request.service,
         memory: memory(request),
     }

@@ -196,7 +196,7 @@ fn annotations(
         // An HTTP server is handed connections and sees the client's address; a command listens and
         // is connected to.
         let published = shim::Listen::of(&request.ports);
-        let listen = if networks.is_empty() {
+        let listen = if networks.is_empty() && !labels.loopback {
             published
         } else {
             published.and_all_tcp()

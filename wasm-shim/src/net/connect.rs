@@ -1,4 +1,5 @@
-//! Connections that a guest's own socket opens to the task's overlay networks.
+//! Connections that a guest's own socket opens to the task's overlay networks, or to the task itself
+//! (`loopback`).
 //!
 //! ```text
 //! start-connect    to an address in the networks: the socket connects to a loopback listener (`overlay`)
@@ -50,6 +51,24 @@ impl ComponentGuest {
     ) -> SocketResult<()> {
         let (number, target) = (this.rep(), SocketAddr::from(remote));
         let is_first = self.open.outgoing(number).is_none();
+        if let Some(real) = self.net.own_port(target) {
+            let same = || Resource::<TcpSocket>::new_borrow(number);
+            // The listening socket has to know the client's address before the connection arrives.
+            if HostTcpSocket::local_address(&mut self.sockets(), same()).is_err() {
+                let (network, any) = (
+                    Resource::new_borrow(network.rep()),
+                    SocketAddr::new(real.ip(), 0),
+                );
+                HostTcpSocket::start_bind(&mut self.sockets(), same(), network, any.into()).await?;
+                HostTcpSocket::finish_bind(&mut self.sockets(), same())?;
+            }
+            let client = HostTcpSocket::local_address(&mut self.sockets(), same())?;
+            self.net.expect_own(client.into());
+            HostTcpSocket::start_connect(&mut self.sockets(), this, network, real.into())?;
+            self.open
+                .set_outgoing(number, OutgoingConnection::Connected(target));
+            return Ok(());
+        }
         // wasmtime-wasi reports a port of zero and a second attempt.
         if target.port() == 0 || !is_first || !self.net.is_in_networks(target.ip()) {
             return HostTcpSocket::start_connect(&mut self.sockets(), this, network, target.into());

@@ -5,6 +5,7 @@
 //!      ── ip-name-lookup ─► lookup ──► resolver (threads) ──► names: addresses by name
 //!      ── wasi:http out ──► http (own client, TLS) ──► same check, same names
 //!      ── to an overlay network ──► connect, http ──► overlay ──► daemon (names, connections)
+//!      ── to itself ──► connect ──► loopback: its own listening sockets
 //! client ── daemon ── hand-off ──► relay ──► the task's real port on loopback       (listeners: listening tasks)
 //! ```
 //! Owns: [`TaskNet`], the permissions of one task.
@@ -20,6 +21,7 @@ pub mod http;
 pub mod listeners;
 mod local_addresses;
 pub mod lookup;
+mod loopback;
 mod names;
 mod overlay;
 mod proxy;
@@ -127,6 +129,7 @@ pub struct TaskNet {
     flows: Mutex<BTreeMap<SocketAddr, Instant>>,
     /// Listeners for connections that the task opens to its overlay networks.
     dials: Mutex<BTreeSet<SocketAddr>>,
+    loopback: Mutex<loopback::Loopback>,
     /// Relays assigned to this task, including those that are still connecting.
     active: AtomicUsize,
     activity: Arc<TaskActivity>,
@@ -170,6 +173,7 @@ impl TaskNet {
             relays: Mutex::default(),
             flows: Mutex::default(),
             dials: Mutex::default(),
+            loopback: Mutex::default(),
             active: AtomicUsize::new(0),
             activity,
             idle: Notify::new(),
@@ -238,8 +242,12 @@ impl TaskNet {
         match purpose {
             SocketAddrUse::TcpBind | SocketAddrUse::UdpBind => address.port() == 0,
             SocketAddrUse::TcpListen => address.ip().is_loopback(),
-            SocketAddrUse::TcpAccept => lock(&self.relays).contains(&canonical(address)),
-            SocketAddrUse::TcpConnect => self.is_dial(address) || self.may_reach(address),
+            SocketAddrUse::TcpAccept => {
+                lock(&self.relays).contains(&canonical(address)) || self.accept_own(address)
+            }
+            SocketAddrUse::TcpConnect => {
+                self.is_dial(address) || self.is_own_port(address) || self.may_reach(address)
+            }
             SocketAddrUse::UdpSend => {
                 self.is_flow(address)
                     || (!self.refuses_datagrams(address) && self.may_reach(address))
@@ -326,7 +334,7 @@ impl TaskNet {
     fn refused_to_listen(&self, protocol: Protocol, address: SocketAddr) {
         let (port, protocol) = (address.port(), protocol.as_str());
         self.note(&format!("{protocol} {address}"), || {
-            format!("wsw: listening on {address}/{protocol} was refused: publish the port, such as -p 8080:{port}/{protocol}, and bind it on 0.0.0.0 or [::]")
+            format!("wsw: listening on {address}/{protocol} was refused: publish the port, such as -p 8080:{port}/{protocol}, and bind it on 0.0.0.0 or [::]; TCP ports for the task itself need the label {}=true", wsw_api::labels::LOOPBACK)
         });
     }
 

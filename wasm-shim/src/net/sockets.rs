@@ -5,7 +5,7 @@
 //! ```text
 //! guest binds 0.0.0.0:8080 or [::]:8080, a published target port      → 127.0.0.1:0 or [::1]:0; the guest still sees its own address
 //! guest in an overlay network binds any TCP port                      → the same
-//! guest binds port 0                                                  → unchanged: a client's socket
+//! guest binds port 0                                                  → unchanged: a client's socket, or one for the task itself (`loopback`)
 //! anything else                                                       → access-denied, logged
 //! ```
 //! Owns: the mapping from the address that a guest knows to the real one, and the socket's permit.
@@ -15,6 +15,7 @@
 
 use super::{
     TaskNet, listeners, lock,
+    loopback::OwnPort,
     overlay::{Dial, OutgoingConnection},
 };
 use crate::{guest::ComponentGuest, quota::Permit};
@@ -62,6 +63,7 @@ struct Socket {
     /// Address that the guest knows, when it differs from the real one.
     local: Option<SocketAddr>,
     listening: Option<listeners::Entry>,
+    own_port: Option<OwnPort>,
     /// A stream of WASI 0.3 accepts its connections.
     has_stream: bool,
     /// Set by the first connection to an overlay network.
@@ -126,6 +128,7 @@ impl Sockets {
             Socket {
                 local,
                 listening: None,
+                own_port: None,
                 has_stream: false,
                 outgoing: None,
                 permit: Arc::new(permit),
@@ -136,7 +139,8 @@ impl Sockets {
     /// Removes a socket that the guest has dropped. Call it after the socket was closed.
     pub(super) fn forget(&mut self, number: u32) {
         match self.known.remove(&number) {
-            Some(socket) if socket.has_stream => {
+            Some(mut socket) if socket.has_stream => {
+                socket.own_port = None;
                 self.streams.push(socket);
                 self.streams.retain(Socket::is_open);
             }
@@ -195,6 +199,19 @@ impl Sockets {
         }
     }
 
+    /// Makes a listening TCP socket reachable for its own task. Returns the entry for other clients if
+    /// the guest has chosen the port.
+    pub(super) fn announce(
+        &mut self,
+        number: u32,
+        net: &Arc<TaskNet>,
+        real: SocketAddr,
+    ) -> Option<listeners::Entry> {
+        let socket = self.known.get_mut(&number)?;
+        socket.own_port = Some(net.add_own_port(socket.local.unwrap_or(real).port(), real));
+        net.register(Protocol::Tcp, socket.local?.port(), real)
+    }
+
     /// Registers a socket whose connections a stream accepts.
     pub(super) fn listens_by_stream(&mut self, number: u32, entry: Option<listeners::Entry>) {
         if let Some(socket) = self.known.get_mut(&number) {
@@ -206,7 +223,7 @@ impl Sockets {
 
 /// Returns the address at which a client reaches a socket. A client's destination address differs
 /// from the real one; only the port of the guest's own address is certain.
-fn reached_at(own: SocketAddr) -> SocketAddr {
+pub(super) fn reached_at(own: SocketAddr) -> SocketAddr {
     match own.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => (Ipv4Addr::LOCALHOST, own.port()).into(),
         IpAddr::V6(ip) if ip.is_unspecified() => (Ipv6Addr::LOCALHOST, own.port()).into(),
@@ -305,17 +322,13 @@ impl ComponentGuest {
 
     async fn listen(&mut self, this: Resource<TcpSocket>) -> SocketResult<()> {
         let (number, same) = (this.rep(), Resource::new_borrow(this.rep()));
-        let Some(own) = self.open.local(number) else {
-            // Not bound to a published port, or not bound at all: no client could reach it.
-            if let Ok(address) = HostTcpSocket::local_address(&mut self.sockets(), this) {
-                self.net.refused_to_listen(Protocol::Tcp, address.into());
-                return Err(ErrorCode::AccessDenied.into());
-            }
-            return Err(ErrorCode::InvalidState.into());
-        };
+        let real = SocketAddr::from(HostTcpSocket::local_address(&mut self.sockets(), same)?);
+        if !real.ip().is_loopback() {
+            self.net.refused_to_listen(Protocol::Tcp, real);
+            return Err(ErrorCode::AccessDenied.into());
+        }
         HostTcpSocket::start_listen(&mut self.sockets(), this).await?;
-        let real = HostTcpSocket::local_address(&mut self.sockets(), same)?;
-        let entry = self.net.register(Protocol::Tcp, own.port(), real.into());
+        let entry = self.open.announce(number, &self.net, real);
         self.open.listens(number, entry);
         Ok(())
     }

@@ -16,6 +16,7 @@ use crate::{
     held::{self, StreamEnd},
     quota::Permit,
 };
+use futures_util::FutureExt;
 use std::{io, net::SocketAddr};
 use wasmtime::{
     AsContextMut, StoreContextMut,
@@ -123,21 +124,44 @@ async fn listen(
 ) -> SocketResult<StreamReader<Resource<TcpSocket>>> {
     let (number, same) = (this.rep(), Resource::new_borrow(this.rep()));
     let guest = store.data_mut();
-    let Some(own) = guest.open.local(number) else {
-        // Not bound to a published port, or not bound at all: no client could reach it.
-        let address = HostTcpSocket::get_local_address(&mut guest.sockets(), this)?;
-        guest.net.refused_to_listen(Protocol::Tcp, address.into());
+    let real = SocketAddr::from(HostTcpSocket::get_local_address(
+        &mut guest.sockets(),
+        same,
+    )?);
+    if !real.ip().is_loopback() {
+        guest.net.refused_to_listen(Protocol::Tcp, real);
         return Err(ErrorCode::AccessDenied.into());
-    };
+    }
     guest.open.accept_by_stream();
     let accepted =
         <WasiSockets as HostTcpSocketWithStore<ComponentGuest>>::listen(access(store), this)
             .await?;
     let guest = store.data_mut();
-    let real = HostTcpSocket::get_local_address(&mut guest.sockets(), same)?;
-    let entry = guest.net.register(Protocol::Tcp, own.port(), real.into());
+    let entry = guest.open.announce(number, &guest.net, real);
     guest.open.listens_by_stream(number, entry);
     Ok(accepted)
+}
+
+/// Returns the real address if `target` is a port of the task itself, which then expects the socket.
+fn prepare_own(
+    guest: &mut ComponentGuest,
+    number: u32,
+    target: SocketAddr,
+) -> SocketResult<Option<SocketAddr>> {
+    let Some(real) = guest.net.own_port(target) else {
+        return Ok(None);
+    };
+    let same = || Resource::<TcpSocket>::new_borrow(number);
+    if HostTcpSocket::get_local_address(&mut guest.sockets(), same()).is_err() {
+        let any = SocketAddr::new(real.ip(), 0);
+        // A bind waits only for the check of its address, which answers at once.
+        HostTcpSocket::bind(&mut guest.sockets(), same(), any.into())
+            .now_or_never()
+            .transpose()?;
+    }
+    let client = HostTcpSocket::get_local_address(&mut guest.sockets(), same())?;
+    guest.net.expect_own(client.into());
+    Ok(Some(real))
 }
 
 /// Connects a socket. A connection to the task's overlay networks goes through a loopback listener,
@@ -149,6 +173,17 @@ async fn connect(
 ) -> SocketResult<()> {
     let sockets = store.with_getter::<WasiSockets>(ComponentGuest::sockets);
     let (number, target) = (this.rep(), SocketAddr::from(remote));
+    if let Some(real) = store.with(|mut access| prepare_own(access.data_mut(), number, target))? {
+        <WasiSockets as HostTcpSocketWithStore<ComponentGuest>>::connect(
+            &sockets,
+            this,
+            real.into(),
+        )
+        .await?;
+        let connected = OutgoingConnection::Connected(target);
+        store.with(|mut access| access.data_mut().open.set_outgoing(number, connected));
+        return Ok(());
+    }
     let net = store.with(|mut access| {
         let guest = access.data_mut();
         let is_first = guest.open.outgoing(number).is_none();
