@@ -114,6 +114,12 @@ pub const HANDOVER_SUFFIX: &str = ".fd";
 /// File in the bundle that the shim writes before `Wait` answers: an [`ExitReport`] as JSON. The
 /// daemon creates it empty, since the shim cannot create files in the bundle's folder.
 pub const EXIT_REPORT: &str = "exit.json";
+/// FIFO in the bundle of a command whose input is open. The shim holds a writing end, too, until
+/// `CloseIO`.
+pub const STDIN: &str = "stdin";
+/// FIFOs beside [`STDIN`]. Each one that has a reader at `Start` gets its stream, besides the log.
+pub const STDOUT: &str = "stdout";
+pub const STDERR: &str = "stderr";
 /// Default of [`MAX_INSTANCES`].
 pub const DEFAULT_MAX_INSTANCES: u32 = 64;
 /// Default of [`QUEUE`].

@@ -174,6 +174,16 @@ pub trait Controller: Send + Sync + 'static {
     fn health_check(&self) -> Option<Check> {
         None
     }
+    /// Connects a client to the input of a prepared Wasm task, if that is open. With `ends` the guest
+    /// reads an end of file once the sender is dropped.
+    fn guest_input(&self, _ends: bool) -> Option<mpsc::Sender<Bytes>> {
+        None
+    }
+    /// Exact output of a Wasm task whose input is open, for one client that asks before the start.
+    /// Others read its log.
+    fn guest_output(&self) -> Option<mpsc::Receiver<(Stream, Bytes)>> {
+        None
+    }
     /// Operations that only containers have; none for a Wasm task, an error before the task is
     /// prepared.
     fn interactive(&self) -> Result<Option<&dyn Interactive>> {

@@ -38,6 +38,7 @@ mod container_files;
 mod container_settings;
 mod error;
 mod executor;
+mod fifo;
 mod files;
 mod handovers;
 pub mod heap;

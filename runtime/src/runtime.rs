@@ -21,14 +21,17 @@ use crate::task_image;
 use crate::volumes::Volumes;
 use crate::wasm::Wasm;
 use async_trait::async_trait;
+use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
+use tokio::sync::mpsc;
 use wsw_api::exec::NO_SHELL;
 use wsw_api::files::NO_FILES;
 use wsw_api::health::{Check, HealthConfig};
+use wsw_api::log::Stream;
 use wsw_api::network::Bridge;
 use wsw_api::placeholders::check_hostname;
 use wsw_api::shim::HandoverOutcome;
@@ -478,6 +481,12 @@ impl Controller for DeferredController {
     }
     fn health_check(&self) -> Option<Check> {
         self.inner.get().and_then(|inner| inner.health_check())
+    }
+    fn guest_input(&self, ends: bool) -> Option<mpsc::Sender<Bytes>> {
+        self.inner.get()?.guest_input(ends)
+    }
+    fn guest_output(&self) -> Option<mpsc::Receiver<(Stream, Bytes)>> {
+        self.inner.get()?.guest_output()
     }
     fn interactive(&self) -> Result<Option<&dyn Interactive>> {
         self.inner()?.interactive()

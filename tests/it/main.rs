@@ -159,3 +159,4 @@ mod volumes;
 mod walkthrough;
 mod wasm_damaged_code;
 mod wasm_loopback;
+mod wasm_stdin;

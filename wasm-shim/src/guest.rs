@@ -1,11 +1,12 @@
 //! Data of a guest's store: the WASI contexts and the memory limiter.
 //!
-//! Owns: the default permissions. A guest gets its arguments, its environment, two output streams
+//! Owns: the default permissions. A guest gets its arguments, its environment, standard streams
 //! and the folders mounted for it. It has no other files, and only its task's network access
 //! (`net`).
 //! Never: inherits anything from this process.
 
 use crate::{
+    attached::Output,
     files::{self, TaskFiles},
     limits::Limiter,
     metered::interrupt_by_epochs,
@@ -21,7 +22,7 @@ use wasmtime_wasi_http::{
     Error, RequestOptions, WasiBody, WasiHttpCtx, WasiHttpCtxView, WasiHttpHooks, WasiHttpView,
     p2::bindings::http::types::ErrorCode, p3::bindings::http::types as p3,
 };
-use wsw_api::log::Stream;
+use wsw_api::{log::Stream, shim};
 
 /// Resources (streams, headers, bodies, …) that the host holds for one instance: six for each
 /// socket that a task may have. A guest that reaches the limit leaks them or attacks the host, and
@@ -61,10 +62,14 @@ pub struct Identity {
 }
 
 fn context(task: &Task) -> wasmtime_wasi::WasiCtxBuilder {
+    let client = |name: &str| {
+        task.input.as_ref()?;
+        Output::open(&task.bundle.join(name))
+    };
     let (identity, stdout, stderr) = (
         &task.spec.identity,
-        task.sink.stream(Stream::Stdout),
-        task.sink.stream(Stream::Stderr),
+        task.sink.stream_with(Stream::Stdout, client(shim::STDOUT)),
+        task.sink.stream_with(Stream::Stderr, client(shim::STDERR)),
     );
     let mut builder = WasiCtx::builder();
     builder
@@ -73,6 +78,9 @@ fn context(task: &Task) -> wasmtime_wasi::WasiCtxBuilder {
         .stdout(stdout)
         .stderr(stderr)
         .max_random_size(MAX_RANDOM);
+    if let Some(input) = &task.input {
+        builder.stdin(input.stream.clone());
+    }
     if let Some(cwd) = &identity.cwd {
         builder.initial_cwd(cwd);
     }

@@ -26,6 +26,7 @@
 
 mod activity;
 mod args;
+mod attached;
 mod background;
 mod bundle;
 mod command;

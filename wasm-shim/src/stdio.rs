@@ -1,4 +1,4 @@
-//! stdout and stderr of guests: streams that write to the task's log.
+//! stdout and stderr of guests: streams that write to the task's log, and to an attached client.
 //!
 //! Owns: the unfinished line of each stream.
 //! Invariants: a guest that writes faster than the disk waits, and a write is reported as done only
@@ -6,6 +6,7 @@
 //! mix.
 
 use crate::{
+    attached::Output,
     cpu::since_start,
     cri::{LineCutter, Records},
     log_rate::LogRate,
@@ -70,7 +71,13 @@ impl Sink {
 
     /// Creates a stream that writes to the log.
     pub fn stream(&self, stream: Stream) -> TaskStream {
+        self.stream_with(stream, None)
+    }
+
+    /// Creates a stream that also writes to a client.
+    pub fn stream_with(&self, stream: Stream, client: Option<Output>) -> TaskStream {
         TaskStream(Arc::new(LineBuffer {
+            client,
             sink: self.clone(),
             cutter: Mutex::new(LineCutter::new(stream)),
         }))
@@ -98,6 +105,7 @@ fn own_line(text: &str, out: &mut Records) {
 }
 
 struct LineBuffer {
+    client: Option<Output>,
     sink: Sink,
     cutter: Mutex<LineCutter>,
 }
@@ -155,12 +163,20 @@ impl StdoutStream for TaskStream {
 #[async_trait::async_trait]
 impl Pollable for TaskStream {
     async fn ready(&mut self) {
+        if let Some(client) = &self.0.client {
+            client.flush().await;
+        }
         self.0.sink.logs.wait_for_room(&self.0.sink.log).await;
     }
 }
 
 impl OutputStream for TaskStream {
     fn write(&mut self, bytes: Bytes) -> Result<(), StreamError> {
+        if let Some(client) = &self.0.client
+            && !client.push(&bytes)
+        {
+            return Err(StreamError::trap("write exceeded its permit"));
+        }
         self.put(&bytes);
         Ok(())
     }
@@ -170,7 +186,8 @@ impl OutputStream for TaskStream {
     }
 
     fn check_write(&mut self) -> Result<usize, StreamError> {
-        Ok(self.room())
+        let is_sent = self.0.client.as_ref().is_none_or(Output::try_flush);
+        Ok(if is_sent { self.room() } else { 0 })
     }
 }
 
@@ -194,7 +211,11 @@ impl tokio::io::AsyncWrite for AsyncStream {
             }
             let room = self.stream.room();
             if room > 0 || bytes.is_empty() {
-                let now = bytes.get(..room).unwrap_or(bytes);
+                let mut now = bytes.get(..room).unwrap_or(bytes);
+                if let Some(client) = &self.stream.0.client {
+                    let written = std::task::ready!(client.poll_write(cx, now))?;
+                    now = now.get(..written).unwrap_or(now);
+                }
                 self.stream.put(now);
                 return Poll::Ready(Ok(now.len()));
             }

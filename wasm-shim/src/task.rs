@@ -10,6 +10,7 @@
 
 use crate::{
     activity::TaskActivity,
+    attached::Input,
     bundle::TaskSpec,
     cpu::TaskCpu,
     files::TaskFiles,
@@ -83,6 +84,7 @@ pub struct Task {
     pub stdout: String,
     pub stderr: String,
     pub spec: TaskSpec,
+    pub input: Option<Input>,
     pub sink: Sink,
     pub memory: Arc<TaskMemory>,
     pub cpu: Arc<TaskCpu>,
@@ -130,6 +132,7 @@ pub struct NewTask {
     pub stdout: String,
     pub stderr: String,
     pub spec: TaskSpec,
+    pub input: Option<Input>,
     pub log: PathBuf,
 }
 
@@ -162,6 +165,7 @@ impl Task {
             files: TaskFiles::new(quota.clone(), sink.clone()),
             quota,
             spec: new.spec,
+            input: new.input,
             sink,
             net,
             logs: logs.clone(),

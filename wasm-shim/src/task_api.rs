@@ -303,8 +303,17 @@ impl shim_async::Task for TaskApi {
         unimplemented("ResizePty")
     }
 
-    async fn close_io(&self, _: &TtrpcContext, _: api::CloseIORequest) -> ttrpc::Result<Empty> {
-        unimplemented("CloseIO")
+    async fn close_io(
+        &self,
+        _: &TtrpcContext,
+        request: api::CloseIORequest,
+    ) -> ttrpc::Result<Empty> {
+        no_exec(&request.exec_id)?;
+        let task = answer(self.tasks.get(&request.id))?;
+        if let Some(input) = task.input.as_ref().filter(|_| request.stdin) {
+            input.close();
+        }
+        Ok(Empty::new())
     }
 
     async fn update(&self, _: &TtrpcContext, _: api::UpdateTaskRequest) -> ttrpc::Result<Empty> {

@@ -7,6 +7,7 @@
 //! limited time for the first instance of a server's program.
 
 use crate::{
+    attached::Input,
     bundle, command,
     logs::Logs,
     modules::{self, Program, Programs},
@@ -148,6 +149,10 @@ impl Tasks {
         let (reserved, capacity_permit) = self.reserve(&create.id)?;
         let spec = bundle::read(&create.bundle)?;
         let program = self.programs.get(&spec.compiled, spec.kind).await?;
+        let input = Input::open(&create.bundle).map_err(|error| Error::Invalid {
+            field: "stdin",
+            reason: error.to_string(),
+        })?;
         let CreateTask {
             id,
             bundle,
@@ -162,6 +167,7 @@ impl Tasks {
                 stdout,
                 stderr,
                 spec,
+                input,
                 log,
             },
             &self.logs,

@@ -9,6 +9,7 @@
 
 use crate::board::Board;
 use crate::clock;
+use crate::logs::Readers;
 use crate::row::TaskRecord;
 use crate::seam::{Controller, Executor, Interactive, RestartStep, Stop};
 use std::collections::BTreeMap;
@@ -192,13 +193,28 @@ pub fn sandbox(board: &Board, task: TaskId) -> Option<Sandbox> {
     controller.interactive().ok()??.sandbox()
 }
 
-/// Streams of a running task; none for a Wasm task.
-pub async fn attach(board: &Board, task: TaskId, input: bool) -> Result<Option<AttachStreams>> {
+/// Streams of a running task; none for a Wasm task without input. `ends`: the input of a Wasm task
+/// ends with that of this client.
+pub async fn attach(
+    readers: &Arc<Readers>,
+    task: TaskId,
+    input: bool,
+    ends: bool,
+) -> Result<Option<AttachStreams>> {
+    let board = &readers.board;
     let controller = board.controllers.of(task)?;
-    let Some(container) = controller.interactive()? else {
+    let streams = if let Some(container) = controller.interactive()? {
+        container.attach(input).await?
+    } else if input && let Some(input) = controller.guest_input(ends) {
+        let (client, output) = tokio::sync::mpsc::channel(1);
+        readers.follow(task, clock::wall(), client);
+        AttachStreams {
+            input: Some(input),
+            output,
+        }
+    } else {
         return Ok(None);
     };
-    let streams = container.attach(input).await?;
     board.emit(task, What::Attached);
     Ok(Some(streams))
 }

@@ -94,6 +94,13 @@ pub struct Settings {
     pub has_own_endpoints: bool,
 }
 
+impl Settings {
+    /// True if the container's input ends with that of its first client.
+    pub const fn ends_input(&self) -> bool {
+        self.stdin_once && !self.spec.container.tty
+    }
+}
+
 /// Network of a container, as `--network` names it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NetworkMode {

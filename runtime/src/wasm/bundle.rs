@@ -4,6 +4,7 @@
 //! ```text
 //! x/<shim>/<task id>/config.json   OCI runtime spec     record.json   ours; written before `Create`, removed after `Delete`
 //!                    exit.json     exit report          m/<i>/        the task's mounts
+//!                    stdin, stdout, stderr   FIFOs of the shims' user, if the task's input is open
 //! ```
 //!
 //! Invariants: a folder with a record exists before the shim gets the task; a folder without
@@ -59,7 +60,8 @@ pub(crate) struct Record {
 /// Folder of all bundles.
 pub(crate) struct Bundles {
     folder: PathBuf,
-    user: Option<User>,
+    /// User of the shims; none without root.
+    pub user: Option<User>,
     work: Batch,
 }
 

@@ -5,6 +5,7 @@
 //! when the task has ended; an exit is reported once it is known and never changes.
 
 mod create;
+mod streams;
 
 use super::Wasm;
 use crate::clock::now;
@@ -16,9 +17,13 @@ use crate::task_image;
 use crate::wasm::bundle::Record;
 use crate::wasm::shim::{Lease, Shim};
 use async_trait::async_trait;
+use bytes::Bytes;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
+use tokio::net::unix::pipe;
+use tokio::sync::mpsc;
 use ttrpc::Code;
+use wsw_api::log::Stream;
 use wsw_api::shim::ExitReport;
 use wsw_api::usage::Usage;
 use wsw_api::{ServiceId, TaskId, Time};
@@ -59,6 +64,8 @@ struct State {
     /// Number of the shim while connections are admitted.
     ready: Option<u32>,
     exit: Option<Exit>,
+    /// Keep the output of an attached client open until the exit is known.
+    outputs: Vec<pipe::Sender>,
 }
 
 impl TaskController {
@@ -107,6 +114,7 @@ impl TaskController {
             shim: Some(record.shim),
             pid,
             ready: None,
+            outputs: Vec::new(),
             exit,
         };
         let this = Self {
@@ -204,6 +212,7 @@ impl TaskController {
         let mut state = self.lock();
         let held = (state.lease.take(), state.code.take());
         let exit = state.exit.get_or_insert(exit).clone();
+        state.outputs.clear();
         drop(state);
         drop(held);
         exit
@@ -373,12 +382,21 @@ impl Controller for TaskController {
                 }
                 let held = {
                     let mut state = self.lock();
+                    state.outputs.clear();
                     (state.lease.take(), state.code.take())
                 };
                 drop(held);
             }
         }
         self.remove_bundle(&wasm).await
+    }
+
+    fn guest_input(&self, ends: bool) -> Option<mpsc::Sender<Bytes>> {
+        self.open_input(ends)
+    }
+
+    fn guest_output(&self) -> Option<mpsc::Receiver<(Stream, Bytes)>> {
+        self.open_output()
     }
 
     fn pid(&self) -> Option<u32> {

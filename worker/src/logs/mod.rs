@@ -22,6 +22,7 @@ mod tail;
 
 use crate::board::Board;
 use crate::clock;
+use bytes::Bytes;
 use reader::Reader;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -29,9 +30,9 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
-use wsw_api::log::{Line, Query};
+use wsw_api::log::{Line, Query, Stream};
 use wsw_api::log_stream::LogSelector;
-use wsw_api::{Error, NodeId, Result};
+use wsw_api::{Error, NodeId, Result, TaskId, Time};
 
 /// Lines buffered for one client.
 const MAX_LINES: usize = 256;
@@ -75,6 +76,40 @@ impl Readers {
             round: bytes.min(reader::LARGEST_ROUND),
             ..self
         }
+    }
+
+    /// Sends a task's output from `since` on to an attached client.
+    pub fn follow(
+        self: &Arc<Self>,
+        task: TaskId,
+        since: Time,
+        client: mpsc::Sender<(Stream, Bytes)>,
+    ) {
+        let query = Query {
+            follow: true,
+            stdout: true,
+            stderr: true,
+            tail: None,
+            since: Some(since),
+            until: None,
+        };
+        let mut lines = self.read(LogSelector::Task(task), query).into_inner();
+        tokio::spawn(async move {
+            loop {
+                let line = tokio::select! {
+                    line = lines.recv() => line,
+                    () = client.closed() => None,
+                };
+                let Some(Ok(line)) = line else { return };
+                if client
+                    .send((line.stream, Bytes::from(line.text)))
+                    .await
+                    .is_err()
+                {
+                    return;
+                }
+            }
+        });
     }
 
     /// Starts a query.

@@ -8,11 +8,9 @@
 use crate::logs::Readers;
 use crate::seam::Controller;
 use bytes::Bytes;
-use futures_util::StreamExt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::mpsc;
-use wsw_api::log::{Query, Stream};
-use wsw_api::log_stream::LogSelector;
+use wsw_api::log::Stream;
 use wsw_api::{Error, Result, TaskId, Time};
 use wsw_runtime::AttachStreams;
 
@@ -102,34 +100,36 @@ pub async fn connect(
     Ok(())
 }
 
+/// Connects the waiting clients that have input with a Wasm task, before its start. Those that remain
+/// need [`follow_log`].
+pub fn connect_guest(controller: &dyn Controller, clients: &mut Vec<Client>, ends: bool) {
+    for mut client in std::mem::take(clients) {
+        if client.input.is_some()
+            && let Some(input) = controller.guest_input(ends)
+        {
+            client.copy_input(Some(input));
+            if let Some(output) = controller.guest_output() {
+                client.copy(AttachStreams {
+                    input: None,
+                    output,
+                });
+                continue;
+            }
+        }
+        clients.push(client);
+    }
+}
+
 /// Sends the log of a run that has just started to the waiting clients of a Wasm task.
 pub fn follow_log(readers: &Arc<Readers>, task: TaskId, started: Time, clients: Vec<Client>) {
     for client in clients {
-        let query = Query {
-            follow: true,
-            stdout: true,
-            stderr: true,
-            tail: None,
-            since: Some(started),
-            until: None,
-        };
-        let mut lines = readers.read(LogSelector::Task(task), query);
-        tokio::spawn(async move {
-            while let Some(Ok(line)) = lines.next().await {
-                let chunk = (line.stream, Bytes::from(line.text));
-                if client.output.send(chunk).await.is_err() {
-                    return;
-                }
-            }
-        });
+        readers.follow(task, started, client.output);
     }
 }
 
 impl Client {
-    /// Copies both directions in the background, each until one of its ends is closed.
-    fn copy(self, streams: AttachStreams) {
-        let Self { input, output } = self;
-        if let (Some(mut from), Some(to)) = (input, streams.input) {
+    fn copy_input(&mut self, to: Option<mpsc::Sender<Bytes>>) {
+        if let (Some(mut from), Some(to)) = (self.input.take(), to) {
             tokio::spawn(async move {
                 while let Some(chunk) = from.recv().await {
                     if to.send(chunk).await.is_err() {
@@ -138,7 +138,12 @@ impl Client {
                 }
             });
         }
-        let mut from = streams.output;
+    }
+
+    /// Copies both directions in the background, each until one of its ends is closed.
+    fn copy(mut self, streams: AttachStreams) {
+        self.copy_input(streams.input);
+        let (mut from, output) = (streams.output, self.output);
         tokio::spawn(async move {
             loop {
                 let chunk = tokio::select! {

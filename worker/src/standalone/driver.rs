@@ -186,6 +186,8 @@ impl Driver {
         self.attempt(controller, Step::Prepare).await?;
         self.shared.open_ports(&self.container.record()).await?;
         let mut clients = self.container.clients.open();
+        let ends = self.container.record().settings.ends_input();
+        attach::connect_guest(controller, &mut clients, ends);
         // A refusal is repeated below, once the process runs.
         let _ = attach::connect(controller, &mut clients).await;
         let (started, ()) = tokio::join!(

@@ -150,7 +150,8 @@ impl Standalones {
         self.0.signal(&container, signal).await
     }
 
-    /// Connects to the streams of a container, also before its start; none for a Wasm task that runs.
+    /// Connects to the streams of a container, also before its start; none for a Wasm task that runs
+    /// without input.
     pub async fn attach(&self, id: TaskId, input: bool) -> Result<Option<AttachStreams>> {
         let container = self.0.container(id)?;
         let input = input && container.record().settings.spec.container.open_stdin;
@@ -159,7 +160,10 @@ impl Standalones {
                 self.0.board.emit(id, What::Attached);
                 Ok(Some(streams))
             }
-            None => controllers::attach(&self.0.board, id, input).await,
+            None => {
+                let ends = container.record().settings.ends_input();
+                controllers::attach(&self.0.readers, id, input, ends).await
+            }
         }
     }
 

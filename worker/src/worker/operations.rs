@@ -113,14 +113,14 @@ impl Worker {
         controllers::sandbox(&self.board, task)
     }
 
-    /// Connects to the streams of a running task; none for a Wasm task.
+    /// Connects to the streams of a running task; none for a Wasm task without input.
     pub async fn attach(
         &self,
         task: TaskId,
         input: bool,
     ) -> wsw_api::Result<Option<AttachStreams>> {
         self.ready().await?;
-        controllers::attach(&self.board, task, input).await
+        controllers::attach(&self.readers, task, input, false).await
     }
 
     /// Emits the event of a client that detached from a task.

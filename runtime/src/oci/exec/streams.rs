@@ -9,8 +9,8 @@
 
 use crate::error::{Error, Result};
 use crate::executor::Streams;
+use crate::fifo;
 use crate::oci::bundle;
-use crate::oci::io::stdin;
 use bytes::Bytes;
 use std::io;
 use std::path::Path;
@@ -54,7 +54,7 @@ impl PendingStreams {
             |name: &str, e: io::Error| Error::io(format_args!("open {name} of a command"), &e);
         let stdin = if command.stdin {
             let path = bundle::fifo(folder, "stdin")?;
-            let opening = tokio::spawn(stdin::once_read(path));
+            let opening = tokio::spawn(fifo::once_read(path));
             Some(AbortOnDropHandle::new(opening))
         } else {
             None

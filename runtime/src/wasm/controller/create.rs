@@ -1,6 +1,6 @@
 //! Creation of a Wasm task in a shim: its place, its bundle and its mounts.
 
-use super::TaskController;
+use super::{TaskController, streams};
 use crate::error::{Error, Result};
 use crate::executor::TaskRequest;
 use crate::images::{CodeUse, Image};
@@ -10,6 +10,7 @@ use crate::wasm::bundle::Record;
 use crate::wasm::shim::Lease;
 use crate::wasm::{Wasm, keyvalue, requirements, spec};
 use ttrpc::Code;
+use wsw_api::shim::Kind;
 
 /// Number of shims that are tried before a task fails for lack of room: a full one, one that dies
 /// meanwhile, and one more.
@@ -67,7 +68,14 @@ impl TaskController {
                 }
                 Err(error) => return Err(error),
             }
-            if let Err(error) = Mounts::put(found, path).await {
+            let complete = async {
+                // The instances of a server could not share an input.
+                if request.spec.container.open_stdin && image.wasm_kind != Some(Kind::Http) {
+                    streams::make(&path, wasm.bundles.user)?;
+                }
+                Mounts::put(found, path).await
+            };
+            if let Err(error) = complete.await {
                 self.remove_bundle(wasm).await?;
                 return Err(error);
             }

@@ -250,6 +250,18 @@ impl Shim {
             .map(drop)
     }
 
+    /// Ends the input of a task.
+    pub(crate) async fn close_io(&self, id: &str) -> Result<(), Refusal> {
+        let request = api::CloseIORequest {
+            id: id.into(),
+            stdin: true,
+            ..Default::default()
+        };
+        self.call("CloseIO", self.tasks.close_io(Context::default(), &request))
+            .await
+            .map(drop)
+    }
+
     pub(crate) async fn delete(&self, id: &str) -> Result<(), Refusal> {
         let request = api::DeleteRequest {
             id: id.into(),
