@@ -135,3 +135,16 @@ impl Mount {
         }
     }
 }
+
+/// Docker's error for a mount on the root directory, which only a Wasm task can have.
+pub const NOT_ON_ROOT: &str = "invalid specification: destination can't be '/'";
+
+/// True if the target of a mount is the root directory.
+pub fn is_root(target: &str) -> bool {
+    let step = |depth: usize, part| match part {
+        "" | "." => depth,
+        ".." => depth.saturating_sub(1),
+        _ => depth + 1,
+    };
+    target.split('/').fold(0, step) == 0
+}

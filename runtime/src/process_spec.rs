@@ -8,6 +8,7 @@ use crate::executor::TaskRequest;
 use crate::images::Image;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use wsw_api::mount::{NOT_ON_ROOT, is_root};
 use wsw_api::placeholders::Fields;
 use wsw_api::spec::{ContainerSpec, TaskSpec};
 
@@ -44,6 +45,17 @@ pub(crate) fn cwd(container: &ContainerSpec, image: &Image) -> String {
         .into_iter()
         .find(|dir| dir.starts_with('/'));
     own.cloned().unwrap_or_else(|| "/".to_owned())
+}
+
+/// Refuses settings that a Wasm task may have, but no Linux container.
+pub(crate) fn check_linux(container: &ContainerSpec) -> Result<()> {
+    if let Some(mount) = container.mounts.iter().find(|mount| is_root(&mount.target)) {
+        let kind = mount.kind.as_str();
+        return Err(Error::Invalid(format!(
+            "invalid mount config for type \"{kind}\": {NOT_ON_ROOT}"
+        )));
+    }
+    wsw_api::placeholders::check_hostname(&container.hostname).map_err(Error::Invalid)
 }
 
 /// Merges environment variables in their order; a later one replaces an earlier one of the same

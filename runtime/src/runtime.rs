@@ -33,7 +33,6 @@ use wsw_api::files::NO_FILES;
 use wsw_api::health::{Check, HealthConfig};
 use wsw_api::log::Stream;
 use wsw_api::network::Bridge;
-use wsw_api::placeholders::check_hostname;
 use wsw_api::shim::HandoverOutcome;
 use wsw_api::spec::MountKind;
 use wsw_api::usage::{ServedCount, Usage};
@@ -287,7 +286,7 @@ impl Runtime {
             let names = names.collect::<Vec<_>>().join(" and ");
             return Err(refused(&format!("this node is {names}")));
         }
-        check_hostname(&request.spec.container.hostname).map_err(Error::Invalid)?;
+        crate::process_spec::check_linux(&request.spec.container)?;
         Ok(containers.controller(request.clone(), image))
     }
 }

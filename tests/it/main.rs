@@ -158,5 +158,6 @@ mod upgrade;
 mod volumes;
 mod walkthrough;
 mod wasm_damaged_code;
+mod wasm_files;
 mod wasm_loopback;
 mod wasm_stdin;

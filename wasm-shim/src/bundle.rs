@@ -8,6 +8,7 @@
 
 mod folders;
 mod limits;
+mod workdir;
 
 use crate::{
     cpu::CpuLimit,
@@ -92,7 +93,9 @@ pub fn read(bundle: &Path) -> Result<TaskSpec, Error> {
         source,
     })?;
     let mut task = interpret(&spec)?;
-    let folders = assign(folders(&spec)?, &spec, &mut task)?;
+    let mut folders = assign(folders(&spec)?, &spec, &mut task)?;
+    let cwd = task.identity.cwd.as_ref();
+    let _open = cwd.and_then(|cwd| workdir::enter(&mut folders, cwd));
     task.identity.folders = Preopens::open(folders)?;
     Ok(task)
 }

@@ -236,9 +236,6 @@ fn check_target(target: &str) -> Result<(), String> {
             "invalid mount path: '{target}' mount path must be absolute"
         ));
     }
-    if target.split('/').all(|part| matches!(part, "" | ".")) {
-        return Err("invalid specification: destination can't be '/'".into());
-    }
     Ok(())
 }
 
@@ -279,7 +276,6 @@ mod tests {
                 "/a:b",
                 "invalid mount path: 'b' mount path must be absolute",
             ),
-            ("/a:/", "destination can't be '/'"),
             ("/a:/b:nocopy", "field VolumeOptions must not be specified"),
             ("db:/b:shared", "field BindOptions must not be specified"),
             (

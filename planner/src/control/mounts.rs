@@ -61,13 +61,13 @@ fn target(target: &str) -> Result<(), String> {
         return Err("field Target must not be empty".into());
     }
     absolute(target)?;
-    match clean(target).as_slice() {
-        [] => Err("invalid specification: destination can't be '/'".into()),
-        parts if parts.contains(&"..") => Err(format!(
+    // Only the node knows whether the image is Wasm, and so may have a mount on `/`.
+    if clean(target).contains(&"..") {
+        return Err(format!(
             "invalid mount path: '{target}' mount path must not contain '..'"
-        )),
-        _ => Ok(()),
+        ));
     }
+    Ok(())
 }
 
 fn absolute(path: &str) -> Result<(), String> {
@@ -242,10 +242,6 @@ mod tests {
             (
                 mount(Bind, "/a", "b"),
                 "invalid mount config for type \"bind\": invalid mount path: 'b' mount path must be absolute",
-            ),
-            (
-                mount(Bind, "/a", "/./"),
-                "invalid mount config for type \"bind\": invalid specification: destination can't be '/'",
             ),
             (
                 mount(Bind, "/a", "/b/../c"),

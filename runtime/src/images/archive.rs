@@ -63,7 +63,7 @@ pub(crate) fn walk(
             visit(name, kind, entry.content, entry.size)?;
         }
     }
-    if is_empty {
+    if is_empty && archive == ArchiveKind::Images {
         return Err(Error::Invalid(
             "archive: it holds no files; want a tar of an OCI layout or of \"docker save\"".into(),
         ));

@@ -35,6 +35,7 @@ mod copy;
 mod decompress;
 mod digest;
 mod export;
+mod guest_files;
 mod held;
 mod history;
 mod index;

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 const WHITEOUT: &str = ".wh.";
 const OPAQUE: &str = ".wh..wh..opq";
 /// Names remembered for all layers together. A Wasm image has a handful, a whole system 100,000.
-const MAX_NAMES: usize = 200_000;
+pub(super) const MAX_NAMES: usize = 200_000;
 /// Total length of those names and of link targets.
 const MAX_NAME_BYTES: usize = 64 << 20;
 /// Links followed on the way to one file, as in the kernel.
@@ -22,14 +22,14 @@ const START: &str = "_start";
 
 /// State of a path after the layers read so far.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Entry {
+pub(super) enum Entry {
     /// Regular file with the index of its layer.
     File(usize),
     Link(String),
     Folder,
 }
 
-type Tree = BTreeMap<String, Entry>;
+pub(super) type Tree = BTreeMap<String, Entry>;
 
 /// Returns the path of the module and its extracted file. `program` is the image's entry point;
 /// without one, the image must have exactly one `.wasm` file.
@@ -44,7 +44,10 @@ pub(crate) fn find_module(
         .transpose()?;
     let (mut tree, mut bytes) = (Tree::new(), 0);
     for (at, layer) in layers.iter().enumerate() {
-        add_names(area, at, layer, &mut tree, &mut bytes)?;
+        in_layer(
+            layer,
+            add_names(area.layer(layer)?, at, &mut tree, &mut bytes),
+        )?;
     }
     let (path, (file, layer)) = match wanted {
         Some(path) => {
@@ -82,7 +85,7 @@ fn only_module(tree: &Tree) -> Result<String> {
 
 /// Returns the path of the entry point in the layers. In `path#function`, the function must be the
 /// start of a command.
-fn entry_point_path(program: &str, working_dir: &str) -> Result<String> {
+pub(super) fn entry_point_path(program: &str, working_dir: &str) -> Result<String> {
     let (path, function) = program.split_once('#').unwrap_or((program, START));
     if !function.is_empty() && function != START {
         return Err(Error::Unsupported(format!(
@@ -105,7 +108,7 @@ fn entry_point_path(program: &str, working_dir: &str) -> Result<String> {
 
 /// Resolves `path` against `folder` as text. The parent of the root is the root itself, as in a
 /// container.
-fn normalize(folder: &str, path: &str) -> Option<String> {
+pub(super) fn normalize(folder: &str, path: &str) -> Option<String> {
     let mut parts = if path.starts_with('/') {
         Vec::new()
     } else {
@@ -128,7 +131,7 @@ fn normalize(folder: &str, path: &str) -> Option<String> {
 }
 
 /// Follows links, including those of parent folders, to a file. Returns its path and layer.
-fn resolve(tree: &Tree, path: &str) -> Result<(String, usize)> {
+pub(super) fn resolve(tree: &Tree, path: &str) -> Result<(String, usize)> {
     let mut path = path.to_owned();
     'links: for _ in 0..MAX_LINKS {
         // Replace the first prefix that is a link by its target, then start again.
@@ -167,15 +170,15 @@ fn resolve(tree: &Tree, path: &str) -> Result<(String, usize)> {
 
 /// Adds the names of one layer to the tree. Whiteouts hide files of lower layers, wherever they are
 /// in their own layer's archive.
-fn add_names(
-    area: &StagingArea,
+pub(super) fn add_names(
+    layer: impl std::io::Read,
     at: usize,
-    layer: &StagedFile,
     tree: &mut Tree,
     bytes: &mut usize,
 ) -> Result<()> {
     let mut upper = Tree::new();
-    walk(area, layer, |path, kind, _, _| {
+    archive::walk(layer, ArchiveKind::Layer, |name, kind, _, _| {
+        let path = archive::relative(name.trim_start_matches('/'))?;
         let (folder, file) = path.rsplit_once('/').unwrap_or(("", &path));
         if file == OPAQUE {
             remove_below(tree, folder);
@@ -248,25 +251,6 @@ fn extract(area: &mut StagingArea, layer: &StagedFile, wanted: &str) -> Result<S
             "its entry point /{wanted} is in none of its layers"
         ))
     })
-}
-
-fn walk(
-    area: &StagingArea,
-    layer: &StagedFile,
-    mut visit: impl FnMut(String, Kind, &mut dyn std::io::Read, u64) -> Result<()>,
-) -> Result<()> {
-    let reader = area.layer(layer)?;
-    in_layer(
-        layer,
-        archive::walk(reader, ArchiveKind::Layer, |name, kind, content, size| {
-            visit(
-                archive::relative(name.trim_start_matches('/'))?,
-                kind,
-                content,
-                size,
-            )
-        }),
-    )
 }
 
 fn in_layer(layer: &StagedFile, done: Result<()>) -> Result<()> {

@@ -1,4 +1,5 @@
-//! Unpacked layers: `images/layers/<chain id>/`, each unpacked once per node.
+//! Unpacked layers: `images/layers/<chain id>/`, each unpacked once per node. The files of Wasm images
+//! (`guest_files`) are kept there in the same way.
 //!
 //! Owns: that folder.
 //! Invariants: every folder with a chain id as its name is complete and was verified by the layer's
@@ -81,14 +82,14 @@ impl Snapshots {
             let path = self.folder.join(&chain);
             if !path.is_dir() {
                 let below = folders.iter().rev().cloned().collect::<Vec<_>>();
-                self.unpack_once(&chain, &path, &blobs.path(layer), diff, &below)
-                    .map_err(|error| match error {
-                        Error::Invalid(text) => Error::Invalid(format!("layer {layer}: {text}")),
-                        Error::Temporary(text) => {
-                            Error::Temporary(format!("layer {layer}: {text}"))
-                        }
-                        other => other,
-                    })?;
+                self.make_once(&chain, |temp| {
+                    unpack(temp, &blobs.path(layer), diff, &below)
+                })
+                .map_err(|error| match error {
+                    Error::Invalid(text) => Error::Invalid(format!("layer {layer}: {text}")),
+                    Error::Temporary(text) => Error::Temporary(format!("layer {layer}: {text}")),
+                    other => other,
+                })?;
             }
             folders.push(path);
         }
@@ -127,31 +128,31 @@ impl Snapshots {
         locks.remove(chain);
     }
 
-    fn unpack_once(
+    /// Returns the folder of this name, which `fill` makes if it is missing. Blocking.
+    pub(super) fn make_once(
         &self,
         chain: &str,
-        path: &Path,
-        blob: &Path,
-        diff: &str,
-        below: &[PathBuf],
-    ) -> Result<()> {
+        fill: impl FnOnce(&Path) -> Result<()>,
+    ) -> Result<PathBuf> {
+        let path = self.folder.join(chain);
         let lock = self.layer_lock(chain);
         let _permit = lock.lock().unwrap_or_else(PoisonError::into_inner);
         if path.is_dir() {
-            return Ok(());
+            self.remove_lock(chain);
+            return Ok(path);
         }
         let temp = self.folder.join(format!(".{chain}"));
         let cleared = files::remove_tree(&temp).and_then(|()| fs::create_dir(&temp));
         cleared.map_err(|e| Error::io(format_args!("make {}", temp.display()), &e))?;
-        let done = unpack(&temp, blob, diff, below).and_then(|()| {
-            let renamed = fs::rename(&temp, path).and_then(|()| files::sync_folder(&self.folder));
+        let done = fill(&temp).and_then(|()| {
+            let renamed = fs::rename(&temp, &path).and_then(|()| files::sync_folder(&self.folder));
             renamed.map_err(|e| Error::io("keep the unpacked layer", &e))
         });
         if done.is_err() {
             let _ = files::remove_tree(&temp);
         }
         self.remove_lock(chain);
-        done
+        done.map(|()| path)
     }
 
     /// Removes the layers that neither an image nor a build needs. Returns the number of removed
@@ -160,8 +161,13 @@ impl Snapshots {
         let kept = index
             .list()
             .iter()
-            .filter(|image| image.module_digest.is_empty())
-            .flat_map(|image| chains(&image.diff_ids))
+            .flat_map(|image| {
+                if image.module_digest.is_empty() {
+                    chains(&image.diff_ids)
+                } else {
+                    vec![super::guest_files::name(image)]
+                }
+            })
             .chain(index.held.diff_ids().flat_map(|ids| chains(&ids)))
             .collect::<BTreeSet<_>>();
         let entries = fs::read_dir(&self.folder).into_iter().flatten().flatten();

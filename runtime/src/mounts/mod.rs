@@ -11,6 +11,7 @@
 //! removed with the bundle.
 //! Never: removes what a source contains.
 
+mod image;
 pub(crate) mod kernel;
 mod owners;
 mod place;
@@ -73,18 +74,23 @@ impl Mounts {
     }
 
     /// Finds all sources, and writes the task's secrets and configs. Missing or invalid sources are
-    /// refused before anything runs. From now on the volumes are marked as used by the task.
-    pub(crate) async fn find(&self, request: &TaskRequest) -> Result<Vec<ResolvedMount>> {
+    /// refused before anything runs. From now on the volumes are marked as used by the task. `image`
+    /// is the directory with the files of its image.
+    pub(crate) async fn find(
+        &self,
+        request: &TaskRequest,
+        image: Option<PathBuf>,
+    ) -> Result<Vec<ResolvedMount>> {
         let container = &request.spec.container;
         // An unknown user is refused even if no mount depends on it.
         let user = User::of_service(&container.user)?;
-        if container.mounts.is_empty() && container.payloads.is_empty() {
+        if container.mounts.is_empty() && container.payloads.is_empty() && image.is_none() {
             return Ok(Vec::new());
         }
         let this = self.clone();
         let request = request.clone();
         files::blocking(move || {
-            let found = this.find_all(&request, user);
+            let found = this.find_all(&request, user, image.as_deref());
             if found.is_err() {
                 this.abandon(request.task)?;
             }
@@ -93,14 +99,25 @@ impl Mounts {
         .await?
     }
 
-    fn find_all(&self, request: &TaskRequest, user: User) -> Result<Vec<ResolvedMount>> {
+    fn find_all(
+        &self,
+        request: &TaskRequest,
+        user: User,
+        image: Option<&Path>,
+    ) -> Result<Vec<ResolvedMount>> {
         let mounts = &request.spec.container.mounts;
         let mut found = mounts
             .iter()
             .map(|mount| self.find_one(request.task, mount, user))
             .collect::<Result<Vec<_>>>()?;
         for folder in self.payloads.write(request, Readers::Shim(self.shim))? {
+            if let Some(image) = image {
+                image::fill(image, &folder.target, &folder.source)?;
+            }
             found.push(self.payload_folder(folder, mounts)?);
+        }
+        if let Some(image) = image {
+            self.add_image(&mut found, image)?;
         }
         Ok(found)
     }
@@ -118,6 +135,11 @@ impl Mounts {
                 mount.target
             )));
         }
+        self.own_folder(&target, source)
+    }
+
+    /// Prepares a folder of the daemon, which the guest may read.
+    fn own_folder(&self, target: &Path, source: PathBuf) -> Result<ResolvedMount> {
         let what = if self.shim.is_none() {
             MountSource::Path(source)
         } else {
@@ -347,11 +369,22 @@ impl Mounts {
     }
 
     /// Mounts everything below the bundle. After a failure the mounts are removed with the bundle.
-    pub(crate) async fn put(found: Vec<ResolvedMount>, bundle: PathBuf) -> Result<()> {
+    pub(crate) async fn put(
+        found: Vec<ResolvedMount>,
+        bundle: PathBuf,
+        image: Option<PathBuf>,
+    ) -> Result<()> {
         if found.is_empty() {
             return Ok(());
         }
-        files::blocking(move || place::put(&found, &bundle.join(FOLDER))).await?
+        files::blocking(move || {
+            let folder = bundle.join(FOLDER);
+            place::put(&found, &folder)?;
+            image.map_or(Ok(()), |image| {
+                image::fill_around_files(&image, &found, &folder)
+            })
+        })
+        .await?
     }
 
     /// Volumes that the task uses, for its record.

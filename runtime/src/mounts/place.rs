@@ -24,7 +24,7 @@ pub(super) fn clean(path: &str) -> PathBuf {
 }
 
 /// Returns the index of the folder for a file, the target's parent, and the file's name.
-fn file_place<'a>(
+pub(super) fn file_place<'a>(
     found: &'a [ResolvedMount],
     target: &'a str,
 ) -> Result<(usize, PathBuf, std::ffi::OsString)> {

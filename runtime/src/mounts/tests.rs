@@ -60,9 +60,9 @@ impl Place {
             task: task(),
             ..request
         };
-        let found = self.mounts.find(&request).await?;
+        let found = self.mounts.find(&request, None).await?;
         let ready = Mounts::plan(&found, &self.bundle())?;
-        Mounts::put(found, self.bundle()).await?;
+        Mounts::put(found, self.bundle(), None).await?;
         Ok(ready)
     }
 }

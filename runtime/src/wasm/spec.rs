@@ -111,10 +111,12 @@ fn env(request: &TaskRequest, image: &Image) -> Vec<String> {
         format!("WSW_NODE_ID={}", request.node),
         format!("WSW_NODE_HOSTNAME={}", request.hostname),
     ];
+    // WASI preview 1 has no working directory; Go reads it from this variable.
+    let directory = cwd(&request.spec.container, image);
+    let pwd = (directory != "/").then(|| format!("PWD={directory}"));
     merged(
-        image
-            .env
-            .iter()
+        pwd.iter()
+            .chain(&image.env)
             .chain(&request.spec.container.env)
             .chain(&own)
             .chain(&generic::environment(&request.generic)),

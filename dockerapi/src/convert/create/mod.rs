@@ -67,6 +67,9 @@ pub fn read(mut config: Config, context: &Context<'_>) -> Result<Settings> {
     process::merge(&mut config, context.image)?;
 
     let mounts = mounts::read(&host, own_volumes.keys())?;
+    if context.image.wasm_kind.is_none() {
+        mounts.refuse_root(&host)?;
+    }
     let (network, endpoints) = if config.network_disabled == Some(true) {
         (NetworkMode::None, Vec::new())
     } else {

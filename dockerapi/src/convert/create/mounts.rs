@@ -8,7 +8,7 @@ use crate::convert::mount;
 use crate::model::create::HostConfig;
 use crate::model::mount as api;
 use std::collections::{BTreeMap, BTreeSet};
-use wsw_api::mount::{LOCAL_DRIVER, volume_name};
+use wsw_api::mount::{LOCAL_DRIVER, NOT_ON_ROOT, is_root, volume_name};
 use wsw_api::spec::{Mount, MountKind};
 use wsw_api::standalone::{
     ImageMount, MountOptions, check_propagation, read_bind, read_tmpfs, tmpfs_options,
@@ -28,6 +28,27 @@ pub struct Mounts {
 }
 
 impl Mounts {
+    /// Refuses a mount on `/`, for a Linux container.
+    pub fn refuse_root(&self, host: &HostConfig) -> Result<()> {
+        if self.images.iter().any(|mount| is_root(&mount.target)) {
+            return Err(invalid("image", NOT_ON_ROOT));
+        }
+        let Some((at, mount)) = self
+            .list
+            .iter()
+            .enumerate()
+            .find(|(_, mount)| is_root(&mount.target))
+        else {
+            return Ok(());
+        };
+        let mut error = invalid(mount.kind.as_str(), NOT_ON_ROOT);
+        // The list begins with `Binds`.
+        if let Some(text) = host.binds.iter().flatten().nth(at) {
+            error.message = format!("invalid volume specification: '{text}': {}", error.message);
+        }
+        Err(error)
+    }
+
     fn add(&mut self, (mount, options): (Mount, MountOptions)) {
         if options != MountOptions::default() {
             self.options.insert(mount.target.clone(), options);
@@ -100,10 +121,6 @@ fn check_target(kind: &str, target: &str) -> Result<()> {
     if !target.starts_with('/') {
         let why = format!("invalid mount path: '{target}' mount path must be absolute");
         return Err(invalid(kind, &why));
-    }
-    if without_slash(target).is_empty() {
-        let why = "invalid specification: destination can't be '/'";
-        return Err(invalid(kind, why));
     }
     Ok(())
 }
@@ -202,12 +219,37 @@ mod tests {
                 r#"{"Mounts":[{"Type":"tmpfs","Source":"a","Target":"/x"}]}"#,
                 "invalid mount config for type \"tmpfs\": field Source must not be specified",
             ),
-            (
-                r#"{"Mounts":[{"Type":"volume","Target":"/"}]}"#,
-                "invalid mount config for type \"volume\": invalid specification: destination can't be '/'",
-            ),
         ] {
             assert_eq!(read_json(json).unwrap_err().message, message, "{json}");
+        }
+    }
+
+    #[test]
+    fn containers_have_no_mount_on_their_root() {
+        for (json, start) in [
+            (
+                r#"{"Mounts":[{"Type":"volume","Target":"/"}]}"#,
+                "invalid mount config for type \"volume\"",
+            ),
+            (
+                r#"{"Binds":["/a:/b","/a:/"]}"#,
+                "invalid volume specification: '/a:/'",
+            ),
+            (
+                r#"{"Tmpfs":{"/a/..":""}}"#,
+                "invalid mount config for type \"tmpfs\"",
+            ),
+        ] {
+            let host = serde_json::from_str(json).unwrap();
+            let text = read_json(json)
+                .unwrap()
+                .refuse_root(&host)
+                .unwrap_err()
+                .message;
+            assert!(
+                text.starts_with(start) && text.ends_with(NOT_ON_ROOT),
+                "{text}"
+            );
         }
     }
 

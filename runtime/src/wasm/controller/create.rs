@@ -10,6 +10,7 @@ use crate::wasm::bundle::Record;
 use crate::wasm::shim::Lease;
 use crate::wasm::{Wasm, keyvalue, requirements, spec};
 use ttrpc::Code;
+use wsw_api::mount::is_root;
 use wsw_api::shim::Kind;
 
 /// Number of shims that are tried before a task fails for lack of room: a full one, one that dies
@@ -27,13 +28,25 @@ impl TaskController {
         let labels = spec::labels(request)?;
         let request = &keyvalue::with_store(request, &labels, image.wasm_kind);
         let (artifact, code) = wasm.images.artifact(image).await?;
-        let mut found = Some(wasm.mounts.find(request).await?);
+        // A mount on `/` hides the image.
+        let files = if request
+            .spec
+            .container
+            .mounts
+            .iter()
+            .any(|mount| is_root(&mount.target))
+        {
+            None
+        } else {
+            Box::pin(wasm.images.guest_files(image)).await?
+        };
+        let mut found = Some(wasm.mounts.find(request, files.clone()).await?);
         let id = self.task.to_string();
         let mut last = Error::Temporary("no room in any Wasm shim".into());
         for _ in 0..ATTEMPTS {
             let found = match found.take() {
                 Some(found) => found,
-                None => wasm.mounts.find(request).await?,
+                None => wasm.mounts.find(request, files.clone()).await?,
             };
             let opened = Mounts::opened(&found);
             let requirements =
@@ -73,7 +86,7 @@ impl TaskController {
                 if request.spec.container.open_stdin && image.wasm_kind != Some(Kind::Http) {
                     streams::make(&path, wasm.bundles.user)?;
                 }
-                Mounts::put(found, path).await
+                Mounts::put(found, path, files.clone()).await
             };
             if let Err(error) = complete.await {
                 self.remove_bundle(wasm).await?;
