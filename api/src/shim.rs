@@ -94,6 +94,13 @@ pub const ANNOTATIONS: [&str; 16] = [
 
 /// The name of our shim, as `wsw.runtime` and a node's plugins spell it.
 pub const RUNTIME_NAME: &str = "io.wsw.wasm.v1";
+/// containerd's shims for plain WASI programs, which Docker's users name. Ours takes their place.
+const RUNTIME_ALIASES: [&str; 4] = [
+    "io.containerd.wamr.v1",
+    "io.containerd.wasmedge.v1",
+    "io.containerd.wasmer.v1",
+    "io.containerd.wasmtime.v1",
+];
 /// Default shim of containers: containerd's for runc.
 pub const CONTAINER_RUNTIME: &str = "io.containerd.runc.v2";
 
@@ -132,6 +139,15 @@ pub const KEYVALUE_TARGET: &str = "/run/wsw/keyvalue";
 pub const DEFAULT_CAPACITY: u32 = 5_000;
 /// Size limit of a hand-off message: header only.
 pub const MAX_HANDOVER: usize = 512;
+
+/// Returns the runtime that serves a name: [`RUNTIME_NAME`] for those of containerd's Wasm shims.
+pub fn canonical_runtime(name: &str) -> &str {
+    if RUNTIME_ALIASES.contains(&name) {
+        RUNTIME_NAME
+    } else {
+        name
+    }
+}
 
 /// Sockets that a shim can create once it runs guests; this cannot change later, so tasks of one
 /// shim have the same value.

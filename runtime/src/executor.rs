@@ -67,6 +67,14 @@ impl TaskRequest {
             .map(|standalone| &standalone.settings.host)
     }
 
+    /// Name of the setting that chooses the task's runtime, for errors.
+    pub(crate) fn runtime_setting(&self) -> &'static str {
+        match self.standalone {
+            Some(_) => "HostConfig.Runtime",
+            None => "label wsw.runtime",
+        }
+    }
+
     /// True if the task is on the network of its node.
     pub(crate) fn is_on_node_network(&self) -> bool {
         let network = self.standalone.as_ref().map(|one| &one.settings.network);

@@ -33,7 +33,7 @@ use wsw_api::files::NO_FILES;
 use wsw_api::health::{Check, HealthConfig};
 use wsw_api::log::Stream;
 use wsw_api::network::Bridge;
-use wsw_api::shim::HandoverOutcome;
+use wsw_api::shim::{HandoverOutcome, RUNTIME_NAME, canonical_runtime};
 use wsw_api::spec::MountKind;
 use wsw_api::usage::{ServedCount, Usage};
 use wsw_api::{ServiceId, TaskId, labels};
@@ -264,12 +264,9 @@ impl Runtime {
         let runtime = labels::parse(&request.spec.container.labels)
             .map_err(|error| Error::Invalid(error.message))?
             .runtime;
-        if runtime.as_deref() == Some(wsw_api::shim::RUNTIME_NAME) {
-            return Err(refused(&format!(
-                "label {}: {} runs Wasm images only",
-                labels::RUNTIME,
-                wsw_api::shim::RUNTIME_NAME
-            )));
+        if let Some(name) = runtime.filter(|name| canonical_runtime(name) == RUNTIME_NAME) {
+            let setting = request.runtime_setting();
+            return Err(refused(&format!("{setting}: {name} runs Wasm images only")));
         }
         let containers = self
             .containers

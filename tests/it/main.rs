@@ -160,4 +160,5 @@ mod walkthrough;
 mod wasm_damaged_code;
 mod wasm_files;
 mod wasm_loopback;
+mod wasm_names;
 mod wasm_stdin;

@@ -72,6 +72,11 @@ fn is_for(image: &Image, platform: &str) -> bool {
     let mut parts = platform.split('/').map(str::to_ascii_lowercase);
     let mut part = || parts.next().filter(|text| !text.is_empty());
     let (os, architecture, variant) = (part(), part(), part());
+    // Wasm images are listed as `wasi/wasm`, whichever of its names they have.
+    if image.platform.is_wasm() {
+        return os.is_none_or(|os| os.starts_with("wasi"))
+            && architecture.is_none_or(|name| name.starts_with("wasm"));
+    }
     let architecture = architecture.map(|given| {
         let known = ARCHITECTURES.iter().find(|(name, _)| *name == given);
         known.map_or(given, |(_, name)| (*name).to_owned())

@@ -196,7 +196,7 @@ fn plugins(template: &Template) -> Vec<(&'static str, &str)> {
     let runtime = container
         .labels
         .get(labels::RUNTIME)
-        .map(String::as_str)
+        .map(|name| wsw_api::shim::canonical_runtime(name))
         .filter(|name| !name.starts_with('/'));
     let drivers = container
         .mounts

@@ -26,13 +26,13 @@ pub(crate) fn labels(request: &TaskRequest) -> Result<WasmLabels> {
             wsw_api::Class::Unimplemented => Error::Unsupported(error.message),
             _ => Error::Invalid(error.message),
         })?;
-    match labels.runtime.as_deref() {
+    match labels.runtime.as_deref().map(shim::canonical_runtime) {
         None | Some(shim::RUNTIME_NAME) => Ok(labels),
         Some(other) => {
-            let name = labels::RUNTIME;
+            let name = request.runtime_setting();
             let own = shim::RUNTIME_NAME;
             Err(Error::Unsupported(format!(
-                "label {name}: runtime {other} runs no Wasm images; use {own}, or remove the label"
+                "{name}: runtime {other} runs no Wasm images; use {own}, or leave it out"
             )))
         }
     }

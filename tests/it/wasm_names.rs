@@ -1,0 +1,32 @@
+//! Names that Docker's users give the Wasm runtime and platform, and those of the node's processes.
+
+use crate::harness::{Node, image_tar, wat};
+
+#[test]
+fn dockers_names_for_wasm_are_accepted() {
+    let node = Node::swarm();
+    let image = image_tar(node.folder(), "app", &wat(node.folder(), "copy"));
+    node.line(&format!("load -i {}", image.display())).ok();
+    for (name, platform) in [("wasmtime", "wasi/wasm32"), ("wasmedge", "wasip1/wasm")] {
+        let runtime = format!("io.containerd.{name}.v1");
+        node.line(&format!(
+            "run --pull never --name {name} --runtime {runtime} --platform {platform} app"
+        ))
+        .ok();
+        let shown = node.json(&format!("/containers/{name}/json"));
+        assert_eq!(shown["HostConfig"]["Runtime"], runtime);
+    }
+    node.line("service create -d --name app --restart-condition none --container-label wsw.runtime=io.containerd.wasmtime.v1 app").ok();
+    node.wait_task("app", "complete");
+    let error = node
+        .line("run --runtime io.containerd.spin.v2 app")
+        .failed();
+    assert!(
+        error.contains("HostConfig.Runtime: runtime io.containerd.spin.v2"),
+        "{error}"
+    );
+    let error = node
+        .line("run --pull never --platform linux/amd64 app")
+        .failed();
+    assert!(error.contains("does not match"), "{error}");
+}
