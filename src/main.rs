@@ -18,21 +18,25 @@ fn main() -> ExitCode {
         .collect();
     match words.first().map(String::as_str) {
         Some("wasm-shim") => {
+            set_name(c"wsw-wasm-shim");
             reset_oom_score();
             wsw_runtime::heap::one_arena();
             wsw_wasm_shim::shim_main(words[1..].to_vec())
         }
         Some("wasm-compile") => {
+            set_name(c"wsw-compiler");
             reset_oom_score();
             wsw_wasm_shim::compile_main(words[1..].to_vec())
         }
         #[cfg(feature = "containers")]
         Some(wsw_net_shim::SUBCOMMAND) => {
+            set_name(c"wsw-net-shim");
             wsw_runtime::heap::one_arena();
             wsw_net_shim::main(&words[1..])
         }
         #[cfg(feature = "containers")]
         Some(wsw_runtime::runtime_probe::SUBCOMMAND) => {
+            set_name(c"wsw-probe");
             wsw_runtime::runtime_probe::main(&words[1..])
         }
         Some("daemon") => run_daemon(&words[1..]),
@@ -43,6 +47,13 @@ fn main() -> ExitCode {
         }
         _ => wsw_cli::run(&words),
     }
+}
+
+/// Sets the name that `ps`, `top` and `ss` show, of at most 15 bytes. The kernel's choice is the last
+/// part of the executed path, which is the number of a descriptor.
+fn set_name(name: &std::ffi::CStr) {
+    // The process works under any name.
+    let _ = rustix::thread::set_name(name);
 }
 
 /// Resets the protection from the kernel's out-of-memory killer (`OOMScoreAdjust` of the daemon's

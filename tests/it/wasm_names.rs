@@ -1,6 +1,7 @@
 //! Names that Docker's users give the Wasm runtime and platform, and those of the node's processes.
 
-use crate::harness::{Node, image_tar, wat};
+use crate::harness::containers::node_with_image;
+use crate::harness::{Node, Root, image_tar, processes_below, require, until_value, wat};
 
 #[test]
 fn dockers_names_for_wasm_are_accepted() {
@@ -29,4 +30,25 @@ fn dockers_names_for_wasm_are_accepted() {
         .line("run --pull never --platform linux/amd64 app")
         .failed();
     assert!(error.contains("does not match"), "{error}");
+}
+
+#[test]
+fn shims_have_process_names() {
+    require!(Root);
+    let node = node_with_image();
+    node.line(&format!("run -di {}", wat(node.folder(), "copy").display()))
+        .ok();
+    node.line("network create own").ok();
+    node.line("run -d --network own eon01/infinite").ok();
+    let name = |pid| std::fs::read_to_string(format!("/proc/{pid}/comm")).ok();
+    until_value(
+        "both shims",
+        || {
+            processes_below(node.folder())
+                .into_iter()
+                .filter_map(name)
+                .collect::<String>()
+        },
+        |names| names.contains("wsw-wasm-shim\n") && names.contains("wsw-net-shim\n"),
+    );
 }
