@@ -42,6 +42,7 @@ mod fifo;
 mod files;
 mod handovers;
 pub mod heap;
+mod image_uses;
 mod layer_mount;
 mod liveness;
 mod local_networks;

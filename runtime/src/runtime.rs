@@ -179,12 +179,10 @@ impl Runtime {
         }
     }
 
-    /// Returns the digests of the images of running containers, each with its container.
+    /// Returns the digests of the images of running tasks, each with its task.
     pub fn images_in_use(&self) -> Vec<(String, TaskId)> {
-        match &self.containers {
-            Ok(containers) => containers.images_in_use(),
-            Err(_) => Vec::new(),
-        }
+        let containers = self.containers.iter().flat_map(|all| all.images_in_use());
+        containers.chain(self.wasm.image_uses.list()).collect()
     }
 
     /// Counts of the connections to those services that have containers here. Wasm tasks have their

@@ -1,7 +1,7 @@
 //! The root directory of a Wasm guest: the files of its image, a mount, the working directory.
 
 use crate::harness::containers::{config, entry, layout, node_with_image};
-use crate::harness::{Node, Root, Setup, guest, module, require, until_value};
+use crate::harness::{Node, Root, Setup, guest, image_tar, module, require, until_value, wat};
 use serde_json::json;
 use std::fs;
 use std::path::Path;
@@ -132,13 +132,18 @@ fn a_module_has_a_root_directory_without_root() {
             .expect("it exists")
             .count()
     };
-    node.line("run -d --name user app wait").ok();
-    node.line("tag app other").ok();
-    let id = node.line("images -q app").ok();
-    node.line("rmi -f app other").ok();
-    node.line(&format!("rmi -f {}", id.trim())).failed();
+    node.line("service create -q --no-resolve-image --name user app wait")
+        .ok();
+    let newer = image_tar(node.folder(), "app", &wat(node.folder(), "copy"));
+    node.line(&format!("load -i {}", newer.display())).ok();
+    node.line("image prune -af").ok();
     assert_eq!(unpacked(), 1, "a running task keeps its files");
-    node.line("rm -f user").ok();
+    node.line("service rm user").ok();
+    until_value(
+        "the task to end",
+        || node.line("ps -aq").ok(),
+        |ids| ids.trim().is_empty(),
+    );
     node.line("image prune -af").ok();
     assert_eq!(unpacked(), 0);
 }

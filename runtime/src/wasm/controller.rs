@@ -105,6 +105,9 @@ impl TaskController {
             .map(|image| image.module_digest)
             .ok()
             .filter(|_| lease.is_some());
+        if lease.is_some() {
+            wasm.image_uses.begin(record.task, &record.image);
+        }
         let code = module.map(|module| wasm.images.hold_code(&module));
         let state = State {
             request: None,
@@ -204,6 +207,7 @@ impl TaskController {
             tracing::warn!(task = %self.task, error = %Error::from(refusal), "cannot delete ended task");
         }
         wasm.volumes.end(self.task);
+        wasm.image_uses.end(self.task);
         Ok(self.keep(exit))
     }
 
@@ -279,6 +283,7 @@ impl Controller for TaskController {
             .await
             .map_err(|_| Error::Temporary("the runtime is closed".into()))?;
         let (lease, code) = self.create(&wasm, &request, &image).await?;
+        wasm.image_uses.begin(self.task, &image.digest);
         let mut state = self.lock();
         (state.lease, state.code) = (Some(lease), Some(code));
         state.request = None;
@@ -388,6 +393,7 @@ impl Controller for TaskController {
                 drop(held);
             }
         }
+        wasm.image_uses.end(self.task);
         self.remove_bundle(&wasm).await
     }
 

@@ -25,6 +25,7 @@ mod tests;
 use crate::config::Config;
 use crate::error::Result;
 use crate::executor::{AdoptedTask, Capabilities, Controller, Executor, TaskRequest};
+use crate::image_uses::ImageUses;
 use crate::images::{Image, Images};
 use crate::mounts::Mounts;
 use crate::networks::ServiceDialer;
@@ -59,6 +60,7 @@ const PLATFORMS: [(&str, &str); 4] = [
 /// Shared state of all Wasm tasks of a node.
 pub(crate) struct Wasm {
     images: Arc<Images>,
+    pub image_uses: ImageUses,
     bundles: Bundles,
     pool: Arc<Pool>,
     services: Services,

@@ -8,6 +8,7 @@ use super::{PREPARING, Wasm};
 use crate::config::Config;
 use crate::error::Result;
 use crate::files;
+use crate::image_uses::ImageUses;
 use crate::mounts::Mounts;
 use crate::stores::Stores;
 use crate::users::User;
@@ -38,6 +39,7 @@ pub(super) async fn open(config: &Config, stores: &Stores) -> Result<Arc<Wasm>> 
     tracing::debug!(node = ?config.node, ?user, "Wasm executor opened");
     Ok(Arc::new_cyclic(|me| Wasm {
         images: stores.images.clone(),
+        image_uses: ImageUses::default(),
         bundles: Bundles::open(stores.wasm.join(HOMES), user),
         pool,
         services: Services::default(),

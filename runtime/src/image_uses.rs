@@ -1,4 +1,4 @@
-//! Images of running containers.
+//! Images of running containers and Wasm tasks.
 //!
 //! Owns: the digest of each one's image. A service may name its image without a digest, and the
 //! name may have moved to a newer image since.
@@ -11,23 +11,23 @@ use wsw_api::TaskId;
 
 /// See the module's documentation.
 #[derive(Debug, Default)]
-pub(super) struct ImageUses(Mutex<BTreeMap<TaskId, String>>);
+pub(crate) struct ImageUses(Mutex<BTreeMap<TaskId, String>>);
 
 impl ImageUses {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<TaskId, String>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn begin(&self, task: TaskId, digest: &str) {
+    pub(crate) fn begin(&self, task: TaskId, digest: &str) {
         self.lock().insert(task, digest.to_owned());
     }
 
-    pub(super) fn end(&self, task: TaskId) {
+    pub(crate) fn end(&self, task: TaskId) {
         self.lock().remove(&task);
     }
 
     /// Returns the digests, each with its container.
-    pub(super) fn list(&self) -> Vec<(String, TaskId)> {
+    pub(crate) fn list(&self) -> Vec<(String, TaskId)> {
         let uses = self.lock();
         let uses = uses.iter();
         uses.map(|(task, digest)| (digest.clone(), *task)).collect()
