@@ -129,6 +129,18 @@ fetch_dockerd() {
   mv "$folder" "$engine_programs"
 }
 
+# Unpacks firewalld, ufw and iptables in the cache folder. Installing them would start a firewall.
+fetch_firewalls() {
+  local codename package folder=$cache/firewalls
+  install_packages dbus-daemon dbus-system-bus-common polkitd python3-dbus python3-gi
+  [ ! -d "$folder" ] || return 0
+  codename=$(. /etc/os-release && echo "$VERSION_CODENAME")
+  for package in firewalld python3-{firewall,nftables} ufw iptables libip{4,6}tc2 libnfnetlink0 libnetfilter-conntrack3; do
+    unpack_deb "$codename" "$package" "$folder.part" || return 1
+  done
+  mv "$folder.part" "$folder"
+}
+
 # Sets cargo's environment for a complete build: one target folder per machine, so that all
 # checkouts share the compiled crates, and no incremental files.
 cargo_environment() {

@@ -31,6 +31,7 @@ pub mod log_stream;
 pub mod metrics;
 pub mod mount;
 pub mod network;
+pub mod network_options;
 pub mod object;
 pub mod outbound;
 pub mod overlay;

@@ -135,6 +135,10 @@ pub trait Executor: Send + Sync + 'static {
     /// [`Self::overlay`], too. Called once the table of networks is complete: requests of guests wait
     /// for it.
     fn set_dialer(&self, _dialer: Arc<dyn ServiceDialer>) {}
+    /// Address that a container's network sets for published ports that name none.
+    fn host_binding(&self, _container: &Standalone) -> Option<std::net::IpAddr> {
+        None
+    }
     /// Overlay networks; none if this node cannot have any.
     fn overlay(&self) -> Option<Arc<dyn Overlay>> {
         None

@@ -15,6 +15,25 @@ use wsw_api::standalone::{Endpoint, LocalNetwork};
 use wsw_api::{NetworkId, TaskId, Time};
 
 impl Runtime {
+    /// Network that will have a container's default route, and so its published ports; none for the
+    /// default bridge.
+    pub(crate) fn gateway_network(
+        &self,
+        settings: &wsw_api::standalone::Settings,
+    ) -> Option<Arc<LocalNetwork>> {
+        let places = settings.places(&|one, other| one == other).into_iter();
+        let candidates = places.filter_map(|place| {
+            let name = match self.local_network(&place.network) {
+                _ if place.is_default_bridge() => wsw_api::standalone::DEFAULT_BRIDGE.to_owned(),
+                Some(network) if !network.spec.internal => network.name().to_owned(),
+                _ => return None,
+            };
+            Some((std::cmp::Reverse(place.gateway_priority), name))
+        });
+        let (_, name) = candidates.min()?;
+        self.local_network(&name)
+    }
+
     fn with_networks(&self) -> Result<&Arc<Containers>> {
         self.containers().map_err(|why| {
             Error::Unsupported(format!(

@@ -320,6 +320,15 @@ impl Executor for Runtime {
         all
     }
 
+    fn host_binding(
+        &self,
+        container: &wsw_api::standalone::Standalone,
+    ) -> Option<std::net::IpAddr> {
+        self.gateway_network(&container.settings)?
+            .options()
+            .host_binding
+    }
+
     fn overlay(&self) -> Option<Arc<dyn Overlay>> {
         let router = self.containers.as_ref().ok()?.overlay()?;
         Some(router)

@@ -282,7 +282,7 @@ fn containers_connect_with_their_nodes_address() {
     node.wsw(&["service", "rm", "first"]).ok();
     wait_gone(&node);
     let rules = || run(net.hosts[0].enter().args(["nft", "list", "tables"])).ok();
-    assert!(rules().contains("table ip wsw_"), "{}", rules());
+    assert!(rules().contains("table inet wsw_"), "{}", rules());
     assert_eq!(node.terminate(), Some(0));
     assert_eq!(rules(), "", "the rules went with the daemon");
     node.restart();

@@ -3,7 +3,7 @@
 //! Owns: the networks that a container joins at its start and their order; the refusals of
 //! `network connect` and `network disconnect`, with Docker's texts. Pure.
 
-use super::{Endpoint, NetworkMode, Settings};
+use super::{Endpoint, NetworkMode, PortBinding, Settings};
 use crate::error::{Error, Result};
 use crate::overlay::shim::{MAX_ALIAS_BYTES, alias_bytes};
 
@@ -76,6 +76,19 @@ impl Settings {
             places.insert(0, of_mode);
         }
         places
+    }
+
+    /// Returns the port bindings of the user, and with `publish_all` a free port for each other
+    /// exposed one.
+    pub fn bindings(&self) -> Vec<PortBinding> {
+        let others = self.exposed.iter().filter(|port| {
+            self.publish_all && self.ports.iter().all(|binding| binding.container != **port)
+        });
+        let free = others.map(|port| PortBinding {
+            container: *port,
+            ..PortBinding::default()
+        });
+        self.ports.iter().cloned().chain(free).collect()
     }
 
     /// Adds a network for the next start. `container` is its name, for the error.

@@ -6,6 +6,7 @@ use super::LocalNetwork;
 use crate::error::{Error, Result};
 use crate::id::NetworkId;
 use crate::network::{AllocatedPool, NetworkSpec};
+use crate::network_options::{self, BridgeOptions, MAX_INTERFACE_NAME, is_interface_name};
 use crate::overlay::{MTU_OPTION, NetworkRow, PoolRow};
 use crate::ranges;
 use crate::subnet::Subnet;
@@ -14,8 +15,6 @@ use std::net::{IpAddr, Ipv4Addr};
 
 /// Docker's option for the name of the bridge on the node.
 const LINK_OPTION: &str = "com.docker.network.bridge.name";
-/// Longest name of a link: the kernel's limit.
-const MAX_LINK_NAME: usize = 15;
 /// Packet size of a link unless the network says otherwise.
 const DEFAULT_MTU: u16 = 1_500;
 /// Smallest packet size that IPv4 allows.
@@ -61,6 +60,7 @@ impl Plan {
             ipv6 = ranges::unique_local(id);
         }
         mtu(spec)?;
+        network_options::check(spec)?;
         Ok(Self {
             pool,
             ipv6: ipv6.filter(|_| spec.ipv6),
@@ -76,13 +76,11 @@ fn link(id: &NetworkId, spec: &NetworkSpec) -> Result<String> {
         let digits: String = digits.map(|byte| format!("{byte:02x}")).collect();
         return Ok(format!("br-{digits}"));
     };
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-    let is_name = name.len() <= MAX_LINK_NAME && name.bytes().all(is_plain);
-    if is_name && ![".", ".."].contains(&name.as_str()) {
+    if is_interface_name(name) {
         Ok(name.clone())
     } else {
         Err(Error::invalid(format!(
-            "{LINK_OPTION}: {name:?} is no name of a link; use at most {MAX_LINK_NAME} letters, digits, '-', '_' and '.'"
+            "{LINK_OPTION}: {name:?} is no name of a link; use at most {MAX_INTERFACE_NAME} letters, digits, '-', '_' and '.'"
         )))
     }
 }
@@ -104,6 +102,11 @@ impl LocalNetwork {
     /// Name of the network.
     pub fn name(&self) -> &str {
         &self.spec.annotations.name
+    }
+
+    /// Options of its bridge.
+    pub fn options(&self) -> BridgeOptions {
+        BridgeOptions::of(&self.spec.options)
     }
 
     /// Returns the network as the name service and the node's other users of rows see it.

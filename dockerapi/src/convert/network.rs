@@ -11,6 +11,7 @@ use std::net::Ipv4Addr;
 use wsw_api::network::{
     Ipam, Network, NetworkAddress, NetworkAttachment, NetworkScope, NetworkSpec, Pool, ipv6_of,
 };
+use wsw_api::network_options::{self, switch};
 use wsw_api::overlay::NetworkRow;
 use wsw_api::spec::{Annotations, TaskSpec};
 use wsw_api::standalone::LocalNetwork;
@@ -76,8 +77,14 @@ pub fn read(body: api::NetworkCreate) -> Result<NetworkSpec> {
         scope,
         internal: body.internal.unwrap_or_default(),
         attachable: body.attachable.unwrap_or_default(),
-        ipv4: body.ipv4.unwrap_or(true),
-        ipv6: body.ipv6.unwrap_or_default(),
+        ipv4: body
+            .ipv4
+            .or(switch(body.options.as_ref(), "enable_ipv4")?)
+            .unwrap_or(true),
+        ipv6: body
+            .ipv6
+            .or(switch(body.options.as_ref(), "enable_ipv6")?)
+            .unwrap_or_default(),
         options: body.options.unwrap_or_default(),
         ipam: Ipam {
             driver: ipam
@@ -353,7 +360,7 @@ pub fn read_attachments(attachments: Vec<api::Attachment>) -> Result<Vec<Network
         Ok(NetworkAttachment {
             network,
             aliases: attachment.aliases.unwrap_or_default(),
-            options: attachment.options.unwrap_or_default(),
+            options: network_options::endpoint(attachment.options)?,
         })
     };
     attachments.into_iter().map(read).collect()

@@ -162,6 +162,7 @@ fn check_links(spec: &NetworkSpec) -> Result<()> {
         ));
     }
     mtu(spec).map_err(invalid)?;
+    wsw_api::network_options::check(spec)?;
     let plain = spec.options.get(PLAIN_OPTION).map(String::as_str);
     match plain.unwrap_or_default() {
         "" | "true" | "1" | "false" | "0" => Ok(()),

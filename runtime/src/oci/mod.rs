@@ -161,7 +161,7 @@ impl Containers {
         let local = Arc::new(LocalNetworks::open(
             &config.data_root,
             &stores.id,
-            network.link(),
+            network.firewall().clone(),
             config.containers.pools.clone(),
             router.clone(),
         )?);
@@ -216,7 +216,7 @@ impl Containers {
     }
 
     pub(crate) fn problem(&self) -> Option<String> {
-        let blocked = self.network.blocked();
+        let blocked = self.network.firewall().problem();
         let blocked =
             blocked.map(|why| format!("WARNING: containers cannot reach other machines: {why}"));
         let missing = || {
@@ -342,7 +342,7 @@ impl Containers {
             this.router.close().await;
         }
         let _ = files::blocking(move || {
-            this.network.close();
+            this.network.close(this.local.has_containers());
             cgroup::sweep(&this.tools, |_| true, |_| false);
         })
         .await;

@@ -12,7 +12,6 @@ use super::wait::{until, until_value};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use tar::EntryType;
 
 /// Busybox applets in the image.
@@ -362,25 +361,5 @@ pub fn remove_containers(data_root: &Path) {
         }
     }
     let _ = std::fs::remove_dir_all(format!("/run/containerd/runc/wsw-{id}"));
-    let name = bridge(data_root);
-    if name.exists() {
-        let quiet = |program: &str, arguments: &[&str]| {
-            drop(
-                Command::new(program)
-                    .args(arguments)
-                    .stdout(Stdio::null())
-                    .stderr(Stdio::null())
-                    .status(),
-            )
-        };
-        quiet(
-            "ip",
-            &[
-                "link",
-                "delete",
-                &name.file_name().unwrap_or_default().to_string_lossy(),
-            ],
-        );
-        quiet("nft", &["delete", "table", "ip", &format!("wsw_{id}")]);
-    }
+    super::bridges::remove(data_root, &id);
 }

@@ -31,6 +31,11 @@ pub struct Dockerd {
 impl Dockerd {
     /// Starts the daemon and waits until its socket responds.
     pub fn start() -> Self {
+        Self::start_on(None)
+    }
+
+    /// Starts it in the network namespace of a host, if there is one.
+    pub fn start_on(host: Option<&super::net::Host>) -> Self {
         let programs = super::cache().expect("HOME is set").join("dockerd-newest");
         assert!(
             programs.exists(),
@@ -43,8 +48,11 @@ impl Dockerd {
         let log = std::fs::File::create(path("log")).expect("the directory is writable");
         let search = std::env::var("PATH").expect("PATH is set");
         let xtables = format!("usr/lib/{}-linux-gnu/xtables", std::env::consts::ARCH);
-        let unshare = Command::new("unshare")
-            .args(["--net", "--mount", "--pid", "--kill-child", "--mount-proc"])
+        let unshare = host
+            .map_or_else(|| Command::new("env"), |host| host.enter())
+            .arg("unshare")
+            .args(host.is_none().then_some("--net"))
+            .args(["--mount", "--pid", "--kill-child", "--mount-proc"])
             .args(["bash", "-ec", ISOLATED])
             .arg(path("cgroup"))
             .arg("dockerd")

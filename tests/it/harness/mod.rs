@@ -5,6 +5,7 @@
 //! Never: assertions about the product's behaviour, or a sleep in place of waiting for a state.
 
 pub mod archive;
+mod bridges;
 mod client;
 mod cluster;
 mod command;
@@ -12,7 +13,7 @@ mod comparison;
 pub mod containers;
 pub mod differential;
 mod disk;
-mod dockerd;
+pub mod dockerd;
 mod emulation;
 mod guests;
 mod home;
@@ -76,7 +77,7 @@ pub static WSW: LazyLock<&str> = LazyLock::new(|| {
 });
 
 /// Cache folder of `scripts/setup`.
-fn cache() -> Option<std::path::PathBuf> {
+pub fn cache() -> Option<std::path::PathBuf> {
     std::env::var_os("WSW_CACHE")
         .map(std::path::PathBuf::from)
         .or_else(|| {

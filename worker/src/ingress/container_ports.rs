@@ -19,7 +19,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::task::JoinHandle;
 use wsw_api::spec::Protocol;
-use wsw_api::standalone::{ContainerPort, PortBinding, Settings, Standalone};
+use wsw_api::standalone::{ContainerPort, PortBinding, Standalone};
 use wsw_api::{ServiceId, TaskId};
 use wsw_runtime::{Error, Result};
 
@@ -73,7 +73,7 @@ impl ContainerPorts {
         let id = container.id;
         let mut previous = self.read(id);
         self.close(id).await;
-        let wanted = wanted(&container.settings);
+        let wanted = container.settings.bindings();
         if wanted.is_empty() {
             return Ok(());
         }
@@ -186,24 +186,6 @@ impl ContainerPorts {
     }
 }
 
-/// Returns the bindings that the settings ask for: those of the user, and with `publish_all` a free
-/// port for each other exposed one.
-fn wanted(settings: &Settings) -> Vec<PortBinding> {
-    let mut wanted = settings.ports.clone();
-    if settings.publish_all {
-        let is_free = |port: &&ContainerPort| {
-            let mut asked = settings.ports.iter();
-            asked.all(|binding| binding.container != **port)
-        };
-        let exposed = settings.exposed.iter().filter(is_free);
-        wanted.extend(exposed.map(|port| PortBinding {
-            container: *port,
-            ..PortBinding::default()
-        }));
-    }
-    wanted
-}
-
 /// Opens the first free port of a binding, preferably the known one.
 fn bind(
     binding: &PortBinding,
@@ -255,6 +237,7 @@ fn bind_one(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use wsw_api::standalone::Settings;
 
     fn binding(first: u16, last: u16) -> PortBinding {
         PortBinding {
@@ -302,9 +285,9 @@ mod tests {
             exposed: vec![port(80), port(443)],
             ..Settings::default()
         };
-        assert_eq!(wanted(&settings).len(), 1);
+        assert_eq!(settings.bindings().len(), 1);
         settings.publish_all = true;
-        let all = wanted(&settings);
+        let all = settings.bindings();
         assert_eq!(all.len(), 2);
         assert_eq!((all[1].container.port, all[1].first), (443, 0));
     }

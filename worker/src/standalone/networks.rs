@@ -19,10 +19,18 @@ use wsw_runtime::Error as Failure;
 impl Shared {
     /// Opens the published ports of a container that is about to start, or that runs already.
     pub(super) async fn open_ports(&self, record: &Standalone) -> wsw_runtime::Result<()> {
-        match self.ports.get() {
-            Some(ports) => ports.open(record).await,
-            None => Ok(()),
+        let Some(ports) = self.ports.get() else {
+            return Ok(());
+        };
+        let Some(address) = self.executor.host_binding(record) else {
+            return ports.open(record).await;
+        };
+        let mut record = Box::new(record.clone());
+        record.settings.ports = record.settings.bindings();
+        for binding in &mut record.settings.ports {
+            binding.address.get_or_insert(address);
         }
+        ports.open(&record).await
     }
 
     /// Closes the published ports of a container that has ended.

@@ -150,7 +150,7 @@ pub fn endpoint(network: &str, settings: EndpointSettings) -> Result<Endpoint> {
         ipv6: address::<Ipv6Addr>("IPv6", ipam.ipv6)?,
         mac: mac.as_deref().map(hardware_address).transpose()?,
         links: links(settings.links.as_deref().unwrap_or_default())?,
-        options: settings.options.unwrap_or_default(),
+        options: wsw_api::network_options::endpoint(settings.options)?,
         gateway_priority: settings.gateway_priority.unwrap_or_default(),
     })
 }

@@ -1,8 +1,8 @@
 //! Network of a node's containers: a bridge, a namespace and a pair of links for each container,
 //! NAT to the outside.
 //!
-//! Owns: the bridge `wsw<8 digits>`, links `wsw<12 digits>`, the nftables table `wsw_<digits>` (or
-//! rules of iptables), the names of namespaces in `n/`, the assignment of addresses.
+//! Owns: the bridge `wsw<8 digits>`, links `veth<11 digits>`, the node's [`firewall`],
+//! the names of namespaces in `n/`, the assignment of addresses.
 //! Invariants: the network is created with the first container and removed at the daemon's exit if
 //! no container is left; an address belongs to one task; leftovers of a crash are removed at the
 //! next start. Two daemons of a machine use different names; the address range is chosen by
@@ -14,6 +14,7 @@
 //! Never: publishes a port (the ingress connects to the address).
 
 mod changes;
+pub(crate) mod firewall;
 pub(crate) mod local;
 pub(crate) mod namespace;
 pub(crate) mod nat;
@@ -28,6 +29,7 @@ use crate::files;
 use crate::oci::bundle::etc_files;
 use crate::overlay::{Attachments, Router};
 use crate::pools::{self, PREFIX, Pool, Subnet};
+use firewall::{Firewall, Owner};
 use netlink::{Pair, Socket};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -35,7 +37,7 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use wsw_api::TaskId;
 use wsw_api::network::{Bridge, mac};
 
@@ -53,6 +55,7 @@ pub(crate) struct Network {
     id: String,
     bridge: String,
     pools: Vec<Pool>,
+    firewall: Arc<Firewall>,
     state: Mutex<State>,
 }
 
@@ -62,8 +65,6 @@ struct State {
     subnet: Option<Subnet>,
     /// The bridge is up.
     is_up: bool,
-    /// Reason why containers cannot reach other machines.
-    blocked: Option<String>,
     taken: BTreeMap<TaskId, Ipv4Addr>,
     /// Start of the search for a free address, so that a released one is not reused at once.
     next: u32,
@@ -83,27 +84,41 @@ impl Network {
             .and_then(|text| Subnet::parse(&text));
         let state = State {
             subnet,
-            blocked: nat::missing(),
             ..State::default()
         };
-        Ok(Self {
+        let network = Self {
             folder: folder.to_owned(),
             namespaces,
             id: id.to_owned(),
             bridge,
             pools,
+            firewall: Firewall::new(id, folder),
             state: Mutex::new(state),
-        })
+        };
+        // The first rules of this process must include the bridge of running containers.
+        if let Ok(Some(_)) = Socket::open().and_then(|host| host.index(&network.bridge)) {
+            network.declare(subnet);
+        }
+        Ok(network)
+    }
+
+    /// Tells the firewall the bridge's subnet; none without the bridge.
+    fn declare(&self, subnet: Option<Subnet>) {
+        let bridge = subnet.map(|subnet| firewall::Bridge {
+            link: self.bridge.clone(),
+            subnets: subnet.to_string().parse().into_iter().collect(),
+            ..firewall::Bridge::default()
+        });
+        self.firewall
+            .declare(Owner::DefaultBridge, Vec::from_iter(bridge));
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reason why containers cannot reach other machines, as far as it is known. Never waits while
-    /// the network is being set up.
-    pub(crate) fn blocked(&self) -> Option<String> {
-        self.state.try_lock().ok()?.blocked.clone()
+    pub(crate) fn firewall(&self) -> &Arc<Firewall> {
+        &self.firewall
     }
 
     pub(crate) fn namespace(&self, task: TaskId) -> PathBuf {
@@ -144,6 +159,7 @@ impl Network {
     }
 
     /// Name of the bridge.
+    #[cfg(test)]
     pub(crate) fn link(&self) -> &str {
         &self.bridge
     }
@@ -164,7 +180,7 @@ impl Network {
     /// Disconnects a running container from the bridge. Blocking.
     pub(crate) fn part(&self, task: TaskId) -> Result<()> {
         Socket::open()
-            .and_then(|host| host.remove(&link_name(task)))
+            .and_then(|host| remove_link(&host, task))
             .map_err(|e| failed("remove a link", &e))?;
         self.lock().taken.remove(&task);
         Ok(())
@@ -214,6 +230,8 @@ impl Network {
             })?;
             (index, take_address(&mut state, subnet, task)?, subnet)
         };
+        // Without rules the container still reaches the node, and `info` has a warning.
+        let _ = self.firewall.apply();
         let made = File::open(path).and_then(|namespace| {
             host.add_pair(&Pair {
                 name: &link_name(task),
@@ -239,8 +257,7 @@ impl Network {
         let path = self.namespace(task);
         if address.is_some() || path.exists() {
             let host = Socket::open().map_err(|e| failed("open a netlink socket", &e))?;
-            host.remove(&link_name(task))
-                .map_err(|e| failed("remove a link", &e))?;
+            remove_link(&host, task).map_err(|e| failed("remove a link", &e))?;
             namespace::remove(&path).map_err(|e| failed("remove a namespace", &e))?;
         }
         self.lock().taken.remove(&task);
@@ -276,10 +293,8 @@ impl Network {
             host.add_address(index, gateway, subnet.prefix)
                 .map_err(|e| failed("give the bridge its address", &e))?;
         }
-        state.blocked = nat::open(&self.id, &self.bridge, &subnet.to_string()).err();
-        if let Some(error) = &state.blocked {
-            tracing::warn!(error, "containers cannot reach other machines");
-        }
+        firewall::prepare_bridge(&self.bridge);
+        self.declare(Some(subnet));
         state.is_up = true;
         Ok(subnet)
     }
@@ -320,7 +335,7 @@ impl Network {
         }
         let links = keeps
             .iter()
-            .map(|task| link_name(*task))
+            .flat_map(|task| link_names(*task))
             .collect::<BTreeSet<_>>();
         let Ok(host) = Socket::open() else { return };
         let all = host.links().unwrap_or_default();
@@ -338,8 +353,9 @@ impl Network {
         }
     }
 
-    /// Removes the network before the daemon exits, if no container uses it.
-    pub(crate) fn close(&self) {
+    /// Removes the network before the daemon exits, if no container uses it, and the firewall rules
+    /// unless the node has other containers.
+    pub(crate) fn close(&self, has_other_containers: bool) {
         let mut state = self.lock();
         if !state.taken.is_empty() {
             return;
@@ -347,10 +363,15 @@ impl Network {
         if let Ok(host) = Socket::open()
             && let Ok(Some(_)) = host.index(&self.bridge)
         {
-            nat::close(&self.id, &self.bridge);
             let _ = host.remove(&self.bridge);
         }
         state.is_up = false;
+        self.declare(None);
+        if has_other_containers {
+            let _ = self.firewall.apply();
+        } else {
+            self.firewall.close();
+        }
     }
 }
 
@@ -361,10 +382,21 @@ pub(crate) fn link_inside(position: usize) -> String {
 
 /// Name of a task's link: 15 characters, the maximum.
 fn link_name(task: TaskId) -> String {
-    format!(
-        "wsw{}",
-        hex::encode(task.as_bytes().get(..6).unwrap_or_default())
-    )
+    format!("veth{:.11}", hex::encode(task.as_bytes()))
+}
+
+/// Names that a task's link can have: versions up to 0.2.0 used the second one.
+fn link_names(task: TaskId) -> [String; 2] {
+    [
+        link_name(task),
+        format!("wsw{:.12}", hex::encode(task.as_bytes())),
+    ]
+}
+
+fn remove_link(host: &Socket, task: TaskId) -> io::Result<()> {
+    link_names(task)
+        .iter()
+        .try_for_each(|name| host.remove(name))
 }
 
 fn take_address(state: &mut State, subnet: Subnet, task: TaskId) -> Result<Ipv4Addr> {

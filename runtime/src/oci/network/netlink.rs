@@ -13,7 +13,7 @@ pub(crate) use vxlan::Encapsulation;
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 const NEWADDR: u16 = 20;
 const NEWROUTE: u16 = 24;
@@ -76,6 +76,12 @@ pub(crate) enum Way {
 #[derive(Debug)]
 pub(crate) struct Socket(OwnedFd);
 
+impl AsFd for Socket {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.0.as_fd()
+    }
+}
+
 /// Netlink message.
 pub(crate) struct Message(Vec<u8>);
 
@@ -94,7 +100,7 @@ impl Message {
         self
     }
 
-    fn finish(mut self) -> Vec<u8> {
+    pub(crate) fn finish(mut self) -> Vec<u8> {
         let length = u32::try_from(self.0.len())
             .unwrap_or(u32::MAX)
             .to_ne_bytes();

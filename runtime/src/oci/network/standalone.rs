@@ -72,6 +72,11 @@ fn described(request: &TaskRequest, container: &Standalone) -> ContainerRecord {
         hostname: hostname(request),
         domain: settings.host.domain.clone(),
         exposed: settings.exposed.clone(),
+        published: settings
+            .bindings()
+            .iter()
+            .map(|binding| binding.container)
+            .collect(),
         dns: request.spec.container.confinement.dns.clone(),
         ..ContainerRecord::default()
     }

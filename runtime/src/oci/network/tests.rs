@@ -69,6 +69,21 @@ fn a_bridge_of_an_earlier_version_keeps_its_hardware_address() {
     });
 }
 
+#[test]
+fn links_of_earlier_versions_are_adopted() {
+    require!(Root);
+    on_node(|network| {
+        let (bridge, name) = (network.link(), "wsw010000000000");
+        ip(&format!("link add {bridge} type bridge"));
+        ip(&format!("link add {name} master {bridge} type veth"));
+        let exists = || Socket::open().unwrap().index(name).unwrap().is_some();
+        network.sweep(&[task(1)].into());
+        assert!(exists());
+        network.part(task(1)).unwrap();
+        assert!(!exists());
+    });
+}
+
 #[tokio::test]
 async fn internal_containers_never_join_the_bridge() {
     require!(Root);

@@ -42,6 +42,8 @@ pub(crate) struct ContainerRecord {
     pub links: Vec<(String, String)>,
     /// Ports that it serves, for containers with a link to it.
     pub exposed: Vec<ContainerPort>,
+    /// Those that are published.
+    pub published: Vec<ContainerPort>,
     pub dns: Dns,
     /// Lines of its `hosts` that depend on networks and links.
     pub lines: Vec<String>,

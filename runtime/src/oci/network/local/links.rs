@@ -7,7 +7,7 @@
 
 use super::container::Member;
 use crate::oci::network::netlink::{Pair, Socket};
-use crate::oci::network::{link_inside, namespace};
+use crate::oci::network::{firewall, link_inside, namespace};
 use std::fs::File;
 use std::io;
 use std::net::Ipv4Addr;
@@ -23,14 +23,18 @@ pub(super) fn make_bridge(network: &LocalNetwork) -> io::Result<()> {
     let host = Socket::open()?;
     if host.index(&network.link)?.is_none() {
         host.add_bridge(&network.link, Some(network.gateway))?;
+        firewall::prepare_bridge(&network.link);
     }
     let index = host.index(&network.link)?.ok_or_else(|| gone(network))?;
     let is_there = |error: &io::Error| error.kind() == io::ErrorKind::AlreadyExists;
-    match host.add_address(index, network.gateway, network.subnet.prefix()) {
-        Err(error) if !is_there(&error) => return Err(error),
-        _ => {}
+    let options = network.options();
+    if options.has_address(false)
+        && let Err(error) = host.add_address(index, network.gateway, network.subnet.prefix())
+        && !is_there(&error)
+    {
+        return Err(error);
     }
-    if let Some(range) = network.ipv6
+    if let Some(range) = network.ipv6.filter(|_| options.has_address(true))
         && let Some(gateway) = ipv6_of(&range, network.gateway)
     {
         host.add_address6(index, gateway, range.prefix())?;
@@ -39,12 +43,24 @@ pub(super) fn make_bridge(network: &LocalNetwork) -> io::Result<()> {
     host.up(index)
 }
 
-/// Keeps the hardware addresses of the networks' bridges from changing with their ports.
+/// Keeps the hardware addresses of the networks' bridges from changing with their ports, and
+/// isolates the ports that an earlier version has added.
 pub(super) fn pin_bridges(networks: &[Arc<LocalNetwork>]) -> io::Result<()> {
     let host = Socket::open()?;
-    let mut bridges = host.links()?;
-    bridges.retain(|link| networks.iter().any(|network| network.link == link.name));
-    bridges.iter().try_for_each(|bridge| host.pin_mac(bridge))
+    let links = host.links()?;
+    for network in networks {
+        let Some(bridge) = links.iter().find(|link| link.name == network.link) else {
+            continue;
+        };
+        host.pin_mac(bridge)?;
+        if network.options().no_icc {
+            let mut ports = links
+                .iter()
+                .filter(|link| link.master == bridge.index && link.name.starts_with("wl"));
+            ports.try_for_each(|port| host.isolate_port(&port.name))?;
+        }
+    }
+    Ok(())
 }
 
 /// Removes the bridge of a network.
@@ -62,9 +78,19 @@ fn gone(network: &LocalNetwork) -> io::Error {
 }
 
 /// Name of the link on the node: 15 characters at most, the kernel's limit.
-pub(super) fn link_name(task: TaskId, position: u32) -> String {
-    let digits = hex::encode(task.as_bytes().get(..5).unwrap_or_default());
-    format!("wl{digits}{position:03}")
+fn link_name(task: TaskId, position: u32) -> String {
+    // Eight digits of base 36 are 41 bits.
+    let digits: String = task.to_string().chars().rev().take(8).collect();
+    format!("veth{digits}{position:03}")
+}
+
+/// Names that the link can have: versions up to 0.2.0 used the second one.
+pub(super) fn link_names(task: TaskId, position: u32) -> [String; 2] {
+    let digits = hex::encode(task.as_bytes());
+    [
+        link_name(task, position),
+        format!("wl{digits:.10}{position:03}"),
+    ]
 }
 
 /// Returns the lowest number of a link (`eth0`, …) that a container does not have yet.
@@ -99,6 +125,9 @@ pub(super) fn connect(
         mac: member.mac,
         mtu: Some(network.row().mtu),
     })?;
+    if network.options().no_icc {
+        host.isolate_port(&link_name(task, member.position))?;
+    }
     let inside = namespace::enter(container, Socket::open)?;
     let index = inside
         .index(&name)?
@@ -115,7 +144,10 @@ pub(super) fn connect(
 
 /// Removes the link of a container to a network.
 pub(super) fn disconnect(task: TaskId, member: &Member) -> io::Result<()> {
-    Socket::open()?.remove(&link_name(task, member.position))
+    let host = Socket::open()?;
+    link_names(task, member.position)
+        .iter()
+        .try_for_each(|name| host.remove(name))
 }
 
 /// Leads a container's packets for other machines to a gateway. The route ends with its link.

@@ -74,6 +74,8 @@ impl LocalNetworks {
             self.router.adopt_local(task, container);
         }
         self.publish(joined.members.iter().map(|member| member.network));
+        let _changing = self.change();
+        self.follow_ports();
         Some(joined)
     }
 
@@ -145,12 +147,13 @@ impl LocalNetworks {
         if place.joined.bridge.is_some() {
             self.report(task, None, false);
         }
+        self.follow_ports();
         self.router.serve_local(task, None);
         let members = place.joined.members.iter();
         self.publish(members.map(|member| member.network));
         self.relink();
         let members = place.joined.members.iter();
-        let names = members.map(|member| links::link_name(task, member.position));
+        let names = members.flat_map(|member| links::link_names(task, member.position));
         names.collect()
     }
 
@@ -300,6 +303,7 @@ impl LocalNetworks {
             links::set_way_out(&place.namespace, way.position, way.gateway)
                 .map_err(|e| failed("set the default route of a container", &e))?;
         }
+        self.follow_ports();
         self.publish(networks);
         self.router.serve_local(task, self.resolver(task));
         self.relink();

@@ -5,7 +5,7 @@
 //! members     places of containers: connect, disconnect, rename
 //! names       rows of the name service   files   `hosts` and `resolv.conf`
 //! container   record of one container's places, in its bundle
-//! links       bridges and links        firewall   the way out, isolation
+//! links       bridges and links        rules   what the firewall has to know
 //! variables   environment of containers with links to others
 //! ```
 //! Owns: the networks, their bridges and rules, the addresses of their containers.
@@ -16,15 +16,16 @@
 
 mod container;
 mod files;
-mod firewall;
 mod links;
 mod members;
 mod names;
+mod rules;
 mod store;
 mod variables;
 
 pub(crate) use container::{BridgeMember, ContainerRecord};
 
+use super::firewall::Firewall;
 use crate::error::{Error, Result};
 use crate::networks::JoinWatch;
 use crate::overlay::Router;
@@ -40,16 +41,13 @@ use wsw_api::{Class, NetworkId, TaskId, Time};
 
 /// Networks of one node: each has a bridge and some rules.
 const MAX_NETWORKS: usize = 1_000;
-/// State of the rules after a network was created.
-const NOT_WRITTEN: &str = "they are not written yet";
 
 /// See the module's documentation.
 pub(crate) struct LocalNetworks {
-    /// Digits of the data root, for the names of rules.
+    /// Digits of the data root.
     id: String,
     folder: PathBuf,
-    /// The node's default bridge.
-    default: String,
+    firewall: Arc<Firewall>,
     pools: Vec<Pool>,
     router: Arc<Router>,
     state: Mutex<State>,
@@ -64,8 +62,6 @@ struct State {
     /// Address that each network assigned last, so that a released one is not reused at once.
     last: BTreeMap<NetworkId, Ipv4Addr>,
     containers: BTreeMap<TaskId, Place>,
-    /// Reason why the rules could not be written; none if they are in place.
-    rules_error: Option<String>,
 }
 
 /// Container with its places, and where its files are.
@@ -102,11 +98,11 @@ fn refused(error: wsw_api::Error) -> Error {
 }
 
 impl LocalNetworks {
-    /// Reads the networks. `data` is the data root, `default` the name of the default bridge.
+    /// Reads the networks. `data` is the data root.
     pub(crate) fn open(
         data: &Path,
         id: &str,
-        default: &str,
+        firewall: Arc<Firewall>,
         pools: Vec<Pool>,
         router: Arc<Router>,
     ) -> Result<Self> {
@@ -120,7 +116,7 @@ impl LocalNetworks {
         Ok(Self {
             id: id.to_owned(),
             folder,
-            default: default.to_owned(),
+            firewall,
             pools,
             router,
             state: Mutex::new(state),
@@ -162,18 +158,15 @@ impl LocalNetworks {
     pub(crate) fn restore(&self) {
         let _changing = self.change();
         let networks = self.list();
-        if networks.is_empty() {
-            return;
-        }
         if let Err(error) = links::pin_bridges(&networks) {
-            tracing::warn!(%error, "cannot pin the hardware address of a bridge");
+            tracing::warn!(%error, "cannot update the bridges of an earlier version");
         }
         for network in &networks {
             if let Err(error) = links::make_bridge(network) {
                 tracing::warn!(network = network.name(), %error, "cannot make the bridge of a network");
             }
         }
-        self.write_rules();
+        let _ = self.write_rules();
     }
 
     /// All networks, by id.
@@ -256,17 +249,13 @@ impl LocalNetworks {
         }
         let mut state = self.lock();
         state.networks.insert(id, network.clone());
-        state.rules_error = Some(NOT_WRITTEN.to_owned());
         Ok(network)
     }
 
     /// Writes the rules unless they are in place. Blocking.
     pub(crate) fn isolate(&self) {
         let _changing = self.change();
-        let are_written = self.lock().rules_error.is_none();
-        if !are_written {
-            self.write_rules();
-        }
+        let _ = self.write_rules();
     }
 
     /// Removes a network without containers. Blocking.
@@ -301,8 +290,7 @@ impl LocalNetworks {
             state.networks.remove(&id);
             state.last.remove(&id);
         }
-        self.write_rules();
-        crate::oci::network::nat::end_exemption(&network.link);
+        let _ = self.write_rules();
         Ok(())
     }
 
@@ -328,40 +316,6 @@ impl LocalNetworks {
         let subnet = Subnet::new(IpAddr::V4(chosen.base.into()), chosen.prefix);
         let subnet = subnet.ok_or_else(|| Error::Invalid(format!("{chosen} is no subnet")))?;
         Ok((subnet, Ipv4Addr::from(chosen.base + 1)))
-    }
-
-    fn write_rules(&self) {
-        let networks = self.list();
-        let bridges = networks.iter().map(|network| firewall::Bridge {
-            link: network.link.clone(),
-            subnet: network.subnet.to_string(),
-            internal: network.spec.internal,
-        });
-        let bridges: Vec<_> = bridges.collect();
-        let written = firewall::replace(&self.id, &self.default, &bridges);
-        if let Err(error) = &written {
-            tracing::warn!(
-                error,
-                "the node's own networks are not isolated: no container can join them"
-            );
-        }
-        self.lock().rules_error = written.err();
-    }
-
-    /// Refuses to use a network while there are no rules that isolate it. Blocking.
-    fn check_isolation(&self, network: &LocalNetwork) -> Result<()> {
-        if self.lock().rules_error.is_none() {
-            return Ok(());
-        }
-        // The cause may have passed.
-        self.write_rules();
-        match &self.lock().rules_error {
-            None => Ok(()),
-            Some(error) => Err(Error::Temporary(format!(
-                "network {}: cannot write the firewall rules that isolate it: {error}",
-                network.name()
-            ))),
-        }
     }
 }
 

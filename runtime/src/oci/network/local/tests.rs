@@ -34,13 +34,12 @@ impl Drop for Node {
     }
 }
 
-/// Name of the default bridge.
-const DEFAULT: &str = "wsw01234567";
+const ID: &str = "0123456789ab";
 
-fn open(folder: &Path, default: &str) -> LocalNetworks {
+fn open(folder: &Path, id: &str) -> LocalNetworks {
     let shim = Shim::start(CONTRACT, Vec::new()).client();
     let router = Router::open(folder.join("net"), None, shim, &ShimState::default());
-    LocalNetworks::open(folder, "0123456789ab", default, Vec::new(), router).unwrap()
+    LocalNetworks::open(folder, id, Firewall::new(id, folder), Vec::new(), router).unwrap()
 }
 
 fn spec(name: &str, subnet: &str) -> NetworkSpec {
@@ -74,12 +73,12 @@ fn spec(name: &str, subnet: &str) -> NetworkSpec {
 impl Node {
     /// Runs a test on a node without other networks.
     fn run(test: impl FnOnce(&Self) + Send + 'static) {
-        Self::run_with(DEFAULT, test);
+        Self::run_with(ID, test);
     }
 
-    fn run_with(default: &str, test: impl FnOnce(&Self) + Send + 'static) {
+    fn run_with(id: &str, test: impl FnOnce(&Self) + Send + 'static) {
         let folder = tempfile::tempdir().unwrap();
-        let networks = open(folder.path(), default);
+        let networks = open(folder.path(), id);
         let node = Self { folder, networks };
         let path = node.folder.path().join("node");
         drop(namespace::make(&path).unwrap());
@@ -182,6 +181,22 @@ async fn bridges_keep_their_hardware_addresses() {
         node.networks.restore();
         ip("link del low");
         assert_eq!(mac_of(bridge), known);
+    });
+}
+
+#[tokio::test]
+async fn links_of_earlier_versions_are_removed() {
+    require!(Root);
+    Node::run(|node| {
+        let network = node.create(1, spec("front", ""));
+        let web = node.container(1, "web");
+        node.join(web, &Endpoint::on("front"));
+        let [name, _] = links::link_names(web, 0);
+        assert!(name.starts_with("veth"));
+        ip(&format!("link set {name} down"));
+        ip(&format!("link set {name} name wl0101010101000"));
+        node.networks.disconnect(web, network.id).unwrap();
+        assert!(!links::exists("wl0101010101000").unwrap());
     });
 }
 
@@ -327,17 +342,17 @@ async fn rules_follow_a_new_network() {
     require!(Root);
     Node::run(|node| {
         node.create(1, spec("front", ""));
-        assert!(node.networks.lock().rules_error.is_some());
         node.networks.isolate();
-        assert_eq!(node.networks.lock().rules_error, None);
+        let rules = crate::oci::network::nat::run("nft", &["list ruleset"], None);
+        assert!(rules.unwrap().contains("br-010101010101"));
     });
 }
 
 #[tokio::test]
 async fn containers_join_no_network_without_rules() {
     require!(Root);
-    // The name ends a text in the rules too early, so that they are refused.
-    Node::run_with("no\"link", |node| {
+    // No table or chain can have this name.
+    Node::run_with("no \"id", |node| {
         node.create(1, spec("front", "10.1.0.0/24"));
         let task = node.container(1, "web");
         let endpoint = Endpoint {

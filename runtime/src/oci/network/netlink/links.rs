@@ -20,6 +20,8 @@ pub(super) const IFLA_LINKINFO: u16 = 18;
 pub(super) const IFLA_NET_NS_FD: u16 = 28;
 pub(super) const INFO_KIND: u16 = 1;
 pub(super) const INFO_DATA: u16 = 2;
+const INFO_SLAVE_DATA: u16 = 5;
+const BRPORT_ISOLATED: u16 = 33;
 const VETH_PEER: u16 = 1;
 const IFF_UP: u32 = 1;
 /// Maximum number of listed links: the kernel's limit for one bridge is 1,024.
@@ -34,6 +36,7 @@ pub(crate) struct Link {
     pub master: u32,
     /// Hardware address; none for links without Ethernet headers.
     pub mac: Option<[u8; 6]>,
+    pub is_bridge: bool,
 }
 
 /// Pair of links to create: one in the socket's namespace, one in another.
@@ -135,6 +138,13 @@ impl Socket {
         self.ask(Message::new(NEWLINK, ACK, &link_body(index, IFF_UP)))
     }
 
+    /// Keeps a port of a bridge from exchanging frames with its other isolated ports.
+    pub(crate) fn isolate_port(&self, name: &str) -> io::Result<()> {
+        let info = attribute(INFO_SLAVE_DATA | NESTED, &attribute(BRPORT_ISOLATED, &[1]));
+        let message = Message::new(NEWLINK, ACK, &link_body(0, 0)).name(name);
+        self.ask(message.attribute(IFLA_LINKINFO | NESTED, &info))
+    }
+
     /// Sets the packet size of a link.
     pub(crate) fn set_mtu(&self, index: u32, mtu: u32) -> io::Result<()> {
         let message = Message::new(NEWLINK, ACK, &link_body(index, 0));
@@ -168,12 +178,17 @@ fn link(message: &[u8]) -> Option<Link> {
         name: String::new(),
         master: 0,
         mac: None,
+        is_bridge: false,
     };
     for (kind, value) in attributes(message.get(HEADER + 16..)?) {
         match kind {
             IFLA_IFNAME => {
                 found.name =
                     String::from_utf8_lossy(value.strip_suffix(&[0]).unwrap_or(value)).into_owned()
+            }
+            IFLA_LINKINFO => {
+                found.is_bridge =
+                    attributes(value).any(|(kind, name)| kind == INFO_KIND && name == b"bridge\0")
             }
             IFLA_ADDRESS => found.mac = value.try_into().ok(),
             IFLA_MASTER => found.master = u32::from_ne_bytes(value.try_into().ok()?),

@@ -1,0 +1,261 @@
+//! Driver options of bridge and overlay networks, and of their endpoints.
+//!
+//! Invariant: each key that Docker knows has an effect or is refused by name. Other keys are stored
+//! without an effect, as Docker stores them.
+
+use crate::error::{Error, Result};
+use crate::network::{NetworkScope, NetworkSpec};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+const PREFIX: &str = "com.docker.network.";
+/// Longest name of an interface: the kernel's limit.
+pub const MAX_INTERFACE_NAME: usize = 15;
+
+type Options = BTreeMap<String, String>;
+
+/// How a bridge network is connected to other machines, for one address family.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum GatewayMode {
+    /// Outbound NAT; inbound connections only through the node's published ports.
+    #[default]
+    Nat,
+    /// Outbound NAT; all ports are open at the containers' addresses.
+    NatUnprotected,
+    /// No NAT; published ports are open at the containers' addresses.
+    Routed,
+    /// An internal network in which the node has no address.
+    Isolated,
+}
+
+/// Options of a bridge network, besides its name and MTU.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct BridgeOptions {
+    /// Its containers cannot reach each other.
+    pub no_icc: bool,
+    pub no_masquerade: bool,
+    /// Address for published ports that name none.
+    pub host_binding: Option<IpAddr>,
+    /// Interfaces from which published ports are open at the containers' addresses.
+    pub trusted: Vec<String>,
+    inhibit_ipv4: bool,
+    mode_ipv4: GatewayMode,
+    mode_ipv6: GatewayMode,
+    source_ipv4: Option<Ipv4Addr>,
+    source_ipv6: Option<Ipv6Addr>,
+}
+
+impl BridgeOptions {
+    /// Reads the options of a stored network. Earlier versions stored invalid values, which are ignored.
+    pub fn of(options: &Options) -> Self {
+        let mut read = Self::default();
+        for (key, value) in options {
+            let _ = read.set(key, value);
+        }
+        read
+    }
+
+    pub fn mode(&self, is_ipv6: bool) -> GatewayMode {
+        if is_ipv6 {
+            self.mode_ipv6
+        } else {
+            self.mode_ipv4
+        }
+    }
+
+    /// Source address of outbound connections; none for that of the outgoing interface.
+    pub fn source(&self, is_ipv6: bool) -> Option<IpAddr> {
+        if is_ipv6 {
+            self.source_ipv6.map(IpAddr::V6)
+        } else {
+            self.source_ipv4.map(IpAddr::V4)
+        }
+    }
+
+    /// Returns true if the node has the gateway's address on the bridge.
+    pub fn has_address(&self, is_ipv6: bool) -> bool {
+        self.mode(is_ipv6) != GatewayMode::Isolated && (is_ipv6 || !self.inhibit_ipv4)
+    }
+
+    /// Returns true if some machines reach published ports at the containers' addresses.
+    pub fn has_direct_ports(&self) -> bool {
+        !self.trusted.is_empty() || [self.mode_ipv4, self.mode_ipv6].contains(&GatewayMode::Routed)
+    }
+
+    fn set(&mut self, key: &str, value: &str) -> Result<()> {
+        let invalid = |expected: &str| invalid(key, value, expected);
+        let mode = || match value {
+            "nat" => Ok(GatewayMode::Nat),
+            "nat-unprotected" => Ok(GatewayMode::NatUnprotected),
+            "routed" => Ok(GatewayMode::Routed),
+            "isolated" => Ok(GatewayMode::Isolated),
+            _ => Err(invalid("nat, nat-unprotected, routed or isolated")),
+        };
+        match key.strip_prefix(PREFIX).unwrap_or_default() {
+            "bridge.enable_icc" => self.no_icc = !boolean(key, value)?,
+            "bridge.enable_ip_masquerade" => self.no_masquerade = !boolean(key, value)?,
+            "bridge.inhibit_ipv4" => self.inhibit_ipv4 = boolean(key, value)?,
+            "bridge.gateway_mode_ipv4" => self.mode_ipv4 = mode()?,
+            "bridge.gateway_mode_ipv6" => self.mode_ipv6 = mode()?,
+            "bridge.host_binding_ipv4" => {
+                let address: IpAddr = value.parse().map_err(|_| invalid("an IP address"))?;
+                // 0.0.0.0 is the default, which includes IPv6.
+                self.host_binding = (address != Ipv4Addr::UNSPECIFIED).then_some(address);
+            }
+            "bridge.trusted_host_interfaces" => {
+                let names = value.split(':').filter(|name| !name.is_empty());
+                if !names.clone().all(is_interface_name) {
+                    return Err(invalid("names of interfaces, separated by ':'"));
+                }
+                self.trusted = names.map(str::to_owned).collect();
+            }
+            "host_ipv4" => {
+                self.source_ipv4 = Some(value.parse().map_err(|_| invalid("an IPv4 address"))?)
+            }
+            "host_ipv6" => {
+                self.source_ipv6 = Some(value.parse().map_err(|_| invalid("an IPv6 address"))?)
+            }
+            "bridge.default_bridge" if boolean(key, value)? => {
+                return Err(unsupported(key, "the default network is bridge"));
+            }
+            "container_iface_prefix" if !["", "eth"].contains(&value) => {
+                return Err(unsupported(key, INTERFACE_NAMES));
+            }
+            "advertise_addr_nmsgs" | "advertise_addr_ms" if value != "0" => {
+                return Err(unsupported(
+                    key,
+                    "containers send no unsolicited ARP or neighbour advertisements",
+                ));
+            }
+            "driver.overlay.vxlanid_list" => {
+                return Err(unsupported(
+                    key,
+                    "the swarm chooses the number of a network",
+                ));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+const INTERFACE_NAMES: &str = "a container's interfaces are named eth0, eth1, …";
+
+fn invalid(key: &str, value: &str, expected: &str) -> Error {
+    Error::invalid(format!("{key}: {value:?} is not valid; use {expected}"))
+}
+
+fn unsupported(key: &str, reason: &str) -> Error {
+    Error::unimplemented(format!("{key} is not supported: {reason}"))
+}
+
+/// Reads a value as Go's `strconv.ParseBool` does.
+fn boolean(key: &str, value: &str) -> Result<bool> {
+    match value {
+        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
+        "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
+        _ => Err(invalid(key, value, "true or false")),
+    }
+}
+
+/// Returns true for a name that the kernel accepts and that needs no quoting in firewall rules.
+pub fn is_interface_name(name: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    name.len() <= MAX_INTERFACE_NAME
+        && name.bytes().all(is_plain)
+        && !["", ".", ".."].contains(&name)
+}
+
+/// Reads `enable_ipv4` or `enable_ipv6`, which apply if a request leaves out the field of that name.
+pub fn switch(options: Option<&Options>, name: &str) -> Result<Option<bool>> {
+    let key = format!("{PREFIX}{name}");
+    let value = options.and_then(|options| options.get(&key));
+    value.map(|value| boolean(&key, value)).transpose()
+}
+
+/// Checks the options of a new network.
+pub fn check(spec: &NetworkSpec) -> Result<()> {
+    if !["", "default"].contains(&spec.ipam.driver.as_str()) {
+        return Err(Error::not_found(format!(
+            "IPAM.Driver: plugin {:?} not found: use the driver default",
+            spec.ipam.driver
+        )));
+    }
+    if !["bridge", "overlay"].contains(&spec.driver.as_str()) {
+        return Ok(());
+    }
+    for (key, value) in &spec.options {
+        let mut read = BridgeOptions::default();
+        read.set(key, value)?;
+        if spec.scope == NetworkScope::Swarm && read != BridgeOptions::default() {
+            return Err(unsupported(
+                key,
+                "it is an option of bridge networks of one node",
+            ));
+        }
+        if !spec.internal && [read.mode_ipv4, read.mode_ipv6].contains(&GatewayMode::Isolated) {
+            return Err(Error::invalid(format!(
+                "{key}: isolated needs an internal network; add --internal"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Checks the options of a container's or a service's endpoint in a network.
+pub fn endpoint(options: Option<Options>) -> Result<Options> {
+    let options = options.unwrap_or_default();
+    for (key, _) in options.iter().filter(|(_, value)| !value.is_empty()) {
+        let reason = match key.strip_prefix(PREFIX) {
+            Some("endpoint.ifname") => INTERFACE_NAMES,
+            Some("endpoint.sysctls") => "use --sysctl with the interface's name, such as eth0",
+            _ => continue,
+        };
+        return Err(unsupported(key, reason));
+    }
+    Ok(options)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn options(name: &str, value: &str) -> Options {
+        [(format!("{PREFIX}{name}"), value.to_owned())].into()
+    }
+
+    #[test]
+    fn bad_values_are_refused_by_name_and_ignored_once_stored() {
+        for (name, value) in [
+            ("bridge.enable_icc", "no"),
+            ("bridge.enable_ip_masquerade", ""),
+            ("bridge.inhibit_ipv4", "2"),
+            ("bridge.gateway_mode_ipv4", "open"),
+            ("bridge.gateway_mode_ipv6", "NAT"),
+            ("bridge.host_binding_ipv4", "localhost"),
+            ("bridge.trusted_host_interfaces", "eth0:a\" accept"),
+            ("bridge.default_bridge", "true"),
+            ("host_ipv4", "::1"),
+            ("host_ipv6", "10.0.0.1"),
+            ("container_iface_prefix", "net"),
+            ("advertise_addr_ms", "100"),
+            ("driver.overlay.vxlanid_list", "4100"),
+        ] {
+            let refused = BridgeOptions::default().set(&format!("{PREFIX}{name}"), value);
+            assert!(refused.unwrap_err().message.contains(name), "{name}");
+            assert_eq!(
+                BridgeOptions::of(&options(name, value)),
+                BridgeOptions::default()
+            );
+        }
+    }
+
+    #[test]
+    fn endpoint_options_are_refused_by_name() {
+        for name in ["endpoint.ifname", "endpoint.sysctls"] {
+            let refused = endpoint(Some(options(name, "x"))).unwrap_err();
+            assert!(refused.message.contains(name));
+        }
+        assert!(endpoint(Some(options("other", "x"))).is_ok());
+    }
+}
