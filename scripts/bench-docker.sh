@@ -58,7 +58,7 @@ prepare_engine() {
   on "$1" run --rm busybox ip -o -4 address show eth0 | grep -q inet || { say "$1: a container has no address" && return 1; }
 }
 
-start_engines() {
+start_engines() { # [FLAG OF DOCKERD…]
   local base tree
   fetch_dockerd || return 1
   base=$(overlay_folder) || { say "no folder can hold an overlay file system" && return 1; }
@@ -78,7 +78,7 @@ start_engines() {
   # Docker's rules of the firewall are for traffic from and to other machines.
   PATH=$engine_programs/usr/sbin:$PATH XTABLES_LIBDIR=$(echo "$engine_programs"/usr/lib/*/xtables) \
     start_engine docker dockerd -H "unix://$engines/docker/s" --data-root "$engines/docker/d" --exec-root "$engines_exec/docker" --pidfile "$engines/docker/pid" \
-    --iptables=false --ip6tables=false --cgroup-parent "/${engines##*/}" || return 1
+    --iptables=false --ip6tables=false --cgroup-parent "/${engines##*/}" "$@" || return 1
   prepare_engine wsw && prepare_engine docker
 }
 

@@ -24,6 +24,8 @@ pub fn container_defaults(args: &Args) -> Result<ContainerDefaults> {
     Ok(ContainerDefaults {
         ulimits,
         pools,
+        network: crate::network_defaults::read(args)?,
+        no_dnat: args.dnat == Some(false),
         host_gateway: args.host_gateway_ip,
     })
 }

@@ -53,6 +53,7 @@ mod payloads;
 mod pools;
 mod process_spec;
 mod program;
+mod published;
 mod reactor;
 mod runtime;
 mod seqpacket;
@@ -94,5 +95,6 @@ pub use networks::{
 #[cfg(feature = "containers")]
 pub use oci::host::runtime_probe;
 pub use pools::parse as address_pools;
+pub use published::{OpenPort, PortOwner};
 pub use runtime::Runtime;
 pub use wsw_api::shim::HandoverOutcome;

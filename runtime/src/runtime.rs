@@ -203,7 +203,9 @@ impl Runtime {
         socket: BorrowedFd<'_>,
     ) -> Result<HandoverOutcome> {
         match &self.containers {
-            Ok(containers) if containers.serves(service) => containers.flow(service, port, socket),
+            Ok(containers) if containers.serves(service) => {
+                containers.flow(service, port, client, socket)
+            }
             _ => self.wasm.flow(service, port, client, socket).await,
         }
     }

@@ -9,6 +9,7 @@ use crate::error::Result;
 use crate::executor::{AdoptedTask, Controller, TaskRequest};
 use crate::images::{Image, WrittenFolder};
 use crate::networks::{ConnectedContainer, JoinWatch, Overlay};
+use crate::published::{OpenPort, PortOwner};
 use crate::stores::Stores;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -19,6 +20,7 @@ use wsw_api::network::{Bridge, NetworkSpec};
 use wsw_api::overlay::Attachment;
 use wsw_api::overlay::shim::Counters;
 use wsw_api::shim::HandoverOutcome;
+use wsw_api::spec::Protocol;
 use wsw_api::standalone::{Endpoint, LocalNetwork};
 use wsw_api::usage::ServedCount;
 use wsw_api::{NetworkId, ServiceId, TaskId, Time};
@@ -111,8 +113,21 @@ impl Containers {
         &self,
         _: ServiceId,
         _port: u16,
+        _client: SocketAddr,
         _: BorrowedFd<'_>,
     ) -> Result<HandoverOutcome> {
+        match *self {}
+    }
+
+    pub(crate) fn set_ports(&self, _: PortOwner, _: Vec<OpenPort>) {
+        match *self {}
+    }
+
+    pub(crate) fn forwards(&self, _: ServiceId, _: (Protocol, u16), _: IpAddr) -> bool {
+        match *self {}
+    }
+
+    pub(crate) fn forwarded(&self) -> u64 {
         match *self {}
     }
 

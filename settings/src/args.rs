@@ -84,6 +84,31 @@ pub struct Args {
     /// no route to them]
     #[arg(long = "default-address-pool", value_name = "POOL")]
     pub default_address_pools: Vec<String>,
+    /// MTU of the default network, bridge [default: 1500]
+    #[arg(long, value_name = "BYTES")]
+    pub mtu: Option<u16>,
+    /// Enable IPv6 in the default network, bridge
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub ipv6: Option<bool>,
+    /// IPv6 subnet of the default network, with --ipv6 [default: a unique local /64]
+    #[arg(long, value_name = "SUBNET")]
+    pub fixed_cidr_v6: Option<String>,
+    /// Option of the networks that are created through this daemon, unless they set it themselves
+    #[arg(long = "default-network-opt", value_name = "DRIVER=KEY=VALUE")]
+    pub default_network_opts: Vec<String>,
+    /// DNS server of containers that name none [default: the node's]
+    #[arg(long, value_name = "IP", value_delimiter = ',')]
+    pub dns: Vec<std::net::IpAddr>,
+    /// DNS search domain of containers that name none [default: the node's]
+    #[arg(long, value_name = "DOMAIN")]
+    pub dns_search: Vec<String>,
+    /// DNS option of containers that name none [default: the node's]
+    #[arg(long = "dns-opt", value_name = "OPTION")]
+    pub dns_opts: Vec<String>,
+    /// Forward published ports to containers in the kernel. --dnat=false uses a slower proxy, to which
+    /// the firewall's input rules apply [default: true]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub dnat: Option<bool>,
     /// IP address that the special 'host-gateway' string in --host resolves to [default: this
     /// node's in its containers' network]
     #[arg(long, value_name = "IP")]

@@ -78,6 +78,7 @@ mod ingress;
 mod ingress_changes;
 mod ingress_logs;
 mod jobs;
+mod kernel_ports;
 mod labels;
 mod limits;
 mod local_networks;

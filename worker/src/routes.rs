@@ -27,6 +27,7 @@ struct ServiceRoute {
 #[derive(Debug, Default)]
 pub struct Routes {
     services: RwLock<BTreeMap<ServiceId, ServiceRoute>>,
+    changes: watch::Sender<()>,
     peers: watch::Sender<BTreeMap<NodeId, PeerNode>>,
 }
 
@@ -38,6 +39,7 @@ impl Routes {
             .services
             .write()
             .unwrap_or_else(PoisonError::into_inner) = rows;
+        self.changes.send_replace(());
         self.peers.send_replace(set.peers.clone());
     }
 
@@ -60,6 +62,7 @@ impl Routes {
                 .removed_endpoints
                 .iter()
                 .for_each(|id| drop(services.remove(id)));
+            self.changes.send_replace(());
         }
         if !(change.peers.is_empty() && change.removed_peers.is_empty()) {
             self.peers.send_modify(|peers| {
@@ -69,6 +72,11 @@ impl Routes {
                 }
             });
         }
+    }
+
+    /// Subscribes to changes of the services' rows.
+    pub fn changes(&self) -> watch::Receiver<()> {
+        self.changes.subscribe()
     }
 
     /// Returns the nodes that run tasks of a service.

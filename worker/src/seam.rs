@@ -4,14 +4,15 @@
 //! rest of this crate uses trait objects, so that tests can provide scripted implementations.
 
 use async_trait::async_trait;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::BorrowedFd;
 use wsw_api::overlay::Attachment;
 use wsw_api::shim::HandoverOutcome;
+use wsw_api::spec::Protocol;
 use wsw_api::standalone::Standalone;
 use wsw_api::usage::ServedCount;
 use wsw_api::{ServiceId, TaskId};
-use wsw_runtime::Runtime;
+use wsw_runtime::{OpenPort, PortOwner, Runtime};
 
 pub use wsw_runtime::{
     AdoptedState, AdoptedTask, Controller, Executor, Exit, Interactive, ProcessStart, RestartStep,
@@ -54,6 +55,12 @@ pub trait Handover: Send + Sync + 'static {
     ) -> wsw_runtime::Result<HandoverOutcome>;
     /// Returns true if containers of the service accept connections here, and no other tasks.
     fn has_only_containers(&self, _service: ServiceId) -> bool {
+        false
+    }
+    /// Replaces the ports that the kernel may forward to containers.
+    fn set_ports(&self, _owner: PortOwner, _ports: Vec<OpenPort>) {}
+    /// Returns true if the kernel gives this node's tasks their share of this client's connections.
+    fn forwards(&self, _service: ServiceId, _target: (Protocol, u16), _client: IpAddr) -> bool {
         false
     }
     /// Counts of the connections to those services that have containers here.
@@ -109,6 +116,12 @@ impl Handover for Runtime {
     }
     fn has_only_containers(&self, service: ServiceId) -> bool {
         Runtime::has_only_containers(self, service)
+    }
+    fn set_ports(&self, owner: PortOwner, ports: Vec<OpenPort>) {
+        Runtime::set_ports(self, owner, ports);
+    }
+    fn forwards(&self, service: ServiceId, target: (Protocol, u16), client: IpAddr) -> bool {
+        Runtime::forwards(self, service, target, client)
     }
     async fn served(&self, services: &[ServiceId]) -> Vec<(ServiceId, ServedCount)> {
         Runtime::served(self, services).await

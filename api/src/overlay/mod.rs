@@ -13,6 +13,7 @@
 //! Invariant: addresses are unique in the swarm, so an address implies its network.
 
 pub mod bypass;
+pub mod client_address;
 mod container;
 mod names;
 pub mod shim;

@@ -16,6 +16,7 @@ use super::tunnel::{ReceiveKeys, SendKeys};
 use crate::id::{NetworkId, NodeId, ServiceId, TaskId};
 use crate::relay::Opening;
 use crate::shim::HandoverOutcome;
+use crate::subnet::Subnet;
 use crate::usage::ServedCount;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
@@ -131,6 +132,11 @@ pub struct Target {
     pub in_router: bool,
     /// Connections begin with a PROXY header.
     pub proxy_protocol: bool,
+    /// Ranges that the container reaches without its default route. It sees the
+    /// [addresses of all other clients](super::client_address); none if it sees no client's. Left out
+    /// of a [`State`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subnets: Option<Vec<Subnet>>,
 }
 
 /// Message of the shim.
@@ -328,6 +334,7 @@ mod tests {
             address: Ipv6Addr::from([u8::MAX; 16]).into(),
             in_router: true,
             proxy_protocol: true,
+            subnets: None,
         };
         State {
             contract: CONTRACT,

@@ -79,6 +79,7 @@ fn target() -> Target {
         address: "10.0.1.3".parse().unwrap(),
         in_router: true,
         proxy_protocol: false,
+        subnets: None,
     }
 }
 

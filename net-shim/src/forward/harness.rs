@@ -27,6 +27,7 @@ pub(super) fn target(task: TaskId) -> Target {
         address: Ipv4Addr::LOCALHOST.into(),
         in_router: false,
         proxy_protocol: false,
+        subnets: None,
     }
 }
 

@@ -10,10 +10,13 @@
 use super::connection::{Connection, configure};
 use super::counter::Counter;
 use crate::router::RouterSockets;
+use nix::sys::socket::{setsockopt, sockopt::SetOsString};
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::io;
 use std::net::{SocketAddr, TcpStream as StdStream};
 use std::os::fd::OwnedFd;
+use std::os::unix::ffi::OsStringExt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -231,7 +234,10 @@ impl Services {
         let state = self.lock();
         let containers = state.admitted.values().flat_map(BTreeMap::values);
         containers
-            .map(|container| container.target.clone())
+            .map(|container| Target {
+                subnets: None,
+                ..container.target.clone()
+            })
             .collect()
     }
 
@@ -327,6 +333,8 @@ impl Services {
         let address = SocketAddr::from((target.address, opening.port));
         let mut server = if target.in_router {
             self.connect_in_router(address).await?
+        } else if let Some(option) = target.option_for(opening.client.ip()) {
+            connect_with_option(address, option).await?
         } else {
             TcpStream::connect(address).await?
         };
@@ -345,6 +353,25 @@ impl Services {
         let socket = StdStream::from(router.tcp(address.ip())?);
         TcpSocket::from_std_stream(socket).connect(address).await
     }
+}
+
+#[derive(Clone)]
+struct IpOptions;
+nix::setsockopt_impl!(
+    IpOptions,
+    libc::IPPROTO_IP,
+    libc::IP_OPTIONS,
+    OsString,
+    SetOsString<'_>
+);
+
+/// Opens a connection whose handshake has an IP option.
+async fn connect_with_option(address: SocketAddr, option: [u8; 8]) -> io::Result<TcpStream> {
+    let socket = TcpSocket::new_v4()?;
+    setsockopt(&socket, IpOptions, &OsString::from_vec(option.into()))?;
+    let stream = socket.connect(address).await?;
+    setsockopt(&stream, IpOptions, &OsString::new())?;
+    Ok(stream)
 }
 
 pub(super) fn stream(descriptor: OwnedFd) -> io::Result<TcpStream> {

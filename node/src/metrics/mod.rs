@@ -52,7 +52,7 @@ pub async fn page(node: &Node, started: Time, format: Format) -> String {
     tasks(&mut page, node, worker.as_ref());
     images(&mut page, node);
     let requests = node.runtime.wasm_requests().await;
-    ingress(&mut page, worker.as_ref());
+    ingress(&mut page, node, worker.as_ref());
     page.summary(&REQUESTS, requests);
     relay(&mut page, worker.as_ref());
     networks(&mut page, node, worker.as_ref()).await;
@@ -166,7 +166,7 @@ fn images(page: &mut Page, node: &Node) {
     page.values(&PULLS, results);
 }
 
-fn ingress(page: &mut Page, worker: Option<&Worker>) {
+fn ingress(page: &mut Page, node: &Node, worker: Option<&Worker>) {
     let Some(counters) = worker.map(Worker::counters) else {
         page.header(&CONNECTIONS);
         page.header(&HANDOVERS);
@@ -174,7 +174,7 @@ fn ingress(page: &mut Page, worker: Option<&Worker>) {
         return;
     };
     let results = [
-        ("taken", number(&counters.taken)),
+        ("taken", number(&counters.taken) + node.runtime.forwarded()),
         ("relayed", number(&counters.relayed)),
         ("no_task", number(&counters.none)),
         ("asleep", number(&counters.asleep)),

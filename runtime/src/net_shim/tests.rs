@@ -29,6 +29,7 @@ pub(crate) fn target(number: u8) -> Target {
         address: [10, 0, 0, number].into(),
         in_router: false,
         proxy_protocol: false,
+        subnets: None,
     }
 }
 

@@ -174,7 +174,7 @@ async fn one(oci: &Arc<Containers>, record: Record, end: Option<Exit>) -> Option
         if let Some(image) = ended_files::image_of(&writable) {
             oci.image_uses.begin(record.task, &image);
         }
-        if record.check.is_none() {
+        if record.check.is_none() || record.is_standalone() {
             oci.services.put(record.service, record.task, &record);
         }
     }

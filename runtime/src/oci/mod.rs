@@ -55,6 +55,7 @@ use host::{apparmor, runtime_probe, runtime_select};
 use io::logs::Pump;
 use network::Network;
 use network::local::LocalNetworks;
+use network::ports::Ports;
 use network::removals::Removals;
 use network::services::Services;
 use shim::events;
@@ -99,6 +100,7 @@ pub(crate) struct Containers {
     router: Arc<Router>,
     defaults: ContainerDefaults,
     services: Arc<Services>,
+    ports: Arc<Ports>,
     /// Folder of the files that containers write.
     writable: PathBuf,
     /// Mounted roots of ended containers.
@@ -147,6 +149,13 @@ impl Containers {
             config.exec_root.join("net"),
         );
         let adopted = net_shim.adopt().await.unwrap_or_default();
+        let shim_user = stores.users.net.map_or(0, |user| user.uid);
+        let ports = Ports::new(
+            &network,
+            shim_user,
+            config.containers.no_dnat,
+            &adopted.targets,
+        );
         let kernel = rustix::system::uname()
             .release()
             .to_string_lossy()
@@ -181,7 +190,8 @@ impl Containers {
             local,
             router,
             defaults: config.containers.clone(),
-            services: Services::new(net_shim, &adopted.targets),
+            services: Services::new(net_shim, ports.clone(), &adopted.targets),
+            ports,
             writable: config.data_root.join("containers"),
             ended_roots: EndedRoots::default(),
             logs: stores.logs.clone(),
@@ -231,7 +241,10 @@ impl Containers {
                 "WARNING: networks with {PLAIN_OPTION}=true do not reach other nodes: {why}"
             ))
         };
-        blocked.or_else(missing).or_else(separate)
+        blocked
+            .or_else(missing)
+            .or_else(separate)
+            .or_else(|| self.ports.problem())
     }
 
     /// Overlay networks; none if this node cannot have any.
@@ -310,9 +323,10 @@ impl Containers {
         &self,
         service: ServiceId,
         port: u16,
+        client: SocketAddr,
         socket: BorrowedFd<'_>,
     ) -> Result<HandoverOutcome> {
-        self.services.flow(service, port, socket)
+        self.services.flow(service, port, client, socket)
     }
 
     /// Returns true while a task with this address accepts connections.
@@ -330,6 +344,7 @@ impl Containers {
         let Some(this) = self.me.upgrade() else {
             return;
         };
+        this.ports.close().await;
         // Their processes may be the last ones of their shims.
         this.removals.all_ended().await;
         this.groups.end_all_idle().await;

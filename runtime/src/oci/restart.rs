@@ -198,6 +198,8 @@ impl Container {
     /// Ends a running process and leaves the shim. Returns the address to release.
     pub(super) async fn end_and_leave(&self, oci: &Containers) -> Result<Option<Ipv4Addr>> {
         oci.services.remove_task(self.service, self.task);
+        // A client that a rule leads to a removed interface would wait for minutes.
+        oci.ports.apply().await;
         let shim = self.lock().shim.clone();
         if let Some(shim) = shim {
             self.signal(SIGKILL).await?;

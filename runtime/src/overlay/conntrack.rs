@@ -1,4 +1,4 @@
-//! The kernel's table of connections in the router namespace.
+//! The kernel's table of connections.
 //!
 //! Owns: deleting UDP flows to tasks that do not serve any more: the kernel would send them there as
 //! long as the client goes on. TCP connections stay until they end.
@@ -29,7 +29,7 @@ const MAX_FLOWS: usize = 65_536;
 
 /// UDP flows that are deleted, by the address that answers them.
 #[derive(Debug)]
-pub(super) enum RetiredFlows {
+pub(crate) enum RetiredFlows {
     Only(BTreeSet<Ipv4Addr>),
     /// All but those of these tasks: the changes while no daemon ran are unknown.
     AllBut(BTreeSet<Ipv4Addr>),
@@ -43,13 +43,13 @@ impl RetiredFlows {
         }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         matches!(self, Self::Only(addresses) if addresses.is_empty())
     }
 }
 
-/// Deletes the flows. Runs in the router namespace.
-pub(super) fn forget(retired: &RetiredFlows) -> io::Result<()> {
+/// Deletes the flows in the calling thread's network namespace.
+pub(crate) fn forget(retired: &RetiredFlows) -> io::Result<()> {
     let socket = Socket::open_netfilter()?;
     let mut flows = Vec::new();
     socket.dump(Message::new(GET, DUMP, &ALL), |message| {

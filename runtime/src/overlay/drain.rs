@@ -4,9 +4,8 @@
 
 use super::Attachments;
 use crate::files;
+use crate::oci::network::tables::{self, ESTABLISHED, LISTENING, of_process as read};
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
-use std::path::Path;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -15,10 +14,6 @@ use tokio::time::Instant;
 const ANNOUNCEMENT: Duration = Duration::from_millis(500);
 /// Pause between two looks at the list, which takes less than a millisecond.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Size limit of the list: 150 bytes for each of some 50,000 sockets.
-const MAX_LIST: u64 = 8 << 20;
-const ESTABLISHED: &str = "01";
-const LISTENING: &str = "0A";
 
 /// Returns once the container with this process has no such connections and gets no new ones, or
 /// after the limit.
@@ -43,13 +38,6 @@ pub(crate) async fn drain(pid: u32, networks: &Attachments, limit: Duration) {
     let _ = tokio::time::timeout(limit, ended).await;
 }
 
-/// A table of the process's network namespace; empty when the process has ended.
-fn read(pid: u32, name: &str) -> String {
-    let path = format!("/proc/{pid}/net/{name}");
-    let bytes = files::read_bounded(Path::new(&path), MAX_LIST).unwrap_or_default();
-    String::from_utf8_lossy(&bytes).into_owned()
-}
-
 /// Number of TCP connections that a network namespace has accepted so far, from its table `snmp`.
 /// Most requests begin and end between two looks at the sockets.
 fn passive_opens(snmp: &str) -> Option<u64> {
@@ -61,35 +49,12 @@ fn passive_opens(snmp: &str) -> Option<u64> {
 
 /// Returns true if a connection to a listening port of an overlay address is open.
 fn has_inbound(lists: &str, networks: &Attachments) -> bool {
-    let sockets: Vec<(SocketAddr, &str)> = lists.lines().filter_map(socket).collect();
     let in_state = |wanted| {
-        let sockets = sockets.iter();
-        sockets.filter(move |(_, state)| *state == wanted)
+        let sockets = tables::sockets(lists).filter(move |socket| socket.state == wanted);
+        sockets.map(|socket| socket.local)
     };
-    let ports: BTreeSet<u16> = in_state(LISTENING).map(|(local, _)| local.port()).collect();
-    in_state(ESTABLISHED)
-        .any(|(local, _)| ports.contains(&local.port()) && networks.has(local.ip().to_canonical()))
-}
-
-/// Local address and state of a line `  0: 0301000A:0050 0401000A:C001 01 …`.
-fn socket(line: &str) -> Option<(SocketAddr, &str)> {
-    let mut fields = line.split_whitespace().skip(1);
-    let (address, port) = fields.next()?.split_once(':')?;
-    let port = u16::from_str_radix(port, 16).ok()?;
-    let state = fields.nth(1)?;
-    // Words in network byte order, printed as numbers of this machine.
-    let word = |at: usize| {
-        let digits = address.get(at * 8..at * 8 + 8)?;
-        Some(u32::from_str_radix(digits, 16).ok()?.to_ne_bytes())
-    };
-    let ip = if address.len() == 8 {
-        IpAddr::from(word(0)?)
-    } else {
-        let words = [word(0)?, word(1)?, word(2)?, word(3)?];
-        let octets: [u8; 16] = words.concat().try_into().ok()?;
-        IpAddr::V6(Ipv6Addr::from(octets))
-    };
-    Some((SocketAddr::new(ip, port), state))
+    let ports: BTreeSet<u16> = in_state(LISTENING).map(|local| local.port()).collect();
+    in_state(ESTABLISHED).any(|local| ports.contains(&local.port()) && networks.has(local.ip()))
 }
 
 #[cfg(test)]
@@ -97,8 +62,9 @@ mod tests {
     use super::*;
     use crate::overlay::attachments::NetworkLink;
     use crate::overlay::fixture::network;
+    use std::net::{IpAddr, SocketAddr};
 
-    fn line(local: &str, state: &str) -> String {
+    fn line(local: &str, state: u8) -> String {
         let local: SocketAddr = local.parse().unwrap();
         let octets = match local.ip() {
             IpAddr::V4(four) => four.octets().to_vec(),
@@ -110,7 +76,7 @@ mod tests {
         });
         let address = words.collect::<String>();
         format!(
-            "   0: {address}:{:04X} 0401000A:C001 {state} 00000000:00000000\n",
+            "   0: {address}:{:04X} 0401000A:C001 {state:02X} 00000000:00000000\n",
             local.port()
         )
     }
@@ -147,7 +113,7 @@ mod tests {
         ] {
             let lists = listening.clone() + &line(local, ESTABLISHED);
             assert_eq!(has_inbound(&lists, &networks), expected, "{local}");
-            let closing = listening.clone() + &line(local, "08");
+            let closing = listening.clone() + &line(local, tables::CLOSE_WAIT);
             assert!(!has_inbound(&closing, &networks), "{local}");
         }
     }

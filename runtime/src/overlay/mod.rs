@@ -21,7 +21,7 @@ mod attachments;
 mod bypass;
 mod carrier;
 mod changes;
-mod conntrack;
+pub(crate) mod conntrack;
 mod datagrams;
 mod drain;
 #[cfg(test)]
@@ -53,7 +53,7 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 
 /// Sets a socket option that has no safe wrapper.
 #[allow(unsafe_code, reason = "no safe wrapper exists for these options")]
-fn socket_option<T>(
+pub(crate) fn socket_option<T>(
     socket: BorrowedFd<'_>,
     level: libc::c_int,
     option: libc::c_int,

@@ -109,7 +109,7 @@ fn configure() -> io::Result<()> {
 }
 
 /// Returns true if the kernel has IPv6, whether or not the node uses it.
-pub(super) fn has_ipv6() -> bool {
+pub(crate) fn has_ipv6() -> bool {
     Path::new("/proc/sys/net/ipv6").exists()
 }
 

@@ -21,7 +21,7 @@ use wsw_test_support::prerequisites::Prerequisite;
 pub const SERVER: &str = r#"
     busybox mkdir -p /www/cgi-bin
     hostname > /www/index.html
-    printf '#!/bin/sh\necho "Content-Type: text/plain"; echo; echo $REMOTE_ADDR\n' > /www/cgi-bin/client
+    printf '#!/bin/sh\necho "Content-Type: text/plain\r"; echo "\r"; echo $REMOTE_ADDR\n' > /www/cgi-bin/client
     busybox chmod 755 /www/cgi-bin/client
     busybox nc -ll -p 90 -e cat &
     exec httpd -f -p ${PORT:-80} -h /www"#;

@@ -15,6 +15,7 @@ use super::refusal;
 use super::table::PublishedPort;
 use crate::board::Board;
 use crate::relay::{Delivery, Relay, RelayedConnection, copy_both_ways};
+use crate::routes::ServiceNodes;
 use crate::seam::Handover;
 use socket2::{SockRef, Socket, TcpKeepalive};
 use std::io;
@@ -125,6 +126,23 @@ impl Shared {
             flows,
             waiting,
         }
+    }
+
+    /// Returns the nodes that share a client's connections to the listener: without this one if the
+    /// kernel has taken its share already.
+    pub(super) fn nodes(
+        &self,
+        relay: &Relay,
+        port: &PublishedPort,
+        protocol: Protocol,
+        client: SocketAddr,
+    ) -> ServiceNodes {
+        let (row, target) = (relay.routes().nodes(port.service), (protocol, port.target));
+        if !self.handover.forwards(port.service, target, client.ip()) {
+            return row;
+        }
+        let others = row.iter().filter(|(node, _)| *node != relay.node());
+        others.copied().collect()
     }
 }
 
@@ -317,7 +335,9 @@ impl Port {
         let Some(relay) = relay.filter(|_| !self.target.is_host) else {
             return self.offer_locally(connection, client).await;
         };
-        let row = relay.routes().nodes(self.target.service);
+        let row = self
+            .shared
+            .nodes(relay, &self.target, Protocol::Tcp, client);
         let request_count = self.request_count.fetch_add(1, Ordering::Relaxed);
         let mut answer = OfferOutcome::None;
         for node in choice::order(&row, relay.node(), request_count, |node| {

@@ -3,7 +3,7 @@
 //!
 //! Owns: the listeners, and the choice of free ports.
 //! Invariants: a container has all of its ports or none; a free port that was chosen for it stays the
-//! same when the daemon restarts. Connections pass the daemon once, as those of services do.
+//! same when the daemon restarts.
 //! Never: publishes a port on another node.
 
 use super::table::PublishedPort;
@@ -21,7 +21,7 @@ use tokio::task::JoinHandle;
 use wsw_api::spec::Protocol;
 use wsw_api::standalone::{ContainerPort, PortBinding, Standalone};
 use wsw_api::{ServiceId, TaskId};
-use wsw_runtime::{Error, Result};
+use wsw_runtime::{Error, OpenPort, PortOwner, Result};
 
 /// See the module's documentation.
 pub struct ContainerPorts {
@@ -91,10 +91,22 @@ impl ContainerPorts {
         if let Err(error) = self.write(id, &ports) {
             tracing::warn!(container = %id, %error, "the container may get other ports when the daemon restarts");
         }
+        // A standalone container is a service of its own.
+        let service = ServiceId::from_bytes(*id.as_bytes());
+        let open = ports.iter().map(|binding| OpenPort {
+            protocol: binding.container.protocol,
+            address: binding.address.or(self.default),
+            port: binding.first,
+            service,
+            target: binding.container.port,
+            remote_tasks: 0,
+            may_sleep: false,
+        });
+        let handover = &self.shared.handover;
+        handover.set_ports(PortOwner::Container(id), open.collect());
         let listeners = bound.into_iter().flat_map(|port| {
             let target = PublishedPort {
-                // A standalone container is a service of its own.
-                service: ServiceId::from_bytes(*id.as_bytes()),
+                service,
                 name: container.name.clone(),
                 target: port.binding.container.port,
                 is_host: true,
@@ -125,6 +137,8 @@ impl ContainerPorts {
 
     /// Closes the ports of a container that has ended. They are free when this returns.
     pub async fn close(&self, container: TaskId) {
+        let handover = &self.shared.handover;
+        handover.set_ports(PortOwner::Container(container), Vec::new());
         let published = self.lock().remove(&container);
         let mut published = published.unwrap_or_default();
         for listener in std::mem::take(&mut published.listeners) {

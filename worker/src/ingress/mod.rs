@@ -7,7 +7,8 @@
 //!                    ├────► UDP port ──► flow per client ──► its socket is handed off; datagrams pass through here (`udp`)
 //!                    └────► problems (watch): ports that could not be bound, retried every second
 //! ```
-//! Ports of standalone containers have listeners of their own, see [`ContainerPorts`].
+//! Ports of standalone containers have listeners of their own, see [`ContainerPorts`]. The runtime
+//! learns which ports are open; connections that the kernel then forwards to containers never get here.
 //!
 //! Owns: the listeners.
 //! Invariants: the port of a removed service is closed when the next table arrives. Connections
@@ -28,7 +29,7 @@ pub use table::{Problem, PublishedPort, Table, host_ports, table};
 pub use udp::flow_socket;
 
 use futures_util::FutureExt;
-use futures_util::future::join_all;
+use futures_util::future::{OptionFuture, join_all};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -36,6 +37,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use wsw_api::spec::Protocol;
+use wsw_runtime::{OpenPort, PortOwner};
 
 /// Interval between attempts to bind a port that is in use.
 const RETRY: Duration = Duration::from_secs(1);
@@ -109,17 +111,19 @@ struct IngressLoop {
 
 impl IngressLoop {
     async fn run(mut self, mut tables: watch::Receiver<Arc<Table>>) {
+        let relay = self.shared.relay.as_ref();
+        let mut routes = relay.map(|relay| relay.routes().changes());
         loop {
             let table = Arc::clone(&tables.borrow_and_update());
             let has_problem = self.reconcile(&table).await;
-            let changed = if has_problem {
-                tokio::time::timeout(RETRY, tables.changed())
-                    .await
-                    .unwrap_or(Ok(()))
-            } else {
-                tables.changed().await
+            self.report();
+            let rerouted = OptionFuture::from(routes.as_mut().map(watch::Receiver::changed));
+            let is_over = tokio::select! {
+                changed = tables.changed() => changed.is_err(),
+                Some(Ok(())) = rerouted => false,
+                () = tokio::time::sleep(RETRY), if has_problem => false,
             };
-            if changed.is_err() {
+            if is_over {
                 self.close(|_, _| true).await;
                 return;
             }
@@ -159,6 +163,31 @@ impl IngressLoop {
             differs
         });
         has_problem
+    }
+
+    /// Tells the runtime which ports are open.
+    fn report(&self) {
+        let relay = self.shared.relay.as_ref();
+        let measured = relay.map(|relay| relay.routes().measured());
+        let measured = measured.unwrap_or_default();
+        let open = |(&(protocol, port), Listener { target, .. }): (&PortKey, &Listener)| {
+            let remote_tasks = relay.filter(|_| !target.is_host).map_or(0, |relay| {
+                let nodes = relay.routes().nodes(target.service);
+                let others = nodes.iter().filter(|(node, _)| *node != relay.node());
+                others.map(|(_, running)| running).sum()
+            });
+            OpenPort {
+                protocol,
+                address: self.address,
+                port,
+                service: target.service,
+                target: target.target,
+                remote_tasks,
+                may_sleep: measured.contains(&target.service),
+            }
+        };
+        let ports = self.listeners.iter().map(open).collect();
+        self.shared.handover.set_ports(PortOwner::Swarm, ports);
     }
 
     fn open(

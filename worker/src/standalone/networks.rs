@@ -26,8 +26,9 @@ impl Shared {
             return ports.open(record).await;
         };
         let mut record = Box::new(record.clone());
-        record.settings.ports = record.settings.bindings();
-        for binding in &mut record.settings.ports {
+        let settings = Arc::make_mut(&mut record.settings);
+        settings.ports = settings.bindings();
+        for binding in &mut settings.ports {
             binding.address.get_or_insert(address);
         }
         ports.open(&record).await

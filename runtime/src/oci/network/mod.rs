@@ -11,7 +11,7 @@
 //! none to the bridge if all its networks are internal.
 //! Networks that users create on this node are in [`local`], the networks of a standalone container in
 //! [`standalone`].
-//! Never: publishes a port (the ingress connects to the address).
+//! Published connections reach containers through [`ports`] and [`services`].
 
 mod changes;
 pub(crate) mod firewall;
@@ -19,9 +19,11 @@ pub(crate) mod local;
 pub(crate) mod namespace;
 pub(crate) mod nat;
 pub(crate) mod netlink;
+pub(crate) mod ports;
 pub(crate) mod removals;
 pub(crate) mod services;
 pub(crate) mod standalone;
+pub(crate) mod tables;
 pub(crate) mod traffic;
 
 use crate::error::{Error, Result};

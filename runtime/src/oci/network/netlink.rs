@@ -151,7 +151,13 @@ impl Socket {
     }
 
     pub(crate) fn ask(&self, message: Message) -> io::Result<()> {
-        rustix::net::send(&self.0, &message.finish(), SendFlags::empty())?;
+        self.ask_together([message])
+    }
+
+    /// Sends messages in one datagram. One of them asks for an acknowledgement.
+    pub(crate) fn ask_together<const N: usize>(&self, messages: [Message; N]) -> io::Result<()> {
+        let datagram = messages.map(Message::finish).concat();
+        rustix::net::send(&self.0, &datagram, SendFlags::empty())?;
         let mut answer = vec![0_u8; ANSWER];
         let (_, length) = rustix::net::recv(&self.0, answer.as_mut_slice(), RecvFlags::empty())?;
         match number(answer.get(..length).unwrap_or_default(), HEADER).map(i32::from_ne_bytes) {

@@ -1,7 +1,7 @@
 //! Containers that accept published connections, as this daemon process knows them.
 //!
 //! ```text
-//! put, remove_task ──► state ──► net shim (Admit, Dismiss)
+//! put, remove_task ──► state ──► net shim (Admit, Dismiss), and the kernel (`ports`)
 //! handover ──► waits until the shim knows the service's tasks ──► net shim, which connects and copies
 //! flow     ──► connects the datagram socket to the task with the fewest flows
 //! ```
@@ -11,9 +11,12 @@
 //! a task that is known keeps its connections, whichever daemon process admitted it.
 //! Never: touches a TCP connection.
 
+use super::ports::Ports;
 use crate::error::{Error, Result};
+use crate::files;
 use crate::net_shim::NetShim;
 use crate::oci::bundle::Record;
+use crate::overlay::socket_option;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::fd::BorrowedFd;
@@ -95,6 +98,7 @@ impl State {
 pub(crate) struct Services {
     state: Mutex<State>,
     shim: Arc<NetShim>,
+    ports: Arc<Ports>,
     /// Notified when the state has changed, and at the end.
     changed: Arc<Notify>,
     /// Notified when a task was sent to the shim.
@@ -109,7 +113,7 @@ impl Drop for Services {
 
 impl Services {
     /// `adopted` are the targets of the shim of an earlier daemon process.
-    pub(crate) fn new(shim: Arc<NetShim>, adopted: &[Target]) -> Arc<Self> {
+    pub(crate) fn new(shim: Arc<NetShim>, ports: Arc<Ports>, adopted: &[Target]) -> Arc<Self> {
         let state = State {
             adopted: adopted
                 .iter()
@@ -122,6 +126,7 @@ impl Services {
         let services = Arc::new(Self {
             state: Mutex::new(state),
             shim,
+            ports,
             changed: Arc::default(),
             sent: Notify::new(),
         });
@@ -148,6 +153,7 @@ impl Services {
             address,
             in_router,
             proxy_protocol: record.proxy_protocol,
+            subnets: None,
         };
         if place.is_some() {
             self.admit(target);
@@ -156,12 +162,14 @@ impl Services {
         }
     }
 
-    fn admit(&self, target: Target) {
+    fn admit(&self, mut target: Target) {
+        target.subnets = self.ports.subnets(&target);
         let (service, task) = (target.service, target.task);
         let mut state = self.lock();
         if state.target((service, task)) == Some(&target) {
             return;
         }
+        self.ports.put(&target);
         let entry = Entry {
             target,
             flows: AtomicUsize::new(0),
@@ -201,6 +209,7 @@ impl Services {
     pub(crate) fn remove_task(&self, service: ServiceId, task: TaskId) {
         let mut state = self.lock();
         state.apart.remove(&task);
+        self.ports.remove(service, task);
         if state.remove((service, task)) {
             state.changed.insert((service, task));
             self.changed.notify_one();
@@ -216,6 +225,7 @@ impl Services {
             .filter(|key| state.target(*key).is_none())
             .collect::<Vec<_>>();
         state.changed.extend(unknown);
+        self.ports.end_adoption();
         self.changed.notify_one();
     }
 
@@ -234,7 +244,11 @@ impl Services {
             task,
             limit_ms: u64::try_from(limit.as_millis()).unwrap_or(u64::MAX),
         };
-        if let Err(error) = self.shim.call(command, Vec::new()).await {
+        let (copied, ()) = tokio::join!(
+            self.shim.call(command, Vec::new()),
+            self.ports.drain(service, task, limit)
+        );
+        if let Err(error) = copied {
             tracing::warn!(%task, %error, "cannot wait for the connections of a task");
             self.lock().changed.insert((service, task));
             self.changed.notify_one();
@@ -275,7 +289,12 @@ impl Services {
                 Err(error) => tracing::debug!(%error, "no counts of connections to containers"),
             }
         }
-        counts
+        let ports = self.ports.clone();
+        let whole = files::blocking(move || {
+            ports.add_load(&mut counts);
+            counts
+        });
+        whole.await.unwrap_or_default()
     }
 
     /// Waits until the service's tasks were sent to the shim.
@@ -352,6 +371,7 @@ impl Services {
         &self,
         service: ServiceId,
         port: u16,
+        client: SocketAddr,
         socket: BorrowedFd<'_>,
     ) -> Result<HandoverOutcome> {
         let entry = {
@@ -369,6 +389,10 @@ impl Services {
         };
         entry.flows.fetch_add(1, Ordering::Relaxed);
         let address = SocketAddr::from((entry.target.address, port));
+        if let Some(option) = entry.target.option_for(client.ip()) {
+            socket_option(socket, libc::IPPROTO_IP, libc::IP_OPTIONS, &option)
+                .map_err(|e| Error::io("name the client of a flow", &e))?;
+        }
         rustix::net::connect(socket, &address)
             .map_err(|e| Error::io("connect a flow", &e.into()))?;
         Ok(HandoverOutcome::Taken)

@@ -33,6 +33,12 @@ pub(crate) fn attach(
     reaches_outside: bool,
 ) -> Result<(Option<Ipv4Addr>, PathBuf)> {
     let task = request.task;
+    // Before the container's first connection. `info` reports a failure once it listens.
+    let mut own = request.standalone.iter();
+    let has_ports = !request.ports.is_empty() || own.any(|one| !one.settings.bindings().is_empty());
+    if has_ports && let Err(error) = oci.ports.show_clients() {
+        tracing::debug!(%task, error, "the container does not see the addresses of clients");
+    }
     let container = request.standalone.as_deref();
     let has_places = |settings: &Settings| {
         matches!(

@@ -187,7 +187,8 @@ impl Flow {
 
     /// Connects to a task of one node after the other.
     async fn connect_to_any(&self, relay: &Arc<Relay>) -> Option<TaskConnection> {
-        let row = relay.routes().nodes(self.target.service);
+        let (udp, client) = (wsw_api::spec::Protocol::Udp, self.key.client);
+        let row = self.shared.nodes(relay, &self.target, udp, client);
         let nodes = choice::order(&row, relay.node(), rand::random(), |node| {
             relay.is_unresponsive(node)
         });

@@ -170,7 +170,6 @@ impl Firewall {
 
     /// Runs a script that replaces the table [`Self::table`] as a whole, unless it ran last, and
     /// again whenever another program changes the table. Blocking.
-    #[allow(dead_code, reason = "published ports have no table yet")]
     pub(crate) fn keep(self: &Arc<Self>, name: &str, script: String) -> Result<(), String> {
         let mut state = lock(&self.state);
         self.watch(&mut state);

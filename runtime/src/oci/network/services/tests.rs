@@ -1,7 +1,8 @@
 //! Tests of the commands that the net shim gets, and of their order.
 
-use super::Services;
+use super::{Ports, Services};
 use crate::net_shim::tests::{SERVICE, Shim, target, task};
+use crate::oci::network::Network;
 use std::net::{SocketAddr, TcpListener};
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -12,7 +13,9 @@ use wsw_api::shim::HandoverOutcome;
 async fn adopted(shim: &Shim) -> Arc<Services> {
     let client = shim.client();
     let state = client.adopt().await.unwrap();
-    Services::new(client, &state.targets)
+    let folder = tempfile::tempdir().unwrap();
+    let network = Network::open(folder.path(), "test", Vec::new()).unwrap();
+    Services::new(client, Ports::new(&network, 0, false, &[]), &state.targets)
 }
 
 #[tokio::test]
