@@ -126,6 +126,40 @@ pub(crate) fn timestamp(time: Time) -> String {
 }
 
 impl ImageConfig {
+    /// Reads the configuration of a base image as Go does. The names are listed because serde does not
+    /// reveal those of a struct that keeps unknown fields.
+    pub(crate) fn read(mut document: Value) -> Result<Self, wsw_gojson::Error> {
+        let outer = [
+            "created",
+            "author",
+            "architecture",
+            "os",
+            "variant",
+            "config",
+            "history",
+            "rootfs",
+        ];
+        let inner = [
+            "User",
+            "ExposedPorts",
+            "Env",
+            "Entrypoint",
+            "Cmd",
+            "Volumes",
+            "WorkingDir",
+            "Labels",
+            "StopSignal",
+            "OnBuild",
+            "Shell",
+            "Healthcheck",
+        ];
+        wsw_gojson::normalize(&mut document, &outer);
+        if let Some(config) = document.get_mut("config") {
+            wsw_gojson::normalize(config, &inner);
+        }
+        wsw_gojson::from_str(&document.to_string())
+    }
+
     /// Adds steps for layers that the history does not have: later steps are assigned to layers by
     /// their order.
     pub(crate) fn complete_history(&mut self, layers: usize) {

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 use sha2::{Digest, Sha256};
+use wsw_gojson::field;
 
 use super::{client::TlsFiles, errors::Error, settings, task::text};
 
@@ -46,13 +47,13 @@ fn read(folder: &Path, name: &str) -> Result<Endpoint, Error> {
             super::errors::os_text(&error)
         ))
     })?;
-    let found: Value = serde_json::from_slice(&content).map_err(|error| failed(&error))?;
-    let endpoint = &found["Endpoints"]["docker"];
-    let host = text(&endpoint["Host"]);
+    let found: Value = wsw_gojson::from_slice(&content).map_err(|error| failed(&error))?;
+    let endpoint = &field(&found, "Endpoints")["docker"];
+    let host = text(field(endpoint, "Host"));
     if host.is_empty() {
         return Err(failed(&"it names no docker endpoint"));
     }
-    let is_unverified = endpoint["SkipTLSVerify"].as_bool().unwrap_or(false);
+    let is_unverified = field(endpoint, "SkipTLSVerify").as_bool().unwrap_or(false);
     let tls = tls(&folder.join("tls").join(&id).join("docker"), is_unverified);
     if !is_unverified && tls.as_ref().is_some_and(|files| files.ca.is_none()) {
         return Err(failed(&"it has no certificate of an authority (ca.pem)"));

@@ -14,6 +14,7 @@ use std::sync::Once;
 use base64::{Engine, engine::general_purpose::STANDARD, engine::general_purpose::URL_SAFE};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
+use wsw_gojson::field;
 
 use super::{errors::Error, output, settings, settings::Settings, task::text};
 
@@ -121,7 +122,14 @@ fn in_environment(given: &str, server: &str) -> Result<Option<Value>, String> {
         return Ok(None);
     }
     let environment: Option<Environment> =
-        serde_json::from_str(given).map_err(|error| settings::without_value(&error))?;
+        wsw_gojson::from_str(given).map_err(|error| match error {
+            // Such a reason quotes the value.
+            wsw_gojson::Error::Value { path, reason } if reason.starts_with("invalid ") => {
+                format!("a value of the wrong type at {path:?}")
+            }
+            wsw_gojson::Error::Value { reason, .. } => reason,
+            error => error.to_string(),
+        })?;
     let mut found = None;
     for (address, EnvironmentEntry { auth }) in
         environment.unwrap_or_default().auths.unwrap_or_default()
@@ -166,8 +174,11 @@ pub fn find(server: &str) -> Value {
     let config = settings::read();
     if let Some(helper) = helper(&config, server) {
         let output = run_helper(&helper, "get", server).unwrap_or_default();
-        let found = serde_json::from_str::<Value>(&output).unwrap_or_default();
-        return match (text(&found["Username"]), text(&found["Secret"])) {
+        let found = wsw_gojson::from_str::<Value>(&output).unwrap_or_default();
+        return match (
+            text(field(&found, "Username")),
+            text(field(&found, "Secret")),
+        ) {
             ("", _) => json!({}),
             ("<token>", secret) => json!({"identitytoken": secret, "serveraddress": server}),
             (user, secret) => {
@@ -189,12 +200,12 @@ pub fn find(server: &str) -> Value {
 
 fn of_entry(entry: &Value, server: &str) -> Value {
     let mut out = Map::new();
-    if let Some((user, password)) = pair(text(&entry["auth"])) {
+    if let Some((user, password)) = pair(text(field(entry, "auth"))) {
         out.insert("username".into(), user.into());
         out.insert("password".into(), password.into());
     }
     for key in ["username", "password", "identitytoken", "registrytoken"] {
-        if let Some(value) = entry[key].as_str().filter(|value| !value.is_empty()) {
+        if let Some(value) = field(entry, key).as_str().filter(|value| !value.is_empty()) {
             out.insert(key.into(), value.into());
         }
     }
@@ -339,7 +350,7 @@ mod tests {
             ),
             (
                 r#"{"auths": {"r.test": "s3cret"}}"#,
-                "a value of the wrong type at line 1",
+                "a value of the wrong type at ",
             ),
             ("{} {}", "trailing characters"),
         ] {

@@ -19,6 +19,7 @@ use serde_json::{
     Value,
     value::{RawValue, to_raw_value},
 };
+use wsw_gojson::{field, is_field, normalize};
 
 use super::{
     errors::Error,
@@ -68,7 +69,7 @@ pub fn read() -> Value {
 
 /// Returns a text setting; empty if it is not set.
 pub fn text(name: &str) -> String {
-    read()[name].as_str().unwrap_or_default().to_owned()
+    field(&read(), name).as_str().unwrap_or_default().to_owned()
 }
 
 /// The file, opened for changing credentials.
@@ -112,11 +113,16 @@ impl Settings {
             )
         };
         // docker reads an empty file as no settings; a full disk leaves one.
-        let all: Members = if text.trim().is_empty() {
+        let mut all: Members = if text.trim().is_empty() {
             Members::default()
         } else {
-            serde_json::from_str(&text).map_err(wrong)?
+            serde_json::from_str::<Option<_>>(&text)
+                .map_err(wrong)?
+                .unwrap_or_default()
         };
+        for (key, _) in all.0.iter_mut().filter(|(key, _)| is_field(key, AUTHS)) {
+            AUTHS.clone_into(key);
+        }
         let auths = all
             .get(AUTHS)
             .map_or(Ok(None), |auths| serde_json::from_str(auths.get()))
@@ -135,7 +141,10 @@ impl Settings {
     /// Returns all settings as a value.
     pub fn value(&self) -> Result<Value, String> {
         let read = serde_json::to_string(&self.all).and_then(|text| serde_json::from_str(&text));
-        read.map_err(|error| format!("parsing config file ({}): {error}", self.path.display()))
+        let mut all = read
+            .map_err(|error| format!("parsing config file ({}): {error}", self.path.display()))?;
+        normalize(&mut all, &[AUTHS, "credsStore", "credHelpers", "proxies"]);
+        Ok(all)
     }
 
     /// Stores the entry of a server; returns false if the file has the same entry already.
@@ -180,7 +189,7 @@ impl Settings {
 
 /// Describes a JSON error in a file with credentials, without the value that the library's text may
 /// contain.
-pub fn without_value(error: &serde_json::Error) -> String {
+fn without_value(error: &serde_json::Error) -> String {
     let text = error.to_string();
     if !text.starts_with("invalid ") {
         return text;
@@ -298,7 +307,7 @@ mod tests {
                 "{text}: {why}"
             );
         }
-        for text in ["", " \n", "{}", "{\"auths\": null}"] {
+        for text in ["", " \n", "{}", "null", "{\"Auths\": null}"] {
             assert_eq!(
                 load(text).unwrap().text().unwrap(),
                 "{\n\t\"auths\": {}\n}",

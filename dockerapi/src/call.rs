@@ -155,39 +155,17 @@ impl Call {
                 "invalid JSON: got EOF while reading request body",
             ));
         }
-        let mut input = serde_json::Deserializer::from_slice(&bytes);
-        let value = serde_path_to_error::deserialize(&mut input).map_err(|error| {
-            let path = error.path().to_string();
-            let inner = error.into_inner();
-            let place = if inner.is_data() && path != "." {
-                format!("{path}: ")
-            } else {
-                String::new()
-            };
-            ApiError::invalid(format!("invalid JSON: {place}{inner}"))
-        })?;
-        input
-            .end()
-            .map_err(|_| ApiError::invalid("unexpected content after JSON"))?;
-        Ok(value)
+        parse(&bytes)
     }
 
     /// Parses a JSON object that may be missing or `null`.
-    pub async fn optional_object(&mut self) -> Result<Option<serde_json::Value>, ApiError> {
+    pub async fn optional_json<T: DeserializeOwned>(&mut self) -> Result<Option<T>, ApiError> {
         let bytes = self.bytes(MAX_JSON_BYTES).await?;
         if bytes.iter().all(u8::is_ascii_whitespace) {
             return Ok(None);
         }
         self.check_content_type()?;
-        let value: serde_json::Value = serde_json::from_slice(&bytes)
-            .map_err(|error| ApiError::invalid(format!("invalid JSON: {error}")))?;
-        if value.is_null() {
-            Ok(None)
-        } else if value.is_object() {
-            Ok(Some(value))
-        } else {
-            Err(ApiError::invalid("invalid JSON: expected an object"))
-        }
+        parse(&bytes)
     }
 
     fn take_body(&mut self) -> Body {
@@ -229,6 +207,13 @@ impl Call {
     pub fn stream(&mut self) -> BodyDataStream {
         self.take_body().into_data_stream()
     }
+}
+
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
+    wsw_gojson::from_slice(body).map_err(|error| match error {
+        wsw_gojson::Error::Trailing(_) => ApiError::invalid("unexpected content after JSON"),
+        error => ApiError::invalid(format!("invalid JSON: {error}")),
+    })
 }
 
 /// Creates a JSON response.

@@ -28,7 +28,7 @@ pub fn pattern(text: &str) -> Result<Regex, regex::Error> {
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Values {
-    Map(BTreeMap<String, bool>),
+    Map(BTreeMap<String, Option<bool>>),
     List(Vec<String>),
     One(String),
 }
@@ -41,7 +41,7 @@ impl Filters {
         if text.is_empty() {
             return Ok(Self::default());
         }
-        let raw: BTreeMap<String, Option<Values>> = serde_json::from_str(text)
+        let raw: BTreeMap<String, Option<Values>> = wsw_gojson::from_str(text)
             .map_err(|e| ApiError::invalid(format!("invalid filter: filters: {e}")))?;
         let mut out = BTreeMap::new();
         for (key, values) in raw {
@@ -49,11 +49,8 @@ impl Filters {
                 return Err(ApiError::invalid(format!("invalid filter '{key}'")));
             }
             let values: BTreeSet<String> = match values {
-                Some(Values::Map(map)) => map
-                    .into_iter()
-                    .filter(|(_, on)| *on)
-                    .map(|(value, _)| value)
-                    .collect(),
+                // Only the keys count, as in dockerd.
+                Some(Values::Map(map)) => map.into_keys().collect(),
                 Some(Values::List(list)) => list.into_iter().collect(),
                 Some(Values::One(value)) => BTreeSet::from([value]),
                 None => BTreeSet::new(),
@@ -174,7 +171,7 @@ mod tests {
     #[test]
     fn parses_both_formats() {
         let map = Filters::parse(
-            Some(r#"{"label":{"a=b":true,"c":true,"off":false},"id":{"x":true}}"#),
+            Some(r#"{"label":{"a=b":true,"c":false},"id":{"x":true}}"#),
             &["label", "id"],
         )
         .unwrap();

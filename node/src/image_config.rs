@@ -4,9 +4,8 @@
 //! Owns: Docker's rules for combining two configurations. Pure.
 //! Invariant: settings of the container alone, such as its host name, are never part of an image.
 
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::{Map, Value};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use wsw_api::health::HealthConfig;
 use wsw_api::{Error, LocalTask, Result};
@@ -18,29 +17,29 @@ type Keys = BTreeMap<String, Value>;
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct Config {
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub user: String,
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub exposed_ports: Keys,
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub env: Vec<String>,
     #[serde(skip_serializing_if = "is_default")]
     pub entrypoint: Option<Vec<String>>,
     #[serde(skip_serializing_if = "is_default")]
     pub cmd: Option<Vec<String>>,
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub volumes: Keys,
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub working_dir: String,
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub labels: BTreeMap<String, String>,
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub stop_signal: String,
     #[serde(skip_serializing_if = "is_default")]
     pub healthcheck: Option<Healthcheck>,
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub on_build: Vec<String>,
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub shell: Vec<String>,
 }
 
@@ -48,7 +47,7 @@ pub(super) struct Config {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct Healthcheck {
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub test: Vec<String>,
     #[serde(skip_serializing_if = "is_default")]
     pub interval: i64,
@@ -60,13 +59,6 @@ pub(super) struct Healthcheck {
     pub start_interval: i64,
     #[serde(skip_serializing_if = "is_default")]
     pub retries: i64,
-}
-
-/// Reads `null`, which Go clients send for an empty value.
-fn or_default<'de, D: Deserializer<'de>, T: DeserializeOwned + Default>(
-    deserializer: D,
-) -> Result<T, D::Error> {
-    Option::<T>::deserialize(deserializer).map(Option::unwrap_or_default)
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -113,17 +105,15 @@ pub(super) fn of_container(task: &LocalTask) -> Result<Config> {
 impl Config {
     /// Parses a JSON object. The error names the field.
     pub(super) fn parse(text: &str) -> Result<Self> {
-        let bad = |error: serde_json::Error| Error::invalid(format!("Config: {error}"));
         if text.is_empty() {
             return Ok(Self::default());
         }
-        let fields: Map<String, Value> = serde_json::from_str(text).map_err(bad)?;
-        for (name, value) in &fields {
-            let only = Map::from_iter([(name.clone(), value.clone())]);
-            serde_json::from_value::<Self>(only.into())
-                .map_err(|error| Error::invalid(format!("Config.{name}: {error}")))?;
-        }
-        serde_json::from_value(fields.into()).map_err(bad)
+        wsw_gojson::from_str(text).map_err(|error| match &error {
+            wsw_gojson::Error::Value { path, .. } if !path.is_empty() => {
+                Error::invalid(format!("Config.{error}"))
+            }
+            _ => Error::invalid(format!("Config: {error}")),
+        })
     }
 
     /// Applies instructions of a Dockerfile: `CMD ["sh"]`.
@@ -132,7 +122,7 @@ impl Config {
         let config = serde_json::to_value(&*self).map_err(bad)?;
         let changed = wsw_builder::change_config(config, changes)
             .map_err(|error| Error::invalid(error.to_string()))?;
-        *self = serde_json::from_value(changed).map_err(bad)?;
+        *self = Self::parse(&changed.to_string())?;
         Ok(())
     }
 
@@ -211,7 +201,7 @@ mod tests {
     fn names_fields_of_a_wrong_type() {
         for (text, expected) in [
             (r#"{"User":"x","Cmd":5}"#, "Config.Cmd: invalid type"),
-            (r#"{"Labels":{"a":1}}"#, "Config.Labels: invalid type"),
+            (r#"{"Labels":{"a":1}}"#, "Config.Labels.a: invalid type"),
             ("[]", "Config: invalid type"),
         ] {
             let error = Config::parse(text).unwrap_err();

@@ -237,11 +237,11 @@ fn rejects_invalid_docker_save_manifests() {
             "manifest.json: ",
         ),
         ("an empty list", documents(json!([])), "neither index.json"),
-        ("null", documents(Value::Null), "manifest.json: "),
+        ("null", documents(Value::Null), "neither index.json"),
         (
             "no configuration",
             documents(json!([{"RepoTags": [], "Layers": []}])),
-            "manifest.json: missing field `Config`",
+            "manifest.json: [0]: missing field `Config`",
         ),
         (
             "a configuration that leads out",

@@ -40,7 +40,7 @@ impl State {
 
     pub(crate) fn of_image(image: BaseImage) -> Result<Self, Error> {
         let key = Hasher::new(&format!("image {}", image.digest)).finish();
-        let config = serde_json::from_value::<ImageConfig>(image.config);
+        let config = ImageConfig::read(image.config);
         let mut config = config.map_err(|error| {
             Error::Failed(format!(
                 "image {}: its configuration: {error}",

@@ -13,16 +13,12 @@ use tokio::net::TcpStream;
 use tokio_rustls::{
     TlsConnector,
     client::TlsStream,
-    rustls::{
-        self, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
-        client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-        crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature},
-        pki_types::{
-            CertificateDer, PrivateKeyDer, ServerName, UnixTime,
-            pem::{self, PemObject},
-        },
+    rustls::pki_types::{
+        CertificateDer, PrivateKeyDer, ServerName,
+        pem::{self, PemObject},
     },
 };
+use wsw_x509::Verifier;
 
 use crate::errors::{Error, os_text};
 
@@ -39,34 +35,29 @@ pub struct Tls(TlsConnector);
 
 impl Tls {
     pub fn new(files: &TlsFiles) -> Result<Self, Error> {
-        let provider = Arc::new(ring::default_provider());
-        let builder = ClientConfig::builder_with_provider(provider.clone())
-            .with_safe_default_protocol_versions()
-            .map_err(|error| invalid(&"TLS", &error))?;
-        let builder = match &files.ca {
+        let verifier = match &files.ca {
             Some(path) => {
-                let mut roots = RootCertStore::empty();
+                let mut verifier = Verifier::default();
                 for certificate in certificates("CA certificate", path)? {
-                    let added = roots.add(certificate);
+                    let added = verifier.trust(certificate);
                     added.map_err(|error| invalid(&path.display(), &error))?;
                 }
-                builder.with_root_certificates(roots)
+                verifier
             }
-            None => builder
-                .dangerous()
-                .with_custom_certificate_verifier(Arc::new(Unverified(provider))),
+            None => Verifier::any_server(),
         };
-        let config = match &files.identity {
-            None => builder.with_no_client_auth(),
+        let identity = match &files.identity {
+            None => None,
             Some((certificate, key)) => {
                 let chain = certificates("X509 key pair", certificate)?;
                 let private = PrivateKeyDer::from_pem_slice(&read("X509 key pair", key)?)
                     .map_err(|error| invalid(&key.display(), &error))?;
-                builder
-                    .with_client_auth_cert(chain, private)
-                    .map_err(|error| invalid(&certificate.display(), &error))?
+                let pair = wsw_x509::identity(chain, private);
+                Some(pair.map_err(|error| invalid(&certificate.display(), &error))?)
             }
         };
+        let config =
+            wsw_x509::client(verifier, identity).map_err(|error| invalid(&"TLS", &error))?;
         Ok(Self(TlsConnector::from(Arc::new(config))))
     }
 
@@ -106,45 +97,4 @@ fn certificates(what: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>,
         return Err(invalid(&path.display(), &"it contains no certificate"));
     }
     Ok(found)
-}
-
-/// Accepts every certificate whose owner has its key.
-#[derive(Debug)]
-struct Unverified(Arc<CryptoProvider>);
-
-impl ServerCertVerifier for Unverified {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
-        verify_tls12_signature(message, certificate, signature, algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signature, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
-    }
 }

@@ -71,10 +71,10 @@ pub fn options(query: &Query) -> Result<Options> {
 /// Parses a parameter with JSON; without one it has its default.
 fn parsed<T: DeserializeOwned + Default>(query: &Query, name: &str) -> Result<T> {
     let text = query.get(name).unwrap_or_default();
-    if matches!(text, "" | "null") {
+    if text.is_empty() {
         return Ok(T::default());
     }
-    serde_json::from_str(text).map_err(|error| Error::invalid(format!("{name}: {error}")))
+    wsw_gojson::from_str(text).map_err(|error| Error::invalid(format!("{name}: {error}")))
 }
 
 /// Parses a number. Negative ones mean "no limit", as zero does.
@@ -89,17 +89,13 @@ fn number(query: &Query, name: &str) -> Result<u64> {
 }
 
 fn ulimits(query: &Query) -> Result<Vec<Ulimit>> {
-    let given: Vec<BTreeMap<String, Value>> = parsed(query, "ulimits")?;
-    let limit = |fields: BTreeMap<String, Value>| {
-        let number = |name: &str| fields.get(name).and_then(Value::as_i64);
-        let name = fields.get("Name").and_then(Value::as_str);
-        let parts = name.zip(number("Soft").zip(number("Hard")));
-        let (name, (soft, hard)) =
-            parts.ok_or_else(|| Error::invalid("ulimits: an entry needs Name, Soft and Hard"))?;
+    let given: Vec<crate::model::task::Ulimit> = parsed(query, "ulimits")?;
+    let limit = |given: crate::model::task::Ulimit| {
+        let name = given.name;
         Ok(Ulimit {
-            name: name.to_owned(),
-            soft,
-            hard,
+            name: name.ok_or_else(|| Error::invalid("ulimits: an entry needs a Name"))?,
+            soft: given.soft.unwrap_or_default(),
+            hard: given.hard.unwrap_or_default(),
         })
     };
     given.into_iter().map(limit).collect()

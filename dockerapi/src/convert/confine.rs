@@ -128,8 +128,8 @@ fn profile_text(base64: &str) -> Result<String> {
         .map_err(|error| wrong(error.to_string()))?;
     let text = String::from_utf8(bytes).map_err(|error| wrong(error.to_string()))?;
     let json: serde_json::Value =
-        serde_json::from_str(&text).map_err(|error| wrong(error.to_string()))?;
-    if json["defaultAction"].is_string() {
+        wsw_gojson::from_str(&text).map_err(|error| wrong(error.to_string()))?;
+    if wsw_gojson::field(&json, "defaultAction").is_string() {
         Ok(text)
     } else {
         Err(wrong("it has no defaultAction".into()))

@@ -20,6 +20,7 @@ pub mod mount;
 pub mod network;
 pub mod node;
 pub mod payload;
+pub mod platform;
 pub mod predefined;
 pub mod service;
 pub mod swarm;
@@ -76,6 +77,18 @@ fn is_empty_value(value: &Value) -> bool {
 pub fn non_negative(field: &str, value: Option<i64>) -> Result<u64> {
     u64::try_from(value.unwrap_or_default())
         .map_err(|_| Error::invalid(format!("{field}: must not be negative")))
+}
+
+/// Refuses an environment variable without a name. The error leaves out the value, which may be a
+/// password.
+pub fn check_env(field: &str, variables: &Option<Vec<String>>) -> Result<()> {
+    let mut variables = variables.iter().flatten();
+    match variables.position(|variable| variable.starts_with('=')) {
+        Some(index) => Err(Error::invalid(format!(
+            "invalid environment variable: {field}[{index}] has no name"
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Converts nanoseconds to Go's type; durations above its limit of 292 years are cut off.

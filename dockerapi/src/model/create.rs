@@ -32,8 +32,8 @@ impl<'de> Deserialize<'de> for Words {
             }
             fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Words, A::Error> {
                 let mut words = Vec::new();
-                while let Some(word) = list.next_element()? {
-                    words.push(word);
+                while let Some(word) = list.next_element::<Option<String>>()? {
+                    words.push(word.unwrap_or_default());
                 }
                 Ok(Words(words))
             }
@@ -65,6 +65,7 @@ model! {
         entrypoint: Words = "Entrypoint",
         network_disabled: bool = "NetworkDisabled",
         mac: String = "MacAddress",
+        on_build: Vec<String> = "OnBuild",
         labels: Map = "Labels",
         stop_signal: String = "StopSignal",
         stop_timeout: i64 = "StopTimeout",
@@ -186,7 +187,7 @@ mod tests {
 
     #[test]
     fn reads_commands_as_text_or_list() {
-        let read = |json: &str| serde_json::from_str::<Config>(json).unwrap().cmd;
+        let read = |json: &str| wsw_gojson::from_str::<Config>(json).unwrap().cmd;
         assert_eq!(read(r#"{"Cmd":"true"}"#), Some(Words(vec!["true".into()])));
         assert_eq!(
             read(r#"{"cmd":["echo","a b"]}"#),

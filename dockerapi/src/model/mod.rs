@@ -61,9 +61,8 @@ macro_rules! whole {
 }
 pub(crate) use whole;
 
-/// Like [`answers`], for requests too. Reads JSON as Go does: names in any case, the last of two
-/// equal names wins, unknown ones are ignored. (A derived `Deserialize` would accept a list for a
-/// struct as well.)
+/// Like [`answers`], for requests too, which [`wsw_gojson`] reads. (A derived `Deserialize` is
+/// several times as much code.)
 macro_rules! model {
     ($($(#[$doc:meta])* $name:ident $(as $go:literal)? {
         $($field:ident: $ty:ty = $json:literal $(named $go_name:literal)? $([$rule:ident])? $(as $printed:ty)?),* $(,)?
@@ -84,7 +83,7 @@ macro_rules! model {
                     fn visit_map<A: serde::de::MapAccess<'de>>(self, mut map: A) -> Result<$name, A::Error> {
                         let mut out = $name::default();
                         while let Some(key) = map.next_key::<String>()? {
-                            $(if key.eq_ignore_ascii_case($json) {
+                            $(if key == $json {
                                 out.$field = map.next_value()?;
                                 continue;
                             })*
@@ -93,7 +92,7 @@ macro_rules! model {
                         Ok(out)
                     }
                 }
-                deserializer.deserialize_map(Object)
+                deserializer.deserialize_struct(stringify!($name), &[$($json),*], Object)
             }
         }
     )*};

@@ -98,7 +98,7 @@ impl Logins {
         }
         // The content is secret, so the parser's message is not shown.
         let parsed: Option<Map<String, Value>> =
-            serde_json::from_slice(&bytes).map_err(|_| bad("want a JSON object"))?;
+            wsw_gojson::from_slice(&bytes).map_err(|_| bad("want a JSON object"))?;
         Ok(Self(parsed.unwrap_or_default()))
     }
 }

@@ -10,11 +10,13 @@ use super::transfers::{encoded, json_lines, platform};
 use crate::call::{self, Call};
 use crate::convert::layers;
 use crate::error::{Answer, ApiError};
+use crate::model::create::Config;
 use crate::model::image::{Committed, Line};
 use axum::body::Body;
 use axum::response::IntoResponse;
 use futures_util::{StreamExt, stream};
 use http::{StatusCode, header};
+use serde_json::json;
 use wsw_api::standalone::Commit;
 
 /// `GET /containers/{id}/changes`: `null` without changes, as in moby.
@@ -34,7 +36,7 @@ pub async fn export(call: Call) -> Answer {
 
 /// `POST /commit?container&repo&tag&comment&author&changes&pause`.
 pub async fn commit(mut call: Call) -> Answer {
-    let config = call.optional_object().await?;
+    let config = call.optional_json::<Config>().await?;
     let query = &call.query;
     let text = |name: &str| query.get(name).unwrap_or_default().to_owned();
     let commit = Commit {
@@ -42,7 +44,7 @@ pub async fn commit(mut call: Call) -> Answer {
         comment: text("comment"),
         author: text("author"),
         changes: changes_of(&call),
-        config: config.map_or_else(String::new, |config| config.to_string()),
+        config: config.map_or_else(String::new, |config| json!(config).to_string()),
         pause: text("pause").is_empty() || query.flag("pause"),
         platform: String::new(),
     };
@@ -64,7 +66,7 @@ pub async fn import(mut call: Call) -> Answer {
         name: name(&call)?,
         comment,
         changes: changes_of(&call),
-        platform: platform(&call, "platform").unwrap_or_default(),
+        platform: platform(&call, "platform")?.unwrap_or_default(),
         ..Commit::default()
     };
     let archive = if source == "-" {

@@ -4,7 +4,7 @@
 //! header `X-Registry-Auth`.
 
 use crate::call::{self, Call};
-use crate::convert::image;
+use crate::convert::{image, platform, some_text};
 use crate::error::{Answer, ApiError};
 use crate::image_store::{Progress, ProgressStream};
 use crate::model::image::{ErrorLine, Line, LineDetail};
@@ -37,24 +37,10 @@ pub fn auth(headers: &HeaderMap) -> Result<Option<RegistryAuth>, ApiError> {
     Ok((!empty).then(|| RegistryAuth::new(text)))
 }
 
-/// Parses the parameter `platform`: a JSON object, or `os/arch`.
-pub fn platform(call: &Call, parameter: &str) -> Option<String> {
-    let text = call.query.get(parameter).filter(|text| !text.is_empty())?;
-    let parsed: Option<serde_json::Value> = serde_json::from_str(text)
-        .ok()
-        .filter(serde_json::Value::is_object);
-    Some(match parsed {
-        Some(parsed) => {
-            let parts = ["os", "architecture", "variant"]
-                .iter()
-                .filter_map(|key| parsed.get(key)?.as_str());
-            parts
-                .filter(|part| !part.is_empty())
-                .collect::<Vec<_>>()
-                .join("/")
-        }
-        None => text.to_owned(),
-    })
+/// Returns the platform in a parameter, if there is one.
+pub fn platform(call: &Call, parameter: &str) -> Result<Option<String>, ApiError> {
+    let text = call.query.get(parameter).unwrap_or_default();
+    Ok(some_text(&platform::read(text)?))
 }
 
 /// Sends lines as they become available.
@@ -102,7 +88,7 @@ fn progress(lines: ProgressStream) -> Answer {
 
 /// `POST /images/load`: streams the body to the store and returns one line per loaded image.
 pub async fn load(mut call: Call) -> Answer {
-    let platform = platform(&call, "platform");
+    let platform = platform(&call, "platform")?;
     let body = call
         .stream()
         .map(|piece| piece.map_err(std::io::Error::other))
@@ -134,7 +120,11 @@ pub async fn create(call: Call) -> Answer {
     };
     progress(
         call.backend
-            .image_pull(reference, platform(&call, "platform"), auth(&call.headers)?)
+            .image_pull(
+                reference,
+                platform(&call, "platform")?,
+                auth(&call.headers)?,
+            )
             .await?,
     )
 }
@@ -160,7 +150,7 @@ async fn archive(call: &Call, names: Vec<String>) -> Answer {
     };
     let bytes = call
         .backend
-        .image_save(names, platform(call, parameter))
+        .image_save(names, platform(call, parameter)?)
         .await?;
     Ok((
         StatusCode::OK,

@@ -6,11 +6,10 @@ use anyhow::{Context, Result, bail};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tokio_rustls::rustls::server::WebPkiClientVerifier;
-use tokio_rustls::rustls::{RootCertStore, ServerConfig};
 use wsw_settings::Args;
 
 /// Reads the daemon's certificate, and the authority of its clients if they need one.
@@ -21,29 +20,28 @@ pub(super) fn acceptor(args: &Args, verifies: bool) -> Result<TlsAcceptor> {
     let private = PrivateKeyDer::from_pem_slice(&read("--tlskey", &key)?)
         .with_context(|| format!("--tlskey {}: no private key", key.display()))?;
     let provider = Arc::new(ring::default_provider());
-    let builder = ServerConfig::builder_with_provider(provider.clone())
-        .with_safe_default_protocol_versions()?;
+    let builder =
+        ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     let builder = if verifies {
         let authority = file("--tlscacert", args.tlscacert.as_ref(), "ca.pem")?;
-        let mut roots = RootCertStore::empty();
+        let mut verifier = wsw_x509::Verifier::default();
         for root in certificates("--tlscacert", &authority)? {
-            roots
-                .add(root)
+            verifier
+                .trust(root)
                 .with_context(|| format!("--tlscacert {}", authority.display()))?;
         }
-        let verifier =
-            WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build()?;
-        builder.with_client_cert_verifier(verifier)
+        builder.with_client_cert_verifier(Arc::new(verifier))
     } else {
         builder.with_no_client_auth()
     };
-    let mut config = builder.with_single_cert(chain, private).with_context(|| {
+    let identity = wsw_x509::identity(chain, private).with_context(|| {
         format!(
             "--tlscert {} does not belong to --tlskey {}",
             certificate.display(),
             key.display()
         )
     })?;
+    let mut config = builder.with_cert_resolver(identity);
     // Hijacked streams need it.
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(TlsAcceptor::from(Arc::new(config)))

@@ -120,20 +120,8 @@ fn document<T: serde::de::DeserializeOwned>(area: &StagingArea, name: &str) -> R
 
 /// Parses a JSON document. The error names it.
 pub(crate) fn parse<T: serde::de::DeserializeOwned>(bytes: &[u8], what: &str) -> Result<T> {
-    let read = serde_json::from_slice(bytes).or_else(|error| with_empty_lists(bytes).ok_or(error));
+    let read = wsw_gojson::from_slice(bytes);
     read.map_err(|error| Error::Invalid(format!("archive: {what}: {error}")))
-}
-
-/// Parses a document whose empty lists are null, as Go programs write them.
-fn with_empty_lists<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Option<T> {
-    let mut document: serde_json::Value = serde_json::from_slice(bytes).ok()?;
-    let mut changed = false;
-    for list in ["layers", "manifests"] {
-        if let Some(value) = document.get_mut(list).filter(|value| value.is_null()) {
-            (*value, changed) = (serde_json::json!([]), true);
-        }
-    }
-    changed.then(|| serde_json::from_value(document).ok())?
 }
 
 fn from_index(

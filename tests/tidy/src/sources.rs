@@ -10,7 +10,7 @@ const LONGEST_TEST: usize = 170;
 /// Crates that only compute: no clock, no random numbers, no input or output.
 const PURE: [&str; 2] = ["api", "planner"];
 /// Crates and their permitted dependencies, which point downwards only.
-const BELOW: [(&str, &[&str]); 18] = [
+const BELOW: [(&str, &[&str]); 20] = [
     ("api", &[]),
     ("archive", &["api"]),
     (
@@ -26,22 +26,35 @@ const BELOW: [(&str, &[&str]); 18] = [
             "worker",
         ],
     ),
-    ("builder", &["api", "archive"]),
+    ("builder", &["api", "archive", "gojson"]),
     ("buildkit", &["api", "archive", "builder"]),
     ("net", &["api"]),
     ("net-shim", &["api"]),
     ("planner", &["api"]),
     ("wasm-shim", &["api"]),
-    ("runtime", &["api", "archive"]),
+    ("runtime", &["api", "archive", "gojson", "x509"]),
     ("manager", &["api", "net", "planner"]),
     ("worker", &["api", "net", "runtime"]),
-    ("dockerapi", &["api", "builder", "listener", "planner"]),
+    (
+        "dockerapi",
+        &["api", "builder", "gojson", "listener", "planner"],
+    ),
     ("dashboard", &["listener"]),
+    ("gojson", &[]),
     ("listener", &[]),
+    ("x509", &[]),
     ("settings", &[]),
     (
         "cli",
-        &["api", "archive", "dashboard", "dockerapi", "settings"],
+        &[
+            "api",
+            "archive",
+            "dashboard",
+            "dockerapi",
+            "gojson",
+            "settings",
+            "x509",
+        ],
     ),
     (
         "node",
@@ -51,6 +64,7 @@ const BELOW: [(&str, &[&str]); 18] = [
             "buildkit",
             "dashboard",
             "dockerapi",
+            "gojson",
             "listener",
             "manager",
             "net",
@@ -59,6 +73,7 @@ const BELOW: [(&str, &[&str]); 18] = [
             "settings",
             "wasm-shim",
             "worker",
+            "x509",
         ],
     ),
 ];

@@ -89,7 +89,10 @@ pub fn proxies(given: &Value) -> BTreeMap<String, String> {
         ("ftpProxy", "FTP_PROXY"),
         ("allProxy", "ALL_PROXY"),
     ] {
-        if let Some(value) = given[key].as_str().filter(|value| !value.is_empty()) {
+        if let Some(value) = wsw_gojson::field(given, key)
+            .as_str()
+            .filter(|value| !value.is_empty())
+        {
             all.insert(name.to_owned(), value.to_owned());
             all.insert(name.to_lowercase(), value.to_owned());
         }

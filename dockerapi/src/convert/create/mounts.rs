@@ -184,7 +184,7 @@ fn image(asked: &api::Mount) -> Result<ImageMount> {
     let subpath = asked
         .image
         .as_ref()
-        .and_then(|options| options.get("Subpath"));
+        .map(|options| wsw_gojson::field(options, "Subpath"));
     let subpath = subpath.and_then(|path| path.as_str());
     Ok(ImageMount {
         image,

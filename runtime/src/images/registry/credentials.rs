@@ -62,7 +62,7 @@ impl Credentials {
             .decode(text.trim())
             .or_else(|_| STANDARD.decode(text.trim()))
             .map_err(|_| wrong("it is not base64"))?;
-        let mut read: Self = serde_json::from_slice(&bytes)
+        let mut read: Self = wsw_gojson::from_slice(&bytes)
             .map_err(|_| wrong("it does not hold JSON of credentials"))?;
         if read.username.is_empty() && !read.auth.is_empty() {
             let pair = STANDARD

@@ -99,7 +99,7 @@ impl Failure {
         let Self::Status { body, .. } = self else {
             return None;
         };
-        let refusal: Refusal = serde_json::from_slice(body).ok()?;
+        let refusal: Refusal = wsw_gojson::from_slice(body).ok()?;
         let first = refusal.errors.into_iter().next()?;
         Some((
             cut(&first.code).to_lowercase().replace('_', " "),

@@ -30,7 +30,7 @@ impl Session {
             let (bytes, whole) =
                 read_up_to(answer, MAX_MANIFEST, self.transport().policy.stall).await?;
             let page: Option<Page> = if whole {
-                serde_json::from_slice(&bytes).ok()
+                wsw_gojson::from_slice(&bytes).ok()
             } else {
                 None
             };

@@ -177,7 +177,7 @@ async fn token(
     };
     let (bytes, whole) = read_up_to(answer, MAX_ANSWER, transport.policy.stall).await?;
     let read: Option<Answer> = if whole {
-        serde_json::from_slice(&bytes).ok()
+        wsw_gojson::from_slice(&bytes).ok()
     } else {
         None
     };

@@ -92,7 +92,7 @@ pub(crate) fn profile(
     // The default profile is covered by a test.
     let wrong =
         |why: String| Error::Invalid(format!("ContainerSpec.Privileges.Seccomp.Profile: {why}"));
-    let profile: Profile = serde_json::from_str(text)
+    let profile: Profile = wsw_gojson::from_str(text)
         .map_err(|error| wrong(format!("decoding seccomp profile failed: {error}")))?;
     // Error text of moby.
     if !profile.architectures.is_empty() && !profile.arch_map.is_empty() {

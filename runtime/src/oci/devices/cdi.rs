@@ -230,12 +230,12 @@ fn read(path: &Path) -> Result<Option<Spec>, String> {
     // The folders belong to root, and their files may be links.
     let path = path.canonicalize().map_err(|error| error.to_string())?;
     let bytes = files::read_bounded(&path, MAX_FILE).map_err(|error| error.to_string())?;
-    let value = if kind == Some("json") {
-        serde_json::from_slice(&bytes).map_err(|error| error.to_string())?
+    let value: serde_json::Value = if kind == Some("json") {
+        wsw_gojson::from_slice(&bytes).map_err(|error| error.to_string())?
     } else {
         yaml::parse(&String::from_utf8_lossy(&bytes))?
     };
-    let spec: Spec = serde_json::from_value(value).map_err(|error| error.to_string())?;
+    let spec: Spec = wsw_gojson::from_str(&value.to_string()).map_err(|error| error.to_string())?;
     if spec.kind.split_once('/').is_none() {
         return Err(format!(
             "kind {:?}: it has the form vendor.com/class",

@@ -35,7 +35,7 @@ impl Address {
         };
         let (address, api) = if text.starts_with('{') {
             let bootstrap: Bootstrap =
-                serde_json::from_str(text).map_err(|error| wrong(&error.to_string()))?;
+                wsw_gojson::from_str(text).map_err(|error| wrong(&error.to_string()))?;
             if !matches!(bootstrap.protocol.as_str(), "" | "ttrpc") {
                 return Err(wrong("only the protocol ttrpc is spoken here"));
             }
