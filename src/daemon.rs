@@ -74,6 +74,7 @@ pub fn run(args: Args) -> Result<()> {
         listen,
         advertise,
         insecure_registries: args.insecure_registries,
+        registry_mirrors: args.registry_mirrors,
         registry_certs,
         runtimes,
         containers,

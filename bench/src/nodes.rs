@@ -95,6 +95,7 @@ async fn open_runtime(order: &Order, program: &Path) -> Result<Arc<Runtime>> {
         node: None,
         shim_capacity: capacity::of_shim(&capacity::Limits::read()),
         insecure_registries: Vec::new(),
+        registry_mirrors: Vec::new(),
         registry_certs: folder.join("certs"),
         runtimes: std::collections::BTreeMap::new(),
         containers: ContainerDefaults::default(),

@@ -75,6 +75,10 @@ pub struct LocalNode {
     pub data_root: String,
     /// Registries that may be used without a valid certificate.
     pub insecure_registries: Vec<String>,
+    /// URLs of the mirrors of Docker Hub.
+    pub registry_mirrors: Vec<String>,
+    /// The daemon logs at debug level.
+    pub debug: bool,
     pub operating_system: String,
     /// Version of the distribution.
     pub os_version: String,

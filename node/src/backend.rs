@@ -83,6 +83,8 @@ impl Backend for DaemonBackend {
             swarm,
             data_root: node.paths.data_root.display().to_string(),
             insecure_registries: node.insecure_registries().to_vec(),
+            registry_mirrors: node.runtime.images().mirrors(),
+            debug: tracing::enabled!(tracing::Level::DEBUG),
             operating_system: node.host.operating_system.clone(),
             os_version: node.host.os_version.clone(),
             kernel_version: node.host.kernel_version.clone(),

@@ -23,6 +23,8 @@ pub struct Config {
     pub shim_capacity: u32,
     /// Registries that are used without verified certificates (dockerd's flag), as they were given.
     pub insecure_registries: Vec<String>,
+    /// URLs of the mirrors of Docker Hub.
+    pub registry_mirrors: Vec<String>,
     /// Folder of certificates by registry (docker's `certs.d`).
     pub registry_certs: PathBuf,
     /// Additional container shims: name and program.

@@ -7,7 +7,7 @@ use crate::compiler::{Compile, Compiler};
 use crate::config::Config;
 use crate::error::{Error, Result};
 use crate::files;
-use crate::images::{Images, Insecure, RetryPolicy, Trust};
+use crate::images::{Images, Insecure, Mirrors, RetryPolicy, Trust};
 use crate::payloads::Payloads;
 use crate::program::Program;
 use crate::users::{self, User, Users};
@@ -46,6 +46,7 @@ impl Stores {
         check_socket_room(&config.exec_root)?;
         let trust = Trust {
             insecure: Insecure::parse(&config.insecure_registries)?,
+            mirrors: Mirrors::parse(&config.registry_mirrors)?,
             certs: config.registry_certs.clone(),
         };
         let data_root = &config.data_root;

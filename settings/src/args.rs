@@ -66,6 +66,9 @@ pub struct Args {
     /// CIDR; loopback always is one)
     #[arg(long = "insecure-registry", value_name = "REGISTRY")]
     pub insecure_registries: Vec<String>,
+    /// Mirror of Docker Hub (https://HOST[:PORT]) to pull from first; several are tried in order
+    #[arg(long = "registry-mirror", value_name = "URL")]
+    pub registry_mirrors: Vec<String>,
     /// Folder of registries' certificates, one folder HOST[:PORT] each: *.crt are authorities,
     /// *.cert with *.key are shown to it [default: /etc/docker/certs.d, or
     /// $XDG_CONFIG_HOME/docker/certs.d when not root]

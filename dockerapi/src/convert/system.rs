@@ -79,7 +79,8 @@ pub fn info(local: &LocalNode, store: Option<&Store>, trouble: Option<&str>) -> 
         os_type: local.platform.os.clone(),
         architecture: machine(local).into(),
         index_server: INDEX_SERVER,
-        registries: registries(&local.insecure_registries),
+        registries: registries(&local.insecure_registries, &local.registry_mirrors),
+        debug: local.debug,
         cpus: local.cpus,
         memory: local.memory_bytes,
         generic: super::generic::write_all(&described.generic),
@@ -99,7 +100,7 @@ pub fn info(local: &LocalNode, store: Option<&Store>, trouble: Option<&str>) -> 
 
 /// Returns Docker Hub, and the registries and address ranges that need no valid certificate;
 /// loopback addresses never do.
-fn registries(insecure: &[String]) -> api::Registries {
+fn registries(insecure: &[String], mirrors: &[String]) -> api::Registries {
     let (networks, hosts): (Vec<&String>, Vec<&String>) =
         insecure.iter().partition(|name| name.contains('/'));
     let index = |name: &str, official| {
@@ -109,7 +110,11 @@ fn registries(insecure: &[String]) -> api::Registries {
                 name: name.to_owned(),
                 official,
                 secure: official,
-                mirrors: Vec::new(),
+                mirrors: if official {
+                    mirrors.to_vec()
+                } else {
+                    Vec::new()
+                },
             },
         )
     };
@@ -124,7 +129,7 @@ fn registries(insecure: &[String]) -> api::Registries {
             .chain(networks.into_iter().map(String::as_str))
             .map(str::to_owned)
             .collect(),
-        mirrors: None,
+        mirrors: some_list(mirrors),
     }
 }
 

@@ -178,7 +178,7 @@ whole! {
     /// Address range for new networks.
     AddressPool as "system.NetworkAddressPool" { base: String = "Base", size: i64 = "Size" }
     /// Access to registries.
-    Registries { indexes: BTreeMap<String, Index> = "IndexConfigs", insecure: Vec<String> = "InsecureRegistryCIDRs", mirrors: Nothing = "Mirrors" }
+    Registries { indexes: BTreeMap<String, Index> = "IndexConfigs", insecure: Vec<String> = "InsecureRegistryCIDRs", mirrors: Option<Vec<String>> = "Mirrors" }
     /// Access to one registry.
     Index { mirrors: Vec<String> = "Mirrors", name: String = "Name", official: bool = "Official", secure: bool = "Secure" }
 }

@@ -51,6 +51,8 @@ impl Backend for Fixture {
             published_on: vec!["0.0.0.0".parse().unwrap(), "::".parse().unwrap()],
             data_root: "/var/lib/wsw".into(),
             insecure_registries: vec!["reg.example:5000".into()],
+            registry_mirrors: Vec::new(),
+            debug: false,
             operating_system: "Test Linux".into(),
             os_version: "12".into(),
             kernel_version: "6.1.0".into(),

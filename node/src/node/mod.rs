@@ -55,6 +55,8 @@ pub struct Flags {
     pub listen: Option<SocketAddr>,
     pub advertise: Option<SocketAddr>,
     pub insecure_registries: Vec<String>,
+    /// URLs of the mirrors of Docker Hub.
+    pub registry_mirrors: Vec<String>,
     /// Docker's `certs.d`.
     pub registry_certs: PathBuf,
     /// Additional OCI runtimes by name.
@@ -120,6 +122,7 @@ impl Node {
             node: membership.as_ref().map(|record| record.node),
             shim_capacity: super::capacity::of_shim(&super::capacity::Limits::read()),
             insecure_registries: flags.insecure_registries.clone(),
+            registry_mirrors: flags.registry_mirrors.clone(),
             registry_certs: flags.registry_certs.clone(),
             runtimes: flags.runtimes.clone(),
             containers: flags.containers.clone(),

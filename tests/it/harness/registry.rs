@@ -78,7 +78,7 @@ impl Registry {
             .arg("serve")
             .arg(&path)
             .stdin(Stdio::null())
-            .stdout(Stdio::null())
+            .stdout(std::fs::File::create(folder.join("requests")).expect("the folder is writable"))
             .stderr(Stdio::null())
             .spawn();
         child.expect("docker-registry is installed: run scripts/setup")
@@ -86,19 +86,34 @@ impl Registry {
 
     /// Restarts the registry with TLS under the host name `name`. With `clients` it requires a
     /// client certificate of the same authority.
-    pub fn with_tls(mut self, authority: &Authority, name: &str, clients: bool) -> Self {
+    pub fn with_tls(self, authority: &Authority, name: &str, clients: bool) -> Self {
+        let (certificate, key) = authority.vouch(name);
+        self.with_certificate(
+            &certificate,
+            &key,
+            clients.then_some(authority.pem.as_str()),
+        )
+    }
+
+    /// Number of lines of the access log that contain a text.
+    pub fn requests(&self, text: &str) -> usize {
+        let log = std::fs::read_to_string(self.folder.path().join("requests"));
+        log.expect("the log exists").matches(text).count()
+    }
+
+    /// Restarts the registry with this certificate, and the CA of its clients if they need one.
+    pub fn with_certificate(mut self, certificate: &str, key: &str, clients: Option<&str>) -> Self {
         let _ = self.child.kill();
         let _ = self.child.wait();
         let path = |name: &str| self.folder.path().join(name);
-        let (certificate, key) = authority.vouch(name);
         for (name, text) in [
-            ("tls.crt", &certificate),
-            ("tls.key", &key),
-            ("ca.crt", &authority.pem),
+            ("tls.crt", certificate),
+            ("tls.key", key),
+            ("ca.crt", clients.unwrap_or_default()),
         ] {
             std::fs::write(path(name), text).expect("the folder is writable");
         }
-        let wants = if clients {
+        let wants = if clients.is_some() {
             format!("    clientcas:\n      - {}\n", path("ca.crt").display())
         } else {
             String::new()

@@ -7,7 +7,7 @@
 
 use super::Failure;
 use super::fetch::{FetchedImage, names_of, read, wants};
-use super::pull::{PullRequest, tag_or_digest};
+use super::pull::PullRequest;
 use crate::error::{Error, Result};
 use crate::images::arrivals::Compilation;
 use crate::images::progress::Sink;
@@ -83,8 +83,10 @@ impl Images {
             return Ok(None);
         }
         let lookup = Box::pin(async {
-            let session = self.session(&reference, request.auth.as_ref()).await?;
-            let top = session.manifest(tag_or_digest(&reference)).await?;
+            let mut mirrors = self.trust.mirrors.of(&reference);
+            let (session, top) = self
+                .locate(&mut mirrors, &reference, request.auth.as_ref())
+                .await?;
             let image = self.choose(&session, request, &top).await?;
             Ok::<_, Failure>((session, top, image))
         });

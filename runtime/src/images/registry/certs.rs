@@ -7,11 +7,11 @@
 
 use crate::error::{Error, Result};
 use crate::files;
-use reqwest::Identity;
-use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use wsw_x509::{Identity, Verifier};
 
 /// Size of one file. A bundle of all authorities of a system has a quarter of it.
 const MAX_FILE: u64 = 1 << 20;
@@ -28,6 +28,30 @@ pub(crate) struct Certs {
 impl Certs {
     pub(crate) fn is_empty(&self) -> bool {
         self.authorities.is_empty() && self.identity.is_none()
+    }
+
+    /// Returns the TLS configuration with these certificates and the CAs of the system.
+    pub(crate) fn tls(self) -> Result<rustls::ClientConfig> {
+        let system = rustls_native_certs::load_native_certs().certs;
+        if system.is_empty() && self.authorities.is_empty() {
+            return Err(Error::Temporary("cannot speak TLS: the system trusts no CA; is the package ca-certificates installed?".into()));
+        }
+        let mut verifier = Verifier::default();
+        for certificate in system {
+            // One unusable CA of the system must not block the others.
+            let _ = verifier.trust(certificate);
+        }
+        let unusable = |error| {
+            Error::Invalid(format!(
+                "an authority of the registry cannot be used: {error}"
+            ))
+        };
+        for certificate in self.authorities {
+            verifier.trust(certificate).map_err(unusable)?;
+        }
+        let mut config = wsw_x509::client(verifier, self.identity).map_err(unusable)?;
+        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        Ok(config)
     }
 
     /// Reads the folder of a registry (`host[:port]`). Most registries have none.
@@ -96,14 +120,19 @@ impl Certs {
     }
 }
 
-fn identity(certificate: &[u8], key: &[u8]) -> std::result::Result<Identity, reqwest::Error> {
-    Identity::from_pem(&[certificate, b"\n", key].concat())
+fn identity(certificate: &[u8], key: &[u8]) -> Result<Identity, Box<dyn std::error::Error>> {
+    let chain = CertificateDer::pem_slice_iter(certificate).collect::<Result<_, _>>()?;
+    Ok(wsw_x509::identity(
+        chain,
+        PrivateKeyDer::from_pem_slice(key)?,
+    )?)
 }
 
 /// Rules for connections to registries.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Trust {
     pub insecure: super::Insecure,
+    pub mirrors: super::Mirrors,
     /// Docker's `certs.d`; empty for none.
     pub certs: PathBuf,
 }

@@ -45,6 +45,7 @@ pub(crate) struct BlobSpec {
 
 #[derive(Debug)]
 pub(crate) struct Downloads {
+    pub(super) manifests: super::manifests::ManifestCache,
     folder: PathBuf,
     active: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
     pub(super) slots: Semaphore,
@@ -57,6 +58,7 @@ impl Downloads {
         files::folder(&folder, 0o700)?;
         let this = Self {
             folder,
+            manifests: super::manifests::ManifestCache::open(images)?,
             active: Mutex::default(),
             slots: Semaphore::new(AT_ONCE),
         };

@@ -65,35 +65,17 @@ impl Transport {
         let make = || async move {
             let builder = Client::builder()
                 .user_agent(USER_AGENT)
-                .connect_timeout(CONNECT_LIMIT);
-            let builder = builder
-                .redirect(Policy::none())
-                .tls_danger_accept_invalid_certs(insecure);
-            let authorities = self
-                .certs
-                .authorities
-                .iter()
-                .map(|authority| reqwest::Certificate::from_der(authority))
-                .collect::<std::result::Result<Vec<_>, _>>();
-            let unusable = |error: reqwest::Error| {
-                Error::Invalid(format!(
-                    "an authority of the registry cannot be used: {}",
-                    chain(&error)
-                ))
+                .connect_timeout(CONNECT_LIMIT)
+                .redirect(Policy::none());
+            let builder = if insecure {
+                builder.tls_danger_accept_invalid_certs(true)
+            } else {
+                let certs = self.certs.clone();
+                builder.tls_backend_preconfigured(crate::files::blocking(|| certs.tls()).await??)
             };
-            let builder = builder.tls_certs_merge(authorities.map_err(unusable)?);
-            let builder = self
-                .certs
-                .identity
-                .clone()
-                .into_iter()
-                .fold(builder, reqwest::ClientBuilder::identity);
-            builder.build().map_err(|error| {
-                Error::Temporary(format!(
-                    "cannot speak TLS: {}; is the package ca-certificates installed?",
-                    chain(&error)
-                ))
-            })
+            builder
+                .build()
+                .map_err(|error| Error::Temporary(format!("cannot speak TLS: {}", chain(&error))))
         };
         cell.get_or_try_init(make).await
     }

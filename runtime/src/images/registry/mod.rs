@@ -9,6 +9,7 @@
 //! sources    base images and files for builds                        redirects   redirects of a request
 //! request    one request and its body                                retries     timeouts, retries and pauses
 //! fetch      the blobs of one image                                  admission   the check before a service exists
+//! mirrors    mirrors of Docker Hub                                   manifests   cached manifests, revalidated by HEAD
 //! ```
 //! Invariants: no data from a registry is used before its digest or size limit is checked;
 //! credentials are sent only to the registry they are for, and never appear in logs, errors or
@@ -25,6 +26,8 @@ mod fetch;
 mod http;
 mod insecure;
 mod login;
+mod manifests;
+mod mirrors;
 mod peers;
 mod pull;
 mod push;
@@ -40,6 +43,7 @@ mod upload;
 pub use certs::Trust;
 pub use credentials::Credentials;
 pub use insecure::Insecure;
+pub use mirrors::Mirrors;
 pub use peers::{BlobReader, PeerBlob, Peers};
 pub use pull::{PullRequest, PullResult};
 

@@ -89,9 +89,9 @@ impl Images {
         let reference = Reference::parse(text)?;
         let named =
             |failure: Failure| failure.of_pull(familiar(&reference.name), &shown(&reference));
-        let session = self.session(&reference, auth).await.map_err(named)?;
-        let fetched = session
-            .manifest(tag_or_digest(&reference))
+        let mut mirrors = self.trust.mirrors.of(&reference);
+        let (session, fetched) = self
+            .locate(&mut mirrors, &reference, auth)
             .await
             .map_err(named)?;
         let media_type = media_type(&fetched);
@@ -225,21 +225,23 @@ impl Images {
         let reference = Reference::parse(&request.reference)?;
         let named =
             |failure: Failure| failure.of_pull(familiar(&reference.name), &shown(&reference));
-        let session = self
-            .session(&reference, request.auth.as_ref())
-            .await
-            .map_err(named)?;
-        let top = session
-            .manifest(tag_or_digest(&reference))
-            .await
-            .map_err(named)?;
         let (_, path) = registry_and_path(&reference);
-        sink.message(tag_or_digest(&reference), format!("Pulling from {path}"))
-            .await;
-        let pulled = self
-            .complete(&session, request, &reference, &top, sink)
-            .await
-            .map_err(named)?;
+        let mut mirrors = self.trust.mirrors.of(&reference);
+        let pulled = loop {
+            let (session, top) = self
+                .locate(&mut mirrors, &reference, request.auth.as_ref())
+                .await
+                .map_err(named)?;
+            sink.message(tag_or_digest(&reference), format!("Pulling from {path}"))
+                .await;
+            match self
+                .complete(&session, request, &reference, &top, sink)
+                .await
+            {
+                Err(failure) if session.is_mirror => super::mirrors::skip(&reference, &failure),
+                done => break done.map_err(named)?,
+            }
+        };
         sink.message("", format!("Digest: {}", pulled.digest)).await;
         let what = if pulled.newer {
             "Downloaded newer image for"
@@ -303,7 +305,9 @@ impl Images {
                     asked.os, asked.architecture
                 ))
             })?;
-            found = session.manifest(entry.digest().as_ref()).await?;
+            found = self
+                .current_manifest(session, entry.digest().as_ref())
+                .await?;
         }
         Err(Error::Invalid(format!(
             "index {}: it leads to indexes more than {MAX_DEPTH} levels deep",
@@ -315,11 +319,10 @@ impl Images {
 
 /// Reads the platform from a configuration. All Wasm platforms are reported as one.
 pub(super) fn platform_of(manifest: &ImageManifest, config: &[u8]) -> Platform {
-    let parsed: serde_json::Value = serde_json::from_slice(config).unwrap_or_default();
+    let parsed: serde_json::Value = wsw_gojson::from_slice(config).unwrap_or_default();
     let text = |key: &str| {
-        parsed
-            .get(key)
-            .and_then(|value| value.as_str())
+        wsw_gojson::field(&parsed, key)
+            .as_str()
             .unwrap_or_default()
             .to_lowercase()
     };
@@ -340,10 +343,11 @@ pub(super) fn platform_of(manifest: &ImageManifest, config: &[u8]) -> Platform {
 /// Returns the media type in the document itself, else derives it from the document's fields, else
 /// from the response header.
 fn media_type(fetched: &ManifestResponse) -> String {
-    let parsed: serde_json::Value = serde_json::from_slice(&fetched.bytes).unwrap_or_default();
-    match parsed.get("mediaType").and_then(|value| value.as_str()) {
+    let parsed: serde_json::Value = wsw_gojson::from_slice(&fetched.bytes).unwrap_or_default();
+    let own = wsw_gojson::field(&parsed, "mediaType").as_str();
+    match own.filter(|own| !own.is_empty()) {
         Some(own) => own.to_owned(),
-        None if parsed.get("manifests").is_some() => choose::INDEXES
+        None if !wsw_gojson::field(&parsed, "manifests").is_null() => choose::INDEXES
             .first()
             .copied()
             .unwrap_or_default()

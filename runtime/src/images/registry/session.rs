@@ -22,12 +22,12 @@ use reqwest::{Method, Response, StatusCode, Url};
 use std::sync::{Arc, PoisonError, RwLock};
 
 /// Registry of images without a registry in their name.
-const DOCKER_IO: &str = "docker.io";
+pub(super) const DOCKER_IO: &str = "docker.io";
 /// Subdomain where Docker Hub serves its registry.
 const DOCKER_IO_NODE: &str = "registry-1";
 /// Size of a manifest. The specification asks registries to accept at least 4 MiB.
 pub(crate) const MAX_MANIFEST: usize = 4 << 20;
-const MANIFESTS: &str = "application/vnd.oci.image.manifest.v1+json, application/vnd.oci.image.index.v1+json, \
+pub(super) const MANIFESTS: &str = "application/vnd.oci.image.manifest.v1+json, application/vnd.oci.image.index.v1+json, \
      application/vnd.docker.distribution.manifest.v2+json, application/vnd.docker.distribution.manifest.list.v2+json";
 
 /// Access to request for the repository.
@@ -50,6 +50,7 @@ pub(crate) struct Session {
     /// `https://host/v2/`
     base: Url,
     pub insecure: bool,
+    pub is_mirror: bool,
     /// Path of the repository: `library/app`.
     repository: String,
     rights: Rights,
@@ -91,12 +92,7 @@ impl Session {
             registry.to_owned()
         };
         let insecure = trust.insecure.covers(&host).await;
-        let certs = trust.certs(registry, insecure).await?;
-        let transport = if certs.is_empty() {
-            transport
-        } else {
-            Arc::new(transport.with(certs))
-        };
+        let transport = transport_for(transport, trust, registry, insecure).await?;
         let address = |scheme: &str| {
             Url::parse(&format!("{scheme}://{host}/v2/")).map_err(|error| {
                 Failure::Own(Error::Invalid(format!("registry {registry:?}: {error}")))
@@ -106,6 +102,7 @@ impl Session {
             transport,
             base: address("https")?,
             insecure,
+            is_mirror: false,
             repository: path.to_owned(),
             rights,
             credentials,
@@ -124,23 +121,54 @@ impl Session {
                     .await
             }
         };
+        this.greeted(greeting).await
+    }
+
+    /// Opens an anonymous session with a mirror. One that does not respond is not retried, because the
+    /// image has another source.
+    pub(crate) async fn at_mirror(
+        transport: Arc<Transport>,
+        trust: &Trust,
+        mirror: &Url,
+        path: &str,
+    ) -> Result<Self, Failure> {
+        let host = mirror.authority();
+        let insecure = mirror.scheme() == "http" || trust.insecure.covers(host).await;
+        let mut base = mirror.clone();
+        base.set_path(&format!("{}v2/", mirror.path()));
+        let this = Self {
+            transport: transport_for(transport, trust, host, insecure).await?,
+            base: base.clone(),
+            insecure,
+            is_mirror: true,
+            repository: path.to_owned(),
+            rights: Rights::Pull,
+            credentials: Credentials::default(),
+            authorization: RwLock::new(None),
+        };
+        let greeting = this.transport.once(&HttpRequest::get(base, insecure)).await;
+        this.greeted(greeting).await
+    }
+
+    /// Logs in if the response to the first request demands it.
+    async fn greeted(self, greeting: Result<Response, Failure>) -> Result<Self, Failure> {
         match greeting {
-            Ok(_) => Ok(this),
-            // Registries that hide their content respond with either status.
+            Ok(_) => Ok(self),
             Err(Failure::Status {
                 status: StatusCode::UNAUTHORIZED,
                 headers,
                 ..
             }) => {
-                this.log_in(&headers)
+                self.log_in(&headers)
                     .await
-                    .map_err(|failure| failure.with_address(&this.base))?;
-                Ok(this)
+                    .map_err(|failure| failure.with_address(&self.base))?;
+                Ok(self)
             }
+            // Registries that hide their content respond with either status.
             Err(Failure::Status {
                 status: StatusCode::NOT_FOUND | StatusCode::FORBIDDEN,
                 ..
-            }) => Ok(this),
+            }) => Ok(self),
             Err(failure) => Err(failure),
         }
     }
@@ -422,6 +450,21 @@ impl Session {
     pub(crate) fn repository(&self) -> &str {
         &self.repository
     }
+}
+
+/// Returns the shared transport, or a new one if the registry has certificates of its own.
+async fn transport_for(
+    shared: Arc<Transport>,
+    trust: &Trust,
+    registry: &str,
+    insecure: bool,
+) -> Result<Arc<Transport>> {
+    let certs = trust.certs(registry, insecure).await?;
+    Ok(if certs.is_empty() {
+        shared
+    } else {
+        Arc::new(shared.with(certs))
+    })
 }
 
 /// Returns the new base address if the registry redirected the first request to TLS on the same
