@@ -164,7 +164,7 @@ pub(super) async fn import(
 fn names(commit: &Commit) -> Result<Vec<String>> {
     let names: Vec<String> = commit.name.iter().cloned().collect();
     for name in &names {
-        Reference::parse(name)?;
+        Reference::parse_new(name)?;
     }
     Ok(names)
 }

@@ -20,6 +20,7 @@ mod buildkit;
 pub mod capacity;
 pub mod clock;
 mod container_defaults;
+mod cpusets;
 mod data_root;
 mod events;
 mod execs;

@@ -57,6 +57,7 @@ impl ContainerStore for DaemonBackend {
         name: Option<String>,
         mut settings: Settings,
     ) -> Result<(TaskId, Vec<String>)> {
+        super::cpusets::check(&settings.host.cpuset_cpus, &settings.host.cpuset_mems)?;
         let images = self.node.runtime.images();
         let image = images.claim(&settings.spec.container.image)?;
         let mut mounted = Vec::new();
@@ -177,6 +178,8 @@ impl ContainerStore for DaemonBackend {
     }
 
     async fn container_update(&self, id: TaskId, update: ResourceUpdate) -> Result<Vec<String>> {
+        let [cpus, mems] = [&update.cpuset_cpus, &update.cpuset_mems].map(Option::as_deref);
+        super::cpusets::check(cpus.unwrap_or_default(), mems.unwrap_or_default())?;
         self.node.standalones.update(id, update).await?;
         Ok(Vec::new())
     }

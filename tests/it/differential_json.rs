@@ -1,20 +1,24 @@
 //! JSON is read as Go reads it: the same requests on wsw and on dockerd.
 
-use crate::harness::differential::{Difference, Engine, Results, compare};
-use crate::harness::{Root, require};
+use crate::harness::archive::{file, saved, tar_of};
+use crate::harness::cases::Cases;
+use crate::harness::containers::{architecture, system};
+use crate::harness::differential::{Engine, Results, compare};
+use crate::harness::{Root, digest, require};
+use base64::{Engine as _, engine::general_purpose::URL_SAFE};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 
-/// Bodies of `POST /volumes/create`.
-const VOLUMES: &[&str] = &[
-    r#"{"NAME":"a1","labels":{"k":"v"}}"#,
-    r#"{"Name":"first","Name":"a2","Labels":{"k":"v"}}"#,
-    r#"{"Name":"a3","Labels":{"k":"v"},"Unknown":[{"x":1}]}"#,
-    r#"{"Name":7}"#,
-    r#"["a4"]"#,
+/// Contents of `X-Registry-Auth`.
+const LOGINS: &[&str] = &[
+    r#"{"username":"u","password":"p"}"#,
+    r#"{"Username":"u","PASSWORD":"p","ServerAddress":""}"#,
+    r#"{"username":"u","password":"p","auth":null,"email":null,"identitytoken":null}"#,
+    r#"{"username":"first","Username":"u","password":"\u003c\ud800"}"#,
+    r#"{"RegistryToken":"t"}"#,
+    r#"["u","p"]"#,
+    "null",
 ];
-
-const DIFFERENCES: &[Difference<'_>] = &[];
 
 /// Pulls from a registry that asks for a password, and returns the `Authorization` that it gets.
 fn authorization(engine: &Engine, login: &str) -> Value {
@@ -49,23 +53,46 @@ fn authorization(engine: &Engine, login: &str) -> Value {
     json!(logins.try_recv().ok())
 }
 
-fn cases(engine: &Engine) -> Results {
-    let mut results = Results::new();
-    for body in VOLUMES {
-        let answer = engine.api("POST", "/volumes/create", &[], body.as_bytes());
-        let volume = answer.json();
-        let result = json!([answer.status, volume["Name"], volume["Labels"]]);
-        results.insert(format!("volume {body}"), result);
+/// Loads an image whose documents have other spellings and nulls, and builds on it.
+fn documents(engine: &Engine, results: &mut Results) {
+    let layer = system();
+    let config = json!({
+        "Architecture": architecture(), "OS": "linux", "author": null,
+        "Config": {"env": ["PATH=/bin"], "cmd": ["sh"], "labels": {"k": null}, "User": null},
+        "RootFS": {"Type": "layers", "Diff_IDs": [digest(&layer)]},
+        "History": [{"Created": "2020-01-01T00:00:00Z", "Created_By": "x", "comment": null}],
+    })
+    .to_string();
+    let manifest = json!([{"config": "c", "repotags": ["odd:1"], "layers": ["l"]}]);
+    let archive = saved(
+        &manifest,
+        &[("c", config.as_bytes()), ("l", layer.as_slice())],
+    );
+    engine.api("POST", "/images/load", &[], &archive);
+    let context = tar_of(&[file("Dockerfile", b"FROM odd:1\nENV A=1\n")]);
+    let query = "t=odd:2&buildargs=null&labels=%7B%22l%22:null%7D";
+    engine.api("POST", &format!("/build?{query}"), &[], &context);
+    for name in ["odd:1", "odd:2"] {
+        let get = |what| engine.api("GET", &format!("/images/{name}/{what}"), &[], b"");
+        let (image, history) = (get("json").json(), get("history").json());
+        let first = history.as_array().and_then(|steps| steps.last());
+        let settings = ["Env", "Cmd", "Labels"].map(|key| &image["Config"][key]);
+        let result = json!([settings, first.map(|step| &step["CreatedBy"])]);
+        results.insert(format!("image {name}"), result);
     }
-    let names = engine.docker(&["volume", "ls", "-q"]).ok();
-    results.insert("volumes".into(), names.into());
-    let login = "eyJ1c2VybmFtZSI6InUiLCJwYXNzd29yZCI6InAifQ==";
-    results.insert("login".into(), authorization(engine, login));
-    results
 }
 
 #[test]
 fn requests_are_read_as_by_dockerd() {
     require!(Root);
-    compare("json", DIFFERENCES, cases);
+    let cases = Cases::read("json");
+    compare("json", &cases.differences(), |engine| {
+        let mut results = cases.run(engine);
+        for login in LOGINS {
+            let sent = authorization(engine, &URL_SAFE.encode(login));
+            results.insert(format!("login {login}"), sent);
+        }
+        documents(engine, &mut results);
+        results
+    });
 }

@@ -204,7 +204,7 @@ fn dashboard(node: &Node) {
 
 /// Watchtower replaces a container by one with the settings that `inspect` shows.
 fn recreation(node: &Node) {
-    let old = read(node, "/containers/web/json");
+    let mut old = read(node, "/containers/web/json");
     let mut settings = old["Config"].clone();
     settings["HostConfig"] = old["HostConfig"].clone();
     settings["NetworkingConfig"] = json!({"EndpointsConfig": old["NetworkSettings"]["Networks"]});
@@ -214,6 +214,9 @@ fn recreation(node: &Node) {
     assert_eq!(created.status, 201, "{created:?}");
     node.line("start web").ok();
     let new = read(node, "/containers/web/json");
+    // The address that the node chose is now a requested one.
+    old["Config"]["MacAddress"] =
+        old["NetworkSettings"]["Networks"]["bridge"]["MacAddress"].clone();
     assert_eq!(new["Config"], old["Config"]);
     assert_eq!(new["HostConfig"], old["HostConfig"]);
     assert_eq!(new["Mounts"], old["Mounts"]);

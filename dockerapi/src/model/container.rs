@@ -41,8 +41,8 @@ answers! {
     }
     /// One port of a container.
     PortSummary { ip: String = "IP", private: u16 = "PrivatePort", public: u16 = "PublicPort", kind: &'static str = "Type" }
-    /// Network mode of a container.
-    NetworkMode { mode: String = "NetworkMode" }
+    /// The part of `HostConfig` that lists have.
+    NetworkMode { mode: String = "NetworkMode", annotations: Map = "Annotations" }
     /// Endpoints by the names of their networks.
     Networks { networks: BTreeMap<String, EndpointSettings> = "Networks" }
 }

@@ -44,8 +44,8 @@ pub async fn create(mut call: Call) -> Answer {
     if reference.is_empty() {
         return Err(ApiError::invalid("invalid reference format"));
     }
+    let platform = &super::transfers::platform(&call, "platform")?.unwrap_or_default();
     let image = images::found(&reference, call.backend.image(&reference).await)?;
-    let platform = call.query.get("platform").unwrap_or_default();
     if !is_for(&image, platform) {
         // The class makes docker's client pull the image.
         return Err(ApiError::not_found(format!(
@@ -138,7 +138,9 @@ pub async fn rename(call: Call) -> Answer {
 
 /// `POST /containers/{id}/update`.
 pub async fn update(mut call: Call) -> Answer {
-    let host: HostConfig = call.json().await?;
+    let mut host: HostConfig = call.json().await?;
+    // Before API 1.40, clients sent 0 for a limit that stays as it is.
+    host.pids = host.pids.filter(|pids| *pids != 0 || call.version.has(40));
     let update = create::update(&host, call.backend.local().cpus)?;
     let id = standalone(&call, "update").await?;
     let warnings = call.backend.container_update(id, update).await?;

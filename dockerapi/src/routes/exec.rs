@@ -31,6 +31,7 @@ pub async fn create(mut call: Call) -> Answer {
     if args.is_empty() {
         return Err(ApiError::invalid("No exec command specified"));
     }
+    crate::convert::check_env("Env", &config.env)?;
     let keys = keys(config.detach_keys.as_deref())?;
     let id = find(&call).await?;
     let task = local_task(&call, id)?;

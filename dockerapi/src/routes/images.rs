@@ -189,7 +189,7 @@ pub async fn tag(call: Call) -> Answer {
     let repository = call.query.get("repo").unwrap_or_default();
     let name = match call.query.get("tag").unwrap_or_default() {
         "" => repository.to_owned(),
-        tag => format!("{repository}:{tag}"),
+        tag => crate::convert::layers::name(repository, tag)?.unwrap_or_default(),
     };
     find(&call).await?;
     call.backend.image_tag(&call.name, &name).await?;

@@ -122,13 +122,16 @@ async fn accepts_what_inspect_returned() {
     body["HostConfig"]["Memory"] = (64 << 20).into();
     create(&fixture, "old", &body).await;
     text(&fixture, "POST /containers/old/start", "").await;
-    let old = inspect(&fixture, "old").await;
+    let mut old = inspect(&fixture, "old").await;
     let mut again = old["Config"].clone();
     again["HostConfig"] = old["HostConfig"].clone();
     again["NetworkingConfig"] =
         json!({"EndpointsConfig": old["NetworkSettings"]["Networks"].clone()});
     create(&fixture, "new", &again).await;
     let new = inspect(&fixture, "new").await;
+    // The address that the node chose is now a requested one.
+    old["Config"]["MacAddress"] =
+        old["NetworkSettings"]["Networks"]["bridge"]["MacAddress"].clone();
     for part in ["Config", "HostConfig", "Image", "Path", "Args"] {
         assert_eq!(new[part], old[part], "{part}");
     }

@@ -219,7 +219,7 @@ impl Images {
     }
 
     async fn finish(&self, new: Option<NewLayer>, image: NewImage) -> Result<String> {
-        let name = |name: &String| match Reference::parse(name)? {
+        let name = |name: &String| match Reference::parse_new(name)? {
             name if name.digest.is_some() => {
                 Err(Error::Invalid("cannot import digest reference".into()))
             }

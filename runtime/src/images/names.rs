@@ -40,7 +40,7 @@ impl Images {
 
     /// Adds a name to an image.
     pub async fn tag(&self, reference: &str, name: &str) -> wsw_api::Result<String> {
-        let (reference, name) = (reference.to_owned(), Reference::parse(name)?);
+        let (reference, name) = (reference.to_owned(), Reference::parse_new(name)?);
         if name.digest.is_some() {
             return Err(wsw_api::Error::invalid(
                 "refusing to create a tag with a digest reference",

@@ -63,6 +63,20 @@ impl Reference {
         Ok(Self { name, tag, digest })
     }
 
+    /// Parses a name that an image is about to get. It must not look like an image ID.
+    pub fn parse_new(text: &str) -> Result<Self> {
+        let reference = Self::parse(text)?;
+        match familiar(&reference.name) {
+            "sha256" => Err(Error::Invalid(
+                "refusing to create an ambiguous tag using digest algorithm as name".into(),
+            )),
+            name if is_digest(&format!("sha256:{name}")) => Err(Error::Invalid(format!(
+                "invalid repository name ({name}), cannot specify 64-byte hexadecimal strings"
+            ))),
+            _ => Ok(reference),
+        }
+    }
+
     /// Full name with its tag, as in the index. The default tag is `latest`.
     pub fn tagged(&self) -> String {
         format!(

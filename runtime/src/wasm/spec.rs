@@ -131,7 +131,13 @@ const WHOLE_CPU: u64 = 1_000_000_000;
 
 /// Resource limits, in the form of a container's bundle.
 fn linux(request: &TaskRequest) -> Result<Option<Linux>> {
-    let limits = &request.spec.resources.limits;
+    let mut limits = request.spec.resources.limits;
+    // `--cpu-quota` is another form of `--cpus`.
+    if let Some(host) = request.host().filter(|host| host.cpu_quota > 0) {
+        let period = Some(host.cpu_period).filter(|period| *period > 0);
+        let quota = host.cpu_quota.unsigned_abs().saturating_mul(WHOLE_CPU);
+        limits.nano_cpus = quota / period.unwrap_or(CPU_PERIOD);
+    }
     if limits.memory_bytes == 0 && limits.nano_cpus == 0 {
         return Ok(None);
     }

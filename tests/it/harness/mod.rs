@@ -6,6 +6,7 @@
 
 pub mod archive;
 mod bridges;
+pub mod cases;
 mod client;
 mod cluster;
 mod command;

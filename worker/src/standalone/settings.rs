@@ -120,6 +120,7 @@ fn merge(settings: &mut Settings, update: &ResourceUpdate) -> Result<()> {
             "Restart policy cannot be updated because AutoRemove is enabled for the container",
         ));
     }
+    check_conflicts(settings, update)?;
     set(settings, update);
     let memory = i64::try_from(settings.spec.resources.limits.memory_bytes).unwrap_or(i64::MAX);
     let swap = update.memory_swap.unwrap_or_default();
@@ -137,6 +138,26 @@ fn merge(settings: &mut Settings, update: &ResourceUpdate) -> Result<()> {
     );
     settings.host_config = Value::Object(shown).to_string();
     Ok(())
+}
+
+/// Refuses a limit that an earlier one would override or contradict.
+fn check_conflicts(settings: &Settings, update: &ResourceUpdate) -> Result<()> {
+    let host = &settings.host;
+    let has_nano_cpus = settings.spec.resources.limits.nano_cpus > 0;
+    let sets_quota = update.cpu_quota.is_some_and(|quota| quota > 0) || update.cpu_period.is_some();
+    let swap = u64::try_from(host.memory_swap)
+        .ok()
+        .filter(|swap| *swap > 0);
+    let conflict = if has_nano_cpus && sets_quota {
+        "CpuQuota and CpuPeriod cannot be updated, because NanoCpus is set"
+    } else if update.nano_cpus.is_some() && (host.cpu_quota > 0 || host.cpu_period > 0) {
+        "NanoCpus cannot be updated, because CpuQuota or CpuPeriod is set"
+    } else if update.memory_swap.is_none() && swap.is_some() && update.memory_bytes > swap {
+        "Memory is larger than the container's MemorySwap; update both"
+    } else {
+        return Ok(());
+    };
+    Err(Error::conflict(format!("Conflicting options: {conflict}")))
 }
 
 /// Changes the settings that the runtime reads.

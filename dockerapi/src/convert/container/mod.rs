@@ -413,6 +413,9 @@ impl Container<'_> {
             status: Some(self.status()),
             host_config: Some(api::NetworkMode {
                 mode: Some(self.network_mode()),
+                annotations: self
+                    .standalone()
+                    .and_then(|own| super::some_map(&own.settings.host.annotations)),
             }),
             network: Some(api::Networks {
                 networks: Some(self.listed_networks()),

@@ -22,6 +22,16 @@ pub(in crate::convert) fn config(own: &Standalone) -> Config {
     serde_json::from_str(&own.settings.config).unwrap_or_default()
 }
 
+/// Returns the MAC address that the user chose for the network of the container's mode.
+pub(in crate::convert) fn requested_mac(own: &Standalone) -> Option<String> {
+    let is_main = |endpoint: &&Endpoint| match &own.settings.network {
+        NetworkMode::Named(name) => endpoint.network == *name,
+        _ => endpoint.is_default_bridge(),
+    };
+    let main = own.settings.endpoints.iter().find(is_main)?;
+    main.mac.map(hardware_text)
+}
+
 /// Returns the recorded `HostConfig`, without later changes.
 pub(in crate::convert) fn host_config(own: &Standalone) -> HostConfig {
     serde_json::from_str(&own.settings.host_config).unwrap_or_default()

@@ -117,6 +117,11 @@ fn check(host: &api::HostConfig, cpus: u64) -> Result<()> {
 fn check_cpu(host: &api::HostConfig, cpus: u64) -> Result<()> {
     let set = |value: Option<i64>| value.filter(|value| *value != 0);
     let (period, quota) = (set(host.cpu_period), set(host.cpu_quota));
+    if let Some(shares) = host.cpu_shares.filter(|shares| *shares < 0) {
+        return invalid(format!(
+            "invalid CPU shares ({shares}): value must be a positive integer"
+        ));
+    }
     if let Some(nanos) = set(host.nano_cpus) {
         if period.is_some() {
             return invalid("Conflicting options: Nano CPUs and CPU Period cannot both be set");
@@ -139,18 +144,6 @@ fn check_cpu(host: &api::HostConfig, cpus: u64) -> Result<()> {
     // A negative quota means none.
     if quota.is_some_and(|quota| (1..MIN_QUOTA).contains(&quota)) {
         return invalid("CPU cfs quota can not be less than 1ms (i.e. 1000)");
-    }
-    for (name, set) in [
-        ("CPU", &host.cpuset_cpus),
-        ("Memory Node", &host.cpuset_mems),
-    ] {
-        let text = set.as_deref().unwrap_or_default();
-        let is_valid = text
-            .bytes()
-            .all(|byte| byte.is_ascii_digit() || b",- ".contains(&byte));
-        if !is_valid {
-            return invalid(format!("invalid value {text} for cpuset {name}"));
-        }
     }
     Ok(())
 }
@@ -220,7 +213,7 @@ pub fn update(host: &api::HostConfig, cpus: u64) -> Result<ResourceUpdate> {
         cpu_period: some(host.cpu_period),
         cpuset_cpus: text(&host.cpuset_cpus),
         cpuset_mems: text(&host.cpuset_mems),
-        pids: set(host.pids),
+        pids: host.pids,
         block_weight: host.block_weight.filter(|weight| *weight != 0),
     })
 }
@@ -279,7 +272,7 @@ mod tests {
     fn reads_what_the_client_always_sends() {
         let mut options = HostOptions::default();
         let sent = host(
-            r#"{"Memory":0,"MemorySwap":0,"MemorySwappiness":-1,"PidsLimit":0,"OomKillDisable":false,
+            r#"{"Memory":0,"MemorySwap":0,"MemorySwappiness":-1,"PidsLimit":null,"OomKillDisable":false,
                 "BlkioWeightDevice":[],"BlkioDeviceReadBps":null,"CpuCount":0,"CpusetCpus":""}"#,
         );
         let limits = read(&sent, 2, &mut options).unwrap();
@@ -307,10 +300,6 @@ mod tests {
             (
                 r#"{"NanoCpus":1,"CpuQuota":5000}"#,
                 "Conflicting options: Nano CPUs and CPU Quota",
-            ),
-            (
-                r#"{"CpusetCpus":"all"}"#,
-                "invalid value all for cpuset CPU",
             ),
             (
                 r#"{"CpuRealtimePeriod":1000}"#,

@@ -3,7 +3,7 @@
 //! Owns: moby's values for namespaces, and its error texts.
 
 use super::{Context, bytes};
-use crate::convert::non_negative;
+use crate::convert::{non_negative, task::container_id};
 use crate::model::create as api;
 use wsw_api::exec::Size;
 use wsw_api::standalone::{Device, DeviceRequest, HostOptions, Namespace};
@@ -83,7 +83,10 @@ fn invalid_mode(what: &str, given: &str) -> Error {
 /// Converts `host`, or another container's namespace.
 fn shared(what: &str, given: &str, context: &Context<'_>) -> Result<Namespace> {
     match given.strip_prefix(CONTAINER) {
-        Some(name) if !name.is_empty() => Ok(Namespace::Container(context.container_id(name))),
+        Some(name) if !name.is_empty() => match (context.find)(name) {
+            Some(id) => Ok(Namespace::Container(container_id(id))),
+            None => Err(invalid_mode(what, &format!("No such container: {name}"))),
+        },
         None if given == HOST => Ok(Namespace::Host),
         _ => Err(invalid_mode(what, given)),
     }
@@ -221,16 +224,16 @@ mod tests {
     #[test]
     fn reads_namespaces() {
         let options = read_json(
-            r#"{"PidMode":"container:db","IpcMode":"shareable","UTSMode":"host","CgroupnsMode":"private"}"#,
+            r#"{"PidMode":"host","IpcMode":"shareable","UTSMode":"host","CgroupnsMode":"private"}"#,
         )
         .unwrap();
-        // No container has this name, so the start will refuse it.
-        assert_eq!(options.pid, Namespace::Container("db".into()));
+        assert_eq!(options.pid, Namespace::Host);
         assert_eq!(options.ipc, Namespace::Shareable);
         assert_eq!(options.uts, Namespace::Host);
         assert_eq!(options.cgroup, Namespace::Private);
         for json in [
             r#"{"PidMode":"mine"}"#,
+            r#"{"PidMode":"container:nosuch"}"#,
             r#"{"UTSMode":"container:db"}"#,
             r#"{"IpcMode":"container:"}"#,
         ] {

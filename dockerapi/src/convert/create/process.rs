@@ -2,7 +2,7 @@
 //!
 //! Owns: moby's rules for the merge. `inspect` shows the merged configuration.
 
-use crate::convert::{health, some_list};
+use crate::convert::{check_env, health, some_list};
 use crate::model::create::{Config, Keys, Words};
 use crate::model::task::HealthConfig;
 use serde_json::json;
@@ -12,6 +12,7 @@ use wsw_api::{Error, Result};
 
 /// Adds the image's settings to those of the user.
 pub fn merge(config: &mut Config, image: &Image) -> Result<()> {
+    check(config)?;
     merge_text(&mut config.user, &image.user);
     merge_text(&mut config.working_dir, &image.working_dir);
     merge_text(&mut config.stop_signal, &image.stop_signal);
@@ -24,6 +25,22 @@ pub fn merge(config: &mut Config, image: &Image) -> Result<()> {
     let of_image = image.healthcheck.as_ref().map(health::write);
     config.healthcheck = merged_check(config.healthcheck.take(), of_image);
     merge_command(config, image)
+}
+
+/// Refuses settings of the user with which no process can start.
+fn check(config: &Config) -> Result<()> {
+    check_env("Env", &config.env)?;
+    if config.env.iter().flatten().any(String::is_empty) {
+        return Err(Error::invalid(
+            "invalid environment variable: Env has an empty entry",
+        ));
+    }
+    match config.working_dir.as_deref() {
+        Some(path) if !path.is_empty() && !path.starts_with('/') => Err(Error::invalid(format!(
+            "the working directory '{path}' is invalid, it needs to be an absolute path"
+        ))),
+        _ => Ok(()),
+    }
 }
 
 fn merge_text(own: &mut Option<String>, image: &str) {

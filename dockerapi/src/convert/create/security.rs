@@ -22,6 +22,10 @@ const FIELDS: [(&str, &str); 8] = [
     ("ContainerSpec.", "HostConfig."),
 ];
 
+/// Booleans as Go parses them. An option without a value is true.
+const TRUE: [&str; 7] = ["", "1", "t", "T", "true", "True", "TRUE"];
+const FALSE: [&str; 6] = ["0", "f", "F", "false", "False", "FALSE"];
+
 /// Converts all of these settings. Those that services do not have go into `options`.
 pub fn read(host: &HostConfig, options: &mut HostOptions) -> Result<Confinement> {
     let ulimit = |limit: &api::Ulimit| Ulimit {
@@ -90,8 +94,14 @@ fn security_option(
     // Old clients write a colon.
     let (key, value) = text.split_once(['=', ':']).unwrap_or((text, ""));
     match (key, value) {
-        ("no-new-privileges", "" | "true") => out.no_new_privileges = true,
-        ("no-new-privileges", "false") => out.no_new_privileges = false,
+        ("no-new-privileges", _) if TRUE.contains(&value) => out.no_new_privileges = true,
+        ("no-new-privileges", _) if FALSE.contains(&value) => out.no_new_privileges = false,
+        ("writable-cgroups", _) if TRUE.contains(&value) => {
+            return Err(crate::convert::unsupported(
+                "HostConfig.SecurityOpt: writable-cgroups",
+            ));
+        }
+        ("writable-cgroups", _) if FALSE.contains(&value) => {}
         ("seccomp", "unconfined") => out.seccomp = Seccomp::Unconfined,
         ("seccomp", "builtin") => out.seccomp = Seccomp::Default,
         ("seccomp", profile) if !profile.is_empty() => {
@@ -106,6 +116,7 @@ fn security_option(
         }
         // Labels are for SELinux, which this node does not use.
         ("label", value) if !value.is_empty() => {}
+        ("disable", "") => {}
         // Docker's client sends empty lists of paths instead; other clients send the word.
         ("systempaths", "unconfined") => {
             options.masked_paths = Some(Vec::new());
@@ -119,11 +130,8 @@ fn security_option(
 fn checked_profile(text: &str) -> Result<String> {
     let wrong = |why: &str| Error::invalid(format!("opening seccomp profile failed: {why}"));
     let json: serde_json::Value =
-        serde_json::from_str(text).map_err(|error| wrong(&error.to_string()))?;
-    if json
-        .get("defaultAction")
-        .is_some_and(|action| action.is_string())
-    {
+        wsw_gojson::from_str(text).map_err(|error| wrong(&error.to_string()))?;
+    if wsw_gojson::field(&json, "defaultAction").is_string() {
         Ok(text.to_owned())
     } else {
         Err(wrong("it has no defaultAction"))

@@ -5,7 +5,7 @@
 
 use super::{PRIVATE, SHM_SIZE, default_swap, restart, texts};
 use crate::convert::container::Container;
-use crate::convert::container::standalone::{config, host_config};
+use crate::convert::container::standalone::{config, host_config, requested_mac};
 use crate::convert::{health, some_list};
 use crate::model::create::{Binding, Keys, Words};
 use crate::model::{Empty, container as api};
@@ -158,7 +158,8 @@ impl Container<'_> {
             working_dir: sent.working_dir.unwrap_or_default(),
             entrypoint: words(sent.entrypoint),
             network_disabled: sent.network_disabled.unwrap_or_default(),
-            mac: sent.mac.unwrap_or_default(),
+            mac: requested_mac(own).or(sent.mac).unwrap_or_default(),
+            on_build: sent.on_build,
             labels: self.labels(),
             stop_signal: sent.stop_signal.unwrap_or_default(),
             stop_timeout: sent.stop_timeout,
