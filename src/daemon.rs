@@ -6,6 +6,7 @@
 
 use anyhow::{Context, Result, bail};
 use std::ffi::OsStr;
+use std::io::Write;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr as UnixAddr, UnixDatagram};
@@ -81,7 +82,11 @@ pub fn run(args: Args) -> Result<()> {
         max_tasks: args.max_tasks,
         timing,
         generic,
+        labels: wsw_node::engine_labels(&args.labels)?,
     };
+    if args.validate {
+        return Ok(writeln!(std::io::stdout(), "configuration OK")?);
+    }
     runtime.block_on(serve(paths, sockets, flags))
 }
 

@@ -13,6 +13,7 @@ pub mod budget;
 pub mod code;
 pub mod confine;
 pub mod control;
+pub mod defaults;
 pub mod entry;
 pub mod error;
 pub mod event;

@@ -172,6 +172,7 @@ const TREE: Command = Command::group(
         )
         .flags(&[dashboard::FLAGS])
         .details(dashboard::DETAILS),
+        system::commands::DOCTOR,
         Command::leaf(
             "down",
             "[OPTIONS]",

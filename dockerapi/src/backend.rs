@@ -101,6 +101,7 @@ pub struct LocalNode {
     pub missing_features: Vec<&'static str>,
     /// Current time, for relative times and for `SystemTime` in `/info`.
     pub now: Time,
+    pub defaults: wsw_api::defaults::NodeDefaults,
 }
 
 /// Parameters of `swarm init`. The addresses are as the client sent them: the daemon's own flags
@@ -249,6 +250,11 @@ pub trait Backend: ImageStore + VolumeStore + ExecStore + FileStore + ContainerS
     /// Returns the metrics of this node as text.
     async fn metrics(&self, format: Format) -> String {
         Page::new(format).finish()
+    }
+    /// Returns the problems besides those in the node's description. With `probe` it tests the
+    /// network first.
+    async fn warnings(&self, _probe: bool) -> Vec<String> {
+        Vec::new()
     }
     /// Returns the reason why this node cannot do its work in the swarm; none if it can, or is in no
     /// swarm.

@@ -100,6 +100,7 @@ impl Backend for DaemonBackend {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             missing_features: missing_features(),
             now: host::now(),
+            defaults: node.defaults().clone(),
         }
     }
 
@@ -297,6 +298,10 @@ impl Backend for DaemonBackend {
 
     async fn metrics(&self, format: Format) -> String {
         metrics::page(&self.node, self.started, format).await
+    }
+
+    async fn warnings(&self, probe: bool) -> Vec<String> {
+        super::checks::warnings(&self.node, probe).await
     }
 
     fn obstacle(&self) -> Option<&'static str> {

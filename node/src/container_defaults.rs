@@ -7,6 +7,8 @@
 use anyhow::{Result, anyhow};
 use rustix::process::{Resource, getrlimit};
 use wsw_api::confine::Ulimit;
+use wsw_api::defaults::NodeDefaults;
+use wsw_api::spec::LogDriver;
 use wsw_runtime::ContainerDefaults;
 use wsw_settings::Args;
 
@@ -27,6 +29,30 @@ pub fn container_defaults(args: &Args) -> Result<ContainerDefaults> {
         network: crate::network_defaults::read(args)?,
         no_dnat: args.dnat == Some(false),
         host_gateway: args.host_gateway_ip,
+        node: node_defaults(args)?,
+    })
+}
+
+fn node_defaults(args: &Args) -> Result<NodeDefaults> {
+    let log = LogDriver {
+        name: args.log_driver.clone().unwrap_or_default(),
+        options: crate::engine_labels::pairs("--log-opt", &args.log_opts)?,
+    };
+    wsw_api::log::driver(Some(&log))
+        .map_err(|error| anyhow!("--log-driver, --log-opt: {}", error.message))?;
+    if let Some(path) = args
+        .cdi_spec_dirs
+        .iter()
+        .find(|path| !path.starts_with('/'))
+    {
+        return Err(anyhow!("--cdi-spec-dir: {path:?} is not an absolute path"));
+    }
+    let cgroups = args.default_cgroupns_mode.as_deref();
+    Ok(NodeDefaults {
+        log,
+        private_cgroups: cgroups.map(|mode| mode == "private"),
+        shareable_ipc: args.default_ipc_mode == "shareable",
+        cdi_directories: args.cdi_spec_dirs.clone(),
     })
 }
 

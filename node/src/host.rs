@@ -2,6 +2,7 @@
 //!
 //! Owns: reading `/proc`, `/etc` and `uname`.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use wsw_api::Time;
@@ -36,6 +37,8 @@ pub struct Host {
     pub cgroup_version: Option<u8>,
     /// Generic resources from the daemon's flags.
     pub generic: Vec<GenericResource>,
+    /// Engine labels from the daemon's flags.
+    pub labels: BTreeMap<String, String>,
     /// Highest feature level that this program knows.
     pub feature_level: u32,
 }
@@ -64,6 +67,7 @@ impl Host {
             ipv6: std::net::UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok(),
             cgroup_version: cgroup_version(Path::new("/sys/fs/cgroup")),
             generic: Vec::new(),
+            labels: BTreeMap::new(),
             feature_level: feature_level(),
         }
     }
@@ -102,6 +106,7 @@ impl Host {
             },
             engine_version: env!("CARGO_PKG_VERSION").into(),
             generic: self.generic.clone(),
+            engine_labels: self.labels.clone(),
             ..NodeDescription::default()
         };
         feature::announce(&mut description, self.feature_level);

@@ -46,6 +46,7 @@ pub struct Runtime {
     wasm: Arc<Wasm>,
     /// The error says why this node runs no containers.
     containers: Result<Arc<Containers>, String>,
+    defaults: wsw_api::defaults::NodeDefaults,
     me: Weak<Runtime>,
 }
 
@@ -71,6 +72,7 @@ impl Runtime {
             payloads,
             wasm,
             containers,
+            defaults: config.containers.node,
             me: me.clone(),
         }))
     }
@@ -336,7 +338,12 @@ impl Executor for Runtime {
         Some(router)
     }
 
-    fn controller(&self, task: TaskRequest) -> Arc<dyn Controller> {
+    fn controller(&self, mut task: TaskRequest) -> Arc<dyn Controller> {
+        // A standalone container has got the default when it was created.
+        let driver = self.defaults.log_driver(task.spec.log_driver.clone());
+        if task.standalone.is_none() && driver != task.spec.log_driver {
+            Arc::make_mut(&mut task.spec).log_driver = driver;
+        }
         Arc::new(DeferredController {
             runtime: self.me.clone(),
             request: task,

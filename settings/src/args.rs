@@ -1,6 +1,6 @@
 //! Flags of `wsw daemon`.
 
-use crate::help;
+use crate::{config_file, help};
 use std::path::PathBuf;
 
 /// Flags of `wsw daemon`; dockerd's names wherever dockerd has the flag.
@@ -127,6 +127,34 @@ pub struct Args {
     /// Tasks that this node takes at most, below what the machine holds
     #[arg(long, value_name = "NUMBER", hide = true)]
     pub max_tasks: Option<std::num::NonZeroU64>,
+    /// Engine label of this node, for constraints on engine.labels.KEY; once for each
+    #[arg(long = "label", value_name = "KEY=VALUE")]
+    pub labels: Vec<String>,
+    /// Default driver for the logs of containers and tasks [default: json-file]
+    #[arg(long, value_name = "DRIVER")]
+    pub log_driver: Option<String>,
+    /// Default option of that log driver; once for each
+    #[arg(long = "log-opt", value_name = "KEY=VALUE")]
+    pub log_opts: Vec<String>,
+    /// Default cgroup namespace of containers [default: private with cgroup v2, else host]
+    #[arg(long, value_name = "MODE", value_parser = ["host", "private"])]
+    pub default_cgroupns_mode: Option<String>,
+    /// Default IPC namespace of containers
+    #[arg(long, value_name = "MODE", value_parser = ["private", "shareable"], default_value = "private")]
+    pub default_ipc_mode: String,
+    /// Directory with files of the Container Device Interface; a later one takes precedence
+    #[arg(long = "cdi-spec-dir", value_name = "DIR", default_values = ["/etc/cdi", "/var/run/cdi"])]
+    pub cdi_spec_dirs: Vec<String>,
+    /// Refused with the reason
+    #[arg(long, value_name = "USER", hide = true, value_parser = no_remapping)]
+    pub userns_remap: Option<String>,
+    /// JSON file with further flags, under the keys of dockerd's daemon.json [default:
+    /// /etc/wsw/daemon.json, or $XDG_CONFIG_HOME/wsw/daemon.json]
+    #[arg(long, value_name = "FILE")]
+    pub config_file: Option<PathBuf>,
+    /// Check the flags and the configuration file, and exit
+    #[arg(long)]
+    pub validate: bool,
 }
 
 /// The profiles of `--raft-timing`.
@@ -136,16 +164,25 @@ pub enum RaftTiming {
     Wan,
 }
 
-/// Parses the arguments after `wsw daemon`.
-pub fn parse(words: &[String]) -> Result<Args, clap::Error> {
-    use clap::{Args as _, FromArgMatches};
+fn no_remapping(_user: &str) -> Result<String, &'static str> {
+    Err("user namespaces for containers are not supported; run containers with --user instead")
+}
+
+pub(crate) fn command() -> clap::Command {
     let command = clap::Command::new("wsw daemon").no_binary_name(true);
     // The doc comment of `Args` is for readers of the code; users get these texts instead.
-    let command = Args::augment_args(command)
+    <Args as clap::Args>::augment_args(command)
         .about(help::ABOUT)
         .long_about(None)
-        .after_help(help::MORE);
-    command
-        .try_get_matches_from(words)
-        .and_then(|matches| Args::from_arg_matches(&matches))
+        .after_help(help::MORE)
+}
+
+/// Parses the arguments after `wsw daemon`, together with the configuration file.
+pub fn parse(words: &[String]) -> Result<Args, clap::Error> {
+    let given = command().try_get_matches_from(words)?;
+    let configured = config_file::flags(&command(), &given).map_err(|error| {
+        clap::Error::raw(clap::error::ErrorKind::InvalidValue, format!("{error:#}\n"))
+    })?;
+    let all = command().try_get_matches_from(configured.iter().chain(words))?;
+    clap::FromArgMatches::from_arg_matches(&all)
 }

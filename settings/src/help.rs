@@ -29,7 +29,7 @@ Signals:
 Exit codes:
   0    stopped by a signal
   1    it could not start: the message says why and what to do
-  125  a flag that is unknown or has a bad value
+  125  a flag or a key of the configuration file that is unknown or has a bad value
 
 Examples:
   wsw daemon

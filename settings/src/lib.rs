@@ -6,6 +6,7 @@
 
 pub mod address;
 mod args;
+mod config_file;
 mod help;
 mod paths;
 mod saved_addresses;

@@ -60,14 +60,24 @@ pub fn registry_certs() -> PathBuf {
     if is_root() {
         return PathBuf::from("/etc/docker/certs.d");
     }
+    let certs = user_config_dir().map(|config| config.join("docker/certs.d"));
+    certs.unwrap_or_default()
+}
+
+/// Returns the daemon's configuration file; none for a user without a home.
+pub(crate) fn default_config_file() -> Option<PathBuf> {
+    if is_root() {
+        return Some(PathBuf::from("/etc/wsw/daemon.json"));
+    }
+    user_config_dir().map(|config| config.join("wsw/daemon.json"))
+}
+
+fn user_config_dir() -> Option<PathBuf> {
     let home = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".config"));
-    let config = std::env::var_os("XDG_CONFIG_HOME")
+    std::env::var_os("XDG_CONFIG_HOME")
         .filter(|dir| !dir.is_empty())
         .map(PathBuf::from)
-        .or_else(home);
-    config
-        .map(|config| config.join("docker/certs.d"))
-        .unwrap_or_default()
+        .or_else(home)
 }
 
 /// Returns the default path of the API socket, for daemon and client.

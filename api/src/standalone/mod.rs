@@ -234,6 +234,9 @@ pub struct HostOptions {
     pub pid: Namespace,
     pub uts: Namespace,
     pub cgroup: Namespace,
+    /// The private cgroup namespace was asked for; by default only cgroup v2 gives one.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub private_cgroups_on_v1: bool,
     pub user_namespace_of_host: bool,
     pub domain: String,
     /// Size of `/dev/shm` in bytes.

@@ -40,6 +40,15 @@ pub const INFO: Command = Command::leaf(
 .flags(&[&[INSPECT_FORMAT]])
 .aliases(&[], &["system info", "info"]);
 
+pub const DOCTOR: Command = Command::leaf(
+    "doctor",
+    "",
+    "Check this node and print each problem with its fix",
+    Arity::None,
+    go!(super::doctor::run),
+)
+.details(super::doctor::DETAILS);
+
 pub const EVENTS: Command = Command::leaf(
     "events",
     "[OPTIONS]",

@@ -1,8 +1,9 @@
-//! `wsw info`, `version`, `events`, `inspect` and `system`.
+//! `wsw info`, `doctor`, `version`, `events`, `inspect` and `system`.
 
 pub mod commands;
 mod df;
 mod dial;
+mod doctor;
 mod events;
 mod info;
 mod inspect;

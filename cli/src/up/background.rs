@@ -45,7 +45,8 @@ pub async fn up(session: Session, matches: Matches) -> Result<(), Error> {
         ));
     };
     let given = Settings::given(&matches)?;
-    let settings = Settings::kept(socket)?.changed(&given)?;
+    let own = Settings::kept(socket)?.changed(&given)?;
+    let settings = own.with_configured()?;
     let paths = settings.paths(&session.host)?;
     let log = paths.data_root.join("daemon.log");
     let running = session.client.ping().await.is_ok();
@@ -56,7 +57,7 @@ pub async fn up(session: Session, matches: Matches) -> Result<(), Error> {
     } else {
         let mut child = start(&session, &settings, &paths, &log)?;
         wait_until_ready(&session, &mut child, &log).await?;
-        settings.keep(socket)?;
+        own.keep(socket)?;
     }
     let node = make_swarm(&session, &settings).await?;
     output::print(&report(&session, &paths, &log, &node, running))

@@ -72,6 +72,25 @@ impl Settings {
         serde_json::from_str(&text).map_err(|error| failed(&error))
     }
 
+    /// Adds the values of the daemon's configuration file for the settings that are missing.
+    pub fn with_configured(&self) -> Result<Self, Error> {
+        let file =
+            wsw_settings::parse(&[]).map_err(|error| Error::plain(error.to_string().trim_end()))?;
+        let text = |path: Option<PathBuf>| path.map(|path| path.display().to_string());
+        let configured = [
+            ("data-root", text(file.data_root)),
+            ("exec-root", text(file.exec_root)),
+            ("pidfile", text(file.pidfile)),
+            ("log-level", Some(file.log_level)),
+            ("listen-addr", file.listen_addr),
+            ("advertise-addr", file.advertise_addr),
+        ];
+        let set = configured
+            .into_iter()
+            .filter_map(|(flag, value)| Some((flag.to_owned(), value?)));
+        Ok(Self(set.chain(self.0.clone()).collect()))
+    }
+
     /// Stores the settings for the next call.
     pub fn keep(&self, socket: &Path) -> Result<(), Error> {
         let path = file(socket)?;

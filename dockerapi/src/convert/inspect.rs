@@ -199,8 +199,9 @@ impl Container<'_> {
             .unwrap_or_default();
         let driver = self
             .template()
-            .and_then(|template| template.spec.log_driver.clone())
-            .unwrap_or_default();
+            .and_then(|template| template.spec.log_driver.clone());
+        let defaults = &self.local.defaults;
+        let driver = defaults.log_driver(driver).unwrap_or_default();
         let kind = if driver.name.is_empty() {
             "json-file".to_owned()
         } else {
@@ -222,7 +223,12 @@ impl Container<'_> {
             restart: restart(RestartPolicy::No),
             capability_add: some_list(&asked.capability_add),
             capability_drop: some_list(&asked.capability_drop),
-            cgroup_namespace: self.cgroup_namespace().to_owned(),
+            cgroup_namespace: match defaults.private_cgroups {
+                Some(true) => PRIVATE,
+                Some(false) => HOST,
+                None => self.cgroup_namespace(),
+            }
+            .to_owned(),
             dns: some_list(&asked.dns.nameservers),
             dns_options: some_list(&asked.dns.options),
             dns_search: some_list(&asked.dns.search),
@@ -238,7 +244,12 @@ impl Container<'_> {
                     .map(|spec| spec.groups.as_slice())
                     .unwrap_or_default(),
             ),
-            ipc: PRIVATE.to_owned(),
+            ipc: if defaults.shareable_ipc {
+                "shareable"
+            } else {
+                PRIVATE
+            }
+            .to_owned(),
             oom_score_adj: asked.oom_score_adj,
             read_only: self.spec().is_some_and(|spec| spec.read_only),
             security: some_list(&security.into_iter().flatten().collect::<Vec<_>>()),

@@ -66,7 +66,8 @@ pub fn info(local: &LocalNode, store: Option<&Store>, trouble: Option<&str>) -> 
         ipv4_forwarding: true,
         oom_kill_disable: true,
         system_time: time::rfc3339(local.now),
-        logging_driver: "json-file",
+        logging_driver: local.defaults.log_name().to_owned(),
+        cdi_folders: local.defaults.cdi_directories.clone(),
         cgroup_driver,
         cgroup_version: if local.cgroup_version == Some(1) {
             "1"

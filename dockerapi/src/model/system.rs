@@ -114,7 +114,7 @@ whole! {
         oom_kill_disable: bool = "OomKillDisable",
         goroutines: u64 = "NGoroutines",
         system_time: String = "SystemTime",
-        logging_driver: &'static str = "LoggingDriver",
+        logging_driver: String = "LoggingDriver",
         cgroup_driver: &'static str = "CgroupDriver",
         cgroup_version: &'static str = "CgroupVersion" [omit],
         listeners: u64 = "NEventsListener",

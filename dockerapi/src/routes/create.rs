@@ -113,6 +113,7 @@ fn settings(
         find: &find,
         networks,
     };
+    let config = create::with_defaults(config, &call.backend.local().defaults);
     Ok(create::read(config, &context)?)
 }
 

@@ -36,14 +36,17 @@ pub async fn version(call: Call) -> Answer {
     call::ok(&system::version(&call.backend.local()))
 }
 
-/// `GET /info`: works on every node, inside or outside a swarm.
+/// `GET /info`: works on every node, inside or outside a swarm. `probe` is for `wsw doctor`.
 pub async fn info(call: Call) -> Answer {
     call.takes_stale()?;
     let (store, trouble) = match call.view().await {
         Ok(store) => (Some(store), None),
         Err(error) => (call.backend.known().await.ok(), Some(error.message)),
     };
-    let info = system::info(&call.backend.local(), store.as_ref(), trouble.as_deref());
+    let warnings = call.backend.warnings(call.query.flag("probe")).await;
+    let mut local = call.backend.local();
+    local.description.problems.extend(warnings);
+    let info = system::info(&local, store.as_ref(), trouble.as_deref());
     // Clients before 1.50 print a warning when these fields are missing.
     let bridged = (call.version.minor < 50).then_some(true);
     call::ok(&Info {

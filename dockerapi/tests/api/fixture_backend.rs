@@ -37,6 +37,7 @@ impl Backend for Fixture {
         let state = self.state.lock().unwrap();
         let addr: SocketAddr = "127.0.0.1:2377".parse().unwrap();
         LocalNode {
+            defaults: Default::default(),
             installation_id: "installation".into(),
             hostname: "host".into(),
             swarm: if state.swarm {

@@ -68,6 +68,8 @@ pub struct Flags {
     pub timing: wsw_manager::Timing,
     /// Generic resources of this node.
     pub generic: Vec<wsw_api::generic::GenericResource>,
+    /// Engine labels of this node.
+    pub labels: std::collections::BTreeMap<String, String>,
 }
 
 /// One node.
@@ -99,6 +101,8 @@ pub struct Node {
     pub(super) trust: watch::Sender<Option<Trust>>,
     /// Permit for one init, join, leave or role change at a time.
     pub(super) transition: tokio::sync::Mutex<()>,
+    /// Failed probes of the network.
+    pub(super) probes: super::checks::Probes,
     /// Seal of its keys on disk.
     pub(super) seal: Seal,
     /// Builder of images, once it was used.
@@ -113,6 +117,7 @@ impl Node {
             .max_tasks
             .map_or(host.tasks, |most| most.get().min(host.tasks));
         host.generic.clone_from(&flags.generic);
+        host.labels.clone_from(&flags.labels);
         let membership = Membership::read(&paths)?;
         let runtime = Runtime::open(wsw_runtime::Config {
             data_root: paths.data_root.clone(),
@@ -152,6 +157,7 @@ impl Node {
             managers: watch::Sender::default(),
             trust: watch::Sender::default(),
             transition: tokio::sync::Mutex::new(()),
+            probes: Default::default(),
             seal: Seal::default(),
             builder: tokio::sync::OnceCell::new(),
         });
@@ -180,6 +186,7 @@ impl Node {
                 node.standalones.adopt().await;
             }
         }
+        tokio::spawn(super::checks::retry(Arc::downgrade(&node)));
         tokio::spawn(super::trust::keep(Arc::downgrade(&node)));
         tokio::spawn(super::attachments::keep(Arc::downgrade(&node)));
         tokio::spawn(super::clock::watch(Arc::downgrade(&node)));
@@ -260,6 +267,16 @@ impl Node {
         let mut description = self
             .worker()
             .map_or_else(alone, |worker| worker.description());
+        for problem in &mut description.problems {
+            *problem = super::checks::of_worker(problem);
+        }
+        description
+            .problems
+            .extend(self.runtime.missing_limits().warnings());
+        description.problems.extend(self.standalones.problems());
+        description
+            .problems
+            .extend(self.runtime.volumes().problems());
         description.problems.extend(self.runtime.problem());
         if !cfg!(feature = "compiler") {
             description.problems.push(NO_COMPILER.to_owned());
@@ -275,6 +292,16 @@ impl Node {
     /// Network of its containers, once it exists.
     pub fn bridge(&self) -> Option<wsw_api::network::Bridge> {
         self.runtime.bridge()
+    }
+
+    /// Settings of containers that do not choose their own.
+    pub fn defaults(&self) -> &wsw_api::defaults::NodeDefaults {
+        &self.flags.containers.node
+    }
+
+    /// DNS servers of the daemon's `--dns`.
+    pub(crate) fn dns_servers(&self) -> &[String] {
+        &self.flags.containers.network.dns.nameservers
     }
 
     /// The worker part, while the node is part of a swarm.

@@ -51,7 +51,7 @@ impl Node {
     }
 
     /// Returns this membership's relay. It is made when first needed: before worker and port.
-    pub(super) fn relay(&self, node: NodeId) -> Arc<Relay> {
+    pub(crate) fn relay(&self, node: NodeId) -> Arc<Relay> {
         let mut relay = self.relay.lock().unwrap_or_else(PoisonError::into_inner);
         match &*relay {
             Some(relay) if relay.node() == node => relay.clone(),

@@ -11,7 +11,7 @@ use crate::images::Image;
 use crate::oci::bundle::spec::{self, BundleInputs};
 use crate::oci::bundle::{self, Record};
 use crate::oci::bundle::{config_file, confine, image_mounts, mounts, rootfs, users};
-use crate::oci::devices::cdi::{self, Registry};
+use crate::oci::devices::cdi::Registry;
 use crate::oci::host::tools;
 use crate::oci::io::stdin;
 use crate::oci::network::standalone;
@@ -29,7 +29,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use wsw_api::health::HealthConfig;
 use wsw_api::labels;
-use wsw_api::standalone::{HostOptions, NetworkMode, Standalone};
+use wsw_api::standalone::{NetworkMode, Standalone};
 
 const SIGTERM: u32 = 15;
 
@@ -255,7 +255,7 @@ fn write_spec(
         &container.user
     };
     let user = users::find(&parts.root, user, &container.groups)?;
-    let none = HostOptions::default();
+    let none = oci.defaults.node.service_options();
     let host = request.host().unwrap_or(&none);
     let writable = oci.writable.join(request.task.to_string());
     let mut mounts = parts.mounts;
@@ -297,10 +297,12 @@ fn write_spec(
         kernel: &oci.kernel,
         apparmor: oci.tools.apparmor.as_ref().ok().and_then(Option::as_deref),
         masked: &oci.tools.masked,
+        service_options: none.clone(),
     };
     let mut spec = spec::runtime_spec(request, image, found)?;
     if !host.device_requests.is_empty() {
-        let registry = Registry::read(&cdi::FOLDERS.map(PathBuf::from));
+        let directories = oci.defaults.node.cdi_directories.iter();
+        let registry = Registry::read(&directories.map(PathBuf::from).collect::<Vec<_>>());
         registry.apply(&host.device_requests, &mut spec)?;
     }
     config_file::write(&oci.payloads, request, parts.bundle, &spec)?;

@@ -232,13 +232,13 @@ impl Containers {
         let missing = || {
             let why = self.router.missing()?;
             Some(format!(
-                "WARNING: no overlay networks for containers: {why}"
+                "WARNING: no overlay networks for containers: {why}. Fix: install nftables, run modprobe tun, and restart the daemon"
             ))
         };
         let separate = || {
             let why = self.router.plain_problem()?;
             Some(format!(
-                "WARNING: networks with {PLAIN_OPTION}=true do not reach other nodes: {why}"
+                "WARNING: networks with {PLAIN_OPTION}=true do not reach other nodes: {why}. Fix: run modprobe vxlan, and free UDP port 4790"
             ))
         };
         blocked

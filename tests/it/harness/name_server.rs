@@ -62,7 +62,7 @@ fn name(question: &[u8]) -> String {
 
 fn answer(question: &[u8], name: &str, names: &[(&str, Ipv4Addr)]) -> Vec<u8> {
     // The name has a length byte before each label and a zero at its end.
-    let kind = HEADER + name.len() + 2;
+    let kind = HEADER + name.len() + 1 + usize::from(!name.is_empty());
     let end = (kind + TYPE_AND_CLASS).min(question.len());
     let known = names.iter().find(|(known, _)| *known == name);
     let is_address = question.get(kind..kind + 2) == Some(&A[..]);

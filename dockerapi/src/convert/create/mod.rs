@@ -4,6 +4,7 @@
 //! Invariant: a setting is served, without an effect on this system, or refused by its name.
 //! Never: looks anything up itself; [`Context`] has what a request refers to.
 
+mod defaults;
 mod limits;
 mod mounts;
 pub mod networks;
@@ -12,6 +13,7 @@ mod ports;
 mod process;
 mod security;
 
+pub use defaults::with_defaults;
 pub use limits::update;
 
 use crate::convert::{health, task::container_id};

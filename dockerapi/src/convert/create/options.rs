@@ -62,6 +62,7 @@ pub fn read(host: &api::HostConfig, context: &Context<'_>) -> Result<HostOptions
             "private" => Namespace::Private,
             given => only_host("cgroup namespace mode", given)?,
         },
+        private_cgroups_on_v1: text(&host.cgroup_namespace) == "private",
         user_namespace_of_host: only_host("user namespace mode", &text(&host.user_namespace))?
             == Namespace::Host,
         shm_bytes: non_negative("HostConfig.ShmSize", host.shm_size)

@@ -52,6 +52,8 @@ pub(crate) struct BundleInputs<'a> {
     pub apparmor: Option<&'a str>,
     /// Paths of this machine that are masked besides [`MASKED_PATHS`].
     pub masked: &'a [String],
+    /// Options of a container that belongs to a service.
+    pub service_options: HostOptions,
 }
 
 /// Command line; an image may have none.
@@ -93,8 +95,7 @@ pub(crate) fn runtime_spec(
     let container = &request.spec.container;
     let name = hostname(request);
     let asked = &container.confinement;
-    let none = HostOptions::default();
-    let host = request.host().unwrap_or(&none);
+    let host = request.host().unwrap_or(&inputs.service_options);
     let names = if host.privileged {
         confine::own()
     } else {
@@ -201,7 +202,7 @@ fn namespaces(host: &HostOptions, inputs: &BundleInputs<'_>) -> Vec<Value> {
     if let Some(path) = &inputs.netns {
         all.push(json!({"type": "network", "path": path}));
     }
-    if inputs.limits.cgroup2 && host.cgroup != Namespace::Host {
+    if (inputs.limits.cgroup2 || host.private_cgroups_on_v1) && host.cgroup != Namespace::Host {
         all.push(json!({"type": "cgroup"}));
     }
     all

@@ -18,8 +18,6 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use wsw_api::standalone::DeviceRequest;
 
-/// Folders of the files, in the order of their precedence.
-pub(crate) const FOLDERS: [&str; 2] = ["/etc/cdi", "/var/run/cdi"];
 /// Size limit of a file; that of a GPU has some dozen KiB.
 const MAX_FILE: u64 = 4 << 20;
 /// Driver whose requests name devices: `vendor.com/class=name`.

@@ -28,6 +28,7 @@ fn inputs() -> BundleInputs<'static> {
         kernel: "6.1",
         apparmor: Some("wsw-default"),
         masked: &[],
+        service_options: HostOptions::default(),
     }
 }
 

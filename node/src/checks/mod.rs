@@ -1,0 +1,58 @@
+//! Checks of this node, for the warnings of `info` and for `wsw doctor`.
+//!
+//! Owns: the problems that no part of the node reports by itself in its description. `machine` reads
+//! local facts for each request; `probes` sends packets, and only on demand.
+//! Never: repairs anything.
+
+mod machine;
+mod probes;
+
+pub(crate) use probes::{Probes, retry};
+
+use crate::metrics;
+use crate::node::Node;
+use std::fmt::Display;
+use wsw_dockerapi::backend::SwarmState;
+
+/// Formats a problem as `info` lists it; `wsw doctor` prints the fix on a line of its own.
+fn warning(problem: impl Display, fix: impl Display) -> String {
+    format!("WARNING: {problem}. Fix: {fix}")
+}
+
+/// Adds the fix to a problem that the worker reports to the leader: one of a port or of its disk.
+pub(crate) fn of_worker(problem: &str) -> String {
+    if problem.starts_with("port ") {
+        warning(problem, "free the port (ss -tulp), or publish another one")
+    } else {
+        warning(problem, "check the disk of the data root")
+    }
+}
+
+/// Returns the current problems. With `probe`, the other nodes and the DNS servers are asked first.
+pub(crate) async fn warnings(node: &Node, probe: bool) -> Vec<String> {
+    if probe {
+        node.probes.run(node, false).await;
+    }
+    let (kernel, paths) = (node.host.kernel_version.clone(), node.paths.clone());
+    let description = node.description();
+    let local = tokio::task::spawn_blocking(move || machine::check(&kernel, &paths, &description));
+    let mut all = local.await.unwrap_or_default();
+    all.extend(membership(node));
+    all.extend(node.probes.warnings());
+    all
+}
+
+fn membership(node: &Node) -> Option<String> {
+    let problem = metrics::obstacle(node)?;
+    Some(match node.swarm_state() {
+        SwarmState::Locked => warning(problem, "run wsw swarm unlock"),
+        SwarmState::Error { message } => warning(
+            format_args!("{problem}: {}", message.trim_end_matches('.')),
+            "remove this cause; the daemon's log has the details",
+        ),
+        _ => warning(
+            problem,
+            "start a majority of the managers, and let this node reach their UDP port",
+        ),
+    })
+}
