@@ -29,6 +29,9 @@ pub struct JoinRequest {
     /// Highest feature level that the node knows; checked for managers.
     #[serde(default = "crate::feature::first_level")]
     pub feature_level: u32,
+    /// Wall clock of a node that joins. Earlier versions send none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock: Option<Time>,
 }
 
 impl std::fmt::Debug for JoinRequest {

@@ -7,6 +7,7 @@
 //! Never: parses or creates a certificate.
 
 use crate::object::JoinTokens;
+use crate::time::{SECOND, Time};
 use serde::{Deserialize, Serialize};
 
 /// Time by which the start of a certificate's validity is dated back, in case a node's clock is
@@ -118,6 +119,21 @@ impl Validity {
             Renewal::Wait(due - now)
         }
     }
+}
+
+/// Names both times if this node's clock and a manager's differ by more than `seconds`.
+pub fn clock_difference(own: Time, other: Time, seconds: u64) -> Option<String> {
+    let date = |time: Time| {
+        let second = i64::try_from(time.0 / SECOND).unwrap_or_default();
+        jiff::Timestamp::from_second(second).unwrap_or_default()
+    };
+    (own.0.abs_diff(other.0) / SECOND > seconds).then(|| {
+        format!(
+            "it is {} here and {} there. Fix: set the clock that is wrong",
+            date(own),
+            date(other)
+        )
+    })
 }
 
 /// Milliseconds to wait after this number of failures in a row; half of it is random (`chance`).

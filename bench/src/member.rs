@@ -179,6 +179,7 @@ async fn admission(order: &Order, hostname: &str, address: SocketAddr) -> Result
             addr: address.to_string(),
             availability: Availability::Active,
             feature_level: LATEST_LEVEL,
+            clock: None,
         };
         let target = Target::at(&order.token, order.managers.clone())?;
         match target.join(&UnknownCluster, &request, key).await {

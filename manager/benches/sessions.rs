@@ -187,6 +187,7 @@ async fn session(
         addr: "127.0.0.1:9".into(),
         availability: Availability::Active,
         feature_level: wsw_api::feature::FIRST_LEVEL,
+        clock: None,
     };
     let mut sender = FrameSender::new(send, MAX_JOIN_FRAME);
     sender.send(&request).await.expect("sent");

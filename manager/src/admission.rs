@@ -11,11 +11,9 @@ use crate::manager::Manager;
 use crate::managers::role;
 use crate::raft::types::RaftId;
 use openraft::type_config::async_runtime::AsyncRuntime;
-use std::time::{Duration, UNIX_EPOCH};
 use wsw_api::id::NodeId;
 use wsw_api::spec::NodeRole;
 use wsw_api::time::{Nanos, SECOND, Time};
-use wsw_api::trust::BACKDATE_SECONDS;
 use wsw_net::{Error, Gate, Peer, Protocol};
 use wsw_planner::dispatcher::REMOVED;
 use wsw_planner::store::Store;
@@ -39,12 +37,10 @@ pub struct PeerClaims {
 
 impl PeerClaims {
     fn of(peer: &Peer) -> Self {
-        let from = peer.from.duration_since(UNIX_EPOCH).unwrap_or_default()
-            + Duration::from_secs(BACKDATE_SECONDS);
         Self {
             node: peer.node,
             role: peer.role,
-            issued: Time(from.as_nanos().try_into().unwrap_or(u64::MAX)),
+            issued: peer.issued,
         }
     }
 

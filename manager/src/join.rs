@@ -18,6 +18,7 @@ use wsw_api::join::{JoinRequest, MemberCertificate};
 use wsw_api::object::Cluster;
 use wsw_api::spec::NodeRole;
 use wsw_api::time::Time;
+use wsw_api::trust::{BACKDATE_SECONDS, clock_difference};
 use wsw_api::{Error, Result};
 use wsw_net::Peer;
 use wsw_planner::Store;
@@ -37,13 +38,21 @@ impl<RT: AsyncRuntime> Manager<RT> {
             .cluster()
             .ok_or_else(|| Error::unavailable("this node is not part of a swarm"))?;
         let role = role_of(cluster, &request.token)?;
+        let wall = self.0.environment.wall();
+        let differs = |clock| clock_difference(clock, wall, BACKDATE_SECONDS);
+        if let Some(difference) = request.clock.and_then(differs) {
+            let manager = managers::node_name(&store, &self.node_id());
+            return Err(Error::unavailable(format!(
+                "the clocks of the joining node and of the manager {manager} differ: {difference}"
+            )));
+        }
         let key = Request::read(&request.csr).map_err(|_| Error::invalid(WRONG_REQUEST))?;
         let node = key.node();
         let write = Write::AddNode {
             id: node,
             role,
             availability: request.availability,
-            hostname: request.hostname,
+            hostname: request.hostname.clone(),
             addr: request.addr,
             feature_level: request.feature_level,
         };
@@ -51,7 +60,7 @@ impl<RT: AsyncRuntime> Manager<RT> {
         let certificate = self
             .sign(cluster, &key, node, role, self.store().time())
             .map_err(internal)?;
-        tracing::info!(%node, ?role, "node joined");
+        tracing::info!(%node, hostname = request.hostname, ?role, "node joined");
         Ok(joined(node, cluster.id, role, certificate, &store))
     }
 
@@ -83,7 +92,11 @@ impl<RT: AsyncRuntime> Manager<RT> {
         let certificate = self
             .sign(cluster, &key, node, role, store.time())
             .map_err(internal)?;
-        tracing::info!(%node, ?role, "node certificate renewed");
+        tracing::info!(
+            node = managers::node_name(&store, &node),
+            ?role,
+            "node certificate renewed"
+        );
         Ok(joined(node, cluster.id, role, certificate, &store))
     }
 

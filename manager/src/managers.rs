@@ -26,3 +26,24 @@ pub fn role(store: &Store, node: &NodeId) -> NodeRole {
         .filter(|node| node.spec.role == NodeRole::Manager || node.manager.is_some())
         .map_or(NodeRole::Worker, |_| NodeRole::Manager)
 }
+
+/// Names a node for people: by its host name, which need not be unique, and its id.
+pub fn node_name(store: &Store, id: &NodeId) -> String {
+    match store.node(id) {
+        Some(node) => format!("{} ({id})", node.description.hostname),
+        None => id.to_string(),
+    }
+}
+
+/// Names the manager with this Raft id.
+pub fn manager_name(store: &Store, raft_id: u64) -> String {
+    let mut managers = store.managers();
+    match managers.find(|node| {
+        node.manager
+            .as_ref()
+            .is_some_and(|it| it.raft_id == raft_id)
+    }) {
+        Some(node) => node_name(store, &node.id),
+        None => format!("Raft id {raft_id}"),
+    }
+}

@@ -7,6 +7,8 @@ use crate::error::Error;
 use rustls::pki_types::CertificateDer;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use wsw_api::spec::NodeRole;
+use wsw_api::time::{SECOND, Time};
+use wsw_api::trust::BACKDATE_SECONDS;
 use wsw_api::{ClusterId, NodeId};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
@@ -24,9 +26,15 @@ pub struct Peer {
     pub from: SystemTime,
     /// End of the certificate's validity.
     pub expires: SystemTime,
+    /// Cluster time at which the certificate was issued.
+    pub issued: Time,
 }
 
 impl Peer {
+    /// Attribute of the subject (`description`) with the time of issue in seconds, for a certificate
+    /// in which it does not follow from the start of the validity.
+    pub const ISSUED: [u64; 4] = [2, 5, 4, 13];
+
     /// Reads a certificate whose chain was verified.
     pub(crate) fn of(certificate: &CertificateDer<'_>) -> Result<Self, Error> {
         let (rest, parsed) = X509Certificate::from_der(certificate)
@@ -55,6 +63,16 @@ impl Peer {
         };
         let at =
             |seconds: i64| UNIX_EPOCH + Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
+        let from = u64::try_from(parsed.validity().not_before.timestamp()).unwrap_or(0);
+        let issued = subject
+            .iter_attributes()
+            .find(|it| {
+                it.attr_type()
+                    .iter()
+                    .is_some_and(|arcs| arcs.eq(Self::ISSUED))
+            })
+            .and_then(|it| it.as_str().ok()?.parse::<u64>().ok())
+            .unwrap_or(from.saturating_add(BACKDATE_SECONDS));
         Ok(Self {
             node: node
                 .parse()
@@ -65,6 +83,7 @@ impl Peer {
             role,
             from: at(parsed.validity().not_before.timestamp()),
             expires: at(parsed.validity().not_after.timestamp()),
+            issued: Time(issued.saturating_mul(SECOND)),
         })
     }
 }

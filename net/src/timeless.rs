@@ -63,6 +63,7 @@ mod tests {
     fn clock_outside_of_managers_certificate_is_wrong() {
         let at = |days: u64| UNIX_EPOCH + Duration::from_secs(days * 86_400);
         let peer = Peer {
+            issued: wsw_api::Time(0),
             node: NodeId::default(),
             cluster: ClusterId::default(),
             role: NodeRole::Manager,

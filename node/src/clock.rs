@@ -84,6 +84,18 @@ pub fn suspicion(validity: Validity, now: u64) -> String {
     )
 }
 
+/// Refuses a new certificate that is not valid yet: the node would lock itself out with it.
+pub fn check_issued(identity: &Identity, now: u64) -> wsw_api::Result<()> {
+    match credentials(identity).map(|shown| shown.validity()) {
+        Ok(validity) if now < validity.from => Err(wsw_api::Error::unavailable(format!(
+            "the new certificate is not valid yet: this node's clock says {}, the manager's says {}; set the clock that is wrong",
+            time(now),
+            time(validity.issued())
+        ))),
+        _ => Ok(()),
+    }
+}
+
 /// Seconds since 1970 by this node's clock.
 pub fn now() -> u64 {
     SystemTime::now()

@@ -164,6 +164,7 @@ pub fn renewal_request(identity: &Identity) -> Result<JoinRequest> {
         addr,
         availability: Availability::Active,
         feature_level: LATEST_LEVEL,
+        clock: None,
     })
 }
 

@@ -67,6 +67,7 @@ async fn change<P: Platform>(node: &Arc<P>, role: NodeRole) -> Result<()> {
         .bulk()
         .context("this node has no identity")?;
     let (renewed, joined) = join::renew(&identity, &*dialer, &parts.record.managers()).await?;
+    crate::clock::check_issued(&renewed, node.now())?;
     if joined.role != role {
         info!(?role, confirmed = ?joined.role, "this node's role has changed again");
         return Ok(());

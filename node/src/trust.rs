@@ -142,6 +142,7 @@ async fn tend<P: Platform>(
     if is_foreign(&shown) || !matches!(renewal, Renewal::Wait(_)) {
         info!(root = is_foreign(&shown), "renewing certificate");
         let renewed = renew(parts, &identity).await?;
+        clock::check_issued(&renewed, node.now())?;
         shown = credentials(&renewed)?;
         shown.check()?;
         replace(&**node, &identity, &renewed).await?;

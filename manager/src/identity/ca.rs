@@ -21,6 +21,7 @@ use wsw_api::object::Cluster;
 use wsw_api::spec::NodeRole;
 use wsw_api::time::Time;
 use wsw_api::trust::BACKDATE_SECONDS;
+use wsw_net::Peer;
 use x509_parser::der_parser::asn1_rs::Tag;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
@@ -30,6 +31,8 @@ const ROOT_LIFE: Duration = Duration::days(20 * 365);
 pub const NODE_LIFE: Duration = Duration::days(90);
 /// Backdating of new certificates. A node whose clock is behind by less accepts them.
 const BACKDATE: Duration = Duration::seconds(BACKDATE_SECONDS as i64);
+/// Part of the backdating that cluster time may use up.
+const MAX_AHEAD: Duration = Duration::minutes(10);
 const ROOT_NAME: &str = "swarm-ca";
 /// Role names in certificates.
 const MANAGER: &str = "swarm-manager";
@@ -193,9 +196,9 @@ impl Root {
         })
     }
 
-    /// Issues a certificate chain for the key of a request. The start of its validity is the wall
-    /// clock's time or the cluster time, whichever is later: `admission` compares it with the time of
-    /// a state. The last parameter is wall clock, cluster time and validity.
+    /// Issues a certificate chain for the key of a request. It records the wall clock's time or the
+    /// cluster time, whichever is later: `admission` compares that with the time of a state.
+    /// The last parameter is wall clock, cluster time and validity.
     pub fn sign(
         &self,
         request: &Request,
@@ -241,6 +244,14 @@ impl Root {
             .distinguished_name
             .push(DnType::CommonName, node.to_string());
         params.not_before = now.max(time) - BACKDATE;
+        // Cluster time stays ahead once a leader's clock has been. The certificate must be valid now.
+        if time > now + MAX_AHEAD {
+            params.not_before = now - BACKDATE;
+            let attribute = DnType::CustomDnType(Peer::ISSUED.to_vec());
+            params
+                .distinguished_name
+                .push(attribute, time.unix_timestamp().to_string());
+        }
         params.not_after = (now + life.min(ROOT_LIFE)).min(self.until);
         let cross = self
             .cross

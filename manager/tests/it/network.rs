@@ -62,6 +62,7 @@ impl TestManager {
             addr: "127.0.0.1:9".into(),
             availability: Availability::Drain,
             feature_level: wsw_api::feature::FIRST_LEVEL,
+            clock: None,
         };
         // Kept until the end: dropping the sender would reset its stream.
         let mut sender = FrameSender::new(send, MAX_JOIN_FRAME);

@@ -11,7 +11,7 @@ use crate::join::{self, Target};
 use crate::member::{Control, Member, Membership, Record};
 use crate::network::Network;
 use crate::transport::UnknownCluster;
-use crate::{attachments, leave};
+use crate::{attachments, clock, leave};
 use anyhow::Result;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -21,13 +21,13 @@ use wsw_api::object::NodeState;
 use wsw_api::spec::NodeRole;
 use wsw_api::{ClusterId, Error, NodeId};
 use wsw_dockerapi::backend::{InitRequest, JoinSwarm};
-use wsw_manager::Manager;
 use wsw_manager::identity::ca;
+use wsw_manager::{Environment, Manager, SystemEnvironment};
 use wsw_settings::address;
 
 /// Longest wait for a session with a manager that a user has named.
 const FIND: Duration = Duration::from_secs(8);
-/// Longest wait of `swarm init` for the node to become ready.
+/// Longest wait of `swarm init` and `swarm join` for the node to become ready.
 const READY_LIMIT: Duration = Duration::from_secs(20);
 /// moby's error texts.
 const NOT_A_MEMBER: &str = "This node is not part of a swarm";
@@ -94,7 +94,7 @@ impl Node {
 
     /// Makes this node part of a cluster that exists, in the role of its token.
     pub async fn join(self: &Arc<Self>, request: JoinSwarm) -> wsw_api::Result<()> {
-        let _permit = self.transition.lock().await;
+        let permit = self.transition.lock().await;
         if let Some(member) = self.member() {
             return find_managers(&member, &request).await;
         }
@@ -117,9 +117,11 @@ impl Node {
             addr: advertise.to_string(),
             availability: request.availability,
             feature_level: self.host.feature_level,
+            clock: Some(SystemEnvironment.wall()),
         };
         let admission = target.join(&UnknownCluster, &question, key).await?;
         let (identity, joined) = (admission.identity, admission.joined);
+        clock::check_issued(&identity, clock::now())?;
         self.seal.begin(None);
         join::save(&identity, &self.paths.data_root)?;
         let record = Membership {
@@ -150,7 +152,8 @@ impl Node {
                     // The leader sends the state in a moment; then this manager answers requests.
                     let _ = manager.read().await;
                 }
-                Ok(())
+                drop(permit);
+                self.first_session().await
             }
             Err(error) => {
                 if let Some(manager) = manager {
@@ -160,6 +163,26 @@ impl Node {
                 Err(Error::internal(format!("swarm join: {error:#}")))
             }
         }
+    }
+
+    /// Waits for the session of a node that has joined. Without one it stays a member, as in Docker.
+    async fn first_session(&self) -> wsw_api::Result<()> {
+        let worker = self.worker().map(|worker| worker.connected());
+        let mut connected = worker.ok_or_else(|| Error::unavailable(NOT_A_MEMBER))?;
+        let session = tokio::time::timeout(READY_LIMIT, connected.wait_for(|up| *up));
+        if matches!(session.await, Ok(Ok(_))) {
+            return Ok(());
+        }
+        let member = self
+            .member()
+            .ok_or_else(|| Error::unavailable(NOT_A_MEMBER))?;
+        let reason = member.trouble.get();
+        Err(Error::unavailable(format!(
+            "Timeout was reached before node joined. It keeps trying to open a session with the leader: {}",
+            reason
+                .as_deref()
+                .unwrap_or("check that it reaches the UDP port of every manager")
+        )))
     }
 
     /// Begins a membership: the port, the worker, then the record.

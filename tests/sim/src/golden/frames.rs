@@ -155,6 +155,7 @@ pub(super) fn others() -> Vec<Form> {
         addr: "10.0.0.3:2377".into(),
         availability: Availability::Active,
         feature_level: wsw_api::feature::FIRST_LEVEL,
+        clock: None,
     };
     let joined = MemberCertificate {
         node: node_id(),

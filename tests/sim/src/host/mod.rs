@@ -204,6 +204,7 @@ impl Host {
             addr: self.addr.to_string(),
             availability: Availability::Active,
             feature_level: LATEST_LEVEL,
+            clock: None,
         };
         let admission = Target::at(token, managers)?
             .join(&self.transport(), &request, self.key.clone())
