@@ -6,6 +6,7 @@
 
 switch=wswb-$$ base='' execs='' members=0
 declare -A pids=()
+spinners=()
 
 # network NODES: creates namespaces, links and folders.
 network() {
@@ -50,8 +51,13 @@ settled() {
   seen=$(at "$1" node ls --format '{{.Status}} {{.ManagerStatus}}' 2>/dev/null) || return 1
   [ "$(grep -c '^Ready' <<<"$seen")" = "$3" ] && [ "$(grep -cE 'Leader|Reachable' <<<"$seen")" = "$2" ]
 }
+stop_spinners() {
+  [ ${#spinners[@]} = 0 ] || { kill "${spinners[@]}"; wait "${spinners[@]}"; } 2>/dev/null || true
+  spinners=()
+}
 end_swarm() {
   local n pid
+  stop_spinners
   [ "$members" != 0 ] || return 0
   for n in $(seq "$members"); do
     pid=${pids[$n]:-}
@@ -92,6 +98,39 @@ measure_failover() {
   done
   row "the leader is cut off → another manager has accepted a write" "0.8 s, worst 1.5 s" "$(spread "${times[@]}") (the client's start and end included)"
   end_swarm
+}
+
+# Three managers run containers beside 20 busy processes per CPU, while further containers start.
+measure_overload() {
+  local duration=${OVERLOAD_SECONDS:-600} processes tasks elections end n killed=0 writes=0 refused=0 replaced
+  swarm 3 0
+  # shellcheck disable=SC2119
+  boxes
+  at 1 service create -q --name t --replicas 12 eon01/infinite >/dev/null
+  at 1 service create -q --name changing eon01/infinite >/dev/null
+  processes=$(for n in 1 2 3; do
+    at "$n" ps --format '{{.Names}}' | grep -v '^changing' | while read -r name; do at "$n" inspect --format '{{.State.Pid}}' "$name"; done
+  done)
+  tasks=$(at 1 service ps -q --filter desired-state=running box t | sort)
+  elections=$(cat "$base"/*/log | grep -c 'leadership lost' || true)
+  for _ in $(seq $((20 * $(nproc)))); do
+    timeout $((duration + 60)) sh -c 'while :; do :; done' &
+    spinners+=($!)
+  done
+  end=$((SECONDS + duration))
+  while [ $SECONDS -lt $end ]; do
+    writes=$((writes + 1))
+    at $((writes % 3 + 1)) service scale -d changing=$((writes % 2 * 3 + 1)) >/dev/null 2>&1 || refused=$((refused + 1))
+    sleep 5
+  done
+  stop_spinners
+  wait_until settled 1 3 3
+  for n in $processes; do [ -d "/proc/$n" ] || killed=$((killed + 1)); done
+  replaced=$(at 1 service ps -q --filter desired-state=running box t | sort | comm -13 - <(echo "$tasks") | wc -l)
+  elections=$(($(cat "$base"/*/log | grep -c 'leadership lost' || true) - elections))
+  row "containers killed and tasks replaced in $duration s with 20 busy processes per CPU, three managers" "0 and 0" \
+    "$killed and $replaced of $(wc -w <<<"$processes") ($elections lost leaderships, $refused of $writes writes failed)"
+  end_boxes
 }
 
 measure_lost() {

@@ -18,7 +18,7 @@ use wsw_api::feature::LATEST_LEVEL;
 use wsw_api::join::JoinRequest;
 use wsw_api::object::NodeDescription;
 use wsw_api::spec::Availability;
-use wsw_manager::TokioRuntime;
+use wsw_manager::AdaptiveRuntime;
 use wsw_manager::identity::ca;
 use wsw_net::{Handler, Handlers, Protocol};
 use wsw_node::blob_sources::PeerImages;
@@ -126,7 +126,7 @@ impl Member {
         };
         membership.write(&paths)?;
         let record = Arc::new(Record::new(paths, membership));
-        let link = Link::<TokioRuntime> {
+        let link = Link::<AdaptiveRuntime> {
             node: joined.node,
             worker: Arc::new(worker.clone()),
             manager: None,

@@ -12,17 +12,19 @@ use crate::leader::clock;
 use crate::leader::inbox::{QueuedWrite, WriteOutcome};
 use crate::leader::members;
 use crate::manager::Manager;
-use crate::managers::{peers, role};
+use crate::managers::{manager_name, peers, role};
 use crate::raft::RaftOf;
 use crate::raft::disk::Folder;
 use crate::raft::link::{Failure, Lane};
 use crate::raft::node::Timing;
 use crate::raft::reversion::REVERTED;
+use crate::raft::space::RESERVE_BYTES;
+use crate::raft::timing::slack;
 use crate::raft::types::RaftId;
 use crate::raft::wire::{PeerRequest, ReadIndex, Reply, WriteReply};
+use openraft::ReadPolicy;
 use openraft::async_runtime::WatchReceiver;
 use openraft::type_config::async_runtime::AsyncRuntime;
-use openraft::{Instant as _, ReadPolicy};
 use std::collections::BTreeSet;
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
@@ -52,9 +54,6 @@ const SLOW_READ_TIMEOUT: (Duration, Duration) = (Duration::from_secs(5), Duratio
 /// replaced, so a read that meets a dead connection gets a new one, and shorter than a whole read,
 /// so the connection is reported as silent.
 const INDEX: Duration = Duration::from_millis(900);
-/// Time without an answer from a majority after which a leader no longer counts as one: several
-/// heartbeats and a pause of a busy machine.
-const QUORUM: Duration = Duration::from_secs(2);
 /// Longest wait of a manager that has just joined for its first state.
 const FIRST_STATE: Duration = Duration::from_secs(5);
 const NO_STATE: &str = "this manager's state is not loaded yet; it goes on trying";
@@ -88,10 +87,7 @@ impl<RT: AsyncRuntime> Manager<RT> {
                 .voter_ids()
                 .nth(1)
                 .is_none();
-            let heard = metrics
-                .last_quorum_acked
-                .is_some_and(|at| at.into_inner().elapsed() < QUORUM);
-            return if alone || heard {
+            return if alone || members::has_quorum(&metrics) {
                 Leadership::Here
             } else {
                 Leadership::Nobody
@@ -187,11 +183,35 @@ impl<RT: AsyncRuntime> Manager<RT> {
         if self.catch_up().await || self.is_only() {
             return Ok(self.store());
         }
-        Err(Error::unavailable(if self.0.view.reversion.is_behind() {
-            REVERTED
+        if self.0.view.reversion.is_behind() {
+            return Err(Error::unavailable(REVERTED));
+        }
+        Err(self.with_cause(Error::unavailable(NO_LEADER)))
+    }
+
+    /// Returns why this manager cannot write its log, if that is so.
+    pub(crate) fn storage_problem(&self) -> Option<String> {
+        let Folder { disk, path, .. } = self.folder();
+        let cause = if disk
+            .free(path)
+            .is_ok_and(|free| free < RESERVE_BYTES as u64)
+        {
+            "no space left on device. Fix: free some space".to_owned()
         } else {
-            NO_LEADER
-        }))
+            self.0.view.storage_error.borrow().clone()?
+        };
+        Some(format!(
+            "this manager cannot write to {}: {cause}",
+            path.display()
+        ))
+    }
+
+    /// Names this manager's disk in an error that it may have caused.
+    fn with_cause(&self, mut error: Error) -> Error {
+        if let Some(problem) = self.storage_problem() {
+            error.message = format!("{} ({problem})", error.message);
+        }
+        error
     }
 
     /// Returns the applied state, brought up to date if a leader answers at once. Without a leader
@@ -225,9 +245,9 @@ impl<RT: AsyncRuntime> Manager<RT> {
         let _ = tokio::time::timeout(FIRST_STATE, loaded).await;
         match (self.store().cluster(), self.leading()) {
             (Some(_), _) => Ok(()),
-            (None, Leadership::Nobody) => Err(Error::unavailable(NO_LEADER)),
+            (None, Leadership::Nobody) => Err(self.with_cause(Error::unavailable(NO_LEADER))),
             // The disk was full at the start, or no manager has sent the state yet.
-            (None, _) => Err(Error::unavailable(NO_STATE)),
+            (None, _) => Err(self.with_cause(Error::unavailable(NO_STATE))),
         }
     }
 
@@ -250,6 +270,7 @@ impl<RT: AsyncRuntime> Manager<RT> {
         } else {
             READ_TIMEOUT
         };
+        let (leaderless, unanswered) = (leaderless + slack(), unanswered + slack());
         let begun = Instant::now();
         let mut led = begun;
         while led.elapsed() < leaderless && begun.elapsed() < unanswered {
@@ -257,7 +278,8 @@ impl<RT: AsyncRuntime> Manager<RT> {
             if leading == Leadership::Closed {
                 return false;
             }
-            let index = tokio::time::timeout(READ_TIMEOUT.0, self.read_index(leading)).await;
+            let index =
+                tokio::time::timeout(READ_TIMEOUT.0 + slack(), self.read_index(leading)).await;
             if let Ok(Some(index)) = index {
                 return self.wait_applied(index, unanswered).await;
             }
@@ -294,13 +316,20 @@ impl<RT: AsyncRuntime> Manager<RT> {
                 read.ok().map(|(read, _)| read.index())
             }
             Leadership::There(leader, addr) => match self
-                .request_leader(leader, &addr, Lane::Control, &PeerRequest::ReadIndex, INDEX)
+                .request_leader(
+                    leader,
+                    &addr,
+                    Lane::Control,
+                    &PeerRequest::ReadIndex,
+                    INDEX + slack(),
+                )
                 .await
             {
                 Ok(Reply::Read(ReadIndex {
                     index,
                     silent,
                     wall_ahead,
+                    ..
                 })) => {
                     self.0.view.set_wall_ahead(wall_ahead);
                     *self.0.silent.lock().unwrap_or_else(PoisonError::into_inner) = silent;
@@ -314,7 +343,7 @@ impl<RT: AsyncRuntime> Manager<RT> {
 
     /// Reports whether a leader confirms that it leads: then a missing answer is only late.
     async fn is_led(&self) -> bool {
-        let index = tokio::time::timeout(INDEX, self.read_index(self.leading())).await;
+        let index = tokio::time::timeout(INDEX + slack(), self.read_index(self.leading())).await;
         matches!(index, Ok(Some(_)))
     }
 
@@ -363,7 +392,7 @@ impl<RT: AsyncRuntime> Manager<RT> {
     /// it, for as long as the leader confirms that it leads.
     pub async fn request(&self, request: Request) -> Result<Outcome> {
         let begun = Instant::now();
-        let mut deadline = begun + WRITE_TIMEOUT;
+        let mut deadline = begun + WRITE_TIMEOUT + slack();
         let mut unknown = None;
         loop {
             let last = match self.try_once(&request, deadline).await {
@@ -379,7 +408,7 @@ impl<RT: AsyncRuntime> Manager<RT> {
                 }
             }
             if stopped || Instant::now() + RETRY > deadline {
-                return Err(unknown.unwrap_or(last));
+                return Err(self.with_cause(unknown.unwrap_or(last)));
             }
             tokio::time::sleep(RETRY).await;
         }
@@ -407,7 +436,10 @@ impl<RT: AsyncRuntime> Manager<RT> {
                     Ok(Reply::Failed(reason)) => WriteReply::Unknown(reason),
                     Ok(_) => WriteReply::Unknown("the leader answered another question".into()),
                     Err(Failure::Away(..)) => WriteReply::NotYet(Error::unavailable(NO_LEADER)),
-                    Err(failure) => WriteReply::Unknown(failure.to_string()),
+                    Err(Failure::Lost(_, why)) => {
+                        let leader = manager_name(&self.store(), leader);
+                        WriteReply::Unknown(format!("manager {leader}: {why}"))
+                    }
                 }
             }
             Leadership::Here | Leadership::Closed => {

@@ -14,10 +14,10 @@ use crate::raft::crypto::random;
 use crate::raft::link::{Ports, Transport};
 use crate::raft::machine::View;
 use crate::raft::node::RaftConfig;
+use crate::raft::runtime::AdaptiveRuntime;
 use crate::raft::types::RaftId;
 use crate::supervisor::CurrentRaft;
 use openraft::type_config::async_runtime::AsyncRuntime;
-use openraft_rt_tokio::TokioRuntime;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -35,7 +35,7 @@ use wsw_net::Endpoint;
 use wsw_planner::Store;
 
 /// One manager. Clones share it.
-pub struct Manager<RT: AsyncRuntime = TokioRuntime>(pub(crate) Arc<Inner<RT>>);
+pub struct Manager<RT: AsyncRuntime = AdaptiveRuntime>(pub(crate) Arc<Inner<RT>>);
 
 impl<RT: AsyncRuntime> Clone for Manager<RT> {
     fn clone(&self) -> Self {
@@ -57,6 +57,8 @@ pub(crate) struct Inner<RT: AsyncRuntime> {
     pub trusted: Vec<NodeId>,
     /// Raft ids of the managers that the leader last reported as not answering.
     pub silent: Mutex<Vec<RaftId>>,
+    /// Set while the clock differs from the leader's.
+    pub clock_warning: Mutex<Option<String>>,
     /// Runtime of the manager's thread: carries workers' frames.
     pub runtime: tokio::runtime::Handle,
     pub connections: AtomicU64,

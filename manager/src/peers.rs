@@ -13,6 +13,7 @@ use crate::raft::RaftOf;
 use crate::raft::reversion::REVERTED;
 use crate::raft::snapshot::{Incoming, Meta};
 use crate::raft::stored::StoredVote;
+use crate::raft::timing;
 use crate::raft::types::Types;
 use crate::raft::wire::{
     self, Append, AppendReply, Hello, MAX_REPLY, MAX_REQUEST, PeerRequest, ReadIndex, Reply,
@@ -132,6 +133,9 @@ async fn answer(
         .map_err(|_| Error::Frame("no question came in time".into()))??;
     let request =
         asked.ok_or_else(|| Error::Frame("the stream ended before its question".into()))?;
+    if let PeerRequest::Append(append) = &request {
+        timing::contact(append.vote.0);
+    }
     let pieces = stream::try_unfold(receiver.into_stream(), async |mut stream| {
         let piece = tokio::time::timeout(PROGRESS, stream.read(PIECE))
             .await
@@ -182,6 +186,7 @@ async fn raft_answer<RT: AsyncRuntime>(
                 index: read.index(),
                 silent: manager.silent(),
                 wall_ahead: manager.0.view.wall_ahead(),
+                clock: Some(manager.0.environment.wall()),
             }),
             Err(_) => Reply::NotLeader,
         },

@@ -18,8 +18,8 @@ use crate::raft::machine::View;
 use crate::raft::network::Network;
 use crate::raft::node::{self, RaftConfig};
 use crate::raft::types::{RaftId, Types};
-use crate::supervisor::{CurrentRaft, RaftRuntime, Start, StartOutcome, Supervisor};
-use crate::{enroll, files, init};
+use crate::supervisor::{CurrentRaft, RaftRuntime, Start, StartOutcome, Supervisor, raft_threads};
+use crate::{enroll, files, health, init};
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::async_runtime::AsyncRuntime;
 use std::io;
@@ -93,6 +93,7 @@ impl Parts {
             outbox,
             trusted: self.trusted,
             silent: Mutex::default(),
+            clock_warning: Mutex::default(),
             runtime,
             connections: AtomicU64::new(0),
             stop,
@@ -170,7 +171,10 @@ impl Manager {
     pub async fn restart(config: Config) -> Result<Option<Self>> {
         let root = &config.data_root;
         files::remove_leftovers(root).map_err(internal)?;
-        let Some(raft_id) = node::read_id(&root.join(RAFT)).map_err(internal)? else {
+        let folder = root.join(RAFT);
+        let unusable = |err| with_way_out(&folder, err);
+        let Some(raft_id) = node::read_id(&folder).map_err(unusable)? else {
+            node::check_unused(&folder).map_err(unusable)?;
             return Ok(None);
         };
         let Some(identity) = Identity::load(root, config.unlock.as_ref()).map_err(internal)? else {
@@ -183,7 +187,7 @@ impl Manager {
         let (manager, started) =
             Self::start(&config, &identity, raft_id, Start::Existing, Vec::new())
                 .await
-                .map_err(internal)?;
+                .map_err(unusable)?;
         if started == StartOutcome::Alone && manager.store().cluster().is_none() {
             manager.shutdown().await;
             wipe(root).map_err(internal)?;
@@ -205,6 +209,7 @@ impl Manager {
         trusted: Vec<NodeId>,
     ) -> io::Result<(Self, StartOutcome)> {
         let view = Arc::new(View::default());
+        let links = Links::new(view.clone());
         let parts = Parts {
             node: identity.node,
             cluster: identity.cluster,
@@ -215,16 +220,18 @@ impl Manager {
                 cluster: identity.cluster.to_string(),
                 timing: config.timing,
             },
-            links: Arc::new(Links::new(view.clone())),
+            links: Arc::new(links.clone()),
             view,
             environment: Arc::new(SystemEnvironment),
             trusted,
             feature_level: announced(&config.description),
         };
         let (ready, started) = oneshot::channel();
+        let raft = raft_threads()?;
+        let on_raft = raft.handle().clone();
         let manager = parts.assemble(|supervisor| {
             supervisor
-                .spawn(start, ready)
+                .spawn(raft, start, ready)
                 .map(|(runtime, thread)| (runtime, Some(thread)))
         })?;
         let started = started
@@ -234,6 +241,8 @@ impl Manager {
             Ok(outcome) => {
                 let enrolment = enroll::keep(Arc::downgrade(&manager.0), config.managers.clone());
                 manager.0.runtime.spawn(enrolment);
+                on_raft.spawn(health::adapt(Arc::downgrade(&manager.0), links));
+                on_raft.spawn(health::watch_clock(Arc::downgrade(&manager.0)));
                 Ok((manager, outcome))
             }
             Err(err) => {
@@ -262,6 +271,17 @@ impl<RT: AsyncRuntime> Manager<RT> {
         let _task = Types::<RT>::spawn(enroll::keep(Arc::downgrade(&manager.0), managers));
         Ok((manager, started))
     }
+}
+
+/// Adds to an error of the `raft/` folder what an operator can do about it.
+fn with_way_out(folder: &Path, err: io::Error) -> Error {
+    let mut error = internal(err);
+    error.message = format!(
+        "{}. If a majority of the managers runs without this one, move {} away and restart the daemon, which then gets the state from them; otherwise restore a backup (wsw help backup)",
+        error.message,
+        folder.display()
+    );
+    error
 }
 
 /// Removes everything that a manager keeps in the data root (`swarm leave --force`).

@@ -104,6 +104,15 @@ impl RaftRuntime {
     }
 }
 
+/// Starts Raft's own threads.
+pub fn raft_threads() -> io::Result<Runtime> {
+    Builder::new_multi_thread()
+        .worker_threads(RAFT_THREADS)
+        .thread_name("raft")
+        .enable_all()
+        .build()
+}
+
 /// Everything that the manager's thread works with.
 pub struct Supervisor<RT: AsyncRuntime> {
     pub raft_config: RaftConfig,
@@ -119,14 +128,10 @@ impl<RT: AsyncRuntime> Supervisor<RT> {
     /// Starts the thread. `ready` receives the result of the first start.
     pub fn spawn(
         self,
+        raft: Runtime,
         start: Start,
         ready: oneshot::Sender<io::Result<StartOutcome>>,
     ) -> io::Result<(tokio::runtime::Handle, std::thread::JoinHandle<()>)> {
-        let raft = Builder::new_multi_thread()
-            .worker_threads(RAFT_THREADS)
-            .thread_name("raft")
-            .enable_all()
-            .build()?;
         let raft = RaftRuntime::Own(raft);
         let own = Builder::new_current_thread().enable_all().build()?;
         let handle = own.handle().clone();
@@ -194,6 +199,7 @@ impl<RT: AsyncRuntime> Supervisor<RT> {
     async fn serve(&mut self, raft: &RaftRuntime, mut node: Node<RT>) {
         loop {
             self.current.set(Some(node.raft.clone()));
+            self.view.storage_error.send_replace(None);
             let ended = self.lead(&node).await;
             self.current.set(None);
             close(raft, node).await;
@@ -210,6 +216,7 @@ impl<RT: AsyncRuntime> Supervisor<RT> {
     /// Reopens Raft, retrying until it succeeds. Returns `None` when the manager is stopped.
     async fn open_again(&mut self, raft: &RaftRuntime, mut reason: String) -> Option<Node<RT>> {
         loop {
+            self.view.storage_error.send_replace(Some(reason.clone()));
             let refusal = Error::unavailable(format!(
                 "this manager's state cannot be written: {reason}; it goes on by itself once that is over"
             ));
@@ -264,6 +271,7 @@ impl<RT: AsyncRuntime> Supervisor<RT> {
                 Some(Err(reason)) => return Err(reason),
                 Some(Ok(())) => self.view.has_led.store(true, Ordering::SeqCst),
             }
+            info!("this manager is the leader now");
             let leader = Leader::new(node, &self.view, &self.settings, &mut self.inbox);
             match leader.run(&self.stop).await {
                 Exit::Stopped => {

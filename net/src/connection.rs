@@ -68,6 +68,11 @@ impl Connection {
         self.inner.rtt()
     }
 
+    /// Shortest round-trip time so far: that of the path, without queues.
+    pub fn min_rtt(&self) -> Duration {
+        self.inner.stats().path.min_rtt
+    }
+
     /// Largest UDP payload that the path takes, as far as it is known: the search begins with the
     /// handshake and lasts for several round trips.
     pub fn max_datagram(&self) -> u16 {

@@ -11,7 +11,9 @@ use std::path::Path;
 /// Returns the id; the first call generates it.
 pub(super) fn id(root: &Path) -> Result<String> {
     let path = root.join("installation-id");
-    if let Ok(text) = fs::read_to_string(&path) {
+    if let Ok(text) = fs::read_to_string(&path)
+        && !text.trim().is_empty()
+    {
         return Ok(text.trim().to_owned());
     }
     let mut bytes = [0_u8; 16];
@@ -38,5 +40,7 @@ mod tests {
         let first = id(dir.path()).unwrap();
         assert_eq!(first.len(), 36);
         assert_eq!(id(dir.path()).unwrap(), first);
+        fs::write(dir.path().join("installation-id"), "").unwrap();
+        assert_eq!(id(dir.path()).unwrap().len(), 36);
     }
 }

@@ -21,6 +21,7 @@ pub mod autoscale;
 pub mod checks;
 pub mod constraint;
 pub mod control;
+pub mod delay;
 pub mod dispatcher;
 mod draft;
 pub mod feature_level;

@@ -208,6 +208,41 @@ fn lone_manager_continues_when_its_clock_is_corrected() {
     wait_active(&worker);
 }
 
+#[test]
+fn a_leader_whose_clock_is_ahead_is_named() {
+    require!(Prerequisite::Path(faketime(), "run scripts/setup"));
+    let folder = tempfile::tempdir().unwrap();
+    let clock = folder.path().join("clock");
+    step(&clock, 0);
+    let mut managers = Managers::with(1, |_| clocked(&clock));
+    managers.nodes[0].terminate();
+    step(&clock, 24);
+    managers.nodes[0].restart();
+    managers.wait_writes(0, "ahead");
+    let (leader, other) = (&managers.nodes[0], Managers::node());
+    let token = leader.line("swarm join-token -q worker").ok();
+    let refused = other
+        .wsw(&["swarm", "join", "--token", token.trim(), &leader.remote()])
+        .failed();
+    assert!(
+        refused.contains("the clocks of the joining node and"),
+        "{refused}"
+    );
+    assert_eq!(managers.statuses(0).unwrap().len(), 1);
+    // Cluster time stays a day ahead; certificates must not.
+    step(&clock, 0);
+    managers.join(&other, "manager");
+    assert_eq!(other.api("GET", "/readyz", &[]).status, 200);
+    for hours in [2, 0] {
+        step(&clock, hours);
+        until_value(
+            "the warning to follow the clock",
+            || other.json("/info")["Warnings"].to_string(),
+            |warnings| warnings.contains("the clocks of this manager and") == (hours != 0),
+        );
+    }
+}
+
 /// Hour of an RFC 3339 timestamp.
 fn hour_of(time: &str) -> i64 {
     time.split('T')

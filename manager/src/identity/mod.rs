@@ -141,7 +141,7 @@ impl Identity {
             Err(err) => return Err(err),
         };
         let about: About =
-            serde_json::from_slice(&about).map_err(|err| invalid(&folder.join(ABOUT), err))?;
+            serde_json::from_slice(&about).map_err(|err| damaged(&folder.join(ABOUT), err))?;
         if about.format != FORMAT {
             return Err(invalid(
                 &folder.join(ABOUT),
@@ -152,12 +152,12 @@ impl Identity {
             ));
         }
         let text = |name: &str| {
-            std::fs::read_to_string(folder.join(name)).map_err(|err| {
-                io::Error::new(
-                    err.kind(),
-                    format!("{}: {err}", folder.join(name).display()),
-                )
-            })
+            let path = folder.join(name);
+            let text = std::fs::read_to_string(&path).map_err(|err| damaged(&path, err))?;
+            if x509_parser::pem::parse_x509_pem(text.as_bytes()).is_err() {
+                return Err(damaged(&path, "it is not a complete PEM file"));
+            }
+            Ok(text)
         };
         let (lock_version, key, data_key) = if folder.join(SEALED).exists() {
             let opened = sealed::read(
@@ -168,15 +168,11 @@ impl Identity {
             remove(&folder, &[KEY, DATA_KEY])?;
             opened
         } else {
-            let bytes = std::fs::read(folder.join(DATA_KEY)).map_err(|err| {
-                io::Error::new(
-                    err.kind(),
-                    format!("{}: {err}", folder.join(DATA_KEY).display()),
-                )
-            })?;
+            let bytes = std::fs::read(folder.join(DATA_KEY))
+                .map_err(|err| damaged(&folder.join(DATA_KEY), err))?;
             let bytes: [u8; KEY_BYTES] = bytes
                 .try_into()
-                .map_err(|_| invalid(&folder.join(DATA_KEY), "it is not 32 bytes"))?;
+                .map_err(|_| damaged(&folder.join(DATA_KEY), "it is not 32 bytes"))?;
             (
                 about.lock_version,
                 Secret(text(KEY)?),
@@ -208,6 +204,11 @@ fn remove(folder: &Path, names: &[&str]) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+fn damaged(path: &Path, what: impl std::fmt::Display) -> io::Error {
+    let way_out = "restore it from a backup, or leave the swarm by force and join again";
+    invalid(path, format!("{what}; {way_out}"))
 }
 
 fn invalid(path: &Path, what: impl std::fmt::Display) -> io::Error {

@@ -4,6 +4,7 @@
 //! then follows the monotonic clock. A stepped wall clock has no effect on it; only schedules of jobs
 //! follow the wall clock.
 
+use crate::raft::timing::nanos;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::Instant;
@@ -100,10 +101,6 @@ fn deviation(known: i64, wall: Time, cluster: Time) -> i64 {
     } else {
         ahead
     }
-}
-
-fn nanos(duration: Duration) -> u64 {
-    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// Generator of random ids.

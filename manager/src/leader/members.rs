@@ -5,8 +5,9 @@
 //! Invariants: a change that cannot complete (no quorum) blocks only further changes; the order of
 //! changes is decided by `planner::membership`.
 
-use crate::raft::RaftOf;
+use crate::managers::{manager_name, node_name};
 use crate::raft::types::{RaftId, Types};
+use crate::raft::{RaftOf, timing};
 use openraft::async_runtime::WatchReceiver;
 use openraft::impls::BasicNode;
 use openraft::type_config::async_runtime::AsyncRuntime;
@@ -56,7 +57,7 @@ impl Members {
         let Some(step) = membership::next(view, &RaftMembers { full, ..seen(raft) }) else {
             return Vec::new();
         };
-        tracing::info!(?step, "changing raft membership");
+        tracing::info!(step = describe(&step, view), "changing raft membership");
         if let Step::Clear(node) = step {
             let cleared = view.node(&node).map(|node| {
                 let mut node = (**node).clone();
@@ -87,6 +88,19 @@ impl Members {
     }
 }
 
+fn describe(step: &Step, view: &Store) -> String {
+    let (action, id) = match step {
+        Step::Settle => return "complete the previous change".into(),
+        Step::Clear(node) => return format!("forget the manager {}", node_name(view, node)),
+        Step::Learn(id, _) => ("add the learner", id),
+        Step::Promote(id) => ("add the voter", id),
+        Step::Dismiss(id) => ("remove the voter", id),
+        Step::Forget(id) => ("remove the learner", id),
+        Step::HandOver(id) => ("transfer leadership to", id),
+    };
+    format!("{action} {}", manager_name(view, *id))
+}
+
 async fn carry_out<RT: AsyncRuntime>(raft: &RaftOf<RT>, step: Step) -> Result<(), String> {
     let (change, retain) = match step {
         Step::Settle => (ChangeMembers::AddVoterIds(BTreeSet::new()), false),
@@ -112,9 +126,9 @@ async fn transfer<RT: AsyncRuntime>(raft: &RaftOf<RT>, to: RaftId) -> Result<(),
         .transfer_leader(to)
         .await
         .map_err(|err| err.to_string())?;
-    tokio::time::timeout(HAND_OVER, succeeded(raft))
+    tokio::time::timeout(HAND_OVER + timing::slack(), succeeded(raft))
         .await
-        .map_err(|_| format!("manager {to} did not take over in time"))
+        .map_err(|_| "no other manager took over in time".to_owned())
 }
 
 /// Waits until another manager leads.
@@ -195,13 +209,21 @@ pub fn silent<RT: AsyncRuntime>(raft: &RaftOf<RT>, view: &Store) -> Vec<RaftId> 
         .collect()
 }
 
+/// Reports whether a majority has answered this leader recently.
+pub fn has_quorum<RT: AsyncRuntime>(metrics: &RaftMetrics<Types<RT>>) -> bool {
+    metrics
+        .last_quorum_acked
+        .is_some_and(|at| is_recent(at.into_inner()))
+}
+
+fn is_recent(answer: impl Instant) -> bool {
+    timing::real(answer.elapsed()) < HEARD + timing::slack()
+}
+
 fn heard<RT: AsyncRuntime>(metrics: &RaftMetrics<Types<RT>>) -> BTreeSet<RaftId> {
     let acknowledged = metrics.heartbeat.iter().flatten();
     acknowledged
-        .filter(|(_, at)| {
-            at.as_ref()
-                .is_some_and(|at| at.into_inner().elapsed() < HEARD)
-        })
+        .filter(|(_, at)| at.as_ref().is_some_and(|at| is_recent(at.into_inner())))
         .map(|(id, _)| *id)
         .collect()
 }

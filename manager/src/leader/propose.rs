@@ -6,15 +6,16 @@
 //! writes are evaluated again on the new state.
 
 use super::inbox::{QueuedWrite, WriteOutcome};
-use super::{Exit, Leader, members, pace};
+use super::{Exit, Leader, decisions, members, pace};
 use crate::errors::{NO_LEADER, describe};
 use crate::raft::RaftOf;
 use crate::raft::types::{Command, Types};
 use openraft::async_runtime::WatchReceiver;
-use openraft::error::{ClientWriteError, RaftError};
+use openraft::error::{ClientWriteError, ForwardReason, RaftError};
 use openraft::type_config::async_runtime::AsyncRuntime;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::time::Instant;
 use tracing::{info, warn};
 use wsw_api::Error;
@@ -22,6 +23,9 @@ use wsw_api::entry::{ApplyResult, Change, Entry, Outcome};
 use wsw_api::id::RequestId;
 use wsw_planner::control::check_demotion;
 use wsw_planner::{Draft, feature_level};
+
+/// Pause between attempts to propose while the answers to heartbeats are late.
+const LEASE_RETRY: Duration = Duration::from_millis(20);
 
 /// Queued writes by request id. A client that retries has several under one id.
 type QueuedWrites = BTreeMap<RequestId, Vec<QueuedWrite>>;
@@ -92,7 +96,8 @@ impl<RT: AsyncRuntime> Leader<'_, RT> {
         for entry in entries {
             let requests: Vec<_> = entry.requests.clone();
             let begun = Instant::now();
-            let write = Box::pin(self.node.raft.client_write(Command(Arc::new(entry))));
+            let (entry, before) = (Arc::new(entry), self.view.store());
+            let write = Box::pin(propose(&self.node.raft, &entry));
             let proposed = tokio::select! {
                 biased;
                 proposed = write => proposed,
@@ -103,9 +108,10 @@ impl<RT: AsyncRuntime> Leader<'_, RT> {
                     return Err(Exit::Lost);
                 }
             };
-            match proposed.map(|response| response.data) {
+            match proposed {
                 Ok(ApplyResult::Done) => {
                     self.view.work.commits.observe(begun.elapsed());
+                    decisions::log(&entry, &before, &self.view.store());
                     for (id, outcome) in requests {
                         for queued in waiting.remove(&id).into_iter().flatten() {
                             let _gone =
@@ -185,6 +191,33 @@ impl<RT: AsyncRuntime> Leader<'_, RT> {
                 "no space left on device: the manager's state cannot grow; free some space, writes then go on by themselves",
             );
             let _gone = queued.reply.send(WriteOutcome::Answer(Err(full)));
+        }
+    }
+}
+
+/// Proposes an entry and waits until it is applied. openraft takes none while the leader's lease has
+/// expired. A few late heartbeats cause that, and are no reason to end the sessions of all workers.
+async fn propose<RT: AsyncRuntime>(
+    raft: &RaftOf<RT>,
+    entry: &Arc<Entry>,
+) -> Result<ApplyResult, ProposeError<RT>> {
+    let metrics = raft.metrics();
+    let term = metrics.borrow_watched().current_term;
+    loop {
+        let err = match raft.client_write(Command(entry.clone())).await {
+            Ok(response) => return Ok(response.data),
+            Err(err) => err,
+        };
+        let RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) = &err else {
+            return Err(err);
+        };
+        if forward.reason != ForwardReason::LeaseExpired {
+            return Err(err);
+        }
+        tokio::time::sleep(LEASE_RETRY).await;
+        let seen = metrics.borrow_watched();
+        if seen.current_term != term || !members::has_quorum(&seen) {
+            return Err(err);
         }
     }
 }

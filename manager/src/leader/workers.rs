@@ -13,6 +13,7 @@ use super::inbox::{Arrival, ConnectionId, WorkerLink};
 use super::pace::FrameRate;
 use crate::managers;
 use crate::own_addr::OwnAddr;
+use crate::raft::timing;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use tokio::sync::mpsc::error::TrySendError;
 use tracing::{debug, info};
@@ -184,7 +185,7 @@ impl Workers {
                         }
                         self.waiting.insert(id);
                         self.send_managers(id, view);
-                        info!(%node, "worker session started");
+                        info!(%node, hostname = description.hostname, "worker session started");
                         welcome.changes
                     })
             }
@@ -238,6 +239,7 @@ impl Workers {
 
     /// Checks sessions for timeouts. Must run after the queued frames were handled.
     pub fn expire(&mut self, view: &Store, now: Time) -> Vec<Change> {
+        self.sessions.set_slack(timing::nanos(timing::slack()));
         self.sessions.expire(view, now)
     }
 

@@ -11,6 +11,7 @@ use super::crypto::DataKey;
 use super::disk::Folder;
 use super::log::{LogStore, MAX_READ_BYTES};
 use super::node;
+use super::runtime::AdaptiveRuntime;
 use super::segment::Segment;
 use super::snapshot::{self, Newest, Reader};
 use super::space::Space;
@@ -18,7 +19,6 @@ use super::stored::{State, StoredId, StoredVote};
 use super::types::{Membership, Payload, RaftId, SnapshotMeta, StoredMembership};
 use crate::files;
 use openraft::impls::BasicNode;
-use openraft_rt_tokio::TokioRuntime;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -66,7 +66,7 @@ fn read(folder: &Folder) -> io::Result<LogContents> {
         store = Store::from_snapshot(reader.state()?)
             .map_err(|err| invalid(format!("snapshot {}: {err}", file.path.display())))?;
     }
-    let (log, writer) = LogStore::<TokioRuntime>::open(folder, Arc::new(Space::open(folder)))?;
+    let (log, writer) = LogStore::<AdaptiveRuntime>::open(folder, Arc::new(Space::open(folder)))?;
     let state = log.state();
     let read = loop {
         let from = last.map_or(0, |last| last.index() + 1);

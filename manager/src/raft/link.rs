@@ -10,8 +10,10 @@
 //! Never: interprets a request.
 
 use super::machine::View;
+use super::timing;
 use super::types::RaftId;
 use super::wire::{Hello, MAX_REPLY, MAX_REQUEST, PeerRequest, Reply};
+use crate::managers::manager_name;
 use crate::raft::snapshot::Reader;
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -155,6 +157,19 @@ impl Links {
         }))
     }
 
+    /// Returns the round-trip time to the most distant manager that is connected.
+    pub fn round_trip(&self) -> Duration {
+        let links = self.0.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let of = |link: &Arc<Link>| {
+            link.open
+                .borrow()
+                .connection
+                .as_ref()
+                .map(Connection::min_rtt)
+        };
+        links.values().filter_map(of).max().unwrap_or_default()
+    }
+
     fn link(&self, to: RaftId, fallback: &str, lane: Lane) -> Arc<Link> {
         let mut links = self.0.links.lock().unwrap_or_else(PoisonError::into_inner);
         links
@@ -195,6 +210,9 @@ impl Transport for Links {
         match answer {
             Ok(reply) => {
                 link.answer_received();
+                if let (PeerRequest::Append(append), Reply::Append(_)) = (request, &reply) {
+                    timing::contact(append.vote.0);
+                }
                 Ok(reply)
             }
             Err(error) => {
@@ -213,10 +231,13 @@ impl Transport for Links {
     ) -> Result<Reply, Failure> {
         let away = |error: Error| Failure::Away(to, error.to_string());
         let lost = |error: Error| Failure::Lost(to, error.to_string());
-        let connection = timeout(DIAL, self.0.dial(to, fallback, Lane::Bulk))
-            .await
-            .unwrap_or_else(|_| Err(Error::Lost("nobody answers".into())))
-            .map_err(away)?;
+        let connection = timeout(
+            DIAL + timing::slack(),
+            self.0.dial(to, fallback, Lane::Bulk),
+        )
+        .await
+        .unwrap_or_else(|_| Err(Error::Lost("nobody answers".into())))
+        .map_err(away)?;
         let (send, receive) = connection.open().await.map_err(away)?;
         let mut sender = FrameSender::<PeerRequest>::new(send, MAX_REQUEST);
         sender.send(request).await.map_err(lost)?;
@@ -360,15 +381,17 @@ impl Link {
             loop {
                 connect_wanted.notified().await;
                 let Some(inner) = inner.upgrade() else { return };
-                let dialled = timeout(DIAL, inner.dial(to, &fallback, lane))
+                let dialled = timeout(DIAL + timing::slack(), inner.dial(to, &fallback, lane))
                     .await
                     .unwrap_or_else(|_| Err(Error::Lost("nobody answers".into())));
+                let view = inner.view.clone();
+                let name = || manager_name(&view.store(), to);
                 drop(inner);
                 let why = match dialled {
                     Ok(connection) => {
                         pause = PAUSE.0;
                         if lane == Lane::Control && was_unreachable.replace(false) == Some(true) {
-                            tracing::info!(manager = to, "manager reachable again");
+                            tracing::info!(manager = name(), "manager reachable again");
                         }
                         state.send_replace(State {
                             connection: Some(connection.clone()),
@@ -386,7 +409,7 @@ impl Link {
                     Err(error) => error.to_string(),
                 };
                 if lane == Lane::Control && was_unreachable.replace(true) != Some(true) {
-                    tracing::info!(manager = to, why, "manager unreachable; retrying");
+                    tracing::info!(manager = name(), why, "manager unreachable; retrying");
                 }
                 state.send_replace(State {
                     connection: None,
@@ -426,7 +449,10 @@ impl Link {
 
     fn is_answering(&self) -> bool {
         let heard = *self.answers();
-        heard.last.is_some() && heard.asked.is_none_or(|asked| asked.elapsed() < SILENT)
+        heard.last.is_some()
+            && heard
+                .asked
+                .is_none_or(|asked| asked.elapsed() < SILENT + timing::slack())
     }
 
     fn request_sent(&self) {
@@ -442,7 +468,10 @@ impl Link {
 
     fn close_if_silent(&self) {
         let mut heard = self.answers();
-        if heard.asked.is_some_and(|asked| asked.elapsed() >= SILENT) {
+        if heard
+            .asked
+            .is_some_and(|asked| asked.elapsed() >= SILENT + timing::slack())
+        {
             heard.asked = None;
             heard.last = None;
             self.suspect.notify_waiters();

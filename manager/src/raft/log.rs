@@ -9,6 +9,7 @@ use super::index::{Index, IndexedSegment, read_pieces};
 use super::segment::{EXTENSION, Segment};
 use super::space::Space;
 use super::stored::{State, StoredId, StoredVote};
+use super::synced::Mark;
 use super::types::{LogId, RaftEntry, Types, Vote};
 use super::writer::{MAX_QUEUED, Op, ResultSender, Writer, lock};
 use futures_util::Stream;
@@ -102,11 +103,12 @@ impl<RT: AsyncRuntime> LogStore<RT> {
         folder.remove_temporary()?;
         let mut listed = Vec::new();
         let paths = folder.with_extension(EXTENSION)?;
+        let mark = Mark::read(folder);
         let (mut sealed, mut sequence) = (true, 0);
         for (place, path) in paths.iter().enumerate() {
-            let opened = Segment::open(folder, path, place + 1 == paths.len())?;
+            let opened = Segment::open(folder, path, place + 1 == paths.len(), mark)?;
             if opened.cut > 0 {
-                info!(path = %path.display(), bytes = opened.cut, "truncated a torn log segment; no acknowledged entry is lost");
+                info!(path = %path.display(), bytes = opened.cut, "removed an incomplete write from the end of the log");
             }
             (sealed, sequence) = (opened.sealed, opened.segment.sequence + 1);
             listed.push(IndexedSegment {
@@ -114,6 +116,9 @@ impl<RT: AsyncRuntime> LogStore<RT> {
                 contents: opened.contents,
                 end: opened.end,
             });
+        }
+        if let Some(mark) = mark.filter(|mark| mark.sequence >= sequence) {
+            return Err(mark.lost(&Segment::path(folder, mark.sequence), 0));
         }
         if sealed {
             let state = listed

@@ -51,6 +51,8 @@ pub struct View {
     touched: Mutex<Option<ChangeSet>>,
     /// Later incarnation of the cluster that another manager has reported, or 0.
     later: watch::Sender<u64>,
+    /// Reason why Raft is being reopened.
+    pub storage_error: watch::Sender<Option<String>>,
     pub events: Events,
     /// Measurements of the leader loop.
     pub work: LeaderWork,
@@ -78,6 +80,7 @@ impl Default for View {
             reversion: Reversion::default(),
             touched: Mutex::default(),
             later: watch::Sender::new(0),
+            storage_error: watch::Sender::new(None),
             events: Events::default(),
             work: LeaderWork::default(),
             wall_ahead: AtomicI64::new(0),

@@ -4,10 +4,11 @@
 //! |---|---|
 //! | `types` | openraft's type configuration |
 //! | `node` | one running Raft |
-//! | `log`, `index`, `segment`, `record`, `writer` | the log on disk |
+//! | `log`, `index`, `segment`, `record`, `writer`, `synced` | the log on disk |
 //! | `snapshot`, `machine` | snapshots, applied state |
 //! | `network`, `link`, `wire` | messages to the other managers |
 //! | `compact`, `space` | snapshots and purges by size, reserved disk space |
+//! | `timing`, `runtime` | time-outs that follow the measured delays |
 //! | `ordered` | values whose waiters are woken in order |
 //! | `reversion`, `force_new_cluster` | recovery of a restored manager, and of a cluster without a majority |
 //! | `disk` | file access of all of them |
@@ -29,10 +30,13 @@ pub mod node;
 mod ordered;
 mod record;
 pub mod reversion;
+pub mod runtime;
 mod segment;
 pub mod snapshot;
 pub mod space;
 pub mod stored;
+mod synced;
+pub mod timing;
 pub mod types;
 pub mod wire;
 mod writer;

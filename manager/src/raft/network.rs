@@ -7,6 +7,7 @@ use super::link::{Failure, Lane, Links, Transport};
 use super::machine::View;
 use super::snapshot::{Meta, Reader, SnapshotFile};
 use super::stored::StoredVote;
+use super::timing;
 use super::types::{Leader, RaftId, Types, Vote};
 use super::wire::{Append, Ballot, PeerRequest, Reply};
 use crate::raft::disk::Folder;
@@ -131,9 +132,9 @@ impl<RT: AsyncRuntime> RaftNetworkV2<Types<RT>> for Peer {
         let (append, cut) =
             Append::of(&rpc).map_err(|err| RPCError::Network(NetworkError::new(&err)))?;
         let (lane, limit) = if append.entries.is_empty() {
-            (Lane::Control, option.soft_ttl())
+            (Lane::Control, timing::real(option.soft_ttl()))
         } else {
-            (Lane::Bulk, APPEND)
+            (Lane::Bulk, APPEND + timing::slack())
         };
         match self
             .request(lane, &PeerRequest::Append(append), limit)
@@ -149,8 +150,11 @@ impl<RT: AsyncRuntime> RaftNetworkV2<Types<RT>> for Peer {
         rpc: VoteRequest<Types<RT>>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types<RT>>, RPCError<Types<RT>>> {
-        self.ballot(&PeerRequest::Vote(Ballot::of(&rpc)), option.soft_ttl())
-            .await
+        self.ballot(
+            &PeerRequest::Vote(Ballot::of(&rpc)),
+            timing::real(option.soft_ttl()),
+        )
+        .await
     }
 
     async fn pre_vote(
@@ -158,8 +162,11 @@ impl<RT: AsyncRuntime> RaftNetworkV2<Types<RT>> for Peer {
         rpc: VoteRequest<Types<RT>>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types<RT>>, RPCError<Types<RT>>> {
-        self.ballot(&PeerRequest::PreVote(Ballot::of(&rpc)), option.soft_ttl())
-            .await
+        self.ballot(
+            &PeerRequest::PreVote(Ballot::of(&rpc)),
+            timing::real(option.soft_ttl()),
+        )
+        .await
     }
 
     async fn full_snapshot(
@@ -208,7 +215,7 @@ impl<RT: AsyncRuntime> RaftNetworkV2<Types<RT>> for Peer {
             last: req.last_log_id().map(super::stored::StoredId::of),
         };
         match self
-            .request::<RT>(Lane::Control, &request, option.soft_ttl())
+            .request::<RT>(Lane::Control, &request, timing::real(option.soft_ttl()))
             .await?
         {
             // The target decides by its own log whether to accept. Only delivery matters here.

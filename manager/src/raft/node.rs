@@ -45,7 +45,7 @@ const LEAD_TIMEOUT: Duration = Duration::from_secs(10);
 const ID_FILE: &str = "id.json";
 const ID_FORMAT: u32 = 1;
 
-/// Time scale of heartbeats and elections.
+/// Shortest time scale of heartbeats and elections; `timing` stretches it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Timing {
     /// Replaces a leader within half a second: for a LAN and disks that sync within milliseconds.
@@ -53,6 +53,17 @@ pub enum Timing {
     Lan,
     /// Five times as slow.
     Wan,
+}
+
+impl Timing {
+    fn times(self) -> u64 {
+        if self == Self::Wan { SLOW } else { 1 }
+    }
+
+    /// Interval of the leader's heartbeats.
+    pub fn heartbeat(self) -> Duration {
+        Duration::from_millis(self.times() * HEARTBEAT_MS)
+    }
 }
 
 /// Folder and settings of a Raft node.
@@ -106,6 +117,23 @@ pub fn read_id(folder: &Path) -> io::Result<Option<RaftId>> {
             format!("{} has format {newer}; use a newer build", path.display()),
         )),
     }
+}
+
+/// Refuses a folder without a Raft id that has a log: the id was lost, and the log must stay.
+pub fn check_unused(folder: &Path) -> io::Result<()> {
+    let mut entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    if entries.any(|entry| {
+        entry
+            .path()
+            .extension()
+            .is_some_and(|it| it == super::segment::EXTENSION)
+    }) {
+        return Err(io::Error::other(format!(
+            "{} is missing",
+            folder.join(ID_FILE).display()
+        )));
+    }
+    Ok(())
 }
 
 /// A running Raft with its log.
@@ -231,7 +259,7 @@ impl<RT: AsyncRuntime> Node<RT> {
 }
 
 fn settings(cluster: &str, timing: Timing) -> io::Result<Config> {
-    let times = if timing == Timing::Wan { SLOW } else { 1 };
+    let times = timing.times();
     let config = Config {
         cluster_name: cluster.to_owned(),
         heartbeat_interval: times * HEARTBEAT_MS,

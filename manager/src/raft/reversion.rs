@@ -43,7 +43,12 @@ impl Reversion {
             Ok(file) => {
                 let mut bytes = vec![0; usize::try_from(file.length()?).unwrap_or_default()];
                 file.read_at(&mut bytes, 0)?;
-                Some(stored::read(&bytes)?)
+                let named = |err| format!("{}: {err}", folder.path.join(FILE).display());
+                Some(
+                    stored::read(&bytes)
+                        .map_err(named)
+                        .map_err(io::Error::other)?,
+                )
             }
             Err(err) if err.kind() == io::ErrorKind::NotFound => None,
             Err(err) => return Err(err),

@@ -5,8 +5,8 @@
 //! ```
 //! Invariants: a segment only has its final name with a complete header and first state record.
 //! Only the last segment may end in the middle of a record: a crash before the sync leaves such an
-//! end, so nothing in it was acknowledged, and it is cut off. Any other invalid record is damage,
-//! and opening fails with the file name and offset.
+//! end, so nothing in it was acknowledged, and it is cut off, unless `synced` knows better. Any other
+//! invalid record is damage, and opening fails with the file name and offset.
 //! Never: handles more than one file (`index`).
 
 use super::crypto::FileKey;
@@ -14,6 +14,7 @@ use super::disk::{Folder, Handle};
 use super::file_header::{self, FILE_HEADER_BYTES, part};
 use super::record::{self, HEADER_BYTES, Header, Kind};
 use super::stored::{self, State};
+use super::synced::Mark;
 use crate::files;
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -110,6 +111,11 @@ impl Contents {
 }
 
 impl Segment {
+    /// Returns the file of the segment with this number.
+    pub fn path(folder: &Folder, sequence: u64) -> PathBuf {
+        folder.path.join(format!("{sequence:016x}.{EXTENSION}"))
+    }
+
     /// Creates a segment whose first record is `state`. Also returns its length.
     pub fn create(folder: &Folder, sequence: u64, state: &State) -> io::Result<(Self, u64)> {
         let (mut bytes, file_key) = file_header::make(MAGIC, sequence, &folder.key, PURPOSE)?;
@@ -119,7 +125,7 @@ impl Segment {
             (folder.key.id, Kind::State, 0, 0),
             |out| stored::write(out, state),
         )?;
-        let path = folder.path.join(format!("{sequence:016x}.{EXTENSION}"));
+        let path = Self::path(folder, sequence);
         let temporary = files::temporary(&path);
         let file = folder.disk.create(&temporary)?;
         file.write_at(&bytes, 0)?;
@@ -138,7 +144,12 @@ impl Segment {
     }
 
     /// Opens a segment and reads its records. Only the `last` one may have a torn end.
-    pub fn open(folder: &Folder, path: &Path, last: bool) -> io::Result<OpenedSegment> {
+    pub fn open(
+        folder: &Folder,
+        path: &Path,
+        last: bool,
+        mark: Option<Mark>,
+    ) -> io::Result<OpenedSegment> {
         let segment = Self::open_header(folder, path)?;
         if let Some((contents, end)) = segment.read_index()? {
             return Ok(OpenedSegment {
@@ -153,6 +164,10 @@ impl Segment {
         let mut bytes = vec![0; usize::try_from(length).unwrap_or(usize::MAX)];
         segment.file.read_at(&mut bytes, 0)?;
         let (contents, end) = segment.scan(&mut bytes, last)?;
+        if let Some(mark) = mark.filter(|mark| mark.sequence == segment.sequence && end < mark.end)
+        {
+            return Err(mark.lost(path, end));
+        }
         if end < length {
             segment.file.set_length(end)?;
         }
@@ -278,7 +293,7 @@ impl Segment {
         io::Error::new(
             io::ErrorKind::InvalidData,
             format!(
-                "log segment {} is damaged at byte {at}; restore it, or remove this manager and join it again",
+                "log segment {} is damaged at byte {at}",
                 self.path.display()
             ),
         )

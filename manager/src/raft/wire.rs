@@ -120,6 +120,9 @@ pub struct ReadIndex {
     /// Nanoseconds that the leader's wall clock is ahead of cluster time.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub wall_ahead: i64,
+    /// The leader's wall clock. Earlier versions send none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock: Option<wsw_api::Time>,
 }
 
 #[allow(clippy::trivially_copy_pass_by_ref)] // Required by serde.

@@ -8,12 +8,14 @@
 //! trusted; the log is then reopened. A full disk first releases the reserve (`space`), and only
 //! then fails a write.
 
-use super::disk::Folder;
+use super::disk::{Folder, Handle};
 use super::index::Index;
 use super::record::{self, Kind};
 use super::segment::Segment;
 use super::space::Space;
 use super::stored::{self, State, StoredId, StoredVote};
+use super::synced::Mark;
+use super::timing::{self, Source};
 use super::types::{RaftEntry, Types};
 use crate::files;
 use openraft::alias::{MpscReceiverOf, OneshotSenderOf};
@@ -80,6 +82,8 @@ pub struct Writer {
     /// Set while `state.committed` is newer than the last state record.
     stale: bool,
     failed: Option<String>,
+    /// File of the [`Mark`].
+    mark: Option<Box<dyn Handle>>,
 }
 
 impl Writer {
@@ -101,15 +105,19 @@ impl Writer {
             state,
             stale: false,
             failed: None,
+            mark: None,
         }
     }
 
     /// Runs until the log is closed or all senders are dropped.
     pub fn run<RT: AsyncRuntime>(mut self, operations: &Receiver<Op<RT>>) {
         while let Ok(first) = operations.recv() {
+            let begun = std::time::Instant::now();
             if self.write_queued(first, || operations.try_recv().ok()) {
                 return;
             }
+            // A vote needs a sync, and has more than two heartbeat intervals for it.
+            timing::record(Source::Disk, begun.elapsed() / 2);
         }
     }
 
@@ -259,6 +267,12 @@ impl Writer {
         if !batch.bytes.is_empty() {
             self.write(&batch.bytes)?;
             self.end += batch.bytes.len() as u64;
+            let mark = Mark {
+                sequence: self.active.sequence,
+                end: self.end,
+            };
+            // An older mark is still true.
+            let _ = mark.write(&self.folder, &mut self.mark);
         } else if closing {
             self.active.file.sync()?;
         }

@@ -3,6 +3,7 @@
 //! The manager runs on a clock that jumps, with a disk that takes seconds for each write.
 
 use super::*;
+use openraft_rt_tokio::TokioRuntime;
 use std::any::Any;
 use std::io;
 use std::path::PathBuf;
@@ -53,7 +54,7 @@ impl Disk for SlowDisk {
 }
 
 /// Starts the manager of a data root on the current runtime.
-fn start_slowly(root: &Path) -> Manager {
+fn start_slowly(root: &Path) -> Manager<TokioRuntime> {
     let identity = Identity::load(root, None).unwrap().unwrap();
     let path = root.join("raft");
     let view = Arc::new(View::default());

@@ -278,6 +278,9 @@ impl Node {
             .problems
             .extend(self.runtime.volumes().problems());
         description.problems.extend(self.runtime.problem());
+        if let Ok(manager) = self.manager() {
+            description.problems.extend(manager.warnings());
+        }
         if !cfg!(feature = "compiler") {
             description.problems.push(NO_COMPILER.to_owned());
         }

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use wsw_api::NodeId;
 use wsw_api::trust::Trust;
 use wsw_manager::identity::Identity;
-use wsw_manager::{Manager, TokioRuntime};
+use wsw_manager::{AdaptiveRuntime, Manager};
 use wsw_net::Credentials;
 
 /// Shortest interval at which a busy manager's state is checked for a new root.
@@ -23,9 +23,9 @@ const CHECK: Duration = Duration::from_millis(100);
 
 #[async_trait]
 impl Platform for Node {
-    type Runtime = TokioRuntime;
+    type Runtime = AdaptiveRuntime;
 
-    fn parts(&self) -> Option<Parts<TokioRuntime>> {
+    fn parts(&self) -> Option<Parts<AdaptiveRuntime>> {
         let member = self.member()?;
         let manager = match &member.control {
             Control::Manager(manager) => Some(manager.clone()),

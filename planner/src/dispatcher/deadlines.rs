@@ -4,9 +4,11 @@
 //! the leader itself was stalled, all deadlines move.
 //! Invariant: when many nodes are silent at once, the network or an overload is the likelier cause,
 //! and replacing all their tasks would add to it. They become *suspects*: unknown first, then down one
-//! after the other, and not while others of them return.
+//! after the other, and not while others of them return. A node that has been late repeatedly
+//! is a suspect first, too, and so is any node while the managers are slow.
 
 use super::Heartbeat;
+use crate::delay::Delay;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use wsw_api::id::NodeId;
 use wsw_api::object::NodeState;
@@ -21,6 +23,9 @@ const DOWN_EVERY: Nanos = 100 * MILLISECOND;
 /// Longest time for which the return of others delays a suspect. A dead machine among nodes that keep
 /// coming and going is replaced after it.
 const MAX_DELAY: Nanos = 60 * SECOND;
+/// Further wait for a node that has been late, in its own recent silences, and its limit.
+const GRACE_SILENCES: u64 = 4;
+const MAX_GRACE: Nanos = 30 * SECOND;
 
 /// Reason for a deadline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,6 +70,10 @@ pub(super) struct Deadlines {
     returning_until: Time,
     /// Times at which the last late nodes were heard again; at most [`MANY`].
     late_returns: VecDeque<Time>,
+    /// Time of each node's last frame, and the silences after which it was late.
+    silences: BTreeMap<NodeId, (Time, Delay)>,
+    /// Further wait for all nodes, because the managers are slow.
+    pub(super) slack: Nanos,
 }
 
 impl Deadlines {
@@ -75,6 +84,12 @@ impl Deadlines {
         {
             self.late_returns.push_front(now);
             self.late_returns.truncate(MANY);
+        }
+        let was_due = matches!(self.by_node.get(&node), Some((_, Reason::Silent)));
+        let (last, delay) = self.silences.entry(node).or_insert((now, Delay::default()));
+        let silence = now.since(std::mem::replace(last, now));
+        if was_due && silence > heartbeat.overdue {
+            delay.record(silence, now);
         }
         self.set(node, now.after(heartbeat.timeout), Reason::Silent);
     }
@@ -90,6 +105,7 @@ impl Deadlines {
     }
 
     pub(super) fn clear(&mut self, node: &NodeId) {
+        self.silences.remove(node);
         if let Some((old, _)) = self.by_node.remove(node) {
             self.queue.remove(&(old, *node));
             self.suspects.remove(&(old, *node));
@@ -128,8 +144,12 @@ impl Deadlines {
         let mut verdicts = Vec::new();
         while let Some(&(at, node)) = self.queue.first().filter(|(at, _)| *at <= now) {
             self.queue.remove(&(at, node));
+            let until = now.after(self.grace(&node, now));
             verdicts.push(if is_common {
-                self.suspect(node, now.after(heartbeat.timeout))
+                let message = "silent together with many other nodes";
+                self.suspect(node, until.after(heartbeat.timeout), message)
+            } else if until > now {
+                self.suspect(node, until, "silent while heartbeats are slow")
             } else {
                 self.down(node)
             });
@@ -152,12 +172,23 @@ impl Deadlines {
         silent >= MANY || (silent >= FEW && silent * 3 > nodes)
     }
 
-    fn suspect(&mut self, node: NodeId, until: Time) -> Verdict {
+    /// Time that a node gets beyond its deadline.
+    fn grace(&self, node: &NodeId, now: Time) -> Nanos {
+        let silence = self
+            .silences
+            .get(node)
+            .map_or(0, |(_, delay)| delay.get(now));
+        silence
+            .saturating_mul(GRACE_SILENCES)
+            .min(MAX_GRACE)
+            .max(self.slack)
+    }
+
+    fn suspect(&mut self, node: NodeId, until: Time, message: &'static str) -> Verdict {
         if let Some((at, _)) = self.by_node.get_mut(&node) {
             *at = until;
             self.suspects.insert((until, node));
         }
-        let message = "silent together with many other nodes";
         (node, NodeState::Unknown, message)
     }
 
@@ -281,5 +312,31 @@ mod tests {
         swarm.run(10 * SECOND, is_silent);
         let down: Vec<NodeId> = swarm.down.iter().map(|(_, node)| *node).collect();
         assert_eq!(down, [node_id(0)]);
+    }
+
+    #[test]
+    fn a_node_that_was_late_gets_more_time_for_a_while() {
+        let mut swarm = Swarm::new();
+        for silence in [1, 1, 6] {
+            swarm.run((silence + 1) * SECOND, |number, since| {
+                number == 0 && since < silence * SECOND
+            });
+        }
+        assert_eq!(swarm.down, []);
+        swarm.run(3 * SECOND, |number, _| number == 7);
+        assert_eq!(swarm.down.len(), 1, "other nodes get no more time");
+        swarm.run(40 * SECOND, |_, _| false);
+        swarm.run(3 * SECOND, |number, _| number == 0);
+        assert_eq!(swarm.down.len(), 2);
+    }
+
+    #[test]
+    fn slow_managers_wait_longer() {
+        let mut swarm = Swarm::new();
+        swarm.deadlines.slack = 5 * SECOND;
+        swarm.run(7 * SECOND, |number, _| number == 0);
+        assert_eq!(swarm.down, []);
+        swarm.run(SECOND, |number, _| number == 0);
+        assert_eq!(swarm.down.len(), 1);
     }
 }

@@ -141,6 +141,11 @@ impl Sessions {
         true
     }
 
+    /// Sets the time that silent nodes get beyond their deadlines, because the managers are slow.
+    pub fn set_slack(&mut self, slack: Nanos) {
+        self.deadlines.slack = slack;
+    }
+
     /// Begins a leadership: every ready node is unknown until its session is re-established.
     pub fn lead(&mut self, view: &Store, now: Time) -> Vec<Change> {
         *self = Self {

@@ -136,13 +136,14 @@ mod tests {
     const SEEDS: u64 = 50;
 
     /// Seed that is tried first, because it is known to find the bug. A change of the simulation
-    /// changes that: the tests print the seed that has found each.
+    /// changes that: the tests print the seed that has found each, and `WSW_SIM_FIRST` starts the
+    /// search elsewhere.
     const fn first_seed(bug: Bug) -> u64 {
         match bug {
             Bug::AcknowledgesEarly => 2,
             Bug::HearsOldLeader | Bug::LosesNames => 4,
             Bug::RestoredUnheard | Bug::VotesUnsynced => 5,
-            Bug::OlderSnapshotWins => 33,
+            Bug::OlderSnapshotWins => 107,
             _ => 1,
         }
     }
@@ -151,7 +152,9 @@ mod tests {
     #[track_caller]
     fn assert_found(bug: Bug, words: &[&str]) {
         let mut others = Vec::new();
-        for seed in (first_seed(bug)..=SEEDS).chain(1..first_seed(bug)) {
+        let chosen = std::env::var("WSW_SIM_FIRST").map(|seed| seed.parse().unwrap());
+        let first: u64 = chosen.unwrap_or(first_seed(bug));
+        for seed in first..first + SEEDS {
             let Err(report) = run_with_bug(seed, bug) else {
                 continue;
             };

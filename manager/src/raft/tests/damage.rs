@@ -13,6 +13,7 @@ async fn torn_end_is_cut_at_every_byte() {
         .unwrap();
     let path = segments(folder.path()).pop().unwrap();
     let acknowledged = std::fs::metadata(&path).unwrap().len() as usize;
+    let mark = std::fs::read(folder.path().join("synced")).unwrap();
     append(&mut log, (3..5).map(|n| entry(1, n, 1)))
         .await
         .unwrap();
@@ -20,6 +21,7 @@ async fn torn_end_is_cut_at_every_byte() {
     let whole = std::fs::read(&path).unwrap();
     for length in acknowledged..=whole.len() {
         std::fs::write(&path, &whole[..length]).unwrap();
+        std::fs::write(folder.path().join("synced"), &mark).unwrap();
         let (mut log, writer) = open(folder.path());
         let entries = log.try_get_log_entries(..).await.unwrap();
         assert!(entries.len() >= 3, "cut to {length}");
@@ -71,6 +73,7 @@ async fn write_of_several_records_may_be_torn_anywhere() {
     append(&mut log, [entry(1, 0, 2)]).await.unwrap();
     let path = segments(folder.path()).pop().unwrap();
     let synced = std::fs::metadata(&path).unwrap().len() as usize;
+    let mark = std::fs::read(folder.path().join("synced")).unwrap();
     append(&mut log, (1..6).map(|n| entry(1, n, 200)))
         .await
         .unwrap();
@@ -78,6 +81,7 @@ async fn write_of_several_records_may_be_torn_anywhere() {
     // One write that was never acknowledged: its first page did not reach the disk, later ones did.
     let mut bytes = std::fs::read(&path).unwrap();
     bytes[synced..synced + 100].fill(0);
+    std::fs::write(folder.path().join("synced"), mark).unwrap();
     std::fs::write(&path, bytes).unwrap();
     let (mut log, writer) = open(folder.path());
     assert_eq!(log.try_get_log_entries(..).await.unwrap(), [entry(1, 0, 2)]);
@@ -176,4 +180,55 @@ async fn wrong_key_is_refused_and_truncates_nothing() {
     let (mut log, writer) = open(folder.path());
     assert_eq!(log.try_get_log_entries(..).await.unwrap().len(), 3);
     drop_log(log, writer).await;
+}
+
+#[tokio::test]
+async fn lost_end_is_refused_and_kept() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut log, writer) = open(folder.path());
+    append(&mut log, (0..3).map(|n| entry(1, n, 1)))
+        .await
+        .unwrap();
+    drop_log(log, writer).await;
+    let path = segments(folder.path()).pop().unwrap();
+    let whole = std::fs::read(&path).unwrap();
+    let assert_refused = || {
+        let refused = try_open(folder.path(), &key()).err().unwrap().to_string();
+        assert!(refused.contains(path.to_str().unwrap()), "{refused}");
+    };
+    std::fs::remove_file(&path).unwrap();
+    assert_refused();
+    let mut flipped = whole.clone();
+    *flipped.last_mut().unwrap() ^= 1;
+    for bytes in (0..whole.len())
+        .map(|end| &whole[..end])
+        .chain([&flipped[..]])
+    {
+        std::fs::write(&path, bytes).unwrap();
+        assert_refused();
+        assert_eq!(std::fs::read(&path).unwrap(), bytes);
+    }
+    std::fs::remove_file(folder.path().join("synced")).unwrap();
+    let (mut log, writer) = open(folder.path());
+    assert_eq!(log.try_get_log_entries(..).await.unwrap().len(), 2);
+    drop_log(log, writer).await;
+}
+
+#[tokio::test]
+async fn damaged_mark_is_ignored() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut log, writer) = open(folder.path());
+    append(&mut log, [entry(1, 0, 1)]).await.unwrap();
+    drop_log(log, writer).await;
+    let path = folder.path().join("synced");
+    let whole = std::fs::read(&path).unwrap();
+    for at in 0..whole.len() {
+        let mut flipped = whole.clone();
+        flipped[at] ^= 0x80;
+        for bytes in [&whole[..at], &flipped[..]] {
+            std::fs::write(&path, bytes).unwrap();
+            let (log, writer) = open(folder.path());
+            drop_log(log, writer).await;
+        }
+    }
 }

@@ -256,6 +256,7 @@ pub(super) fn replies() -> Vec<Form> {
                 index: 40,
                 silent: vec![7],
                 wall_ahead: 0,
+                clock: None,
             }),
         ),
         (

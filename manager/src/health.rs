@@ -1,0 +1,108 @@
+//! Conditions that hinder a manager: delays, a full or failing disk, a clock that differs from the
+//! leader's.
+//!
+//! Owns: the task that adapts Raft's time-outs, and the warnings for `info` and the log.
+//! Invariant: heartbeats keep their configured interval, because the other managers may not have
+//! stretched their time-outs.
+
+use crate::forward::Leadership;
+use crate::manager::{Inner, Manager};
+use crate::managers::manager_name;
+use crate::raft::link::{Lane, Links};
+use crate::raft::runtime::AdaptiveRuntime;
+use crate::raft::timing::{self, Source};
+use crate::raft::wire::{PeerRequest, Reply};
+use std::sync::{PoisonError, Weak};
+use std::time::Duration;
+use tokio::time::{Instant, sleep, sleep_until};
+use tracing::{info, warn};
+use wsw_api::trust::clock_difference;
+
+/// Interval of measurements on a sole manager, which has no elections.
+const ALONE: Duration = Duration::from_millis(500);
+/// Interval and time-out of the comparison with the leader's clock.
+const COMPARE: Duration = Duration::from_secs(3);
+/// Largest difference between managers' clocks without a warning: schedules of jobs have minutes.
+const CLOCK_SECONDS: u64 = 60;
+
+impl Manager {
+    /// Returns what an operator should fix on this manager.
+    pub fn warnings(&self) -> Vec<String> {
+        let clock = self
+            .0
+            .clock_warning
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
+        self.storage_problem()
+            .into_iter()
+            .chain(clock)
+            .map(|text| format!("WARNING: {text}"))
+            .collect()
+    }
+
+    /// Returns a warning if the leader's clock differs from this manager's.
+    async fn compare_clock(&self) -> Option<String> {
+        let Leadership::There(leader, addr) = self.leading() else {
+            return None;
+        };
+        let request = PeerRequest::ReadIndex;
+        let reply = self
+            .0
+            .links
+            .request(leader, &addr, Lane::Control, &request, COMPARE);
+        let Ok(Reply::Read(read)) = reply.await else {
+            return None;
+        };
+        let difference = clock_difference(self.0.environment.wall(), read.clock?, CLOCK_SECONDS)?;
+        let leader = manager_name(&self.store(), leader);
+        Some(format!(
+            "the clocks of this manager and of the leader {leader} differ: {difference}"
+        ))
+    }
+}
+
+/// Compares the clocks until the manager ends.
+pub async fn watch_clock(manager: Weak<Inner<AdaptiveRuntime>>) {
+    loop {
+        sleep(COMPARE).await;
+        let Some(manager) = manager.upgrade().map(Manager) else {
+            return;
+        };
+        let warning = manager.compare_clock().await;
+        let mut known = manager
+            .0
+            .clock_warning
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if let (None, Some(warning)) = (&*known, &warning) {
+            warn!(warning, "wrong clock");
+        }
+        *known = warning;
+    }
+}
+
+/// Adapts the time-outs until the manager ends. It runs on Raft's threads, whose delay it measures.
+pub async fn adapt(manager: Weak<Inner<AdaptiveRuntime>>, links: Links) {
+    let mut logged = Duration::ZERO;
+    while let Some(manager) = manager.upgrade().map(Manager) {
+        let interval = manager.0.raft_config.timing.heartbeat();
+        timing::adapt(interval, links.round_trip());
+        let slack = timing::slack();
+        if slack > 2 * logged {
+            info!(by = ?slack, "CPU, disk or network are slow; time-outs extended");
+            logged = slack;
+        } else if slack.is_zero() && !std::mem::take(&mut logged).is_zero() {
+            info!("time-outs are back to normal");
+        }
+        let is_alone = manager.store().managers().count() == 1;
+        let due = Instant::now() + if is_alone { ALONE } else { interval };
+        let raft = manager.raft();
+        drop(manager);
+        if let Some(raft) = raft.filter(|raft| !slack.is_zero() && raft.is_leader()) {
+            let _stopped = raft.trigger().heartbeat().await;
+        }
+        sleep_until(due).await;
+        timing::record(Source::Cpu, due.elapsed());
+    }
+}

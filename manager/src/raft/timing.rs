@@ -1,0 +1,178 @@
+//! Raft's clock, which runs slower while machine, disk or network are slow.
+//!
+//! openraft's time-outs are fixed when it starts. It reads the time from this clock (`runtime`), so
+//! one factor stretches all of them: elections, the leader's lease, the wait for an answer.
+//!
+//! Owns: the measured delays and the factor. There is one clock for the process, because openraft
+//! asks for the time without a context; in a simulation the factor stays 1.
+//! Invariants: the clock never goes back. Only liveness depends on its speed: no read uses a lease.
+
+use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use wsw_api::time::Time;
+use wsw_planner::delay::Delay;
+
+/// Longest election time-out in heartbeat intervals, including the leader's lease.
+const ELECTION_INTERVALS: u32 = 12;
+/// Longest election time-out, whatever the delays are.
+const MAX_ELECTION: Duration = Duration::from_secs(12);
+/// Round trips that fit into a heartbeat interval, within which openraft expects the answer.
+const ROUND_TRIPS: u32 = 4;
+
+static CLOCK: LazyLock<Mutex<Clock>> = LazyLock::new(|| Mutex::new(Clock::new(Instant::now())));
+
+/// Place where a delay was measured. One stall shows in several, so each has its own estimate.
+#[derive(Debug, Clone, Copy)]
+pub enum Source {
+    /// A timer was late.
+    Cpu,
+    /// A sync of the log.
+    Disk,
+    /// A heartbeat or its answer was late.
+    Heartbeat,
+}
+
+struct Clock {
+    start: Instant,
+    /// Real time of the last change of the factor, and what this clock showed then.
+    changed: (Instant, Instant),
+    factor: u32,
+    /// Heartbeat interval of the configured timing.
+    interval: Duration,
+    delays: [Delay; 3],
+    /// Term and time of the last heartbeat or answer to one.
+    contact: Option<(u64, Instant)>,
+}
+
+impl Clock {
+    fn new(start: Instant) -> Self {
+        Self {
+            start,
+            changed: (start, start),
+            factor: 1,
+            interval: Duration::ZERO,
+            delays: Default::default(),
+            contact: None,
+        }
+    }
+
+    fn shows(&self, real: Instant) -> Instant {
+        self.changed.1 + (real - self.changed.0) / self.factor
+    }
+
+    fn election(&self) -> Duration {
+        self.interval * ELECTION_INTERVALS * self.factor
+    }
+
+    fn record(&mut self, source: Source, delay: Duration, real: Instant) {
+        self.delays[source as usize].record(nanos(delay), Time(nanos(real - self.start)));
+    }
+
+    fn contact(&mut self, term: u64, real: Instant) {
+        // A silence that ends in another term, or lasts for two elections, was an outage.
+        if let Some((before, at)) = self.contact.replace((term, real))
+            && before == term
+            && real - at < 2 * self.election()
+        {
+            self.record(
+                Source::Heartbeat,
+                (real - at).saturating_sub(self.interval),
+                real,
+            );
+        }
+    }
+
+    fn adapt(&mut self, interval: Duration, round_trip: Duration, real: Instant) {
+        let now = Time(nanos(real - self.start));
+        let delays = self.delays.iter().map(|delay| delay.get(now));
+        let delay = delays.fold(nanos(round_trip * ROUND_TRIPS), u64::max);
+        let factor = delay.min(nanos(MAX_ELECTION / ELECTION_INTERVALS)) / nanos(interval).max(1);
+        self.changed = (real, self.shows(real));
+        self.factor = u32::try_from(factor).unwrap_or(1).max(1);
+        self.interval = interval;
+    }
+}
+
+/// Converts a duration to nanoseconds.
+pub fn nanos(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
+}
+
+fn clock() -> MutexGuard<'static, Clock> {
+    CLOCK.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns the time of Raft's clock.
+pub fn now() -> Instant {
+    clock().shows(Instant::now())
+}
+
+/// Converts a duration of Raft's clock to real time.
+pub fn real(duration: Duration) -> Duration {
+    duration.saturating_mul(clock().factor)
+}
+
+/// Returns by how much an election is longer than configured. Time-outs outside of openraft add it.
+pub fn slack() -> Duration {
+    let clock = clock();
+    clock.election() - clock.interval * ELECTION_INTERVALS
+}
+
+/// Adds a measured delay.
+pub fn record(source: Source, delay: Duration) {
+    clock().record(source, delay, Instant::now());
+}
+
+/// Records a message of the leader of this term or, on the leader, an answer to one.
+pub fn contact(term: u64) {
+    clock().contact(term, Instant::now());
+}
+
+/// Sets the clock's speed from the recent delays and the longest round trip to another manager.
+pub fn adapt(interval: Duration, round_trip: Duration) {
+    clock().adapt(interval, round_trip, Instant::now());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn ms(count: u64) -> Duration {
+        Duration::from_millis(count)
+    }
+
+    #[test]
+    fn slows_down_with_delays_and_recovers() {
+        let start = Instant::now();
+        let mut clock = Clock::new(start);
+        for (at, delay, round_trip, shown, election) in [
+            (0, 70, 1, 0, 480),
+            (1_000, 5_000, 1, 1_000, 480),
+            (2_000, 400, 1, 2_000, 4_800),
+            (3_000, 9_000, 1, 2_100, 12_000),
+            (53_000, 0, 1, 4_100, 480),
+            (54_000, 0, 100, 5_100, 4_800),
+        ] {
+            let real = start + ms(at);
+            clock.record(Source::Cpu, ms(delay), real);
+            clock.adapt(ms(40), ms(round_trip), real);
+            assert_eq!(clock.shows(real), start + ms(shown), "at {at} ms");
+            assert_eq!(clock.election(), ms(election), "at {at} ms");
+        }
+    }
+
+    #[test]
+    fn failovers_and_outages_are_no_delays() {
+        for (terms, silence, factor) in [([1, 2, 3], 440, 1), ([1; 3], 3_000, 1), ([1; 3], 440, 10)]
+        {
+            let mut real = Instant::now();
+            let mut clock = Clock::new(real);
+            for term in terms {
+                real += ms(silence);
+                clock.contact(term, real);
+                clock.adapt(ms(40), Duration::ZERO, real);
+            }
+            assert_eq!(clock.factor, factor, "{terms:?} {silence}");
+        }
+    }
+}
