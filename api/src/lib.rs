@@ -50,7 +50,7 @@ pub mod standalone;
 pub mod subnet;
 pub mod tables;
 pub mod task;
-mod template;
+pub mod template;
 pub mod time;
 pub mod trust;
 pub mod unlock;

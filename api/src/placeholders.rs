@@ -1,16 +1,15 @@
 //! Swarm's placeholders in a service's spec: `{{.Node.Hostname}}`, `{{.Task.Slot}}`, `{{index
 //! .Service.Labels "tier"}}`.
 //!
-//! Owns: task names, the supported fields and functions, and the refusal of others. The content of
+//! Owns: task names, and the fields and functions that Swarm gives its templates. The content of
 //! secrets and configs may also use `{{env "NAME"}}`, `{{secret "name"}}` and `{{config "name"}}`.
 //! Text without placeholders is unchanged.
 //! Never: quotes the content of a secret or config in an error.
 
 use crate::id::{NodeId, ServiceId, TaskId};
-use crate::payload::{AssignedPayload, PayloadKind, PayloadRef};
+use crate::payload::{AssignedPayload, PayloadRef};
 use crate::spec::ContainerSpec;
-use crate::template::{self, literal};
-use std::borrow::Cow;
+use crate::template::{Budget, Cause, Dialect, Error, Kind, MAX_VALUE, MissingKey, Template, Val};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -18,6 +17,11 @@ use std::sync::Arc;
 /// service's spec together. One placeholder can insert a whole config or label, so that a small
 /// text could fill the memory of a node or manager.
 const MAX_EXPANDED: usize = 4 << 20;
+/// Steps of the same texts: enough for the largest config full of placeholders.
+const MAX_STEPS: usize = 500_000;
+/// First of 256 characters for private use that stand for bytes: templates work on text, and a
+/// secret need not be UTF-8.
+const BYTES: u32 = 0x10_ff00;
 /// Longest name of a field, function, secret or config that an error quotes.
 const LONGEST_NAME: usize = 64;
 
@@ -51,36 +55,183 @@ impl Fields<'_> {
         format!("{}.{}.{}", self.service_name, self.place(), self.task)
     }
 
-    fn value(&self, field: &str) -> Option<String> {
-        Some(match field {
-            ".Service.ID" => self.service.to_string(),
-            ".Service.Name" => self.service_name.to_owned(),
-            ".Node.ID" => self.node.to_string(),
-            ".Node.Hostname" => self.hostname.to_owned(),
-            ".Node.Platform.OS" => "linux".into(),
-            ".Node.Platform.Architecture" => self.architecture.to_owned(),
-            ".Task.ID" => self.task.to_string(),
-            ".Task.Name" => self.task_name(),
-            ".Task.Slot" => self.place(),
-            // As in Go, a missing label is an empty string.
-            _ => self
-                .service_labels
-                .get(&label(field)?)
-                .cloned()
-                .unwrap_or_default(),
-        })
+    fn value(&self) -> Val {
+        let text = |text: &str| Val::from(to_text(text.as_bytes()));
+        let labels = self.service_labels.iter();
+        let labels = labels.map(|(key, value)| (to_text(key.as_bytes()), text(value)));
+        let service = [
+            ("ID", self.service.to_string().into()),
+            ("Name", text(self.service_name)),
+            ("Labels", Val::object(Kind::Map, labels.collect())),
+        ];
+        let platform = [
+            ("Architecture", text(self.architecture)),
+            ("OS", text("linux")),
+        ];
+        let node = [
+            ("ID", self.node.to_string().into()),
+            ("Hostname", text(self.hostname)),
+            ("Platform", Val::row("Platform", platform)),
+        ];
+        let task = [
+            ("ID", self.task.to_string().into()),
+            ("Name", self.task_name().into()),
+            ("Slot", self.place().into()),
+        ];
+        Val::row(
+            "Context",
+            [
+                ("Service", Val::row("Service", service)),
+                ("Node", Val::row("Node", node)),
+                ("Task", Val::row("Task", task)),
+            ],
+        )
     }
 
     /// Replaces the placeholders of a text. The error names the wrong placeholder.
     pub fn expand(&self, text: &str) -> Result<String, String> {
-        let value = |field: &str| match self.value(field) {
-            Some(value) => Ok(Cow::Owned(value.into_bytes())),
-            None => Err(format!("{{{{{field}}}}} is no field of a task")),
+        Expansion::new(self).text(text)
+    }
+}
+
+/// Expansion of texts that share one budget.
+struct Expansion<'a> {
+    fields: &'a Fields<'a>,
+    /// The fields, once a text has needed them.
+    value: Option<Val>,
+    budget: Budget,
+}
+
+impl<'a> Expansion<'a> {
+    fn new(fields: &'a Fields<'a>) -> Self {
+        let budget = Budget {
+            output: MAX_EXPANDED,
+            steps: MAX_STEPS,
         };
-        let expanded = template::expand(text.as_bytes(), MAX_EXPANDED, value)
-            .map_err(|failure| format!("{text:?}: {}", failure.why))?;
+        Self {
+            fields,
+            value: None,
+            budget,
+        }
+    }
+
+    fn run(&mut self, swarm: &Swarm<'_>) -> Result<Vec<u8>, Error> {
+        let value = self.value.get_or_insert_with(|| self.fields.value());
+        let template = Template::parse("expansion", &swarm.source, swarm)?;
+        let text = template.render(value, swarm, MissingKey::Empty, &mut self.budget)?;
+        Ok(to_bytes(&text))
+    }
+
+    fn text(&mut self, text: &str) -> Result<String, String> {
+        if !text.contains("{{") {
+            return Ok(text.to_owned());
+        }
+        let swarm = Swarm {
+            source: to_text(text.as_bytes()),
+            payloads: None,
+        };
+        let expanded = self.run(&swarm).map_err(|error| match error.cause {
+            Cause::Syntax | Cause::Operand => format!("{text:?}: {}", error.text),
+            cause => format!("{text:?}: {}", swarm.explain(cause)),
+        })?;
         String::from_utf8(expanded).map_err(|error| format!("{text:?}: {error}"))
     }
+}
+
+/// Swarm's functions for one template.
+struct Swarm<'a> {
+    source: String,
+    payloads: Option<&'a PayloadFields<'a>>,
+}
+
+impl Swarm<'_> {
+    /// Describes an error without the values and the text around it.
+    fn explain(&self, cause: Cause) -> String {
+        // The parser may have stopped in the middle of a word.
+        let quoted = |word: &str| {
+            let is_whole = [' ', '}', ')', '|']
+                .iter()
+                .any(|end| self.source.contains(&format!("{word}{end}")));
+            if is_whole && is_name(word) {
+                format!("{{{{{word}}}}}")
+            } else {
+                "a placeholder".into()
+            }
+        };
+        match cause {
+            Cause::Syntax => "a placeholder or block is not closed, or has a syntax error".into(),
+            Cause::UnknownFunction(name) => format!("{} is no known function", quoted(&name)),
+            Cause::UnknownField(name) => format!("{} is no field of a task", quoted(&name)),
+            Cause::Dialect(why) => why,
+            Cause::Operand => "a placeholder has a wrong argument".into(),
+            Cause::Output => format!(
+                "the text with its placeholders replaced is larger than {MAX_EXPANDED} bytes"
+            ),
+            Cause::Steps => format!("the placeholders take more than {MAX_STEPS} steps"),
+        }
+    }
+}
+
+impl Dialect for Swarm<'_> {
+    fn has(&self, name: &str) -> bool {
+        name == "join" || (self.payloads.is_some() && matches!(name, "env" | "secret" | "config"))
+    }
+
+    fn call(&self, function: &str, args: &[Val]) -> Result<Val, String> {
+        match (function, args, self.payloads) {
+            ("join", [Val::Text(separator), parts @ ..], _) => {
+                if separator.len().saturating_mul(parts.len()) > MAX_VALUE {
+                    return Err(self.explain(Cause::Output));
+                }
+                let parts: Vec<String> = parts.iter().map(Val::to_string).collect();
+                Ok(parts.join(separator).into())
+            }
+            ("env", [Val::Text(name)], Some(task)) => {
+                Ok(to_text(task.variable(name).as_bytes()).into())
+            }
+            (kind, [Val::Text(name)], Some(task)) => match task.content(kind, name) {
+                Some(content) => Ok(to_text(content).into()),
+                // A computed name may come from a secret.
+                None if is_name(name) && self.source.contains(&format!("{name:?}")) => {
+                    Err(format!("the task has no {kind} {name:?}"))
+                }
+                None => Err(format!("the task has no such {kind}")),
+            },
+            _ => Err(format!("{{{{{function}}}}} needs a text in quotes")),
+        }
+    }
+
+    fn free_keys(&self) -> Option<&'static str> {
+        Some(".Service.Labels.")
+    }
+}
+
+/// Converts any bytes to a text from which [`to_bytes`] restores them.
+fn to_text(bytes: &[u8]) -> String {
+    let escape = |byte: u8| char::from_u32(BYTES + u32::from(byte));
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        for char in chunk.valid().chars() {
+            if u32::from(char) < BYTES {
+                text.push(char);
+            } else {
+                text.extend(char.to_string().bytes().filter_map(escape));
+            }
+        }
+        text.extend(chunk.invalid().iter().copied().filter_map(escape));
+    }
+    text
+}
+
+fn to_bytes(text: &str) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(text.len());
+    for char in text.chars() {
+        match u32::from(char).checked_sub(BYTES) {
+            Some(byte) => bytes.push(byte as u8),
+            None => bytes.extend_from_slice(char.encode_utf8(&mut [0; 4]).as_bytes()),
+        }
+    }
+    bytes
 }
 
 /// Values of the placeholders in the content of a task's secrets and configs.
@@ -96,27 +247,12 @@ pub struct PayloadFields<'a> {
 impl<'a> PayloadFields<'a> {
     /// Replaces the placeholders of a content. The error has the line and the wrong placeholder.
     pub fn expand(&self, content: &[u8]) -> Result<Vec<u8>, String> {
-        template::expand(content, MAX_EXPANDED, |code| self.value(code)).map_err(|failure| {
-            let before = content.get(..failure.at).unwrap_or_default();
-            let line = before.iter().filter(|byte| **byte == b'\n').count() + 1;
-            format!("line {line}: {}", failure.why)
-        })
-    }
-
-    fn value(&self, code: &str) -> Result<Cow<'a, [u8]>, String> {
-        let (function, argument) = code.split_once(char::is_whitespace).unwrap_or((code, ""));
-        match (function, literal(argument.trim())) {
-            ("env", Some(name)) => Ok(Cow::Borrowed(self.variable(&name).as_bytes())),
-            ("secret", Some(name)) => self.content(PayloadKind::Secret, &name),
-            ("config", Some(name)) => self.content(PayloadKind::Config, &name),
-            ("env" | "secret" | "config", None) => {
-                Err(format!("{{{{{function}}}}} needs a name in quotes"))
-            }
-            _ => match self.task.value(code) {
-                Some(value) => Ok(Cow::Owned(value.into_bytes())),
-                None => Err(format!("{} is no field of a task", quoted(function))),
-            },
-        }
+        let swarm = Swarm {
+            source: to_text(content),
+            payloads: Some(self),
+        };
+        let expanded = Expansion::new(&self.task).run(&swarm);
+        expanded.map_err(|error| format!("line {}: {}", error.line, swarm.explain(error.cause)))
     }
 
     /// Value of an environment variable; empty if it is not set, as in Swarm.
@@ -126,10 +262,10 @@ impl<'a> PayloadFields<'a> {
     }
 
     /// Content of a payload by its target or name, with its own placeholders unchanged.
-    fn content(&self, kind: PayloadKind, name: &str) -> Result<Cow<'a, [u8]>, String> {
+    fn content(&self, kind: &str, name: &str) -> Option<&'a [u8]> {
         let of_kind = || {
             let all = self.references.iter();
-            all.filter(move |reference| reference.kind == kind)
+            all.filter(move |reference| reference.kind.as_str() == kind)
         };
         let found = of_kind()
             .find(|reference| reference.file.target == name)
@@ -138,20 +274,7 @@ impl<'a> PayloadFields<'a> {
             let mut all = self.payloads.iter();
             all.find(|payload| payload.id == reference.id)
         });
-        match payload {
-            Some(payload) => Ok(Cow::Borrowed(payload.data.reveal())),
-            None if is_name(name) => Err(format!("the task has no {} {name:?}", kind.as_str())),
-            None => Err(format!("the task has no such {}", kind.as_str())),
-        }
-    }
-}
-
-/// Returns the name of a field or function for an error.
-fn quoted(word: &str) -> String {
-    if is_name(word) {
-        format!("{{{{{word}}}}}")
-    } else {
-        "a placeholder".into()
+        payload.map(|payload| payload.data.reveal())
     }
 }
 
@@ -181,17 +304,11 @@ impl ContainerSpec {
     /// `ExpandContainerSpec`). The error names the field.
     pub fn expanded(&self, fields: &Fields<'_>) -> Result<Self, String> {
         let mut out = self.clone();
-        let mut size = 0_usize;
+        let mut expansion = Expansion::new(fields);
         let mut replace = |what: &str, text: &mut String| -> Result<(), String> {
-            *text = fields
-                .expand(text)
+            *text = expansion
+                .text(text)
                 .map_err(|why| format!("expanding {what} failed: {why}"))?;
-            size = size.saturating_add(text.len());
-            if size > MAX_EXPANDED {
-                return Err(format!(
-                    "expanding {what} failed: hostname, env and mounts with their placeholders replaced are larger than {MAX_EXPANDED} bytes"
-                ));
-            }
             Ok(())
         };
         replace("hostname", &mut out.hostname)?;
@@ -206,166 +323,5 @@ impl ContainerSpec {
     }
 }
 
-/// Name in `.Service.Labels.tier` or `index .Service.Labels "tier"`.
-fn label(field: &str) -> Option<String> {
-    if let Some(name) = field.strip_prefix(".Service.Labels.") {
-        return Some(name.to_owned());
-    }
-    let argument = field
-        .strip_prefix("index ")?
-        .trim_start()
-        .strip_prefix(".Service.Labels")?;
-    literal(argument.trim())
-}
-
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::id::PayloadId;
-    use crate::payload::{DEFAULT_MODE, PayloadData, PayloadFile};
-
-    fn fields(labels: &BTreeMap<String, String>) -> Fields<'_> {
-        Fields {
-            service: ServiceId::default(),
-            service_name: "web",
-            service_labels: labels,
-            node: NodeId::default(),
-            hostname: "host",
-            architecture: "x86_64",
-            task: TaskId::default(),
-            slot: 3,
-        }
-    }
-
-    #[test]
-    fn replaces_known_fields_and_refuses_others() {
-        let labels = BTreeMap::from([("tier".to_owned(), "front".to_owned())]);
-        let fields = fields(&labels);
-        let expanded = |text: &str| fields.expand(text).unwrap();
-        assert_eq!(expanded("plain"), "plain");
-        assert_eq!(
-            expanded("{{.Service.Name}}-{{ .Task.Slot }}-{{.Node.Hostname}}"),
-            "web-3-host"
-        );
-        assert_eq!(
-            expanded(
-                r#"{{.Service.Labels.tier}} {{index .Service.Labels "tier"}} <{{.Service.Labels.none}}>"#
-            ),
-            "front front <>"
-        );
-        assert_eq!(expanded("{{.Task.Name}}"), format!("web.3.{}", fields.task));
-        assert_eq!(
-            Fields { slot: 0, ..fields }
-                .expand("{{.Task.Slot}}")
-                .unwrap(),
-            fields.node.to_string()
-        );
-        assert_eq!(
-            fields.expand("a{{.Nope}}").unwrap_err(),
-            "\"a{{.Nope}}\": {{.Nope}} is no field of a task"
-        );
-        assert!(
-            fields
-                .expand("{{.Task.ID")
-                .unwrap_err()
-                .contains("not closed")
-        );
-    }
-
-    #[test]
-    fn expanded_specs_have_a_limited_size() {
-        let labels = BTreeMap::from([("x".to_owned(), "x".repeat(1 << 20))]);
-        let spec = |env: Vec<String>| ContainerSpec {
-            env,
-            ..ContainerSpec::default()
-        };
-        let variable = "A={{.Service.Labels.x}}".to_owned();
-        let expanded = |env| spec(env).expanded(&fields(&labels));
-        assert_eq!(expanded(vec![variable.clone(); 3]).unwrap().env.len(), 3);
-        for env in [
-            vec![variable.clone(); 40_000],
-            vec![variable.repeat(40_000)],
-        ] {
-            let error = expanded(env).unwrap_err();
-            assert!(error.starts_with("expanding env failed: "));
-            assert!(error.ends_with("larger than 4194304 bytes"));
-        }
-    }
-
-    /// Payload and its reference; the name is `<target>-1`.
-    fn payload(kind: PayloadKind, target: &str, data: &[u8]) -> (PayloadRef, Arc<AssignedPayload>) {
-        let id = PayloadId::from_bytes([data.len() as u8; 16]);
-        let name = format!("{target}-1");
-        let file = PayloadFile {
-            target: target.into(),
-            uid: "0".into(),
-            gid: "0".into(),
-            mode: DEFAULT_MODE,
-        };
-        let assigned = AssignedPayload {
-            id,
-            kind,
-            name: name.clone(),
-            data: PayloadData::new(data.to_vec()),
-            templated: true,
-        };
-        let reference = PayloadRef {
-            kind,
-            id,
-            name,
-            file,
-        };
-        (reference, Arc::new(assigned))
-    }
-
-    #[test]
-    fn payloads_may_refer_to_environment_and_payloads() {
-        let (references, payloads): (Vec<_>, Vec<_>) = [
-            payload(PayloadKind::Secret, "key", b"\xff{{.Nope}}"),
-            payload(PayloadKind::Config, "key", b"config"),
-            payload(PayloadKind::Config, "large", &vec![b'x'; 1_000_001]),
-        ]
-        .into_iter()
-        .unzip();
-        let env = ["A=1", "A=x=y", "AB=2"].map(str::to_owned);
-        let labels = BTreeMap::new();
-        let fields = PayloadFields {
-            task: fields(&labels),
-            env: &env,
-            references: &references,
-            payloads: &payloads,
-        };
-        let expanded = |text: &str| fields.expand(text.as_bytes());
-        for (text, wanted) in [
-            (r#"{{env "A"}} {{env "B"}} {{.Task.Slot}}"#, &b"x=y  3"[..]),
-            (r#"{{secret "key"}}"#, b"\xff{{.Nope}}"),
-            (r#"{{config `key`}} {{ config "key-1" }}"#, b"config config"),
-        ] {
-            assert_eq!(expanded(text).unwrap(), wanted, "{text}");
-        }
-        for (text, why) in [
-            ("a\nb {{.Nope}}", "line 2: {{.Nope}} is no field of a task"),
-            (
-                r#"{{print "x"}}"#,
-                "line 1: {{print}} is no field of a task",
-            ),
-            ("{{env A}}", "line 1: {{env}} needs a name in quotes"),
-            (
-                r#"{{secret "large"}}"#,
-                r#"line 1: the task has no secret "large""#,
-            ),
-            (
-                r#"{{secret "p4$$w0rd"}}"#,
-                "line 1: the task has no such secret",
-            ),
-            (
-                "{{p4$$w0rd}}",
-                "line 1: a placeholder is no field of a task",
-            ),
-        ] {
-            assert_eq!(expanded(text).unwrap_err(), why);
-        }
-        let many = r#"{{config "large"}}"#.repeat(5);
-        assert!(expanded(&many).unwrap_err().contains("is larger than"));
-    }
-}
+mod tests;

@@ -7,7 +7,7 @@
 use std::rc::Rc;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use wsw_dockerapi::model::schema::{Field, GoType, Presence, Type};
+use wsw_dockerapi::model::schema::{Field, GoType, Type};
 
 use crate::template::{Kind, Val};
 
@@ -24,12 +24,12 @@ fn convert(ty: &Type, value: Option<&Val>) -> Val {
         (Type::Float, None) => Val::Float(0.0),
         (Type::Boolean, None) => Val::Bool(false),
         (Type::Duration, None) => Val::Duration(0),
-        (Type::Time, None) => Val::Time("0001-01-01T00:00:00Z".into()),
+        (Type::Time, None) => time("0001-01-01T00:00:00Z"),
         (Type::TextMap, None) => Val::object(Kind::NilMap, Vec::new()),
         (Type::Bytes, None) => Val::Bytes(Rc::default()),
         (Type::Any | Type::List(_), None) => Val::Nil,
         (Type::Duration, Some(Val::Int(nanos))) => Val::Duration(*nanos),
-        (Type::Time, Some(Val::Text(text))) => Val::Time(text.clone()),
+        (Type::Time, Some(Val::Text(text))) => time(text),
         (Type::Bytes, Some(Val::Text(text))) => STANDARD.decode(text.as_bytes()).map_or_else(
             |_| Val::Text(text.clone()),
             |bytes| Val::Bytes(bytes.into()),
@@ -42,10 +42,14 @@ fn convert(ty: &Type, value: Option<&Val>) -> Val {
                 let found = value.and_then(|value| find(value, field.json));
                 (field.name.to_owned(), convert_field(field, found))
             });
-            Val::object(Kind::Struct(schema), fields.collect())
+            Val::object(Kind::Struct(*schema), fields.collect())
         }
         (_, Some(value)) => value.clone(),
     }
+}
+
+fn time(text: &str) -> Val {
+    Val::Time(text.into(), super::time::go_string(text).into())
 }
 
 fn convert_field(field: &Field, value: Option<&Val>) -> Val {
@@ -67,16 +71,6 @@ fn find<'a>(value: &'a Val, key: &str) -> Option<&'a Val> {
             .find(|(name, _)| name.eq_ignore_ascii_case(key))
             .map(|(_, value)| value)
     })
-}
-
-/// Reports whether JSON omits a field with this value.
-pub fn is_omitted(field: &Field, value: &Val) -> bool {
-    match field.presence {
-        Presence::Always | Presence::Nullable => false,
-        Presence::Unknown => true,
-        Presence::Omit if !field.is_pointer() => !value.is_true(),
-        Presence::Omit | Presence::Pointer => *value == Val::Nil,
-    }
 }
 
 #[cfg(test)]

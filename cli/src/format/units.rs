@@ -1,58 +1,15 @@
 //! Formats sizes, durations and floats as docker does (go-units, Go's `fmt`).
 
+pub use wsw_api::template::numbers::{duration, shortest};
 pub use wsw_dockerapi::human_duration;
-pub use wsw_dockerapi::human_size::{bytes_size, human_size, human_size_digits, significant};
-
-/// Formats a float like Go's `%v`: the shortest text that parses to the same value.
-pub fn shortest(value: f64) -> String {
-    let magnitude = value.abs();
-    if magnitude != 0.0 && !(1e-4..1e21).contains(&magnitude) {
-        let text = format!("{value:e}");
-        let (mantissa, exponent) = text.split_once('e').unwrap_or((&text, "0"));
-        let (sign, digits) = exponent
-            .strip_prefix('-')
-            .map_or(('+', exponent), |digits| ('-', digits));
-        return format!("{mantissa}e{sign}{digits:0>2}");
-    }
-    format!("{value}")
-}
-
-/// Formats like Go's `time.Duration.String()`: "1h30m0s", "1.5s", "100ms".
-pub fn duration(nanos: i64) -> String {
-    let sign = if nanos < 0 { "-" } else { "" };
-    let total = nanos.unsigned_abs();
-    let decimal = |value: u64, unit: u64, name: &str| {
-        let fraction = format!("{:0width$}", value % unit, width = unit.ilog10() as usize);
-        let fraction = fraction.trim_end_matches('0');
-        if fraction.is_empty() {
-            format!("{}{name}", value / unit)
-        } else {
-            format!("{}.{fraction}{name}", value / unit)
-        }
-    };
-    let text = match total {
-        0 => "0s".into(),
-        1..1_000 => format!("{total}ns"),
-        1_000..1_000_000 => decimal(total, 1_000, "µs"),
-        1_000_000..1_000_000_000 => decimal(total, 1_000_000, "ms"),
-        _ => {
-            let (hours, minutes) = (total / 3_600_000_000_000, total / 60_000_000_000 % 60);
-            let seconds = decimal(total % 60_000_000_000, 1_000_000_000, "s");
-            match (hours, minutes) {
-                (0, 0) => seconds,
-                (0, _) => format!("{minutes}m{seconds}"),
-                _ => format!("{hours}h{minutes}m{seconds}"),
-            }
-        }
-    };
-    format!("{sign}{text}")
-}
+pub use wsw_dockerapi::human_size::{bytes_size, human_size, human_size_digits};
 
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
     use super::*;
+    use wsw_api::template::numbers::significant;
 
     #[test]
     fn formats_sizes_like_docker() {

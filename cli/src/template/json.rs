@@ -3,8 +3,8 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 
-use super::value::{Kind, Val};
-use crate::format::{shape, units};
+use super::{Kind, Val};
+use crate::format::units;
 
 /// Indentation of docker's `inspect`.
 pub const INDENT: &str = "    ";
@@ -30,7 +30,7 @@ fn write(value: &Val, escape_html: bool, out: &mut String) {
         Val::Int(value) | Val::Duration(value) => out.push_str(&value.to_string()),
         Val::Uint(value) => out.push_str(&value.to_string()),
         Val::Float(value) => out.push_str(&units::shortest(*value)),
-        Val::Text(text) | Val::Time(text) => write_text(text, escape_html, out),
+        Val::Text(text) | Val::Time(text, _) => write_text(text, escape_html, out),
         Val::Bytes(bytes) if bytes.is_empty() => out.push_str("null"),
         Val::Bytes(bytes) => write_text(&STANDARD.encode(bytes), escape_html, out),
         Val::List(items) => {
@@ -45,12 +45,10 @@ fn write(value: &Val, escape_html: bool, out: &mut String) {
         }
         Val::Object(object) => match object.kind {
             Kind::Struct(schema) => {
-                let fields = schema
-                    .fields()
-                    .zip(&object.fields)
-                    .filter(|(field, (_, value))| !shape::is_omitted(field, value));
+                let fields = object.fields.iter().enumerate();
                 write_fields(
-                    fields.map(|(field, (_, value))| (field.json, value)),
+                    fields
+                        .filter_map(|(at, (_, value))| Some((schema.json_key(at, value)?, value))),
                     escape_html,
                     out,
                 );

@@ -18,6 +18,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use serde_json::{Map as Object, Value};
+use wsw_api::template::{StructType, Val};
 
 /// Go struct.
 #[derive(Debug)]
@@ -129,6 +130,23 @@ impl Schema {
     pub fn fields(&self) -> impl Iterator<Item = &'static Field> {
         let declared = self.declared.iter();
         declared.filter(|field| field.presence != Presence::Unknown)
+    }
+}
+
+impl StructType for Schema {
+    fn name(&self) -> &'static str {
+        self.name
+    }
+
+    fn json_key(&self, index: usize, value: &Val) -> Option<&'static str> {
+        let field = self.fields().nth(index)?;
+        let is_written = match field.presence {
+            Presence::Always | Presence::Nullable => true,
+            Presence::Unknown => false,
+            Presence::Omit if !field.is_pointer() => value.is_true(),
+            Presence::Omit | Presence::Pointer => *value != Val::Nil,
+        };
+        is_written.then_some(field.json)
     }
 }
 

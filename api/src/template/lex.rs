@@ -1,5 +1,8 @@
 //! Splits a template into text and the tokens of its actions.
 
+/// White space that trim markers remove.
+const BLANK: [char; 4] = [' ', '\t', '\r', '\n'];
+
 /// Token with its byte position in the template.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Token {
@@ -37,21 +40,21 @@ pub enum Piece {
 }
 
 /// Splits `source`; the error has a position and a message.
-pub fn pieces(source: &str) -> Result<Vec<Piece>, (usize, String)> {
+pub fn pieces(source: &str, free_keys: Option<&str>) -> Result<Vec<Piece>, (usize, String)> {
     let mut pieces = Vec::new();
     let mut at = 0;
     let mut trim_next = false;
     while let Some(open) = source[at..].find("{{").map(|offset| at + offset) {
         let mut text = &source[at..open];
         let body_at = open + 2;
-        let trims_before = source[body_at..].starts_with("- ")
-            || source[body_at..].starts_with("-\n")
-            || source[body_at..].starts_with("-\t");
+        let trims_before = source[body_at..]
+            .strip_prefix('-')
+            .is_some_and(|rest| rest.starts_with(BLANK));
         if trim_next {
-            text = text.trim_start();
+            text = text.trim_start_matches(BLANK);
         }
         if trims_before {
-            text = text.trim_end();
+            text = text.trim_end_matches(BLANK);
         }
         if !text.is_empty() {
             pieces.push(Piece::Text(text.to_owned()));
@@ -65,18 +68,19 @@ pub fn pieces(source: &str) -> Result<Vec<Piece>, (usize, String)> {
             let close = source[end..]
                 .find("}}")
                 .map(|offset| end + offset)
+                .filter(|close| matches!(source[end..*close].trim(), "" | "-"))
                 .ok_or((open, "comment ends before closing delimiter".to_owned()))?;
             trim_next = source[end..close].trim_end().ends_with('-');
             at = close + 2;
             continue;
         }
-        let (tokens, end, trim) = action(source, start)?;
+        let (tokens, end, trim) = action(source, start, free_keys)?;
         pieces.push(Piece::Action { tokens, at: open });
         trim_next = trim;
         at = end;
     }
     let rest = if trim_next {
-        source[at..].trim_start()
+        source[at..].trim_start_matches(BLANK)
     } else {
         &source[at..]
     };
@@ -88,7 +92,11 @@ pub fn pieces(source: &str) -> Result<Vec<Piece>, (usize, String)> {
 
 /// Reads the tokens up to `}}`. Returns them with the position behind it, and whether to trim the
 /// following text.
-fn action(source: &str, start: usize) -> Result<(Vec<Token>, usize, bool), (usize, String)> {
+fn action(
+    source: &str,
+    start: usize,
+    free_keys: Option<&str>,
+) -> Result<(Vec<Token>, usize, bool), (usize, String)> {
     let mut tokens: Vec<Token> = Vec::new();
     let mut at = start;
     loop {
@@ -105,6 +113,19 @@ fn action(source: &str, start: usize) -> Result<(Vec<Token>, usize, bool), (usiz
         let Some(c) = rest.chars().next() else {
             return Err((start, "unclosed action".into()));
         };
+        if let Some(path) = free_keys
+            && let Some(key) = rest.strip_prefix(path)
+        {
+            let is_end = |c: char| c.is_whitespace() || "|)}".contains(c);
+            let key = key.split(is_end).next().unwrap_or_default();
+            let names = path.trim_matches('.').split('.').chain([key]);
+            tokens.extend(names.map(|name| Token {
+                kind: TokenKind::Field(name.to_owned()),
+                at,
+            }));
+            at += path.len() + key.len();
+            continue;
+        }
         let (kind, length) = match c {
             c if c.is_whitespace() => (TokenKind::Space, space_run(rest)),
             '|' => (TokenKind::Pipe, 1),
@@ -190,10 +211,29 @@ fn quoted(text: &str) -> Option<(TokenKind, usize)> {
                 'n' => '\n',
                 't' => '\t',
                 'r' => '\r',
+                'a' => '\x07',
+                'b' => '\x08',
+                'v' => '\x0b',
+                'f' => '\x0c',
+                'x' => code(&mut chars, 2, 16).filter(char::is_ascii)?,
+                '0' => code(&mut chars, 2, 8)?,
+                '1' => char::from_u32(0o100 + u32::from(code(&mut chars, 2, 8)?))?,
+                'u' => code(&mut chars, 4, 16)?,
+                'U' => code(&mut chars, 8, 16)?,
                 other => other,
             }),
             c => value.push(c),
         }
     }
     None
+}
+
+/// Reads the digits of an escaped character.
+fn code(
+    chars: &mut impl Iterator<Item = (usize, char)>,
+    digits: usize,
+    radix: u32,
+) -> Option<char> {
+    let digits: String = chars.take(digits).map(|(_, digit)| digit).collect();
+    char::from_u32(u32::from_str_radix(&digits, radix).ok()?)
 }

@@ -3,10 +3,19 @@
 use std::{fmt, rc::Rc};
 
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
-use wsw_dockerapi::model::schema::Schema;
+
+use super::numbers;
 
 /// Type of a platform: an object in JSON, `os/architecture[/variant]` in text.
 pub const PLATFORM: &str = "formatter.Platform";
+
+/// Declaration of a Go struct.
+pub trait StructType: fmt::Debug + Sync {
+    /// Name with its package.
+    fn name(&self) -> &'static str;
+    /// Key of a field in JSON; none if JSON omits the field with this value.
+    fn json_key(&self, index: usize, value: &Val) -> Option<&'static str>;
+}
 
 /// Type of an object: determines how missing fields, printing and JSON behave.
 #[derive(Debug, Clone, Copy)]
@@ -16,7 +25,7 @@ pub enum Kind {
     /// Go map that is nil: empty, but `null` in JSON.
     NilMap,
     /// Go struct; reading an unknown field is an error.
-    Struct(&'static Schema),
+    Struct(&'static dyn StructType),
     /// Row of a list (docker's "context"): a struct whose JSON has sorted keys.
     Row(&'static str),
     /// Column titles of a table.
@@ -29,7 +38,7 @@ impl PartialEq for Kind {
             (Kind::Map, Kind::Map)
             | (Kind::NilMap, Kind::NilMap)
             | (Kind::Header, Kind::Header) => true,
-            (Kind::Struct(a), Kind::Struct(b)) => a.name == b.name,
+            (Kind::Struct(a), Kind::Struct(b)) => a.name() == b.name(),
             (Kind::Row(a), Kind::Row(b)) => a == b,
             _ => false,
         }
@@ -53,8 +62,8 @@ pub enum Val {
     Uint(u64),
     Float(f64),
     Text(Rc<str>),
-    /// RFC 3339 text as received.
-    Time(Rc<str>),
+    /// RFC 3339 text as received, and as Go prints it.
+    Time(Rc<str>, Rc<str>),
     /// Duration in nanoseconds.
     Duration(i64),
     /// Go's `[]byte`; nil when empty.
@@ -119,7 +128,7 @@ impl Val {
             Val::Uint(value) => *value != 0,
             Val::Float(value) => *value != 0.0,
             Val::Text(text) => !text.is_empty(),
-            Val::Time(_) => true,
+            Val::Time(..) => true,
             Val::Bytes(bytes) => !bytes.is_empty(),
             Val::List(items) => !items.is_empty(),
             Val::Object(object) => {
@@ -128,7 +137,20 @@ impl Val {
         }
     }
 
-    pub fn len(&self) -> Option<usize> {
+    /// Approximate number of bytes when it is printed.
+    pub(super) fn size(&self) -> usize {
+        match self {
+            Val::List(items) => items.iter().map(Val::size).sum(),
+            Val::Object(object) => object
+                .fields
+                .iter()
+                .map(|(key, value)| key.len() + value.size())
+                .sum(),
+            other => other.len().unwrap_or_default() + 1,
+        }
+    }
+
+    pub(super) fn len(&self) -> Option<usize> {
         match self {
             Val::Text(text) => Some(text.len()),
             Val::Bytes(bytes) => Some(bytes.len()),
@@ -148,12 +170,12 @@ impl Val {
             Val::Uint(_) => "uint64",
             Val::Float(_) => "float64",
             Val::Text(_) => "string",
-            Val::Time(_) => "time.Time",
+            Val::Time(..) => "time.Time",
             Val::Duration(_) => "time.Duration",
             Val::Bytes(_) => "[]uint8",
             Val::List(_) => "[]interface {}",
             Val::Object(object) => match object.kind {
-                Kind::Struct(schema) => schema.name,
+                Kind::Struct(schema) => schema.name(),
                 Kind::Row(name) => name,
                 Kind::Map | Kind::NilMap => "map[string]interface {}",
                 Kind::Header => "formatter.SubHeaderContext",
@@ -170,10 +192,10 @@ impl fmt::Display for Val {
             Val::Bool(value) => write!(f, "{value}"),
             Val::Int(value) => write!(f, "{value}"),
             Val::Uint(value) => write!(f, "{value}"),
-            Val::Float(value) => f.write_str(&crate::format::units::shortest(*value)),
+            Val::Float(value) => f.write_str(&numbers::shortest(*value)),
             Val::Text(text) => f.write_str(text),
-            Val::Time(text) => f.write_str(&crate::format::time::go_string(text)),
-            Val::Duration(nanos) => f.write_str(&crate::format::units::duration(*nanos)),
+            Val::Time(_, text) => f.write_str(text),
+            Val::Duration(nanos) => f.write_str(&numbers::duration(*nanos)),
             Val::Bytes(bytes) => {
                 let numbers: Vec<_> = bytes.iter().map(u8::to_string).collect();
                 write!(f, "[{}]", numbers.join(" "))

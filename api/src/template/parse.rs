@@ -2,10 +2,13 @@
 //! action`.
 
 use super::{
-    funcs,
+    Cause, Dialect, Error, funcs,
     lex::{self, Piece, Token, TokenKind},
     value::Val,
 };
+
+/// Deepest nesting of blocks and parentheses, each of which takes stack. `else if` nests, too.
+const MAX_DEPTH: usize = 100;
 
 #[derive(Debug)]
 pub enum Node {
@@ -61,6 +64,8 @@ struct Parser<'a> {
     name: &'a str,
     source: &'a str,
     pieces: std::vec::IntoIter<Piece>,
+    dialect: &'a dyn Dialect,
+    depth: usize,
 }
 
 /// Reason for the end of a list of nodes.
@@ -71,14 +76,18 @@ enum Stop {
     Else(Vec<Token>),
 }
 
-pub fn parse(name: &str, source: &str) -> Result<Vec<Node>, String> {
-    let fail = |(at, why): (usize, String)| format!("template: {name}:{}: {why}", line(source, at));
-    let pieces = lex::pieces(source).map_err(fail)?;
+pub fn parse(name: &str, source: &str, dialect: &dyn Dialect) -> Result<Vec<Node>, Error> {
     let mut parser = Parser {
         name,
         source,
-        pieces: pieces.into_iter(),
+        pieces: Vec::new().into_iter(),
+        dialect,
+        depth: 0,
     };
+    let pieces = lex::pieces(source, dialect.free_keys());
+    parser.pieces = pieces
+        .map_err(|(at, why)| parser.fail(at, &why))?
+        .into_iter();
     let (nodes, end) = parser.list()?;
     match end {
         Stop::Source => Ok(nodes),
@@ -92,11 +101,24 @@ fn line(source: &str, at: usize) -> usize {
 }
 
 impl Parser<'_> {
-    fn fail(&self, at: usize, why: &str) -> String {
-        format!("template: {}:{}: {why}", self.name, line(self.source, at))
+    fn fail(&self, at: usize, why: &str) -> Error {
+        let line = line(self.source, at);
+        Error {
+            line,
+            cause: Cause::Syntax,
+            text: format!("template: {}:{line}: {why}", self.name),
+        }
     }
 
-    fn list(&mut self) -> Result<(Vec<Node>, Stop), String> {
+    fn descend(&mut self, at: usize) -> Result<(), Error> {
+        self.depth += 1;
+        if self.depth > MAX_DEPTH {
+            return Err(self.fail(at, &format!("nested deeper than {MAX_DEPTH} levels")));
+        }
+        Ok(())
+    }
+
+    fn list(&mut self) -> Result<(Vec<Node>, Stop), Error> {
         let mut nodes = Vec::new();
         while let Some(piece) = self.pieces.next() {
             let (tokens, at) = match piece {
@@ -122,14 +144,15 @@ impl Parser<'_> {
                 }
                 "break" => nodes.push(Node::Break),
                 "continue" => nodes.push(Node::Continue),
-                _ => nodes.push(Node::Action(self.pipe(tokens, at, "command")?)),
+                _ => nodes.push(Node::Action(self.pipe(&tokens, at, "command")?)),
             }
         }
         Ok((nodes, Stop::Source))
     }
 
-    fn branch(&mut self, keyword: &str, tokens: Vec<Token>, at: usize) -> Result<Node, String> {
-        let pipe = self.pipe(trimmed(tokens), at, keyword)?;
+    fn branch(&mut self, keyword: &str, tokens: Vec<Token>, at: usize) -> Result<Node, Error> {
+        self.descend(at)?;
+        let pipe = self.pipe(&tokens, at, keyword)?;
         let (then, end) = self.list()?;
         let otherwise = match end {
             Stop::Source => return Err(self.fail(self.source.len(), "unexpected EOF")),
@@ -149,6 +172,7 @@ impl Parser<'_> {
                 },
             },
         };
+        self.depth -= 1;
         Ok(match keyword {
             "if" => Node::If {
                 pipe,
@@ -168,9 +192,9 @@ impl Parser<'_> {
         })
     }
 
-    fn pipe(&self, tokens: Vec<Token>, at: usize, context: &str) -> Result<Pipe, String> {
+    fn pipe(&mut self, tokens: &[Token], at: usize, context: &str) -> Result<Pipe, Error> {
         let mut pipe = Pipe::default();
-        let mut rest: &[Token] = &tokens;
+        let mut rest = tokens;
         if let Some(op) = tokens
             .iter()
             .position(|token| matches!(token.kind, TokenKind::Declare | TokenKind::Assign))
@@ -203,7 +227,7 @@ impl Parser<'_> {
         Ok(pipe)
     }
 
-    fn command(&self, tokens: &[Token]) -> Result<Vec<Expr>, String> {
+    fn command(&mut self, tokens: &[Token]) -> Result<Vec<Expr>, Error> {
         let mut operands: Vec<Expr> = Vec::new();
         let mut at = 0;
         let mut adjacent = false;
@@ -241,11 +265,10 @@ impl Parser<'_> {
                     TokenKind::Open => {
                         let close = closing(&tokens[at..])
                             .ok_or_else(|| self.fail(token.at, "unclosed left paren"))?;
-                        let inner = self.pipe(
-                            trimmed(tokens[at..at + close].to_vec()),
-                            token.at,
-                            "parenthesized pipeline",
-                        )?;
+                        self.descend(token.at)?;
+                        let inner =
+                            self.pipe(&tokens[at..at + close], token.at, "parenthesized pipeline")?;
+                        self.depth -= 1;
                         at += close + 1;
                         Term::Pipe(inner)
                     }
@@ -262,13 +285,18 @@ impl Parser<'_> {
         Ok(operands)
     }
 
-    fn word(&self, word: &str, at: usize) -> Result<Term, String> {
+    fn word(&self, word: &str, at: usize) -> Result<Term, Error> {
         match word {
             "true" => Ok(Term::Constant(Val::Bool(true))),
             "false" => Ok(Term::Constant(Val::Bool(false))),
             "nil" => Ok(Term::Nil),
-            _ if funcs::exists(word) => Ok(Term::Function(word.to_owned())),
-            _ => Err(self.fail(at, &format!("function {word:?} not defined"))),
+            _ if funcs::exists(word) || self.dialect.has(word) => {
+                Ok(Term::Function(word.to_owned()))
+            }
+            _ => Err(Error {
+                cause: Cause::UnknownFunction(word.to_owned()),
+                ..self.fail(at, &format!("function {word:?} not defined"))
+            }),
         }
     }
 }
@@ -301,7 +329,13 @@ fn trimmed(mut tokens: Vec<Token>) -> Vec<Token> {
 }
 
 fn number(text: &str) -> Option<Val> {
-    crate::args::values::parse_int(text)
+    let text = text.to_ascii_lowercase().replace('_', "");
+    let digits = text.trim_start_matches(['-', '+']);
+    let (prefix, radix) = [("0x", 16), ("0b", 2), ("0o", 8), ("0", 8)]
+        .into_iter()
+        .find(|(prefix, _)| digits.starts_with(prefix) && digits != "0")
+        .unwrap_or(("", 10));
+    i64::from_str_radix(&text.replacen(prefix, "", 1), radix)
         .ok()
         .map(Val::Int)
         .or_else(|| text.parse().ok().map(Val::Float))

@@ -1,19 +1,14 @@
 //! Executes a parsed template on a value.
 
 use super::{
-    Template, funcs,
+    Budget, Cause, Dialect, Error, MissingKey, Template, funcs,
     parse::{Expr, Node, Pipe, Term},
     value::{Kind, Val},
 };
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Mode {
-    Normal,
-    /// A missing key of a map is an error.
-    Strict,
-    /// Functions return their first argument.
-    Header,
-}
+/// Bytes of a value, and entries of a searched list, that count as one step.
+const STEP_BYTES: usize = 64;
+const STEP_ENTRIES: usize = 16;
 
 /// Result of executing a list of nodes.
 enum Flow {
@@ -24,31 +19,62 @@ enum Flow {
 
 struct Run<'a> {
     template: &'a Template,
-    mode: Mode,
+    dialect: &'a dyn Dialect,
+    missing: MissingKey,
+    budget: &'a mut Budget,
+    /// Position of the last operand.
+    at: usize,
     out: String,
     variables: Vec<(String, Val)>,
 }
 
-pub fn run(template: &Template, value: &Val, mode: Mode) -> Result<String, String> {
-    let mut run = Run {
-        template,
-        mode,
-        out: String::new(),
-        variables: vec![("$".into(), value.clone())],
-    };
-    run.list(&template.nodes, value)?;
-    Ok(run.out)
+impl Template {
+    /// Executes the template on a value.
+    pub fn render(
+        &self,
+        value: &Val,
+        dialect: &dyn Dialect,
+        missing: MissingKey,
+        budget: &mut Budget,
+    ) -> Result<String, Error> {
+        let mut run = Run {
+            template: self,
+            dialect,
+            missing,
+            budget,
+            at: 0,
+            out: String::new(),
+            variables: vec![("$".into(), value.clone())],
+        };
+        run.list(&self.nodes, value)?;
+        Ok(run.out)
+    }
 }
 
 impl Run<'_> {
-    fn list(&mut self, nodes: &[Node], dot: &Val) -> Result<Flow, String> {
+    fn spend(&mut self, steps: usize) -> Result<(), Error> {
+        let left = self.budget.steps.checked_sub(steps + 1);
+        self.budget.steps =
+            left.ok_or_else(|| self.fail_at(Cause::Steps, self.at, "", "too many steps"))?;
+        Ok(())
+    }
+
+    fn write(&mut self, text: &str) -> Result<(), Error> {
+        let left = self.budget.output.checked_sub(text.len());
+        self.budget.output =
+            left.ok_or_else(|| self.fail_at(Cause::Output, self.at, "", "too much output"))?;
+        self.out.push_str(text);
+        Ok(())
+    }
+
+    fn list(&mut self, nodes: &[Node], dot: &Val) -> Result<Flow, Error> {
         for node in nodes {
             match node {
-                Node::Text(text) => self.out.push_str(text),
+                Node::Text(text) => self.write(text)?,
                 Node::Action(pipe) => {
                     let value = self.pipe(pipe, dot)?;
                     if pipe.variables.is_empty() {
-                        self.out.push_str(&value.to_string());
+                        self.write(&value.to_string())?;
                     }
                 }
                 Node::If {
@@ -103,7 +129,7 @@ impl Run<'_> {
         body: &[Node],
         otherwise: &[Node],
         dot: &Val,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let scope = self.variables.len();
         let value = self.commands(pipe, dot)?;
         let items: Vec<(Val, Val)> = match &value {
@@ -122,8 +148,7 @@ impl Run<'_> {
                 .into_iter()
                 .map(|(key, value)| (Val::text(key.as_str()), value.clone()))
                 .collect(),
-            Val::Int(count) => (0..*count).map(|at| (Val::Int(at), Val::Int(at))).collect(),
-            Val::Nil | Val::Missing => Vec::new(),
+            Val::Int(_) | Val::Nil | Val::Missing => Vec::new(),
             other => {
                 return Err(self.fail(
                     pipe.commands.first().and_then(|command| command.first()),
@@ -131,15 +156,23 @@ impl Run<'_> {
                 ));
             }
         };
-        if items.is_empty() {
+        self.spend(value.size() / STEP_ENTRIES)?;
+        let count = if let Val::Int(count) = value {
+            count
+        } else {
+            0
+        };
+        if items.is_empty() && count <= 0 {
             self.list(otherwise, dot)?;
         }
-        for (key, item) in items {
+        let numbers = (0..count).map(|at| (Val::Int(at), Val::Int(at)));
+        for (key, item) in items.into_iter().chain(numbers) {
+            self.spend(0)?;
             match pipe.variables.as_slice() {
-                [only] => self.set(only, item.clone(), pipe.assigns),
+                [only] => self.set(only, item.clone(), pipe.assigns)?,
                 [first, second, ..] => {
-                    self.set(first, key, pipe.assigns);
-                    self.set(second, item.clone(), pipe.assigns);
+                    self.set(first, key, pipe.assigns)?;
+                    self.set(second, item.clone(), pipe.assigns)?;
                 }
                 [] => {}
             }
@@ -153,7 +186,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn set(&mut self, name: &str, value: Val, assigns: bool) {
+    fn set(&mut self, name: &str, value: Val, assigns: bool) -> Result<(), Error> {
+        self.search(name, self.variables.len())?;
         let existing = if assigns {
             self.variables
                 .iter_mut()
@@ -166,17 +200,23 @@ impl Run<'_> {
             Some((_, slot)) => *slot = value,
             None => self.variables.push((name.to_owned(), value)),
         }
+        Ok(())
     }
 
-    fn pipe(&mut self, pipe: &Pipe, dot: &Val) -> Result<Val, String> {
+    /// Spends the steps for finding a name in a list.
+    fn search(&mut self, name: &str, entries: usize) -> Result<(), Error> {
+        self.spend((entries / STEP_ENTRIES + 1) * (name.len() / STEP_BYTES + 1) - 1)
+    }
+
+    fn pipe(&mut self, pipe: &Pipe, dot: &Val) -> Result<Val, Error> {
         let value = self.commands(pipe, dot)?;
         for name in &pipe.variables {
-            self.set(name, value.clone(), pipe.assigns);
+            self.set(name, value.clone(), pipe.assigns)?;
         }
         Ok(value)
     }
 
-    fn commands(&mut self, pipe: &Pipe, dot: &Val) -> Result<Val, String> {
+    fn commands(&mut self, pipe: &Pipe, dot: &Val) -> Result<Val, Error> {
         let mut last: Option<Val> = None;
         for command in &pipe.commands {
             last = Some(self.command(command, last, dot)?);
@@ -184,33 +224,22 @@ impl Run<'_> {
         Ok(last.unwrap_or_default())
     }
 
-    fn command(&mut self, command: &[Expr], piped: Option<Val>, dot: &Val) -> Result<Val, String> {
+    fn command(&mut self, command: &[Expr], piped: Option<Val>, dot: &Val) -> Result<Val, Error> {
         let Some((first, rest)) = command.split_first() else {
             return Ok(Val::Nil);
         };
         let mut args = Vec::with_capacity(command.len());
         for expr in rest {
-            args.push(self.expr(expr, dot)?);
+            let value = self.expr(expr, dot)?;
+            let decides = if value.is_true() { "or" } else { "and" };
+            if matches!(&first.term, Term::Function(name) if name == decides) {
+                return Ok(value);
+            }
+            args.push(value);
         }
         args.extend(piped);
         if let Term::Function(name) = &first.term {
-            let value = if self.mode == Mode::Header && funcs::is_left_alone_in_header(name) {
-                // The title is the piped value, or else the first argument.
-                if rest.is_empty() {
-                    args.pop()
-                } else {
-                    args.into_iter().next()
-                }
-                .unwrap_or_default()
-            } else {
-                funcs::call(name, &args).map_err(|why| {
-                    self.fail_at(
-                        first.at,
-                        &describe_command(command),
-                        &format!("error calling {name}: {why}"),
-                    )
-                })?
-            };
+            let value = self.call(name, command, &args)?;
             return self.chain(first, value, &first.chain);
         }
         if args.is_empty() {
@@ -219,8 +248,28 @@ impl Run<'_> {
         self.method(first, dot, &args)
     }
 
+    fn call(&mut self, name: &str, command: &[Expr], args: &[Val]) -> Result<Val, Error> {
+        self.at = command.first().map_or(self.at, |function| function.at);
+        for value in args {
+            self.spend(value.size() / STEP_BYTES)?;
+        }
+        let result = if funcs::exists(name) {
+            funcs::call(name, args).map_err(|why| (Cause::Operand, why))
+        } else {
+            self.dialect
+                .call(name, args)
+                .map_err(|why| (Cause::Dialect(why.clone()), why))
+        };
+        let value = result.map_err(|(cause, why)| {
+            let why = format!("error calling {name}: {why}");
+            self.fail_at(cause, self.at, &describe_command(command), &why)
+        })?;
+        self.spend(value.size() / STEP_BYTES)?;
+        Ok(value)
+    }
+
     /// Calls a method; `Label` is the only one.
-    fn method(&mut self, expr: &Expr, dot: &Val, args: &[Val]) -> Result<Val, String> {
+    fn method(&mut self, expr: &Expr, dot: &Val, args: &[Val]) -> Result<Val, Error> {
         match (expr.chain.as_slice(), dot, args) {
             ([name], Val::Object(object), [Val::Text(label)]) if name == "Label" => {
                 if object.kind == Kind::Header {
@@ -243,40 +292,51 @@ impl Run<'_> {
         }
     }
 
-    fn expr(&mut self, expr: &Expr, dot: &Val) -> Result<Val, String> {
+    fn expr(&mut self, expr: &Expr, dot: &Val) -> Result<Val, Error> {
+        self.at = expr.at;
+        self.spend(0)?;
         let value = match &expr.term {
             Term::Dot => dot.clone(),
             Term::Variable(name) => {
+                self.search(name, self.variables.len())?;
                 match self.variables.iter().rev().find(|(known, _)| known == name) {
                     Some((_, value)) => value.clone(),
                     None => {
-                        return Err(format!(
+                        let text = format!(
                             "template: {}:1: undefined variable {name:?}",
                             self.template.name
-                        ));
+                        );
+                        return Err(Error {
+                            text,
+                            ..self.fail_at(Cause::Syntax, expr.at, "", "")
+                        });
                     }
                 }
             }
             Term::Constant(value) => value.clone(),
             Term::Nil => Val::Nil,
-            Term::Function(name) => funcs::call(name, &[])
-                .map_err(|why| self.fail(Some(expr), &format!("error calling {name}: {why}")))?,
+            Term::Function(name) => self.call(name, std::slice::from_ref(expr), &[])?,
             Term::Pipe(pipe) => self.pipe(pipe, dot)?,
         };
         self.chain(expr, value, &expr.chain)
     }
 
-    fn chain(&self, expr: &Expr, value: Val, chain: &[String]) -> Result<Val, String> {
-        chain
-            .iter()
-            .try_fold(value, |value, name| self.field(expr, &value, name))
+    fn chain(&mut self, expr: &Expr, value: Val, chain: &[String]) -> Result<Val, Error> {
+        chain.iter().try_fold(value, |value, name| {
+            self.search(name, value.len().unwrap_or_default())?;
+            self.field(expr, &value, name).map_err(|error| Error {
+                cause: Cause::UnknownField(describe(expr)),
+                ..error
+            })
+        })
     }
 
-    fn field(&self, expr: &Expr, value: &Val, name: &str) -> Result<Val, String> {
+    fn field(&self, expr: &Expr, value: &Val, name: &str) -> Result<Val, Error> {
         match value {
             Val::Object(object) => match (object.get(name), object.kind) {
                 (Some(value), _) => Ok(value.clone()),
-                (None, Kind::Map) if self.mode == Mode::Strict => {
+                (None, Kind::Map) if self.missing == MissingKey::Empty => Ok(Val::text("")),
+                (None, Kind::Map) if self.missing == MissingKey::Error => {
                     Err(self.fail(Some(expr), &format!("map has no entry for key {name:?}")))
                 }
                 (None, Kind::Map | Kind::NilMap | Kind::Header) => Ok(Val::Missing),
@@ -301,20 +361,24 @@ impl Run<'_> {
     }
 
     /// Formats an error like Go, with the position and text of the node.
-    fn fail(&self, expr: Option<&Expr>, why: &str) -> String {
-        let name = self.template.name;
-        let Some(expr) = expr else {
-            return format!("template: {name}: executing {name:?}: {why}");
-        };
-        self.fail_at(expr.at, &describe(expr), why)
+    fn fail(&self, expr: Option<&Expr>, why: &str) -> Error {
+        let at = expr.map_or(self.at, |expr| expr.at);
+        self.fail_at(
+            Cause::Operand,
+            at,
+            &expr.map(describe).unwrap_or_default(),
+            why,
+        )
     }
 
-    fn fail_at(&self, at: usize, what: &str, why: &str) -> String {
+    fn fail_at(&self, cause: Cause, at: usize, what: &str, why: &str) -> Error {
         let name = self.template.name;
         let before = &self.template.text[..at.min(self.template.text.len())];
         let line = 1 + before.matches('\n').count();
         let column = before.len() - before.rfind('\n').map_or(0, |newline| newline + 1);
-        format!("template: {name}:{line}:{column}: executing {name:?} at <{what}>: {why}")
+        let text =
+            format!("template: {name}:{line}:{column}: executing {name:?} at <{what}>: {why}");
+        Error { line, cause, text }
     }
 }
 
