@@ -3,8 +3,8 @@
 //! in `dist/`.
 
 use crate::harness::{
-    Home, Node, Prerequisite, Setup, free_tcp_port, get, guest_path, prometheus, require, run,
-    until,
+    Home, Node, Prerequisite, Setup, free_tcp_port, get, get_as, guest_path, prometheus, require,
+    run, run_with_input, until,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -88,7 +88,8 @@ fn parse(text: &str) -> Metrics {
 }
 
 fn scrape(port: u16) -> Result<Metrics, String> {
-    let answer = get(port, "/metrics")?;
+    let answer = get_as(port, "/metrics", "application/openmetrics-text")
+        .map_err(|error| error.to_string())?;
     assert_eq!(answer.status, 200, "{answer:?}");
     let media_type = answer.header("content-type").unwrap_or_default();
     assert!(media_type.starts_with("application/openmetrics-text; version=1.0.0"));
@@ -153,11 +154,15 @@ fn metrics_follow_requests_and_tasks() {
     // The port has no other route of the API, and the API has the same metrics.
     assert_eq!(get(port, "/info").expect("the port is served").status, 404);
     assert_eq!(node.api("GET", "/readyz", &[]).body, "ok\n");
-    let families = parse(&node.api("GET", "/metrics", &[]).body).families;
+    assert!(
+        node.api("GET", "/metrics", &[])
+            .body
+            .contains("\nwsw_ready 1\n")
+    );
     node.line("swarm leave --force").ok();
     let alone = scrape(port).expect("the port is served");
     assert_eq!(
-        alone.families, families,
+        alone.families, first.families,
         "the same on a node without a swarm"
     );
     assert_eq!(alone.value("wsw_ready"), 1.0);
@@ -238,6 +243,12 @@ fn prometheus_reads_metrics_and_alerts() {
     run(Command::new(&tool).args(["check", "rules", RULES])).ok();
     run(Command::new(&tool).args(["test", "rules", ALERTS])).ok();
     let (_node, port, _) = monitored();
+    let page = get_as(port, "/metrics", "*/*").unwrap().body;
+    let (_, code) = run_with_input(
+        Command::new(&tool).args(["check", "metrics"]),
+        page.as_bytes(),
+    );
+    assert_eq!(code, 0, "{page}");
     let home = Home::new();
     let server = Server::start(&program, home.path(), port);
     until("Prometheus to have scraped the node", || {

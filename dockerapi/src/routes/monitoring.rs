@@ -11,8 +11,8 @@ use http::header::{ACCEPT, CONTENT_TYPE};
 use wsw_api::Error;
 use wsw_api::metrics::Format;
 
-/// Media ranges that include each format, the most specific one first.
-const OPEN_METRICS: [&str; 3] = ["application/openmetrics-text", "application/*", "*/*"];
+const OPEN_METRICS: &str = "application/openmetrics-text";
+/// Media ranges that include Prometheus' format, the most specific one first.
 const PROMETHEUS: [&str; 3] = ["text/plain", "text/*", "*/*"];
 
 /// `GET /metrics`.
@@ -22,19 +22,16 @@ pub async fn metrics(call: Call) -> Answer {
     Ok(([(CONTENT_TYPE, format.media_type())], text).into_response())
 }
 
-/// Returns the format that the client prefers; OpenMetrics if it has no preference.
+/// Returns the format that the client prefers. Without a preference it is Prometheus' format, as
+/// with dockerd: `promtool` reads no other.
 fn preferred_format(headers: &HeaderMap) -> Format {
     let values = headers.get_all(ACCEPT).iter();
     let values: Vec<&str> = values.filter_map(|value| value.to_str().ok()).collect();
     let accept = values.join(",");
-    let best = |ranges: [&str; 3]| {
-        let found = ranges.iter().find_map(|range| quality(&accept, range));
-        found.unwrap_or(0.0)
-    };
-    if best(PROMETHEUS) > best(OPEN_METRICS) {
-        Format::Prometheus
-    } else {
-        Format::OpenMetrics
+    let older = PROMETHEUS.iter().find_map(|range| quality(&accept, range));
+    match quality(&accept, OPEN_METRICS) {
+        Some(newer) if newer > 0.0 && Some(newer) >= older => Format::OpenMetrics,
+        _ => Format::Prometheus,
     }
 }
 

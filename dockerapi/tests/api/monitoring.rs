@@ -29,9 +29,8 @@ async fn serves_metrics_and_no_other_route() {
     let serving = tokio::spawn(serving);
     let metrics = exchange(address, "GET /metrics").await;
     assert!(metrics.starts_with("HTTP/1.1 200 OK\r\n"), "{metrics}");
-    let media_type = "content-type: application/openmetrics-text; version=1.0.0; charset=utf-8";
+    let media_type = "content-type: text/plain; version=0.0.4; charset=utf-8";
     assert!(metrics.contains(media_type), "{metrics}");
-    assert!(metrics.ends_with("# EOF\n"), "{metrics}");
     for path in ["/healthz", "/readyz"] {
         let answer = exchange(address, &format!("GET {path}")).await;
         assert!(answer.ends_with("\r\n\r\nok\n"), "{answer}");
@@ -65,13 +64,14 @@ async fn metrics_have_the_preferred_format() {
         ("text/plain;version=0.0.4;q=1,*/*;q=0.1", prometheus),
         ("Text/Plain", prometheus),
         ("application/openmetrics-text; q=0, */*", prometheus),
-        ("text/html, */*;q=0.8", open_metrics),
+        ("text/html, */*;q=0.8", prometheus),
+        ("*/*", prometheus),
         (
             "text/plain;q=much, application/openmetrics-text",
             open_metrics,
         ),
-        (",;q=,", open_metrics),
-        ("", open_metrics),
+        (",;q=,", prometheus),
+        ("", prometheus),
     ] {
         let answer = send_with(&fixture, "GET /metrics", ("accept", accept)).await;
         assert_eq!(answer, expected, "{accept}");

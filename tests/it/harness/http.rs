@@ -117,6 +117,13 @@ pub fn get(port: u16, path: &str) -> Result<Response, String> {
         .map_err(|error| format!("GET {path} on port {port}: {error}"))
 }
 
+/// The same for an answer of this media type.
+pub fn get_as(port: u16, path: &str, media_type: &str) -> std::io::Result<Response> {
+    let mut stream = TcpStream::connect(("127.0.0.1", port))?;
+    stream.set_read_timeout(Some(TIME_LIMIT))?;
+    exchange(&mut stream, "GET", path, &[("Accept", media_type)], &[])
+}
+
 /// Sends a `GET` request to a node's address.
 pub fn get_from(address: SocketAddr, path: &str) -> Result<Response, String> {
     over_tcp(address, "GET", path, &[]).map_err(|error| format!("GET {path} of {address}: {error}"))

@@ -48,7 +48,7 @@ pub use disk::SmallDisk;
 pub use emulation::Processor;
 pub use guests::{foreign, foreign_guest, guest, guest_path, image_tar, large_guest, module, wat};
 pub use home::Home;
-pub use http::{Response, get, get_from, over_unix, wait_body};
+pub use http::{Response, get, get_as, get_from, over_unix, wait_body};
 pub use leftovers::{kill, kill_and_wait, kill_below, processes_below, remove_group, shims_below};
 pub use load::{Failure, Load};
 pub use managers::{Managers, WAN};
