@@ -69,9 +69,9 @@ pub enum Feature {
     /// Changes of published services, nodes and networks in a form that is encoded once for all
     /// workers.
     SharedTables,
-    /// Placement preferences by other attributes of a node than its labels.
-    SpreadDescriptors,
-    /// Removal of a secret or config that only earlier versions of a service refer to.
+    /// `ServiceSpec::sent`.
+    SentParts,
+    /// Removal of a secret, config or network that only earlier versions of a service refer to.
     PayloadRotation,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
@@ -85,7 +85,7 @@ impl Feature {
             Self::UpdateProgress | Self::Payloads => 2,
             Self::Networks => 3,
             Self::AttachedContainers | Self::Scaling | Self::SharedTables => 4,
-            Self::SpreadDescriptors | Self::PayloadRotation => 5,
+            Self::SentParts | Self::PayloadRotation => 5,
             Self::Test => 1_000,
         }
     }

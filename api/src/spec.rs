@@ -34,6 +34,10 @@ pub struct ServiceSpec {
     pub update: Option<UpdateConfig>,
     pub rollback: Option<UpdateConfig>,
     pub endpoint: EndpointSpec,
+    /// Optional parts that the client has sent, as bits that `dockerapi` defines. They decide how
+    /// the spec is shown, and have no effect on tasks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sent: Option<u32>,
 }
 
 /// Number and distribution of the tasks.

@@ -66,6 +66,7 @@ fn spec(name: &str, replicas: u64) -> Box<ServiceSpec> {
         update: None,
         rollback: None,
         endpoint: EndpointSpec::default(),
+        sent: None,
     })
 }
 

@@ -103,6 +103,7 @@ fn spec(replicas: u64) -> ServiceSpec {
         update: None,
         rollback: None,
         endpoint: EndpointSpec::default(),
+        sent: None,
     }
 }
 

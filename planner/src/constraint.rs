@@ -4,6 +4,7 @@
 //! except in the names of labels.
 //! Invariant: an unknown key matches no node.
 
+use std::borrow::Cow;
 use std::net::IpAddr;
 use wsw_api::object::Node;
 use wsw_api::processor::Processor;
@@ -11,6 +12,57 @@ use wsw_api::spec::NodeRole;
 
 const NODE_LABEL: &str = "node.labels.";
 const ENGINE_LABEL: &str = "engine.labels.";
+
+/// Attribute of a node, as constraints and placement preferences name it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Attribute<'a> {
+    Id,
+    Hostname,
+    Ip,
+    Role,
+    Os,
+    Architecture,
+    NodeLabel(&'a str),
+    EngineLabel(&'a str),
+}
+
+impl<'a> Attribute<'a> {
+    pub(crate) fn parse(key: &'a str) -> Option<Self> {
+        let label = |prefix: &str| key.get(prefix.len()..).filter(|name| !name.is_empty());
+        Some(match key.to_ascii_lowercase().as_str() {
+            "node.id" => Self::Id,
+            "node.hostname" => Self::Hostname,
+            "node.ip" => Self::Ip,
+            "node.role" => Self::Role,
+            "node.platform.os" => Self::Os,
+            "node.platform.arch" => Self::Architecture,
+            lower if lower.starts_with(NODE_LABEL) => Self::NodeLabel(label(NODE_LABEL)?),
+            lower if lower.starts_with(ENGINE_LABEL) => Self::EngineLabel(label(ENGINE_LABEL)?),
+            _ => return None,
+        })
+    }
+
+    /// Returns the node's value; empty for a label that it does not have.
+    pub(crate) fn of(self, node: &Node) -> Cow<'_, str> {
+        let about = &node.description;
+        Cow::Borrowed(match self {
+            Self::Id => return node.id.to_string().into(),
+            Self::Hostname => about.hostname.as_str(),
+            Self::Ip => &node.status.addr,
+            Self::Role if node.role() == NodeRole::Manager => "manager",
+            Self::Role => "worker",
+            Self::Os => &about.platform.os,
+            Self::Architecture => &about.platform.architecture,
+            Self::NodeLabel(name) => node
+                .spec
+                .annotations
+                .labels
+                .get(name)
+                .map_or("", String::as_str),
+            Self::EngineLabel(name) => about.engine_labels.get(name).map_or("", String::as_str),
+        })
+    }
+}
 
 /// One parsed constraint.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,36 +102,15 @@ impl Constraint {
 
     /// True when the node satisfies it.
     pub fn matches(&self, node: &Node) -> bool {
-        let lower = self.key.to_ascii_lowercase();
-        match lower.as_str() {
-            "node.id" => self.same(&node.id.to_string()),
-            "node.hostname" => self.same(&node.description.hostname),
-            "node.ip" => self.address(&node.status.addr),
-            "node.role" => self.same(match node.role() {
-                NodeRole::Worker => "worker",
-                NodeRole::Manager => "manager",
-            }),
-            "node.platform.os" => self.same(&node.description.platform.os),
+        match Attribute::parse(&self.key) {
+            Some(Attribute::Ip) => self.address(&node.status.addr),
             // Docker's nodes report `x86_64` where its images have `amd64`; constraints use both.
-            "node.platform.arch" => {
+            Some(Attribute::Architecture) => {
                 let own = Processor::parse(&node.description.platform.architecture);
                 Processor::parse(&self.value).is_same(&own) == self.equal
             }
-            _ => self.label(&lower, node),
-        }
-    }
-
-    fn label(&self, lower: &str, node: &Node) -> bool {
-        let (labels, prefix) = if lower.starts_with(NODE_LABEL) {
-            (&node.spec.annotations.labels, NODE_LABEL)
-        } else if lower.starts_with(ENGINE_LABEL) {
-            (&node.description.engine_labels, ENGINE_LABEL)
-        } else {
-            return false;
-        };
-        match self.key.get(prefix.len()..) {
-            None | Some("") => false,
-            Some(name) => self.same(labels.get(name).map_or("", String::as_str)),
+            Some(attribute) => self.same(&attribute.of(node)),
+            None => false,
         }
     }
 

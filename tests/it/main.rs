@@ -61,6 +61,7 @@ mod dashboard;
 mod dependencies;
 mod differential_json;
 mod differential_options;
+mod differential_services;
 mod discovery;
 mod doctor;
 mod downgrade;

@@ -262,14 +262,16 @@ fn new_versions_reach_the_tasks() {
     docker(&[&label[..], &["newest", &third]].concat()).ok();
     serves("/run/secrets/key", "third");
     wait_update(manager, "lab", "completed");
-    // The service can return to the first version; no one uses the second.
-    let refused = docker(&["secret", "rm", "key.v1"]).failed();
+    let refused = docker(&["secret", "rm", "newest"]).failed();
     assert!(
-        refused.contains("secret 'key.v1' is in use by the following service: lab"),
+        refused.contains("secret 'newest' is in use by the following service: lab"),
         "{refused}"
     );
-    docker(&["secret", "rm", "key"]).ok();
-    assert_eq!(names("secret"), "key.v1\nnewest\n");
+    // Only the previous spec has the first version.
+    docker(&["secret", "rm", "key", "key.v1"]).ok();
+    assert_eq!(names("secret"), "newest\n");
+    let refused = docker(&["service", "rollback", "lab"]).failed();
+    assert!(refused.contains("secret not found: key"), "{refused}");
 
     manager
         .wsw(&["config", "update", "key", &file("page two")])
@@ -289,7 +291,7 @@ fn new_versions_reach_the_tasks() {
             Err(format!("{left} tasks have files"))
         }
     });
-    manager.wsw(&["secret", "rm", "key.v1", "newest"]).ok();
+    manager.wsw(&["secret", "rm", "newest"]).ok();
 }
 
 #[test]

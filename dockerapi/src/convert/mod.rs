@@ -22,6 +22,7 @@ pub mod node;
 pub mod payload;
 pub mod platform;
 pub mod predefined;
+mod sent;
 pub mod service;
 pub mod swarm;
 pub mod system;

@@ -2,7 +2,7 @@
 //!
 //! Owns: mode, update settings and ports. [`super::task_spec`] has the task template.
 
-use super::{go_nanos, network::with_prefix, some_list, some_text, task_spec, time};
+use super::{go_nanos, network::with_prefix, sent, some_list, some_text, task_spec, time};
 use crate::model::{self, service as api};
 use wsw_api::automation::Automation;
 use wsw_api::object::NodeState;
@@ -19,6 +19,7 @@ const PPM: f64 = 1_000_000.0;
 
 /// Converts a spec from the API.
 pub fn read(spec: api::ServiceSpec) -> Result<ServiceSpec> {
+    let sent = sent::read(&spec);
     let task = spec
         .task
         .ok_or_else(|| Error::invalid("TaskTemplate: must be provided"))?;
@@ -40,6 +41,7 @@ pub fn read(spec: api::ServiceSpec) -> Result<ServiceSpec> {
             .map(|config| read_update("RollbackConfig", config))
             .transpose()?,
         endpoint: read_endpoint(spec.endpoint.unwrap_or_default())?,
+        sent,
     })
 }
 
@@ -190,7 +192,7 @@ pub fn write(store: &Store, spec: &ServiceSpec, defaults: bool) -> api::ServiceS
             .or_else(|| (defaults && !is_job).then(UpdateConfig::default))
             .map(|config| write_update(&config))
     };
-    api::ServiceSpec {
+    let mut out = api::ServiceSpec {
         name: Some(spec.annotations.name.clone()),
         labels: Some(spec.annotations.labels.clone()),
         task: Some(task_spec::write(store, &spec.task, defaults)),
@@ -199,7 +201,9 @@ pub fn write(store: &Store, spec: &ServiceSpec, defaults: bool) -> api::ServiceS
         rollback: filled(&spec.rollback),
         networks: None,
         endpoint: Some(write_endpoint(&spec.endpoint)),
-    }
+    };
+    sent::restore(spec, defaults, &mut out);
+    out
 }
 
 fn write_mode(mode: ServiceMode) -> api::Mode {

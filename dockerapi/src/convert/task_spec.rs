@@ -248,7 +248,7 @@ fn write_amounts(amounts: &Resources) -> api::Amounts {
     }
 }
 
-fn write_restart(policy: &RestartPolicy) -> api::RestartPolicy {
+pub(super) fn write_restart(policy: &RestartPolicy) -> api::RestartPolicy {
     let condition = match policy.condition {
         RestartCondition::None => "none",
         RestartCondition::OnFailure => "on-failure",

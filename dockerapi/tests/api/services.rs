@@ -241,7 +241,7 @@ async fn parses_modes_and_defaults_like_moby() {
 async fn returns_update_settings_and_progress() {
     let fixture = Fixture::swarm();
     let full = serde_json::json!({"Parallelism": 2, "Delay": 1_000_000_000, "FailureAction": "rollback", "Monitor": 15_000_000_000_u64, "MaxFailureRatio": 0.25, "Order": "start-first"});
-    let defaults = serde_json::json!({"Parallelism": 0, "FailureAction": "pause", "Monitor": 5_000_000_000_u64, "MaxFailureRatio": 0, "Order": "stop-first"});
+    let defaults = serde_json::json!({"Parallelism": 0, "FailureAction": "pause", "MaxFailureRatio": 0, "Order": "stop-first"});
     let mut body: Value = serde_json::from_str(&service_body("web", 2)).unwrap();
     body["UpdateConfig"] = full.clone();
     body["RollbackConfig"] = serde_json::json!({"Monitor": 0});

@@ -100,6 +100,7 @@ fn service(id: ServiceId) -> Service {
         update: None,
         rollback: None,
         endpoint: EndpointSpec::default(),
+        sent: None,
     };
     Service {
         id,

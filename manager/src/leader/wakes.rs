@@ -145,6 +145,7 @@ impl Desk {
             update: None,
             rollback: None,
             endpoint: EndpointSpec::default(),
+            sent: None,
         };
         self.apply(vec![Change::PutService(Box::new(Service {
             id: ServiceId::from_bytes([number; 16]),

@@ -91,6 +91,7 @@ fn spec(name: &str, replicas: u64) -> Box<ServiceSpec> {
         update: None,
         rollback: None,
         endpoint: EndpointSpec::default(),
+        sent: None,
     })
 }
 

@@ -93,6 +93,7 @@ pub(super) fn is_by_hand_again(view: &Store, old: &Service, new: &ServiceSpec) -
 fn differs_in_number(old: &ServiceSpec, new: &ServiceSpec) -> bool {
     let same_number = ServiceSpec {
         mode: old.mode,
+        sent: old.sent,
         ..new.clone()
     };
     new.mode != old.mode && same_number == *old

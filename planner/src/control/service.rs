@@ -29,7 +29,8 @@ pub(super) fn create(
     mint: &mut Mint<'_>,
 ) -> Result<Decision> {
     validate::service(spec)?;
-    let warnings = super::automation::check(view, None, spec)?;
+    let mut warnings = super::automation::check(view, None, spec)?;
+    warnings.extend(validate::unknown_descriptors(spec));
     check_host_network(view, spec)?;
     ports::check(view, &spec.endpoint, None)?;
     let name = spec.annotations.name.clone();
@@ -49,7 +50,7 @@ pub(super) fn create(
     let mut service = Service {
         id,
         meta: Meta::default(),
-        spec: Arc::new(spec.clone()),
+        spec: stored(view, spec),
         previous_spec: None,
         template: version,
         previous_template: None,
@@ -68,6 +69,15 @@ pub(super) fn create(
         guards,
         changes,
         outcome: Outcome::ServiceCreated { id, warnings },
+    })
+}
+
+/// Returns the spec in a form that every manager reads.
+fn stored(view: &Store, spec: &ServiceSpec) -> Arc<ServiceSpec> {
+    let sent = spec.sent.filter(|_| view.knows(Feature::SentParts));
+    Arc::new(ServiceSpec {
+        sent,
+        ..spec.clone()
     })
 }
 
@@ -120,6 +130,7 @@ pub(super) fn update(
     let mut warnings = Vec::new();
     if rollback == Rollback::No {
         warnings = super::automation::check(view, Some(old), spec)?;
+        warnings.extend(validate::unknown_descriptors(spec));
         if discriminant(&old.spec.mode) != discriminant(&spec.mode) {
             return Err(refuse(
                 Code::Unimplemented,
@@ -132,10 +143,10 @@ pub(super) fn update(
                 "renaming services is not supported",
             ));
         }
-        if !scale::is_by_hand_again(view, old, spec) {
+        if !scale::is_by_hand_again(view, old, &stored(view, spec)) {
             service.previous_spec = Some(old.spec.clone());
         }
-        service.spec = Arc::new(spec.clone());
+        service.spec = stored(view, spec);
         service.update_status = None;
     } else {
         let Some(previous) = old.previous_spec.clone() else {

@@ -3,7 +3,7 @@
 //! Owns: the checks of SwarmKit's `controlapi/service.go`, with its messages, and wsw's own limits.
 
 use super::{image, invalid, mounts, references};
-use crate::constraint::Constraint;
+use crate::constraint::{Attribute, Constraint};
 use std::collections::BTreeSet;
 use wsw_api::entry::MAX_ENTRY_BYTES;
 use wsw_api::error::Result;
@@ -64,22 +64,19 @@ pub(super) fn annotations(annotations: &Annotations) -> Result<()> {
     Ok(())
 }
 
+/// Warns of placement preferences that name nothing. Swarm accepts and ignores them.
+pub(super) fn unknown_descriptors(spec: &ServiceSpec) -> impl Iterator<Item = String> {
+    let all = spec.task.placement.spread.iter();
+    all.filter(|key| Attribute::parse(key).is_none()).map(|key| {
+        format!("placement preference {key:?} has no effect: it is no attribute of a node, such as node.labels.<name>")
+    })
+}
+
 fn task(task: &TaskSpec, service: &Annotations) -> Result<()> {
     resources(&task.resources.limits)?;
     resources(&task.resources.reservations)?;
     generic_resources(&task.resources.generic)?;
     Constraint::parse_all(&task.placement.constraints).map_err(invalid)?;
-    for descriptor in &task.placement.spread {
-        let lower = descriptor.to_ascii_lowercase();
-        if !["node.labels.", "engine.labels."]
-            .iter()
-            .any(|prefix| lower.len() > prefix.len() && lower.starts_with(prefix))
-        {
-            return Err(invalid(format!(
-                "placement preference: '{descriptor}' is not a spread descriptor; use node.labels.<name> or engine.labels.<name>"
-            )));
-        }
-    }
     let container = &task.container;
     if container.image.is_empty() {
         return Err(invalid("ContainerSpec: image reference must be provided"));

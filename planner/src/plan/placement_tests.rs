@@ -148,6 +148,31 @@ fn spread_preferences_give_equal_shares() {
 }
 
 #[test]
+fn any_attribute_of_nodes_spreads_tasks() {
+    for (descriptor, shares) in [
+        ("Node.Hostname", [2, 2, 2, 6]),
+        ("node.ip", [2, 2, 2, 6]),
+        ("node.id", [3; 4]),
+        ("zone", [3; 4]),
+    ] {
+        let mut world = World::new(4);
+        for number in 1..=4 {
+            world.set_node(number, |node| {
+                node.status.addr = format!("10.0.0.{}", number / 4);
+                std::sync::Arc::make_mut(&mut node.description).hostname =
+                    format!("h{}", number / 4);
+            });
+        }
+        world.plan();
+        let mut wanted = spec("web", 12);
+        wanted.task.placement.spread = vec![descriptor.into()];
+        let web = world.create(wanted);
+        let placed = world.store.placed(&web).map(|(_, placed)| placed.active);
+        assert_eq!(placed.collect::<Vec<_>>(), shares, "{descriptor}");
+    }
+}
+
+#[test]
 fn many_tasks_spread_evenly_over_many_nodes() {
     let mut world = World::new(200);
     let first = world.create(spec("first", 100));

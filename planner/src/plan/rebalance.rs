@@ -18,6 +18,7 @@ use super::schedule::{Batch, label};
 use super::update::Place;
 use super::work::Work;
 use crate::Store;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::automation::REBALANCE;
@@ -172,7 +173,7 @@ fn is_running(task: &Task) -> bool {
 struct Site<'t> {
     node: NodeId,
     /// Values of the labels in the placement preferences.
-    values: Vec<&'t str>,
+    values: Vec<Cow<'t, str>>,
     /// Tasks of the service.
     copies: u32,
     /// A task may leave it.

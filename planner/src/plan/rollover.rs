@@ -220,11 +220,7 @@ mod tests {
                 .all(|task| task.template == service.template)
         );
         assert_eq!(world.store.payload_users(&new.id), ["web"]);
-        assert_eq!(
-            world.store.payload_users(&old.id),
-            ["web"],
-            "a rollback needs the old version"
-        );
+        assert!(world.store.payload_users(&old.id).is_empty());
     }
 
     #[test]
@@ -266,11 +262,8 @@ mod tests {
         rotate(&mut world, "two");
         complete(&mut world);
         let remove = Write::RemovePayload { id: first.id };
-        assert!(world.write(remove.clone()).is_err(), "previous spec");
-        rotate(&mut world, "three");
-        world.settle();
         world.write(remove).unwrap();
-        assert_eq!(world.store.payloads().count(), 2);
+        assert_eq!(world.store.payloads().count(), 1);
     }
 
     #[test]

@@ -14,7 +14,9 @@ use super::rebalance;
 use super::spread::{Branch, Key};
 use super::work::{Create, Op, Work};
 use crate::Store;
+use crate::constraint::Attribute;
 use crate::store::is_container;
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use wsw_api::id::{NodeId, ServiceId};
@@ -360,7 +362,7 @@ impl<'t> Batch<'t> {
             let copies = self.copies.get(at).copied().unwrap_or(0);
             let failed = self.failed.get(at).copied().unwrap_or(0);
             let fits = self.pipeline.check(self.view, row, copies).is_none();
-            let values: Vec<&str> = self
+            let values: Vec<_> = self
                 .template
                 .spec
                 .placement
@@ -449,19 +451,8 @@ impl<'t> Batch<'t> {
 }
 
 /// Value of a spread descriptor for the node; empty if it does not have the label.
-pub(super) fn label<'n>(node: &'n Node, descriptor: &str) -> &'n str {
-    let lower = descriptor.to_ascii_lowercase();
-    let labels = if lower.starts_with("node.labels.") {
-        Some((&node.spec.annotations.labels, 12))
-    } else {
-        None
-    };
-    let labels = labels.or_else(|| {
-        lower
-            .starts_with("engine.labels.")
-            .then_some((&node.description.engine_labels, 14))
-    });
-    labels
-        .and_then(|(labels, prefix)| labels.get(descriptor.get(prefix..)?))
-        .map_or("", String::as_str)
+pub(super) fn label<'n>(node: &'n Node, descriptor: &str) -> Cow<'n, str> {
+    Attribute::parse(descriptor)
+        .map(|attribute| attribute.of(node))
+        .unwrap_or_default()
 }

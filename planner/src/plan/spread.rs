@@ -4,6 +4,7 @@
 //! failures of the service come last) and the tree of placement preferences, whose branches get
 //! equal shares. With a heap per leaf, one placement costs O(log nodes).
 
+use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
@@ -45,12 +46,12 @@ pub(super) struct Branch {
 impl Branch {
     /// Adds a node to the branch of its label values. A node that does not fit (no key) only adds
     /// its tasks to the count.
-    pub(super) fn add(&mut self, values: &[&str], copies: u32, key: Option<Key>) {
+    pub(super) fn add(&mut self, values: &[Cow<'_, str>], copies: u32, key: Option<Key>) {
         self.copies += copies;
         match values.split_first() {
             Some((value, rest)) => self
                 .children
-                .entry((*value).to_owned())
+                .entry(value.to_string())
                 .or_default()
                 .add(rest, copies, key),
             None => self.nodes.extend(key.map(Reverse)),

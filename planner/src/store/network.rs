@@ -5,11 +5,13 @@
 use super::{ChangeSet, Store};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
+use wsw_api::feature::Feature;
 use wsw_api::id::{NetworkId, ServiceId};
 use wsw_api::network::{Allocation, Network, NetworkScope, NetworkSpec};
 use wsw_api::overlay::{
     DEFAULT_MTU, FRAME_OVERHEAD, MTU_OPTION, NetworkRow, PLAIN_OPTION, PoolRow,
 };
+use wsw_api::spec::TaskSpec;
 
 /// Smallest packet size of containers' links: IPv6 needs it.
 const MIN_MTU: u16 = 1_280;
@@ -70,14 +72,28 @@ impl Store {
             .and_then(|id| self.networks.get(id))
     }
 
-    /// A service that is attached to the network by its current spec or by the one for a rollback.
+    /// A service that is attached to the network by its current spec, or by the previous one while
+    /// that is needed.
     pub fn network_user(&self, id: &NetworkId) -> Option<ServiceId> {
         let users =
             (*id, ServiceId::from_bytes([0; 16]))..=(*id, ServiceId::from_bytes([u8::MAX; 16]));
         self.network_users
             .range(users)
-            .next()
             .map(|(_, service)| *service)
+            .find(|service| {
+                !self.knows(Feature::PayloadRotation) || self.needs_network(service, id)
+            })
+    }
+
+    fn needs_network(&self, service: &ServiceId, id: &NetworkId) -> bool {
+        let attaches = |task: &TaskSpec| task.networks.iter().any(|it| it.network == *id);
+        let wanted = self
+            .tasks_of_service(service)
+            .filter(|task| task.is_runnable());
+        let mut templates = wanted.filter_map(|task| self.template(service, task.template));
+        self.service(service)
+            .is_some_and(|it| attaches(&it.spec.task))
+            || templates.any(|template| attaches(&template.spec))
     }
 
     /// Networks of the swarm that have no addresses yet: an earlier version created them.

@@ -5,6 +5,7 @@
 
 use super::{Store, TemplateRow};
 use std::sync::Arc;
+use wsw_api::feature::Feature;
 use wsw_api::id::{PayloadId, ServiceId};
 use wsw_api::object::{Service, Template};
 
@@ -47,18 +48,27 @@ impl Store {
         })
     }
 
-    /// True if a service that is not being removed uses the template by its spec, its previous spec
-    /// or a task that has not ended.
+    /// True if a service that is not being removed uses the template by its spec or by a task that
+    /// is to run. For earlier versions the previous spec and stopping tasks count, too, and all
+    /// managers must agree.
     pub(super) fn is_template_needed(&self, service: &ServiceId, version: u64) -> bool {
-        let is_kept = self
+        let Some(kept) = self
             .services
             .get(service)
-            .is_some_and(|service| !service.pending_delete);
+            .filter(|service| !service.pending_delete)
+        else {
+            return false;
+        };
+        if self.knows(Feature::PayloadRotation) {
+            let mut tasks = self.tasks_of_service(service);
+            return kept.template == version
+                || tasks.any(|task| task.template == version && task.is_runnable());
+        }
         let has_live_task = || {
             self.tasks_of_service(service)
                 .any(|task| task.template == version && task.status.state.is_live())
         };
-        is_kept && (self.is_template_named(service, version) || has_live_task())
+        self.is_template_named(service, version) || has_live_task()
     }
 }
 

@@ -235,6 +235,7 @@ fn spec(name: &str) -> ServiceSpec {
             ports: if mode.is_job() { Vec::new() } else { published },
             ..EndpointSpec::default()
         },
+        sent: None,
     }
 }
 

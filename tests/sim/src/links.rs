@@ -123,6 +123,7 @@ fn service(mode: ServiceMode) -> ServiceSpec {
         update: None,
         rollback: None,
         endpoint: EndpointSpec::default(),
+        sent: None,
     }
 }
 

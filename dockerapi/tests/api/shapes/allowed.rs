@@ -75,32 +75,16 @@ pub const DIFFERENCES: &[(&str, &str)] = &[
         "left out for a command that has the container's own user",
     ),
     (
-        "extra Spec.EndpointSpec.Mode",
-        "a service has all parts of its specification, as the docker client sends them",
-    ),
-    (
-        "Spec.TaskTemplate.ContainerSpec.DNSConfig",
-        "a service has all parts of its specification, as the docker client sends them",
-    ),
-    (
-        "Spec.TaskTemplate.Placement",
-        "a service has all parts of its specification, as the docker client sends them",
-    ),
-    (
-        "Spec.TaskTemplate.Resources",
-        "a service has all parts of its specification, as the docker client sends them",
-    ),
-    (
         "[].Spec.ContainerSpec.DNSConfig",
-        "a service has all parts of its specification, as the docker client sends them",
+        "a task has all parts of its specification, as the docker client sends them",
     ),
     (
         "[].Spec.Placement",
-        "a service has all parts of its specification, as the docker client sends them",
+        "a task has all parts of its specification, as the docker client sends them",
     ),
     (
         "[].Spec.Resources",
-        "a service has all parts of its specification, as the docker client sends them",
+        "a task has all parts of its specification, as the docker client sends them",
     ),
     (
         "GET /services/{plain}: extra UpdateStatus.CompletedAt",

@@ -189,14 +189,22 @@ fn payload_in_use_is_not_removed() {
     assert_eq!(refused(&mut world), by("services: api, web"));
     world.write(Write::RemoveService { id: api }).unwrap();
     world.settle();
-    world.update(web, |spec| spec.task.container.payloads.clear());
-    assert_eq!(refused(&mut world), by("service: web"), "previous spec");
-    // The previous spec changes, but the old task still runs.
-    world.update(web, |spec| spec.task.force_update = 1);
+    world.update(web, |spec| {
+        spec.task.container.payloads.clear();
+        spec.update.get_or_insert_default().order = wsw_api::spec::UpdateOrder::StartFirst;
+    });
     assert_eq!(refused(&mut world), by("service: web"), "running task");
     world.settle();
     world.store.assert_consistent();
     world.write(remove).unwrap();
+    let service = world.store.service(&web).unwrap().clone();
+    let rollback = crate::control::automatic_rollback(&world.store, &service, world.now, "");
+    assert!(
+        rollback
+            .unwrap_err()
+            .message
+            .ends_with("secret not found: pw")
+    );
     assert_eq!(world.store.payloads().count(), 0);
     assert!(
         world

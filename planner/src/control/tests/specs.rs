@@ -184,13 +184,6 @@ fn checks_requirements_of_tasks() {
         ],
     );
     check_spec(
-        |s| s.task.placement.spread = vec!["zone".into()],
-        bad,
-        expect![
-            "rpc error: code = InvalidArgument desc = placement preference: 'zone' is not a spread descriptor; use node.labels.<name> or engine.labels.<name>"
-        ],
-    );
-    check_spec(
         |s| {
             _ = s
                 .task

@@ -252,6 +252,7 @@ pub fn service_spec(mode: ServiceMode) -> ServiceSpec {
         update: Some(update(FailureAction::Rollback, UpdateOrder::StartFirst)),
         rollback: Some(update(FailureAction::Continue, UpdateOrder::StopFirst)),
         endpoint: endpoint(),
+        sent: None,
     }
 }
 
