@@ -69,6 +69,7 @@ mod evidence;
 mod faults_links;
 mod faults_managers;
 mod faults_nodes;
+mod faults_reports;
 mod faults_workers;
 mod feature_level;
 mod firewall;

@@ -41,7 +41,7 @@ pub enum Error {
         "{path}: written by a newer version of wsw (format {found}, this build reads up to {VERSION})"
     )]
     Newer { path: PathBuf, found: u32 },
-    #[error("{path}: not a file of assignments")]
+    #[error("{path}: not a file of assignments; delete it, and a manager sends them again")]
     Foreign { path: PathBuf },
     #[error("cannot encode a record: {0}")]
     Encode(#[from] rmp_serde::encode::Error),

@@ -17,7 +17,7 @@ use crate::ingress;
 use crate::logs::place::{self, log_path};
 use crate::networks::Networks;
 use crate::relay::Relay;
-use crate::seam::{Controller, Executor};
+use crate::seam::{AdoptedTask, Controller, Executor};
 use crate::session::SentStatuses;
 use crate::set::{Set, TaskEntry};
 use crate::standalone;
@@ -69,6 +69,8 @@ pub struct Tasks {
     targets: BTreeMap<TaskId, watch::Sender<Target>>,
     /// New tasks without a driver, until a manager has sent what they need.
     waiting: BTreeSet<TaskId>,
+    /// Running tasks that the file lacks because it is damaged, until a manager has sent the set.
+    unlisted: Vec<AdoptedTask>,
     /// Removals of bundles without a driver.
     reapers: JoinSet<()>,
     /// Ended containers that a user removes, with the waiting callers.
@@ -131,6 +133,7 @@ impl Tasks {
             drivers,
             targets,
             waiting: BTreeSet::new(),
+            unlisted: Vec::new(),
             reapers,
             removals: BTreeMap::new(),
             read,
@@ -183,6 +186,7 @@ impl Tasks {
         // Before the return without changes: payloads and credentials do not count as such.
         self.start_waiting();
         if change.is_empty() {
+            self.resolve_unlisted();
             return false;
         }
         for id in &change.changed {
@@ -193,6 +197,7 @@ impl Tasks {
                 self.board.add(&entry.task, entry.desired().wants_run());
             }
         }
+        self.resolve_unlisted();
         let endpoints = change.touches_endpoints();
         self.context.relay.routes().apply(&change);
         self.board.waking.rows_changed(&change.endpoints);
@@ -408,6 +413,7 @@ impl Tasks {
     /// Stops all tasks without a grace period; [`Self::is_idle`] returns true when they have ended.
     pub fn kill_all(&mut self) {
         self.leaving = true;
+        self.resolve_unlisted();
         self.disk.batch().start.clear();
         for (id, target) in &self.targets {
             self.board.set_wanted(*id, false);

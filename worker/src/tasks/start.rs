@@ -67,10 +67,30 @@ impl Tasks {
         }
         self.board.requeue(tasks.iter().map(|(id, _)| *id));
         for (task, adopted) in found {
+            if !self.set.tasks.contains_key(&task)
+                && matches!(adopted.state, AdoptedState::Running(_))
+            {
+                let folder = self.disk.folder().display();
+                tracing::warn!(%task, %folder, "a running task is missing from the file of assignments; it runs on until a manager decides");
+                self.unlisted.push(adopted);
+                continue;
+            }
             tracing::info!(%task, "removing a task that has ended or is not assigned to this node");
             self.reap(task, adopted.controller, ended.contains(&task));
         }
         self.start_write();
+    }
+
+    /// Resumes the unlisted tasks that are assigned now, and removes the others. The first set of a
+    /// session is the complete one.
+    pub(super) fn resolve_unlisted(&mut self) {
+        for adopted in std::mem::take(&mut self.unlisted) {
+            let entry = self.set.tasks.get(&adopted.task).cloned();
+            match entry.zip(self.board.get(adopted.task)) {
+                Some((entry, row)) => self.resume(&entry, &row.status, adopted),
+                None => self.reap(adopted.task, adopted.controller, false),
+            }
+        }
     }
 
     /// Returns the ended tasks whose containers still exist on this node.
