@@ -154,6 +154,7 @@ static ROUTES: &[Route] = table! {
     DELETE "/containers/{*}" => remove::remove_link;
 
     GET "/networks" => networks::list;
+    GET "/networks/" => networks::list;
     GET "/networks/{}" => networks::inspect;
     POST "/networks/create" => networks::create;
     POST "/networks/prune" => networks::prune;

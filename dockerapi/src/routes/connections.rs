@@ -5,7 +5,7 @@
 //! attachable networks of the swarm.
 
 use super::containers;
-use super::networks::{find_local, find_own};
+use super::networks::{find_local, find_own, unavailable};
 use crate::backend::SwarmState;
 use crate::call::Call;
 use crate::convert::create::networks::endpoint;
@@ -16,7 +16,7 @@ use crate::resolve;
 use axum::response::IntoResponse;
 use http::StatusCode;
 use wsw_api::network::NetworkScope;
-use wsw_api::{Error, LocalTask, TaskId};
+use wsw_api::{Class, Error, LocalTask, TaskId};
 
 /// moby's error texts.
 const PRIVATE: &str = "container cannot be connected to multiple networks with one of the networks in private (none) mode";
@@ -52,16 +52,16 @@ async fn target(call: &Call) -> Result<Target, ApiError> {
     if let Some(found) = find_local(call, &call.name) {
         return Ok(Target::Local(found.spec.annotations.name));
     }
-    let Ok(store) = store else {
+    let store = match store {
+        Ok(store) => store,
         // A worker does not know the networks of its swarm: a manager decides.
-        if matches!(call.backend.local().swarm, SwarmState::Worker { .. }) {
+        Err(_) if matches!(call.backend.local().swarm, SwarmState::Worker { .. }) => {
             return Ok(Target::OfSwarm {
                 name: call.name.clone(),
                 is_attachable: true,
             });
         }
-        let text = format!("network {} not found", call.name);
-        return Ok(Target::Unknown(ApiError::not_found(text)));
+        Err(cause) => return Ok(Target::Unknown(unavailable(call, cause).await)),
     };
     Ok(match resolve::network(&store, &call.name) {
         Ok(found) => Target::OfSwarm {
@@ -131,9 +131,11 @@ pub async fn disconnect(mut call: Call) -> Answer {
                 return Err(error);
             }
             let done = backend.network_disconnect(container, &name, force).await;
-            return done
-                .map(|()| StatusCode::OK.into_response())
-                .map_err(|_| error);
+            return match done {
+                Ok(()) => Ok(StatusCode::OK.into_response()),
+                Err(cause) if cause.class == Class::NotFound => Err(error),
+                Err(cause) => Err(cause.into()),
+            };
         }
     };
     let container = container(call, &body).await?;

@@ -2,7 +2,7 @@
 //! swarm. [`super::connections`] changes the networks of containers.
 
 use super::containers;
-use crate::backend::LocalNode;
+use crate::backend::{LocalNode, SwarmState};
 use crate::call::{self, Call};
 use crate::convert::{network, network::members, predefined};
 use crate::error::{Answer, ApiError};
@@ -51,6 +51,26 @@ fn in_use(call: &Call) -> BTreeSet<NetworkId> {
     links.map(|link| link.network.id).collect()
 }
 
+/// Returns the error for the network of a request when the swarm's state cannot be read: `cause` if
+/// this node knows of the network, else "not found". Compose creates a network only after that
+/// answer, and `docker inspect` continues with other kinds of objects, also without a leader.
+pub async fn unavailable(call: &Call, cause: ApiError) -> ApiError {
+    let is_known = match call.backend.known().await {
+        Ok(store) => {
+            let error = resolve::network(&store, &call.name).err();
+            error.is_none_or(|error| error.status != StatusCode::NOT_FOUND)
+                || find_own(call, Some(&store)).is_some()
+                || find_of_swarm(call, Some(&store)).is_some()
+        }
+        Err(_) => known(call).await.is_some(),
+    };
+    if is_known {
+        cause
+    } else {
+        ApiError::not_found(format!("network {} not found", call.name))
+    }
+}
+
 /// Returns the predefined networks.
 fn own(call: &Call, store: Option<&Store>) -> Vec<api::Network> {
     let local = predefined::local(&call.backend.local(), call.backend.bridge().as_ref());
@@ -70,7 +90,19 @@ pub async fn list(call: Call) -> Answer {
         return Err(filters.bad("type", value));
     }
     let dangling = filters.bool("dangling")?;
-    let store = call.view().await.ok();
+    let store = call.view().await;
+    // Clients take an empty result of a search by name or id for "not found".
+    let is_search = filters.get("name").chain(filters.get("id")).count() > 0;
+    if let Err(cause) = &store
+        && is_search
+        && let Ok(stale) = call.backend.known().await
+        && stale
+            .networks()
+            .any(|found| matches(&network::write(found), &filters))
+    {
+        return Err(cause.clone());
+    }
+    let store = store.ok();
     let unused = |found: &Network| {
         store
             .as_ref()
@@ -156,10 +188,10 @@ fn find_of_swarm(call: &Call, store: Option<&Store>) -> Option<api::Network> {
 /// `GET /networks/{id}`.
 pub async fn inspect(call: Call) -> Answer {
     let not_found = || ApiError::not_found(format!("network {} not found", call.name));
-    let store = call.view().await.ok();
+    let store = call.view().await;
     let scope = call.query.get("scope").unwrap_or_default();
-    let built_in = find_own(&call, store.as_ref());
-    let built_in = built_in.or_else(|| find_of_swarm(&call, store.as_ref()));
+    let built_in = find_own(&call, store.as_ref().ok());
+    let built_in = built_in.or_else(|| find_of_swarm(&call, store.as_ref().ok()));
     let local = find_local(&call, &call.name).filter(|_| built_in.is_none() && scope != "swarm");
     if let Some(found) = local {
         return call::ok(&api::Network {
@@ -168,7 +200,8 @@ pub async fn inspect(call: Call) -> Answer {
         });
     }
     let found = match (built_in, &store) {
-        (Some(found), Some(store)) if scope == "swarm" && found.scope == Some("local") => store
+        (_, Err(cause)) if scope == "swarm" && is_manager(&call) => return Err(cause.clone()),
+        (Some(found), Ok(store)) if scope == "swarm" && found.scope == Some("local") => store
             .cluster()
             .and_then(|cluster| {
                 predefined::of_swarm(cluster, found.name.as_deref().unwrap_or_default())
@@ -179,7 +212,7 @@ pub async fn inspect(call: Call) -> Answer {
             ..found
         },
         (Some(found), _) => found,
-        (None, Some(store)) => {
+        (None, Ok(store)) => {
             let found = resolve::network(store, &call.name)?;
             // Clients ask with this scope for the id only.
             if scope == "swarm" {
@@ -188,15 +221,22 @@ pub async fn inspect(call: Call) -> Answer {
                 detailed(&call, store, &found).await
             }
         }
-        // An unknown network is "not found" also without the cluster's state, so that `docker
-        // inspect` continues with other kinds of objects.
-        (None, None) => known(&call).await.ok_or_else(not_found)?,
+        (None, Err(cause)) => match known(&call).await {
+            Some(found) => found,
+            None => return Err(unavailable(&call, cause.clone()).await),
+        },
     };
     if scope.is_empty() || Some(scope) == found.scope {
         call::ok(&found)
     } else {
         Err(not_found())
     }
+}
+
+/// Returns true for a manager, also for one that is locked or cannot use its state.
+fn is_manager(call: &Call) -> bool {
+    let state = call.backend.local().swarm;
+    !matches!(state, SwarmState::Inactive | SwarmState::Worker { .. })
 }
 
 /// Returns true for the node's own network.
@@ -241,7 +281,10 @@ async fn check_new(call: &Call, spec: &NetworkSpec) -> Result<(), ApiError> {
         ))
         .into());
     }
-    let store = call.view().await.ok();
+    let store = match call.view().await {
+        Ok(store) => Some(store),
+        Err(_) => call.backend.known().await.ok(),
+    };
     let mut own = own(call, store.as_ref()).into_iter();
     let is_own = own.any(|own| own.name.as_deref() == Some(name));
     let local = call.backend.local_networks();
@@ -296,11 +339,11 @@ pub async fn remove(call: Call) -> Answer {
         call.backend.local_network_remove(found.id).await?;
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
-    let Ok(store) = store else {
-        return Err(ApiError::not_found(format!(
-            "network {} not found",
-            call.name
-        )));
+    let store = match store {
+        Ok(store) => store,
+        // `rm --force` takes "not found" for success.
+        Err(cause) if is_manager(&call) => return Err(cause),
+        Err(cause) => return Err(unavailable(&call, cause).await),
     };
     let id = resolve::network(&store, &call.name)?.id;
     call.backend.write(Write::RemoveNetwork { id }).await?;
@@ -336,7 +379,7 @@ pub async fn prune(call: Call) -> Answer {
             Err(error) => return Err(error.into()),
         }
     }
-    // A node outside a swarm has no other networks to remove.
+    // `system prune` must go on without a leader: a full disk may be the cause.
     let store = call.view().await.ok();
     let of_swarm: Vec<_> = store
         .iter()

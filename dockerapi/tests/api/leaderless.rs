@@ -83,3 +83,30 @@ async fn returns_stale_state_only_on_request() {
         "{refused}"
     );
 }
+
+#[tokio::test]
+async fn existing_networks_are_not_reported_as_missing() {
+    let (fixture, _) = with_service().await;
+    let overlay = r#"{"Name":"back","Driver":"overlay"}"#;
+    text(&fixture, "POST /networks/create", overlay).await;
+    fixture.state.lock().unwrap().has_leader = false;
+    let by_name = "GET /networks?filters=%7B%22name%22:%5B%22back%22%5D%7D";
+    for (request, body, status) in [
+        ("GET /networks/back", "", "503"),
+        ("GET /networks/ingress", "", "503"),
+        ("GET /networks/host?scope=swarm", "", "503"),
+        (by_name, "", "503"),
+        ("DELETE /networks/back", "", "503"),
+        ("DELETE /networks/other", "", "503"),
+        ("POST /networks/back/connect", r#"{"Container":"x"}"#, "503"),
+        ("POST /networks/create", r#"{"Name":"back"}"#, "409"),
+        // The steps of Compose need no leader.
+        ("GET /networks/other", "", "404"),
+        ("POST /networks/create", r#"{"Name":"other"}"#, "201"),
+        ("GET /networks/", "", "200"),
+        ("DELETE /networks/other", "", "204"),
+    ] {
+        let answer = text(&fixture, request, body).await;
+        assert!(answer.starts_with(status), "{request}: {answer}");
+    }
+}
