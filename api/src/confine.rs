@@ -60,6 +60,29 @@ pub struct Dns {
     pub options: Vec<String>,
 }
 
+impl Dns {
+    /// Fills each empty list from `defaults`.
+    pub fn or(&self, defaults: &Self) -> Self {
+        let or =
+            |own: &[String], other: &[String]| if own.is_empty() { other } else { own }.to_vec();
+        Self {
+            nameservers: or(&self.nameservers, &defaults.nameservers),
+            search: or(&self.search, &defaults.search),
+            options: or(&self.options, &defaults.options),
+        }
+    }
+}
+
+/// Refuses a name for `/etc/hosts` with a line break or another control character.
+pub fn check_name(field: &str, name: &str) -> Result<()> {
+    if name.contains(char::is_control) {
+        return Err(Error::invalid(format!(
+            "{field}: {name:?} contains a control character"
+        )));
+    }
+    Ok(())
+}
+
 /// One resource limit (`setrlimit`); -1 is unlimited.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ulimit {

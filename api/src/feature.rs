@@ -73,6 +73,8 @@ pub enum Feature {
     SentParts,
     /// Removal of a secret, config or network that only earlier versions of a service refer to.
     PayloadRotation,
+    /// Networks of the swarm that each node sets up on its own (macvlan).
+    NodeNetworks,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -85,7 +87,7 @@ impl Feature {
             Self::UpdateProgress | Self::Payloads => 2,
             Self::Networks => 3,
             Self::AttachedContainers | Self::Scaling | Self::SharedTables => 4,
-            Self::SentParts | Self::PayloadRotation => 5,
+            Self::SentParts | Self::PayloadRotation | Self::NodeNetworks => 5,
             Self::Test => 1_000,
         }
     }

@@ -3,6 +3,7 @@
 //! Owns: the object, its spec, its allocated addresses, and a service's attachment. The spec keeps
 //! addresses as the user wrote them (`10.0.9.0/24`); the planner checks them.
 
+use crate::confine::Dns;
 use crate::id::NetworkId;
 use crate::object::Meta;
 use crate::overlay::Attachment;
@@ -11,6 +12,26 @@ use crate::subnet::Subnet;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+/// Driver of networks with a bridge on the node.
+pub const BRIDGE: &str = "bridge";
+/// Driver of networks whose containers are directly on a LAN of the node.
+pub const MACVLAN: &str = "macvlan";
+/// Driver of networks that only hold a configuration for others (`--config-only`).
+pub const CONFIG_ONLY: &str = "null";
+
+/// Network settings from the daemon's flags.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NetworkDefaults {
+    pub dns: Dns,
+    /// MTU of the default bridge.
+    pub mtu: Option<u16>,
+    /// The default bridge has IPv6 addresses, from `subnet6` or else from a unique local range.
+    pub has_ipv6: bool,
+    pub subnet6: Option<Subnet>,
+    /// Options of new networks, by driver.
+    pub options: BTreeMap<String, BTreeMap<String, String>>,
+}
 
 /// A network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,7 +75,7 @@ impl NetworkScope {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkSpec {
     pub annotations: Annotations,
-    /// `overlay` or `bridge`.
+    /// `overlay`, [`BRIDGE`], [`MACVLAN`] or [`CONFIG_ONLY`].
     pub driver: String,
     pub scope: NetworkScope,
     pub internal: bool,
@@ -63,6 +84,26 @@ pub struct NetworkSpec {
     pub ipv6: bool,
     pub options: BTreeMap<String, String>,
     pub ipam: Ipam,
+    /// Name of the config-only network with its addresses and options; empty without one.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub config_from: String,
+}
+
+impl NetworkSpec {
+    /// Returns true if managers allocate its addresses, false if each node does.
+    pub fn is_overlay(&self) -> bool {
+        self.scope == NetworkScope::Swarm && self.driver != MACVLAN
+    }
+
+    /// Takes over the addresses, options and labels of a config-only network.
+    pub fn configure(&mut self, config: &Self) {
+        (self.ipv4, self.ipv6) = (config.ipv4, config.ipv6);
+        self.ipam = config.ipam.clone();
+        self.options = config.options.clone();
+        for (key, value) in config.annotations.labels.clone() {
+            self.annotations.labels.entry(key).or_insert(value);
+        }
+    }
 }
 
 /// Source of a network's addresses.
@@ -153,6 +194,16 @@ pub fn mac(address: Ipv4Addr) -> [u8; 6] {
     [0x02, 0x42, a, b, c, d]
 }
 
+/// Like [`mac`], and derived from the IPv6 address for a link without IPv4.
+pub fn mac_of(ipv4: Ipv4Addr, ipv6: Option<Ipv6Addr>) -> [u8; 6] {
+    let Some(ipv6) = ipv6.filter(|_| ipv4.is_unspecified()) else {
+        return mac(ipv4);
+    };
+    // Modulo a prime of 40 bits, so that each part of the address counts.
+    let [.., a, b, c, d, e] = (u128::from(ipv6) % ((1 << 40) - 87)).to_be_bytes();
+    [0x06, a, b, c, d, e]
+}
+
 /// Link of a container to the bridge of its node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BridgeLink {
@@ -162,6 +213,14 @@ pub struct BridgeLink {
     pub gateway: Ipv4Addr,
 }
 
+/// IPv6 address of a container in a network of its node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ipv6Link {
+    pub address: Ipv6Addr,
+    pub prefix: u8,
+    pub gateway: Ipv6Addr,
+}
+
 /// Network and files of a running container, as its node set them up.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sandbox {
@@ -169,6 +228,8 @@ pub struct Sandbox {
     pub bridge: Option<BridgeLink>,
     /// Links to overlay networks, in the order of their names in the container (`eth0`, …).
     pub networks: Vec<Attachment>,
+    /// IPv6 addresses in networks of the node; the key of the default bridge is none.
+    pub ipv6: BTreeMap<Option<NetworkId>, Ipv6Link>,
     /// File of its network namespace.
     pub namespace: String,
     /// Folder of its `hosts`, `hostname` and `resolv.conf`, and of its root file system.
@@ -187,6 +248,9 @@ pub struct Bridge {
     /// Subnet: `10.128.0.0/22`.
     pub subnet: String,
     pub gateway: Ipv4Addr,
+    /// Its first address after the base is the gateway.
+    pub ipv6: Option<Subnet>,
+    pub mtu: Option<u16>,
 }
 
 /// Attachment of a service to a network.
@@ -195,4 +259,8 @@ pub struct NetworkAttachment {
     pub network: NetworkId,
     pub aliases: Vec<String>,
     pub options: BTreeMap<String, String>,
+    /// Copy of the spec of a network that is no overlay, from which the node of each task sets it up.
+    /// Specs of networks never change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_node: Option<Box<NetworkSpec>>,
 }

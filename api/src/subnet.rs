@@ -18,6 +18,12 @@ pub struct Subnet {
 pub struct ParseError(pub String);
 
 impl Subnet {
+    /// `0.0.0.0/32`, which contains no address of a host.
+    pub const UNSPECIFIED: Self = Self {
+        base: IpAddr::V4(Ipv4Addr::UNSPECIFIED),
+        prefix: 32,
+    };
+
     /// The range of this size that contains the address; none for a prefix that is too long.
     pub fn new(address: IpAddr, prefix: u8) -> Option<Self> {
         let base = match address {
@@ -52,6 +58,15 @@ impl Subnet {
         let first = u32::from(base);
         let rest = u32::MAX.checked_shr(self.prefix.into()).unwrap_or(0);
         Some((first, first | rest))
+    }
+
+    /// IPv6 address at this distance from the base; none beyond the range, and for IPv4.
+    pub fn nth_v6(&self, offset: u32) -> Option<Ipv6Addr> {
+        let IpAddr::V6(base) = self.base else {
+            return None;
+        };
+        let address = Ipv6Addr::from(u128::from(base).checked_add(offset.into())?);
+        self.contains(address.into()).then_some(address)
     }
 
     /// True if the address is in the range.

@@ -197,6 +197,10 @@ pub trait Backend: ImageStore + VolumeStore + ExecStore + FileStore + ContainerS
     fn task_networks(&self, _id: TaskId) -> Vec<Attachment> {
         Vec::new()
     }
+    /// Returns the default options of new networks with this driver.
+    fn network_options(&self, _driver: &str) -> crate::model::Map {
+        Default::default()
+    }
     /// Returns the node's own network for containers, once it exists.
     fn bridge(&self) -> Option<Bridge> {
         None

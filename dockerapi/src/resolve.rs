@@ -9,6 +9,7 @@ use crate::error::ApiError;
 use std::sync::Arc;
 use wsw_api::network::Network;
 use wsw_api::payload::{Payload, PayloadKind};
+use wsw_api::standalone::LocalNetwork;
 use wsw_api::{Node, NodeId, Service, Task};
 use wsw_planner::Store;
 
@@ -90,6 +91,21 @@ pub fn network(store: &Store, text: &str) -> Result<Arc<Network>, ApiError> {
             .cloned()
             .collect()
     })
+}
+
+/// Finds one of the networks of a node by id, name or id prefix.
+pub fn local_network(mut all: Vec<LocalNetwork>, text: &str) -> Option<LocalNetwork> {
+    let id = |found: &LocalNetwork| found.id.to_string();
+    let named = all.iter().position(|found| id(found) == text);
+    let named = named.or_else(|| {
+        let mut names = all.iter().map(|found| &found.spec.annotations.name);
+        names.position(|name| name == text)
+    });
+    if let Some(at) = named {
+        return Some(all.swap_remove(at));
+    }
+    all.retain(|found| !text.is_empty() && id(found).starts_with(text));
+    all.pop().filter(|_| all.is_empty())
 }
 
 /// Finds a secret or config by id, name or id prefix.

@@ -154,7 +154,6 @@ static ROUTES: &[Route] = table! {
     DELETE "/containers/{*}" => remove::remove_link;
 
     GET "/networks" => networks::list;
-    GET "/networks/" => networks::list;
     GET "/networks/{}" => networks::inspect;
     POST "/networks/create" => networks::create;
     POST "/networks/prune" => networks::prune;
@@ -290,6 +289,11 @@ async fn dispatch(shared: Shared, request: Request) -> Answer {
 /// Finds the route of a path and the variable part of the path. Fixed routes take precedence:
 /// `/images/json` is not the image `json`.
 fn find(method: &Method, path: &str) -> Option<(&'static Route, String)> {
+    // Docker serves this one list under both paths.
+    let path = match path {
+        "/networks/" => "/networks",
+        other => other,
+    };
     let fits = |route: &'static Route| {
         (route.method == *method)
             .then(|| captured(route.pattern, path))

@@ -20,7 +20,8 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use wsw_api::id::{NodeId, ServiceId, TaskId};
 use wsw_api::overlay::shim::{
-    Answer, CONTRACT, Command, MAX_MESSAGE, MAX_STATE_ENTRIES, Request, Response, State,
+    Answer, CONTRACT, Command, MAX_MESSAGE, MAX_STATE_ENTRIES, Request, Response, SERVER_SOCKETS,
+    State,
 };
 use wsw_api::overlay::{TableChange, bypass};
 use wsw_api::shim::HandoverOutcome;
@@ -137,7 +138,11 @@ impl Control {
     }
 
     /// Executes a command that is answered at once.
-    async fn execute(&self, command: Command, descriptors: Vec<OwnedFd>) -> Result<Answer, String> {
+    async fn execute(
+        &self,
+        command: Command,
+        mut descriptors: Vec<OwnedFd>,
+    ) -> Result<Answer, String> {
         match command {
             Command::Carry { node } => self.carry(node, exactly(descriptors)?)?,
             Command::Receive(keys) => self.with_frames(|frames| frames.receive(keys))?,
@@ -148,9 +153,10 @@ impl Control {
                 }
             }
             Command::Resolve(resolver) => {
+                let inside = descriptors.split_off(descriptors.len().min(2));
                 let [udp, tcp] = exactly(descriptors)?;
                 self.resolvers
-                    .serve(resolver, udp, tcp)
+                    .serve(resolver, udp, tcp, inside)
                     .map_err(|error| format!("name service: {error}"))?;
             }
             Command::StopResolving(task) => self.resolvers.stop(task).await,
@@ -309,8 +315,9 @@ fn decode(message: Message) -> Result<(Command, Vec<OwnedFd>), String> {
     }
     let request: Request = rmp_serde::from_slice(&message.bytes)
         .map_err(|error| format!("the message is not a known command: {error}"))?;
-    let wanted = match request.command {
-        Command::Carry { .. } | Command::Resolve(_) => 2,
+    let wanted = match &request.command {
+        Command::Resolve(resolver) => 2 + resolver.own.servers.len() * SERVER_SOCKETS,
+        Command::Carry { .. } => 2,
         Command::AcceptBypass | Command::Bypass { .. } => 1,
         _ => 0,
     };

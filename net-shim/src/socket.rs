@@ -19,14 +19,12 @@ use tokio::io::Interest;
 // Types for streams, which also register sockets of this kind; only calls for messages are used.
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Semaphore;
+use wsw_api::overlay::shim::MAX_DESCRIPTORS;
 
 /// Connections of one socket: one daemon, and briefly its predecessor.
 const MAX_CONNECTIONS: usize = 16;
 /// Connections that wait to be accepted.
 const BACKLOG: i32 = 16;
-/// Descriptors that fit into the control buffer. No message has more than two; a third one is
-/// detected and closed.
-const MAX_DESCRIPTORS: usize = 4;
 /// Pause after a failure to accept, probably for want of descriptors: the listener stays readable,
 /// so a retry without a pause would spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

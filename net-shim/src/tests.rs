@@ -70,6 +70,7 @@ pub fn task_row(network: u8, service: u8, task: u8, node: NodeId) -> TaskRow {
         hostname: String::new(),
         serving: true,
         relayed: false,
+        ipv6: None,
     }
 }
 
@@ -119,7 +120,7 @@ pub fn connect(path: &Path) -> io::Result<OwnedFd> {
 
 /// Sends one message with descriptors to the shim.
 pub fn send(socket: impl AsFd, message: &[u8], descriptors: &[BorrowedFd<'_>]) {
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(8))];
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(120))];
     let mut control = SendAncillaryBuffer::new(&mut space);
     if !descriptors.is_empty() {
         assert!(control.push(SendAncillaryMessage::ScmRights(descriptors)));
@@ -201,6 +202,7 @@ impl Running {
             task: task_id(task),
             networks: vec![network(1)],
             servers: Vec::new(),
+            own: Default::default(),
         };
         let descriptors = sockets.each_ref().map(AsFd::as_fd);
         let answer = ask(&self.socket, Command::Resolve(resolver), &descriptors);

@@ -214,6 +214,10 @@ impl Backend for DaemonBackend {
         worker.map_or_else(Vec::new, |worker| worker.networks().of_running(id))
     }
 
+    fn network_options(&self, driver: &str) -> std::collections::BTreeMap<String, String> {
+        self.node.runtime.network_options(driver)
+    }
+
     fn bridge(&self) -> Option<Bridge> {
         self.node.bridge()
     }

@@ -27,7 +27,6 @@ pub fn container_defaults(args: &Args) -> Result<ContainerDefaults> {
         ulimits,
         pools,
         network: crate::network_defaults::read(args)?,
-        no_dnat: args.dnat == Some(false),
         host_gateway: args.host_gateway_ip,
         node: node_defaults(args)?,
     })

@@ -41,6 +41,7 @@ mod logs;
 pub mod member;
 mod metrics;
 pub mod network;
+mod network_defaults;
 mod node;
 pub mod role;
 pub mod seams;

@@ -7,14 +7,11 @@
 use super::node::Node;
 use super::{attachments, host};
 use wsw_api::event::{Action, Event, Kind};
-use wsw_api::network::NetworkSpec;
+use wsw_api::network::{BRIDGE, NetworkSpec};
 use wsw_api::standalone::{DEFAULT_BRIDGE, Endpoint, LocalNetwork};
 use wsw_api::{Error, LocalTask, NetworkId, Result, TaskId};
 use wsw_dockerapi::{container_id, default_bridge_id, network_event};
 use wsw_runtime::{ConnectedContainer, NetworkChange};
-
-/// Driver of all networks here.
-const DRIVER: &str = "bridge";
 
 /// Networks that users created on this node.
 pub fn list(node: &Node) -> Vec<LocalNetwork> {
@@ -46,7 +43,7 @@ pub async fn remove(node: &Node, id: NetworkId) -> Result<()> {
 fn emit(node: &Node, action: Action, network: &LocalNetwork) {
     let attributes = [
         ("name", network.spec.annotations.name.as_str()),
-        ("type", DRIVER),
+        ("type", network.spec.driver.as_str()),
     ]
     .map(|(key, value)| (key.to_owned(), value.to_owned()));
     // An error means that nobody subscribes.
@@ -67,12 +64,15 @@ pub fn event(installation: &str, joined: NetworkChange<'_>) -> Event {
         Some(network) => (network.id.to_string(), network.name()),
         None => (bridge, DEFAULT_BRIDGE),
     };
+    let driver = joined
+        .network
+        .map_or(BRIDGE, |network| &network.spec.driver);
     let action = if joined.is_member {
         Action::Connect
     } else {
         Action::Disconnect
     };
-    network_event(host::now(), action, (&id, name, DRIVER), joined.task)
+    network_event(host::now(), action, (&id, name, driver), joined.task)
 }
 
 /// Connects a container to a network of this node: a standalone one also for its later starts, one of

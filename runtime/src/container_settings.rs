@@ -21,6 +21,7 @@ pub struct ContainerDefaults {
     pub ulimits: Vec<Ulimit>,
     /// Address ranges for the containers' network; empty for the usual private ranges.
     pub pools: Vec<Pool>,
+    pub network: wsw_api::network::NetworkDefaults,
     /// Address that `host-gateway` stands for; none for the node's address in the containers'
     /// network.
     pub host_gateway: Option<IpAddr>,

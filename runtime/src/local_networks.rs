@@ -8,6 +8,7 @@ use crate::error::{Error, Result};
 use crate::networks::{ConnectedContainer, JoinWatch};
 use crate::oci::Containers;
 use crate::runtime::Runtime;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use wsw_api::network::NetworkSpec;
 use wsw_api::overlay::Attachment;
@@ -42,6 +43,12 @@ impl Runtime {
         })
     }
 
+    /// Options of `--default-network-opt` for a driver.
+    pub fn network_options(&self, driver: &str) -> BTreeMap<String, String> {
+        let options = self.network_defaults.options.get(driver);
+        options.cloned().unwrap_or_default()
+    }
+
     /// Networks that users created on this node.
     pub fn local_networks(&self) -> Vec<Arc<LocalNetwork>> {
         let containers = self.containers();
@@ -53,7 +60,7 @@ impl Runtime {
         self.containers().ok()?.network(text)
     }
 
-    /// Creates a network with the driver `bridge`.
+    /// Creates a network of this node.
     pub async fn create_network(
         &self,
         id: NetworkId,

@@ -47,6 +47,7 @@ pub struct Runtime {
     /// The error says why this node runs no containers.
     containers: Result<Arc<Containers>, String>,
     defaults: wsw_api::defaults::NodeDefaults,
+    pub(crate) network_defaults: wsw_api::network::NetworkDefaults,
     me: Weak<Runtime>,
 }
 
@@ -73,6 +74,7 @@ impl Runtime {
             wasm,
             containers,
             defaults: config.containers.node,
+            network_defaults: config.containers.network,
             me: me.clone(),
         }))
     }
@@ -229,7 +231,7 @@ impl Runtime {
             .and_then(|containers| containers.problem())
     }
 
-    /// The containers' network on this node; none before the first container.
+    /// The containers' network on this node.
     pub fn bridge(&self) -> Option<Bridge> {
         self.containers.as_ref().ok()?.bridge()
     }

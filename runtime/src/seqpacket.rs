@@ -16,7 +16,7 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 /// Maximum number of descriptors of one message.
-pub(crate) const MAX_DESCRIPTORS: usize = 2;
+pub(crate) const MAX_DESCRIPTORS: usize = wsw_api::overlay::shim::MAX_DESCRIPTORS;
 /// Size of the send buffer. A message may be short, but each counts as a whole page.
 const BUFFER: usize = 1 << 20;
 

@@ -20,7 +20,7 @@ const PROGRAMS: [&str; 5] = ["wsw ", "docker ", "curl ", "printf ", "source "];
 
 /// Parts of command lines that cannot run on this node, with the reason. `manual.rs` checks that
 /// the client accepts them.
-const PARSED_ONLY: [(&str, &str); 9] = [
+const PARSED_ONLY: [(&str, &str); 12] = [
     ("wsw daemon", "the node has its daemon"),
     ("wsw swarm init", "the node is in a swarm"),
     ("wsw swarm join ", "needs another machine"),
@@ -30,6 +30,9 @@ const PARSED_ONLY: [(&str, &str); 9] = [
     ("wsw events", "does not end"),
     ("wsw dashboard", "does not end"),
     (" -it ", "needs a terminal"),
+    (" parent=", "would use the machine's own LAN"),
+    ("--config-from lan", "would use the machine's own LAN"),
+    ("--network lan", "would use the machine's own LAN"),
 ];
 
 /// Changes to lines of `wsw`: a follower does not end, and an update is watched for five seconds

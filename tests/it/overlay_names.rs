@@ -7,8 +7,8 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-/// Name server of the services.
-const UPSTREAM: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 99);
+/// Name server of the services, on the address of their node.
+const UPSTREAM: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 1);
 /// Names outside of the cluster.
 const OUTSIDE: [(&str, Ipv4Addr); 2] = [
     ("outside.test", Ipv4Addr::new(192, 0, 2, 7)),

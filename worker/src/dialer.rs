@@ -380,6 +380,7 @@ mod tests {
             hostname: String::new(),
             serving: true,
             relayed: false,
+            ipv6: None,
         }
     }
 

@@ -30,7 +30,7 @@ use crate::id::{NetworkId, NodeId, ServiceId, TaskId};
 use crate::spec::is_false;
 use crate::subnet::Subnet;
 use serde::{Deserialize, Serialize};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 /// Option of a network that its containers' packets are sent without encryption, as plain VXLAN.
@@ -117,6 +117,10 @@ pub struct TaskRow {
     /// Its node has no network for containers, so connections to it are relayed as streams.
     #[serde(default)]
     pub relayed: bool,
+    /// In a network of one node the IPv6 address need not follow from `address`, and that is
+    /// unspecified without IPv4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ipv6: Option<Ipv6Addr>,
 }
 
 /// Changes of the table, as whole rows.

@@ -4,11 +4,11 @@
 //! `name.network` restricts a name to one network.
 //! Never: forwards anything. A name without an answer here belongs to other name servers.
 
-use super::Table;
 use super::table::{Key, Owner};
+use super::{Table, TaskRow};
 use crate::id::NetworkId;
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// Prefix of a service's name for the addresses of its tasks.
 const TASKS: &str = "tasks.";
@@ -23,6 +23,7 @@ pub struct Answer {
     pub network: NetworkId,
     /// May be empty: the name exists, and no task serves it now.
     pub addresses: Vec<Ipv4Addr>,
+    pub ipv6: Vec<Ipv6Addr>,
     /// Seconds for which a client may keep the answer.
     pub ttl: u32,
 }
@@ -94,29 +95,35 @@ impl Table {
     fn answer(&self, network: &NetworkId, keys: Vec<Key>, tasks: bool) -> Answer {
         let mut ttl = VIP_TTL;
         let mut addresses = BTreeSet::new();
+        let both = |row: &TaskRow| (row.address, row.ipv6);
         for key in keys {
             match key {
                 Key::Service(network, service) => {
                     let vip = self.service(network, service).and_then(|row| row.vip);
                     match vip.filter(|_| !tasks) {
                         Some(vip) => {
-                            addresses.insert(vip);
+                            addresses.insert((vip, None));
                         }
                         None => {
                             ttl = TASK_TTL;
-                            addresses.extend(self.backends(network, service));
+                            addresses.extend(self.serving(network, service).map(both));
                         }
                     }
                 }
                 Key::Task(network, task) => {
                     ttl = TASK_TTL;
-                    addresses.extend(self.task(network, task).map(|row| row.address));
+                    addresses.extend(self.task(network, task).map(both));
                 }
             }
         }
+        let ipv4 = addresses.iter().map(|(four, _)| *four);
+        let ipv6 = addresses
+            .iter()
+            .filter_map(|(four, six)| six.or_else(|| self.ipv6_of(network, *four)));
         Answer {
             network: *network,
-            addresses: addresses.into_iter().collect(),
+            addresses: ipv4.filter(|four| !four.is_unspecified()).collect(),
+            ipv6: ipv6.collect(),
             ttl,
         }
     }
@@ -124,7 +131,14 @@ impl Table {
     /// Returns the name that belongs to an address in one of these networks: the container's, or
     /// the service's for a VIP, followed by the network's.
     pub fn reverse(&self, networks: &[NetworkId], address: IpAddr) -> Option<String> {
-        let (network, name) = match self.owner(address)? {
+        let by_own_ipv6 = || {
+            let IpAddr::V6(six) = address else {
+                return None;
+            };
+            let mut rows = networks.iter().flat_map(|network| self.tasks_of(network));
+            rows.find(|row| row.ipv6 == Some(six)).map(Owner::Task)
+        };
+        let (network, name) = match by_own_ipv6().or_else(|| self.owner(address))? {
             Owner::Vip(row) => (row.network, row.names.first()?),
             Owner::Task(row) => (row.network, &row.name),
         };
@@ -138,7 +152,7 @@ impl Table {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::overlay::{NetworkRow, PoolRow, ServiceRow, TableChange, TaskRow};
+    use crate::overlay::{NetworkRow, PoolRow, ServiceRow, TableChange};
     use std::sync::Arc;
 
     /// Sixteen equal bytes, for any kind of id.
@@ -171,6 +185,7 @@ pub(super) mod tests {
             hostname: String::new(),
             serving: true,
             relayed: false,
+            ipv6: None,
         }
     }
 

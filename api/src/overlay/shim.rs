@@ -13,12 +13,14 @@
 
 use super::TableChange;
 use super::tunnel::{ReceiveKeys, SendKeys};
+use crate::confine::Dns;
 use crate::id::{NetworkId, NodeId, ServiceId, TaskId};
 use crate::relay::Opening;
 use crate::shim::HandoverOutcome;
 use crate::subnet::Subnet;
 use crate::usage::ServedCount;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 /// Version of this contract. A daemon replaces a shim of another version once no container uses it.
@@ -46,6 +48,14 @@ pub const RESOLVER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(127, 0, 0, 11));
 /// Port of the name service in a container; rules there lead port 53 to it, so that the container can
 /// use port 53 itself.
 pub const RESOLVER_PORT: u16 = 41_053;
+/// DNS servers that are asked for one query, as in Docker and in the C library.
+pub const MAX_SERVERS: usize = 3;
+/// Concurrent UDP queries of a container to one of its own DNS servers. Further ones wait.
+pub const SERVER_UDP_SOCKETS: usize = 32;
+/// Unbound sockets for one such server: those for UDP, then two for TCP.
+pub const SERVER_SOCKETS: usize = SERVER_UDP_SOCKETS + 2;
+/// Descriptors of the largest command.
+pub const MAX_DESCRIPTORS: usize = 2 + MAX_SERVERS * SERVER_SOCKETS;
 
 /// Message of the daemon.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,7 +85,8 @@ pub enum Command {
     /// Deletes all keys of a node that was removed or cannot be trusted any more.
     Forget(NodeId),
     /// Serves names to a container. Two descriptors from its network namespace: a UDP socket and a
-    /// listening TCP socket on [`RESOLVER`]. The rows of its networks come first: a name that the
+    /// listening TCP socket on [`RESOLVER`]; then [`SERVER_SOCKETS`] for each of its own DNS servers,
+    /// which a shim of an earlier version refuses. The rows of its networks come first: a name that the
     /// table does not have is forwarded.
     Resolve(Resolver),
     /// Ends the name service of a container.
@@ -120,6 +131,37 @@ pub struct Resolver {
     pub networks: Vec<NetworkId>,
     /// Name servers for all other names; none if they are not forwarded.
     pub servers: Vec<IpAddr>,
+    #[serde(default)]
+    pub own: OwnDns,
+}
+
+/// DNS settings that a user gave one container.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OwnDns {
+    /// Servers of `--dns`, at most [`MAX_SERVERS`]. They replace [`Resolver::servers`], and are asked
+    /// from the container's network namespace.
+    pub servers: Vec<IpAddr>,
+    /// Names that aliases of `--link` stand for, by the alias in lower case.
+    pub aliases: BTreeMap<String, String>,
+}
+
+impl OwnDns {
+    /// `links` are pairs of a container's name or id and its alias.
+    pub fn new(dns: &Dns, links: &[(String, String)]) -> Self {
+        let servers = dns.nameservers.iter().filter_map(|text| text.parse().ok());
+        // The resolver would forward to itself.
+        let servers = servers.filter(|server| *server != RESOLVER);
+        let aliases = links.iter().map(|(target, alias)| {
+            let is_id = target.len() == 64 && crate::standalone::container(target).is_some();
+            let name = target.get(..12).filter(|_| is_id).unwrap_or(target);
+            (alias.to_ascii_lowercase(), name.to_owned())
+        });
+        Self {
+            servers: servers.take(MAX_SERVERS).collect(),
+            aliases: aliases.collect(),
+        }
+    }
 }
 
 /// Container that accepts published connections.
@@ -308,6 +350,7 @@ mod tests {
             hostname: "x".repeat(64),
             serving: true,
             relayed: true,
+            ipv6: None,
         };
         for change in [
             TableChange {

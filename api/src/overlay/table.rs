@@ -233,13 +233,20 @@ impl Table {
         network: NetworkId,
         service: ServiceId,
     ) -> impl Iterator<Item = Ipv4Addr> {
+        self.serving(network, service).map(|row| row.address)
+    }
+
+    pub(super) fn serving(
+        &self,
+        network: NetworkId,
+        service: ServiceId,
+    ) -> impl Iterator<Item = &TaskRow> {
         let bounds = (network, service, TaskId::from_bytes([0; 16]))
             ..=(network, service, TaskId::from_bytes([u8::MAX; 16]));
         self.by_service
             .range(bounds)
             .filter_map(|(network, _, task)| self.tasks.get(&(*network, *task)))
             .filter(|row| row.serving)
-            .map(|row| row.address)
     }
 
     /// Owner of an address of either family.

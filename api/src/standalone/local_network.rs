@@ -11,7 +11,7 @@ use crate::overlay::{MTU_OPTION, NetworkRow, PoolRow};
 use crate::ranges;
 use crate::subnet::Subnet;
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// Docker's option for the name of the bridge on the node.
 const LINK_OPTION: &str = "com.docker.network.bridge.name";
@@ -26,6 +26,7 @@ pub struct Plan {
     /// None if the node chooses a free subnet.
     pub pool: Option<AllocatedPool>,
     pub ipv6: Option<Subnet>,
+    pub gateway6: Option<Ipv6Addr>,
     /// Name of the bridge on the node.
     pub link: String,
 }
@@ -33,8 +34,13 @@ pub struct Plan {
 impl Plan {
     /// Reads a spec. An error names the field.
     pub fn new(id: &NetworkId, spec: &NetworkSpec) -> Result<Self> {
+        // Docker's text.
+        if !spec.ipv4 && !spec.ipv6 {
+            return Err(Error::invalid("IPv4 or IPv6 must be enabled"));
+        }
         let mut pool = None;
         let mut ipv6 = None;
+        let mut gateway6 = None;
         for given in &spec.ipam.pools {
             if given.subnet.is_empty() {
                 return Err(Error::invalid(
@@ -46,24 +52,27 @@ impl Plan {
                 let given = ranges::given(given, subnet).map_err(Error::invalid)?;
                 pool.replace(given).is_some()
             } else {
-                let given = ranges::given_ipv6(given, subnet).map_err(Error::invalid)?;
-                ipv6.replace(given).is_some()
+                gateway6 = Some(super::local_ipv6::gateway(given, subnet)?);
+                ipv6.replace(subnet).is_some()
             };
             if is_second {
                 // Docker's text.
-                return Err(Error::invalid(
-                    "bridge driver does not support multiple subnets",
-                ));
+                return Err(Error::invalid(format!(
+                    "{} driver does not support multiple subnets",
+                    spec.driver
+                )));
             }
         }
         if spec.ipv6 && ipv6.is_none() {
             ipv6 = ranges::unique_local(id);
+            gateway6 = ipv6.and_then(|subnet| subnet.nth_v6(1));
         }
         mtu(spec)?;
         network_options::check(spec)?;
         Ok(Self {
             pool,
             ipv6: ipv6.filter(|_| spec.ipv6),
+            gateway6: gateway6.filter(|_| spec.ipv6),
             link: link(id, spec)?,
         })
     }
@@ -109,6 +118,16 @@ impl LocalNetwork {
         BridgeOptions::of(&self.spec.options)
     }
 
+    /// Returns true if its containers have IPv4 addresses. Earlier versions ignored the spec.
+    pub fn has_ipv4(&self) -> bool {
+        !self.gateway.is_unspecified()
+    }
+
+    /// Returns true if the node routes for its containers, through a bridge.
+    pub fn is_bridge(&self) -> bool {
+        self.spec.driver == crate::network::BRIDGE
+    }
+
     /// Returns the network as the name service and the node's other users of rows see it.
     pub fn row(&self) -> NetworkRow {
         NetworkRow {
@@ -141,6 +160,9 @@ impl LocalNetwork {
         taken: &BTreeSet<Ipv4Addr>,
         last: Option<Ipv4Addr>,
     ) -> Result<Ipv4Addr> {
+        if !self.has_ipv4() && wanted.is_none() {
+            return Ok(Ipv4Addr::UNSPECIFIED);
+        }
         let given = self.given();
         let (first, end) = self.subnet.bounds_v4().unwrap_or_default();
         let is_usable = |address: Ipv4Addr| {
@@ -148,7 +170,8 @@ impl LocalNetwork {
             number > first && number < end && address != self.gateway && !taken.contains(&address)
         };
         if let Some(wanted) = wanted {
-            return self.check_wanted(wanted, given.is_some(), is_usable(wanted));
+            self.check_wanted(wanted.into(), given.is_some(), is_usable(wanted))?;
+            return Ok(wanted);
         }
         let reserved = given.as_ref().map_or(&[][..], |pool| &pool.reserved);
         let range = given.as_ref().map_or(self.subnet, |pool| pool.range);
@@ -171,19 +194,19 @@ impl LocalNetwork {
     }
 
     /// Refuses an address with Docker's texts.
-    fn check_wanted(&self, wanted: Ipv4Addr, is_own: bool, is_usable: bool) -> Result<Ipv4Addr> {
+    pub(super) fn check_wanted(&self, wanted: IpAddr, is_own: bool, is_usable: bool) -> Result<()> {
         if !is_own {
             return Err(Error::invalid(
                 "user specified IP address is supported only when connecting to networks with user configured subnets",
             ));
         }
-        if !self.subnet.contains(IpAddr::V4(wanted)) {
+        if !self.subnet.contains(wanted) && !self.ipv6.is_some_and(|six| six.contains(wanted)) {
             return Err(Error::invalid(format!(
                 "invalid endpoint settings: no configured subnet contains IP address {wanted}"
             )));
         }
         if is_usable {
-            Ok(wanted)
+            Ok(())
         } else {
             Err(Error::forbidden("Address already in use"))
         }
@@ -224,6 +247,7 @@ mod tests {
                 pools: pools.iter().map(pool).collect(),
                 ..Ipam::default()
             },
+            config_from: String::new(),
         }
     }
 
@@ -240,6 +264,7 @@ mod tests {
             gateway: plan.pool.map_or((first + 1).into(), |pool| pool.gateway),
             ipv6: plan.ipv6,
             link: plan.link,
+            gateway6: plan.gateway6,
         }
     }
 
@@ -281,6 +306,27 @@ mod tests {
             ("10.8.0.1", "no configured subnet"),
         ] {
             assert!(wanted(text).unwrap_err().contains(expected), "{text}");
+        }
+    }
+
+    #[test]
+    fn ipv6_addresses_come_from_the_range() {
+        let mut spec = spec(&[("fd00::/120", "fd00::/126")], &[]);
+        spec.ipv6 = true;
+        spec.ipam.pools[0].auxiliary = [("printer".into(), "fd00::2".into())].into();
+        let network = network(spec, "10.7.0.0/24");
+        let mut taken = BTreeSet::new();
+        for (wanted, expected) in [
+            ("", "fd00::3"),
+            ("", "no available IPv6"),
+            ("fd00::9", "fd00::9"),
+            ("fd00::9", "already in use"),
+            ("fd00::1", "already in use"),
+            ("fd01::1", "no configured subnet"),
+        ] {
+            let chosen = network.choose_ipv6(wanted.parse().ok(), [10, 7, 0, 2].into(), &taken);
+            assert!(format!("{chosen:?}").contains(expected), "{chosen:?}");
+            taken.extend(chosen.ok().flatten());
         }
     }
 

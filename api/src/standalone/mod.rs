@@ -7,7 +7,9 @@
 mod endpoints;
 #[cfg(test)]
 mod fixture;
+mod local_ipv6;
 mod local_network;
+mod macvlan;
 mod mounts;
 pub mod names;
 pub mod restart;
@@ -15,6 +17,7 @@ pub mod state;
 
 pub use endpoints::{DEFAULT_BRIDGE, MAX_NAME_BYTES};
 pub use local_network::Plan;
+pub use macvlan::{Macvlan, MacvlanMode};
 pub use mounts::{
     ImageMount, MountOptions, check_propagation, read_bind, read_tmpfs, tmpfs_options,
 };
@@ -342,17 +345,22 @@ pub struct Commit {
     pub platform: String,
 }
 
-/// Network of one node (driver `bridge`).
+/// Network of one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocalNetwork {
     pub id: NetworkId,
     pub created: Time,
     pub spec: NetworkSpec,
+    /// Subnet and gateway are unspecified without IPv4, and so are the addresses of its containers.
     pub subnet: Subnet,
     pub gateway: Ipv4Addr,
     #[serde(default)]
     pub ipv6: Option<Subnet>,
-    /// Name of its bridge on the node.
+    /// None in networks of earlier versions: see [`Self::ipv6_gateway`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gateway6: Option<Ipv6Addr>,
+    /// Interface that the node creates for it: a bridge, or the parent of a macvlan network. Empty if
+    /// there is none.
     pub link: String,
 }
 

@@ -1,7 +1,6 @@
 //! `network create`.
 
-use serde_json::json;
-use wsw_dockerapi::model::network::{Ipam, NetworkCreate, Pool};
+use wsw_dockerapi::model::network::{ConfigFrom, Ipam, NetworkCreate, Pool};
 
 use crate::{
     Session, args::Matches, errors::Error, output, request::part, service::options::pairs,
@@ -39,7 +38,9 @@ fn request(matches: &Matches) -> Result<NetworkCreate, Error> {
         attachable: flag("attachable"),
         ingress: flag("ingress"),
         config_only: flag("config-only"),
-        config_from: source.map(|network| json!({"Network": network})),
+        config_from: source.map(|network| ConfigFrom {
+            network: Some(network.to_owned()),
+        }),
         options: Some(pairs(matches.list("opt"))),
         labels: Some(pairs(matches.list("label"))),
         name: matches.args.first().cloned(),

@@ -161,6 +161,9 @@ impl Container<'_> {
             ip: own.ip,
             prefix: own.prefix,
             mac: own.mac,
+            global_ipv6: own.global_ipv6,
+            global_ipv6_prefix: own.global_ipv6_prefix,
+            ipv6_gateway: own.ipv6_gateway,
             networks,
             ..Default::default()
         }

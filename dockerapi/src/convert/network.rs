@@ -2,14 +2,16 @@
 //!
 //! Owns: the supported network settings of Docker. The planner checks address ranges and names.
 
+mod config;
 pub mod members;
 
-use super::{predefined, refuse_unsupported, some_list, some_map, some_text, time, unsupported};
+use super::{predefined, some_list, some_map, some_text, time};
 use crate::model::{Map, Version, network as api};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use wsw_api::network::{
-    Ipam, Network, NetworkAddress, NetworkAttachment, NetworkScope, NetworkSpec, Pool, ipv6_of,
+    CONFIG_ONLY, Ipam, MACVLAN, Network, NetworkAddress, NetworkAttachment, NetworkScope,
+    NetworkSpec, Pool,
 };
 use wsw_api::network_options::{self, switch};
 use wsw_api::overlay::NetworkRow;
@@ -24,10 +26,7 @@ const NUMBER: &str = "com.docker.network.driver.overlay.vxlanid_list";
 
 /// Converts a spec from the API.
 pub fn read(body: api::NetworkCreate) -> Result<NetworkSpec> {
-    refuse_unsupported("ConfigFrom", &body.config_from)?;
-    if body.config_only.unwrap_or_default() {
-        return Err(unsupported("ConfigOnly"));
-    }
+    config::check(&body)?;
     if body.ingress.unwrap_or_default() {
         return Err(Error::unimplemented(
             "Ingress: published ports need no ingress network; leave it out",
@@ -39,10 +38,10 @@ pub fn read(body: api::NetworkCreate) -> Result<NetworkSpec> {
         .unwrap_or_else(|| "bridge".into());
     let natural = match driver.as_str() {
         "overlay" => NetworkScope::Swarm,
-        "bridge" => NetworkScope::Local,
+        "bridge" | MACVLAN => NetworkScope::Local,
         other => {
             return Err(Error::not_found(format!(
-                "plugin {other:?} not found: use the driver overlay or bridge"
+                "plugin {other:?} not found: use the driver bridge, macvlan or overlay"
             )));
         }
     };
@@ -56,6 +55,10 @@ pub fn read(body: api::NetworkCreate) -> Result<NetworkSpec> {
                 natural.as_str()
             )));
         }
+    };
+    let (driver, scope) = match body.config_only {
+        Some(true) => (CONFIG_ONLY.to_owned(), NetworkScope::Local),
+        _ => (driver, scope),
     };
     let ipam = body.ipam.unwrap_or_default();
     let pools = ipam
@@ -75,6 +78,10 @@ pub fn read(body: api::NetworkCreate) -> Result<NetworkSpec> {
         },
         driver,
         scope,
+        config_from: body
+            .config_from
+            .and_then(|from| from.network)
+            .unwrap_or_default(),
         internal: body.internal.unwrap_or_default(),
         attachable: body.attachable.unwrap_or_default(),
         ipv4: body
@@ -173,7 +180,8 @@ pub fn of_row(row: &NetworkRow) -> api::Network {
         id: Some(row.id.to_string()),
         created: Some(time::ZERO.into()),
         scope: Some(NetworkScope::Swarm.as_str()),
-        driver: Some("overlay".into()),
+        // Only overlay networks have numbers.
+        driver: Some(if row.number == 0 { MACVLAN } else { "overlay" }.into()),
         ipv4: Some(true),
         ipv6: Some(row.ipv6.is_some()),
         ipam: Some(api::WrittenIpam {
@@ -184,7 +192,9 @@ pub fn of_row(row: &NetworkRow) -> api::Network {
         internal: Some(row.internal),
         attachable: Some(false),
         ingress: Some(false),
-        config_from: Some(api::ConfigFrom { network: Some("") }),
+        config_from: Some(api::ConfigFrom {
+            network: Some(String::new()),
+        }),
         config_only: Some(false),
         containers: Some(BTreeMap::new()),
         options: Some(Map::from([(NUMBER.to_owned(), row.number.to_string())])),
@@ -207,18 +217,19 @@ pub fn of_local(found: &LocalNetwork) -> api::Network {
         }
     };
     let ipv6 = found.ipv6.and_then(|range| {
-        let gateway = ipv6_of(&range, found.gateway)?;
+        let gateway = found.ipv6_gateway()?;
         Some(pool(range, gateway.to_string()))
     });
-    let pools = std::iter::once(pool(found.subnet, found.gateway.to_string()));
+    let ipv4 = found
+        .has_ipv4()
+        .then(|| pool(found.subnet, found.gateway.to_string()));
+    let pools = if found.spec.driver == CONFIG_ONLY {
+        named
+    } else {
+        ipv4.into_iter().chain(ipv6).collect()
+    };
     let (id, spec) = (found.id, &found.spec);
-    described(
-        id,
-        found.created,
-        spec,
-        pools.chain(ipv6).collect(),
-        spec.options.clone(),
-    )
+    described(id, found.created, spec, pools, spec.options.clone())
 }
 
 /// Converts a network to the API, without its members.
@@ -256,8 +267,10 @@ fn described(
         internal: Some(spec.internal),
         attachable: Some(spec.attachable),
         ingress: Some(false),
-        config_from: Some(api::ConfigFrom { network: Some("") }),
-        config_only: Some(false),
+        config_from: Some(api::ConfigFrom {
+            network: Some(spec.config_from.clone()),
+        }),
+        config_only: Some(spec.driver == CONFIG_ONLY),
         containers: Some(BTreeMap::new()),
         options: Some(options),
         labels: Some(spec.annotations.labels.clone()),
@@ -361,6 +374,7 @@ pub fn read_attachments(attachments: Vec<api::Attachment>) -> Result<Vec<Network
             network,
             aliases: attachment.aliases.unwrap_or_default(),
             options: network_options::endpoint(attachment.options)?,
+            on_node: None,
         })
     };
     attachments.into_iter().map(read).collect()

@@ -9,6 +9,7 @@ use crate::model::network as api;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use wsw_api::network::{Bridge, NetworkScope};
+use wsw_api::overlay::MTU_OPTION;
 use wsw_api::{Cluster, NetworkId};
 
 /// The node's own network for containers.
@@ -61,7 +62,9 @@ fn network(id: String, name: &str, driver: &str, scope: NetworkScope) -> api::Ne
         internal: Some(false),
         attachable: Some(false),
         ingress: Some(name == INGRESS),
-        config_from: Some(api::ConfigFrom { network: Some("") }),
+        config_from: Some(api::ConfigFrom {
+            network: Some(String::new()),
+        }),
         config_only: Some(false),
         containers: Some(BTreeMap::new()),
         options: Some(BTreeMap::new()),
@@ -70,7 +73,7 @@ fn network(id: String, name: &str, driver: &str, scope: NetworkScope) -> api::Ne
     }
 }
 
-/// Returns the networks of this node. The bridge gets its addresses with the first container.
+/// Returns the networks of this node.
 pub fn local(local: &LocalNode, bridge: Option<&Bridge>) -> [api::Network; 3] {
     let own = |name, driver| network(local_id(local, name), name, driver, NetworkScope::Local);
     let mut first = own(BRIDGE, "bridge");
@@ -80,10 +83,16 @@ pub fn local(local: &LocalNode, bridge: Option<&Bridge>) -> [api::Network; 3] {
             gateway: Some(bridge.gateway.to_string()),
             ..Default::default()
         };
+        let six = bridge.ipv6.map(|subnet| api::Pool {
+            subnet: Some(subnet.to_string()),
+            gateway: subnet.nth_v6(1).map(|gateway| gateway.to_string()),
+            ..Default::default()
+        });
+        first.ipv6 = Some(six.is_some());
         first.ipam = Some(api::WrittenIpam {
             driver: Some("default".into()),
             options: Some(None),
-            config: Some(Some(vec![pool])),
+            config: Some(Some(std::iter::once(pool).chain(six).collect())),
         });
         let option = |name: &str, value: &str| {
             (
@@ -95,6 +104,10 @@ pub fn local(local: &LocalNode, bridge: Option<&Bridge>) -> [api::Network; 3] {
             option("default_bridge", "true"),
             option("name", &bridge.name),
         ]));
+        let mtu = bridge
+            .mtu
+            .map(|mtu| (MTU_OPTION.to_owned(), mtu.to_string()));
+        first.options.get_or_insert_default().extend(mtu);
     }
     [first, own(HOST, "host"), own(NONE, "null")]
 }

@@ -141,7 +141,7 @@ fn plugins(node: &NodeDescription) -> api::Plugins {
     let reported = node.plugins.iter().filter(|(kind, _)| kind == "Network");
     let reported: BTreeSet<String> = reported
         .map(|(_, name)| name.clone())
-        .chain(["bridge", "host", "null"].map(str::to_owned))
+        .chain(["bridge", "host", "macvlan", "null"].map(str::to_owned))
         .collect();
     api::Plugins {
         volume: names(&["local"]),

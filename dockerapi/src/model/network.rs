@@ -17,11 +17,13 @@ model! {
         attachable: bool = "Attachable",
         ingress: bool = "Ingress",
         config_only: bool = "ConfigOnly",
-        config_from: Unserved = "ConfigFrom",
+        config_from: ConfigFrom = "ConfigFrom",
         options: Map = "Options",
         labels: Map = "Labels",
         name: String = "Name",
     }
+    /// Config-only network that another one takes its settings from.
+    ConfigFrom { network: String = "Network" }
     /// Address management of a network.
     Ipam { driver: String = "Driver", options: Map = "Options", config: Vec<Pool> = "Config" }
     /// One address range.
@@ -57,8 +59,6 @@ answers! {
     }
     /// [`Ipam`] in responses, where a missing map or list is `null`.
     WrittenIpam { driver: String = "Driver", options: Option<Map> = "Options", config: Option<Vec<Pool>> = "Config" }
-    /// Source of a copied configuration; always empty.
-    ConfigFrom { network: &'static str = "Network" }
     /// Attachment of a task to a network; without addresses once the task has ended.
     TaskAttachment { network: AttachedNetwork = "Network", addresses: Vec<String> = "Addresses" }
     /// The network as the swarm's managers describe it.

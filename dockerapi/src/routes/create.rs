@@ -92,6 +92,8 @@ async fn networks(call: &Call) -> Vec<(String, String)> {
     let mut networks: Vec<(String, String)> = local
         .map(|found| (found.id.to_string(), found.spec.annotations.name))
         .collect();
+    let predefined = crate::convert::predefined::local(&call.backend.local(), None).into_iter();
+    networks.extend(predefined.filter_map(|found| found.id.zip(found.name)));
     if let Ok(store) = call.backend.known().await {
         let of_swarm = store.networks();
         networks.extend(of_swarm.map(|found| (found.id.to_string(), found.name().to_owned())));
@@ -114,7 +116,18 @@ fn settings(
         networks,
     };
     let config = create::with_defaults(config, &call.backend.local().defaults);
-    Ok(create::read(config, &context)?)
+    let settings = create::read(config, &context)?;
+    // In other networks the target of a link may be created later.
+    let on_bridge = settings
+        .endpoints
+        .iter()
+        .filter(|endpoint| endpoint.is_default_bridge());
+    for (target, _) in on_bridge.flat_map(|endpoint| &endpoint.links) {
+        find_named(call, target).map_err(|error| {
+            ApiError::invalid(format!("could not get container for {target}: {error}"))
+        })?;
+    }
+    Ok(settings)
 }
 
 /// Finds the standalone container of a request.

@@ -23,6 +23,7 @@ pub mod nodes;
 pub mod payloads;
 pub mod picture;
 pub mod remove;
+mod service_networks;
 pub mod services;
 pub mod stats;
 mod stdio;

@@ -2,12 +2,12 @@
 //! swarm. [`super::connections`] changes the networks of containers.
 
 use super::containers;
-use crate::backend::{LocalNode, SwarmState};
+use crate::backend::SwarmState;
 use crate::call::{self, Call};
 use crate::convert::{network, network::members, predefined};
 use crate::error::{Answer, ApiError};
 use crate::filters::Filters;
-use crate::model::{network as api, service::ServiceSpec};
+use crate::model::network as api;
 use crate::resolve;
 use axum::response::IntoResponse;
 use http::StatusCode;
@@ -16,7 +16,8 @@ use std::sync::Arc;
 use wsw_api::control::Write;
 use wsw_api::entry::Outcome;
 use wsw_api::event::Kind;
-use wsw_api::network::{Network, NetworkScope, NetworkSpec};
+use wsw_api::feature::Feature;
+use wsw_api::network::{CONFIG_ONLY, Network, NetworkScope, NetworkSpec};
 use wsw_api::overlay::NetworkRow;
 use wsw_api::standalone::LocalNetwork;
 use wsw_api::{Class, Error, NetworkId, Time};
@@ -29,18 +30,7 @@ const RESERVED: [&str; 2] = [predefined::NONE, "default"];
 
 /// Finds a network that a user created on this node, by id, name or the unique beginning of its id.
 pub fn find_local(call: &Call, text: &str) -> Option<LocalNetwork> {
-    let mut all = call.backend.local_networks();
-    let id = |found: &LocalNetwork| found.id.to_string();
-    let named = all.iter().position(|found| id(found) == text);
-    let named = named.or_else(|| {
-        let mut names = all.iter().map(|found| &found.spec.annotations.name);
-        names.position(|name| name == text)
-    });
-    if let Some(at) = named {
-        return Some(all.swap_remove(at));
-    }
-    all.retain(|found| !text.is_empty() && id(found).starts_with(text));
-    all.pop().filter(|_| all.is_empty())
+    resolve::local_network(call.backend.local_networks(), text)
 }
 
 /// Returns the networks that this node's running containers are in.
@@ -306,11 +296,22 @@ fn created(id: NetworkId) -> Answer {
 
 /// `POST /networks/create`.
 pub async fn create(mut call: Call) -> Answer {
-    let spec = network::read(call.json::<api::NetworkCreate>().await?)?;
+    let mut body = call.json::<api::NetworkCreate>().await?;
+    if !body.has_config_from() {
+        let driver = body.driver.as_deref().filter(|driver| !driver.is_empty());
+        let mut options = call.backend.network_options(driver.unwrap_or("bridge"));
+        options.extend(body.options.take().unwrap_or_default());
+        body.options = Some(options);
+    }
+    let spec = network::read(body)?;
     check_new(&call, &spec).await?;
     if spec.scope == NetworkScope::Local {
         let made = call.backend.local_network_create(spec).await?;
         return created(made.id);
+    }
+    if !spec.is_overlay() {
+        // The leader may have an earlier version, which would create an overlay network.
+        call.view().await?.require(Feature::NodeNetworks)?;
     }
     match call
         .backend
@@ -371,7 +372,8 @@ pub async fn prune(call: Call) -> Answer {
     let mut deleted = Vec::new();
     let used = in_use(&call);
     let local = call.backend.local_networks().into_iter();
-    let unused = local.filter(|found| !used.contains(&found.id));
+    let unused =
+        local.filter(|found| !used.contains(&found.id) && found.spec.driver != CONFIG_ONLY);
     for found in unused.filter(|found| is_wanted(&found.spec, found.created)) {
         match call.backend.local_network_remove(found.id).await {
             Ok(()) => deleted.push(found.spec.annotations.name),
@@ -403,77 +405,4 @@ pub async fn prune(call: Call) -> Answer {
     call::ok(&api::NetworksPruned {
         deleted: Some(deleted).filter(|deleted| !deleted.is_empty()),
     })
-}
-
-/// Replaces the names of networks in a service's spec by ids (stack files contain names). Old
-/// clients send the networks outside the task template. The node's own network is no object of the
-/// state: it is taken out of the list, and the result is true.
-pub fn resolve_targets(
-    local: &LocalNode,
-    store: &Store,
-    spec: &mut ServiceSpec,
-) -> Result<bool, ApiError> {
-    let old = spec.networks.take().unwrap_or_default();
-    let Some(task) = spec.task.as_mut() else {
-        return Ok(false);
-    };
-    if task.networks.as_ref().is_none_or(Vec::is_empty) && !old.is_empty() {
-        task.networks = Some(old);
-    }
-    let mut has_host = false;
-    let mut resolved = Vec::new();
-    for mut attachment in task.networks.take().unwrap_or_default() {
-        let target = attachment.target.take().unwrap_or_default();
-        match resolve::network(store, &target) {
-            Ok(found) => {
-                attachment.target = Some(found.id.to_string());
-                resolved.push(attachment);
-            }
-            Err(error) => {
-                check_predefined(local, store, &target, error)?;
-                has_host = true;
-            }
-        }
-    }
-    task.networks = Some(resolved);
-    Ok(has_host)
-}
-
-/// Accepts the network `host` by its name, its id in the swarm or its id on this node. Other
-/// predefined networks are refused with the reason, everything else with the given error.
-fn check_predefined(
-    local: &LocalNode,
-    store: &Store,
-    target: &str,
-    not_found: ApiError,
-) -> Result<(), ApiError> {
-    let Some(cluster) = store.cluster() else {
-        return Err(not_found);
-    };
-    let is = |name: &str| {
-        target == name
-            || target == predefined::swarm_id(cluster, name)
-            || target == predefined::local_id(local, name)
-    };
-    if is(predefined::HOST) {
-        return Ok(());
-    }
-    if is(predefined::INGRESS) {
-        return Err(ApiError::invalid(
-            "Service cannot be explicitly attached to the ingress network \"ingress\"",
-        ));
-    }
-    if is(predefined::NONE) {
-        return Err(ApiError::not_found(format!(
-            "could not find the corresponding predefined swarm network: network {} not found",
-            predefined::NONE
-        )));
-    }
-    if is(predefined::BRIDGE) {
-        return Err(ApiError::missing(
-            "a service on the network bridge",
-            "every container is on it already; leave it out",
-        ));
-    }
-    Err(not_found)
 }

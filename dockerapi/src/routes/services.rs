@@ -8,7 +8,7 @@ use crate::filters::Filters;
 use crate::model::{self, service as api};
 use crate::names;
 use crate::resolve;
-use crate::routes::{networks, payloads};
+use crate::routes::{payloads, service_networks};
 use http::{HeaderMap, StatusCode, header};
 use wsw_api::control::{Rollback, Write};
 use wsw_api::entry::Outcome;
@@ -76,6 +76,7 @@ pub async fn create(mut call: Call) -> Answer {
     let has_host = resolve_names(&call, &mut body).await?;
     let mut spec = service::read(body)?;
     spec.task.host_network = has_host;
+    service_networks::add_specs(&call, &mut spec.task).await?;
     if spec.annotations.name.is_empty() {
         let store = call.view().await?;
         spec.annotations.name =
@@ -127,6 +128,7 @@ pub async fn update(mut call: Call) -> Answer {
     let has_host = resolve_names(&call, &mut body).await?;
     let mut spec = service::read(body)?;
     spec.task.host_network = has_host;
+    service_networks::add_specs(&call, &mut spec.task).await?;
     let current = resolve::service(&call.view().await?, &call.name)?;
     let auth = transfers::auth(&call.headers)?;
     let from = match call.query.get("registryAuthFrom").unwrap_or_default() {
@@ -192,7 +194,7 @@ async fn resolve_names(call: &Call, body: &mut api::ServiceSpec) -> Result<bool,
         .is_some_and(|networks| !networks.is_empty());
     if in_task || outside_task || payloads::has_references(body) {
         let store = call.view().await?;
-        let has_host = networks::resolve_targets(&call.backend.local(), &store, body)?;
+        let has_host = service_networks::resolve_targets(&call.backend.local(), &store, body)?;
         payloads::resolve_references(&store, body)?;
         return Ok(has_host);
     }

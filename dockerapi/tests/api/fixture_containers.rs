@@ -71,6 +71,7 @@ pub fn sandbox(task: TaskId, networks: Vec<Attachment>) -> Sandbox {
         bundle: format!("/run/wsw/oci/b/{task}"),
         writable: format!("/var/lib/wsw/containers/{task}"),
         apparmor: String::new(),
+        ipv6: Default::default(),
     }
 }
 
@@ -79,6 +80,8 @@ pub fn bridge() -> Bridge {
         name: "wsw0".into(),
         subnet: "10.128.0.0/22".into(),
         gateway: GATEWAY,
+        ipv6: None,
+        mtu: None,
     }
 }
 

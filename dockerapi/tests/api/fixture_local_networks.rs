@@ -81,6 +81,7 @@ impl Fixture {
             gateway: format!("172.{number}.0.1").parse().unwrap(),
             ipv6: plan.ipv6,
             link: plan.link,
+            gateway6: plan.gateway6,
         };
         networks.push(network.clone());
         Ok(network)

@@ -24,7 +24,22 @@ async fn creates_uses_and_removes_a_network() {
             400,
             "Scope",
         ),
-        (r#"{"Name":"x","ConfigOnly":true}"#, 501, "ConfigOnly"),
+        (
+            r#"{"Name":"x","ConfigOnly":true,"Internal":true}"#,
+            403,
+            "ConfigOnly",
+        ),
+        (
+            r#"{"Name":"x","ConfigFrom":{"Network":"c"},"EnableIPv6":true}"#,
+            403,
+            "configuration",
+        ),
+        (
+            r#"{"Name":"x","ConfigFrom":{"Network":"c"},"Scope":"swarm"}"#,
+            501,
+            "ConfigFrom",
+        ),
+        (r#"{"Name":"x","EnableIPv4":false}"#, 400, "IPv4 or IPv6"),
         (r#"{"Name":"x","Ingress":true}"#, 501, "Ingress"),
         (r#"{"Name":7}"#, 400, "Name"),
         ("[]", 400, "JSON"),

@@ -15,6 +15,7 @@ use hickory_proto::rr::rdata::PTR;
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use hickory_proto::serialize::binary::{BinDecodable, BinDecoder, BinEncodable, BinEncoder};
 use rand::seq::SliceRandom;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use wsw_api::id::NetworkId;
 use wsw_api::overlay::Table;
@@ -54,12 +55,13 @@ enum Lookup {
     Elsewhere,
 }
 
-/// Decides about a message of a container in these networks.
+/// Decides about a message of a container in these networks, with the aliases of its links.
 pub fn judge(
     message: &[u8],
     transport: Transport,
     table: &Table,
     networks: &[NetworkId],
+    aliases: &BTreeMap<String, String>,
 ) -> Verdict {
     let mut decoder = BinDecoder::new(message);
     let Ok(header) = Header::read(&mut decoder) else {
@@ -78,7 +80,7 @@ pub fn judge(
         return refuse(&request, ResponseCode::FormErr);
     };
     let found = match query.query_class {
-        DNSClass::IN => find(table, networks, &query),
+        DNSClass::IN => find(table, networks, aliases, &query),
         _ => Lookup::Elsewhere,
     };
     let (code, records) = match found {
@@ -101,34 +103,35 @@ pub fn failure(message: &[u8]) -> Option<Vec<u8>> {
     encode(&reply, MAX_UDP_REPLY)
 }
 
-fn find(table: &Table, networks: &[NetworkId], query: &Query) -> Lookup {
+fn find(
+    table: &Table,
+    networks: &[NetworkId],
+    aliases: &BTreeMap<String, String>,
+    query: &Query,
+) -> Lookup {
     if let Some(address) = address_of(&query.name) {
         return find_address(table, networks, query, address);
     }
     let Some(name) = text_of(&query.name) else {
         return Lookup::Elsewhere;
     };
-    let Some(answer) = table.resolve(networks, &name) else {
+    let linked = aliases.get(&name.to_ascii_lowercase());
+    let linked = linked.and_then(|target| table.resolve(networks, target));
+    let Some(answer) = linked.or_else(|| table.resolve(networks, &name)) else {
         return if is_name_of_tasks(table, networks, &name) {
             Lookup::Nothing
         } else {
             Lookup::Elsewhere
         };
     };
-    let mut addresses = answer.addresses;
-    addresses.shuffle(&mut rand::rng());
-    let data = addresses
-        .into_iter()
-        .filter_map(|address| match query.query_type {
-            RecordType::A => Some(RData::A(address.into())),
-            RecordType::AAAA => {
-                let six = table.ipv6_of(&answer.network, address)?;
-                Some(RData::AAAA(six.into()))
-            }
-            _ => None,
-        });
+    let mut data: Vec<RData> = match query.query_type {
+        RecordType::A => answer.addresses.into_iter().map(RData::from).collect(),
+        RecordType::AAAA => answer.ipv6.into_iter().map(RData::from).collect(),
+        _ => Vec::new(),
+    };
+    data.shuffle(&mut rand::rng());
     let record = |data| Record::from_rdata(query.name.clone(), answer.ttl, data);
-    Lookup::Records(data.map(record).collect())
+    Lookup::Records(data.into_iter().map(record).collect())
 }
 
 /// Finds the name of an address. Unused addresses of the container's networks have none, here or

@@ -5,6 +5,7 @@
 //! Invariant: a container without questions in progress has no buffer.
 
 use super::answer::{self, MAX_QUESTION, Transport, Verdict};
+use super::inside::Sockets;
 use super::upstream::Upstreams;
 use crate::shared::Shared;
 use futures_util::StreamExt;
@@ -39,6 +40,8 @@ pub struct Container {
     resolver: Resolver,
     udp: UdpSocket,
     tcp: TcpListener,
+    /// One entry for each of its own servers.
+    inside: Vec<Sockets>,
     shared: Arc<Shared>,
     upstreams: Arc<Upstreams>,
 }
@@ -47,11 +50,12 @@ pub struct Container {
 type ForwardedQuestion = (Vec<u8>, SocketAddr);
 
 impl Container {
-    /// Takes a UDP socket and a listening TCP socket.
+    /// Takes a UDP socket and a listening TCP socket, and those for the container's own servers.
     pub fn new(
         resolver: Resolver,
         udp: OwnedFd,
         tcp: OwnedFd,
+        inside: Vec<OwnedFd>,
         shared: Arc<Shared>,
         upstreams: Arc<Upstreams>,
     ) -> io::Result<Self> {
@@ -70,6 +74,7 @@ impl Container {
             resolver,
             udp: UdpSocket::from_std(udp)?,
             tcp: TcpListener::from_std(tcp)?,
+            inside: Sockets::by_server(inside),
             shared,
             upstreams,
         })
@@ -137,7 +142,8 @@ impl Container {
         let counters = &self.shared.counters;
         counters.queries.fetch_add(1, Ordering::Relaxed);
         let table = self.shared.table();
-        let verdict = answer::judge(question, transport, &table, &self.resolver.networks);
+        let Resolver { networks, own, .. } = &self.resolver;
+        let verdict = answer::judge(question, transport, &table, networks, &own.aliases);
         drop(table);
         if verdict == Verdict::Forward {
             counters.queries_forwarded.fetch_add(1, Ordering::Relaxed);
@@ -151,8 +157,15 @@ impl Container {
     }
 
     async fn ask(&self, question: &[u8], transport: Transport) -> Option<Vec<u8>> {
-        let servers = &self.resolver.servers;
-        let reply = self.upstreams.ask(question, servers, transport).await;
+        let servers = if self.inside.is_empty() {
+            &self.resolver.servers
+        } else {
+            &self.resolver.own.servers
+        };
+        let reply = self
+            .upstreams
+            .ask(question, servers, &self.inside, transport)
+            .await;
         reply.or_else(|| answer::failure(question))
     }
 

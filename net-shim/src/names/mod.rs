@@ -4,6 +4,7 @@
 //! container   sockets of one container: questions in, replies out
 //! answer      the reply to a question: from the table, or from other name servers
 //! upstream    other name servers
+//! inside      sockets in a container's namespace, for its own servers
 //! ```
 //! Owns: the containers that are served. The meaning of a question depends on the container whose
 //! socket it arrived on.
@@ -11,6 +12,7 @@
 
 mod answer;
 mod container;
+mod inside;
 #[cfg(test)]
 mod tests;
 mod upstream;
@@ -49,10 +51,16 @@ impl Resolvers {
 
     /// Serves a container on these sockets, which replace its earlier ones. Must be called within
     /// the runtime.
-    pub fn serve(&self, resolver: Resolver, udp: OwnedFd, tcp: OwnedFd) -> io::Result<()> {
+    pub fn serve(
+        &self,
+        resolver: Resolver,
+        udp: OwnedFd,
+        tcp: OwnedFd,
+        inside: Vec<OwnedFd>,
+    ) -> io::Result<()> {
         let task = resolver.task;
         let (shared, upstreams) = (self.shared.clone(), self.upstreams.clone());
-        let container = Container::new(resolver, udp, tcp, shared, upstreams)?;
+        let container = Container::new(resolver, udp, tcp, inside, shared, upstreams)?;
         let handle = AbortOnDropHandle::new(tokio::spawn(container.serve()));
         self.running().insert(task, handle);
         Ok(())

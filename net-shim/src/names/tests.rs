@@ -135,9 +135,10 @@ impl Service {
             task: task_id(1),
             networks: networks.iter().map(|number| network(*number)).collect(),
             servers: servers.iter().map(|server| server.address).collect(),
+            own: Default::default(),
         };
         let ([udp, tcp], [udp_addr, tcp_addr]) = name_sockets();
-        resolvers.serve(resolver, udp, tcp).unwrap();
+        resolvers.serve(resolver, udp, tcp, Vec::new()).unwrap();
         Self {
             resolvers,
             udp: udp_addr,

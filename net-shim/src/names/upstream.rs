@@ -6,19 +6,22 @@
 
 use super::answer::Transport;
 use super::container;
+use super::inside::Sockets;
 use hickory_proto::op::{Header, MessageType, Query, ResponseCode};
 use hickory_proto::serialize::binary::{BinDecodable, BinDecoder};
+use rustix::net::{AddressFamily, SocketFlags, SocketType};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
+use std::os::fd::OwnedFd;
 use std::time::Duration;
-use tokio::net::{TcpStream, UdpSocket};
+use tokio::io::Interest;
+use tokio::net::{TcpSocket, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
+use wsw_api::overlay::shim::MAX_SERVERS;
 
 /// Questions at once of all containers, as in Docker. Each takes a descriptor.
 const MAX_QUESTIONS: usize = 1_024;
-/// Servers that are asked for one question, as in Docker and in the C library.
-const MAX_SERVERS: usize = 3;
 /// Time for the answer of one server, as in Docker: less than the 5 seconds after which the C
 /// library asks again.
 const SERVER_LIMIT: Duration = Duration::from_secs(4);
@@ -51,11 +54,13 @@ impl Upstreams {
         }
     }
 
-    /// Asks one server after the other; returns the first reply that is no failure.
+    /// Asks one server after the other; returns the first reply that is no failure. Servers with
+    /// an entry in `inside` are asked on its sockets, others from the node.
     pub async fn ask(
         &self,
         question: &[u8],
         servers: &[IpAddr],
+        inside: &[Sockets],
         transport: Transport,
     ) -> Option<Vec<u8>> {
         if servers.is_empty() {
@@ -66,12 +71,19 @@ impl Upstreams {
             tracing::debug!("names: more than {MAX_QUESTIONS} forwarded questions");
             return None;
         };
-        for server in servers.iter().take(MAX_SERVERS) {
+        for (index, server) in servers.iter().take(MAX_SERVERS).enumerate() {
             let addr = SocketAddr::new(*server, self.port);
             let asked = async {
+                let (_lease, socket) = match inside.get(index) {
+                    Some(sockets) => {
+                        let (lease, socket) = sockets.lease(transport).await?;
+                        (Some(lease), socket)
+                    }
+                    None => (None, open(addr, transport)?),
+                };
                 match transport {
-                    Transport::Udp => ask_udp(question, addr).await,
-                    Transport::Tcp => ask_tcp(question, addr).await,
+                    Transport::Udp => ask_udp(socket, question, addr).await,
+                    Transport::Tcp => ask_tcp(socket, question, addr).await,
                 }
             };
             match timeout(self.limit, asked).await {
@@ -85,17 +97,30 @@ impl Upstreams {
     }
 }
 
-async fn ask_udp(question: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
-    let any: IpAddr = if server.is_ipv4() {
-        Ipv4Addr::UNSPECIFIED.into()
+/// Opens a socket in the node's namespace.
+pub fn open(server: SocketAddr, transport: Transport) -> io::Result<OwnedFd> {
+    let family = if server.is_ipv4() {
+        AddressFamily::INET
     } else {
-        Ipv6Addr::UNSPECIFIED.into()
+        AddressFamily::INET6
     };
-    let socket = UdpSocket::bind((any, 0)).await?;
+    let kind = match transport {
+        Transport::Udp => SocketType::DGRAM,
+        Transport::Tcp => SocketType::STREAM,
+    };
+    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+    Ok(rustix::net::socket_with(family, kind, flags, None)?)
+}
+
+async fn ask_udp(socket: OwnedFd, question: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
+    let socket = UdpSocket::from_std(socket.into())?;
     socket.connect(server).await?;
     socket.send(question).await?;
     loop {
-        socket.readable().await?;
+        let ready = socket.ready(Interest::READABLE | Interest::ERROR).await?;
+        if ready.is_error() {
+            return Err(io::ErrorKind::ConnectionRefused.into());
+        }
         // Allocated here, so that a question that waits has no buffer.
         let mut reply = Vec::with_capacity(MAX_REPLY);
         match socket.try_recv_buf(&mut reply) {
@@ -110,8 +135,9 @@ async fn ask_udp(question: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
     }
 }
 
-async fn ask_tcp(question: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
-    let mut stream = TcpStream::connect(server).await?;
+async fn ask_tcp(socket: OwnedFd, question: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
+    let socket = TcpSocket::from_std_stream(socket.into());
+    let mut stream = socket.connect(server).await?;
     container::send(&mut stream, question).await?;
     let reply = container::receive(&mut stream, MAX_REPLY).await?;
     reply

@@ -92,7 +92,8 @@ fn replicas_warning(rule: &ScaleRule, mode: ServiceMode) -> Option<String> {
 
 /// Warns about a service that may sleep although no request could wake it.
 fn sleep_warning(rule: &ScaleRule, spec: &ServiceSpec) -> Option<String> {
-    let has_vip = spec.endpoint.mode == EndpointMode::Vip && !spec.task.networks.is_empty();
+    let has_vip = spec.endpoint.mode == EndpointMode::Vip
+        && spec.task.networks.iter().any(|own| own.on_node.is_none());
     let mut ports = spec.endpoint.ports.iter();
     let can_wake = has_vip || ports.any(|port| port.mode == PublishMode::Ingress);
     (rule.min == 0 && !can_wake).then(|| {

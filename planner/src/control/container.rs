@@ -30,6 +30,11 @@ pub(super) fn attach(view: &Store, node: &NodeId, wanted: &WantedAttachment) -> 
             format!("network {name} not manually attachable"),
         ));
     }
+    if !network.spec.is_overlay() {
+        return Err(Error::unimplemented(
+            "only services can be in a macvlan network of the swarm; create one without --scope swarm for this container",
+        ));
+    }
     check_names(&wanted.names)?;
     let old = view.container(&network.id, &wanted.container);
     let address = match (wanted.address, old) {

@@ -24,6 +24,9 @@ const MAX_ATTACHMENTS: usize = 64;
 
 pub(super) fn create(view: &Store, spec: &NetworkSpec, mint: &mut Mint<'_>) -> Result<Decision> {
     validate::annotations(&spec.annotations)?;
+    if spec.driver == wsw_api::network::MACVLAN {
+        view.require(Feature::NodeNetworks)?;
+    }
     if spec.ipam.pools.len() > MAX_POOLS {
         return Err(invalid(format!(
             "IPAM: {} address ranges are too many; use at most {MAX_POOLS}",
@@ -55,7 +58,7 @@ pub(super) fn create(view: &Store, spec: &NetworkSpec, mint: &mut Mint<'_>) -> R
         ));
     }
     let id = NetworkId::from_bytes(mint());
-    let allocation = if spec.scope == NetworkScope::Swarm && view.knows(Feature::Networks) {
+    let allocation = if spec.is_overlay() && view.knows(Feature::Networks) {
         check_links(spec)?;
         Some(Box::new(subnets::allocate(view, &id, spec)?))
     } else {

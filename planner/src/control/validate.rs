@@ -102,6 +102,7 @@ fn task(task: &TaskSpec, service: &Annotations) -> Result<()> {
     };
     let expanded = container.expanded(&fields).map_err(invalid)?;
     check_hostname(&expanded.hostname).map_err(|why| invalid(format!("ContainerSpec: {why}")))?;
+    wsw_api::confine::check_name("ContainerSpec.Hostname", &expanded.hostname)?;
     mounts::check(&expanded.mounts)?;
     references::check(&container.payloads)?;
     labels::parse(&container.labels).map(|_| ())

@@ -264,6 +264,7 @@ fn task_row(view: &Store, network: NetworkId, id: &TaskId) -> Option<TaskRow> {
         hostname: hostname(view, task, node).unwrap_or_default(),
         serving: task.status.state == TaskState::Running && task.desired.wants_run(),
         relayed: !has_links(node),
+        ipv6: None,
     })
 }
 
@@ -286,6 +287,7 @@ fn container_row(view: &Store, network: NetworkId, id: &TaskId) -> Option<TaskRo
         hostname: String::new(),
         serving: node.status.state != NodeState::Down,
         relayed: !has_links(node),
+        ipv6: None,
     })
 }
 

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use wsw_api::entry::Change;
 use wsw_api::feature::Feature;
 use wsw_api::id::NetworkId;
-use wsw_api::network::{Network, NetworkAddress, NetworkAttachment, NetworkScope};
+use wsw_api::network::{Network, NetworkAddress, NetworkAttachment};
 
 /// Free addresses, by network.
 pub(super) struct Addresses<'a> {
@@ -93,7 +93,7 @@ impl<'a> Addresses<'a> {
     fn supply(&mut self, id: &NetworkId) -> Option<&mut Supply<'a>> {
         if !self.supplies.contains_key(id) {
             let network = self.view.network(id).filter(|network| {
-                network.spec.scope == NetworkScope::Swarm && self.view.knows(Feature::Networks)
+                network.spec.is_overlay() && self.view.knows(Feature::Networks)
             })?;
             self.supplies.insert(*id, Supply::new(self.view, network));
         }

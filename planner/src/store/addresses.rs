@@ -31,7 +31,8 @@ pub(crate) fn vip_networks(service: &Service) -> impl Iterator<Item = NetworkId>
         EndpointMode::Vip => service.spec.task.networks.as_slice(),
         EndpointMode::DnsRoundRobin => &[],
     };
-    networks.iter().map(|attachment| attachment.network)
+    let overlays = networks.iter().filter(|own| own.on_node.is_none());
+    overlays.map(|attachment| attachment.network)
 }
 
 /// True if the service has a VIP in each network that needs one, and no others.

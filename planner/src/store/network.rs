@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use wsw_api::feature::Feature;
 use wsw_api::id::{NetworkId, ServiceId};
-use wsw_api::network::{Allocation, Network, NetworkScope, NetworkSpec};
+use wsw_api::network::{Allocation, Network, NetworkSpec};
 use wsw_api::overlay::{
     DEFAULT_MTU, FRAME_OVERHEAD, MTU_OPTION, NetworkRow, PLAIN_OPTION, PoolRow,
 };
@@ -127,7 +127,7 @@ impl Store {
         let id = network.id;
         self.retired_networks.remove(&id);
         self.network_names.insert(network.name().into(), id);
-        if network.spec.scope == NetworkScope::Swarm && network.allocation.is_none() {
+        if network.spec.is_overlay() && network.allocation.is_none() {
             self.unallocated.insert(id);
         } else {
             self.unallocated.remove(&id);

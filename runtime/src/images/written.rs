@@ -29,7 +29,12 @@ const MAX_NAME_BYTES: usize = 64 << 20;
 /// Folders and files that a container runtime creates as places for its mounts. Docker has them in
 /// a layer that belongs to no image.
 const MOUNT_FOLDERS: [&[u8]; 4] = [b"dev", b"etc", b"proc", b"sys"];
-const MOUNT_FILES: [&[u8]; 3] = [b"etc/hostname", b"etc/hosts", b"etc/resolv.conf"];
+const MOUNT_FILES: [&[u8]; 4] = [
+    b".dockerenv",
+    b"etc/hostname",
+    b"etc/hosts",
+    b"etc/resolv.conf",
+];
 
 /// Writable folder of an overlay (`upperdir`).
 #[derive(Debug, Clone)]
@@ -287,7 +292,12 @@ impl Walk<'_> {
             && old.is_none()
             && status.st_size == 0
             && MOUNT_FILES.contains(&self.path.as_slice());
-        if is_unchanged || is_mount_place {
+        let is_added_mtab = self.had_container
+            && old.is_none()
+            && self.path == b"etc/mtab"
+            && rustix::fs::readlinkat(&node, "", Vec::new())
+                .is_ok_and(|target| target.as_bytes() == b"/proc/mounts");
+        if is_unchanged || is_mount_place || is_added_mtab {
             return Ok(());
         }
         self.report(Item::Present(Present {

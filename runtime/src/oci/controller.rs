@@ -325,7 +325,10 @@ impl Interactive for Container {
         });
         let mut networks = oci.router.attachments(self.task);
         networks.extend(oci.local.attachments(self.task));
+        let mut ipv6 = oci.local.ipv6_links(self.task);
+        ipv6.extend(oci.network.ipv6_of(self.task).map(|link| (None, link)));
         Some(Sandbox {
+            ipv6,
             bridge,
             networks,
             namespace: oci.network.namespace(self.task).display().to_string(),

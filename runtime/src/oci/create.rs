@@ -29,6 +29,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use wsw_api::health::HealthConfig;
 use wsw_api::labels;
+use wsw_api::overlay::shim::OwnDns;
 use wsw_api::standalone::{NetworkMode, Standalone};
 
 const SIGTERM: u32 = 15;
@@ -123,7 +124,9 @@ pub(super) async fn prepare(
 /// True for a container whose user has chosen its address in a network.
 fn has_fixed_place(container: &Standalone) -> bool {
     let mut endpoints = container.settings.endpoints.iter();
-    endpoints.any(|endpoint| endpoint.ipv4.is_some() || endpoint.mac.is_some())
+    endpoints.any(|endpoint| {
+        endpoint.ipv4.is_some() || endpoint.ipv6.is_some() || endpoint.mac.is_some()
+    })
 }
 
 /// `mounted`: place where the container's root is mounted for a copy of its files.
@@ -135,6 +138,7 @@ fn make(
     mounted: Option<&Path>,
 ) -> Result<Record> {
     let record = record(oci, request, image)?;
+    let request = &standalone::with_default_dns(oci, request);
     let container = &request.spec.container;
     let bundle = oci.bundles.make(request.task)?;
     let root = bundle.join(bundle::ROOT);
@@ -173,7 +177,8 @@ fn make(
             "overlay networks: this node has none for containers: {why}"
         )));
     }
-    let wanted = Attachments::new(&request.networks, &container.confinement.dns);
+    let mut wanted = Attachments::new(&request.networks, &container.confinement.dns);
+    wanted.own = OwnDns::new(&container.confinement.dns, &standalone::links(request));
     let reaches_outside = !wanted.is_internal();
     // Without overlay networks on this node the container has the node's network alone, or none.
     let overlay = if oci.router.missing().is_none() && !request.spec.host_network {
@@ -195,6 +200,7 @@ fn make(
     if owns_files {
         standalone::write_files(oci, request, &bundle, address, &overlay)?;
     }
+    bundle::init_files::add(&root);
     let request = &standalone::finish(oci, request)?;
     for name in ["stdout", "stderr"] {
         bundle::fifo(&bundle, name)?;

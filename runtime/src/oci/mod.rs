@@ -143,6 +143,7 @@ impl Containers {
         let bundles = Bundles::open(folder.join("b"))?;
         let groups = Groups::open(folder.join("g"), tools.clone())?;
         let network = Network::open(folder, &stores.id, config.containers.pools.clone())?;
+        let network = network.with(&config.containers.network);
         let net_shim = NetShim::new(
             stores.program.clone(),
             stores.users.net,
@@ -176,6 +177,7 @@ impl Containers {
         )?);
         let restored = local.clone();
         files::blocking(move || restored.restore()).await?;
+        local.avoid(network.reserve());
         Ok(Arc::new_cyclic(|me| Self {
             images: stores.images.clone(),
             image_uses: ImageUses::default(),

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use wsw_api::NetworkId;
 use wsw_api::confine::Dns;
 use wsw_api::network::ipv6_of;
+use wsw_api::overlay::shim::OwnDns;
 use wsw_api::overlay::{Attachment, NetworkRow};
 
 /// Networks of one container: its links in the router namespace have numbers of two digits.
@@ -21,6 +22,7 @@ pub(crate) struct Attachments {
     pub networks: Vec<NetworkLink>,
     /// Name servers for all names that the networks do not have; none if nothing is forwarded.
     pub servers: Vec<IpAddr>,
+    pub own: OwnDns,
 }
 
 /// Link of a container to a network.
@@ -44,13 +46,14 @@ impl Attachments {
         });
         let mut new = Self {
             networks: networks.collect(),
-            servers: Vec::new(),
+            ..Self::default()
         };
         new.choose_servers(dns);
         new
     }
 
     fn choose_servers(&mut self, dns: &Dns) {
+        self.own.servers = OwnDns::new(dns, &[]).servers;
         if !self.is_empty() && !self.is_internal() {
             self.servers = etc_files::forwarders(dns);
         }

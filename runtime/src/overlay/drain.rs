@@ -101,6 +101,7 @@ mod tests {
                 number: None,
             }],
             servers: Vec::new(),
+            own: Default::default(),
         };
         let heading = "  sl  local_address rem_address   st tx_queue rx_queue\n";
         let listening = heading.to_owned() + &line("[::]:80", LISTENING);

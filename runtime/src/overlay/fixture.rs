@@ -77,6 +77,7 @@ pub(super) fn task(task: u8, service: u8, address: &str) -> TaskRow {
         hostname: String::new(),
         serving: true,
         relayed: false,
+        ipv6: None,
     }
 }
 

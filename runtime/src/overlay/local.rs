@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use wsw_api::overlay::shim::OwnDns;
 use wsw_api::overlay::{NetworkRow, ServiceRow, TableChange, TaskRow};
 use wsw_api::{NetworkId, TaskId};
 
@@ -28,6 +29,7 @@ pub(crate) struct LocalContainer {
     pub networks: Vec<NetworkId>,
     /// Name servers for all other names.
     pub servers: Vec<IpAddr>,
+    pub own: OwnDns,
     /// File of its network namespace.
     pub namespace: PathBuf,
 }

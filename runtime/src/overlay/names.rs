@@ -6,19 +6,20 @@
 use crate::oci::network::{namespace, nat};
 use rustix::net::{AddressFamily, SocketFlags, SocketType};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::path::Path;
-use wsw_api::overlay::shim::{RESOLVER, RESOLVER_PORT};
+use wsw_api::overlay::shim::{RESOLVER, RESOLVER_PORT, SERVER_SOCKETS, SERVER_UDP_SOCKETS};
 
 /// Port of name servers.
 const PORT: u16 = 53;
 /// Connections that wait to be accepted.
 const BACKLOG: i32 = 128;
 
-/// Opens a UDP socket and a listening TCP socket for a container's name service. Blocking.
-pub(super) fn open(container: &Path) -> io::Result<Vec<OwnedFd>> {
-    namespace::enter(container, || {
+/// Opens a UDP socket and a listening TCP socket for a container's name service, and the sockets
+/// for queries to its own servers. Blocking.
+pub(super) fn open(container: &Path, servers: Vec<IpAddr>) -> io::Result<Vec<OwnedFd>> {
+    namespace::enter(container, move || {
         // Without rules the service takes the port itself.
         let port = match nat::run("nft", &["-f", "-"], Some(&rules())) {
             Ok(_) => RESOLVER_PORT,
@@ -27,11 +28,11 @@ pub(super) fn open(container: &Path) -> io::Result<Vec<OwnedFd>> {
                 PORT
             }
         };
-        sockets(SocketAddr::new(RESOLVER, port))
+        sockets(SocketAddr::new(RESOLVER, port), &servers)
     })
 }
 
-fn sockets(addr: SocketAddr) -> io::Result<Vec<OwnedFd>> {
+fn sockets(addr: SocketAddr, servers: &[IpAddr]) -> io::Result<Vec<OwnedFd>> {
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let make = |kind| rustix::net::socket_with(AddressFamily::INET, kind, flags, None);
     let udp = make(SocketType::DGRAM)?;
@@ -41,7 +42,24 @@ fn sockets(addr: SocketAddr) -> io::Result<Vec<OwnedFd>> {
     rustix::net::sockopt::set_socket_reuseaddr(&tcp, true)?;
     rustix::net::bind(&tcp, &addr)?;
     rustix::net::listen(&tcp, BACKLOG)?;
-    Ok(vec![udp, tcp])
+    let mut all = vec![udp, tcp];
+    for server in servers {
+        // On a kernel without IPv6 the queries to such a server fail, not the container's start.
+        let family = if server.is_ipv6() && super::namespace::has_ipv6() {
+            AddressFamily::INET6
+        } else {
+            AddressFamily::INET
+        };
+        for index in 0..SERVER_SOCKETS {
+            let kind = if index < SERVER_UDP_SOCKETS {
+                SocketType::DGRAM
+            } else {
+                SocketType::STREAM
+            };
+            all.push(rustix::net::socket_with(family, kind, flags, None)?);
+        }
+    }
+    Ok(all)
 }
 
 /// The kernel translates the answers back by itself.

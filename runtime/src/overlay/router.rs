@@ -221,6 +221,7 @@ impl Router {
     pub(super) async fn name_sockets(
         &self,
         task: TaskId,
+        servers: Vec<std::net::IpAddr>,
     ) -> Result<Option<Vec<std::os::fd::OwnedFd>>> {
         let path = {
             let state = self.lock();
@@ -231,7 +232,7 @@ impl Router {
         let Some(path) = path else {
             return Ok(None);
         };
-        let opened = files::blocking(move || names::open(&path)).await?;
+        let opened = files::blocking(move || names::open(&path, servers)).await?;
         opened
             .map(Some)
             .map_err(|e| Error::io("open the name service of a container", &e))

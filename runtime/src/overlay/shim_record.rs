@@ -14,6 +14,7 @@ use futures_util::StreamExt;
 use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
 use std::path::Path;
 use wsw_api::overlay::TableChange;
 use wsw_api::overlay::shim::{Command, MAX_CHANGE_ROWS, Resolver, State as ShimState};
@@ -233,18 +234,39 @@ fn give_up_bypass(router: &Router, error: &io::Error) {
     }
 }
 
+/// Sends a resolver with its sockets. The net shim of an earlier version takes only the first two.
+async fn send_resolver(
+    router: &Router,
+    mut resolver: Resolver,
+    mut sockets: Vec<OwnedFd>,
+) -> Result<()> {
+    if !resolver.own.servers.is_empty() {
+        let first: io::Result<_> = sockets.iter().take(2).map(OwnedFd::try_clone).collect();
+        let first = first.map_err(|e| Error::io("duplicate a socket", &e))?;
+        let command = Command::Resolve(resolver.clone());
+        match router.shim.call(command, sockets).await {
+            Err(Error::Refused(error)) => {
+                tracing::warn!(task = %resolver.task, error, "this net shim asks a container's DNS servers from the node");
+            }
+            answer => return answer.map(drop),
+        }
+        resolver.own.servers.clear();
+        sockets = first;
+    }
+    let command = Command::Resolve(resolver);
+    router.shim.call(command, sockets).await.map(drop)
+}
+
 /// Offers names to a container. Returns false if that failed for a reason of its own, which
 /// [`Router::ready`] reports: it must not keep the other containers from their names.
 async fn resolve(router: &Router, resolver: Resolver) -> Result<bool> {
     let task = resolver.task;
-    let offered = match router.name_sockets(task).await {
-        Ok(Some(sockets)) => {
-            let command = Command::Resolve(resolver);
-            match router.shim.call(command, sockets).await {
-                Err(error) if error.is_temporary() => return Err(error),
-                answer => answer.map(drop),
-            }
-        }
+    let servers = resolver.own.servers.clone();
+    let offered = match router.name_sockets(task, servers).await {
+        Ok(Some(sockets)) => match send_resolver(router, resolver, sockets).await {
+            Err(error) if error.is_temporary() => return Err(error),
+            answer => answer,
+        },
         // It has ended meanwhile.
         Ok(None) => return Ok(false),
         Err(error) => Err(error),

@@ -67,18 +67,21 @@ impl State {
             task: *task,
             networks: networks.ids(),
             servers: networks.servers.clone(),
+            own: networks.own.clone(),
         });
         let mut all: BTreeMap<TaskId, Resolver> =
             overlay.map(|resolver| (resolver.task, resolver)).collect();
         for (task, container) in &self.local.containers {
-            let own = all.entry(*task).or_insert_with(|| Resolver {
+            let merged = all.entry(*task).or_insert_with(|| Resolver {
                 task: *task,
                 networks: Vec::new(),
                 servers: Vec::new(),
+                own: container.own.clone(),
             });
-            own.networks.extend(&container.networks);
-            if own.servers.is_empty() {
-                own.servers.clone_from(&container.servers);
+            merged.networks.extend(&container.networks);
+            merged.own.aliases.extend(container.own.aliases.clone());
+            if merged.servers.is_empty() {
+                merged.servers.clone_from(&container.servers);
             }
         }
         let can_be_served =

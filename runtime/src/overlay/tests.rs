@@ -88,6 +88,7 @@ impl Node {
                 number: None,
             }],
             servers: Vec::new(),
+            own: Default::default(),
         };
         let id = task_id(number);
         links::connect(&self.router(), id, &attachments, &inside, &path).unwrap();
@@ -352,7 +353,7 @@ fn containers_may_use_the_name_servers_port() {
     require_router!();
     let mut node = Node::new();
     let container = node.connect(3, &network(), host(3));
-    let sockets = names::open(&container).unwrap();
+    let sockets = names::open(&container, Vec::new()).unwrap();
     let service = UdpSocket::from(sockets.into_iter().next().unwrap());
     service.set_nonblocking(false).unwrap();
     service.set_read_timeout(Some(LIMIT)).unwrap();

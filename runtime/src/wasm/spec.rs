@@ -52,6 +52,17 @@ pub(crate) fn runtime_spec(
             "ContainerSpec.{field}: means nothing to a Wasm task, which has none of it; leave it out"
         )));
     }
+    if request
+        .spec
+        .networks
+        .iter()
+        .any(|own| own.on_node.is_some())
+    {
+        return Err(Error::Unsupported(
+            "Networks: a Wasm task has no interface for a macvlan network; publish its ports"
+                .into(),
+        ));
+    }
     if request.spec.host_network {
         return Err(Error::Unsupported(
             "Networks: a Wasm task cannot share the network of its node; leave out host, and publish its ports".into(),

@@ -14,11 +14,11 @@ const BACKLOG: i32 = 4_096;
 /// Opens a non-blocking listening socket.
 pub fn bind(address: Option<IpAddr>, port: u16) -> io::Result<Socket> {
     match address {
-        Some(ip) => listen(SocketAddr::new(ip, port)),
-        None => match listen(SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), port)) {
+        Some(ip) => listen(SocketAddr::new(ip, port), true),
+        None => match listen(SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), port), false) {
             // IPv6 is not compiled in or is disabled.
             Err(error) if no_ipv6(&error) => {
-                listen(SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), port))
+                listen(SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), port), false)
             }
             result => result,
         },
@@ -40,7 +40,7 @@ pub(super) fn no_ipv6(error: &io::Error) -> bool {
     error.raw_os_error() == Some(unsupported) || error.kind() == io::ErrorKind::AddrNotAvailable
 }
 
-fn listen(address: SocketAddr) -> io::Result<Socket> {
+fn listen(address: SocketAddr, only_v6: bool) -> io::Result<Socket> {
     let socket = Socket::new(
         Domain::for_address(address),
         Type::STREAM,
@@ -48,7 +48,7 @@ fn listen(address: SocketAddr) -> io::Result<Socket> {
     )?;
     socket.set_reuse_address(true)?;
     if address.ip() == IpAddr::V6(Ipv6Addr::UNSPECIFIED) {
-        socket.set_only_v6(false)?;
+        socket.set_only_v6(only_v6)?;
     }
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;

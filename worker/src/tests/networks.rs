@@ -40,6 +40,7 @@ fn row(n: u8) -> TaskRow {
         hostname: String::new(),
         serving: true,
         relayed: false,
+        ipv6: None,
     }
 }
 

@@ -7,7 +7,7 @@ use crate::model::{container as api, network::Endpoint};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use wsw_api::NetworkId;
-use wsw_api::network::{BridgeLink, Sandbox, ipv6_of, mac};
+use wsw_api::network::{BridgeLink, Ipv6Link, Sandbox, ipv6_of, mac, mac_of};
 use wsw_api::overlay::Attachment;
 use wsw_api::standalone::NetworkMode;
 
@@ -57,9 +57,9 @@ impl Container<'_> {
         });
         let links = self.attachments(sandbox);
         let linked = links.iter();
-        let linked = linked.map(|link| (link.network.name.clone(), self.on_overlay(link)));
+        let linked = linked.map(|link| (link.network.name.clone(), self.on_overlay(link, sandbox)));
         let bridge = sandbox.and_then(|found| found.bridge);
-        let bridge = bridge.map(|link| (BRIDGE.to_owned(), self.on_bridge(&link)));
+        let bridge = bridge.map(|link| (BRIDGE.to_owned(), self.on_bridge(&link, sandbox)));
         let host = self
             .is_on_host()
             .then(|| (HOST.to_owned(), self.on_own(HOST)));
@@ -71,23 +71,25 @@ impl Container<'_> {
     pub fn endpoint(&self, network: Option<NetworkId>) -> Option<Endpoint> {
         let sandbox = self.sandbox();
         let place = match network {
-            None => self.on_bridge(&sandbox?.bridge?),
+            None => self.on_bridge(&sandbox.as_ref()?.bridge?, sandbox.as_ref()),
             Some(id) => {
                 let links = self.attachments(sandbox.as_ref());
-                self.on_overlay(links.iter().find(|link| link.network.id == id)?)
+                self.on_overlay(
+                    links.iter().find(|link| link.network.id == id)?,
+                    sandbox.as_ref(),
+                )
             }
         };
-        let ipv6 = if place.global_ipv6.is_empty() {
-            String::new()
-        } else {
-            format!("{}/{}", place.global_ipv6, place.global_ipv6_prefix)
+        let with_prefix = |address: &str, prefix| match address {
+            "" => String::new(),
+            _ => format!("{address}/{prefix}"),
         };
         Some(Endpoint {
             name: self.name(),
             id: place.endpoint_id,
             mac: place.mac,
-            ipv4: format!("{}/{}", place.ip, place.prefix),
-            ipv6,
+            ipv4: with_prefix(&place.ip, place.prefix),
+            ipv6: with_prefix(&place.global_ipv6, place.global_ipv6_prefix),
         })
     }
 
@@ -112,19 +114,28 @@ impl Container<'_> {
         }
     }
 
-    pub(super) fn on_bridge(&self, link: &BridgeLink) -> api::EndpointSettings {
+    pub(super) fn on_bridge(
+        &self,
+        link: &BridgeLink,
+        sandbox: Option<&Sandbox>,
+    ) -> api::EndpointSettings {
+        let six = sandbox.and_then(|sandbox| sandbox.ipv6.get(&None));
         api::EndpointSettings {
             mac: mac_text(link.address),
             gateway: link.gateway.to_string(),
             ip: link.address.to_string(),
             prefix: link.prefix.into(),
-            ..self.on_own(BRIDGE)
+            ..with_ipv6(self.on_own(BRIDGE), six)
         }
     }
 
     /// Returns the endpoint in an overlay network. The gateway is empty, as in Docker: the way out is
     /// the node's own network.
-    pub(super) fn on_overlay(&self, link: &Attachment) -> api::EndpointSettings {
+    pub(super) fn on_overlay(
+        &self,
+        link: &Attachment,
+        sandbox: Option<&Sandbox>,
+    ) -> api::EndpointSettings {
         let network = &link.network;
         let pool = network.pool_of(link.address);
         let range = network.ipv6.as_ref();
@@ -132,12 +143,13 @@ impl Container<'_> {
         let (global_ipv6, global_ipv6_prefix) = ipv6
             .map(|(address, prefix)| (address.to_string(), prefix.into()))
             .unwrap_or_default();
-        api::EndpointSettings {
+        let six = sandbox.and_then(|sandbox| sandbox.ipv6.get(&Some(network.id)));
+        let mut found = api::EndpointSettings {
             ipam: Some(api::EndpointIpam {
                 ipv4: link.address.to_string(),
                 ipv6: String::new(),
             }),
-            mac: mac_text(link.address),
+            mac: hardware_text(mac_of(link.address, six.map(|six| six.address))),
             network_id: network.id.to_string(),
             endpoint_id: self.endpoint_id(network.id),
             ip: link.address.to_string(),
@@ -145,7 +157,11 @@ impl Container<'_> {
             global_ipv6,
             global_ipv6_prefix,
             ..Default::default()
+        };
+        if link.address.is_unspecified() {
+            (found.ipam, found.ip, found.prefix) = (None, String::new(), 0);
         }
+        with_ipv6(found, six)
     }
 
     pub(super) fn is_on_network(&self, filters: &Filters) -> bool {
@@ -156,6 +172,15 @@ impl Container<'_> {
                 .any(|(name, place)| name == value || place.network_id.starts_with(value))
         })
     }
+}
+
+fn with_ipv6(mut found: api::EndpointSettings, link: Option<&Ipv6Link>) -> api::EndpointSettings {
+    if let Some(link) = link {
+        found.global_ipv6 = link.address.to_string();
+        found.global_ipv6_prefix = link.prefix.into();
+        found.ipv6_gateway = link.gateway.to_string();
+    }
+    found
 }
 
 /// Returns the hardware address of the link with this address.

@@ -7,6 +7,7 @@ use crate::convert::predefined::{BRIDGE, HOST, NONE};
 use crate::convert::{some_list, some_map};
 use crate::model::container as api;
 use crate::model::create::{Config, HostConfig};
+use crate::resolve;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use wsw_api::NetworkId;
@@ -197,8 +198,10 @@ impl Container<'_> {
             .map(|place| {
                 if place.is_default_bridge() {
                     let link = sandbox.and_then(|sandbox| sandbox.bridge);
-                    let found =
-                        link.map_or_else(|| self.on_own(BRIDGE), |link| self.on_bridge(&link));
+                    let found = link.map_or_else(
+                        || self.on_own(BRIDGE),
+                        |link| self.on_bridge(&link, sandbox),
+                    );
                     return (BRIDGE.to_owned(), with_settings(found, place));
                 }
                 let (name, found) = self.on_named(&place.network, sandbox);
@@ -211,21 +214,17 @@ impl Container<'_> {
             .collect()
     }
 
-    /// Finds a network of this node or its swarm by name or id.
+    /// Finds a network of this node or its swarm by name, id or id prefix.
     fn network(&self, text: &str) -> Option<KnownNetwork> {
-        let mut local = self.backend.local_networks().into_iter();
-        let found =
-            local.find(|found| found.spec.annotations.name == text || found.id.to_string() == text);
-        if let Some(found) = found {
+        if let Some(found) = resolve::local_network(self.backend.local_networks(), text) {
+            let gateway = found.has_ipv4().then(|| found.gateway.to_string());
             return Some(KnownNetwork {
                 id: found.id,
                 name: found.spec.annotations.name,
-                gateway: found.gateway.to_string(),
+                gateway: gateway.unwrap_or_default(),
             });
         }
-        let store = self.store?;
-        let by_id = text.parse().ok().and_then(|id| store.network(&id));
-        let found = by_id.or_else(|| store.network_by_name(text))?;
+        let found = resolve::network(self.store?, text).ok()?;
         Some(KnownNetwork {
             id: found.id,
             name: found.name().to_owned(),
@@ -245,8 +244,15 @@ impl Container<'_> {
         let link = links
             .iter()
             .find(|link| link.network.name == network || Some(link.network.id) == id);
+        // A worker knows the networks of its swarm only from its containers.
+        let link = link.or_else(|| {
+            links
+                .iter()
+                .find(|link| id.is_none() && link.network.is_named(network))
+        });
+        let network = link.map_or(network, |link| &link.network.name);
         let found = match (link, id) {
-            (Some(link), _) => self.on_overlay(link),
+            (Some(link), _) => self.on_overlay(link, sandbox),
             (None, Some(id)) => api::EndpointSettings {
                 network_id: id.to_string(),
                 endpoint_id: self.endpoint_id(id),

@@ -49,12 +49,18 @@ impl Context<'_> {
         (self.find)(text).map_or_else(|| text.to_owned(), container_id)
     }
 
+    /// Returns the name of the network with this short or full id; any other text as it is.
+    fn network_name<'a>(&'a self, text: &'a str) -> &'a str {
+        // A shorter text may be the name of a network that this node does not know.
+        let is_id = text.len() >= 12 && self.networks.iter().all(|(_, name)| name != text);
+        let mut networks = self.networks.iter();
+        let found = networks.find(|(id, _)| id == text || (is_id && id.starts_with(text)));
+        found.map_or(text, |(_, name)| name)
+    }
+
     /// Returns true when two texts name one network, by its name or id.
     fn is_same_network(&self, one: &str, other: &str) -> bool {
-        let mut networks = self.networks.iter();
-        one == other
-            || networks
-                .any(|(id, name)| [one, other].iter().all(|text| *text == id || *text == name))
+        self.network_name(one) == self.network_name(other)
     }
 }
 
@@ -127,6 +133,12 @@ pub fn read(mut config: Config, context: &Context<'_>) -> Result<Settings> {
 
 /// Refuses a host name for a container that uses the one of the node or of another container.
 fn check_hostname(config: &Config, host: &HostConfig) -> Result<()> {
+    for (field, name) in [
+        ("Hostname", &config.hostname),
+        ("Domainname", &config.domain_name),
+    ] {
+        wsw_api::confine::check_name(field, name.as_deref().unwrap_or_default())?;
+    }
     let mode = host.mode.as_deref().unwrap_or_default();
     let other = if host.uts.as_deref() == Some("host") {
         "UTS"

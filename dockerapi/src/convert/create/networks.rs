@@ -27,7 +27,11 @@ pub fn read(
     let mode = mode(host.mode.as_deref().unwrap_or_default(), context)?;
     let mut endpoints = Vec::new();
     for (network, settings) in networking.endpoints.unwrap_or_default() {
-        endpoints.push(endpoint(&network, settings.unwrap_or_default())?);
+        let network = match context.network_name(&network) {
+            name @ (DEFAULT_BRIDGE | "host" | "none") => name,
+            _ => &network,
+        };
+        endpoints.push(endpoint(network, settings.unwrap_or_default())?);
     }
     check_mode(&mode, host, &endpoints)?;
     let own = match &mode {
@@ -75,7 +79,7 @@ pub fn read(
 }
 
 fn mode(text: &str, context: &Context<'_>) -> Result<NetworkMode> {
-    Ok(match text {
+    Ok(match context.network_name(text) {
         "" | DEFAULT_BRIDGE | DEFAULT => NetworkMode::Bridge,
         "host" => NetworkMode::Host,
         "none" => NetworkMode::None,
@@ -185,6 +189,7 @@ fn hardware_address(text: &str) -> Result<[u8; 6]> {
 /// `/container:/own-name/alias`.
 fn links(list: &[String]) -> Result<Vec<(String, String)>> {
     let one = |text: &String| {
+        wsw_api::confine::check_name("Links", text)?;
         let (container, alias) = text.split_once(':').unwrap_or((text, text));
         let container = container.trim_start_matches('/');
         let alias = alias.rsplit('/').next().unwrap_or_default();

@@ -25,7 +25,15 @@ fn code(verdict: &Verdict) -> Option<ResponseCode> {
 #[test]
 fn odd_names_match_nothing() {
     let table = table();
-    let judged = |name: &[u8]| judge(&raw(name), Transport::Udp, &table, &[network(1)]);
+    let judged = |name: &[u8]| {
+        judge(
+            &raw(name),
+            Transport::Udp,
+            &table,
+            &[network(1)],
+            &Default::default(),
+        )
+    };
     assert_eq!(code(&judged(b"\x03web\0")), Some(ResponseCode::NoError));
     let long_label = [&[63][..], &[b'a'; 63]].concat();
     let mut longest = long_label.repeat(3);
@@ -64,7 +72,15 @@ fn odd_names_match_nothing() {
 #[test]
 fn malformed_questions_are_refused() {
     let table = table();
-    let judged = |message: &[u8]| judge(message, Transport::Udp, &table, &[network(1)]);
+    let judged = |message: &[u8]| {
+        judge(
+            message,
+            Transport::Udp,
+            &table,
+            &[network(1)],
+            &Default::default(),
+        )
+    };
     let valid = raw(b"\x03web\0");
     let changed = |at: usize, byte: u8| {
         let mut message = valid.clone();
@@ -115,7 +131,13 @@ fn corrupted_questions_never_panic() {
             what: "question",
             bytes: &bytes,
         };
-        let verdict = judge(&bytes, Transport::Udp, &table, &[network(1), network(2)]);
+        let verdict = judge(
+            &bytes,
+            Transport::Udp,
+            &table,
+            &[network(1), network(2)],
+            &Default::default(),
+        );
         if let Verdict::Reply(reply) = verdict {
             assert!(Message::from_vec(&reply).is_ok() && reply[..2] == bytes[..2]);
         }

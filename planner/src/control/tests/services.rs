@@ -233,6 +233,7 @@ fn host_network_excludes_other_networks_and_own_port() {
         network: NetworkId::from_bytes([1; 16]),
         aliases: Vec::new(),
         options: Default::default(),
+        on_node: None,
     }];
     let same = on_host(vec![port(80, 80, PublishMode::Ingress)]);
     for (wanted, word) in [

@@ -58,6 +58,7 @@ fn service(number: u64, networks: &[u64], hostname: &str) -> Vec<Change> {
         network: network_id(*number),
         aliases: vec!["web".into()],
         options: Default::default(),
+        on_node: None,
     };
     spec.task.networks = networks.iter().map(attachment).collect();
     let id = service_id(number);

@@ -3,6 +3,7 @@
 //! Owns: their contents: the node's name servers unless the service names its own, the service's
 //! hosts after the default ones. A container in overlay networks asks their name service, which
 //! forwards other questions to these servers.
+//! Invariant: a name is one word of one line, whatever it contains.
 //! Never: changes a file of the node.
 
 use crate::error::{Error, Result};
@@ -13,6 +14,8 @@ use wsw_api::overlay::shim::RESOLVER;
 
 /// The node's name servers.
 const RESOLV: &str = "/etc/resolv.conf";
+/// Beginning of `hosts` in a container with a network namespace of its own.
+const DEFAULT_HOSTS: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\nfe00::0\tip6-localnet\nff00::0\tip6-mcastprefix\nff02::1\tip6-allnodes\nff02::2\tip6-allrouters\n";
 /// Upstream name servers of systemd-resolved, whose own address a container cannot reach.
 const RESOLVED: &str = "/run/systemd/resolve/resolv.conf";
 /// Address of systemd-resolved.
@@ -24,8 +27,8 @@ const NDOTS: &str = "ndots:";
 
 /// Addresses in the hosts file that depend on the node.
 pub(crate) struct Addresses {
-    /// The container's own addresses.
-    pub own: Vec<Ipv4Addr>,
+    /// Lines for the container's own addresses; none on the network of the node, whose file it gets.
+    pub own: Option<Vec<String>>,
     /// Address that `host-gateway` stands for.
     pub gateway: Option<IpAddr>,
 }
@@ -40,8 +43,8 @@ pub(crate) fn write(
 ) -> Result<()> {
     let resolv = resolver_settings(&asked.dns, is_attached);
     for (name, text) in [
-        ("hosts", hosts(hostname, addresses, &asked.hosts)?),
-        ("hostname", format!("{hostname}\n")),
+        ("hosts", hosts(addresses, &asked.hosts)?),
+        ("hostname", word(hostname) + "\n"),
         ("resolv.conf", resolv),
     ] {
         let path = bundle.join(name);
@@ -53,13 +56,42 @@ pub(crate) fn write(
     Ok(())
 }
 
-fn hosts(hostname: &str, addresses: &Addresses, asked: &[String]) -> Result<String> {
-    let mut text = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\nfe00::0\tip6-localnet\nff00::0\tip6-mcastprefix\nff02::1\tip6-allnodes\nff02::2\tip6-allrouters\n".to_owned();
+/// Replaces the characters that would end a name or its line.
+fn word(name: &str) -> String {
+    name.replace(
+        |c: char| c.is_whitespace() || c.is_control() || c == '#',
+        "-",
+    )
+}
+
+/// Returns a line of `hosts`, without empty and repeated names.
+pub(crate) fn hosts_line(address: IpAddr, names: &[&str]) -> String {
+    let mut words = Vec::new();
+    for name in names.iter().copied().map(word) {
+        if !name.is_empty() && !words.contains(&name) {
+            words.push(name);
+        }
+    }
+    format!("{address}\t{}", words.join(" "))
+}
+
+/// Returns the line of `hosts` for a container's own address: from its full name to its first label.
+pub(crate) fn own_line(address: IpAddr, hostname: &str, domain: &str) -> String {
+    let full = format!("{hostname}.{domain}");
+    let short = hostname.split('.').next().unwrap_or_default();
+    hosts_line(address, &[full.trim_end_matches('.'), hostname, short])
+}
+
+fn hosts(addresses: &Addresses, asked: &[String]) -> Result<String> {
+    let mut text = match addresses.own.is_none().then(|| std::fs::read("/etc/hosts")) {
+        Some(Ok(bytes)) => String::from_utf8_lossy(&bytes).into_owned(),
+        _ => DEFAULT_HOSTS.to_owned(),
+    };
+    if !asked.is_empty() && !text.ends_with('\n') {
+        text.push('\n');
+    }
     for line in asked {
-        let mut words = line
-            .split_whitespace()
-            .map(str::to_owned)
-            .collect::<Vec<_>>();
+        let mut words = line.split_whitespace().map(word).collect::<Vec<_>>();
         if let Some(first) = words.first_mut().filter(|first| *first == HOST_GATEWAY) {
             // Error text of moby.
             let gateway = addresses.gateway.ok_or_else(|| {
@@ -69,8 +101,8 @@ fn hosts(hostname: &str, addresses: &Addresses, asked: &[String]) -> Result<Stri
         }
         text += &(words.join("\t") + "\n");
     }
-    for own in &addresses.own {
-        text += &format!("{own}\t{hostname}\n");
+    for own in addresses.own.iter().flatten() {
+        text += &format!("{own}\n");
     }
     Ok(text)
 }
@@ -98,18 +130,18 @@ pub(crate) fn resolver_settings(asked: &Dns, is_attached: bool) -> String {
     if is_attached {
         resolv_of_networks(&node, asked)
     } else {
-        resolv(&node, asked)
+        resolv(&node, asked, false)
     }
 }
 
 /// Gives a container on the network of the node the node's `resolv.conf` as it is, also with name
-/// servers on loopback, unless the service has settings of its own.
+/// servers on loopback, except for the kinds of entries that the container specifies.
 pub(crate) fn share_resolver(bundle: &Path, asked: &Dns) -> Result<()> {
-    if *asked != Dns::default() {
-        return Ok(());
-    }
     // A node without the file has no name servers.
-    let own = std::fs::read_to_string(RESOLV).unwrap_or_default();
+    let mut own = std::fs::read_to_string(RESOLV).unwrap_or_default();
+    if *asked != Dns::default() {
+        own = resolv(&own, asked, true);
+    }
     let path = bundle.join("resolv.conf");
     std::fs::write(&path, own).map_err(|e| Error::io(format_args!("write {}", path.display()), &e))
 }
@@ -127,7 +159,7 @@ fn node(own: String, resolved: impl FnOnce() -> Option<String>) -> String {
 /// Settings for a container: the node's without name servers that a container cannot reach
 /// (loopback and IPv6 addresses), or Docker's defaults if none is left. Each kind of entry that the
 /// service specifies replaces all of that kind.
-fn resolv(own: &str, asked: &Dns) -> String {
+fn resolv(own: &str, asked: &Dns, is_on_node: bool) -> String {
     let unreachable = |line: &str| {
         let server = line.split_whitespace().nth(1).unwrap_or_default();
         is(line, "nameserver")
@@ -143,7 +175,7 @@ fn resolv(own: &str, asked: &Dns) -> String {
     };
     let mut lines = own
         .lines()
-        .filter(|line| !replaced(line) && !unreachable(line))
+        .filter(|line| !replaced(line) && (is_on_node || !unreachable(line)))
         .map(str::to_owned)
         .collect::<Vec<_>>();
     // Docker's notation for no search domains at all.
@@ -196,7 +228,8 @@ fn resolv_of_networks(own: &str, asked: &Dns) -> String {
 }
 
 /// Servers to which the name service forwards a container's other questions. It asks them from the
-/// node, so that also those on the node's loopback answer.
+/// node, so that also those on the node's loopback answer. Those of `--dns` are listed for net shims of
+/// earlier versions: see [`wsw_api::overlay::shim::OwnDns`].
 pub(crate) fn forwarders(asked: &Dns) -> Vec<IpAddr> {
     let own = std::fs::read_to_string(RESOLV).unwrap_or_default();
     forwarders_of(&own, asked)
@@ -220,8 +253,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn names_stay_single_words() {
+        let line = |hostname, domain| own_line([10, 0, 0, 2].into(), hostname, domain);
+        assert_eq!(line("web.lan", ""), "10.0.0.2\tweb.lan web");
+        assert_eq!(
+            line("a\n::6 x#", "b\r\0"),
+            "10.0.0.2\ta-::6-x-.b-- a-::6-x-"
+        );
+    }
+
+    #[test]
     fn omits_unreachable_name_servers() {
-        let resolv = |own: &str| resolv(own, &Dns::default());
+        let resolv = |own: &str| resolv(own, &Dns::default(), false);
         assert_eq!(
             resolv(
                 "search a\nnameserver 10.0.0.1\nnameserver 127.0.0.53\nnameserver fe80::1%eth0\n"
@@ -237,7 +280,7 @@ mod tests {
     #[test]
     fn uses_upstream_servers_of_systemd_resolved() {
         let resolved = || Some("nameserver 192.168.1.1\nsearch lan\noptions edns0\n".to_owned());
-        let of = |own: &str| resolv(&node(own.to_owned(), resolved), &Dns::default());
+        let of = |own: &str| resolv(&node(own.to_owned(), resolved), &Dns::default(), false);
         assert_eq!(
             of("# stub\nnameserver 127.0.0.53\noptions edns0 trust-ad\nsearch lan\n"),
             "nameserver 192.168.1.1\nsearch lan\noptions edns0\n"
@@ -260,18 +303,17 @@ mod tests {
             "1.2.3.4 db".to_owned(),
         ];
         let addresses = Addresses {
-            own: vec![Ipv4Addr::new(10, 1, 0, 2)],
+            own: Some(vec![own_line([10, 1, 0, 2].into(), "web", "")]),
             gateway: Some(IpAddr::from([10, 1, 0, 1])),
         };
-        let text = hosts("web", &addresses, &asked).unwrap();
+        let text = hosts(&addresses, &asked).unwrap();
         assert!(
             text.ends_with("10.1.0.1\thost.docker.internal\tnode\n1.2.3.4\tdb\n10.1.0.2\tweb\n"),
             "{text}"
         );
         let error = hosts(
-            "web",
             &Addresses {
-                own: Vec::new(),
+                own: None,
                 gateway: None,
             },
             &asked,
@@ -319,7 +361,11 @@ mod tests {
             options: words(&["ndots:1"]),
         };
         assert_eq!(
-            resolv("search x\nnameserver 10.0.0.1\noptions rotate\n", &dns),
+            resolv(
+                "search x\nnameserver 10.0.0.1\noptions rotate\n",
+                &dns,
+                false
+            ),
             "search a.b c\nnameserver 1.1.1.1\noptions ndots:1\n"
         );
         let none = Dns {
@@ -327,7 +373,7 @@ mod tests {
             ..Dns::default()
         };
         assert_eq!(
-            resolv("search x\nnameserver 10.0.0.1\n", &none),
+            resolv("search x\nnameserver 10.0.0.1\n", &none, false),
             "nameserver 10.0.0.1\n"
         );
     }
@@ -342,7 +388,7 @@ mod tests {
             ..Dns::default()
         };
         share_resolver(folder.path(), &asked).unwrap();
-        assert_eq!(std::fs::read_to_string(&path).unwrap(), "given");
+        assert!(servers(&std::fs::read_to_string(&path).unwrap()).eq(["1.1.1.1"]));
         share_resolver(folder.path(), &Dns::default()).unwrap();
         assert_eq!(
             std::fs::read_to_string(&path).unwrap(),

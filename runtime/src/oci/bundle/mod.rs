@@ -14,6 +14,7 @@ pub(crate) mod config_file;
 pub(crate) mod confine;
 pub(crate) mod etc_files;
 pub(crate) mod image_mounts;
+pub(crate) mod init_files;
 pub(crate) mod mounts;
 pub(crate) mod resources;
 pub(crate) mod rootfs;

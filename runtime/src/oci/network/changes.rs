@@ -12,7 +12,7 @@ use crate::oci::Containers;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use wsw_api::network::NetworkSpec;
+use wsw_api::network::{NetworkScope, NetworkSpec};
 use wsw_api::overlay::Attachment;
 use wsw_api::standalone::{Endpoint, LocalNetwork};
 use wsw_api::{NetworkId, ServiceId, TaskId, Time};
@@ -23,7 +23,9 @@ const MAX_HOSTNAME: u64 = 4_096;
 impl Containers {
     /// Networks that users created on this node.
     pub(crate) fn networks(&self) -> Vec<Arc<LocalNetwork>> {
-        self.local.list()
+        let mut networks = self.local.list();
+        networks.retain(|network| network.spec.scope == NetworkScope::Local);
+        networks
     }
 
     pub(crate) fn network(&self, text: &str) -> Option<Arc<LocalNetwork>> {
@@ -164,7 +166,8 @@ impl Containers {
         }
         let task = container.task;
         let path = self.linked(task)?;
-        let networks = self.router.join(task, new, &container.dns, &path)?;
+        let dns = container.dns.or(&self.defaults.network.dns);
+        let networks = self.router.join(task, new, &dns, &path)?;
         self.bundles.set_overlay(task, networks)?;
         self.follow_overlay(container, path)
     }
@@ -223,7 +226,7 @@ impl Containers {
         ContainerRecord {
             name: container.name.clone(),
             hostname: String::from_utf8_lossy(&hostname).trim().to_owned(),
-            dns: container.dns.clone(),
+            dns: container.dns.or(&self.defaults.network.dns),
             has_overlay: self.router.has_links(task),
             ..ContainerRecord::default()
         }

@@ -14,6 +14,7 @@
 //! Published connections reach containers through [`ports`] and [`services`].
 
 mod changes;
+mod defaults;
 pub(crate) mod firewall;
 pub(crate) mod local;
 pub(crate) mod namespace;
@@ -58,6 +59,10 @@ pub(crate) struct Network {
     bridge: String,
     pools: Vec<Pool>,
     firewall: Arc<Firewall>,
+    mtu: Option<u16>,
+    ipv6: Option<wsw_api::subnet::Subnet>,
+    /// Copy of the state's subnet, for readers that must not wait.
+    shown: tokio::sync::watch::Sender<Option<Subnet>>,
     state: Mutex<State>,
 }
 
@@ -88,27 +93,30 @@ impl Network {
             subnet,
             ..State::default()
         };
-        let network = Self {
+        Ok(Self {
             folder: folder.to_owned(),
             namespaces,
             id: id.to_owned(),
             bridge,
             pools,
             firewall: Firewall::new(id, folder),
+            mtu: None,
+            ipv6: None,
+            shown: tokio::sync::watch::Sender::new(subnet),
             state: Mutex::new(state),
-        };
-        // The first rules of this process must include the bridge of running containers.
-        if let Ok(Some(_)) = Socket::open().and_then(|host| host.index(&network.bridge)) {
-            network.declare(subnet);
-        }
-        Ok(network)
+        })
     }
 
     /// Tells the firewall the bridge's subnet; none without the bridge.
     fn declare(&self, subnet: Option<Subnet>) {
         let bridge = subnet.map(|subnet| firewall::Bridge {
             link: self.bridge.clone(),
-            subnets: subnet.to_string().parse().into_iter().collect(),
+            subnets: subnet
+                .to_string()
+                .parse()
+                .into_iter()
+                .chain(self.ipv6)
+                .collect(),
             ..firewall::Bridge::default()
         });
         self.firewall
@@ -140,13 +148,15 @@ impl Network {
 
     /// The bridge, once its address range is chosen. Never waits while the network is being set up.
     pub(crate) fn bridge(&self) -> Option<Bridge> {
-        let subnet = self.state.try_lock().ok()?.subnet?;
+        let subnet = (*self.shown.borrow())?;
         let base = Ipv4Addr::from(subnet.base);
         let gateway = Ipv4Addr::from(subnet.base + 1);
         Some(Bridge {
             name: self.bridge.clone(),
             subnet: format!("{base}/{}", subnet.prefix),
             gateway,
+            ipv6: self.ipv6,
+            mtu: self.mtu,
         })
     }
 
@@ -241,13 +251,18 @@ impl Network {
                 inside: name,
                 namespace: namespace.as_fd(),
                 mac: hardware.unwrap_or_else(|| mac(address)),
-                mtu: None,
+                mtu: self.mtu,
             })?;
             let link = inside
                 .index(name)?
                 .ok_or_else(|| io::Error::other("the link did not arrive"))?;
             inside.add_address(link, address, subnet.prefix)?;
             inside.up(link)?;
+            if let Some(six) = self.ipv6_link(subnet, address) {
+                host.add_address6(bridge, six.gateway, six.prefix)?;
+                inside.add_address6(link, six.address, six.prefix)?;
+                inside.put_default_route(link, six.gateway)?;
+            }
             inside.put_default_route(link, Ipv4Addr::from(subnet.base + 1))
         });
         made.map_err(|e| failed("connect a container", &e))?;
@@ -311,6 +326,7 @@ impl Network {
         };
         std::fs::write(self.folder.join(CHOICE), text)
             .map_err(|e| failed("remember the network", &e))?;
+        self.shown.send_replace(Some(subnet));
         Ok(subnet)
     }
 

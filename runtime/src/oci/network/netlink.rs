@@ -5,6 +5,7 @@
 //! Never: decides names or addresses.
 
 mod links;
+mod stacked;
 mod vxlan;
 
 pub(crate) use links::Pair;
@@ -197,12 +198,20 @@ impl Socket {
     }
 
     /// Leads packets for all other addresses to a gateway on this link.
-    pub(crate) fn put_default_route(&self, link: u32, gateway: Ipv4Addr) -> io::Result<()> {
+    pub(crate) fn put_default_route(
+        &self,
+        link: u32,
+        gateway: impl Into<IpAddr>,
+    ) -> io::Result<()> {
+        let gateway = gateway.into();
         self.put_route(&Route {
-            destination: Ipv4Addr::UNSPECIFIED.into(),
+            destination: match gateway {
+                IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+                IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+            },
             prefix: 0,
             link,
-            way: Way::Gateway(gateway.into()),
+            way: Way::Gateway(gateway),
         })
     }
 

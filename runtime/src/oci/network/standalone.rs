@@ -39,6 +39,14 @@ pub(crate) fn attach(
     if has_ports && let Err(error) = oci.ports.show_clients() {
         tracing::debug!(%task, error, "the container does not see the addresses of clients");
     }
+    if request
+        .spec
+        .networks
+        .iter()
+        .any(|own| own.on_node.is_some())
+    {
+        return attach_to_lan(oci, request, overlay);
+    }
     let container = request.standalone.as_deref();
     let has_places = |settings: &Settings| {
         matches!(
@@ -68,7 +76,51 @@ pub(crate) fn attach(
     let bundle = oci.bundles.path(task);
     oci.local.begin(task, joined, bundle, path.clone());
     join(oci, task, settings).map_err(|error| prefixed(SETTING_UP, error))?;
+    if !settings.ports.is_empty() && oci.local.is_ipv6_only(task) {
+        return Err(Error::Unsupported(
+            "HostConfig.PortBindings: published ports need a network with IPv4".into(),
+        ));
+    }
     Ok((oci.local.published_address(task), path))
+}
+
+/// Connects the task of a service with macvlan networks. Their gateway is its way out, unless it needs
+/// the default bridge for published ports.
+fn attach_to_lan(
+    oci: &Containers,
+    request: &TaskRequest,
+    overlay: &Attachments,
+) -> Result<(Option<Ipv4Addr>, PathBuf)> {
+    let task = request.task;
+    let mut specs = request.spec.networks.iter().flat_map(|own| &own.on_node);
+    let lacks_way_out =
+        specs.all(|spec| spec.internal) && !overlay.is_empty() && !overlay.is_internal();
+    let has_bridge = lacks_way_out || !request.ports.is_empty();
+    let attached = oci.network.attach(task, overlay, has_bridge, &oci.router)?;
+    let joined = ContainerRecord {
+        name: crate::process_spec::fields(request).task_name(),
+        hostname: hostname(request),
+        dns: request.spec.container.confinement.dns.clone(),
+        is_standalone: !has_bridge,
+        has_overlay: !overlay.is_empty(),
+        ..ContainerRecord::default()
+    };
+    oci.local
+        .begin(task, joined, oci.bundles.path(task), attached.1.clone());
+    for own in &request.spec.networks {
+        let Some(spec) = &own.on_node else { continue };
+        let mut endpoint = Endpoint {
+            aliases: own.aliases.clone(),
+            options: own.options.clone(),
+            ..Endpoint::on(&spec.annotations.name)
+        };
+        endpoint.aliases.push(request.service_name.clone());
+        endpoint
+            .check()
+            .map_err(|error| Error::Invalid(error.message))?;
+        oci.local.connect_task(task, own.network, spec, &endpoint)?;
+    }
+    Ok(attached)
 }
 
 fn described(request: &TaskRequest, container: &Standalone) -> ContainerRecord {
@@ -83,6 +135,7 @@ fn described(request: &TaskRequest, container: &Standalone) -> ContainerRecord {
             .iter()
             .map(|binding| binding.container)
             .collect(),
+        env: settings.spec.container.env.clone(),
         dns: request.spec.container.confinement.dns.clone(),
         ..ContainerRecord::default()
     }
@@ -154,6 +207,7 @@ pub(super) fn join_bridge(
         position,
         address,
         gateway,
+        ipv6: oci.network.ipv6_of(task),
         gateway_priority: endpoint.gateway_priority,
     };
     oci.local.set_bridge(task, Some(member), &endpoint.links)
@@ -174,15 +228,19 @@ pub(crate) fn write_files(
     let own = own.or(place.map(|(_, _, gateway)| gateway)).map(IpAddr::V4);
     let shared = request.spec.host_network;
     let own = own.or_else(|| shared.then_some(Ipv4Addr::LOCALHOST.into()));
+    let own = own.or_else(|| Some(oci.network.bridge()?.gateway.into()));
+    let addresses: Vec<Ipv4Addr> = if oci.local.is_standalone(request.task) {
+        // They follow with its networks.
+        Vec::new()
+    } else if overlay.is_empty() {
+        address.into_iter().collect()
+    } else {
+        overlay.addresses().collect()
+    };
+    let domain = request.host().map_or("", |host| &host.domain);
+    let line = |address: Ipv4Addr| etc_files::own_line(address.into(), &hostname(request), domain);
     let addresses = etc_files::Addresses {
-        own: if oci.local.is_standalone(request.task) {
-            // They follow with its networks.
-            Vec::new()
-        } else if overlay.is_empty() {
-            address.into_iter().collect()
-        } else {
-            overlay.addresses().collect()
-        },
+        own: (!shared).then(|| addresses.into_iter().map(line).collect()),
         gateway: oci.defaults.host_gateway.or(own),
     };
     etc_files::write(
@@ -198,11 +256,32 @@ pub(crate) fn write_files(
     Ok(())
 }
 
+fn endpoints(request: &TaskRequest) -> impl Iterator<Item = &Endpoint> {
+    let container = request.standalone.iter();
+    container.flat_map(|container| &container.settings.endpoints)
+}
+
+/// Returns the targets and aliases of a container's `--link` options.
+pub(crate) fn links(request: &TaskRequest) -> Vec<(String, String)> {
+    let links = endpoints(request).flat_map(|endpoint| &endpoint.links);
+    links.cloned().collect()
+}
+
+/// Completes the DNS settings of a request with those of the daemon.
+pub(crate) fn with_default_dns(oci: &Containers, request: &TaskRequest) -> TaskRequest {
+    let mut request = request.clone();
+    let dns = &mut Arc::make_mut(&mut request.spec).container.confinement.dns;
+    *dns = dns.or(&oci.defaults.network.dns);
+    request
+}
+
 /// Completes the files of a standalone container, which have been written without its networks.
 /// Returns its request with the environment that its links imply; its own settings take precedence.
 pub(crate) fn finish(oci: &Containers, request: &TaskRequest) -> Result<TaskRequest> {
     oci.local.refresh(request.task)?;
-    let variables = oci.local.link_variables(request.task)?;
+    let on_bridge = endpoints(request).find(|endpoint| endpoint.is_default_bridge());
+    let links = on_bridge.map_or(&[][..], |endpoint| &endpoint.links);
+    let variables = oci.local.link_variables(request.task, links)?;
     if variables.is_empty() {
         return Ok(request.clone());
     }

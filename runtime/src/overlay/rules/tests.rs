@@ -39,6 +39,7 @@ impl Fixture {
                 number: None,
             }],
             servers: Vec::new(),
+            own: Default::default(),
         };
         self.containers.insert(task_id(task), Arc::new(links));
     }

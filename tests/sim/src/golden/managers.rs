@@ -1,9 +1,10 @@
 //! Messages between managers: one value of each variant.
 
 use super::frames::{assignments, payloads};
+use super::networks::network_spec;
 use super::objects::{
-    cluster_spec, issuer, network_id, network_spec, node_id, node_spec, payload_id, payload_spec,
-    rotation, service_id, service_spec,
+    cluster_spec, issuer, network_id, node_id, node_spec, payload_id, payload_spec, rotation,
+    service_id, service_spec,
 };
 use super::{Form, How, containers, form, networks, tables};
 use wsw_api::Error;

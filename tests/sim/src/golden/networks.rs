@@ -2,19 +2,46 @@
 //! the rows that workers receive of them.
 
 use super::objects::{
-    cluster, cluster_spec, generic, network, network_id, node_id, service, service_id, task_id,
-    task_spec, template,
+    annotations, cluster, cluster_spec, generic, map, network, network_id, node_id, service,
+    service_id, task_id, task_spec, template,
 };
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use wsw_api::entry::{Change, Entry};
 use wsw_api::id::TaskId;
-use wsw_api::network::{AddressPool, AllocatedPool, Allocation, Network, NetworkAddress};
+use wsw_api::network::{
+    AddressPool, AllocatedPool, Allocation, Ipam, Network, NetworkAddress, NetworkScope,
+    NetworkSpec, Pool,
+};
 use wsw_api::object::{Cluster, Service, Template};
 use wsw_api::overlay::{NetworkRow, PoolRow, ServiceRow, TableChange, TaskRow};
 use wsw_api::session::{AssignedTask, Assignments};
 use wsw_api::spec::{ClusterSpec, TaskSpec};
 use wsw_api::task::DesiredState;
+
+pub fn network_spec() -> NetworkSpec {
+    NetworkSpec {
+        annotations: annotations("front"),
+        driver: "overlay".into(),
+        scope: NetworkScope::Swarm,
+        internal: true,
+        attachable: true,
+        ipv4: true,
+        ipv6: true,
+        options: map("Option"),
+        ipam: Ipam {
+            driver: "default".into(),
+            options: map("Option"),
+            pools: vec![Pool {
+                subnet: "10.0.9.0/24".into(),
+                range: "10.0.9.0/25".into(),
+                gateway: "10.0.9.1".into(),
+                auxiliary: map("Host"),
+            }],
+        },
+        config_from: String::new(),
+    }
+}
 
 fn allocation() -> Box<Allocation> {
     Box::new(Allocation {
@@ -145,6 +172,7 @@ pub fn assignments() -> Assignments {
         hostname: "host".into(),
         serving: true,
         relayed: true,
+        ipv6: None,
     };
     let assigned = AssignedTask {
         id: task_id(1),

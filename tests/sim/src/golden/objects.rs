@@ -1,12 +1,13 @@
 //! Objects with every field set, for frames and entries. Map keys begin with a capital letter:
 //! `walk` distinguishes them from fields by that.
 
+use super::networks::network_spec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use wsw_api::generic::{GenericReservation, GenericResource};
 use wsw_api::health::HealthConfig;
 use wsw_api::id::{ClusterId, NetworkId, NodeId, PayloadId, ServiceId, TaskId};
-use wsw_api::network::{Ipam, Network, NetworkAttachment, NetworkScope, NetworkSpec, Pool};
+use wsw_api::network::{Network, NetworkAttachment};
 use wsw_api::object::{
     Cluster, JobStatus, JoinTokens, ManagerStatus, Meta, Node, NodeDescription, NodeState,
     NodeStatus, Service, Template, UpdateState, UpdateStatus,
@@ -40,7 +41,7 @@ pub fn network_id() -> NetworkId {
     NetworkId::from_bytes([0x4e; 16])
 }
 
-fn map(key: &str) -> BTreeMap<String, String> {
+pub fn map(key: &str) -> BTreeMap<String, String> {
     [(key.to_owned(), "value".to_owned())].into()
 }
 fn texts(of: &[&str]) -> Vec<String> {
@@ -224,6 +225,7 @@ pub fn task_spec() -> TaskSpec {
             network: network_id(),
             aliases: texts(&["web"]),
             options: map("Option"),
+            on_node: None,
         }],
         host_network: false,
     }
@@ -393,30 +395,6 @@ pub fn cluster() -> Cluster {
         issuer: issuer(),
         cross_signed: Some("crossed".into()),
         rotation: Some(Box::new(rotation())),
-    }
-}
-
-pub fn network_spec() -> NetworkSpec {
-    let pool = Pool {
-        subnet: "10.0.9.0/24".into(),
-        range: "10.0.9.0/25".into(),
-        gateway: "10.0.9.1".into(),
-        auxiliary: map("Host"),
-    };
-    NetworkSpec {
-        annotations: annotations("front"),
-        driver: "overlay".into(),
-        scope: NetworkScope::Swarm,
-        internal: true,
-        attachable: true,
-        ipv4: true,
-        ipv6: true,
-        options: map("Option"),
-        ipam: Ipam {
-            driver: "default".into(),
-            options: map("Option"),
-            pools: vec![pool],
-        },
     }
 }
 

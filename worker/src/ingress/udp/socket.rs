@@ -39,10 +39,10 @@ pub struct IncomingDatagram {
 /// Binds a published port; without an address it serves both IP families.
 pub fn bind(address: Option<IpAddr>, port: u16) -> io::Result<Socket> {
     match address {
-        Some(ip) => open(SocketAddr::new(ip, port)),
-        None => match open(SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), port)) {
+        Some(ip) => open(SocketAddr::new(ip, port), true),
+        None => match open(SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), port), false) {
             Err(error) if no_ipv6(&error) => {
-                open(SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), port))
+                open(SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), port), false)
             }
             result => result,
         },
@@ -51,14 +51,14 @@ pub fn bind(address: Option<IpAddr>, port: u16) -> io::Result<Socket> {
 
 /// Opens the socket without `SO_REUSEADDR`, which for datagrams would let another process share the
 /// port.
-fn open(address: SocketAddr) -> io::Result<Socket> {
+fn open(address: SocketAddr, only_v6: bool) -> io::Result<Socket> {
     let socket = Socket::new(
         Domain::for_address(address),
         Type::DGRAM,
         Some(Protocol::UDP),
     )?;
     if address.ip() == IpAddr::V6(Ipv6Addr::UNSPECIFIED) {
-        socket.set_only_v6(false)?;
+        socket.set_only_v6(only_v6)?;
     }
     socket.set_nonblocking(true)?;
     let _ = socket.set_recv_buffer_size(RECEIVE_BUFFER);

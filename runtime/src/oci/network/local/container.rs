@@ -6,15 +6,16 @@
 
 use crate::error::{Error, Result};
 use crate::files;
-use crate::oci::bundle;
+use crate::oci::bundle::{self, etc_files};
 use serde::{Deserialize, Serialize};
 use std::fs::OpenOptions;
 use std::io::{self, Write};
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use wsw_api::confine::Dns;
-use wsw_api::standalone::ContainerPort;
+use wsw_api::network::Ipv6Link;
+use wsw_api::standalone::{ContainerPort, LocalNetwork};
 use wsw_api::{NetworkId, TaskId};
 
 /// File in the bundle.
@@ -44,13 +45,18 @@ pub(crate) struct ContainerRecord {
     pub exposed: Vec<ContainerPort>,
     /// Those that are published.
     pub published: Vec<ContainerPort>,
+    /// Its environment, for containers with a link to it.
+    pub env: Vec<String>,
     pub dns: Dns,
     /// Lines of its `hosts` that depend on networks and links.
     pub lines: Vec<String>,
-    /// It belongs to no service, so this module decides about its default route.
+    /// This module decides about its default route: it belongs to no service, or to one in a macvlan
+    /// network without published ports.
     pub is_standalone: bool,
     /// It has a name service already, for its overlay networks.
     pub has_overlay: bool,
+    /// Its macvlan networks of the swarm, which exist on this node only while they have containers.
+    pub of_swarm: Vec<LocalNetwork>,
 }
 
 /// Place in a network.
@@ -60,10 +66,12 @@ pub(crate) struct Member {
     /// Number of the link in the container: `eth<position>`.
     pub position: u32,
     pub address: Ipv4Addr,
-    /// Address that the user named, besides the one that follows from the IPv4 address.
+    /// Earlier versions left out an address that follows from the IPv4 address.
     #[serde(default)]
     pub ipv6: Option<Ipv6Addr>,
     pub mac: [u8; 6],
+    #[serde(default)]
+    pub is_macvlan: bool,
     #[serde(default)]
     pub aliases: Vec<String>,
     #[serde(default)]
@@ -76,6 +84,8 @@ pub(crate) struct BridgeMember {
     pub position: u32,
     pub address: Ipv4Addr,
     pub gateway: Ipv4Addr,
+    #[serde(default)]
+    pub ipv6: Option<Ipv6Link>,
     #[serde(default)]
     pub gateway_priority: i64,
 }
@@ -121,13 +131,23 @@ impl ContainerRecord {
     }
 
     /// Addresses in the order of the container's links.
-    pub fn addresses(&self) -> Vec<Ipv4Addr> {
-        let bridge = self.bridge.iter().map(|link| (link.position, link.address));
+    pub fn addresses(&self) -> Vec<IpAddr> {
+        let bridge = self.bridge.map(|link| {
+            (
+                link.position,
+                link.address,
+                link.ipv6.map(|six| six.address),
+            )
+        });
         let members = self.members.iter();
-        let members = members.map(|member| (member.position, member.address));
+        let members = members.map(|member| (member.position, member.address, member.ipv6));
         let mut all: Vec<_> = members.chain(bridge).collect();
         all.sort_unstable();
-        all.into_iter().map(|(_, address)| address).collect()
+        all.into_iter()
+            .flat_map(|(_, four, six)| [Some(four.into()), six.map(IpAddr::V6)])
+            .flatten()
+            .filter(|address| !address.is_unspecified())
+            .collect()
     }
 
     /// Lines of `hosts` for the container's own addresses.
@@ -137,25 +157,14 @@ impl ContainerRecord {
     }
 
     /// Line of `hosts` for one of the container's own addresses.
-    pub fn own_line(&self, address: Ipv4Addr) -> String {
-        let full = if self.domain.is_empty() {
-            String::new()
-        } else {
-            format!("{}.{}\t", self.hostname, self.domain)
-        };
-        format!("{address}\t{full}{}", self.hostname)
+    pub fn own_line(&self, address: impl Into<IpAddr>) -> String {
+        etc_files::own_line(address.into(), &self.hostname, &self.domain)
     }
 }
 
 /// Returns the line of `hosts` for a linked container: alias, host name and name, as in Docker.
 pub(super) fn link_line(address: Ipv4Addr, alias: &str, target: &ContainerRecord) -> String {
-    let mut names = vec![alias];
-    for name in [&target.hostname, &target.name] {
-        if !name.is_empty() && !names.contains(&name.as_str()) {
-            names.push(name);
-        }
-    }
-    format!("{address}\t{}", names.join(" "))
+    etc_files::hosts_line(address.into(), &[alias, &target.hostname, &target.name])
 }
 
 /// Replaces lines of a container's `hosts`.
@@ -206,6 +215,7 @@ mod tests {
             position,
             address: Ipv4Addr::new(172, 18, 0, last),
             ipv6: None,
+            is_macvlan: false,
             mac: [2, 0, 0, 0, 0, last],
             aliases: vec!["store".into(), "db".into()],
             gateway_priority: 0,
@@ -219,6 +229,7 @@ mod tests {
                 address: Ipv4Addr::new(172, 17, 0, 5),
                 gateway: Ipv4Addr::new(172, 17, 0, 1),
                 gateway_priority: 0,
+                ipv6: None,
             }),
             ..ContainerRecord::default()
         }

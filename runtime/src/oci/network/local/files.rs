@@ -93,7 +93,8 @@ fn link_lines(state: &State, joined: &ContainerRecord) -> Vec<String> {
             .members
             .iter()
             .find(is_common)
-            .map(|member| member.address);
+            .map(|member| member.address)
+            .filter(|address| !address.is_unspecified());
         let address = address.or(bridge.map(|member| member.address))?;
         Some(container::link_line(address, alias, other))
     };

@@ -6,20 +6,26 @@
 //! Never: chooses an address.
 
 use super::container::Member;
+use super::macvlan;
 use crate::oci::network::netlink::{Pair, Socket};
 use crate::oci::network::{firewall, link_inside, namespace};
 use std::fs::File;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::os::fd::AsFd;
 use std::path::Path;
 use std::sync::Arc;
 use wsw_api::TaskId;
-use wsw_api::network::ipv6_of;
+use wsw_api::network::{CONFIG_ONLY, MACVLAN};
 use wsw_api::standalone::LocalNetwork;
 
-/// Makes the bridge of a network, or completes it.
+/// Makes the bridge or the parent of a network, or completes it.
 pub(super) fn make_bridge(network: &LocalNetwork) -> io::Result<()> {
+    match network.spec.driver.as_str() {
+        CONFIG_ONLY => return Ok(()),
+        MACVLAN => return macvlan::parent(network).map(drop),
+        _ => {}
+    }
     let host = Socket::open()?;
     if host.index(&network.link)?.is_none() {
         host.add_bridge(&network.link, Some(network.gateway))?;
@@ -29,13 +35,14 @@ pub(super) fn make_bridge(network: &LocalNetwork) -> io::Result<()> {
     let is_there = |error: &io::Error| error.kind() == io::ErrorKind::AlreadyExists;
     let options = network.options();
     if options.has_address(false)
+        && network.has_ipv4()
         && let Err(error) = host.add_address(index, network.gateway, network.subnet.prefix())
         && !is_there(&error)
     {
         return Err(error);
     }
     if let Some(range) = network.ipv6.filter(|_| options.has_address(true))
-        && let Some(gateway) = ipv6_of(&range, network.gateway)
+        && let Some(gateway) = network.ipv6_gateway()
     {
         host.add_address6(index, gateway, range.prefix())?;
     }
@@ -48,7 +55,7 @@ pub(super) fn make_bridge(network: &LocalNetwork) -> io::Result<()> {
 pub(super) fn pin_bridges(networks: &[Arc<LocalNetwork>]) -> io::Result<()> {
     let host = Socket::open()?;
     let links = host.links()?;
-    for network in networks {
+    for network in networks.iter().filter(|network| network.is_bridge()) {
         let Some(bridge) = links.iter().find(|link| link.name == network.link) else {
             continue;
         };
@@ -65,6 +72,9 @@ pub(super) fn pin_bridges(networks: &[Arc<LocalNetwork>]) -> io::Result<()> {
 
 /// Removes the bridge of a network.
 pub(super) fn remove_bridge(network: &LocalNetwork) -> io::Result<()> {
+    if network.link.is_empty() {
+        return Ok(());
+    }
     Socket::open()?.remove(&network.link)
 }
 
@@ -78,7 +88,7 @@ fn gone(network: &LocalNetwork) -> io::Error {
 }
 
 /// Name of the link on the node: 15 characters at most, the kernel's limit.
-fn link_name(task: TaskId, position: u32) -> String {
+pub(super) fn link_name(task: TaskId, position: u32) -> String {
     // Eight digits of base 36 are 41 bits.
     let digits: String = task.to_string().chars().rev().take(8).collect();
     format!("veth{digits}{position:03}")
@@ -105,8 +115,8 @@ pub(super) fn free_position(container: &Path) -> io::Result<u32> {
         .ok_or_else(|| io::Error::other("the container has too many links"))
 }
 
-/// Connects a container to the bridge of a network.
-pub(super) fn connect(
+/// Gives a container an interface on the bridge of a network, without addresses.
+fn add_pair(
     network: &LocalNetwork,
     task: TaskId,
     member: &Member,
@@ -128,22 +138,40 @@ pub(super) fn connect(
     if network.options().no_icc {
         host.isolate_port(&link_name(task, member.position))?;
     }
+    Ok(())
+}
+
+/// Connects a container to a network.
+pub(super) fn connect(
+    network: &LocalNetwork,
+    task: TaskId,
+    member: &Member,
+    container: &Path,
+) -> io::Result<()> {
+    if network.is_bridge() {
+        add_pair(network, task, member, container)?;
+    } else {
+        macvlan::add(network, task, member, container)?;
+    }
+    let name = link_inside(member.position as usize);
     let inside = namespace::enter(container, Socket::open)?;
     let index = inside
         .index(&name)?
         .ok_or_else(|| io::Error::other("the link did not arrive"))?;
-    inside.add_address(index, member.address, network.subnet.prefix())?;
-    if let Some(range) = network.ipv6 {
-        let own = ipv6_of(&range, member.address);
-        for address in own.into_iter().chain(member.ipv6) {
-            inside.add_address6(index, address, range.prefix())?;
-        }
+    if network.has_ipv4() {
+        inside.add_address(index, member.address, network.subnet.prefix())?;
+    }
+    if let Some(six) = network.ipv6_link(member.ipv6) {
+        inside.add_address6(index, six.address, six.prefix)?;
     }
     inside.up(index)
 }
 
 /// Removes the link of a container to a network.
-pub(super) fn disconnect(task: TaskId, member: &Member) -> io::Result<()> {
+pub(super) fn disconnect(task: TaskId, member: &Member, container: &Path) -> io::Result<()> {
+    if member.is_macvlan {
+        return macvlan::remove(member, container);
+    }
     let host = Socket::open()?;
     link_names(task, member.position)
         .iter()
@@ -151,7 +179,7 @@ pub(super) fn disconnect(task: TaskId, member: &Member) -> io::Result<()> {
 }
 
 /// Leads a container's packets for other machines to a gateway. The route ends with its link.
-pub(super) fn set_way_out(container: &Path, position: u32, gateway: Ipv4Addr) -> io::Result<()> {
+pub(super) fn set_way_out(container: &Path, position: u32, gateway: IpAddr) -> io::Result<()> {
     let inside = namespace::enter(container, Socket::open)?;
     let Some(link) = inside.index(&link_inside(position as usize))? else {
         return Ok(());

@@ -1,6 +1,6 @@
 //! Containers in the node's own networks: connecting, disconnecting and renaming.
 //!
-//! Owns: the container's addresses, its default route, the targets of its `--link` options, and the
+//! Owns: the container's addresses, the targets of its `--link` options, and the
 //! order of the steps that follow from a change.
 //! Invariant: a container's record is written after its links are made, and a later daemon process
 //! finds all of them in it.
@@ -8,21 +8,14 @@
 use super::container::{self, BridgeMember, ContainerRecord, Member};
 use super::{LocalNetworks, Place, failed, links, refused, variables};
 use crate::error::{Error, Result};
-use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use wsw_api::network::mac;
+use wsw_api::network::{CONFIG_ONLY, Ipv6Link, ipv6_of, mac_of};
 use wsw_api::overlay::Attachment;
-use wsw_api::standalone::{DEFAULT_BRIDGE, Endpoint, LocalNetwork};
+use wsw_api::standalone::{Endpoint, LocalNetwork};
 use wsw_api::{NetworkId, TaskId};
-
-/// Link that leads a container's packets to other machines.
-pub(super) struct WayOut {
-    position: u32,
-    address: Ipv4Addr,
-    gateway: Ipv4Addr,
-}
 
 impl LocalNetworks {
     /// Registers a container before its first place. `bundle` is the folder of its files, `namespace`
@@ -68,7 +61,20 @@ impl LocalNetworks {
         bundle: PathBuf,
         namespace: PathBuf,
     ) -> Option<ContainerRecord> {
-        let joined = ContainerRecord::read(&bundle)?;
+        let mut joined = ContainerRecord::read(&bundle)?;
+        {
+            let networks = &mut self.lock().networks;
+            networks.extend(
+                joined
+                    .of_swarm
+                    .iter()
+                    .map(|own| (own.id, Arc::new(own.clone()))),
+            );
+            for member in &mut joined.members {
+                let derived = || ipv6_of(&networks.get(&member.network)?.ipv6?, member.address);
+                member.ipv6 = member.ipv6.or_else(derived);
+            }
+        }
         self.begin(task, joined.clone(), bundle, namespace);
         if let Some(container) = self.resolver(task) {
             self.router.adopt_local(task, container);
@@ -87,12 +93,30 @@ impl LocalNetworks {
         let network = self.find(&endpoint.network);
         let network = network
             .ok_or_else(|| Error::NotThere(format!("network {} not found", endpoint.network)))?;
-        self.check_isolation(&network)?;
+        self.connect_to(task, &network, endpoint)
+    }
+
+    /// The caller holds the lock of changes.
+    pub(super) fn connect_to(
+        &self,
+        task: TaskId,
+        network: &LocalNetwork,
+        endpoint: &Endpoint,
+    ) -> Result<()> {
+        if network.spec.driver == CONFIG_ONLY {
+            // Docker's text.
+            return Err(Error::Forbidden(
+                "cannot create endpoint on configuration-only network".into(),
+            ));
+        }
+        if network.is_bridge() {
+            self.check_isolation(network)?;
+        }
         let namespace = self.place(task)?.namespace;
         let position = self.free_position(task)?;
-        let member = self.add(task, &network, endpoint, position)?;
-        if let Err(error) = links::connect(&network, task, &member, &namespace) {
-            let _ = links::disconnect(task, &member);
+        let member = self.add(task, network, endpoint, position)?;
+        if let Err(error) = links::connect(network, task, &member, &namespace) {
+            let _ = links::disconnect(task, &member, &namespace);
             self.take_member(task, network.id);
             return Err(failed("connect a container", &error));
         }
@@ -109,7 +133,8 @@ impl LocalNetworks {
                 "container {container} is not connected to the network {network}"
             ))
         })?;
-        links::disconnect(task, &member).map_err(|e| failed("disconnect a container", &e))?;
+        links::disconnect(task, &member, &self.place(task)?.namespace)
+            .map_err(|e| failed("disconnect a container", &e))?;
         self.report(task, Some(network), false);
         self.joined(task, [network])
     }
@@ -142,6 +167,10 @@ impl LocalNetworks {
             return Vec::new();
         };
         for member in &place.joined.members {
+            if member.is_macvlan {
+                // After a failure it goes with the namespace, a little later.
+                let _ = links::disconnect(task, member, &place.namespace);
+            }
             self.report(task, Some(member.network), false);
         }
         if place.joined.bridge.is_some() {
@@ -151,6 +180,7 @@ impl LocalNetworks {
         self.router.serve_local(task, None);
         let members = place.joined.members.iter();
         self.publish(members.map(|member| member.network));
+        self.release(&place.joined.of_swarm);
         self.relink();
         let members = place.joined.members.iter();
         let names = members.flat_map(|member| links::link_names(task, member.position));
@@ -178,6 +208,7 @@ impl LocalNetworks {
         if let Some(place) = self.lock().containers.get_mut(&task) {
             place.joined.links.retain(|(_, own)| own != alias);
         }
+        self.router.serve_local(task, self.resolver(task));
         self.write_hosts(task)
     }
 
@@ -196,6 +227,22 @@ impl LocalNetworks {
             })
         });
         found.collect()
+    }
+
+    /// IPv6 addresses of a container, by network.
+    pub(crate) fn ipv6_links(&self, task: TaskId) -> BTreeMap<Option<NetworkId>, Ipv6Link> {
+        let state = self.lock();
+        let place = state.containers.get(&task).into_iter();
+        let links = place
+            .flat_map(|place| &place.joined.members)
+            .filter_map(|member| {
+                let link = state
+                    .networks
+                    .get(&member.network)?
+                    .ipv6_link(member.ipv6)?;
+                Some((Some(member.network), link))
+            });
+        links.collect()
     }
 
     /// Address at which the node reaches the published ports of a standalone container; none if it
@@ -217,14 +264,18 @@ impl LocalNetworks {
 
     /// Returns the environment that the container's links on the default bridge imply. As in Docker,
     /// their targets have to run.
-    pub(crate) fn link_variables(&self, task: TaskId) -> Result<Vec<String>> {
+    pub(crate) fn link_variables(
+        &self,
+        task: TaskId,
+        links: &[(String, String)],
+    ) -> Result<Vec<String>> {
         let state = self.lock();
         let place = state.containers.get(&task);
         let Some(Place { joined, .. }) = place.filter(|place| place.joined.bridge.is_some()) else {
             return Ok(Vec::new());
         };
         let mut all = Vec::new();
-        for (target, alias) in &joined.links {
+        for (target, alias) in links {
             let mut others = state.containers.iter();
             let found = others.find(|(task, other)| other.joined.is(**task, target));
             let linked = found.and_then(|(_, other)| Some((other, other.joined.bridge?.address)));
@@ -234,8 +285,14 @@ impl LocalNetworks {
                     joined.name
                 )));
             };
-            let exposed = &other.joined.exposed;
-            all.extend(variables::of_link(&joined.name, alias, address, exposed));
+            let ContainerRecord { exposed, env, .. } = &other.joined;
+            all.extend(variables::of_link(
+                &joined.name,
+                alias,
+                address,
+                exposed,
+                env,
+            ));
         }
         Ok(all)
     }
@@ -254,7 +311,11 @@ impl LocalNetworks {
         position: u32,
     ) -> Result<Member> {
         let mut state = self.lock();
-        let taken = state.taken(network.id);
+        let taken = state.members(network.id).map(|own| own.address).collect();
+        let taken6 = state
+            .members(network.id)
+            .filter_map(|own| own.ipv6)
+            .collect();
         let last = state.last.get(&network.id).copied();
         let place = state.containers.get_mut(&task);
         let place = place.ok_or_else(|| Error::Conflict("the container is not running".into()))?;
@@ -269,12 +330,16 @@ impl LocalNetworks {
         let address = network
             .choose(endpoint.ipv4, &taken, last)
             .map_err(refused)?;
+        let ipv6 = network
+            .choose_ipv6(endpoint.ipv6, address, &taken6)
+            .map_err(refused)?;
         let member = Member {
             network: network.id,
             position,
             address,
-            ipv6: endpoint.ipv6,
-            mac: endpoint.mac.unwrap_or_else(|| mac(address)),
+            ipv6,
+            is_macvlan: !network.is_bridge(),
+            mac: endpoint.mac.unwrap_or_else(|| mac_of(address, ipv6)),
             aliases: endpoint.aliases.clone(),
             gateway_priority: endpoint.gateway_priority,
         };
@@ -299,42 +364,11 @@ impl LocalNetworks {
     fn joined(&self, task: TaskId, networks: impl IntoIterator<Item = NetworkId>) -> Result<()> {
         let place = self.place(task)?;
         place.joined.write(&place.bundle)?;
-        if let Some(way) = self.way_out(task).filter(|_| place.joined.is_standalone) {
-            links::set_way_out(&place.namespace, way.position, way.gateway)
-                .map_err(|e| failed("set the default route of a container", &e))?;
-        }
+        self.set_routes(task, &place.namespace, place.joined.is_standalone)?;
         self.follow_ports();
         self.publish(networks);
         self.router.serve_local(task, self.resolver(task));
         self.relink();
         Ok(())
-    }
-
-    /// Chooses the link to other machines as Docker does: by priority, then by the network's name.
-    pub(super) fn way_out(&self, task: TaskId) -> Option<WayOut> {
-        let state = self.lock();
-        let joined = &state.containers.get(&task)?.joined;
-        let members = joined.members.iter().filter_map(|member| {
-            let network = state.networks.get(&member.network)?;
-            let way = WayOut {
-                position: member.position,
-                address: member.address,
-                gateway: network.gateway,
-            };
-            let order = (Reverse(member.gateway_priority), network.name().to_owned());
-            (!network.spec.internal).then_some((order, way))
-        });
-        let bridge = joined.bridge.map(|member| {
-            let way = WayOut {
-                position: member.position,
-                address: member.address,
-                gateway: member.gateway,
-            };
-            let order = (Reverse(member.gateway_priority), DEFAULT_BRIDGE.to_owned());
-            (order, way)
-        });
-        let all = members.chain(bridge);
-        let (_, way) = all.min_by(|(one, _), (other, _)| one.cmp(other))?;
-        Some(way)
     }
 }

@@ -1,4 +1,4 @@
-//! The node's own networks, which users create with the driver `bridge`.
+//! The node's own networks, which users create with the drivers `bridge` and `macvlan`.
 //!
 //! ```text
 //! store       <data root>/networks/<id>.json
@@ -6,6 +6,8 @@
 //! names       rows of the name service   files   `hosts` and `resolv.conf`
 //! container   record of one container's places, in its bundle
 //! links       bridges and links        rules   what the firewall has to know
+//! plan        subnets of a new network   routes   default routes of containers
+//! macvlan     parents and interfaces     swarm    macvlan networks of services
 //! variables   environment of containers with links to others
 //! ```
 //! Owns: the networks, their bridges and rules, the addresses of their containers.
@@ -17,10 +19,14 @@
 mod container;
 mod files;
 mod links;
+mod macvlan;
 mod members;
 mod names;
+mod plan;
+mod routes;
 mod rules;
 mod store;
+mod swarm;
 mod variables;
 
 pub(crate) use container::{BridgeMember, ContainerRecord};
@@ -30,13 +36,12 @@ use crate::error::{Error, Result};
 use crate::networks::JoinWatch;
 use crate::overlay::Router;
 use crate::pools::{self, Pool};
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr};
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use wsw_api::network::NetworkSpec;
-use wsw_api::standalone::{LocalNetwork, Plan};
-use wsw_api::subnet::Subnet;
+use wsw_api::network::{NetworkScope, NetworkSpec};
+use wsw_api::standalone::LocalNetwork;
 use wsw_api::{Class, NetworkId, TaskId, Time};
 
 /// Networks of one node: each has a bridge and some rules.
@@ -62,6 +67,8 @@ struct State {
     /// Address that each network assigned last, so that a released one is not reused at once.
     last: BTreeMap<NetworkId, Ipv4Addr>,
     containers: BTreeMap<TaskId, Place>,
+    /// Subnet of the default bridge, which may have no route yet.
+    reserved: Option<pools::Subnet>,
 }
 
 /// Container with its places, and where its files are.
@@ -73,13 +80,10 @@ struct Place {
 }
 
 impl State {
-    fn taken(&self, network: NetworkId) -> BTreeSet<Ipv4Addr> {
+    fn members(&self, network: NetworkId) -> impl Iterator<Item = &container::Member> {
         let members = self.containers.values();
         let members = members.flat_map(|place| &place.joined.members);
-        members
-            .filter(|member| member.network == network)
-            .map(|member| member.address)
-            .collect()
+        members.filter(move |member| member.network == network)
     }
 }
 
@@ -177,9 +181,14 @@ impl LocalNetworks {
     /// Finds a network by id, name or the unique beginning of its id.
     pub(crate) fn find(&self, text: &str) -> Option<Arc<LocalNetwork>> {
         let state = self.lock();
-        let all = || state.networks.values();
+        let all = || {
+            state
+                .networks
+                .values()
+                .filter(|own| own.spec.scope == NetworkScope::Local)
+        };
         let id = text.parse::<NetworkId>().ok();
-        let by_id = id.and_then(|id| state.networks.get(&id));
+        let by_id = id.and_then(|id| all().find(|network| network.id == id));
         let named = by_id.or_else(|| all().find(|network| network.name() == text));
         if named.is_some() || text.is_empty() {
             return named.cloned();
@@ -203,7 +212,6 @@ impl LocalNetworks {
         created: Time,
         spec: NetworkSpec,
     ) -> Result<Arc<LocalNetwork>> {
-        let plan = Plan::new(&id, &spec).map_err(refused)?;
         let _changing = self.change();
         let others = self.list();
         let name = &spec.annotations.name;
@@ -217,33 +225,14 @@ impl LocalNetworks {
                 "this node has {MAX_NETWORKS} networks, which is the limit; remove unused ones with docker network prune"
             )));
         }
-        if links::exists(&plan.link).map_err(|e| failed("list links", &e))? {
-            return Err(Error::Conflict(format!(
-                "the node has a link with the name {} already",
-                plan.link
-            )));
-        }
-        let (subnet, gateway) = match &plan.pool {
-            Some(pool) => {
-                self.check_free(pool.subnet, &others)?;
-                (pool.subnet, pool.gateway)
-            }
-            None => self.choose_subnet(&others)?,
-        };
-        let network = Arc::new(LocalNetwork {
-            id,
-            created,
-            spec,
-            subnet,
-            gateway,
-            ipv6: plan.ipv6,
-            link: plan.link,
-        });
+        let network = Arc::new(self.plan(id, created, spec)?);
         // The record first: a daemon that is killed here leaves no bridge without a network.
-        let made = store::write(&self.folder, &network)
-            .and_then(|()| links::make_bridge(&network).map_err(|e| failed("make a bridge", &e)));
+        let made = store::write(&self.folder, &network).and_then(|()| {
+            links::make_bridge(&network)
+                .map_err(|e| failed(format_args!("create {}", network.link), &e))
+        });
         if let Err(error) = made {
-            let _ = links::remove_bridge(&network);
+            let _ = self.remove_link(&network);
             let _ = store::remove(&self.folder, id);
             return Err(error);
         }
@@ -266,6 +255,16 @@ impl LocalNetworks {
             let network = state.networks.get(&id).cloned();
             let network =
                 network.ok_or_else(|| Error::NotThere(format!("network {id} not found")))?;
+            let name = network.name();
+            if state
+                .networks
+                .values()
+                .any(|other| other.spec.config_from == name)
+            {
+                return Err(Error::Forbidden(format!(
+                    "error while removing network: configuration network {name:?} is in use"
+                )));
+            }
             let is_in = |place: &Place| {
                 let mut members = place.joined.members.iter();
                 members.any(|member| member.network == id)
@@ -283,7 +282,8 @@ impl LocalNetworks {
             network
         };
         // The record last: an interrupted removal can be repeated.
-        links::remove_bridge(&network).map_err(|e| failed("remove a bridge", &e))?;
+        self.remove_link(&network)
+            .map_err(|e| failed("remove a bridge", &e))?;
         store::remove(&self.folder, id)?;
         {
             let mut state = self.lock();
@@ -294,28 +294,14 @@ impl LocalNetworks {
         Ok(())
     }
 
-    /// Refuses a subnet that another network has. Routes of the node do not matter: the user chose it.
-    fn check_free(&self, subnet: Subnet, others: &[Arc<LocalNetwork>]) -> Result<()> {
-        let others = others.iter().map(|other| other.subnet);
-        let mut taken = others.chain(self.router.subnets());
-        if taken.any(|other| other.overlaps(&subnet)) {
-            return Err(Error::Forbidden(
-                "invalid pool request: Pool overlaps with other one on this address space".into(),
-            ));
+    /// Removes the interface that was created for a network, unless another network has it, too.
+    fn remove_link(&self, network: &LocalNetwork) -> std::io::Result<()> {
+        let shares =
+            |other: &Arc<LocalNetwork>| other.id != network.id && other.link == network.link;
+        if self.list().iter().any(shares) {
+            return Ok(());
         }
-        Ok(())
-    }
-
-    /// Chooses a free subnet of the node's pools, and its gateway.
-    fn choose_subnet(&self, others: &[Arc<LocalNetwork>]) -> Result<(Subnet, Ipv4Addr)> {
-        let mut used = super::used();
-        let others = others.iter().map(|other| other.subnet);
-        let taken = others.chain(self.router.subnets());
-        used.add(taken.filter_map(|subnet| pools::Subnet::parse(&subnet.to_string())));
-        let chosen = pools::choose(&self.pools, &used, super::seed(&self.id), None)?;
-        let subnet = Subnet::new(IpAddr::V4(chosen.base.into()), chosen.prefix);
-        let subnet = subnet.ok_or_else(|| Error::Invalid(format!("{chosen} is no subnet")))?;
-        Ok((subnet, Ipv4Addr::from(chosen.base + 1)))
+        links::remove_bridge(network)
     }
 }
 

@@ -5,13 +5,14 @@ use crate::oci::bundle::etc_files;
 use crate::overlay::{LocalContainer, LocalRows};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use wsw_api::overlay::shim::OwnDns;
 use wsw_api::overlay::{ServiceRow, TaskRow};
 use wsw_api::{NetworkId, NodeId, ServiceId, TaskId};
 
 impl LocalNetworks {
     /// Name service of a container; none without a network that has names.
     pub(super) fn resolver(&self, task: TaskId) -> Option<LocalContainer> {
-        let has_way_out = self.way_out(task).is_some();
+        let has_way_out = !self.ways_out(task).is_empty();
         let state = self.lock();
         let place = state.containers.get(&task)?;
         let joined = &place.joined;
@@ -24,6 +25,7 @@ impl LocalNetworks {
         (!networks.is_empty()).then(|| LocalContainer {
             networks,
             servers,
+            own: OwnDns::new(&joined.dns, &joined.links),
             namespace: place.namespace.clone(),
         })
     }
@@ -61,6 +63,7 @@ pub(super) fn rows(state: &State, id: NetworkId) -> Option<LocalRows> {
             hostname: String::new(),
             serving: true,
             relayed: false,
+            ipv6: member.ipv6,
         });
         services.push(ServiceRow {
             network: id,

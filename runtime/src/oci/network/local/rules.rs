@@ -4,7 +4,6 @@ use super::{LocalNetworks, State};
 use crate::error::{Error, Result};
 use crate::oci::network::firewall::{Bridge, Owner};
 use std::net::IpAddr;
-use wsw_api::network::ipv6_of;
 use wsw_api::standalone::{ContainerPort, LocalNetwork};
 
 impl LocalNetworks {
@@ -18,7 +17,7 @@ impl LocalNetworks {
         let networks = state
             .networks
             .values()
-            .filter(|network| network.spec.driver == "bridge");
+            .filter(|network| network.is_bridge());
         let bridges = networks.map(|network| bridge(&state, network)).collect();
         drop(state);
         self.firewall.declare(Owner::LocalNetworks, bridges);
@@ -49,7 +48,7 @@ impl LocalNetworks {
 
 fn bridge(state: &State, network: &LocalNetwork) -> Bridge {
     let options = network.options();
-    let ipv4 = (!network.gateway.is_unspecified()).then_some(network.subnet);
+    let ipv4 = network.has_ipv4().then_some(network.subnet);
     Bridge {
         link: network.link.clone(),
         subnets: ipv4.into_iter().chain(network.ipv6).collect(),
@@ -72,10 +71,7 @@ fn ports(state: &State, network: &LocalNetwork) -> Vec<(IpAddr, ContainerPort)> 
             .iter()
             .filter(|member| member.network == network.id)
         {
-            let derived = network
-                .ipv6
-                .and_then(|range| ipv6_of(&range, member.address));
-            let ipv6 = member.ipv6.into_iter().chain(derived).map(IpAddr::V6);
+            let ipv6 = member.ipv6.into_iter().map(IpAddr::V6);
             for address in ipv6.chain([IpAddr::V4(member.address)]) {
                 ports.extend(container.published.iter().map(|port| (address, *port)));
             }

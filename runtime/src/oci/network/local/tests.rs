@@ -67,6 +67,7 @@ fn spec(name: &str, subnet: &str) -> NetworkSpec {
                 .collect(),
             ..Ipam::default()
         },
+        config_from: String::new(),
     }
 }
 

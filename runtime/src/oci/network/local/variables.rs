@@ -3,6 +3,7 @@
 //! Owns: Docker's names of these variables. Only links on the default bridge have them.
 
 use std::net::Ipv4Addr;
+use wsw_api::spec::Protocol;
 use wsw_api::standalone::ContainerPort;
 
 /// Returns the variables for one link. `container` is the name of the container that has it.
@@ -11,10 +12,14 @@ pub(super) fn of_link(
     alias: &str,
     address: Ipv4Addr,
     exposed: &[ContainerPort],
+    env: &[String],
 ) -> Vec<String> {
     let prefix = alias.to_uppercase().replace('-', "_");
     let mut variables = vec![format!("{prefix}_NAME=/{container}/{alias}")];
-    if let Some(first) = exposed.iter().min() {
+    if let Some(first) = exposed
+        .iter()
+        .min_by_key(|port| (port.protocol != Protocol::Tcp, port.port))
+    {
         let protocol = first.protocol.as_str();
         variables.push(format!(
             "{prefix}_PORT={protocol}://{address}:{}",
@@ -31,13 +36,15 @@ pub(super) fn of_link(
             format!("{name}_PROTO={protocol}"),
         ]);
     }
+    let inherited = env.iter().filter_map(|variable| variable.split_once('='));
+    let inherited = inherited.filter(|(name, _)| !["HOME", "PATH"].contains(name));
+    variables.extend(inherited.map(|(name, value)| format!("{prefix}_ENV_{name}={value}")));
     variables
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use wsw_api::spec::Protocol;
 
     #[test]
     fn ports_are_in_the_environment() {
@@ -46,7 +53,7 @@ mod tests {
             protocol: Protocol::Tcp,
         };
         let address = Ipv4Addr::new(172, 17, 0, 5);
-        let found = of_link("web", "my-db", address, &[port(5_433), port(5_432)]);
+        let found = of_link("web", "my-db", address, &[port(5_433), port(5_432)], &[]);
         assert_eq!(found.len(), 10);
         for wanted in [
             "MY_DB_NAME=/web/my-db",
@@ -55,6 +62,6 @@ mod tests {
         ] {
             assert!(found.iter().any(|variable| variable == wanted), "{wanted}");
         }
-        assert_eq!(of_link("web", "db", address, &[]), ["DB_NAME=/web/db"]);
+        assert_eq!(of_link("web", "db", address, &[], &[]), ["DB_NAME=/web/db"]);
     }
 }
