@@ -75,6 +75,8 @@ pub enum Feature {
     PayloadRotation,
     /// Networks of the swarm that each node sets up on its own (macvlan).
     NodeNetworks,
+    /// Bind mounts of services with another propagation than `rprivate`.
+    BindPropagation,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -87,7 +89,10 @@ impl Feature {
             Self::UpdateProgress | Self::Payloads => 2,
             Self::Networks => 3,
             Self::AttachedContainers | Self::Scaling | Self::SharedTables => 4,
-            Self::SentParts | Self::PayloadRotation | Self::NodeNetworks => 5,
+            Self::SentParts
+            | Self::PayloadRotation
+            | Self::NodeNetworks
+            | Self::BindPropagation => 5,
             Self::Test => 1_000,
         }
     }

@@ -79,8 +79,50 @@ pub struct Mount {
     pub tmpfs: Option<TmpfsOptions>,
 }
 
-/// Options of a bind mount. Its propagation is `rprivate`, except for standalone containers that set
-/// another ([`crate::standalone::MountOptions`]).
+/// Propagation of later mounts below a bind mount (`mount_namespaces(7)`).
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Propagation {
+    #[default]
+    Rprivate,
+    Private,
+    Rshared,
+    Shared,
+    Rslave,
+    Slave,
+}
+
+impl Propagation {
+    /// Parses the word of `mount(8)`; empty is the default.
+    pub fn parse(word: &str) -> Option<Self> {
+        use Propagation::{Private, Rprivate, Rshared, Rslave, Shared, Slave};
+        let mut all = [Rprivate, Private, Rshared, Shared, Rslave, Slave].into_iter();
+        all.find(|mode| word.is_empty() || mode.as_str() == word)
+    }
+
+    /// The word of `mount(8)`.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Rprivate => "rprivate",
+            Self::Private => "private",
+            Self::Rshared => "rshared",
+            Self::Shared => "shared",
+            Self::Rslave => "rslave",
+            Self::Slave => "slave",
+        }
+    }
+
+    /// True for `rprivate`.
+    pub const fn is_default(&self) -> bool {
+        matches!(self, Self::Rprivate)
+    }
+
+    /// True if no mounts propagate.
+    pub const fn is_private(self) -> bool {
+        matches!(self, Self::Rprivate | Self::Private)
+    }
+}
+
+/// Options of a bind mount.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BindOptions {
     /// Leaves out file systems that are mounted below the source.
@@ -89,8 +131,11 @@ pub struct BindOptions {
     pub create_mountpoint: bool,
     /// `ReadOnly` applies to the source's own file system, not to those mounted below it.
     pub read_only_non_recursive: bool,
-    /// Fails if `ReadOnly` cannot apply to everything mounted below (here it always can).
+    /// Fails if `ReadOnly` cannot apply to everything mounted below.
     pub read_only_force_recursive: bool,
+    /// A standalone container's own mounts have it in [`crate::standalone::MountOptions`].
+    #[serde(default, skip_serializing_if = "Propagation::is_default")]
+    pub propagation: Propagation,
 }
 
 /// Options of a volume mount; they apply when the volume is created.
@@ -98,7 +143,7 @@ pub struct BindOptions {
 pub struct VolumeOptions {
     pub no_copy: bool,
     pub labels: BTreeMap<String, String>,
-    /// Folder of the volume to mount; empty for the whole volume.
+    /// Directory or file of the volume to mount; empty for the whole volume.
     pub subpath: String,
     pub driver: Option<VolumeDriver>,
 }
@@ -121,6 +166,16 @@ pub struct TmpfsOptions {
 }
 
 impl Mount {
+    /// Propagation of a bind mount.
+    pub fn propagation(&self) -> Propagation {
+        self.bind.unwrap_or_default().propagation
+    }
+
+    /// Path within a volume; empty for the whole volume.
+    pub fn subpath(&self) -> &str {
+        self.volume.as_ref().map_or("", |volume| &volume.subpath)
+    }
+
     /// The volume's driver, `local` when none is named.
     pub fn driver(&self) -> &str {
         let named = self

@@ -66,6 +66,7 @@ impl ContainerStore for DaemonBackend {
             image.digest().clone_into(&mut mount.digest);
             mounted.push(image);
         }
+        self.node.runtime.inherit_volumes(&mut settings).await?;
         let containers = self.node.standalones.clone();
         // A task of its own: the creation continues when the client has gone, and needs the images.
         let creation = tokio::spawn(async move {

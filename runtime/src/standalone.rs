@@ -4,6 +4,7 @@
 //! (`ShmSize`, `Domainname`) are accepted. Pure.
 
 use crate::error::{Error, Result};
+use wsw_api::mount::Propagation;
 use wsw_api::standalone::{HostOptions, Namespace, NetworkMode, Settings};
 
 /// Refuses settings that need a Linux container.
@@ -46,12 +47,16 @@ pub(crate) fn check_wasm(settings: &Settings) -> Result<()> {
             "BlkioWeightDevice or BlkioDevice*",
             !device_limits.is_empty(),
         ),
-        ("VolumesFrom", !settings.volumes_from.is_empty()),
         (
             "NetworkMode",
             matches!(settings.network, NetworkMode::Container(_)),
         ),
     ];
+    let mut modes = settings.host.mount_options.values();
+    let propagates = |word| Propagation::parse(word).filter(|mode| !mode.is_private());
+    if let Some(mode) = modes.find_map(|options| propagates(options.propagation.as_str())) {
+        return Err(crate::mounts::no_propagation(mode.as_str()));
+    }
     match all.iter().find(|(_, is_set)| *is_set) {
         None => Ok(()),
         Some((name, _)) => Err(Error::Unsupported(format!(

@@ -8,6 +8,7 @@ use crate::config::Config;
 use crate::error::{Error, Result};
 use crate::files;
 use crate::images::{Images, Insecure, Mirrors, RetryPolicy, Trust};
+use crate::mounts::Roots;
 use crate::payloads::Payloads;
 use crate::program::Program;
 use crate::users::{self, User, Users};
@@ -27,6 +28,7 @@ const LONGEST_SOCKET: &str = "wasm/s/4294967295.sock.fd";
 pub(crate) struct Stores {
     pub images: Arc<Images>,
     pub volumes: Volumes,
+    pub roots: Roots,
     pub payloads: Payloads,
     pub program: Arc<Program>,
     pub users: Users,
@@ -60,6 +62,8 @@ impl Stores {
             }
             files::folder(folder, passable)?;
         }
+        let roots = Roots::new([data_root, &config.exec_root]);
+        roots.release_copies();
         let users = Users::choose(data_root)?;
         let images = data_root.join("images");
         let logs = data_root.join("logs");
@@ -87,6 +91,7 @@ impl Stores {
         Ok(Self {
             images: Arc::new(images),
             volumes,
+            roots,
             payloads: Payloads::new(&config.exec_root),
             program,
             users,

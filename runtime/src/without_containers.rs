@@ -139,6 +139,10 @@ impl Containers {
         match *self {}
     }
 
+    pub(crate) fn mounts_of(&self, _: TaskId) -> Option<Vec<wsw_api::spec::Mount>> {
+        match *self {}
+    }
+
     pub(crate) fn volumes_of(&self, _: TaskId) -> Vec<String> {
         match *self {}
     }

@@ -307,6 +307,7 @@ fn same_container(node: &Node, recorded: &ReleaseOutput) {
     node.line(&format!("cp ended:/written {}", copy.display()))
         .ok();
     assert_eq!(std::fs::read_to_string(copy).unwrap(), "written\n");
+    assert!(node.line("cp ended:/data/file -").ok().contains("volume\n"));
     let run = "run --rm --network local -v data:/data built:1 cat /built /data/file";
     assert_eq!(node.line(run).ok(), "built\nvolume\n");
     let network = node.json("/networks/local");

@@ -91,7 +91,8 @@ pub struct Settings {
     pub auto_remove: bool,
     /// The first client that closes its input ends the container's.
     pub stdin_once: bool,
-    /// Containers whose volumes it mounts at the same paths, and whether read-only.
+    /// Containers whose volumes it mounts at the same paths, and whether read-only. The creation
+    /// replaces them by their mounts; only records of version 0.2 still have them.
     pub volumes_from: Vec<(String, bool)>,
     /// Networks were connected or disconnected: `endpoints` is the whole list, also if it is empty.
     pub has_own_endpoints: bool,

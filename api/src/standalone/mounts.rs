@@ -4,7 +4,9 @@
 //! Owns: their rules and error texts, and the options that mounts of services do not have. Pure.
 //! Never: checks a path of the node.
 
-use crate::mount::{BindOptions, Mount, MountKind, TmpfsOptions, VolumeOptions, volume_name};
+use crate::mount::{
+    BindOptions, Mount, MountKind, Propagation, TmpfsOptions, VolumeOptions, volume_name,
+};
 use serde::{Deserialize, Serialize};
 
 /// Options of a mount that services cannot set.
@@ -44,10 +46,6 @@ impl ImageMount {
     }
 }
 
-/// Ways in which a bind mount passes on later mounts.
-const PROPAGATIONS: [&str; 6] = [
-    "private", "rprivate", "shared", "rshared", "slave", "rslave",
-];
 /// Hints for machines whose files are on another one; without effect on Linux.
 const CONSISTENCIES: [&str; 3] = ["consistent", "cached", "delegated"];
 /// Options of a tmpfs that have a value.
@@ -95,7 +93,9 @@ impl<'a> Mode<'a> {
                 // Labels of SELinux, which this node does not use.
                 "z" | "Z" => &mut mode.label,
                 "nocopy" => &mut mode.copy,
-                _ if PROPAGATIONS.contains(&word) => &mut mode.propagation,
+                _ if !word.is_empty() && Propagation::parse(word).is_some() => {
+                    &mut mode.propagation
+                }
                 _ if CONSISTENCIES.contains(&word) => &mut mode.consistency,
                 _ => return None,
             };
@@ -198,7 +198,7 @@ pub fn read_tmpfs(target: &str, options: &str) -> Result<(Mount, MountOptions), 
 
 /// Checks the propagation of a bind mount; empty is the default.
 pub fn check_propagation(word: &str) -> Result<(), String> {
-    if word.is_empty() || PROPAGATIONS.contains(&word) {
+    if Propagation::parse(word).is_some() {
         Ok(())
     } else {
         Err(format!("invalid propagation mode: {word}"))

@@ -5,12 +5,9 @@
 
 use super::{go_nanos, non_negative, refuse_unsupported, some_text, unsupported};
 use crate::model::mount as api;
+use wsw_api::mount::Propagation;
 use wsw_api::spec::{BindOptions, Mount, MountKind, TmpfsOptions, VolumeDriver, VolumeOptions};
 use wsw_api::{Error, Result};
-
-/// Docker's propagation modes other than `rprivate`, the only supported one.
-const PROPAGATIONS: [&str; 5] = ["private", "rshared", "shared", "rslave", "slave"];
-const RPRIVATE: &str = "rprivate";
 
 /// Converts a mount from the API.
 pub fn read(mount: api::Mount) -> Result<Mount> {
@@ -42,21 +39,11 @@ fn kind(word: &str) -> Result<MountKind> {
 }
 
 fn read_bind(options: api::BindOptions) -> Result<BindOptions> {
-    let propagation = options.propagation.unwrap_or_default().to_ascii_lowercase();
-    match propagation.as_str() {
-        "" | RPRIVATE => {}
-        known if PROPAGATIONS.contains(&known) => {
-            return Err(Error::unimplemented(format!(
-                "ContainerSpec.Mounts.BindOptions.Propagation: {known:?} is not supported by this version of wsw; use rprivate"
-            )));
-        }
-        other => {
-            return Err(Error::invalid(format!(
-                "invalid MountPropagation: {other:?}"
-            )));
-        }
-    }
+    let word = options.propagation.unwrap_or_default().to_ascii_lowercase();
+    let propagation = Propagation::parse(&word)
+        .ok_or_else(|| Error::invalid(format!("invalid MountPropagation: {word:?}")))?;
     Ok(BindOptions {
+        propagation,
         non_recursive: options.non_recursive.unwrap_or_default(),
         create_mountpoint: options.create_mountpoint.unwrap_or_default(),
         read_only_non_recursive: options.read_only_non_recursive.unwrap_or_default(),
@@ -109,7 +96,7 @@ fn write_bind(options: &BindOptions) -> api::BindOptions {
     let some = |on: bool| on.then_some(true);
     api::BindOptions {
         // moby returns the mode of every bind mount that has options.
-        propagation: Some(RPRIVATE.to_owned()),
+        propagation: Some(options.propagation.as_str().to_owned()),
         non_recursive: some(options.non_recursive),
         create_mountpoint: some(options.create_mountpoint),
         read_only_non_recursive: some(options.read_only_non_recursive),
@@ -158,6 +145,7 @@ mod tests {
         for mount in [
             json!({"Type": "bind", "Source": "/a", "Target": "/b", "ReadOnly": true, "Consistency": "cached"}),
             json!({"Type": "bind", "Source": "/a", "Target": "/b", "BindOptions": {"Propagation": "rprivate", "NonRecursive": true, "CreateMountpoint": true}}),
+            json!({"Type": "bind", "Source": "/a", "Target": "/b", "BindOptions": {"Propagation": "rslave"}}),
             json!({"Type": "volume", "Target": "/b", "VolumeOptions": {"DriverConfig": {}}}),
             json!({"Type": "volume", "Source": "v", "Target": "/b", "VolumeOptions": {
                 "NoCopy": true, "Labels": {"a": "1"}, "Subpath": "s", "DriverConfig": {"Name": "local", "Options": {"type": "tmpfs"}},

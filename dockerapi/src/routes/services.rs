@@ -12,6 +12,7 @@ use crate::routes::{payloads, service_networks};
 use http::{HeaderMap, StatusCode, header};
 use wsw_api::control::{Rollback, Write};
 use wsw_api::entry::Outcome;
+use wsw_api::feature::Feature;
 use wsw_api::registry::{AuthFrom, RegistryAuth};
 use wsw_api::spec::{ServiceMode, TaskSpec};
 use wsw_api::{Error, Service};
@@ -82,6 +83,7 @@ pub async fn create(mut call: Call) -> Answer {
         spec.annotations.name =
             names::choose(rand::random(), |name| store.service_by_name(name).is_some());
     }
+    check_propagation(&call, &spec.task).await?;
     let auth = transfers::auth(&call.headers)?;
     check_image(&call, &spec.task, auth.as_ref()).await?;
     let write = Write::CreateService {
@@ -112,6 +114,15 @@ pub async fn create(mut call: Call) -> Answer {
     }
 }
 
+/// Refuses a propagation of mounts that a leader of an earlier version would drop.
+async fn check_propagation(call: &Call, task: &TaskSpec) -> Result<(), ApiError> {
+    let mounts = &task.container.mounts;
+    if mounts.iter().any(|mount| !mount.propagation().is_default()) {
+        call.view().await?.require(Feature::BindPropagation)?;
+    }
+    Ok(())
+}
+
 /// `POST /services/{id}/update`.
 pub async fn update(mut call: Call) -> Answer {
     let version = call.query.version("service")?;
@@ -130,6 +141,7 @@ pub async fn update(mut call: Call) -> Answer {
     spec.task.host_network = has_host;
     service_networks::add_specs(&call, &mut spec.task).await?;
     let current = resolve::service(&call.view().await?, &call.name)?;
+    check_propagation(&call, &spec.task).await?;
     let auth = transfers::auth(&call.headers)?;
     let from = match call.query.get("registryAuthFrom").unwrap_or_default() {
         "" | "spec" => AuthFrom::Spec,

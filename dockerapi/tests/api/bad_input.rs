@@ -84,10 +84,6 @@ async fn refuses_unsupported_fields_by_name() {
         ("Mounts", r#"[{"Type":"image","Source":"a","Target":"/b"}]"#),
         (
             "Mounts",
-            r#"[{"Type":"bind","Source":"/a","Target":"/b","BindOptions":{"Propagation":"rshared"}}]"#,
-        ),
-        (
-            "Mounts",
             r#"[{"Type":"tmpfs","Target":"/b","TmpfsOptions":{"Options":[["exec"]]}}]"#,
         ),
         ("Secrets", r#"[{"SecretID":"x"}]"#),
@@ -132,7 +128,6 @@ async fn refuses_unsupported_fields_by_name() {
         501 {"message":"ContainerSpec.Mounts: type \"npipe\" is not supported by this version of wsw; use bind, volume or tmpfs"}
         501 {"message":"ContainerSpec.Mounts: type \"cluster\" is not supported by this version of wsw; use bind, volume or tmpfs"}
         501 {"message":"ContainerSpec.Mounts: type \"image\" is not supported by this version of wsw; use bind, volume or tmpfs"}
-        501 {"message":"ContainerSpec.Mounts.BindOptions.Propagation: \"rshared\" is not supported by this version of wsw; use rprivate"}
         501 {"message":"ContainerSpec.Mounts.TmpfsOptions.Options: not supported by this version of wsw; leave it out"}
         400 {"message":"ContainerSpec.Secrets.File: malformed secret reference, no target provided"}
         400 {"message":"rpc error: code = InvalidArgument desc = malformed secret reference: the id of \"x\" is missing"}

@@ -32,6 +32,7 @@ pub(super) fn create(
     let mut warnings = super::automation::check(view, None, spec)?;
     warnings.extend(validate::unknown_descriptors(spec));
     check_host_network(view, spec)?;
+    check_propagation(view, spec)?;
     ports::check(view, &spec.endpoint, None)?;
     let name = spec.annotations.name.clone();
     if view.service_by_name(&name).is_some() {
@@ -104,6 +105,15 @@ fn check_host_network(view: &Store, spec: &ServiceSpec) -> Result<()> {
     }
 }
 
+/// Refuses a propagation of mounts that a manager could not store.
+fn check_propagation(view: &Store, spec: &ServiceSpec) -> Result<()> {
+    let mounts = &spec.task.container.mounts;
+    if mounts.iter().any(|mount| !mount.propagation().is_default()) {
+        view.require(Feature::BindPropagation)?;
+    }
+    Ok(())
+}
+
 /// Purpose of an update, besides its specification.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Intent {
@@ -124,6 +134,7 @@ pub(super) fn update(
     if rollback == Rollback::No {
         validate::service(spec)?;
         check_host_network(view, spec)?;
+        check_propagation(view, spec)?;
     }
     let old = find(view, id)?;
     let mut service = (**old).clone();

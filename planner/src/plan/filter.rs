@@ -27,9 +27,10 @@ pub(super) enum Filter {
     MaxReplicas,
     Payloads,
     HostNetwork,
+    Propagation,
 }
 
-const ALL: [Filter; 9] = [
+const ALL: [Filter; 10] = [
     Filter::Ready,
     Filter::Resources,
     Filter::Plugin,
@@ -39,6 +40,7 @@ const ALL: [Filter; 9] = [
     Filter::MaxReplicas,
     Filter::Payloads,
     Filter::HostNetwork,
+    Filter::Propagation,
 ];
 
 /// Number of nodes that each filter refuses.
@@ -64,6 +66,9 @@ impl Filter {
             Self::MaxReplicas => "max replicas per node limit exceed".to_owned(),
             Self::Payloads => {
                 format!("version of wsw too old for secrets and configs on {counted}")
+            }
+            Self::Propagation => {
+                format!("version of wsw too old for bind propagation on {counted}")
             }
             Self::HostNetwork => {
                 format!("version of wsw too old for the network host on {counted}")
@@ -106,11 +111,13 @@ pub(super) struct Pipeline<'t> {
     pub(super) host_ports: Vec<(Protocol, u16)>,
     has_payloads: bool,
     host_network: bool,
+    propagates: bool,
 }
 
 impl<'t> Pipeline<'t> {
     pub(super) fn new(template: &'t Template) -> Self {
         let placement = &template.spec.placement;
+        let mounts = &template.spec.container.mounts;
         let host = template
             .endpoint
             .ports
@@ -127,6 +134,7 @@ impl<'t> Pipeline<'t> {
             host_ports: host.map(|port| (port.protocol, port.published)).collect(),
             has_payloads: !template.spec.container.payloads.is_empty(),
             host_network: template.spec.host_network,
+            propagates: mounts.iter().any(|mount| !mount.propagation().is_private()),
         }
     }
 
@@ -181,7 +189,11 @@ impl<'t> Pipeline<'t> {
             Filter::Payloads => {
                 !self.has_payloads || announced(&row.node.description) >= Feature::Payloads.level()
             }
-            // An older worker would ignore the setting.
+            // An older worker would ignore these settings.
+            Filter::Propagation => {
+                !self.propagates
+                    || announced(&row.node.description) >= Feature::BindPropagation.level()
+            }
             Filter::HostNetwork => {
                 !self.host_network || announced(&row.node.description) >= Feature::Networks.level()
             }
@@ -245,17 +257,17 @@ mod tests {
 
     #[test]
     fn explanations_match_swarm() {
-        assert_eq!(explain(&[0; 9], ""), "no suitable node");
+        assert_eq!(explain(&[0; 10], ""), "no suitable node");
         assert_eq!(
-            explain(&[1, 0, 0, 0, 0, 0, 0, 0, 0], ""),
+            explain(&[1, 0, 0, 0, 0, 0, 0, 0, 0, 0], ""),
             "no suitable node (1 node not available for new tasks)"
         );
         assert_eq!(
-            explain(&[1, 2, 0, 3, 0, 0, 0, 0, 0], ""),
+            explain(&[1, 2, 0, 3, 0, 0, 0, 0, 0, 0], ""),
             "no suitable node (scheduling constraints not satisfied on 3 nodes; insufficient resources on 2 nodes; 1 node not available for new tasks)"
         );
         assert_eq!(
-            explain(&[0, 0, 0, 0, 1, 1, 4, 0, 0], ""),
+            explain(&[0, 0, 0, 0, 1, 1, 4, 0, 0, 0], ""),
             "no suitable node (max replicas per node limit exceed; unsupported platform on 1 node; host-mode port already in use on 1 node)"
         );
     }

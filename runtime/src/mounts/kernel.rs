@@ -66,6 +66,11 @@ pub(crate) fn restrict(tree: BorrowedFd<'_>, read_only: bool, deep: bool) -> io:
     if !read_only {
         return Ok(());
     }
+    make_read_only(tree, deep)
+}
+
+/// Makes a detached tree read-only (`deep` includes the mounts in it).
+pub(crate) fn make_read_only(tree: BorrowedFd<'_>, deep: bool) -> io::Result<()> {
     set_attributes(
         tree,
         &MountAttr {
@@ -90,21 +95,10 @@ pub(crate) fn isolate(tree: BorrowedFd<'_>) -> io::Result<()> {
     )
 }
 
-/// Mounts `source`, including everything mounted below it, read-only at `place`.
-pub(crate) fn show_read_only(source: &Path, place: &Path) -> io::Result<()> {
-    let tree = clone_tree(open_source(source)?.as_fd(), true)?;
-    let private = u64::from(MountPropagationFlags::PRIVATE.bits());
-    let read_only = u64::from(MountAttrFlags::MOUNT_ATTR_RDONLY.bits());
-    set_attributes(
-        tree.as_fd(),
-        &MountAttr {
-            attr_set: read_only,
-            propagation: private,
-            ..MountAttr::default()
-        },
-        true,
-    )?;
-    attach(tree.as_fd(), place)
+/// True if the kernel can make a whole tree of mounts read-only (Linux 5.12).
+pub(crate) fn has_recursive_read_only() -> bool {
+    // A call without attributes changes nothing.
+    set_attributes(CWD, &MountAttr::default(), false).is_ok()
 }
 
 /// Maps the owners of a detached tree by a user namespace. Fails for file systems that do not
@@ -157,13 +151,18 @@ pub(crate) struct Tmpfs {
     pub files: u64,
 }
 
+/// Default number of files of a tmpfs with this size.
+pub(crate) fn tmpfs_files(size: u64) -> u64 {
+    (size / TMPFS_BYTES_PER_FILE).max(TMPFS_MIN_FILES)
+}
+
 /// Creates a detached, empty tmpfs.
 pub(crate) fn tmpfs(options: &Tmpfs, read_only: bool) -> io::Result<OwnedFd> {
     let context = rustix::mount::fsopen("tmpfs", FsOpenFlags::FSOPEN_CLOEXEC)?;
     let files = if options.files > 0 {
         options.files
     } else {
-        (options.size / TMPFS_BYTES_PER_FILE).max(TMPFS_MIN_FILES)
+        tmpfs_files(options.size)
     };
     let mode = format!("{:o}", options.mode);
     for (key, value) in [
@@ -268,6 +267,24 @@ fn peers_in(table: &[u8], path: &Path) -> Peers {
     found
 }
 
+/// Mount points of the calling thread's namespace with the types of their file systems, the
+/// outermost first.
+pub(super) fn table() -> io::Result<Vec<(PathBuf, String)>> {
+    let table = std::fs::read("/proc/thread-self/mountinfo")?;
+    let lines = table.split(|byte| *byte == b'\n');
+    let mounts = lines.filter_map(|line| {
+        let fields = line.split(|byte| *byte == b' ');
+        let kind = fields.skip_while(|field| *field != b"-").nth(1)?;
+        Some((
+            points(line).pop()?,
+            String::from_utf8_lossy(kind).into_owned(),
+        ))
+    });
+    let mut mounts: Vec<_> = mounts.collect();
+    mounts.sort_unstable();
+    Ok(mounts)
+}
+
 /// Mount points in a `mountinfo` table, in which blanks and similar characters are octal.
 fn points(table: &[u8]) -> Vec<PathBuf> {
     use std::os::unix::ffi::OsStringExt;
@@ -309,9 +326,9 @@ pub(crate) fn open_source(path: &Path) -> io::Result<OwnedFd> {
 }
 
 /// Opens a path below a folder only for mounting from it. Links cannot lead out of the folder.
-pub(super) fn open_below(folder: BorrowedFd<'_>, path: &Path) -> io::Result<OwnedFd> {
+pub(crate) fn open_below(folder: BorrowedFd<'_>, path: &Path) -> io::Result<OwnedFd> {
     use rustix::fs::{OFlags, ResolveFlags};
-    let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
+    let flags = OFlags::PATH | OFlags::CLOEXEC;
     Ok(wsw_archive::open_resolved(
         folder,
         path,

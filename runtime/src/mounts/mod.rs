@@ -18,6 +18,7 @@ mod place;
 pub(crate) mod source;
 #[cfg(test)]
 mod tests;
+mod trees;
 
 use crate::error::{Error, Result};
 use crate::executor::TaskRequest;
@@ -32,6 +33,7 @@ use source::Source;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+pub(crate) use trees::Roots;
 use wsw_api::TaskId;
 use wsw_api::mount::{DEFAULT_TMPFS_BYTES, DEFAULT_TMPFS_MODE};
 use wsw_api::spec::{Mount, MountKind};
@@ -61,6 +63,7 @@ pub(crate) struct Mounts {
     /// User of the shims. None without root: nothing is mounted then.
     shim: Option<User>,
     owners: Arc<Owners>,
+    roots: Roots,
 }
 
 impl Mounts {
@@ -70,7 +73,13 @@ impl Mounts {
             payloads,
             shim,
             owners: Arc::default(),
+            roots: Roots::default(),
         }
+    }
+
+    /// Keeps the mounts of tasks in these roots out of bind mounts.
+    pub(crate) fn with_roots(self, roots: Roots) -> Self {
+        Self { roots, ..self }
     }
 
     /// Finds all sources, and writes the task's secrets and configs. Missing or invalid sources are
@@ -169,6 +178,9 @@ impl Mounts {
         match mount.kind {
             MountKind::Bind => {
                 let options = mount.bind.unwrap_or_default();
+                if !options.propagation.is_private() {
+                    return Err(no_propagation(options.propagation.as_str()));
+                }
                 let path = Path::new(&mount.source);
                 let source = source::bind(path, options.create_mountpoint)?;
                 let deep = !options.read_only_non_recursive;
@@ -212,41 +224,44 @@ impl Mounts {
         let name = volume.name.as_str();
         let data = volume.mountpoint.as_path();
         let access = MountAccess {
-            read_only: mount.read_only,
+            read_only: mount.read_only || kind.is_read_only(),
             deep: true,
             recursive: false,
         };
-        match kind {
+        let (what, directory, access) = match &kind {
             Kind::Bind {
-                device,
-                read_only,
-                recursive,
+                device, recursive, ..
             } => {
-                let source = source::bind(&device, false)?;
-                let what = format!("device of volume {name}");
-                self.show(
-                    mount,
-                    user,
-                    (&what, &device),
-                    source,
-                    MountAccess {
-                        read_only: mount.read_only || read_only,
-                        recursive,
-                        ..access
-                    },
-                )
+                source::bind(device, false)?;
+                let access = MountAccess {
+                    recursive: *recursive,
+                    ..access
+                };
+                (format!("device of volume {name}"), device.as_path(), access)
             }
-            Kind::Plain | Kind::Tmpfs { .. } => {
-                if self.shim.is_some() && kind == Kind::Plain {
-                    Volumes::set_initial_owner(data, user.uid, user.gid)
-                        .map_err(|e| Error::io(format_args!("chown volume {name}"), &e))?;
-                }
-                let source = source::volume(name, data, &options.subpath)?;
-                let what = format!("volume {name}");
-                let path = data.join(&options.subpath);
-                self.show(mount, user, (&what, &path), source, access)
-            }
+            Kind::Plain | Kind::Tmpfs { .. } => (format!("volume {name}"), data, access),
+        };
+        self.volumes.activate(&volume, &kind.bounded())?;
+        if self.shim.is_some() && kind == Kind::Plain {
+            Volumes::set_initial_owner(data, user.uid, user.gid)
+                .map_err(|e| Error::io(format_args!("chown volume {name}"), &e))?;
         }
+        let source = source::volume(name, directory, &options.subpath)?;
+        if !source.is_directory() && !source.is_file() {
+            let why = format!(
+                "{what}: {} is no directory and no regular file",
+                options.subpath
+            );
+            return Err(source::invalid("volume", why));
+        }
+        let path = directory.join(&options.subpath);
+        self.show(
+            mount,
+            user,
+            (&what, path.components().as_path()),
+            source,
+            access,
+        )
     }
 
     /// Prepares a source for the guest: copied, restricted, owners mapped. Refused if the guest's
@@ -287,7 +302,7 @@ impl Mounts {
                 format_args!("{what} {} cannot be mounted: {error}", path.display()),
             )
         };
-        let copied = |recursive| kernel::clone_tree(source.fd.as_fd(), recursive);
+        let copied = |recursive| self.roots.clone_tree(source.fd.as_fd(), recursive);
         let mut tree = copied(access.recursive).map_err(failed)?;
         let mapped = self
             .owners
@@ -444,6 +459,13 @@ struct MountAccess {
     deep: bool,
     /// Includes everything that is mounted in it.
     recursive: bool,
+}
+
+/// Refuses a propagation: later mounts would lack the restrictions of a guest's mounts.
+pub(crate) fn no_propagation(word: &str) -> Error {
+    Error::Unsupported(format!(
+        "bind propagation {word}: a Wasm task does not receive later mounts; use rprivate"
+    ))
 }
 
 fn no_tmpfs(target: &str) -> Error {

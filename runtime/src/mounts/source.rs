@@ -18,6 +18,10 @@ pub(crate) struct Source {
 }
 
 impl Source {
+    pub(crate) fn is_directory(&self) -> bool {
+        FileType::from_raw_mode(self.status.st_mode) == FileType::Directory
+    }
+
     pub(super) fn is_file(&self) -> bool {
         FileType::from_raw_mode(self.status.st_mode) == FileType::RegularFile
     }

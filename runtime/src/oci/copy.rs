@@ -1,91 +1,170 @@
-//! Copies a folder with owners, modes, extended attributes and times: an image's files into a new
-//! volume.
+//! Copies a directory with owners, modes, extended attributes, times and hard links: an image's files
+//! into a new volume.
 //!
-//! Invariants: no link is followed, nothing outside the two folders is accessed, the number of
-//! entries is limited.
+//! Invariants: no link is followed, nothing outside the two directories is accessed, the number of
+//! entries is limited. A copy that fails is undone, so that the volume still counts as new.
 //! Never: overwrites a file.
 
+use crate::mounts::kernel;
 use rustix::fs::{
     AtFlags, Dir, FileType, Gid, Mode, OFlags, Stat, Timespec, Timestamps, Uid, XattrFlags,
 };
 use rustix::io::Errno;
+use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 const FOLDER: OFlags = OFlags::RDONLY
     .union(OFlags::DIRECTORY)
     .union(OFlags::NOFOLLOW)
     .union(OFlags::CLOEXEC);
 /// Depth limit: each level holds two descriptors.
-const MAX_DEPTH: u32 = 256;
+const MAX_DEPTH: usize = 256;
 /// The kernel's limit for the names, and for the value, of extended attributes.
 const MAX_ATTRIBUTES: usize = 64 << 10;
+/// Maximum number of entries that are copied into a new volume.
+const MAX_COPIED: usize = 1_000_000;
 
-/// Copies the contents of `from` into `to`, and owner, mode and attributes of `from` to `to`.
-pub(crate) fn tree(from: OwnedFd, to: OwnedFd, most: usize) -> io::Result<()> {
-    let mut left = most;
-    folder(&from, &to, MAX_DEPTH, &mut left)
+/// Locks for volumes, chosen by inode: no replica starts on files that another is still copying.
+static FILLING: [Mutex<()>; 61] = [const { Mutex::new(()) }; 61];
+
+/// Copies the directory at `target` of a container's root into a volume that is empty.
+pub(crate) fn fill(root: &Path, target: &Path, volume: BorrowedFd<'_>) -> io::Result<()> {
+    let to = File::from(rustix::fs::openat(volume, ".", FOLDER, Mode::empty())?);
+    let lock = FILLING.get((to.metadata()?.ino() % FILLING.len() as u64) as usize);
+    let _permit = lock.map(|lock| lock.lock().unwrap_or_else(PoisonError::into_inner));
+    for entry in Dir::read_from(&to)? {
+        if !matches!(entry?.file_name().to_bytes(), b"." | b"..") {
+            return Ok(());
+        }
+    }
+    match kernel::open_in_root(kernel::open_source(root)?.as_fd(), target) {
+        Err(error)
+            if matches!(
+                error.kind(),
+                io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+            ) =>
+        {
+            Ok(())
+        }
+        from => tree(from?, to.into(), MAX_COPIED),
+    }
 }
 
-fn folder(from: &OwnedFd, to: &OwnedFd, depth: u32, left: &mut usize) -> io::Result<()> {
-    let below = depth
-        .checked_sub(1)
-        .ok_or_else(|| io::Error::other("the folder is nested too deeply"))?;
-    for entry in Dir::read_from(from)? {
-        let entry = entry?;
-        let name = entry.file_name();
-        if matches!(name.to_bytes(), b"." | b"..") {
-            continue;
+/// Copies the contents of `from` into `to`, and owner, mode and attributes of `from` to `to`.
+fn tree(from: OwnedFd, to: OwnedFd, most: usize) -> io::Result<()> {
+    let mut copy = Copier {
+        top: &to,
+        left: most,
+        linked: BTreeMap::new(),
+        made: Vec::new(),
+    };
+    let copied = copy.directory(&from, &to, Path::new("."));
+    if copied.is_err() {
+        let top = PathBuf::from(format!("/proc/self/fd/{}", to.as_raw_fd()));
+        for path in copy.made.iter().map(|name| top.join(name)) {
+            // The error of the copy says more.
+            let _ = std::fs::remove_file(&path).or_else(|_| std::fs::remove_dir_all(&path));
         }
-        *left = left
-            .checked_sub(1)
-            .ok_or_else(|| io::Error::other("too many files"))?;
+    }
+    copied
+}
+
+/// State of one copy.
+struct Copier<'a> {
+    top: &'a OwnedFd,
+    /// Entries that may still be copied.
+    left: usize,
+    /// Directory and name of the first copy of each file with hard links, by device and inode.
+    linked: BTreeMap<(u64, u64), (PathBuf, OsString)>,
+    /// Entries that were made in the top directory.
+    made: Vec<OsString>,
+}
+
+impl Copier<'_> {
+    /// `path` leads from the top directory to `to`.
+    fn directory(&mut self, from: &OwnedFd, to: &OwnedFd, path: &Path) -> io::Result<()> {
+        let depth = path.iter().count();
+        if depth > MAX_DEPTH {
+            return Err(io::Error::other("the directory is nested too deeply"));
+        }
+        for entry in Dir::read_from(from)? {
+            let entry = entry?;
+            let name = OsStr::from_bytes(entry.file_name().to_bytes());
+            if name == "." || name == ".." {
+                continue;
+            }
+            let left = self.left.checked_sub(1);
+            self.left = left.ok_or_else(|| io::Error::other("too many files"))?;
+            let copied = self.entry(from, to, path, name);
+            if copied
+                .as_ref()
+                .is_err_and(|error| error.kind() == io::ErrorKind::AlreadyExists)
+            {
+                // A running container writes to the volume: nothing in it may be removed.
+                self.made.clear();
+            } else if depth == 1 {
+                self.made.push(name.to_owned());
+            }
+            copied?;
+        }
+        dress(to, from, &rustix::fs::fstat(from)?)
+    }
+
+    fn entry(&mut self, from: &OwnedFd, to: &OwnedFd, path: &Path, name: &OsStr) -> io::Result<()> {
         let status = rustix::fs::statat(from, name, AtFlags::SYMLINK_NOFOLLOW)?;
         let private = Mode::RUSR | Mode::WUSR;
+        let open = |directory: &OwnedFd, flags: OFlags| {
+            let flags = flags | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+            rustix::fs::openat(directory, name, flags, private)
+        };
         match FileType::from_raw_mode(status.st_mode) {
             FileType::Directory => {
                 rustix::fs::mkdirat(to, name, Mode::RWXU)?;
-                let inner = rustix::fs::openat(from, name, FOLDER, Mode::empty())?;
-                folder(
-                    &inner,
-                    &rustix::fs::openat(to, name, FOLDER, Mode::empty())?,
-                    below,
-                    left,
-                )?;
+                self.directory(&open(from, FOLDER)?, &open(to, FOLDER)?, &path.join(name))
             }
             FileType::RegularFile => {
-                let mut source = File::from(rustix::fs::openat(
-                    from,
-                    name,
-                    OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC,
-                    Mode::empty(),
-                )?);
-                let flags = OFlags::WRONLY
-                    | OFlags::CREATE
-                    | OFlags::EXCL
-                    | OFlags::NOFOLLOW
-                    | OFlags::CLOEXEC;
-                let mut target = File::from(rustix::fs::openat(to, name, flags, private)?);
+                let mut source = File::from(open(from, OFlags::RDONLY)?);
+                if status.st_nlink > 1 {
+                    let file = source.metadata().map(|meta| (meta.dev(), meta.ino()))?;
+                    if let Some((directory, first)) = self.linked.get(&file) {
+                        let directory = kernel::open_below(self.top.as_fd(), directory)?;
+                        return Ok(rustix::fs::linkat(
+                            directory,
+                            first,
+                            to,
+                            name,
+                            AtFlags::empty(),
+                        )?);
+                    }
+                    self.linked.insert(file, (path.to_owned(), name.to_owned()));
+                }
+                let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL;
+                let mut target = File::from(open(to, flags)?);
                 io::copy(&mut source, &mut target)?;
-                dress(&target.into(), &source.into(), &status)?;
+                dress(&target.into(), &source.into(), &status)
             }
             FileType::Symlink => {
-                let link = rustix::fs::readlinkat(from, name, Vec::new())?;
-                rustix::fs::symlinkat(link, to, name)?;
-                rustix::fs::chownat(
+                rustix::fs::symlinkat(rustix::fs::readlinkat(from, name, Vec::new())?, to, name)?;
+                let (uid, gid) = owner(&status);
+                Ok(rustix::fs::chownat(
                     to,
                     name,
-                    owner(&status).0,
-                    owner(&status).1,
+                    uid,
+                    gid,
                     AtFlags::SYMLINK_NOFOLLOW,
-                )?;
+                )?)
             }
-            // Sockets and devices are created by programs, not copied.
-            _ => {}
+            // Sockets, FIFOs and devices are created by programs, not copied.
+            _ => Ok(()),
         }
     }
-    dress(to, from, &rustix::fs::fstat(from)?)
 }
 
 fn owner(status: &Stat) -> (Option<Uid>, Option<Gid>) {
@@ -174,6 +253,21 @@ mod tests {
             let length = rustix::fs::getxattr(&path, "trusted.test", value.as_mut_slice()).unwrap();
             assert_eq!(value[..length], *b"5", "{}", path.display());
         }
+    }
+
+    #[test]
+    fn a_failed_fill_is_reported_and_undone() {
+        let (image, volume) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        std::fs::create_dir_all(image.path().join("a/b/c")).unwrap();
+        std::os::unix::fs::symlink("loop", image.path().join("loop")).unwrap();
+        let open = |path: &Path| rustix::fs::open(path, FOLDER, Mode::empty()).unwrap();
+        let fill =
+            |target: &str| fill(image.path(), Path::new(target), open(volume.path()).as_fd());
+        fill("/missing").unwrap();
+        fill("/loop").unwrap_err();
+        tree(open(image.path()), open(volume.path()), 3).unwrap_err();
+        fill("/a").unwrap();
+        assert!(volume.path().join("b/c").is_dir());
     }
 
     #[test]

@@ -17,7 +17,7 @@ use crate::oci::io::stdin;
 use crate::oci::network::standalone;
 use crate::oci::removal::undo;
 use crate::oci::shim::groups::STANDALONE;
-use crate::oci::{Containers, cgroup, created_files, devices, ended_files, joined};
+use crate::oci::{Containers, cgroup, devices, ended_files, joined};
 use crate::overlay::Attachments;
 use crate::payloads::Readers;
 use containerd_shim_protos::api::CreateTaskRequest;
@@ -155,7 +155,7 @@ fn make(
     }
     let listed = mounts::list(
         request,
-        &created_files::donated(oci, request)?,
+        &ended_files::inherited(request, &writable)?,
         &image.volumes,
     );
     let mut mounts = mounts::find(
@@ -164,6 +164,11 @@ fn make(
             request,
             bundle: &bundle,
             fills,
+            starts: true,
+            has_rro: &|| {
+                oci.tools.options(&record.runtime).is_some() && oci.tools.oci_runtime.has_rro()
+            },
+            roots: &oci.roots,
         },
         &listed,
     )?;
@@ -215,10 +220,7 @@ fn make(
         netns,
     };
     let spec = write_spec(oci, request, image, layers, parts)?;
-    let donated = match &request.standalone {
-        Some(_) => mounts::to_donate(request.task, &listed),
-        None => Vec::new(),
-    };
+    let donated = mounts::to_donate(request.task, &listed);
     ended_files::note(&writable, &image.digest, &spec, &bundle, donated)?;
     let router_address = overlay.addresses().next().map(IpAddr::V4);
     let record = Record {

@@ -22,10 +22,9 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use wsw_api::spec::Mount;
-use wsw_api::standalone::container;
 
 /// Permissions of new folders.
-const FOLDER_MODE: u32 = 0o755;
+pub(super) const FOLDER_MODE: u32 = 0o755;
 /// Permissions of a tmpfs that sets none; the kernel's.
 const TMPFS_MODE: u32 = 0o1777;
 
@@ -60,7 +59,7 @@ fn build(
 ) -> Result<()> {
     let container = &request.spec.container;
     let writable = oci.writable.join(request.task.to_string());
-    let listed = mounts::list(request, &donated(oci, request)?, &image.volumes);
+    let listed = mounts::list(request, &[], &image.volumes);
     let standalone = request.standalone.as_ref();
     let is_temporary = standalone.is_some_and(|one| one.settings.auto_remove);
     if has_plain_root(request, image, &listed) {
@@ -89,6 +88,9 @@ fn build(
         request,
         bundle: &bundle,
         fills: true,
+        starts: false,
+        has_rro: &|| false,
+        roots: &oci.roots,
     };
     let mut found = mounts::find(&inputs, &listed)?;
     if let Some(host) = request.host() {
@@ -144,22 +146,6 @@ fn has_plain_root(request: &TaskRequest, image: &Image, mounts: &[Mount]) -> boo
         && cwd(container, image).trim_matches('/').is_empty()
 }
 
-/// Mounts that a container takes from others (`--volumes-from`). Blocking.
-pub(super) fn donated(oci: &Containers, request: &TaskRequest) -> Result<Vec<Mount>> {
-    let mut all = Vec::new();
-    let donors = request.standalone.iter();
-    for (id, is_read_only) in donors.flat_map(|one| &one.settings.volumes_from) {
-        let folder = container(id).map(|task| oci.writable.join(task.to_string()));
-        let mounts = folder.and_then(|folder| ended_files::donated_by(&folder));
-        let mounts = mounts.ok_or_else(|| Error::NotThere(format!("No such container: {id}")))?;
-        all.extend(mounts.into_iter().map(|mut mount| {
-            mount.read_only |= is_read_only;
-            mount
-        }));
-    }
-    Ok(all)
-}
-
 fn is_folder(mount: &Value) -> bool {
     mount["type"] == "tmpfs"
         || mount["source"]
@@ -183,7 +169,7 @@ fn mount_point_mode(mount: &Value) -> u32 {
 
 /// Makes a folder, which gets the mode, and its parents in a container's root. Links are followed
 /// within the root.
-fn make_folders(root: BorrowedFd<'_>, path: &Path, mode: u32) -> io::Result<()> {
+pub(super) fn make_folders(root: BorrowedFd<'_>, path: &Path, mode: u32) -> io::Result<()> {
     let mut names = Vec::new();
     for part in path.components() {
         match part {

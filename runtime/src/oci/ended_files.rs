@@ -12,10 +12,13 @@
 
 use crate::ContainerFiles;
 use crate::error::{Error, Result};
+use crate::executor::TaskRequest;
 use crate::files;
-use crate::mounts::kernel;
+use crate::mounts::{Roots, kernel};
 use crate::oci::bundle::rootfs;
+use crate::oci::created_files::{FOLDER_MODE, make_folders};
 use crate::oci::{Containers, bundle};
+use crate::volumes::{Kind, Volumes};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -43,17 +46,22 @@ struct Note {
     image: String,
     user: Option<(u32, u32)>,
     binds: Vec<Bind>,
-    /// Mounts that other containers can have (`--volumes-from`).
+    /// Binds and volumes, which other containers can have too (`--volumes-from`).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     mounts: Vec<Mount>,
 }
 
 /// Volume or folder of the node that was mounted into the container.
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Bind {
     source: PathBuf,
     target: PathBuf,
     read_only: bool,
+    /// Path within the source, which a container may have replaced by a symbolic link.
+    #[serde(skip)]
+    subpath: String,
+    #[serde(skip)]
+    non_recursive: bool,
 }
 
 /// Roots that are mounted for copies, by task, with their places; concurrent copies share one.
@@ -143,6 +151,7 @@ pub(super) fn note(
         read_only: mount["options"]
             .as_array()
             .is_some_and(|options| options.iter().any(|option| option == "ro")),
+        ..Bind::default()
     });
     let binds = binds
         .filter(|bind| !bind.source.starts_with(generated))
@@ -178,10 +187,58 @@ pub(super) fn image_of(writable: &Path) -> Option<String> {
     read(writable).map(|note| note.image)
 }
 
-/// Returns the mounts of a container that others can have; none if the container does not exist.
-/// Blocking.
-pub(super) fn donated_by(writable: &Path) -> Option<Vec<Mount>> {
-    read(writable).map(|note| note.mounts)
+/// Returns the recorded mounts of a container of version 0.2 whose settings refer to other
+/// containers (`--volumes-from`). Blocking.
+pub(super) fn inherited(request: &TaskRequest, writable: &Path) -> Result<Vec<Mount>> {
+    let standalone = request.standalone.as_ref();
+    if standalone.is_none_or(|one| one.settings.volumes_from.is_empty()) {
+        return Ok(Vec::new());
+    }
+    Ok(read(writable).ok_or_else(|| no_note(writable))?.mounts)
+}
+
+/// Explains why a container has no readable record.
+fn no_note(writable: &Path) -> Error {
+    let path = writable.join(NOTE);
+    Error::Conflict(if path.exists() {
+        format!(
+            "{} is damaged; the container's files are in the directory upper beside it",
+            path.display()
+        )
+    } else {
+        "nothing is left of its files: it never ran, or it is a Wasm task".into()
+    })
+}
+
+/// Returns everything to mount for a copy, each after the mounts above it.
+fn binds(note: &Note, volumes: &Volumes) -> Vec<Bind> {
+    let recorded = note
+        .binds
+        .iter()
+        .map(|bind| (bind.target.clone(), bind.clone()));
+    let mut all: BTreeMap<PathBuf, Bind> = recorded.collect();
+    for mount in &note.mounts {
+        let mut bind = Bind {
+            source: PathBuf::from(&mount.source),
+            target: PathBuf::from(&mount.target),
+            read_only: mount.read_only,
+            subpath: mount.subpath().to_owned(),
+            non_recursive: mount.bind.unwrap_or_default().non_recursive,
+        };
+        if mount.kind == MountKind::Volume {
+            let options = volumes.get(&mount.source).map(|volume| volume.options);
+            let kind = Kind::read(&options.unwrap_or_default()).unwrap_or(Kind::Plain);
+            bind.read_only |= kind.is_read_only();
+            (bind.source, bind.non_recursive) = match kind {
+                Kind::Bind {
+                    device, recursive, ..
+                } => (device, !recursive),
+                Kind::Plain | Kind::Tmpfs { .. } => (volumes.data(&mount.source), true),
+            };
+        }
+        all.insert(bind.target.clone(), bind);
+    }
+    all.into_values().collect()
 }
 
 /// Uid and gid of a container's user; none for root.
@@ -204,12 +261,13 @@ impl Containers {
         }
         let writable = self.writable.join(task.to_string());
         let folder = writable.clone();
-        let note = files::blocking(move || read(&folder)).await?;
-        let note = note.ok_or_else(|| {
-            Error::Conflict(
-                "nothing is left of its files: it never ran, or it is a Wasm task".into(),
-            )
-        })?;
+        let volumes = self.volumes.clone();
+        let note = files::blocking(move || {
+            let note = read(&folder).ok_or_else(|| no_note(&folder))?;
+            let binds = binds(&note, &volumes);
+            Ok::<_, Error>(Note { binds, ..note })
+        });
+        let note = note.await??;
         let image = self
             .images
             .resolve(&note.image)
@@ -221,8 +279,8 @@ impl Containers {
         ));
         // A standalone container that is being started.
         let root = self.bundles.path(task).join(bundle::ROOT);
-        let mounted = place.clone();
-        let mount_root = move || show(&note, &layers, &writable, mounted, &root);
+        let (mounted, roots) = (place.clone(), self.roots.clone());
+        let mount_root = move || show(&note, &layers, &writable, mounted, &root, &roots);
         let inside = Arc::new(files::blocking(mount_root).await??);
         let mut roots = self
             .ended_roots
@@ -234,11 +292,15 @@ impl Containers {
         Ok(inside)
     }
 
+    /// Binds and volumes of a container; none if it has no record. Blocking.
+    pub(crate) fn mounts_of(&self, task: TaskId) -> Option<Vec<Mount>> {
+        read(&self.writable.join(task.to_string())).map(|note| note.mounts)
+    }
+
     /// Names of the volumes that a standalone container has, including those of other containers.
     /// Blocking.
     pub(crate) fn volumes_of(&self, task: TaskId) -> Vec<String> {
-        let mounts = donated_by(&self.writable.join(task.to_string()));
-        let mounts = mounts.unwrap_or_default().into_iter();
+        let mounts = self.mounts_of(task).unwrap_or_default().into_iter();
         mounts
             .filter(|mount| mount.kind == MountKind::Volume)
             .map(|mount| mount.source)
@@ -258,6 +320,7 @@ fn show(
     writable: &Path,
     place: PathBuf,
     running: &Path,
+    roots: &Roots,
 ) -> Result<ContainerFiles> {
     if rootfs::is_mounted(running) {
         rootfs::share(running, &place)?;
@@ -268,17 +331,33 @@ fn show(
     let failed = |e: io::Error| Error::io("show the files of an ended container", &e);
     let root = kernel::open_source(&mounted.0).map_err(failed)?;
     for bind in &note.binds {
-        // A source that no longer exists on the node, or a target that no longer exists in the
-        // container, cannot be copied.
-        if let Err(error) = put(bind, &root) {
-            tracing::debug!(target = %bind.target.display(), %error, "mount of ended container skipped");
+        match put(bind, &root, roots) {
+            // The source is gone from the node, or the target from the container.
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+                ) => {}
+            // Without the mount, files would be copied to a place that the container never sees.
+            done => {
+                done.map_err(|e| Error::io(format_args!("mount {}", bind.target.display()), &e))?
+            }
         }
     }
     Ok(ContainerFiles::of_exited(root, note.user, mounted))
 }
 
-fn put(bind: &Bind, root: &OwnedFd) -> io::Result<()> {
-    let tree = kernel::clone_tree(kernel::open_source(&bind.source)?.as_fd(), true)?;
+fn put(bind: &Bind, root: &OwnedFd, roots: &Roots) -> io::Result<()> {
+    let mut source = kernel::open_source(&bind.source)?;
+    if !bind.subpath.is_empty() {
+        source = kernel::open_below(source.as_fd(), Path::new(&bind.subpath))?;
+    }
+    let source = File::from(source);
+    if source.metadata()?.is_dir() {
+        // Before the first run, a mount point within another mount is missing. A failure shows below.
+        let _ = make_folders(root.as_fd(), &bind.target, FOLDER_MODE);
+    }
+    let tree = roots.clone_tree(source.as_fd(), !bind.non_recursive)?;
     kernel::restrict(tree.as_fd(), bind.read_only, true)?;
     let target = kernel::open_place(root.as_fd(), &bind.target)?;
     kernel::attach_to(tree.as_fd(), target.as_fd())

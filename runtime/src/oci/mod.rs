@@ -41,6 +41,7 @@ use crate::executor::{AdoptedTask, Controller, TaskRequest};
 use crate::files;
 use crate::image_uses::ImageUses;
 use crate::images::{Image, Images};
+use crate::mounts::Roots;
 use crate::net_shim::NetShim;
 use crate::overlay::{self, Router};
 use crate::payloads::Payloads;
@@ -87,6 +88,7 @@ pub(crate) struct Containers {
     images: Arc<Images>,
     image_uses: ImageUses,
     volumes: Volumes,
+    roots: Roots,
     payloads: Payloads,
     /// Folders of the Wasm shims' control groups, which may be next to those of the containers.
     wasm_cgroups: Vec<PathBuf>,
@@ -182,6 +184,7 @@ impl Containers {
             images: stores.images.clone(),
             image_uses: ImageUses::default(),
             volumes: stores.volumes.clone(),
+            roots: stores.roots.clone(),
             payloads: stores.payloads.clone(),
             wasm_cgroups,
             bundles,

@@ -11,6 +11,7 @@
 //! Never: mounts a volume into a task (`mounts`).
 
 mod disk;
+mod inherit;
 mod options;
 mod users;
 mod watch;
@@ -25,8 +26,8 @@ use disk::Meta;
 use rustix::fs::Mode;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::CString;
 use std::io::Read;
-use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use users::Users;
@@ -163,33 +164,31 @@ impl Volumes {
         let volume = self.make(new, Some((task, target, read_only)))?;
         let kind = Kind::read(&volume.options)
             .map_err(|why| Error::Invalid(format!("volume {}: {why}", volume.name)))?;
-        if let Kind::Tmpfs {
-            size,
-            mode,
-            uid,
-            gid,
-            files,
-        } = kind
-        {
-            let _permit = self.lock();
-            if !is_mounted(&volume.mountpoint) {
-                let made = kernel::tmpfs(
-                    &kernel::Tmpfs {
-                        size,
-                        mode,
-                        uid,
-                        gid,
-                        files,
-                    },
-                    false,
-                );
-                let done = made.and_then(|tree| kernel::attach(tree.as_fd(), &volume.mountpoint));
-                done.map_err(|e| {
-                    Error::Invalid(format!("volume {}: cannot mount a tmpfs: {e}", volume.name))
-                })?;
-            }
-        }
         Ok((volume, kind))
+    }
+
+    /// Mounts the tmpfs of a volume that a task has taken, unless another task has done so.
+    pub(crate) fn activate(&self, volume: &Volume, kind: &Kind) -> Result<()> {
+        let Kind::Tmpfs { flags, data } = kind else {
+            return Ok(());
+        };
+        let _permit = self.lock();
+        if is_mounted(&volume.mountpoint) {
+            return Ok(());
+        }
+        let words: Vec<_> = data
+            .iter()
+            .map(|(key, value)| format!("{key}={value}"))
+            .collect();
+        let data = CString::new(words.join(",")).unwrap_or_default();
+        rustix::mount::mount(
+            "tmpfs",
+            &volume.mountpoint,
+            "tmpfs",
+            *flags,
+            data.as_c_str(),
+        )
+        .map_err(|e| Error::Invalid(format!("volume {}: cannot mount a tmpfs: {e}", volume.name)))
     }
 
     fn make(&self, new: NewVolume, user: Option<(TaskId, &str, bool)>) -> Result<Volume> {

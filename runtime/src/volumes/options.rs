@@ -3,12 +3,27 @@
 //!
 //! Owns: parsing them. Errors name the unsupported option. Pure.
 
+use crate::mounts::kernel::tmpfs_files;
+use rustix::mount::MountFlags;
 use std::collections::BTreeMap;
+use std::num::NonZeroU8;
 use std::path::PathBuf;
-use wsw_api::mount::{DEFAULT_TMPFS_BYTES, DEFAULT_TMPFS_MODE};
+use wsw_api::mount::DEFAULT_TMPFS_BYTES;
 
 /// Docker's option keys of this driver.
 const KEYS: [&str; 4] = ["type", "o", "device", "size"];
+
+/// Mount flags in the option `o`: the word that sets each, and the one that clears it.
+const FLAGS: [(&str, &str, MountFlags); 8] = [
+    ("ro", "rw", MountFlags::RDONLY),
+    ("noexec", "exec", MountFlags::NOEXEC),
+    ("nosuid", "suid", MountFlags::NOSUID),
+    ("nodev", "dev", MountFlags::NODEV),
+    ("noatime", "atime", MountFlags::NOATIME),
+    ("nodiratime", "diratime", MountFlags::NODIRATIME),
+    ("relatime", "norelatime", MountFlags::RELATIME),
+    ("strictatime", "nostrictatime", MountFlags::STRICTATIME),
+];
 
 /// Type of a volume, determined by its options.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,21 +32,46 @@ pub enum Kind {
     Plain,
     /// Memory, kept while a task of the node uses it.
     Tmpfs {
-        size: u64,
-        mode: u32,
-        uid: u32,
-        gid: u32,
-        files: u64,
+        flags: MountFlags,
+        /// Options of the file system, such as `size`.
+        data: BTreeMap<String, String>,
     },
     /// An existing folder of the node.
     Bind {
         device: PathBuf,
-        read_only: bool,
+        flags: MountFlags,
         recursive: bool,
     },
 }
 
 impl Kind {
+    /// Words of the flags that every mount of the volume has.
+    pub(crate) fn flags(&self) -> Vec<&'static str> {
+        let (Self::Tmpfs { flags, .. } | Self::Bind { flags, .. }) = self else {
+            return Vec::new();
+        };
+        let set = FLAGS.iter().filter(|(.., flag)| flags.contains(*flag));
+        set.map(|(word, ..)| *word).collect()
+    }
+
+    pub(crate) fn is_read_only(&self) -> bool {
+        self.flags().contains(&"ro")
+    }
+
+    /// Gives a tmpfs the default limits of a Wasm task, whose files take memory from a shim that it
+    /// shares with others.
+    pub(crate) fn bounded(&self) -> Self {
+        let mut kind = self.clone();
+        if let Self::Tmpfs { data, .. } = &mut kind {
+            let size = data.entry("size".into());
+            let size = size.or_insert_with(|| DEFAULT_TMPFS_BYTES.to_string());
+            if let Some(files) = bytes(size).map(tmpfs_files) {
+                data.entry("nr_inodes".into()).or_insert(files.to_string());
+            }
+        }
+        kind
+    }
+
     pub fn read(options: &BTreeMap<String, String>) -> Result<Self, String> {
         if let Some(unknown) = options.keys().find(|key| !KEYS.contains(&key.as_str())) {
             return Err(format!("invalid option: {unknown:?}"));
@@ -47,13 +87,13 @@ impl Kind {
         if device.is_empty() {
             return Err("missing required option: \"device\"".into());
         }
-        let words: Vec<&str> = flags.split(',').filter(|word| !word.is_empty()).collect();
+        let (flags, words) = split(flags);
         match kind {
-            "tmpfs" => tmpfs(&words),
+            "tmpfs" => tmpfs(flags, &words),
             "none" | "" | "bind"
                 if kind == "bind" || words.iter().any(|word| matches!(*word, "bind" | "rbind")) =>
             {
-                bind(device, &words)
+                bind(device, flags, &words)
             }
             "" => Err("missing required option: \"type\"".into()),
             other => Err(format!(
@@ -63,39 +103,48 @@ impl Kind {
     }
 }
 
-fn tmpfs(words: &[&str]) -> Result<Kind, String> {
-    let (mut size, mut mode, mut uid, mut gid, mut files) =
-        (DEFAULT_TMPFS_BYTES, DEFAULT_TMPFS_MODE, 0, 0, 0);
-    for word in words {
-        let (key, value) = word.split_once('=').unwrap_or((word, ""));
-        let wrong = || format!("option o={word}: not a value that {key} can have");
-        match key {
-            "size" => size = bytes(value).ok_or_else(wrong)?,
-            "mode" => {
-                mode = u32::from_str_radix(value, 8)
-                    .ok()
-                    .filter(|mode| *mode <= 0o7777)
-                    .ok_or_else(wrong)?
-            }
-            "uid" => uid = value.parse().map_err(|_| wrong())?,
-            "gid" => gid = value.parse().map_err(|_| wrong())?,
-            "nr_inodes" => files = bytes(value).filter(|files| *files > 0).ok_or_else(wrong)?,
-            // These flags are always set.
-            "nosuid" | "nodev" | "noexec" | "rw" => {}
-            _ => {
-                return Err(format!(
-                    "option o={word}: not supported for type=tmpfs by this version of wsw; use size, mode, uid, gid or nr_inodes"
-                ));
-            }
+/// Splits the option `o` into mount flags and other words.
+fn split(text: &str) -> (MountFlags, Vec<&str>) {
+    let (mut flags, mut words) = (MountFlags::empty(), Vec::new());
+    for word in text.split(',') {
+        match FLAGS
+            .iter()
+            .find(|(on, off, _)| word == *on || word == *off)
+        {
+            Some((on, _, flag)) => flags.set(*flag, word == *on),
+            None if matches!(word, "" | "defaults" | "private" | "rprivate") => {}
+            None => words.push(word),
         }
     }
-    Ok(Kind::Tmpfs {
-        size,
-        mode,
-        uid,
-        gid,
-        files,
-    })
+    (flags, words)
+}
+
+fn tmpfs(flags: MountFlags, words: &[&str]) -> Result<Kind, String> {
+    let mut data = BTreeMap::new();
+    for word in words {
+        let (key, value) = word.split_once('=').unwrap_or((word, ""));
+        // Written anew, because the kernel reads a number with a leading zero as octal.
+        let value = match (key, value.strip_suffix('%')) {
+            ("size", Some(part)) => part
+                .parse::<NonZeroU8>()
+                .ok()
+                .map(|part| format!("{part}%")),
+            ("size" | "nr_inodes", _) => bytes(value).map(|number| number.to_string()),
+            ("mode", _) => u32::from_str_radix(value, 8)
+                .ok()
+                .filter(|mode| *mode <= 0o7777)
+                .map(|mode| format!("{mode:o}")),
+            ("uid" | "gid", _) => value.parse::<u32>().ok().map(|id| id.to_string()),
+            _ => {
+                return Err(format!(
+                    "option o={word}: not supported for type=tmpfs by this version of wsw; use size, mode, uid, gid, nr_inodes or a flag such as noexec"
+                ));
+            }
+        };
+        let wrong = || format!("option o={word}: not a value that {key} can have");
+        data.insert(key.to_owned(), value.ok_or_else(wrong)?);
+    }
+    Ok(Kind::Tmpfs { flags, data })
 }
 
 /// Parses the kernel's sizes: a number, optionally followed by k, m or g. Zero is refused, because
@@ -114,29 +163,24 @@ fn bytes(text: &str) -> Option<u64> {
         .filter(|bytes| *bytes > 0)
 }
 
-fn bind(device: &str, words: &[&str]) -> Result<Kind, String> {
+fn bind(device: &str, flags: MountFlags, words: &[&str]) -> Result<Kind, String> {
     if !device.starts_with('/') {
         return Err(format!(
             "option device={device}: a folder's path must be absolute"
         ));
     }
-    let (mut read_only, mut recursive) = (false, false);
-    for word in words {
-        match *word {
-            "bind" | "rw" | "nosuid" | "nodev" | "noexec" | "private" | "rprivate" => {}
-            "rbind" => recursive = true,
-            "ro" => read_only = true,
-            _ => {
-                return Err(format!(
-                    "option o={word}: not supported with bind by this version of wsw; use bind, rbind, ro or rw"
-                ));
-            }
-        }
+    if let Some(word) = words
+        .iter()
+        .find(|word| !matches!(**word, "bind" | "rbind"))
+    {
+        return Err(format!(
+            "option o={word}: not supported with bind by this version of wsw; use bind, rbind or a flag such as ro"
+        ));
     }
     Ok(Kind::Bind {
         device: device.into(),
-        read_only,
-        recursive,
+        flags,
+        recursive: words.contains(&"rbind"),
     })
 }
 
@@ -157,32 +201,31 @@ mod tests {
     fn reads_supported_options() {
         assert_eq!(read(&[]), Ok(Kind::Plain));
         let tmpfs = |o: &str| read(&[("type", "tmpfs"), ("device", "tmpfs"), ("o", o)]);
+        let with = |flags, data: &[(&str, &str)]| Kind::Tmpfs {
+            flags,
+            data: data
+                .iter()
+                .map(|(key, value)| ((*key).into(), (*value).into()))
+                .collect(),
+        };
         assert_eq!(
-            tmpfs("size=2m,uid=1000,mode=700"),
-            Ok(Kind::Tmpfs {
-                size: 2 << 20,
-                mode: 0o700,
-                uid: 1_000,
-                gid: 0,
-                files: 0
-            })
+            tmpfs("size=10%,ro,noexec,uid=010,mode=0700,rw").unwrap(),
+            with(
+                MountFlags::NOEXEC,
+                &[("size", "10%"), ("uid", "10"), ("mode", "700")]
+            )
         );
+        assert_eq!(tmpfs("").unwrap(), with(MountFlags::empty(), &[]));
         assert_eq!(
-            tmpfs(""),
-            Ok(Kind::Tmpfs {
-                size: DEFAULT_TMPFS_BYTES,
-                mode: 0o1777,
-                uid: 0,
-                gid: 0,
-                files: 0
-            })
+            tmpfs("").unwrap().bounded(),
+            tmpfs("size=64m,nr_inodes=16k").unwrap()
         );
         let bind = |o: &str| read(&[("type", "none"), ("device", "/srv"), ("o", o)]);
         assert_eq!(
             bind("bind,ro"),
             Ok(Kind::Bind {
                 device: "/srv".into(),
-                read_only: true,
+                flags: MountFlags::RDONLY,
                 recursive: false
             })
         );
@@ -190,7 +233,7 @@ mod tests {
             bind("rbind"),
             Ok(Kind::Bind {
                 device: "/srv".into(),
-                read_only: false,
+                flags: MountFlags::empty(),
                 recursive: true
             })
         );

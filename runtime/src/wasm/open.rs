@@ -44,7 +44,8 @@ pub(super) async fn open(config: &Config, stores: &Stores) -> Result<Arc<Wasm>> 
         pool,
         services: Services::default(),
         volumes: stores.volumes.clone(),
-        mounts: Mounts::new(stores.volumes.clone(), stores.payloads.clone(), user),
+        mounts: Mounts::new(stores.volumes.clone(), stores.payloads.clone(), user)
+            .with_roots(stores.roots.clone()),
         preparing: Semaphore::new(PREPARING),
         logs: stores.logs.clone(),
         isolation,

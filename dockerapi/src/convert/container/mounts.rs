@@ -92,7 +92,7 @@ impl Container<'_> {
             }),
             writable: Some(!mount.read_only),
             propagation: Some(if mount.kind == MountKind::Bind {
-                "rprivate".into()
+                mount.propagation().as_str().into()
             } else {
                 String::new()
             }),

@@ -143,7 +143,7 @@ fn long_form(asked: &api::Mount) -> Result<(Mount, MountOptions)> {
         tmpfs_options(&options.tmpfs).map_err(|why| invalid(&kind, &why))?;
     }
     // The errors of a service's mounts name its specification.
-    let mount = mount::read(asked).map_err(|mut error| {
+    let mut mount = mount::read(asked).map_err(|mut error| {
         error.message = error.message.replace("ContainerSpec.", "HostConfig.");
         error
     })?;
@@ -162,7 +162,38 @@ fn long_form(asked: &api::Mount) -> Result<(Mount, MountOptions)> {
         }
         _ => {}
     }
+    check_options(&mount).map_err(|why| invalid(&kind, &why))?;
+    if mount.kind == MountKind::Volume {
+        // Unlike `-v TARGET`, it does not give way to a volume of `VolumesFrom`.
+        mount.volume.get_or_insert_default();
+    }
     Ok((mount, options))
+}
+
+/// Refuses options that would have no effect on a mount, and a subpath that leaves its volume.
+fn check_options(mount: &Mount) -> std::result::Result<(), String> {
+    let foreign = match mount.kind {
+        MountKind::Bind => mount.volume.as_ref().map(|_| "VolumeOptions"),
+        MountKind::Volume | MountKind::Tmpfs => mount.bind.map(|_| "BindOptions"),
+    };
+    if let Some(name) = foreign {
+        return Err(format!("field {name} must not be specified"));
+    }
+    let subpath = mount.subpath();
+    if !subpath.is_empty() && mount.source.is_empty() {
+        return Err("must not set Subpath when using anonymous volumes".into());
+    }
+    let depth = subpath
+        .split('/')
+        .try_fold(0_usize, |depth, part| match part {
+            "" | "." => Some(depth),
+            ".." => depth.checked_sub(1),
+            _ => Some(depth + 1),
+        });
+    if subpath.starts_with('/') || depth.is_none() {
+        return Err("subpath must be a relative path within the volume".into());
+    }
+    Ok(())
 }
 
 /// Converts `TmpfsOptions.Options` (`[["exec"],["uid","0"]]`); none for another shape.

@@ -1,24 +1,27 @@
 //! Mounts of a container (binds, volumes, tmpfs, secrets, configs) as entries of the runtime spec.
 //!
 //! Owns: Docker's checks and options. The runtime does the mounting, in the container's mount
-//! namespace. Sources that have to be read-only including everything mounted below them are
-//! prepared at `<bundle>/m/<i>` and removed with the bundle.
+//! namespace. The subpath of a volume is mounted at `<bundle>/m/<i>` first: another container
+//! could replace it by a symbolic link before the runtime looks it up. So is a read-only source
+//! for a runtime that cannot protect the mounts below it.
 //! Invariant: a volume is marked as used before anything refers to it.
 //! Never: removes what a source contains.
 
 use crate::error::{Error, Result};
 use crate::executor::TaskRequest;
-use crate::mounts::{FOLDER, kernel, source};
-use crate::oci::bundle;
+use crate::mounts::source::{self, Source};
+use crate::mounts::{FOLDER, Roots, kernel};
+use crate::oci::{bundle, copy};
 use crate::payloads::PayloadFolder;
 use crate::volumes::{Kind, NewVolume, Volumes, own_name};
 use serde_json::{Value, json};
+use std::io;
 use std::os::fd::AsFd;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use wsw_api::TaskId;
-use wsw_api::mount::DEFAULT_TMPFS_MODE;
+use wsw_api::mount::{DEFAULT_TMPFS_MODE, Propagation};
 use wsw_api::spec::{BindOptions, Mount, MountKind};
-use wsw_api::standalone::{MountOptions, check_propagation, tmpfs_options};
+use wsw_api::standalone::{MountOptions, tmpfs_options};
 
 /// Inputs for a container's mounts.
 pub(crate) struct MountInputs<'a> {
@@ -27,21 +30,25 @@ pub(crate) struct MountInputs<'a> {
     pub bundle: &'a Path,
     /// Copies the image's files into empty volumes.
     pub fills: bool,
-}
-
-/// Options for binding a source.
-struct Binding<'a> {
-    read_only: bool,
-    /// Includes everything that is mounted below it.
-    recursive: bool,
-    options: BindOptions,
-    propagation: &'a str,
+    /// The container is about to start; otherwise it is only being created.
+    pub starts: bool,
+    /// Asks whether the runtime can make all mounts below a source read-only.
+    pub has_rro: &'a dyn Fn() -> bool,
+    pub roots: &'a Roots,
 }
 
 /// Returns the mounts of a task in the order of its spec, then those of other containers
 /// (`donated`), then the volumes that its image declares. Each target has one mount: the first.
 pub(crate) fn list(request: &TaskRequest, donated: &[Mount], declared: &[String]) -> Vec<Mount> {
     let mut all = request.spec.container.mounts.clone();
+    for mount in all.iter_mut().filter(|mount| mount.kind == MountKind::Bind) {
+        let more = request
+            .host()
+            .and_then(|host| host.mount_options.get(&mount.target));
+        if let Some(mode) = more.and_then(|more| Propagation::parse(&more.propagation)) {
+            mount.bind.get_or_insert_default().propagation = mode;
+        }
+    }
     let images = request.host().map(|host| host.image_mounts.as_slice());
     let images = images.unwrap_or_default();
     let implied = declared.iter().map(|target| Mount {
@@ -115,19 +122,8 @@ impl MountInputs<'_> {
                 let options = mount.bind.unwrap_or_default();
                 let path = Path::new(&mount.source);
                 source::exists(path, options.create_mountpoint)?;
-                let propagation = self.more(mount).map_or("", |more| &more.propagation);
-                check_source(path, propagation)?;
-                self.bind(
-                    index,
-                    mount,
-                    path,
-                    &Binding {
-                        read_only: mount.read_only,
-                        recursive: !options.non_recursive,
-                        options,
-                        propagation,
-                    },
-                )
+                check_source(path, options.propagation)?;
+                self.bind(index, mount, path, options, &[])
             }
             MountKind::Volume => self.volume(index, mount),
             MountKind::Tmpfs => tmpfs(mount, self.more(mount)),
@@ -146,92 +142,122 @@ impl MountInputs<'_> {
         let (volume, kind) =
             self.volumes
                 .take(self.request.task, (&mount.target, mount.read_only), new)?;
-        let mut binding = Binding {
-            read_only: mount.read_only,
-            recursive: true,
-            options: BindOptions::default(),
-            propagation: "",
-        };
-        let path = match &kind {
+        self.volumes.activate(&volume, &kind)?;
+        let mut binding = BindOptions::default();
+        let directory = match &kind {
             Kind::Bind {
-                device,
-                read_only,
-                recursive,
+                device, recursive, ..
             } => {
-                binding.read_only |= read_only;
-                binding.recursive = *recursive;
+                binding.non_recursive = !recursive;
                 source::exists(device, false)?;
-                device.clone()
+                device
             }
-            Kind::Plain | Kind::Tmpfs { .. } => {
-                source::volume(&volume.name, &volume.mountpoint, &options.subpath)
-                    .map(|_| volume.mountpoint.join(&options.subpath))?
-            }
+            Kind::Plain | Kind::Tmpfs { .. } => &volume.mountpoint,
         };
-        let is_plain = kind == Kind::Plain && options.subpath.is_empty();
-        if self.fills && is_plain && !options.no_copy {
-            fill(&self.bundle.join(bundle::ROOT), &mount.target, &path)?;
+        let mut path = directory.join(&options.subpath);
+        let source = match source::volume(&volume.name, directory, &options.subpath) {
+            // Another container may make the subpath before this one starts.
+            Err(Error::Invalid(_)) if !self.starts => {
+                return self.bind(index, mount, &path, binding, &[]);
+            }
+            source => source?,
+        };
+        let keeps_files = !matches!(kind, Kind::Tmpfs { .. }) && !kind.is_read_only();
+        if self.fills && keeps_files && !options.no_copy && source.is_directory() {
+            let (root, target) = (self.bundle.join(bundle::ROOT), &mount.target);
+            copy::fill(&root, Path::new(target), source.fd.as_fd())
+                .map_err(|e| Error::io(format_args!("fill the volume for {target}"), &e))?;
         }
-        self.bind(index, mount, &path, &binding)
+        if !options.subpath.is_empty() {
+            binding.non_recursive = true;
+            path = self.bundle.join(FOLDER).join(index.to_string());
+            hold(&source, &path).map_err(|e| {
+                Error::io(
+                    format_args!("mount {} of volume {}", options.subpath, volume.name),
+                    &e,
+                )
+            })?;
+        }
+        self.bind(
+            index,
+            mount,
+            path.components().as_path(),
+            binding,
+            &kind.flags(),
+        )
     }
 
-    /// Binds a source. One that has to be read-only including everything mounted below it is bound
-    /// from a prepared copy, because not every runtime supports this.
+    /// Binds a source. `flags` are those of a volume.
     fn bind(
         &self,
         index: usize,
         mount: &Mount,
         path: &Path,
-        binding: &Binding<'_>,
+        options: BindOptions,
+        flags: &[&str],
     ) -> Result<Value> {
-        let propagation = match binding.propagation {
-            "" => "rprivate",
-            word => word,
-        };
-        // A copy would not receive later mounts.
-        let deep = binding.read_only
-            && propagation.ends_with("private")
-            && binding.recursive
-            && !binding.options.read_only_non_recursive
-            && path.is_dir();
-        let shown = if deep {
-            self.read_only(index, path, binding.options.read_only_force_recursive)?
-        } else {
-            None
-        };
-        let mode = if binding.recursive { "rbind" } else { "bind" };
-        let access = if binding.read_only { "ro" } else { "rw" };
-        Ok(
-            json!({"destination": mount.target, "type": "bind", "source": shown.as_deref().unwrap_or(path), "options": [mode, access, propagation]}),
-        )
+        let read_only = mount.read_only || flags.contains(&"ro");
+        let mut words = vec![
+            if options.non_recursive {
+                "bind"
+            } else {
+                "rbind"
+            },
+            if read_only { "ro" } else { "rw" },
+            options.propagation.as_str(),
+        ];
+        words.extend(flags.iter().copied().filter(|flag| *flag != "ro"));
+        let mut path = path.to_owned();
+        let is_deep = !options.non_recursive && !options.read_only_non_recursive && path.is_dir();
+        if self.starts && read_only && is_deep {
+            let is_possible = kernel::has_recursive_read_only();
+            if is_possible && (self.has_rro)() {
+                words.push("rro");
+            } else if is_possible && options.propagation.is_private() {
+                let copy = self.bundle.join(FOLDER).join(index.to_string());
+                self.copy_read_only(&path, &copy).map_err(|e| {
+                    Error::io(format_args!("mount {} read-only", path.display()), &e)
+                })?;
+                path = copy;
+            } else if options.read_only_force_recursive {
+                let why = "ReadOnlyForceRecursive needs Linux 5.12 and a private propagation";
+                return Err(source::invalid("bind", why));
+            }
+        }
+        Ok(json!({"destination": mount.target, "type": "bind", "source": path, "options": words}))
     }
 
-    /// Prepares a read-only copy of the source's mounts. Returns none on kernels before 5.12, which
-    /// do not support it; there only the source's own file system is protected, as with Docker.
-    fn read_only(&self, index: usize, path: &Path, force: bool) -> Result<Option<PathBuf>> {
-        let place = self.bundle.join(FOLDER).join(index.to_string());
-        std::fs::create_dir_all(&place)
-            .map_err(|e| Error::io(format_args!("make {}", place.display()), &e))?;
-        match kernel::show_read_only(path, &place) {
-            Ok(()) => Ok(Some(place)),
-            Err(error) if error.kind() == std::io::ErrorKind::Unsupported && !force => Ok(None),
-            Err(error) => Err(source::invalid(
-                "bind",
-                format_args!(
-                    "bind source {}: cannot be made recursively read-only: {error}",
-                    path.display()
-                ),
-            )),
-        }
+    /// Mounts a read-only copy of a directory and of the mounts below it.
+    fn copy_read_only(&self, source: &Path, place: &Path) -> io::Result<()> {
+        let tree = self
+            .roots
+            .clone_tree(kernel::open_source(source)?.as_fd(), true)?;
+        kernel::isolate(tree.as_fd())?;
+        kernel::make_read_only(tree.as_fd(), true)?;
+        std::fs::create_dir_all(place)?;
+        kernel::attach(tree.as_fd(), place)
     }
 }
 
+/// Mounts an opened source, without the mounts below it, at a place in the bundle.
+fn hold(source: &Source, place: &Path) -> io::Result<()> {
+    if source.is_directory() {
+        std::fs::create_dir_all(place)?;
+    } else {
+        std::fs::create_dir_all(place.parent().unwrap_or(place))?;
+        std::fs::File::create_new(place)?;
+    }
+    kernel::attach(kernel::clone_tree(source.fd.as_fd(), false)?.as_fd(), place)?;
+    let private = rustix::mount::MountPropagationFlags::PRIVATE;
+    Ok(rustix::mount::mount_change(place, private)?)
+}
+
 /// Checks that a source can pass on mounts as its container wants them.
-fn check_source(path: &Path, propagation: &str) -> Result<()> {
-    check_propagation(propagation).map_err(|why| source::invalid("bind", why))?;
-    if propagation.is_empty() || propagation.ends_with("private") {
+fn check_source(path: &Path, propagation: Propagation) -> Result<()> {
+    if propagation.is_private() {
         return Ok(());
     }
+    let propagation = propagation.as_str();
     let real = path.canonicalize().unwrap_or_else(|_| path.to_owned());
     let peers = kernel::peers_of(&real);
     let needed = if propagation.ends_with("shared") {
@@ -269,30 +295,6 @@ fn tmpfs(mount: &Mount, more: Option<&MountOptions>) -> Result<Value> {
     words.push(if mount.read_only { "ro" } else { "rw" }.into());
     let words = tmpfs_options(&words).map_err(|why| source::invalid("tmpfs", why))?;
     Ok(json!({"destination": mount.target, "type": "tmpfs", "source": "tmpfs", "options": words}))
-}
-
-/// Maximum number of entries that are copied into a new volume.
-const MAX_COPIED: usize = 1_000_000;
-
-/// Copies the image's files at the target into a new volume, as Docker does.
-fn fill(root: &Path, target: &str, data: &Path) -> Result<()> {
-    let failed = |e: std::io::Error| Error::io(format_args!("fill the volume for {target}"), &e);
-    if std::fs::read_dir(data).map_err(failed)?.next().is_some() {
-        return Ok(());
-    }
-    let open = |path: &Path| {
-        rustix::fs::open(
-            path,
-            rustix::fs::OFlags::DIRECTORY | rustix::fs::OFlags::CLOEXEC,
-            rustix::fs::Mode::empty(),
-        )
-    };
-    let root = open(root).map_err(|e| failed(e.into()))?;
-    let Ok(from) = kernel::open_in_root(root.as_fd(), Path::new(target)) else {
-        return Ok(());
-    };
-    let to = open(data).map_err(|e| failed(e.into()))?;
-    crate::oci::copy::tree(from, to, MAX_COPIED).map_err(failed)
 }
 
 #[cfg(test)]
@@ -345,15 +347,22 @@ mod tests {
             .into(),
             ..HostOptions::default()
         };
-        let request = standalone(ContainerSpec::default(), host);
+        let container = ContainerSpec {
+            mounts: vec![bind, tmpfs],
+            ..ContainerSpec::default()
+        };
+        let request = standalone(container, host);
         let volumes = Volumes::open(dir.path().join("volumes"), 0o711).unwrap();
         let place = MountInputs {
             volumes: &volumes,
             request: &request,
             bundle: dir.path(),
             fills: true,
+            starts: true,
+            has_rro: &|| true,
+            roots: &Roots::default(),
         };
-        let found = find(&place, &[bind, tmpfs]).unwrap();
+        let found = find(&place, &list(&request, &[], &[])).unwrap();
         assert_eq!(found[0]["options"], json!(["rbind", "rw", "private"]));
         assert_eq!(
             found[1]["options"],

@@ -14,6 +14,8 @@ use crate::oci::host::tools;
 use serde::{Deserialize, Serialize};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 /// Candidates. The shim's default comes last: of two equally fast ones the first is taken.
@@ -35,6 +37,19 @@ pub(crate) struct OciRuntime {
 }
 
 impl OciRuntime {
+    /// True if the program knows the mount option `rro`; earlier versions ignore it. Blocking.
+    pub(crate) fn has_rro(&self) -> bool {
+        // A failure is not kept: it may pass.
+        static KNOWN: OnceLock<bool> = OnceLock::new();
+        KNOWN.get().copied().unwrap_or_else(|| {
+            let output = Command::new(&self.program).arg("--version").output();
+            let version = output.ok().filter(|output| output.status.success());
+            version.is_some_and(|version| {
+                *KNOWN.get_or_init(|| knows_rro(&String::from_utf8_lossy(&version.stdout)))
+            })
+        })
+    }
+
     /// Options for a shim for runc; none if the path is too long for the encoding used here.
     pub(crate) fn options(&self) -> Option<(String, Vec<u8>)> {
         let path = self.program.as_os_str().as_encoded_bytes();
@@ -43,6 +58,14 @@ impl OciRuntime {
             .filter(|length| *length < 128)?;
         Some((OPTIONS.to_owned(), [&[BINARY_NAME, length], path].concat()))
     }
+}
+
+/// Reads the output of `--version`, such as `runc version 1.1.5`.
+fn knows_rro(version: &str) -> bool {
+    let (name, number) = version.split_once(" version ").unwrap_or_default();
+    let parts = number.split(|char: char| !char.is_ascii_digit());
+    let parts = parts.map_while(|part| part.parse::<u32>().ok());
+    parts.ge(if name == "crun" { [1_u32, 8] } else { [1, 1] })
 }
 
 /// Returns the fastest working program, or why none works. `probe` tries a program and returns the
@@ -188,6 +211,14 @@ mod tests {
         assert_eq!(slow.await.unwrap().name, "runc");
         let fast = choose(dir.path(), search, async |_| Ok(Duration::ZERO));
         assert_eq!(fast.await.unwrap().name, "crun");
+    }
+
+    #[test]
+    fn only_recent_versions_know_rro() {
+        assert!(knows_rro("runc version 1.1.5+ds1\n") && knows_rro("crun version 1.21\ncommit"));
+        for old in ["runc version 1.0.0~rc93", "crun version 1.3", ""] {
+            assert!(!knows_rro(old), "{old}");
+        }
     }
 
     #[test]

@@ -100,6 +100,7 @@ fn mounts() -> Vec<Mount> {
         create_mountpoint: true,
         read_only_non_recursive: true,
         read_only_force_recursive: true,
+        ..BindOptions::default()
     };
     let driver = VolumeDriver {
         name: "local".into(),
