@@ -91,7 +91,7 @@ pub async fn start(shared: &Arc<Shared>, container: &Arc<Container>, cause: Caus
                 let _ = reply.send(Ok(()));
                 driver.follow(controller).await;
             }
-            Err(failure) if cause == Cause::Policy && failure.is_temporary() => {
+            Err(failure) if cause == Cause::Policy && driver.tries_again(&failure) => {
                 driver.container.change(&driver.shared.board, |state| {
                     state.activity = Activity::Restarting;
                 });
@@ -302,12 +302,36 @@ impl Driver {
                 Err(failure) => failure,
             };
             tracing::warn!(container = %self.container.id, %failure, "cannot restart a container");
-            if !failure.is_temporary() {
+            if !self.tries_again(&failure) {
                 self.end_attempt(&failure).await;
                 return None;
             }
             pause = self.pauses.after(0);
         }
+    }
+
+    /// Returns true if the restart policy goes on after a failed start, and shows the reason meanwhile.
+    /// It does while a container, port or path that the container needs may still become available.
+    fn tries_again(&self, failure: &Failure) -> bool {
+        let is_final = matches!(
+            failure,
+            Failure::NotStarted { .. } | Failure::Unsupported(_) | Failure::NoSuchImage(_)
+        );
+        self.container.change(&self.shared.board, |state| {
+            let record = Arc::make_mut(&mut state.record);
+            record.last_run.get_or_insert_default().error = failure.to_string();
+            if failure.is_temporary() {
+                return true;
+            }
+            let goes_on = !is_final
+                && state.ending == Ending::No
+                && record
+                    .settings
+                    .restart
+                    .applies(NOT_STARTED, record.restarts);
+            record.restarts = record.restarts.saturating_add(goes_on.into());
+            goes_on
+        })
     }
 
     async fn wait(&self, controller: &dyn Controller) -> Exit {
