@@ -10,6 +10,9 @@ use std::path::PathBuf;
 /// Docker's.
 pub const ANONYMOUS: &str = "com.docker.volume.anonymous";
 
+/// Label of a volume whose own labels and options cannot be read. `volume prune` leaves it alone.
+pub const DAMAGED: &str = "wsw.damaged";
+
 /// A volume of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Volume {

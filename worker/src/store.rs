@@ -181,7 +181,11 @@ impl Store {
         made.map_err(at)?;
         let mut bytes = Vec::new();
         match File::open(&path) {
-            Ok(mut file) => file.read_to_end(&mut bytes).map(drop).map_err(at)?,
+            Ok(mut file) => {
+                if file.read_to_end(&mut bytes).map_err(at)? == 0 {
+                    tracing::warn!(path = %path.display(), "the file of assignments is empty; the leader sends them again");
+                }
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(at(error)),
         }
@@ -293,7 +297,7 @@ fn read(path: &Path, bytes: &[u8]) -> Result<(StoredState, usize), Error> {
         good += record.1;
     }
     if good < bytes.len() {
-        tracing::warn!(path = %path.display(), kept = good, cut = bytes.len() - good, "incomplete record at the end of the assignments removed");
+        tracing::warn!(path = %path.display(), kept = good, cut = bytes.len() - good, "assignments cut off at an incomplete or damaged record; the leader sends the rest again");
     }
     loaded.set.drop_unused_templates();
     Ok((loaded, good))

@@ -267,12 +267,6 @@ impl Node {
         let mut description = self
             .worker()
             .map_or_else(alone, |worker| worker.description());
-        for problem in &mut description.problems {
-            *problem = super::checks::of_worker(problem);
-        }
-        description
-            .problems
-            .extend(self.runtime.missing_limits().warnings());
         description.problems.extend(self.standalones.problems());
         description
             .problems

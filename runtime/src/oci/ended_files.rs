@@ -198,7 +198,7 @@ pub(super) fn inherited(request: &TaskRequest, writable: &Path) -> Result<Vec<Mo
 }
 
 /// Explains why a container has no readable record.
-fn no_note(writable: &Path) -> Error {
+pub(super) fn no_note(writable: &Path) -> Error {
     let path = writable.join(NOTE);
     Error::Conflict(if path.exists() {
         format!(

@@ -12,6 +12,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use wsw_api::Time;
 use wsw_api::mount::volume_name;
+use wsw_api::volume::DAMAGED;
 
 /// Folder of the volume's files, which tasks mount.
 pub(super) const DATA: &str = "_data";
@@ -31,8 +32,43 @@ pub(super) struct Meta {
     pub options: BTreeMap<String, String>,
 }
 
-/// Reads all volumes and deletes the folders of interrupted steps.
-pub(super) fn scan(folder: &Path) -> io::Result<Vec<(String, Meta)>> {
+impl Meta {
+    /// Stands in for metadata that cannot be read.
+    pub(super) fn damaged() -> Self {
+        Self {
+            created: Time(0),
+            labels: [(DAMAGED.to_owned(), META.to_owned())].into(),
+            options: BTreeMap::new(),
+        }
+    }
+}
+
+/// Describes metadata that cannot be read, and the way out.
+pub(super) fn damage(folder: &Path, name: &str) -> String {
+    format!(
+        "{} is damaged, so the labels and options of the volume are unknown. Fix: run `wsw volume create {name}` with them, which keeps its files",
+        folder.join(name).join(META).display()
+    )
+}
+
+/// Replaces the metadata of a volume.
+pub(super) fn repair(folder: &Path, name: &str, meta: &Meta) -> io::Result<()> {
+    fs::create_dir_all(folder.join(name).join(DATA))?;
+    files::write_synced(
+        &folder.join(name).join(META),
+        &serde_json::to_vec(meta)?,
+        0o600,
+    )
+}
+
+/// True if a volume's directory has any file.
+pub(super) fn has_files(data: &Path) -> bool {
+    fs::read_dir(data).is_ok_and(|mut entries| entries.next().is_some())
+}
+
+/// Reads all volumes and deletes the folders of interrupted steps. A volume whose metadata cannot
+/// be read has none.
+pub(super) fn scan(folder: &Path) -> io::Result<Vec<(String, Option<Meta>)>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
@@ -52,9 +88,10 @@ pub(super) fn scan(folder: &Path) -> io::Result<Vec<(String, Meta)>> {
         let meta = files::read_bounded(&entry.path().join(META), MAX_META)
             .and_then(|bytes| serde_json::from_slice(&bytes).map_err(io::Error::from));
         match meta {
-            Ok(meta) => found.push((name, meta)),
+            Ok(meta) => found.push((name, Some(meta))),
             Err(error) => {
-                tracing::error!(volume = name, %error, "cannot read {META}; ignoring the volume")
+                tracing::error!(%error, "{}", damage(folder, &name));
+                found.push((name, None));
             }
         }
     }

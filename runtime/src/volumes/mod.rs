@@ -44,6 +44,8 @@ const MAX_VOLUMES: usize = 100_000;
 #[derive(Default)]
 struct State {
     volumes: BTreeMap<String, Meta>,
+    /// Volumes whose `volume.json` cannot be read.
+    damaged: BTreeSet<String>,
     users: Users,
 }
 
@@ -73,10 +75,13 @@ impl Volumes {
         files::folder(&folder, mode)?;
         let found = disk::scan(&folder)
             .map_err(|e| Error::io(format_args!("read {}", folder.display()), &e))?;
-        let state = State {
-            volumes: found.into_iter().collect(),
-            ..State::default()
-        };
+        let mut state = State::default();
+        for (name, meta) in found {
+            state.damaged.extend(meta.is_none().then(|| name.clone()));
+            state
+                .volumes
+                .insert(name, meta.unwrap_or_else(Meta::damaged));
+        }
         Ok(Self {
             folder: Arc::new(folder),
             state: Arc::new(Mutex::new(state)),
@@ -124,6 +129,12 @@ impl Volumes {
             .iter()
             .map(|(name, meta)| self.describe(&state, name, meta))
             .collect()
+    }
+
+    /// Returns a warning for each volume whose metadata cannot be read.
+    pub fn problems(&self) -> Vec<String> {
+        let warning = |name: &String| format!("WARNING: {}", disk::damage(&self.folder, name));
+        self.lock().damaged.iter().map(warning).collect()
     }
 
     /// Returns one volume.
@@ -205,9 +216,14 @@ impl Volumes {
             )));
         }
         let mut state = self.lock();
+        let is_damaged = state.damaged.contains(&name);
+        if is_damaged && user.is_some() && !disk::has_files(&self.data(&name)) {
+            // Its files may be on a device that the lost options named.
+            return Err(Error::Invalid(disk::damage(&self.folder, &name)));
+        }
         let meta = match state.volumes.get(&name) {
-            Some(meta) => meta.clone(),
-            None => {
+            Some(meta) if !is_damaged || user.is_some() => meta.clone(),
+            _ => {
                 Kind::read(&options)
                     .map_err(|why| Error::Invalid(format!("create {name}: {why}")))?;
                 if state.volumes.len() >= MAX_VOLUMES {
@@ -220,9 +236,11 @@ impl Volumes {
                     labels,
                     options,
                 };
-                disk::make(&self.folder, &name, &meta)
+                let write = if is_damaged { disk::repair } else { disk::make };
+                write(&self.folder, &name, &meta)
                     .map_err(|e| Error::io(format_args!("make volume {name}"), &e))?;
                 state.volumes.insert(name.clone(), meta.clone());
+                state.damaged.remove(&name);
                 self.report(&name, Change::Created);
                 meta
             }
@@ -247,7 +265,7 @@ impl Volumes {
     /// those created for one of them alone.
     pub(crate) fn keep(&self, ended: &BTreeMap<TaskId, BTreeSet<String>>) {
         let mut state = self.lock();
-        let State { volumes, users } = &mut *state;
+        let State { volumes, users, .. } = &mut *state;
         for (task, names) in ended {
             names
                 .iter()
@@ -393,6 +411,7 @@ impl Volumes {
             let gone = disk::rename_removed(&self.folder, name)
                 .map_err(|e| Error::io(format_args!("remove volume {name}"), &e))?;
             state.volumes.remove(name);
+            state.damaged.remove(name);
             self.report(name, Change::Removed);
             gone
         };

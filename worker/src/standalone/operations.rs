@@ -250,6 +250,13 @@ impl Standalones {
         self.0.unreadable.values().any(BTreeSet::is_empty)
     }
 
+    /// Returns a warning for each record that cannot be read.
+    pub fn problems(&self) -> Vec<String> {
+        let warning =
+            |id: &TaskId| format!("WARNING: {}", super::store::damage(&self.0.folder, *id));
+        self.0.unreadable.keys().map(warning).collect()
+    }
+
     /// Returns the recent and future events of the containers.
     pub fn events(&self) -> &Ring<TaskEvent> {
         &self.0.board.events

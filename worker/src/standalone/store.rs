@@ -3,9 +3,10 @@
 //! Invariants: a record is complete, because it is written under a temporary name, synced and
 //! renamed. The first one is synced later, but before the client knows of the container. That of a
 //! container that removes itself (`--rm`) is not synced, because it would be removed after a failure of
-//! the machine anyway. Both may be empty then. A folder without a record, or with an empty one, is
-//! deleted at the next start. A record that this version cannot read stays as it is, with the
-//! container's files and log. A removal that has begun is noted beside the record, because the
+//! the machine anyway. Such a container has a marker beside its record, and is deleted at the next
+//! start if the record is empty or missing; so is one that has neither files nor a log. Every other
+//! record that cannot be read stays as it is, with the container's files and log.
+//! A removal that has begun is noted beside the record, because the
 //! container's files are deleted first.
 //! Never: decides anything about a container. Blocking.
 
@@ -24,6 +25,8 @@ const RECORD: &str = "container.json";
 const TEMPORARY: &str = "container.json.new";
 /// Exists once the removal of the container has begun.
 const REMOVAL: &str = "removal";
+/// Exists for a container that removes itself.
+const AUTO_REMOVE: &str = "auto-remove";
 /// Content of [`REMOVAL`] if the container's own volumes are removed with it.
 const WITH_VOLUMES: &[u8] = b"volumes";
 /// Beginning of an image's digest, and the number of hexadecimal digits that follow.
@@ -55,19 +58,17 @@ pub fn load(folder: &Path) -> io::Result<StoredContainers> {
         };
         let path = entry.path().join(RECORD);
         let bytes = match fs::read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                fs::remove_dir_all(entry.path())?;
-                continue;
-            }
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             // One bad record must not keep the daemon from starting.
             Err(error) => {
-                tracing::error!(path = %path.display(), %error, "cannot read the record of a container; ignoring it");
+                tracing::error!(%error, "{}", damage(folder, id));
                 loaded.unreadable.insert(id, BTreeSet::new());
                 continue;
             }
             Ok(bytes) => bytes,
         };
-        if bytes.is_empty() {
+        if bytes.is_empty() && !has_data(folder, id) {
+            tracing::info!(path = %path.display(), "deleting a container that has no record and no data to keep");
             fs::remove_dir_all(entry.path())?;
             continue;
         }
@@ -83,12 +84,37 @@ pub fn load(folder: &Path) -> io::Result<StoredContainers> {
                 loaded.unreadable.insert(id, digests(&bytes));
             }
             Err(error) => {
-                tracing::error!(path = %path.display(), %error, "cannot read the record of a container; ignoring it");
+                tracing::error!(%error, "{}", damage(folder, id));
                 loaded.unreadable.insert(id, digests(&bytes));
             }
         }
     }
     Ok(loaded)
+}
+
+/// Returns true if a container has files or a log, and nobody asked for their removal.
+fn has_data(folder: &Path, id: TaskId) -> bool {
+    let own = place(folder, id);
+    let name = format!("{id}.log");
+    let log = crate::logs::place::find(&folder.with_file_name(super::LOGS), &[name.as_ref()]);
+    let is_wanted = !own.join(AUTO_REMOVE).exists() && !own.join(REMOVAL).exists();
+    is_wanted && (files(folder, id).exists() || log.is_some())
+}
+
+/// Directory in which the runtime keeps the files that a container wrote.
+fn files(folder: &Path, id: TaskId) -> PathBuf {
+    place(&folder.with_file_name("containers"), id).join("upper")
+}
+
+/// Describes a record that cannot be read, and the way out.
+pub fn damage(folder: &Path, id: TaskId) -> String {
+    let own = place(folder, id);
+    format!(
+        "{} is damaged, so its container is not listed; its files, log and volumes are kept. Fix: restore the file, or copy what you need from {} and delete {}; then restart the daemon",
+        own.join(RECORD).display(),
+        files(folder, id).display(),
+        own.display()
+    )
 }
 
 /// Returns all digests in the text of a record.
@@ -108,7 +134,12 @@ fn digests(record: &[u8]) -> BTreeSet<String> {
 pub fn create(folder: &Path, record: &Standalone) -> io::Result<()> {
     let own = place(folder, record.id);
     DirBuilder::new().mode(0o700).create(&own)?;
-    let written = write(&own, record, false);
+    let marked = if is_durable(record) {
+        Ok(())
+    } else {
+        fs::write(own.join(AUTO_REMOVE), "")
+    };
+    let written = marked.and_then(|()| write(&own, record, false));
     if written.is_err() {
         // The error of the write says more.
         let _ = fs::remove_dir_all(&own);
@@ -250,6 +281,23 @@ mod tests {
         fs::write(place(&folder, task_id(2)).join(RECORD), "").unwrap();
         assert!(load(&folder).unwrap().containers.is_empty());
         assert_eq!(fs::read_dir(&folder).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn keeps_the_files_of_containers_with_empty_or_missing_records() {
+        let root = tempfile::tempdir().unwrap();
+        let folder = root.path().join(FOLDER);
+        load(&folder).unwrap();
+        for number in 1..=3 {
+            let mut record = record(number);
+            Arc::make_mut(&mut record.settings).auto_remove = number == 3;
+            create(&folder, &record).unwrap();
+            fs::create_dir_all(files(&folder, record.id)).unwrap();
+            fs::write(place(&folder, record.id).join(RECORD), "").unwrap();
+        }
+        fs::remove_file(place(&folder, task_id(2)).join(RECORD)).unwrap();
+        let kept: Vec<_> = load(&folder).unwrap().unreadable.into_keys().collect();
+        assert_eq!(kept, [task_id(1), task_id(2)]);
     }
 
     #[test]

@@ -198,7 +198,12 @@ impl Bundles {
                         at: end.at,
                     }),
                 )),
-                None => debris.push(path),
+                None => {
+                    if path.join(RECORD).exists() {
+                        tracing::warn!(path = %path.join(RECORD).display(), "damaged record: this run of the container ends; a standalone container keeps its files and can be started again");
+                    }
+                    debris.push(path);
+                }
             }
         }
         (found, debris)

@@ -37,7 +37,7 @@ fn read_one(path: &Path) -> Option<LocalNetwork> {
         });
     parsed
         .inspect_err(|error| {
-            tracing::error!(path = %path.display(), error, "cannot read a network of this node");
+            tracing::error!(path = %path.display(), error, "cannot read a network of this node; restore the file and restart the daemon, or delete it and create the network again");
         })
         .ok()
 }
