@@ -10,6 +10,7 @@
 
 pub mod automation;
 pub mod budget;
+pub mod cgroup;
 pub mod code;
 pub mod confine;
 pub mod control;

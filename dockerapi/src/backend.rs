@@ -96,6 +96,7 @@ pub struct LocalNode {
     pub description: NodeDescription,
     /// Version 1 or 2; none when no control groups are mounted.
     pub cgroup_version: Option<u8>,
+    pub missing_limits: wsw_api::cgroup::MissingLimits,
     pub version: String,
     /// Cargo features that this program was built without.
     pub missing_features: Vec<&'static str>,

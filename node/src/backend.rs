@@ -97,6 +97,7 @@ impl Backend for DaemonBackend {
             images: node.runtime.images().count(),
             description: node.description(),
             cgroup_version: node.host.cgroup_version,
+            missing_limits: node.runtime.missing_limits(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             missing_features: missing_features(),
             now: host::now(),

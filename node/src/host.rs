@@ -135,7 +135,7 @@ fn cgroup_version(root: &Path) -> Option<u8> {
     if root.join("cgroup.controllers").is_file() {
         return Some(2);
     }
-    root.join("memory").is_dir().then_some(1)
+    root.join("devices").is_dir().then_some(1)
 }
 
 /// Returns a value of the distribution's `os-release`.

@@ -7,6 +7,7 @@ use super::backend::DaemonBackend;
 use super::{attachments, layers, local_networks};
 use async_trait::async_trait;
 use std::time::Duration;
+use wsw_api::cgroup::MissingLimits;
 use wsw_api::network::NetworkSpec;
 use wsw_api::standalone::{
     Change, Commit, Endpoint, LocalNetwork, PortBinding, ResourceUpdate, Settings, WaitedExit,
@@ -17,6 +18,15 @@ use wsw_dockerapi::container_id;
 use wsw_worker::{Standalones, StopRequest};
 
 impl DaemonBackend {
+    /// Returns the limits that a container of this image cannot have. Those of a Wasm task need no
+    /// cgroup.
+    fn missing_limits(&self, image: &str) -> MissingLimits {
+        match self.node.runtime.images().resolve(image) {
+            Ok(image) if image.is_linux() => self.node.runtime.missing_limits(),
+            _ => MissingLimits::default(),
+        }
+    }
+
     /// Returns the standalone containers if one of them has this id. Otherwise it belongs to a task
     /// of a service.
     pub(super) fn standalone(&self, id: TaskId) -> Option<&Standalones> {
@@ -66,6 +76,8 @@ impl ContainerStore for DaemonBackend {
             image.digest().clone_into(&mut mount.digest);
             mounted.push(image);
         }
+        let missing = self.missing_limits(image.digest());
+        let warnings = missing.discard(&mut settings.spec.resources.limits, &mut settings.host);
         self.node.runtime.inherit_volumes(&mut settings).await?;
         let containers = self.node.standalones.clone();
         // A task of its own: the creation continues when the client has gone, and needs the images.
@@ -77,7 +89,7 @@ impl ContainerStore for DaemonBackend {
         });
         let broken = |error| Error::internal(format!("the creation ended with a fault: {error}"));
         let id = creation.await.map_err(broken)??;
-        Ok((id, Vec::new()))
+        Ok((id, warnings))
     }
 
     async fn container_size(&self, id: TaskId) -> Result<u64> {
@@ -178,11 +190,22 @@ impl ContainerStore for DaemonBackend {
         local_networks::disconnect(&self.node, &task, network, force).await
     }
 
-    async fn container_update(&self, id: TaskId, update: ResourceUpdate) -> Result<Vec<String>> {
+    async fn container_update(
+        &self,
+        id: TaskId,
+        mut update: ResourceUpdate,
+    ) -> Result<Vec<String>> {
+        let record = self
+            .node
+            .standalones
+            .task(id)
+            .and_then(|task| task.standalone);
+        let missing = self.missing_limits(&record.ok_or_else(|| gone(id))?.image);
+        let warnings = missing.discard_update(&mut update);
         let [cpus, mems] = [&update.cpuset_cpus, &update.cpuset_mems].map(Option::as_deref);
         super::cpusets::check(cpus.unwrap_or_default(), mems.unwrap_or_default())?;
         self.node.standalones.update(id, update).await?;
-        Ok(Vec::new())
+        Ok(warnings)
     }
 
     async fn container_remove(&self, id: TaskId, force: bool, volumes: bool) -> Result<()> {

@@ -94,6 +94,12 @@ impl Runtime {
         self.containers.as_ref()
     }
 
+    /// Limits that containers of this node cannot have.
+    pub fn missing_limits(&self) -> wsw_api::cgroup::MissingLimits {
+        let missing = self.containers().map(|oci| oci.missing_limits());
+        missing.unwrap_or_default()
+    }
+
     /// Volumes of this node.
     pub fn volumes(&self) -> &Volumes {
         &self.volumes

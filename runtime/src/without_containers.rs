@@ -143,6 +143,10 @@ impl Containers {
         match *self {}
     }
 
+    pub(crate) fn missing_limits(&self) -> wsw_api::cgroup::MissingLimits {
+        match *self {}
+    }
+
     pub(crate) fn volumes_of(&self, _: TaskId) -> Vec<String> {
         match *self {}
     }

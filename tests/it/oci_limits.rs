@@ -285,12 +285,13 @@ fn missing_controllers_are_reported() {
         group: _group,
     } = NestedDaemon::start("-cpu -memory -pids");
     let shown = node.wsw(&["node", "inspect", "self", "--pretty"]).ok();
-    assert!(
-        shown.contains("wsw.containers=none: ")
-            && shown.contains("pids")
-            && !shown.contains(", cgroup"),
-        "{shown}"
-    );
+    assert!(!shown.contains(", cgroup"), "{shown}");
+    assert_eq!(node.json("/info")["PidsLimit"], false);
+    node.line_with(
+        "service create --name box",
+        &[&LIMITS[..], &["eon01/infinite"]],
+    )
+    .ok();
     node.line(&format!(
         "service create --name ticks {}",
         guest("tick").display()

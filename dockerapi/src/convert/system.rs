@@ -1,7 +1,7 @@
 //! Properties of this node for `/info` and `/version`.
 //!
 //! Owns: the host properties that wsw reports. Clients before 1.42 print a warning for every
-//! missing kernel feature, so features that no Wasm task can need are reported as present.
+//! missing kernel feature, so a node without containers reports all limits as present.
 
 use super::{image::STORE, node::role, some_list, swarm, time};
 use crate::backend::{LOCKED, LocalNode, SwarmState};
@@ -55,16 +55,16 @@ pub fn info(local: &LocalNode, store: Option<&Store>, trouble: Option<&str>) -> 
         images: local.images,
         driver: STORE,
         plugins: plugins(described),
-        memory_limit: true,
-        swap_limit: true,
+        memory_limit: !local.missing_limits.memory,
+        swap_limit: !local.missing_limits.swap,
         kernel_memory_tcp: true,
-        cpu_period: true,
-        cpu_quota: true,
-        cpu_shares: true,
-        cpu_set: true,
-        pids_limit: true,
+        cpu_period: !local.missing_limits.cpu_quota,
+        cpu_quota: !local.missing_limits.cpu_quota,
+        cpu_shares: !local.missing_limits.cpu_shares,
+        cpu_set: !local.missing_limits.cpuset,
+        pids_limit: !local.missing_limits.pids,
         ipv4_forwarding: true,
-        oom_kill_disable: true,
+        oom_kill_disable: !local.missing_limits.memory_tuning,
         system_time: time::rfc3339(local.now),
         logging_driver: local.defaults.log_name().to_owned(),
         cdi_folders: local.defaults.cdi_directories.clone(),

@@ -79,6 +79,7 @@ impl Backend for Fixture {
                 ..NodeDescription::default()
             },
             cgroup_version: Some(1),
+            missing_limits: Default::default(),
             version: "0.1.0".into(),
             missing_features: state.missing_features.clone(),
             now: (self.clock)(),

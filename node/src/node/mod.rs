@@ -267,6 +267,9 @@ impl Node {
         let mut description = self
             .worker()
             .map_or_else(alone, |worker| worker.description());
+        description
+            .problems
+            .extend(self.runtime.missing_limits().warnings());
         description.problems.extend(self.standalones.problems());
         description
             .problems

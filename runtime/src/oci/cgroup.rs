@@ -8,7 +8,9 @@ use crate::oci::bundle::resources::KernelLimits;
 use crate::oci::host::tools::Tools;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 use wsw_api::TaskId;
+use wsw_api::cgroup::MissingLimits;
 
 const ROOT: &str = "/sys/fs/cgroup";
 
@@ -31,49 +33,56 @@ pub(super) fn killed_for_memory(tools: &Tools, group: &str) -> bool {
     oom_kills(&fs::read_to_string(file).unwrap_or_default()) > 0
 }
 
-/// Finds out which limits the kernel supports.
+/// Returns the limits that the kernel supports.
 pub(super) fn kernel_limits(tools: &Tools) -> KernelLimits {
-    let has = |version_1: &[&str], version_2: &[&str]| {
-        if tools.cgroup2 {
-            version_2.iter().any(|file| shows(tools, file))
-        } else {
-            version_1
-                .iter()
-                .any(|file| Path::new(ROOT).join(file).exists())
-        }
-    };
+    static MISSING: LazyLock<MissingLimits> = LazyLock::new(|| missing_limits(Path::new(ROOT)));
     KernelLimits {
         cgroup2: tools.cgroup2,
-        swap: has(
-            &["memory/memory.memsw.limit_in_bytes"],
-            &["memory.swap.max"],
-        ),
-        block_weight: has(
-            &["blkio/blkio.weight", "blkio/blkio.bfq.weight"],
-            &["io.weight", "io.bfq.weight"],
-        ),
-        block_rates: has(&["blkio/blkio.throttle.read_bps_device"], &["io.max"]),
+        missing: *MISSING,
     }
 }
 
-/// True if groups of version 2 have this file. The root group has no limits, so another one is
-/// checked: that of the containers, the daemon's own, or any below the root.
-fn shows(tools: &Tools, file: &str) -> bool {
-    let shows = |folder: &Path| folder.join(file).exists();
-    let below = |group: &str| Path::new(ROOT).join(group.trim_start_matches('/'));
-    let own = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let own = own
-        .lines()
-        .find_map(|line| line.strip_prefix("0::"))
-        .unwrap_or_default()
-        .to_owned();
-    shows(&below(&tools.cgroups))
-        || shows(&below(&own))
-        || fs::read_dir(ROOT)
-            .into_iter()
-            .flatten()
-            .flatten()
-            .any(|entry| shows(&entry.path()))
+impl super::Containers {
+    /// Limits that containers of this node cannot have.
+    pub(crate) fn missing_limits(&self) -> MissingLimits {
+        kernel_limits(&self.tools).missing
+    }
+}
+
+fn missing_limits(root: &Path) -> MissingLimits {
+    let Ok(controllers) = fs::read_to_string(root.join("cgroup.controllers")) else {
+        let lacks = |file: &str| !root.join(file).exists();
+        return MissingLimits {
+            memory: lacks("memory/memory.limit_in_bytes"),
+            swap: lacks("memory/memory.memsw.limit_in_bytes"),
+            memory_tuning: lacks("memory/memory.oom_control"),
+            cpu_shares: lacks("cpu/cpu.shares"),
+            cpu_quota: lacks("cpu/cpu.cfs_quota_us"),
+            cpuset: lacks("cpuset/cgroup.procs"),
+            pids: lacks("pids/cgroup.procs"),
+            block_weight: lacks("blkio/blkio.weight") && lacks("blkio/blkio.bfq.weight"),
+            block_rates: lacks("blkio/blkio.throttle.read_bps_device"),
+        };
+    };
+    let lacks = |name: &str| !controllers.split_whitespace().any(|one| one == name);
+    // The root has no files for limits, its children do.
+    let shows = |file: &str| {
+        let mut children = fs::read_dir(root).into_iter().flatten().flatten();
+        children.any(|child| child.path().join(file).exists())
+    };
+    // `sign` is a file that every cgroup has in which the controller is enabled.
+    let lacks_file = |name, sign, file| lacks(name) || (shows(sign) && !shows(file));
+    MissingLimits {
+        memory: lacks("memory"),
+        swap: lacks_file("memory", "memory.max", "memory.swap.max"),
+        memory_tuning: true,
+        cpu_shares: lacks("cpu"),
+        cpu_quota: lacks_file("cpu", "cpu.weight", "cpu.max"),
+        cpuset: lacks("cpuset"),
+        pids: lacks("pids"),
+        block_weight: lacks_file("io", "io.stat", "io.weight") && !shows("io.bfq.weight"),
+        block_rates: lacks_file("io", "io.stat", "io.max"),
+    }
 }
 
 /// Parses `oom_kill N`, which both versions have.
@@ -125,6 +134,26 @@ fn remove(folder: &Path) {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn finds_missing_controllers_and_files_of_version_2() {
+        let root = tempfile::tempdir().unwrap();
+        std::fs::create_dir(root.path().join("init.scope")).unwrap();
+        std::fs::write(root.path().join("init.scope/cpu.weight"), "").unwrap();
+        std::fs::write(
+            root.path().join("cgroup.controllers"),
+            "cpuset cpu io pids\n",
+        )
+        .unwrap();
+        let expected = super::MissingLimits {
+            memory: true,
+            swap: true,
+            memory_tuning: true,
+            cpu_quota: true,
+            ..Default::default()
+        };
+        assert_eq!(super::missing_limits(root.path()), expected);
+    }
+
     #[test]
     fn counts_oom_kills_of_both_cgroup_versions() {
         assert_eq!(

@@ -7,6 +7,7 @@ use crate::error::{Error, Result};
 use crate::executor::TaskRequest;
 use crate::oci::devices::WEIGHTS;
 use serde_json::{Map, Value, json};
+use wsw_api::cgroup::MissingLimits;
 use wsw_api::spec::Resources;
 use wsw_api::standalone::HostOptions;
 
@@ -21,19 +22,16 @@ const UNLIMITED: i64 = -1;
 pub(crate) struct KernelLimits {
     /// The unified hierarchy has the controllers.
     pub cgroup2: bool,
-    pub swap: bool,
-    pub block_weight: bool,
-    /// Rates of single block devices.
-    pub block_rates: bool,
+    pub missing: MissingLimits,
 }
 
 impl KernelLimits {
     /// Returns true if the kernel has a limit for block devices. `name` is that of the runtime spec.
     pub(crate) fn has_device_limit(&self, name: &str) -> bool {
         if name == WEIGHTS {
-            self.block_weight
+            !self.missing.block_weight
         } else {
-            self.block_rates
+            !self.missing.block_rates
         }
     }
 }
@@ -49,10 +47,13 @@ pub(crate) fn of(request: &TaskRequest, kernel: KernelLimits, rules: &[Value]) -
 
 /// Limits of a container; those that are not set are left out.
 fn limits(limits: &Resources, host: &HostOptions, kernel: KernelLimits) -> Result<Value> {
+    let (mut limits, host) = (*limits, &mut host.clone());
+    // `info` has the warnings.
+    kernel.missing.discard(&mut limits, host);
     let groups = [
         ("memory", memory(limits.memory_bytes, host, kernel)?),
         ("cpu", cpu(limits.nano_cpus, host)?),
-        ("blockIO", block_io(host.block_weight, kernel)),
+        ("blockIO", block_io(host.block_weight)),
     ];
     let mut resources = json!({});
     for (name, group) in groups {
@@ -69,7 +70,7 @@ fn limits(limits: &Resources, host: &HostOptions, kernel: KernelLimits) -> Resul
 /// Limits for a change of a running container, whose settings have changed already.
 pub(crate) fn changed(own: &Resources, host: &HostOptions, kernel: KernelLimits) -> Result<Value> {
     let mut resources = limits(own, host, kernel)?;
-    if own.pids == 0 {
+    if own.pids == 0 && !kernel.missing.pids {
         // Left out, it would stay as it is.
         resources["pids"] = json!({"limit": UNLIMITED});
     }
@@ -114,7 +115,7 @@ fn memory(bytes: u64, host: &HostOptions, kernel: KernelLimits) -> Result<Map<St
     if bytes > 0 {
         let limit = whole("memory", bytes.into())?;
         memory.insert("limit".into(), limit.into());
-        if kernel.swap {
+        if !kernel.missing.swap {
             // Docker's default: as much swap as memory. The runtime expects the sum.
             let swap = match host.memory_swap {
                 0 => limit.saturating_mul(2),
@@ -127,14 +128,11 @@ fn memory(bytes: u64, host: &HostOptions, kernel: KernelLimits) -> Result<Map<St
         let reserved = whole("memory reservation", host.memory_reservation.into())?;
         memory.insert("reservation".into(), reserved.into());
     }
-    // Version 2 of control groups has neither of these.
-    if !kernel.cgroup2 {
-        if let Some(swappiness) = host.memory_swappiness {
-            memory.insert("swappiness".into(), swappiness.into());
-        }
-        if host.is_oom_killer_disabled {
-            memory.insert("disableOOMKiller".into(), true.into());
-        }
+    if let Some(swappiness) = host.memory_swappiness {
+        memory.insert("swappiness".into(), swappiness.into());
+    }
+    if host.is_oom_killer_disabled {
+        memory.insert("disableOOMKiller".into(), true.into());
     }
     Ok(memory)
 }
@@ -170,9 +168,9 @@ fn cpu(nano_cpus: u64, host: &HostOptions) -> Result<Map<String, Value>> {
     Ok(cpu)
 }
 
-fn block_io(weight: u16, kernel: KernelLimits) -> Map<String, Value> {
+fn block_io(weight: u16) -> Map<String, Value> {
     let mut block_io = Map::new();
-    if weight > 0 && kernel.block_weight {
+    if weight > 0 {
         block_io.insert("weight".into(), weight.into());
     }
     block_io
@@ -194,12 +192,12 @@ mod tests {
     use std::sync::Arc;
     use wsw_api::spec::ContainerSpec;
 
-    const VERSION_1: KernelLimits = KernelLimits {
-        cgroup2: false,
-        swap: true,
-        block_weight: true,
-        block_rates: true,
-    };
+    fn without(missing: MissingLimits) -> KernelLimits {
+        KernelLimits {
+            missing,
+            ..KernelLimits::default()
+        }
+    }
 
     #[test]
     fn memory_limit_allows_the_same_amount_of_swap() {
@@ -209,13 +207,13 @@ mod tests {
             .limits
             .memory_bytes = 100 << 20;
         assert_eq!(
-            of(&request, VERSION_1, &[]).unwrap()["memory"],
+            of(&request, KernelLimits::default(), &[]).unwrap()["memory"],
             json!({"limit": 100 << 20, "swap": 200 << 20})
         );
-        let no_swap = KernelLimits {
-            swap: false,
-            ..VERSION_1
-        };
+        let no_swap = without(MissingLimits {
+            swap: true,
+            ..MissingLimits::default()
+        });
         assert_eq!(
             of(&request, no_swap, &[]).unwrap()["memory"],
             json!({"limit": 100 << 20}),
@@ -236,7 +234,7 @@ mod tests {
             ..HostOptions::default()
         };
         let request = standalone(ContainerSpec::default(), host);
-        let resources = of(&request, VERSION_1, &[]).unwrap();
+        let resources = of(&request, KernelLimits::default(), &[]).unwrap();
         assert_eq!(
             resources["cpu"],
             json!({"quota": 50_000, "shares": 512, "cpus": "0-1"})
@@ -246,10 +244,11 @@ mod tests {
             json!({"reservation": 5, "swappiness": 0, "disableOOMKiller": true})
         );
         assert_eq!(resources["blockIO"], json!({"weight": 300}));
-        let version_2 = KernelLimits {
-            cgroup2: true,
-            ..KernelLimits::default()
-        };
+        let version_2 = without(MissingLimits {
+            memory_tuning: true,
+            block_weight: true,
+            ..MissingLimits::default()
+        });
         let resources = of(&request, version_2, &[]).unwrap();
         assert_eq!(resources["memory"], json!({"reservation": 5}));
         assert_eq!(resources.get("blockIO"), None);
@@ -263,7 +262,7 @@ mod tests {
             memory_bytes: 150,
             pids: 0,
         };
-        let changes = changed(&own, &HostOptions::default(), VERSION_1).unwrap();
+        let changes = changed(&own, &HostOptions::default(), KernelLimits::default()).unwrap();
         assert_eq!(changes["pids"], json!({"limit": -1}));
         merge(&mut current, &changes);
         assert_eq!(

@@ -138,7 +138,7 @@ pub(crate) async fn probe(
         "process": {"terminal": false, "user": {"uid": 0, "gid": 0}, "args": ["/x"], "env": ["PATH=/"], "cwd": "/"},
         "root": {"path": root, "readonly": true},
         "mounts": [{"destination": "/proc", "type": "proc", "source": "proc"}, {"destination": "/dev", "type": "tmpfs", "source": "tmpfs"}],
-        "linux": {"namespaces": spaces, "cgroupsPath": cgroup, "resources": {"pids": {"limit": 16}}},
+        "linux": {"namespaces": spaces, "cgroupsPath": cgroup, "resources": {"devices": [{"allow": false, "access": "rwm"}]}},
     });
     std::fs::write(folder.join("config.json"), config.to_string()).map_err(failed)?;
     let id = format!("probe{}", std::process::id());

@@ -137,7 +137,7 @@ fn cgroup_folder() -> Option<bool> {
     if root.join("cgroup.controllers").is_file() {
         return Some(true);
     }
-    root.join("memory").is_dir().then_some(false)
+    root.join("devices").is_dir().then_some(false)
 }
 
 /// Capabilities of this process as a bit set, which may be fewer than the kernel knows if wsw

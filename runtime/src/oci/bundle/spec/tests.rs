@@ -227,7 +227,7 @@ fn block_devices_have_the_limits_of_the_kernel() {
     let given = json!({"weightDevice": [{"weight": 5}], "throttleReadBpsDevice": [{"rate": 7}]});
     let mut inputs = inputs();
     inputs.device_limits = given.as_object().unwrap().clone();
-    inputs.limits.block_rates = true;
+    inputs.limits.missing.block_weight = true;
     let spec = command_of(HostOptions::default(), inputs);
     assert_eq!(
         spec["linux"]["resources"]["blockIO"],
