@@ -4,7 +4,8 @@
 //! Owns: the tags, the file names, the limits and the supported part of Docker's log drivers. The
 //! Wasm shim writes the logs of its tasks, the worker those of containers; only the worker reads
 //! them. `<task>.log` is the current file, `.log.1`, `.log.2`, … are older ones. `P` marks a piece
-//! of a line longer than [`MAX_LINE`]; the line ends with the next `F`.
+//! of a line longer than [`MAX_LINE`]; the line ends with the next `F`, or without a newline at a
+//! `P` without text, which follows the last output of a process.
 //! Invariant: the times of one log strictly increase, so the first record of a file ([`HEAD`])
 //! identifies it among all files of the log: rotation changes names, and inodes are reused. (After
 //! a clock was set back by more than [`MAX_DRIFT`], times start again from the new clock.)

@@ -3,7 +3,8 @@
 //!
 //! Owns: the encoding of a record and its timestamp.
 //! Invariants: the text of a record has at most `MAX_LINE` bytes. The `P` records of a line are
-//! followed by its `F` record. Timestamps of a log strictly increase, unless the clock is set back
+//! followed by its `F` record, or by an empty one if the stream ends first.
+//! Timestamps of a log strictly increase, unless the clock is set back
 //! by more than `MAX_DRIFT`.
 //! Never: accesses a file (`logs`).
 
@@ -109,7 +110,8 @@ impl LineCutter {
     pub fn finish(&mut self, now: SystemTime, out: &mut Records) {
         if !self.partial.is_empty() {
             let rest = std::mem::take(&mut self.partial);
-            self.line(&rest, now, out);
+            out.push(now, self.stream, false, &rest);
+            out.push(now, self.stream, false, b"");
         }
     }
 
@@ -275,7 +277,7 @@ mod tests {
             ["stderr F one", "stderr F two", "stderr F "]
         );
         cutter.finish(at(0), &mut out);
-        assert_eq!(ends(&mut out), ["stderr F three"]);
+        assert_eq!(ends(&mut out), ["stderr P three", "stderr P "]);
         cutter.finish(at(0), &mut out);
         assert!(out.bytes.is_empty());
     }
@@ -298,7 +300,13 @@ mod tests {
         assert_eq!(tags(&[&exact, b"b\n"]), [(b'P', MAX_LINE), (b'F', 1)]);
         assert_eq!(
             tags(&[&[exact.as_slice(), &exact, b"c\nd"].concat()]),
-            [(b'P', MAX_LINE), (b'P', MAX_LINE), (b'F', 1), (b'F', 1)]
+            [
+                (b'P', MAX_LINE),
+                (b'P', MAX_LINE),
+                (b'F', 1),
+                (b'P', 1),
+                (b'P', 0)
+            ]
         );
     }
 }

@@ -101,7 +101,9 @@ impl Sink {
 fn own_line(text: &str, out: &mut Records) {
     let mut cutter = LineCutter::new(Stream::Stderr);
     cutter.push(text.as_bytes(), SystemTime::now(), out);
-    cutter.finish(SystemTime::now(), out);
+    if cutter.has_begun() {
+        cutter.push(b"\n", SystemTime::now(), out);
+    }
 }
 
 struct LineBuffer {

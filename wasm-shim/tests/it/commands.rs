@@ -27,13 +27,16 @@ async fn guests_get_arguments_and_environment() {
     })
     .await;
     assert_eq!(shim.wait("a").await.report, ended(0, None));
-    let record = |stream: &str, text: &str| (stream.to_owned(), "F".to_owned(), text.to_owned());
+    // The guest writes no newline, so an empty record ends each stream.
+    let record = |stream: &str, text: &str| (stream.to_owned(), "P".to_owned(), text.to_owned());
     let mut log = shim.log("a");
     log.sort();
     assert_eq!(
         log,
         [
+            record("stderr", ""),
             record("stderr", "WSW_TASK_NAME=a\0"),
+            record("stdout", ""),
             record("stdout", "guest\0one\0two words\0")
         ]
     );
@@ -137,7 +140,7 @@ async fn endless_output_delays_no_other_guest() {
         let id = format!("other{n}");
         shim.run(&id, &others, |_| ()).await;
         assert_eq!(shim.wait(&id).await.code, 0);
-        assert_eq!(shim.log(&id).len(), 2);
+        assert_eq!(shim.log(&id).len(), 4);
     }
     shim.kill("chatter", SIGTERM).await.unwrap();
     assert_eq!(shim.wait("chatter").await.code, 143);

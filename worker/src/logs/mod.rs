@@ -140,6 +140,14 @@ async fn run(
 ) {
     let follow = query.follow;
     let until = query.until;
+    // In the log of a service, the next line may be that of another task.
+    let complete = move |mut line: Line| {
+        let is_last = !line.text.ends_with(b"\n") && line.text.len() < record::MAX_JOINED;
+        if is_last && matches!(selector, LogSelector::Service(_)) {
+            line.text.push(b'\n');
+        }
+        line
+    };
     let mut reader = Reader::new(readers, selector, query);
     loop {
         let begun = Instant::now();
@@ -160,7 +168,7 @@ async fn run(
         reader = back;
         let took = begun.elapsed();
         for line in round.lines {
-            if lines.send(line).await.is_err() {
+            if lines.send(line.map(complete)).await.is_err() {
                 return;
             }
         }
@@ -169,7 +177,7 @@ async fn run(
         }
         if over {
             for line in reader.rest() {
-                if lines.send(line).await.is_err() {
+                if lines.send(line.map(complete)).await.is_err() {
                     return;
                 }
             }

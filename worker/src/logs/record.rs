@@ -10,16 +10,23 @@ use wsw_api::Time;
 use wsw_api::log::Stream;
 
 /// Longest line kept in memory; longer ones are returned in parts.
-const MAX_JOINED: usize = 1024 * 1024;
+pub const MAX_JOINED: usize = 1024 * 1024;
 
 /// Parsed record, without its newline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Record<'a> {
     pub time: Time,
     pub stream: Stream,
-    /// The line ends with this record.
+    /// A newline follows the text.
     pub full: bool,
     pub text: &'a [u8],
+}
+
+impl Record<'_> {
+    /// True for the last record of a line, with or without a newline.
+    pub const fn ends_line(&self) -> bool {
+        self.full || self.text.is_empty()
+    }
 }
 
 /// Complete line, or a part of a very long one.
@@ -50,11 +57,12 @@ pub fn parse(bytes: &[u8]) -> Option<Record<'_>> {
     })
 }
 
-/// Parses only the stream and the tag, for counting lines.
+/// Parses only the stream and whether a line ends, for counting lines.
 pub fn parse_tags(bytes: &[u8]) -> Option<(Stream, bool)> {
     let (_, rest) = word(bytes)?;
     let (stream, rest) = word(rest)?;
-    Some((stream_of(stream)?, word(rest)?.0 == b"F"))
+    let (tag, text) = word(rest)?;
+    Some((stream_of(stream)?, tag == b"F" || text.is_empty()))
 }
 
 fn stream_of(word: &[u8]) -> Option<Stream> {
@@ -91,9 +99,8 @@ impl LineAssembler {
         line.text.extend_from_slice(record.text);
         if record.full {
             line.text.push(b'\n');
-            return Some(line);
         }
-        if line.text.len() >= MAX_JOINED {
+        if record.ends_line() || line.text.len() >= MAX_JOINED {
             return Some(line);
         }
         *slot = Some(line);
@@ -106,7 +113,6 @@ impl LineAssembler {
             .into_iter()
             .flatten()
             .collect();
-        lines.iter_mut().for_each(|line| line.text.push(b'\n'));
         lines.sort_by_key(|line| line.time);
         lines
     }
@@ -168,7 +174,7 @@ mod tests {
                 .into_iter()
                 .map(|line| line.text)
                 .collect::<Vec<_>>(),
-            [b"cut\n"]
+            [b"cut"]
         );
         assert_eq!(assembler.rest(), []);
     }

@@ -204,7 +204,7 @@ impl Source {
             if let Some(line) = self.assembler.push(record) {
                 if self.skip == 0 {
                     chunk.lines.push(line);
-                } else if line.text.ends_with(b"\n") {
+                } else if record.ends_line() {
                     self.skip -= 1;
                 }
             }

@@ -12,6 +12,7 @@ use crate::error::{Error, Result};
 use crate::files;
 use crate::oci::io::output_broadcast::OutputBroadcast;
 use bytes::Bytes;
+use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -37,6 +38,8 @@ struct Log {
     last: i128,
     /// Number of records that could not be written.
     lost: u64,
+    /// Streams whose last line has no end yet.
+    unfinished: BTreeSet<Stream>,
 }
 
 impl Log {
@@ -48,6 +51,7 @@ impl Log {
             file: None,
             last,
             lost: 0,
+            unfinished: BTreeSet::new(),
         }
     }
 
@@ -90,23 +94,34 @@ impl Log {
                     false,
                 ),
             };
-            let mut record = format!(
-                "{} {} {} ",
-                self.stamp(),
-                stream.as_str(),
-                if full { 'F' } else { 'P' }
-            )
-            .into_bytes();
-            record.extend_from_slice(text.unwrap_or_default());
-            record.push(b'\n');
-            if let Err(error) = self.append(&record) {
-                self.file = None;
-                self.lost += 1;
-                if self.lost.is_power_of_two() {
-                    tracing::error!(path = %self.path.display(), lost = self.lost, %error, "log records dropped");
-                }
-            }
+            self.record(stream, full, text.unwrap_or_default());
             rest = after.unwrap_or_default();
+        }
+        if chunk.ends_with(b"\n") {
+            self.unfinished.remove(&stream);
+        } else {
+            self.unfinished.insert(stream);
+        }
+    }
+
+    /// Ends the lines of an exited process, so that those of its next run are not joined to them.
+    fn finish(&mut self) {
+        for stream in std::mem::take(&mut self.unfinished) {
+            self.record(stream, false, b"");
+        }
+    }
+
+    fn record(&mut self, stream: Stream, full: bool, text: &[u8]) {
+        let tag = if full { 'F' } else { 'P' };
+        let mut record = format!("{} {} {tag} ", self.stamp(), stream.as_str()).into_bytes();
+        record.extend_from_slice(text);
+        record.push(b'\n');
+        if let Err(error) = self.append(&record) {
+            self.file = None;
+            self.lost += 1;
+            if self.lost.is_power_of_two() {
+                tracing::error!(path = %self.path.display(), lost = self.lost, %error, "log records dropped");
+            }
         }
     }
 
@@ -202,6 +217,7 @@ pub(crate) struct Pump {
     signals: Signals,
     broadcast: Arc<OutputBroadcast>,
     readers: TaskTracker,
+    log: Arc<Mutex<Log>>,
 }
 
 /// Signals to the readers.
@@ -239,6 +255,7 @@ impl Pump {
             signals,
             broadcast,
             readers,
+            log,
         })
     }
 
@@ -258,6 +275,10 @@ impl Pump {
     pub(crate) async fn finish(self) {
         self.signals.over.cancel();
         self.readers.wait().await;
+        let log = self.log;
+        let finish = move || log.lock().unwrap_or_else(PoisonError::into_inner).finish();
+        // An error means that the daemon is exiting.
+        let _ = files::blocking(finish).await;
     }
 }
 
