@@ -135,7 +135,7 @@ static ROUTES: &[Route] = table! {
     POST "/containers/{}/wait" => wait::wait;
     DELETE "/containers/{}" => remove::remove;
     POST "/containers/{}/attach" => attach::attach;
-    GET "/containers/{}/attach/ws" => ["attach over a web socket; use POST /containers/{id}/attach"];
+    GET "/containers/{}/attach/ws" => attach::over_websocket;
     POST "/containers/{}/resize" => attach::resize;
     POST "/containers/{}/exec" => exec::create;
     POST "/exec/{}/start" => exec::start;
@@ -379,7 +379,7 @@ mod tests {
     }
 
     /// Routes without JSON answers, and those whose answers only the end-to-end tests have.
-    const NOT_RECORDED: [(&str, &str); 10] = [
+    const NOT_RECORDED: [(&str, &str); 11] = [
         ("/_ping", "text"),
         ("/metrics", "not Docker's"),
         ("/healthz", "not Docker's"),
@@ -391,6 +391,7 @@ mod tests {
         ),
         ("/build/cancel", "belongs to /build"),
         ("/containers/{}/attach", "a connection"),
+        ("/containers/{}/attach/ws", "a connection"),
         ("/session", "a connection"),
         ("/grpc", "a connection"),
     ];

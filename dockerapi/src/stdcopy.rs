@@ -17,6 +17,15 @@ pub enum Channel {
     SystemError = 3,
 }
 
+impl From<Stream> for Channel {
+    fn from(stream: Stream) -> Self {
+        match stream {
+            Stream::Stdout => Self::Stdout,
+            Stream::Stderr => Self::Stderr,
+        }
+    }
+}
+
 /// Output format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Layout {
@@ -47,11 +56,7 @@ pub fn line(line: &Line, details: Option<&str>, layout: Layout) -> Bytes {
         prefix.push_str(details);
         prefix.push(' ');
     }
-    let channel = match line.stream {
-        Stream::Stdout => Channel::Stdout,
-        Stream::Stderr => Channel::Stderr,
-    };
-    write(channel, &[prefix.as_bytes(), &line.text], layout)
+    write(line.stream.into(), &[prefix.as_bytes(), &line.text], layout)
 }
 
 /// Encodes a warning at the end of a stream.

@@ -119,7 +119,6 @@ fn missing_features_return_501() {
     for (method, path) in [
         ("GET", "/images/search?term=x"),
         ("GET", "/containers/x/checkpoints"),
-        ("GET", "/containers/x/attach/ws"),
         ("POST", "/plugins/pull"),
     ] {
         let answer = node.api(method, path, b"{}");

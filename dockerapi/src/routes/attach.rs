@@ -1,30 +1,31 @@
-//! `POST /containers/{id}/attach`: connects a client to the output and input of a container. Also
-//! `POST /containers/{id}/resize`.
+//! `/containers/{id}/attach` and `…/attach/ws`: connect a client to the output and input of a
+//! container. Also `POST /containers/{id}/resize`.
 //!
 //! Owns: the requests, and the output from a log where there is nothing else (a Wasm task;
 //! `logs=1`).
 //! Invariants: at most [`MAX_ATTACHED`] clients are attached. The connection ends when the client
-//! closes it or the container ends. A client of a standalone container that does not run gets the
+//! closes it or the container's exit is recorded.
+//! A client of a standalone container that does not run gets the
 //! output of its next run from the first byte. Input for a container without an open input is read
 //! and discarded, as in Docker.
 
 use super::containers::find;
 use super::control::local_task;
-use super::stdio::{End, Stdio};
-use super::{hijack, logs};
-use crate::backend::LogStream;
+use super::hijack::{self, RawStream};
+use super::stdio::{self, End, Output, Stdio};
+use super::{logs, websocket};
+use crate::backend::{Backend, WaitCondition};
 use crate::call::{self, Call};
 use crate::convert::task::container_id;
 use crate::error::{Answer, ApiError};
-use crate::stdcopy::{self, Layout};
-use axum::body::Body;
+use crate::stdcopy::{self, Channel, Layout};
 use bytes::Bytes;
-use futures_util::StreamExt;
-use http::{Response, StatusCode, header};
-use hyper::upgrade::OnUpgrade;
-use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use futures_util::future::{self, BoxFuture};
+use futures_util::{FutureExt, StreamExt, stream};
+use http::header;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use wsw_api::exec::Escape;
 use wsw_api::log::Query;
 use wsw_api::log_stream::LogSelector;
@@ -34,50 +35,133 @@ use wsw_api::{Error, LocalTask, TaskId};
 /// Maximum number of attached clients; each holds a connection and a log reader.
 const MAX_ATTACHED: usize = 256;
 static PERMITS: Semaphore = Semaphore::const_new(MAX_ATTACHED);
+/// Longest wait for an exit after the end of the output, which also ends for a client that was
+/// dropped because it did not read.
+const EXIT_LIMIT: Duration = Duration::from_secs(60);
+
+/// Streams of a container for one client.
+struct Attachment {
+    backend: Arc<dyn Backend>,
+    id: TaskId,
+    stdio: Stdio,
+    input: Option<mpsc::Sender<Bytes>>,
+    output: Output,
+    _permit: SemaphorePermit<'static>,
+}
+
+impl Attachment {
+    async fn serve(self, client: RawStream) {
+        if self.stdio.run(client, self.input, self.output).await == End::Detached {
+            self.backend.detached(self.id);
+        }
+    }
+}
 
 /// `POST /containers/{id}/attach`.
 pub async fn attach(mut call: Call) -> Answer {
+    let wanted = ["stdin", "stdout", "stderr"].map(|name| call.query.flag(name));
+    let attachment = open(&call, wanted).await?;
+    let kind = logs::content_type(&call, !attachment.stdio.framed);
+    hijack::take(&mut call, kind, |client| attachment.serve(client))
+}
+
+/// `GET /containers/{id}/attach/ws`.
+pub async fn over_websocket(mut call: Call) -> Answer {
+    find(&call).await?;
+    let accept = websocket::accept(&call)?;
+    // Clients before 1.42 get all streams.
+    let has = |name| call.query.flag(name) || !call.version.has(42);
+    let wanted = ["stdin", "stdout", "stderr"].map(has);
+    let mut attachment = open(&call, wanted).await?;
+    attachment.stdio.framed = false;
+    websocket::take(&mut call, &accept, |client| attachment.serve(client))
+}
+
+async fn open(call: &Call, [stdin, stdout, stderr]: [bool; 3]) -> Result<Attachment, ApiError> {
     let keys = super::exec::keys(call.query.get("detachKeys"))?;
-    let id = find(&call).await?;
-    let task = local_task(&call, id)?;
+    let id = find(call).await?;
+    let task = local_task(call, id)?;
     check_state(&task)?;
     let permit = PERMITS.try_acquire().map_err(|_| {
         Error::unavailable(format!(
             "{MAX_ATTACHED} clients are attached; end one and try again"
         ))
     })?;
-    let tty = logs::is_terminal(&call, id).await;
-    let needs_streams = call.query.flag("stream") && !call.query.flag("logs");
-    let stdin = call.query.flag("stdin");
-    // Without an upgraded connection a client cannot send input.
-    let sends_input = stdin && call.headers.contains_key(header::UPGRADE);
-    let streams = if needs_streams {
+    let tty = logs::is_terminal(call, id).await;
+    let (follows, has_past) = (call.query.flag("stream"), call.query.flag("logs"));
+    let query = Query {
+        follow: follows,
+        stdout,
+        stderr,
+        tail: (!has_past).then_some(0),
+        since: None,
+        until: None,
+    };
+    let exit = recorded_exit(call, &task);
+    // Where the log is enough, it joins past and future output without a gap.
+    let streams = if follows && (!has_past || stdin || task.started.is_none()) {
+        // Without an upgraded connection a client cannot send input.
+        let sends_input = stdin && call.headers.contains_key(header::UPGRADE);
         call.backend.attach(id, sends_input).await?
     } else {
         None
     };
-    let Some(streams) = streams else {
-        if stdin {
+    let (input, output) = match streams {
+        Some(streams) => {
+            let end = stream::once(exit).filter_map(|()| future::ready(None));
+            let mut output = stdio::output(streams.output).chain(end).boxed();
+            if has_past && task.started.is_some() {
+                let past = Query {
+                    follow: false,
+                    until: Some(call.backend.now()),
+                    ..query
+                };
+                output = log(call, id, past).await?.chain(output).boxed();
+            }
+            (streams.input, output)
+        }
+        None if follows && call.query.flag("stdin") => {
             return Err(ApiError::missing(
                 "attach with standard input",
-                "a Wasm task has none, and a log cannot be written to; attach with --no-stdin",
+                "this Wasm task has none; attach with --no-stdin",
             ));
         }
-        return attach_to_log(call, id, tty, permit).await;
+        None => (None, log(call, id, query).await?),
     };
     let stdio = Stdio {
         framed: !tty,
-        stdout: call.query.flag("stdout"),
-        stderr: call.query.flag("stderr"),
+        stdout,
+        stderr,
         escape: (tty && stdin).then(|| Escape::new(&keys)),
-        ends_with_input: streams.input.is_some() && !passes_end_of_input(&task),
+        ends_with_input: input.is_some() && !passes_end_of_input(&task),
     };
-    let (kind, backend) = (logs::content_type(&call, tty), call.backend.clone());
-    hijack::take(&mut call, kind, move |client| async move {
-        let _permit = permit;
-        if stdio.run(client, streams).await == End::Detached {
-            backend.detached(id);
+    Ok(Attachment {
+        backend: call.backend.clone(),
+        id,
+        stdio,
+        input,
+        output,
+        _permit: permit,
+    })
+}
+
+/// Returns a future for the end of the output. It completes once `inspect` shows the exit.
+fn recorded_exit(call: &Call, task: &LocalTask) -> BoxFuture<'static, ()> {
+    let (backend, id, may_restart) = (call.backend.clone(), task.id, task.standalone.is_some());
+    let mut next = future::maybe_done(Box::pin(async move {
+        if may_restart {
+            let _ = backend.container_wait(id, "next-exit").await;
+        } else {
+            future::pending::<()>().await;
         }
+    }));
+    // The first poll registers the wait: the container may run again by the time of the second.
+    let _ = (&mut next).now_or_never();
+    let backend = call.backend.clone();
+    Box::pin(async move {
+        // A start that fails has no exit.
+        let stopped = backend.task_wait(id, WaitCondition::NotRunning);
+        let _ = tokio::time::timeout(EXIT_LIMIT, future::select(next, stopped)).await;
     })
 }
 
@@ -105,49 +189,21 @@ fn passes_end_of_input(task: &LocalTask) -> bool {
     own.is_some_and(|own| own.settings.stdin_once && !own.settings.spec.container.tty)
 }
 
-/// Sends the task's output from its log.
-async fn attach_to_log(
-    mut call: Call,
-    id: TaskId,
-    tty: bool,
-    permit: SemaphorePermit<'static>,
-) -> Answer {
-    let (stdout, stderr) = (call.query.flag("stdout"), call.query.flag("stderr"));
-    let tail = if call.query.flag("logs") {
-        None
-    } else {
-        Some(0)
-    };
-    let query = Query {
-        follow: call.query.flag("stream"),
-        stdout,
-        stderr,
-        tail,
-        since: None,
-        until: None,
-    };
-    let lines = call.backend.logs(LogSelector::Task(id), query).await?;
-    let layout = Layout {
-        framed: !tty,
+/// Returns the task's output from its log.
+async fn log(call: &Call, id: TaskId, query: Query) -> Result<Output, ApiError> {
+    const RAW: Layout = Layout {
+        framed: false,
         timestamps: false,
     };
-    let kind = logs::content_type(&call, tty);
-    let asked = call.headers.get(header::UPGRADE).is_some();
-    let Some(upgrade) = call.upgrade.take().filter(|_| asked) else {
-        // Old clients read the stream from the response's body.
-        let frames = lines.map(move |line| {
-            let _permit = &permit;
-            Ok::<Bytes, std::convert::Infallible>(frame(line, layout))
-        });
-        return answer(StatusCode::OK, kind, Body::from_stream(frames));
-    };
-    tokio::spawn(async move {
-        let _permit = permit;
-        if let Err(error) = copy(upgrade, lines, layout).await {
-            tracing::debug!(%error, "attached client disconnected");
-        }
+    let lines = call.backend.logs(LogSelector::Task(id), query).await?;
+    let chunks = lines.map(|line| match line {
+        Ok(line) => (line.stream.into(), line.text.into()),
+        Err(warning) => (
+            Channel::SystemError,
+            stdcopy::warning(&warning.message, RAW),
+        ),
     });
-    answer(StatusCode::SWITCHING_PROTOCOLS, kind, Body::empty())
+    Ok(chunks.boxed())
 }
 
 /// `POST /containers/{id}/resize`.
@@ -161,43 +217,4 @@ pub async fn resize(call: Call) -> Answer {
     }
     call.backend.resize(id, size).await?;
     call::empty()
-}
-
-fn answer(status: StatusCode, kind: &'static str, body: Body) -> Answer {
-    let mut builder = Response::builder()
-        .status(status)
-        .header(header::CONTENT_TYPE, kind);
-    if status == StatusCode::SWITCHING_PROTOCOLS {
-        builder = builder
-            .header(header::CONNECTION, "Upgrade")
-            .header(header::UPGRADE, "tcp");
-    }
-    builder
-        .body(body)
-        .map_err(|error| Error::internal(format!("answer could not be made: {error}")).into())
-}
-
-fn frame(line: wsw_api::Result<wsw_api::log::Line>, layout: Layout) -> Bytes {
-    match line {
-        Ok(line) => stdcopy::line(&line, None, layout),
-        Err(warning) => stdcopy::warning(&warning.message, layout),
-    }
-}
-
-async fn copy(upgrade: OnUpgrade, mut lines: LogStream, layout: Layout) -> std::io::Result<()> {
-    let upgraded = upgrade.await.map_err(std::io::Error::other)?;
-    let (mut reader, mut writer) = tokio::io::split(TokioIo::new(upgraded));
-    let mut ignored = [0_u8; 1_024];
-    let mut reads_input = true;
-    loop {
-        tokio::select! {
-            line = lines.next() => match line {
-                Some(line) => writer.write_all(&frame(line, layout)).await?,
-                None => break,
-            },
-            // A client without input may close its sending direction.
-            read = reader.read(&mut ignored), if reads_input => reads_input = read? > 0,
-        }
-    }
-    writer.shutdown().await
 }

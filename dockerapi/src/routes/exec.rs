@@ -9,7 +9,7 @@
 use super::containers::find;
 use super::control::local_task;
 use super::hijack;
-use super::stdio::{End, Stdio};
+use super::stdio::{End, Stdio, output};
 use crate::call::{self, Call};
 use crate::convert::task::container_id;
 use crate::error::{Answer, ApiError};
@@ -122,12 +122,14 @@ pub async fn start(mut call: Call) -> Answer {
         ))
     })?;
     let command = status.command;
-    let kind = super::logs::content_type(&call, command.tty);
+    // The client reads what this request asks for, whether or not the command has a terminal.
+    let is_raw = config.tty.unwrap_or_default();
+    let kind = super::logs::content_type(&call, is_raw);
     let backend = call.backend.clone();
     hijack::take(&mut call, kind, move |client| async move {
         let _permit = permit;
         let stdio = Stdio {
-            framed: !command.tty,
+            framed: !is_raw,
             stdout: command.stdout,
             stderr: command.stderr,
             escape: command.tty.then(|| Escape::new(&command.detach_keys)),
@@ -135,7 +137,11 @@ pub async fn start(mut call: Call) -> Answer {
         };
         match backend.exec_start(&id, size).await {
             Ok(streams) => {
-                if stdio.run(client, streams).await == End::Detached {
+                if stdio
+                    .run(client, streams.input, output(streams.output))
+                    .await
+                    == End::Detached
+                {
                     backend.exec_detached(&id);
                 }
             }

@@ -17,6 +17,7 @@ use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, DuplexStream};
+use tokio::sync::oneshot;
 use wsw_api::Error;
 
 /// Buffer for a client that reads the response's body.
@@ -43,8 +44,17 @@ where
         switch(builder, "tcp").body(Body::empty())
     } else {
         let (near, far) = tokio::io::duplex(PIECE);
-        tokio::spawn(serve(Box::new(tokio::io::join(tokio::io::empty(), near))));
-        builder.status(StatusCode::OK).body(body(far))
+        let served = serve(Box::new(tokio::io::join(tokio::io::empty(), near)));
+        let (reading, gone) = oneshot::channel();
+        tokio::spawn(async move {
+            tokio::select! {
+                // In this order: a command starts even if its client has gone.
+                biased;
+                () = served => {}
+                _ = gone => {}
+            }
+        });
+        builder.status(StatusCode::OK).body(body(far, reading))
     };
     built.map_err(|error| Error::internal(format!("answer could not be made: {error}")).into())
 }
@@ -74,7 +84,7 @@ where
 }
 
 /// Serves the connection as soon as the response has been sent.
-fn spawn<F>(upgrade: OnUpgrade, serve: impl FnOnce(RawStream) -> F + Send + 'static)
+pub(super) fn spawn<F>(upgrade: OnUpgrade, serve: impl FnOnce(RawStream) -> F + Send + 'static)
 where
     F: Future<Output = ()> + Send + 'static,
 {
@@ -86,20 +96,20 @@ where
     });
 }
 
-fn switch(builder: Builder, protocol: &'static str) -> Builder {
+pub(super) fn switch(builder: Builder, protocol: &'static str) -> Builder {
     builder
         .status(StatusCode::SWITCHING_PROTOCOLS)
         .header(header::CONNECTION, "Upgrade")
         .header(header::UPGRADE, protocol)
 }
 
-/// Streams the bytes written at the other end as a body.
-fn body(far: DuplexStream) -> Body {
-    let pieces = stream::try_unfold(far, |mut far| async move {
+/// Streams the bytes written at the other end as a body. `reading` is dropped with it.
+fn body(far: DuplexStream, reading: oneshot::Sender<()>) -> Body {
+    let pieces = stream::try_unfold((far, reading), |(mut far, reading)| async move {
         let mut piece = vec![0; PIECE];
         let read = far.read(&mut piece).await?;
         piece.truncate(read);
-        Ok::<_, io::Error>((read > 0).then(|| (Bytes::from(piece), far)))
+        Ok::<_, io::Error>((read > 0).then(|| (Bytes::from(piece), (far, reading))))
     });
     Body::from_stream(pieces)
 }

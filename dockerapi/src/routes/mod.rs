@@ -35,3 +35,4 @@ pub mod top;
 pub mod transfers;
 pub mod volumes;
 pub mod wait;
+mod websocket;

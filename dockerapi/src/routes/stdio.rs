@@ -7,9 +7,9 @@
 //! Never: knows what runs at the other end.
 
 use super::hijack::RawStream;
-use crate::backend::ExecStreams;
 use crate::stdcopy::{self, Channel};
 use bytes::Bytes;
+use futures_util::stream::{self, BoxStream, StreamExt};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 use wsw_api::exec::Escape;
@@ -17,6 +17,15 @@ use wsw_api::log::Stream;
 
 /// Maximum number of bytes read from a client at a time.
 const PIECE: usize = 32 << 10;
+
+/// Output for a client.
+pub(super) type Output = BoxStream<'static, (Channel, Bytes)>;
+
+/// Converts the output of a process.
+pub(super) fn output(mut chunks: mpsc::Receiver<(Stream, Bytes)>) -> Output {
+    let chunks = stream::poll_fn(move |context| chunks.poll_recv(context));
+    chunks.map(|(stream, bytes)| (stream.into(), bytes)).boxed()
+}
 
 /// Reason why a client's connection ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,14 +59,18 @@ impl Stdio {
         let _ = client.shutdown().await;
     }
 
-    pub(super) async fn run(mut self, client: RawStream, streams: ExecStreams) -> End {
+    pub(super) async fn run(
+        mut self,
+        client: RawStream,
+        input: Option<mpsc::Sender<Bytes>>,
+        mut output: Output,
+    ) -> End {
         let (mut reader, mut writer) = tokio::io::split(client);
-        let ExecStreams { input, mut output } = streams;
         let mut input_copy = std::pin::pin!(copy_input(&mut reader, input, self.escape.take()));
         let mut reads_input = true;
         loop {
             tokio::select! {
-                piece = output.recv() => {
+                piece = output.next() => {
                     let Some((stream, bytes)) = piece else { break };
                     if self.includes(stream) && write(&mut writer, stream, &bytes, self.framed).await.is_err() {
                         return End::Closed;
@@ -79,25 +92,21 @@ impl Stdio {
         End::Closed
     }
 
-    fn includes(&self, stream: Stream) -> bool {
-        match stream {
-            Stream::Stdout => self.stdout,
-            Stream::Stderr => self.stderr,
+    fn includes(&self, channel: Channel) -> bool {
+        match channel {
+            Channel::Stdout => self.stdout,
+            Channel::Stderr => self.stderr,
+            Channel::SystemError => true,
         }
     }
 }
 
 async fn write(
     writer: &mut (impl AsyncWriteExt + Unpin),
-    stream: Stream,
+    channel: Channel,
     bytes: &[u8],
     framed: bool,
 ) -> std::io::Result<()> {
-    let channel = if stream == Stream::Stdout {
-        Channel::Stdout
-    } else {
-        Channel::Stderr
-    };
     if framed {
         writer.write_all(&stdcopy::frame(channel, &[bytes])).await
     } else {
@@ -105,7 +114,7 @@ async fn write(
     }
 }
 
-/// Copies the client's input until either side closes. Without an input it still reads, to detect
+/// Copies the client's input until it closes. Without an input it still reads, to detect
 /// that the client has disconnected.
 async fn copy_input(
     reader: &mut (impl AsyncReadExt + Unpin),
@@ -122,10 +131,9 @@ async fn copy_input(
             Some(escape) => escape.pass(bytes),
             None => (bytes.to_vec(), false),
         };
-        if let Some(input) = input.as_ref().filter(|_| !bytes.is_empty())
-            && input.send(Bytes::from(bytes)).await.is_err()
-        {
-            return End::Closed;
+        if let Some(input) = input.as_ref().filter(|_| !bytes.is_empty()) {
+            // The process may have exited; the connection then ends with its output.
+            let _ = input.send(Bytes::from(bytes)).await;
         }
         if left {
             return End::Detached;
