@@ -31,18 +31,25 @@ pub const HEAD: usize = 30;
 /// instead.
 pub const MAX_DRIFT: Nanos = 1_000_000_000;
 
+/// Docker's size of the buffer of `mode=non-blocking`.
+const DEFAULT_BUFFER: u32 = 1_000_000;
+/// Largest such buffer: it is memory of the daemon, for each task.
+const MAX_BUFFER: u32 = 1 << 30;
+
 /// Name of a rotated file: the higher the number, the older.
 pub fn older_name(current: &str, number: u32) -> String {
     format!("{current}.{number}")
 }
 
-/// Disk limits of one task's log.
+/// Limits of one task's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogLimits {
     /// Maximum bytes of one file.
     pub max_size: u64,
     /// Maximum number of files, the current one included; zero when nothing is kept.
     pub max_files: u32,
+    /// Bytes that may wait for the disk, beyond which output is dropped. Zero: the task waits.
+    pub buffer: u32,
 }
 
 impl LogLimits {
@@ -50,6 +57,7 @@ impl LogLimits {
     pub const NOTHING: Self = Self {
         max_size: 1,
         max_files: 0,
+        buffer: 0,
     };
 
     /// True when lines are discarded.
@@ -65,6 +73,7 @@ impl Default for LogLimits {
         Self {
             max_size: 10 << 20,
             max_files: 2,
+            buffer: 0,
         }
     }
 }
@@ -76,6 +85,11 @@ pub struct Driver {
     /// Container labels and variables that `logs --details` shows.
     pub labels: Vec<String>,
     pub env: Vec<String>,
+    /// Regular expressions for the names of further ones; empty for none.
+    pub labels_regex: String,
+    pub env_regex: String,
+    /// Template of the detail `tag`; empty for none.
+    pub tag: String,
 }
 
 /// Reads a service's log driver: `json-file`, `local` (both are written in this module's format)
@@ -98,6 +112,7 @@ pub fn driver(given: Option<&LogDriver>) -> Result<Driver> {
             driver.limits = LogLimits {
                 max_size: 20 << 20,
                 max_files: 5,
+                buffer: 0,
             };
             false
         }
@@ -110,6 +125,13 @@ pub fn driver(given: Option<&LogDriver>) -> Result<Driver> {
     // As in Docker, `max-size` without `max-file` means one file.
     if is_json && given.options.contains_key("max-size") {
         driver.limits.max_files = 1;
+    }
+    if given
+        .options
+        .get("mode")
+        .is_some_and(|mode| mode == "non-blocking")
+    {
+        driver.limits.buffer = DEFAULT_BUFFER;
     }
     for (name, value) in &given.options {
         option(&mut driver, is_json, name, value)?;
@@ -140,22 +162,34 @@ fn option(driver: &mut Driver, is_json: bool, name: &str, value: &str) -> Result
             ]
             .contains(&value) => {}
         "compress" => return Err(wrong(name, value, "true or false")),
-        // The only mode there is.
-        "mode" if value.is_empty() || value == "blocking" => {}
-        "mode" => {
-            return Err(wrong(
-                name,
-                value,
-                "blocking (a task that writes faster than the disk waits)",
-            ));
+        "mode" if matches!(value, "" | "blocking" | "non-blocking") => {}
+        "mode" => return Err(wrong(name, value, "blocking or non-blocking")),
+        "max-buffer-size" if driver.limits.buffer == 0 => {
+            return Err(wrong(name, value, "it with mode=non-blocking only"));
         }
+        "max-buffer-size" => {
+            let bytes = size(value).and_then(|bytes| u32::try_from(bytes).ok());
+            let bytes = bytes.filter(|bytes| *bytes <= MAX_BUFFER);
+            driver.limits.buffer = bytes.ok_or_else(|| wrong(name, value, "a size up to 1g"))?;
+        }
+        // Docker has a cache only for drivers whose logs it cannot read.
+        "cache-disabled" | "cache-max-size" | "cache-max-file" | "cache-compress" => {}
+        "tag" if is_json => value.clone_into(&mut driver.tag),
+        "labels-regex" if is_json => value.clone_into(&mut driver.labels_regex),
+        "env-regex" if is_json => value.clone_into(&mut driver.env_regex),
         "labels" if is_json => driver.labels = list(value),
         "env" if is_json => driver.env = list(value),
         _ => {
             let (kind, all) = if is_json {
-                ("json-file", "max-size, max-file, compress, labels, env")
+                (
+                    "json-file",
+                    "max-size, max-file, compress, mode, max-buffer-size, tag, labels, labels-regex, env, env-regex",
+                )
             } else {
-                ("local", "max-size, max-file, compress")
+                (
+                    "local",
+                    "max-size, max-file, compress, mode, max-buffer-size",
+                )
             };
             return Err(Error::invalid(format!(
                 "LogDriver.Options: unknown log opt '{name}' for {kind} log driver; use {all}"
@@ -388,12 +422,13 @@ mod tests {
             ),
             ("local", "max-file", "101", "max-file"),
             ("local", "compress", "maybe", "compress"),
-            ("json-file", "mode", "non-blocking", "mode"),
+            ("json-file", "mode", "fast", "mode"),
+            ("local", "max-buffer-size", "1m", "with mode=non-blocking"),
             (
                 "json-file",
-                "tag",
+                "colour",
                 "a",
-                "unknown log opt 'tag' for json-file log driver; use max-size",
+                "unknown log opt 'colour' for json-file log driver; use max-size",
             ),
             (
                 "local",

@@ -70,10 +70,12 @@ pub const NETWORKS: &str = "wsw.wasm.networks";
 pub const LOG_MAX_SIZE: &str = "wsw.wasm.log-max-size";
 /// Log files of one task; 0: nothing is kept.
 pub const LOG_MAX_FILES: &str = "wsw.wasm.log-max-files";
+/// Bytes of output that may wait for the disk; absent if the task waits instead.
+pub const LOG_BUFFER: &str = "wsw.wasm.log-buffer";
 /// Prefix of the contract's annotations: those not listed here are refused by name.
 pub const PREFIX: &str = "wsw.wasm.";
 /// Every annotation of the contract.
-pub const ANNOTATIONS: [&str; 16] = [
+pub const ANNOTATIONS: [&str; 17] = [
     MODULE_DIGEST,
     COMPILED,
     KIND,
@@ -90,6 +92,7 @@ pub const ANNOTATIONS: [&str; 16] = [
     NETWORKS,
     LOG_MAX_SIZE,
     LOG_MAX_FILES,
+    LOG_BUFFER,
 ];
 
 /// The name of our shim, as `wsw.runtime` and a node's plugins spell it.

@@ -41,6 +41,11 @@ const COMMANDS: &[&str] = &[
     "start -a short",
     "logs short",
     "logs --tail 1 short",
+    "run --name tagged -l ab=1 -l ba=2 -e EF=3 --log-opt tag={{.Name|upper}}/{{.ImageName}}/{{.ID|len}}/{{.ContainerLabels.ba}} --log-opt labels-regex=^a --log-opt env-regex=F --log-opt mode=non-blocking --log-opt max-buffer-size=4m -- echo line",
+    "logs --details tagged",
+    "run --rm --log-opt tag={{.Nothing}} -- true",
+    "run --rm -e A=1 --log-opt env-regex=( -- true",
+    "create --log-driver local --log-opt tag=a -- true",
 ];
 
 fn command(engine: &Engine, line: &str) -> Value {

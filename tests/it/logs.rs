@@ -202,13 +202,8 @@ fn log_drivers_store_as_configured() {
             "max-size: \"many\" is not valid",
         ),
         (
-            &[
-                "--log-driver",
-                "json-file",
-                "--log-opt",
-                "mode=non-blocking",
-            ],
-            "mode: \"non-blocking\" is not valid",
+            &["--log-driver", "json-file", "--log-opt", "mode=fast"],
+            "mode: \"fast\" is not valid",
         ),
         (
             &["--log-driver", "json-file", "--log-opt", "colour=red"],

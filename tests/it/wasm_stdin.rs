@@ -34,6 +34,26 @@ fn a_guest_is_a_filter_for_any_bytes() {
 }
 
 #[test]
+fn the_log_has_the_bytes_of_each_run_with_their_tag() {
+    let node = Node::start();
+    let copy = wat(node.folder(), "copy").display().to_string();
+    let options = "--log-opt mode=non-blocking --log-opt tag={{.Name}}";
+    node.line(&format!("create -i --name copy {options} {copy}"))
+        .ok();
+    for input in [b"one", b"two"] {
+        run_with_input(
+            &mut node.client(Path::new(*WSW), &["start", "-ai", "copy"]),
+            input,
+        );
+    }
+    assert_eq!(node.line("logs copy").ok(), "onetwo");
+    assert_eq!(
+        node.line("logs --tail 1 --details copy").ok(),
+        "tag=copy two"
+    );
+}
+
+#[test]
 fn an_open_input_outlives_clients_and_the_daemon() {
     let mut node = Node::start();
     node.line(&format!(

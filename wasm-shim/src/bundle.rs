@@ -184,6 +184,7 @@ fn log(number: &impl Fn(&'static str, u64) -> Result<u64, Error>) -> Result<LogL
     Ok(LogLimits {
         max_size,
         max_files,
+        buffer: u32::try_from(number(shim::LOG_BUFFER, 0)?).unwrap_or(u32::MAX),
     })
 }
 

@@ -240,6 +240,7 @@ mod tests {
     const SMALL: LogLimits = LogLimits {
         max_size: 10,
         max_files: 3,
+        buffer: 0,
     };
 
     fn read(path: &Path) -> [Option<String>; 4] {
@@ -289,6 +290,7 @@ mod tests {
             LogLimits {
                 max_size: 10,
                 max_files: 1,
+                buffer: 0,
             },
             b"one\ntwo\nthree\n",
         );

@@ -35,10 +35,15 @@ impl LogRate {
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, next)
             .is_ok();
         if !taken {
-            self.dropped
-                .fetch_add(cri::lines(records), Ordering::Relaxed);
+            self.count_dropped(records);
         }
         taken
+    }
+
+    /// Counts records that are not written.
+    pub fn count_dropped(&self, records: &[u8]) {
+        self.dropped
+            .fetch_add(cri::lines(records), Ordering::Relaxed);
     }
 
     /// Returns a line that reports the records dropped since the last call.

@@ -4,7 +4,8 @@
 //! Invariants:
 //! - The output of a task's guests is on disk before its exit report, and thus before its exit
 //!   becomes visible. When the shim exits by itself, all queued records are written.
-//! - A slow disk only delays guests: a full buffer stops their writes.
+//! - A slow disk only delays guests: a full buffer stops their writes, unless their log is
+//!   non-blocking.
 //! - Records are collected in a buffer per log and written together. With thousands of guests that
 //!   write occasionally, the thread wakes a few times per second instead of once per line.
 //!
@@ -37,6 +38,8 @@ use wsw_api::log::LogLimits;
 const MAX_PENDING_PER_LOG: usize = 256 << 10;
 /// Unwritten bytes of all tasks, which limits the shim's memory with thousands of tasks.
 const MAX_PENDING: usize = 8 << 20;
+/// Unwritten bytes of one task with a non-blocking log, however large a buffer it asks for.
+const MAX_BUFFER: usize = 2 << 20;
 /// Longest delay of the first record of a batch; readers poll ten times per second.
 const MAX_DELAY: Duration = Duration::from_millis(50);
 /// The batch is written at once when either limit is used to this fraction (1/2).
@@ -55,6 +58,13 @@ pub struct Log {
     pending: AtomicUsize,
     /// The buffer has reached the limit, so a guest may be waiting for room.
     was_full: AtomicBool,
+}
+
+impl Log {
+    /// True if output without room is dropped, so that the guest never waits.
+    pub const fn is_non_blocking(&self) -> bool {
+        self.limits.buffer > 0
+    }
 }
 
 enum Item {
@@ -133,7 +143,8 @@ impl Logs {
 
     /// Returns the number of bytes that may be appended to this log now.
     pub fn room(&self, log: &Log) -> usize {
-        let own = MAX_PENDING_PER_LOG.saturating_sub(log.pending.load(Ordering::Relaxed));
+        let most = (log.limits.buffer as usize).clamp(MAX_PENDING_PER_LOG, MAX_BUFFER);
+        let own = most.saturating_sub(log.pending.load(Ordering::Relaxed));
         own.min(MAX_PENDING.saturating_sub(self.pending.load(Ordering::Relaxed)))
     }
 
@@ -141,7 +152,7 @@ impl Logs {
     pub async fn wait_for_room(&self, log: &Log) {
         loop {
             let notified = self.room.notified();
-            if self.room(log) > 0 {
+            if log.is_non_blocking() || self.room(log) > 0 {
                 return;
             }
             notified.await;

@@ -51,7 +51,9 @@ impl Sink {
         self.logs.append(&self.log, |out| {
             let before = out.bytes.len();
             write(out);
-            if !self.rate.admit(
+            if self.log.is_non_blocking() && self.logs.room(&self.log) == 0 {
+                self.rate.count_dropped(&out.bytes.split_off(before));
+            } else if !self.rate.admit(
                 out.bytes.get(before..).unwrap_or_default(),
                 since_start(Instant::now()),
             ) {
@@ -131,6 +133,9 @@ pub struct TaskStream(Arc<LineBuffer>);
 
 impl TaskStream {
     fn room(&self) -> usize {
+        if self.0.sink.log.is_non_blocking() {
+            return MAX_WRITE;
+        }
         self.0.sink.logs.room(&self.0.sink.log).min(MAX_WRITE)
     }
 
@@ -241,6 +246,24 @@ impl tokio::io::AsyncWrite for AsyncStream {
 mod tests {
     use super::*;
     use tokio::io::AsyncWriteExt;
+
+    #[test]
+    fn a_non_blocking_log_drops_what_the_disk_does_not_take() {
+        let (logs, thread) = Logs::start().unwrap();
+        logs.close();
+        thread.join().unwrap();
+        let limits = wsw_api::log::LogLimits {
+            buffer: 1,
+            ..Default::default()
+        };
+        let sink = Sink::new(logs.clone(), logs.open("unwritten".into(), limits));
+        let stream = sink.stream(Stream::Stdout);
+        for _ in 0..10_000 {
+            assert!(stream.room() > 0);
+            stream.put(b"line\n");
+        }
+        assert!(sink.rate.take_message().is_some());
+    }
 
     #[tokio::test]
     async fn fast_writers_wait_and_lose_nothing() {

@@ -6,13 +6,29 @@
 //! Never: reads logs.
 
 use super::container::swarm_labels;
-use crate::resolve;
+use super::log_tag::{self, Tagged};
+use crate::{filters, resolve};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use wsw_api::Task;
 use wsw_api::log::{self, Line};
-use wsw_api::spec::TaskSpec;
+use wsw_api::spec::{LogDriver, TaskSpec};
+use wsw_api::standalone::Standalone;
+use wsw_api::{Error, Result, Task, TaskId};
 use wsw_planner::Store;
+
+/// Checks a log driver and its options.
+pub fn check(given: &LogDriver) -> Result<()> {
+    let driver = log::driver(Some(given))?;
+    let wrong =
+        |name: &str, why: String| Error::invalid(format!("LogDriver.Options: {name}: {why}"));
+    for (name, text) in [
+        ("labels-regex", &driver.labels_regex),
+        ("env-regex", &driver.env_regex),
+    ] {
+        filters::pattern(text).map_err(|error| wrong(name, error.to_string()))?;
+    }
+    log_tag::check(&driver.tag).map_err(|why| wrong("tag", why))
+}
 
 /// Returns the task's labels and variables that its log options select.
 pub fn of_task(store: &Store, task: &Task) -> BTreeMap<String, String> {
@@ -29,34 +45,71 @@ pub fn of_task(store: &Store, task: &Task) -> BTreeMap<String, String> {
     )
     .into_iter()
     .collect();
-    of_spec(&template.spec, &swarm)
+    let spec = &template.spec;
+    let (_, digest) = spec.container.image.split_once('@').unwrap_or_default();
+    of_spec(task.id, &task.name(service), digest, spec, swarm)
 }
 
-/// Returns the labels and variables that a container's log options select. `swarm` has the labels
-/// besides those of its settings.
-pub fn of_spec(spec: &TaskSpec, swarm: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-    let mut found = BTreeMap::new();
+/// Returns the details that the log options of a standalone container select.
+pub fn of_standalone(own: &Standalone) -> BTreeMap<String, String> {
+    of_spec(
+        own.id,
+        &own.name,
+        &own.image,
+        &own.settings.spec,
+        BTreeMap::new(),
+    )
+}
+
+/// `swarm` has the labels besides those of the container's settings.
+fn of_spec(
+    id: TaskId,
+    name: &str,
+    image: &str,
+    spec: &TaskSpec,
+    swarm: BTreeMap<String, String>,
+) -> BTreeMap<String, String> {
     // The options were checked when the service or container was created.
-    let Ok(named) = log::driver(spec.log_driver.as_ref()) else {
-        return found;
-    };
-    for name in named.labels {
-        let value = swarm
-            .get(&name)
-            .or_else(|| spec.container.labels.get(&name));
-        if let Some(value) = value {
-            found.insert(name, value.clone());
-        }
-    }
-    for variable in &spec.container.env {
-        if let Some((name, value)) = variable
-            .split_once('=')
-            .filter(|(name, _)| named.env.iter().any(|wanted| wanted == name))
-        {
-            found.insert(name.to_owned(), value.to_owned());
-        }
+    let named = log::driver(spec.log_driver.as_ref()).unwrap_or_default();
+    let spec = &spec.container;
+    let mut labels = spec.labels.clone();
+    labels.extend(swarm);
+    let pairs = labels
+        .iter()
+        .map(|(key, value)| (key.as_str(), value.as_str()));
+    let mut found = select(pairs, &named.labels, &named.labels_regex);
+    let variables = spec.env.iter().filter_map(|line| line.split_once('='));
+    found.extend(select(variables, &named.env, &named.env_regex));
+    if !named.tag.is_empty() {
+        let tagged = Tagged {
+            id,
+            name,
+            image,
+            spec,
+            labels: &labels,
+        };
+        let tag = tagged.tag(&named.tag).unwrap_or_else(|error| error.text);
+        found.insert("tag".into(), tag);
     }
     found
+}
+
+/// Returns the pairs whose key is one of the names or matches the regular expression.
+fn select<'a>(
+    pairs: impl Iterator<Item = (&'a str, &'a str)>,
+    names: &[String],
+    regex: &str,
+) -> BTreeMap<String, String> {
+    let pattern = filters::pattern(regex).ok().filter(|_| !regex.is_empty());
+    let matches = |key: &str| {
+        pattern
+            .as_ref()
+            .is_some_and(|pattern| pattern.is_match(key))
+    };
+    pairs
+        .filter(|&(key, _)| names.iter().any(|name| name == key) || matches(key))
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
+        .collect()
 }
 
 /// Adds the origin of a line, which the CLI needs to show the task's name.

@@ -16,6 +16,7 @@ pub mod image;
 mod inspect;
 pub mod layers;
 pub mod log_details;
+mod log_tag;
 pub mod mount;
 pub mod network;
 pub mod node;

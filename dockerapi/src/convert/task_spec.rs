@@ -49,7 +49,7 @@ fn read_log_driver(driver: api::LogDriver) -> Result<LogDriver> {
         name: driver.name.unwrap_or_default(),
         options: driver.options.unwrap_or_default(),
     };
-    wsw_api::log::driver(Some(&driver)).map_err(|mut error| {
+    crate::convert::log_details::check(&driver).map_err(|mut error| {
         error.message = format!("TaskTemplate.{}", error.message);
         error
     })?;

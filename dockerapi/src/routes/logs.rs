@@ -227,7 +227,7 @@ impl Details {
                 .and_then(|task| task.standalone);
             // The store is not kept: a follower would hold an old state for as long as it reads.
             let found = match (standalone, self.backend.known().await) {
-                (Some(own), _) => Some(log_details::of_spec(&own.settings.spec, &BTreeMap::new())),
+                (Some(own), _) => Some(log_details::of_standalone(&own)),
                 (None, Ok(store)) => store
                     .task(&line.task)
                     .map(|task| log_details::of_task(&store, task)),

@@ -380,6 +380,7 @@ fn record(oci: &Containers, request: &TaskRequest, image: &Image) -> Result<Reco
         stop_signal,
         log_size: limits.max_size,
         log_files: limits.max_files,
+        log_buffer: limits.buffer,
         proxy_protocol: labels.proxy_protocol,
         started: false,
         groups: container.groups.clone(),

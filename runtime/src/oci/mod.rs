@@ -378,6 +378,7 @@ impl Containers {
         let limits = LogLimits {
             max_size: record.log_size,
             max_files: record.log_files,
+            buffer: record.log_buffer,
         };
         Pump::start(
             &streams,

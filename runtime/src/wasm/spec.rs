@@ -256,6 +256,9 @@ fn annotations(
         .limits;
     all.insert(shim::LOG_MAX_SIZE.to_owned(), log.max_size.to_string());
     all.insert(shim::LOG_MAX_FILES.to_owned(), log.max_files.to_string());
+    if log.buffer > 0 {
+        all.insert(shim::LOG_BUFFER.to_owned(), log.buffer.to_string());
+    }
     Ok(all)
 }
 

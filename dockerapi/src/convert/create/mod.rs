@@ -260,7 +260,7 @@ fn log_driver(host: &HostConfig) -> Result<Option<LogDriver>> {
     if driver == LogDriver::default() {
         return Ok(None);
     }
-    wsw_api::log::driver(Some(&driver)).map_err(|mut error| {
+    crate::convert::log_details::check(&driver).map_err(|mut error| {
         error.message = format!("HostConfig.LogConfig: {}", error.message);
         error
     })?;

@@ -71,6 +71,8 @@ pub(crate) struct Record {
     pub stop_signal: u32,
     pub log_size: u64,
     pub log_files: u32,
+    #[serde(default)]
+    pub log_buffer: u32,
     /// Program of the shim.
     pub runtime: PathBuf,
     /// The shim was asked to create the container.
@@ -337,6 +339,7 @@ mod tests {
             stop_signal: 2,
             log_size: 100,
             log_files: 3,
+            log_buffer: 0,
             runtime: "/usr/bin/containerd-shim-runc-v2".into(),
             started: true,
             proxy_protocol: true,

@@ -6,10 +6,11 @@
 //! written at once, an incomplete line as a partial record; the times of a log strictly increase.
 //! When a task has ended, the readers take what is left and end. They can also wait for the shim to
 //! close the FIFOs, which it does after the last output.
-//! Never: reads faster than the disk writes.
+//! Never: reads faster than the disk writes, unless the log is non-blocking.
 
 use crate::error::{Error, Result};
 use crate::files;
+use crate::oci::io::log_buffer::LogBuffer;
 use crate::oci::io::output_broadcast::OutputBroadcast;
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -240,12 +241,24 @@ impl Pump {
         let log = Arc::new(Mutex::new(Log::new(log, limits)));
         let readers = TaskTracker::new();
         let broadcast = Arc::<OutputBroadcast>::default();
+        let buffer = (limits.buffer > 0).then(|| {
+            let log = log.clone();
+            let write = move |stream, chunk: &[u8], dropped: u64| {
+                let mut log = log.lock().unwrap_or_else(PoisonError::into_inner);
+                log.lost += dropped;
+                log.take(stream, chunk);
+            };
+            let (buffer, writer) = LogBuffer::new(limits.buffer as usize, write);
+            readers.spawn(writer);
+            buffer
+        });
         for (path, stream) in streams {
             let pipe = PipeOptions::new().read_write(true).open_receiver(path);
             let pipe = pipe.map_err(|e| Error::io(format_args!("open {}", path.display()), &e))?;
             let sinks = Sinks {
                 stream: *stream,
                 log: log.clone(),
+                buffer: buffer.clone(),
                 broadcast: broadcast.clone(),
             };
             readers.spawn(read(pipe, path.clone(), sinks, signals.clone()));
@@ -286,6 +299,7 @@ impl Pump {
 struct Sinks {
     stream: Stream,
     log: Arc<Mutex<Log>>,
+    buffer: Option<LogBuffer>,
     broadcast: Arc<OutputBroadcast>,
 }
 
@@ -324,6 +338,14 @@ async fn read(mut pipe: Receiver, path: PathBuf, sinks: Sinks, signals: Signals)
             }
             Err(error) => return tracing::warn!(%error, "cannot read container output"),
         };
+        if let Some(buffer) = &sinks.buffer {
+            let bytes = chunk.get(..read).unwrap_or_default();
+            buffer.push(stream, bytes);
+            sinks.broadcast.send(stream, bytes).await;
+            // A container may write without a pause.
+            tokio::task::yield_now().await;
+            continue;
+        }
         let whole = std::mem::take(&mut chunk);
         let sink = sinks.log.clone();
         let written = tokio::task::spawn_blocking(move || {
@@ -409,6 +431,7 @@ mod tests {
             LogLimits {
                 max_size: 100,
                 max_files: 2,
+                buffer: 0,
             },
         );
         (0..20).for_each(|n| log.take(Stream::Stdout, format!("line {n}\n").as_bytes()));
