@@ -24,7 +24,7 @@ use wsw_api::join::{BlobAnswer, BlobRequest, MAX_BLOB_FRAME};
 use wsw_api::spec::NodeRole;
 use wsw_api::{NodeId, Time};
 use wsw_net::{Connection, Error, ExpectedPeer, FrameReceiver, FrameSender, Protocol, RecvStream};
-use wsw_runtime::images::{CodeAnswer, PeerBlob, Peers};
+use wsw_runtime::images::{CodeAnswer, PeerBlob, PeerName, Peers};
 use wsw_worker::relay::Relay;
 
 /// Nodes that are queried at once for a blob.
@@ -196,7 +196,7 @@ impl PeerImages {
     }
 
     /// Queries a node for the image with a name: its digest, and the time when it was tagged.
-    async fn query_name(&self, source: Source, name: &str) -> Option<(Time, String)> {
+    async fn query_name(&self, source: Source, name: &str) -> Option<(Time, PeerName)> {
         let asked = async {
             let connection = self
                 .network
@@ -210,7 +210,19 @@ impl PeerImages {
                 ..BlobRequest::default()
             };
             match ask(&connection, request).await.ok()?.0 {
-                BlobAnswer::Named { digest, tagged_at } => Some((tagged_at, digest)),
+                BlobAnswer::Named { digest, tagged_at } => {
+                    // A manager gives no time for a name that it has from a worker.
+                    let is_of_manager = source.role == NodeRole::Manager && tagged_at.0 > 0;
+                    let from = source.addr.to_string();
+                    Some((
+                        tagged_at,
+                        PeerName {
+                            digest,
+                            from,
+                            is_of_manager,
+                        },
+                    ))
+                }
                 _ => None,
             }
         };
@@ -270,7 +282,7 @@ async fn ask(
 impl Peers for PeerImages {
     /// Managers first, and workers only if no manager has the name: a worker must not override an
     /// image that the managers have.
-    async fn named(&self, name: &str) -> Option<String> {
+    async fn named(&self, name: &str) -> Option<PeerName> {
         let (managers, workers): (Vec<Source>, Vec<Source>) = self
             .known()
             .into_iter()
@@ -279,7 +291,7 @@ impl Peers for PeerImages {
             managers,
             workers.into_iter().take(MAX_NAMED_WORKERS).collect(),
         ] {
-            let query = |source| -> BoxFuture<'_, Option<(Time, String)>> {
+            let query = |source| -> BoxFuture<'_, Option<(Time, PeerName)>> {
                 Box::pin(self.query_name(source, name))
             };
             let queries = group.into_iter().map(query).collect::<Vec<_>>();
@@ -288,8 +300,11 @@ impl Peers for PeerImages {
                 .filter_map(std::future::ready)
                 .collect()
                 .await;
-            if let Some((_, digest)) = found.into_iter().max() {
-                return Some(digest);
+            let latest = found
+                .into_iter()
+                .max_by_key(|(time, named)| (*time, named.digest.clone()));
+            if let Some((_, named)) = latest {
+                return Some(named);
             }
         }
         None
@@ -318,6 +333,15 @@ impl Peers for PeerImages {
             }
         }
         failure.map_or(Ok(CodeAnswer::Missing), |why| Err(io::Error::other(why)))
+    }
+
+    fn describe(&self, peer: &str) -> String {
+        let mut known = self.known().into_iter();
+        let node = known.find(|source| source.addr.to_string() == peer);
+        match node.and_then(|source| source.node) {
+            Some(node) => format!("{node} ({peer})"),
+            None => peer.to_owned(),
+        }
     }
 
     fn is_manager(&self) -> bool {

@@ -139,8 +139,16 @@ impl WrittenFiles for CopiedFiles {
 
 impl BuildHost {
     /// Returns an image of this node if it is for the platform. An empty variant fits any other.
-    fn local(&self, name: &str, platform: &Platform) -> Option<Image> {
-        let image = self.runtime.images().resolve(name).ok()?;
+    fn local(&self, name: &str, platform: &Platform, pull: bool) -> Option<Image> {
+        let images = self.runtime.images();
+        let image = images.resolve(name).ok()?;
+        // No registry knows an ID.
+        if image.digest == name {
+            return Some(image);
+        }
+        if pull || images.is_named_by_worker(name) {
+            return None;
+        }
         let own = format!("{}/{}", image.platform.os, image.platform.architecture);
         let own = match image.variant.as_str() {
             "" => own,
@@ -185,7 +193,7 @@ impl Host for BuildHost {
         client: &Arc<dyn Client>,
     ) -> Result<BaseImage, Error> {
         let images = self.runtime.images();
-        let image = match self.local(name, platform).filter(|_| !pull) {
+        let image = match self.local(name, platform, pull) {
             Some(image) => image,
             None => {
                 let reference = Reference::parse(name).map_err(|error| failed(error.into()))?;
@@ -196,7 +204,7 @@ impl Host for BuildHost {
                         .map_err(Error::Failed)?,
                     auth: client.credentials(registry).await,
                 };
-                images.find_or_pull(request).await.map_err(failed)?
+                images.pull_base(request, pull).await.map_err(failed)?
             }
         };
         let config = images.configuration(&image).await.map_err(failed)?;
@@ -300,6 +308,7 @@ impl Host for BuildHost {
         for name in &image.names {
             self.send_event(Action::Tag, &digest, Some(name));
         }
+        self.send_event(Action::Create, &digest, None);
         let stored = images.resolve(&digest).map_err(failed)?;
         Ok((digest, stored.config_digest))
     }

@@ -178,6 +178,10 @@ pub trait Controller: Send + Sync + 'static {
 
     /// Process that runs the task (the shim for Wasm), once it is started.
     fn pid(&self) -> Option<u32>;
+    /// Node from which the image of a prepared task was copied.
+    fn image_origin(&self) -> Option<String> {
+        None
+    }
     /// Signal that [`Self::shutdown`] sends.
     fn stop_signal(&self) -> u32 {
         SIGTERM

@@ -496,6 +496,10 @@ impl Controller for DeferredController {
     fn pid(&self) -> Option<u32> {
         self.inner.get().and_then(|inner| inner.pid())
     }
+    fn image_origin(&self) -> Option<String> {
+        let image = &self.request.spec.container.image;
+        self.runtime.upgrade()?.images.copied_from(image)
+    }
     fn stop_signal(&self) -> u32 {
         self.inner.get().map_or(0, |inner| inner.stop_signal())
     }

@@ -148,12 +148,16 @@ impl Run {
     fn enter(&mut self, state: TaskState, message: &str) -> Event {
         self.facts.state = state;
         self.attempt = 0;
+        let mut message = message.to_owned();
         if state == TaskState::Running {
             self.driver.controller.serve();
+            if let Some(node) = self.driver.controller.image_origin() {
+                message += &format!(" with the image from node {node}");
+            }
         }
         let status = TaskStatus {
             pid: self.pid,
-            ..TaskStatus::new(state, clock::now(), message)
+            ..TaskStatus::new(state, clock::now(), &message)
         };
         self.driver.board.post(self.driver.task, status);
         Event::Recheck

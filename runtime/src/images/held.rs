@@ -4,13 +4,13 @@
 //! Never: removes an entry by itself; the caller that added it does.
 
 use super::layer::Layer;
+use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 /// Stacks of layers, the lowest first, by the keys of those who keep them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(super) struct HeldLayers(BTreeMap<String, Vec<Layer>>);
+pub(super) struct HeldLayers(OrdMap<String, Vec<Layer>>);
 
 impl HeldLayers {
     pub(super) fn is_empty(&self) -> bool {

@@ -4,15 +4,18 @@
 //! Invariants: every name refers to an image in the list; a file written by a newer version is
 //! refused.
 
+mod origins;
 mod removal;
 
 use super::held::HeldLayers;
 use super::reference::{self, Reference, familiar};
 use crate::error::{Error, Result};
 use crate::files;
+use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::{Arc, OnceLock};
 use wsw_api::Time;
 use wsw_api::image::Image;
 use wsw_api::shim::Kind;
@@ -23,18 +26,37 @@ const MAX_INDEX: u64 = 64 << 20;
 
 /// An image and the blobs it needs.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Record {
-    pub image: Image,
-    pub blobs: BTreeSet<String>,
+struct Record {
+    image: Image,
+    blobs: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    origin: Option<origins::Origin>,
+    /// The record as the file has it, so that a change encodes only the images that it concerns.
+    #[serde(skip)]
+    json: OnceLock<Vec<u8>>,
 }
 
-/// Names and images.
+impl Record {
+    /// The image with its names as Docker shows them.
+    fn shown(&self, tags: &[String]) -> Image {
+        let short = |name: &String| familiar(name).to_owned();
+        Image {
+            tags: tags.iter().map(short).collect(),
+            repo_digests: self.image.repo_digests.iter().map(short).collect(),
+            ..self.image.clone()
+        }
+    }
+}
+
+/// Names and images. A copy shares its content with the original.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Index {
     version: u32,
     /// Digest of each full name with tag.
-    names: BTreeMap<String, String>,
-    images: BTreeMap<String, Record>,
+    names: OrdMap<String, String>,
+    /// Written by [`Self::encode`].
+    #[serde(skip_serializing)]
+    images: OrdMap<String, Arc<Record>>,
     #[serde(default, skip_serializing_if = "HeldLayers::is_empty")]
     pub(super) held: HeldLayers,
 }
@@ -43,8 +65,8 @@ impl Default for Index {
     fn default() -> Self {
         Self {
             version: VERSION,
-            names: BTreeMap::new(),
-            images: BTreeMap::new(),
+            names: OrdMap::new(),
+            images: OrdMap::new(),
             held: HeldLayers::default(),
         }
     }
@@ -75,8 +97,36 @@ impl Index {
         })
     }
 
+    fn encode(&self) -> serde_json::Result<Vec<u8>> {
+        let mut bytes = serde_json::to_vec(self)?;
+        // The images follow as the object's last member.
+        bytes.pop();
+        bytes.extend_from_slice(b",\"images\":{");
+        for (digest, record) in &self.images {
+            let json = match record.json.get() {
+                Some(json) => json,
+                None => {
+                    let member = [serde_json::to_vec(digest)?, serde_json::to_vec(record)?];
+                    record.json.get_or_init(|| member.join(&b':'))
+                }
+            };
+            bytes.extend_from_slice(json);
+            bytes.push(b',');
+        }
+        bytes.pop_if(|last| *last == b',');
+        bytes.extend_from_slice(b"}}");
+        Ok(bytes)
+    }
+
+    fn record_mut(&mut self, digest: &str) -> Option<&mut Record> {
+        let record = Arc::make_mut(self.images.get_mut(digest)?);
+        record.json.take();
+        Some(record)
+    }
+
     pub(crate) fn write(&self, path: &Path) -> Result<()> {
-        let bytes = serde_json::to_vec(self)
+        let bytes = self
+            .encode()
             .map_err(|error| Error::Invalid(format!("image index: {error}")))?;
         // Refuse to write an index that the next daemon process could not read.
         if bytes.len() as u64 > MAX_INDEX {
@@ -91,7 +141,13 @@ impl Index {
 
     /// Adds an image. Its names are removed from the images that had them before. An image that is
     /// already in the list keeps its creation time.
-    pub(crate) fn add(&mut self, mut record: Record, names: &[Reference]) {
+    pub(crate) fn add(&mut self, image: Image, blobs: BTreeSet<String>, names: &[Reference]) {
+        let mut record = Record {
+            image,
+            blobs,
+            origin: None,
+            json: OnceLock::new(),
+        };
         let digest = record.image.digest.clone();
         if let Some(known) = self.images.get(&digest) {
             record.image.created = known.image.created;
@@ -100,19 +156,25 @@ impl Index {
                 .repo_digests
                 .extend(known.image.repo_digests.iter().cloned());
             record.blobs.extend(known.blobs.iter().cloned());
+            record.origin.clone_from(&known.origin);
+            names.iter().for_each(|name| record.confirm(name));
         }
         record.image.repo_digests.sort();
         record.image.repo_digests.dedup();
         self.names
             .extend(names.iter().map(|name| (name.tagged(), digest.clone())));
-        self.images.insert(digest, record);
+        self.images.insert(digest, Arc::new(record));
     }
 
     /// Lists all images in the order of their digests.
     pub(crate) fn list(&self) -> Vec<Image> {
-        self.images
-            .keys()
-            .filter_map(|digest| self.image(digest))
+        let mut tags = BTreeMap::<&String, Vec<String>>::new();
+        for (name, digest) in &self.names {
+            tags.entry(digest).or_default().push(name.clone());
+        }
+        let images = self.images.iter();
+        images
+            .map(|(digest, record)| record.shown(&tags.remove(digest).unwrap_or_default()))
             .collect()
     }
 
@@ -121,27 +183,16 @@ impl Index {
     }
 
     pub(crate) fn image(&self, digest: &str) -> Option<Image> {
-        let mut image = self.images.get(digest)?.image.clone();
-        image.tags = self
-            .tags(digest)
-            .into_iter()
-            .map(|name| familiar(&name).to_owned())
-            .collect();
-        image.repo_digests = image
-            .repo_digests
-            .iter()
-            .map(|name| familiar(name).to_owned())
-            .collect();
-        Some(image)
+        Some(self.images.get(digest)?.shown(&self.tags(digest)))
     }
 
-    /// Returns the digest of the image with exactly this name, and when it was last tagged.
+    /// Returns the digest of the image with exactly this name, and when it was last tagged. The time
+    /// is zero for a worker's name, which tells other nodes not to trust it.
     pub(crate) fn named(&self, name: &Reference) -> Option<(String, Time)> {
         let digest = self.names.get(&name.tagged())?;
-        Some((
-            digest.clone(),
-            self.images.get(digest)?.image.tagged_at.unwrap_or_default(),
-        ))
+        let tagged = self.images.get(digest)?.image.tagged_at;
+        let tagged = tagged.filter(|_| !self.is_named_by_worker(name));
+        Some((digest.clone(), tagged.unwrap_or_default()))
     }
 
     fn tags(&self, digest: &str) -> Vec<String> {
@@ -201,7 +252,7 @@ impl Index {
     }
 
     fn by_alias(&self, digest: &str) -> Option<String> {
-        let has = |record: &&Record| {
+        let has = |record: &&Arc<Record>| {
             record
                 .image
                 .repo_digests
@@ -216,7 +267,7 @@ impl Index {
 
     /// True if the image already has all these names.
     pub(crate) fn knows(&self, digest: &str, names: &[Reference], aliases: &[String]) -> bool {
-        let has = |record: &Record| {
+        let has = |record: &Arc<Record>| {
             aliases
                 .iter()
                 .all(|alias| record.image.repo_digests.contains(alias))
@@ -226,6 +277,7 @@ impl Index {
                 self.names
                     .get(&name.tagged())
                     .is_some_and(|to| to == digest)
+                    && !self.is_named_by_worker(name)
             })
     }
 
@@ -247,7 +299,8 @@ impl Index {
     pub(crate) fn tag(&mut self, text: &str, name: &Reference, now: Time) -> Result<String> {
         let digest = self.resolve(text)?;
         self.names.insert(name.tagged(), digest.clone());
-        if let Some(record) = self.images.get_mut(&digest) {
+        if let Some(record) = self.record_mut(&digest) {
+            record.confirm(name);
             record.image.tagged_at = Some(now);
         }
         Ok(digest)
@@ -265,8 +318,9 @@ impl Index {
         let wanted = format!("sha256:{hex}");
         let mut matching = self
             .images
-            .keys()
-            .filter(|digest| digest.starts_with(&wanted));
+            .range(wanted.clone()..)
+            .map(|(digest, _)| digest)
+            .take_while(|digest| digest.starts_with(&wanted));
         match (matching.next(), matching.next()) {
             (Some(_), Some(_)) => Err(Error::Invalid(format!(
                 "image id {text:?} is ambiguous: several images begin with it"

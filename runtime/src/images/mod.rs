@@ -74,7 +74,8 @@ pub use progress::{MAX_WAITING, Sink};
 pub use pull_counts::PullCounts;
 pub use reference::{Reference, familiar};
 pub use registry::{
-    BlobReader, Credentials, Insecure, Mirrors, PeerBlob, Peers, PullRequest, PullResult, Trust,
+    BlobReader, Credentials, Insecure, Mirrors, PeerBlob, PeerName, Peers, PullRequest, PullResult,
+    Trust,
 };
 pub use store::Images;
 pub use temporary::TemporaryImage;

@@ -31,7 +31,8 @@ struct Plan {
     manifest: Vec<Value>,
     /// Hex digits of the last layer, by repository and tag.
     repositories: BTreeMap<String, BTreeMap<String, String>>,
-    blobs: BTreeMap<String, (File, u64)>,
+    /// Each with its size and the date of its image, in seconds.
+    blobs: BTreeMap<String, (File, u64, u64)>,
 }
 
 impl Images {
@@ -72,6 +73,8 @@ impl Images {
             };
             for (digest, names) in wanted {
                 let bytes = blobs.read(&digest, MAX_JSON)?;
+                let created = index.image(&digest).and_then(|image| image.created);
+                let date = created.unwrap_or_default().0 / wsw_api::time::SECOND;
                 for blob in index.blobs_of(&digest) {
                     let file = File::open(blobs.path(&blob))
                         .map_err(|e| Error::io(format_args!("read blob {blob}"), &e))?;
@@ -79,7 +82,7 @@ impl Images {
                         .metadata()
                         .map_err(|e| Error::io(format_args!("read blob {blob}"), &e))?
                         .len();
-                    plan.blobs.insert(blob, (file, size));
+                    plan.blobs.insert(blob, (file, size, date));
                 }
                 if plan.blobs.len() > MAX_BLOBS {
                     return Err(Error::Invalid(format!(
@@ -168,8 +171,8 @@ impl Plan {
 
     fn write(self, to: impl Write) -> io::Result<()> {
         let mut archive = tar::Builder::new(to);
-        for (digest, (file, size)) in self.blobs {
-            append(&mut archive, &path(&digest), size, file)?;
+        for (digest, (file, size, date)) in self.blobs {
+            append(&mut archive, &path(&digest), size, date, file)?;
         }
         let index = json!({"schemaVersion": 2, "mediaType": "application/vnd.oci.image.index.v1+json", "manifests": self.index});
         let documents = [
@@ -180,7 +183,7 @@ impl Plan {
         ];
         for (name, document) in documents {
             let bytes = document.to_string().into_bytes();
-            append(&mut archive, name, bytes.len() as u64, bytes.as_slice())?;
+            append(&mut archive, name, bytes.len() as u64, 0, bytes.as_slice())?;
         }
         archive.into_inner()?.flush()
     }
@@ -190,11 +193,12 @@ fn append(
     archive: &mut tar::Builder<impl Write>,
     name: &str,
     size: u64,
+    date: u64,
     content: impl io::Read,
 ) -> io::Result<()> {
     let mut header = tar::Header::new_gnu();
     header.set_size(size);
     header.set_mode(0o644);
-    header.set_mtime(0);
+    header.set_mtime(date);
     archive.append_data(&mut header, name, content)
 }

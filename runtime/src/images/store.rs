@@ -11,7 +11,7 @@ use super::claims::Claims;
 use super::classify::{self, ClassifiedImage};
 use super::code::Uses;
 use super::compilations::{Failures, Places};
-use super::index::{Index, Record};
+use super::index::Index;
 use super::layout::ArchiveImage;
 use super::offers::{CodeAnswer, Offers};
 use super::prune::LastUses;
@@ -161,22 +161,15 @@ impl Inner {
                     .into_iter()
                     .map(|blob| (blob.digest, blob.path)),
             );
-            index.add(
-                Record {
-                    image: classified.image,
-                    blobs,
-                },
-                &found.names,
-            );
+            index.add(classified.image, blobs, &found.names);
         }
         staged.sort();
         staged.dedup_by(|a, b| a.0 == b.0);
         // Blobs of the index were synced when they came.
-        let stored = before.blobs();
-        staged.retain(|(digest, _)| {
-            let is_stored = stored.contains(digest.trim_start_matches("sha256:"));
-            !is_stored || !self.blobs.path(digest).exists()
-        });
+        let is_stored = |digest: &String| {
+            before.has_blob(digest) || before.held.digests().any(|held| held == digest)
+        };
+        staged.retain(|(digest, _)| !self.blobs.path(digest).exists() || !is_stored(digest));
         if !staged.is_empty() {
             let taken = self.blobs.take(&staged);
             taken.map_err(|e| Error::io("keep the image", &e))?;

@@ -64,7 +64,7 @@ impl Index {
             )));
         }
         gone.iter().for_each(|name| drop(self.names.remove(name)));
-        if let Some(record) = self.images.get_mut(&digest) {
+        if let Some(record) = self.record_mut(&digest) {
             record
                 .image
                 .repo_digests
@@ -140,7 +140,7 @@ impl Index {
     fn untag(&mut self, digest: &str) -> Vec<ImageRemoval> {
         let tags = self.tags(digest);
         tags.iter().for_each(|name| drop(self.names.remove(name)));
-        let record = self.images.get_mut(digest);
+        let record = self.record_mut(digest);
         let aliases = record.map(|record| std::mem::take(&mut record.image.repo_digests));
         tags.iter()
             .chain(&aliases.unwrap_or_default())

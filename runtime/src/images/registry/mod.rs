@@ -28,6 +28,7 @@ mod insecure;
 mod login;
 mod manifests;
 mod mirrors;
+mod origins;
 mod peers;
 mod pull;
 mod push;
@@ -44,6 +45,7 @@ pub use certs::Trust;
 pub use credentials::Credentials;
 pub use insecure::Insecure;
 pub use mirrors::Mirrors;
+pub use origins::PeerName;
 pub use peers::{BlobReader, PeerBlob, Peers};
 pub use pull::{PullRequest, PullResult};
 

@@ -9,6 +9,7 @@
 
 use super::downloads::{BlobSpec, Downloads, PartialBlob, finish};
 use super::fetch::wants;
+use super::origins::{Fallback, PeerName};
 use super::pull::{PullRequest, PullResult, platform_of, shown};
 use crate::error::{Error, Result};
 use crate::images::blobs::Blobs;
@@ -71,8 +72,13 @@ pub trait Peers: Send + Sync + 'static {
         avoid: &BTreeSet<String>,
     ) -> io::Result<Option<PeerBlob>>;
 
-    /// Returns the digest of the image that other nodes have under a full name with tag.
-    async fn named(&self, name: &str) -> Option<String>;
+    /// Returns the image that other nodes have under a full name with tag.
+    async fn named(&self, name: &str) -> Option<PeerName>;
+
+    /// Describes a peer for users.
+    fn describe(&self, peer: &str) -> String {
+        peer.to_owned()
+    }
 
     /// Requests the compiled code of a module from the managers, which are trusted to make it. With
     /// `look` none of them compiles it for this request.
@@ -94,9 +100,8 @@ impl Images {
         let peers = self.peers()?;
         let reference = Reference::parse(&request.reference).ok()?;
         let top = reference.digest.clone()?;
-        let aliases = vec![format!("{}@{top}", reference.name)];
         match self
-            .complete_from(&*peers, request, &reference, &top, (Vec::new(), aliases))
+            .complete_from(&*peers, request, &reference, &top, None)
             .await
         {
             Ok(pulled) => pulled,
@@ -108,24 +113,20 @@ impl Images {
     }
 
     /// Copies an image that only other nodes have, by its name. The image gets the name on this
-    /// node, too, as if it had been loaded.
+    /// node, too.
     pub(super) async fn pull_from_peers_by_name(
         &self,
         request: &PullRequest,
+        fallback: Fallback,
     ) -> Option<PullResult> {
-        let peers = self.peers()?;
+        let peers = self.peers().filter(|_| fallback != Fallback::None)?;
         let reference = Reference::parse(&request.reference)
             .ok()
             .filter(|reference| reference.digest.is_none())?;
-        let digest = peers.named(&reference.tagged()).await?;
+        let named = peers.named(&reference.tagged()).await;
+        let named = named.filter(|named| named.is_of_manager || fallback == Fallback::AnyNode)?;
         let pulled = self
-            .complete_from(
-                &*peers,
-                request,
-                &reference,
-                &digest,
-                (vec![reference.clone()], Vec::new()),
-            )
+            .complete_from(&*peers, request, &reference, &named.digest, Some(&named))
             .await;
         pulled.unwrap_or_else(|error| {
             tracing::warn!(image = request.reference, %error, "image transfer from other nodes failed");
@@ -139,10 +140,10 @@ impl Images {
         let reference = Reference::parse(text)
             .ok()
             .filter(|reference| reference.digest.is_none())?;
-        let digest = peers.named(&reference.tagged()).await?;
-        let bytes = document(&*peers, &digest).await.ok()??;
+        let digest = peers.named(&reference.tagged()).await?.digest;
+        let (bytes, _) = document(&*peers, &digest).await.ok()??;
         let manifest: ImageManifest = parse(&bytes, "manifest").ok()?;
-        let config = document(&*peers, manifest.config().digest().as_ref())
+        let (config, _) = document(&*peers, manifest.config().digest().as_ref())
             .await
             .ok()??;
         let media_type = manifest
@@ -208,9 +209,9 @@ impl Images {
         request: &PullRequest,
         reference: &Reference,
         top: &str,
-        (names, aliases): (Vec<Reference>, Vec<String>),
+        named: Option<&PeerName>,
     ) -> Result<Option<PullResult>> {
-        let Some((digest, bytes)) = manifest(peers, request, top).await? else {
+        let Some((digest, bytes, sender)) = manifest(peers, request, top).await? else {
             return Ok(None);
         };
         let manifest: ImageManifest = parse(&bytes, &format!("manifest {digest}"))?;
@@ -228,15 +229,18 @@ impl Images {
             area.adopt(path, want.digest.clone(), want.size);
         }
         let manifest = area.stage_bytes(&bytes)?;
-        self.publish(
-            area,
-            vec![ArchiveImage {
-                manifest,
-                names,
-                aliases,
-            }],
-        )
-        .await?;
+        let alias = named.is_none().then(|| format!("{}@{top}", reference.name));
+        let image = ArchiveImage {
+            manifest,
+            names: Vec::new(),
+            aliases: alias.into_iter().collect(),
+        };
+        self.publish(area, vec![image]).await?;
+        let from = peers.describe(named.map_or(&sender, |named| &named.from));
+        let name = named.map(|named| (reference.tagged(), named.is_of_manager));
+        let id = digest.clone();
+        self.keep(move |index| index.set_origin(&id, from, name))
+            .await?;
         self.downloads.forget(wants.iter().map(|want| &want.digest));
         tracing::info!(image = request.reference, "image copied from another node");
         Ok(Some(PullResult {
@@ -254,17 +258,17 @@ async fn manifest(
     peers: &dyn Peers,
     request: &PullRequest,
     top: &str,
-) -> Result<Option<(String, Vec<u8>)>> {
+) -> Result<Option<(String, Vec<u8>, String)>> {
     let mut digest = top.to_owned();
     for _ in 0..=MAX_DEPTH {
-        let Some(bytes) = document(peers, &digest).await? else {
+        let Some((bytes, sender)) = document(peers, &digest).await? else {
             return Ok(None);
         };
         let document: serde_json::Value = parse(&bytes, &format!("manifest {digest}"))?;
         let media_type = document.get("mediaType").and_then(|value| value.as_str());
         let is_index = media_type.map_or(document.get("manifests").is_some(), choose::is_index);
         if !is_index {
-            return Ok(Some((digest, bytes)));
+            return Ok(Some((digest, bytes, sender)));
         }
         let index: ImageIndex = parse(&bytes, &format!("index {digest}"))?;
         let entry = choose::choose(&index, request.platform.as_ref())
@@ -276,8 +280,8 @@ async fn manifest(
     )))
 }
 
-/// Reads a whole document and verifies it.
-async fn document(peers: &dyn Peers, digest: &str) -> Result<Option<Vec<u8>>> {
+/// Reads a whole document and verifies it. Returns it with the peer that sent it.
+async fn document(peers: &dyn Peers, digest: &str) -> Result<Option<(Vec<u8>, String)>> {
     let unreadable = |error: io::Error| Error::Temporary(format!("manifest {digest}: {error}"));
     let mut avoid = BTreeSet::new();
     while avoid.len() < MAX_DAMAGED {
@@ -295,7 +299,7 @@ async fn document(peers: &dyn Peers, digest: &str) -> Result<Option<Vec<u8>>> {
             .read_to_end(&mut bytes)
             .await;
         match read.map(|_| same_kind(digest, &bytes)) {
-            Ok(found) if found == digest => return Ok(Some(bytes)),
+            Ok(found) if found == digest => return Ok(Some((bytes, from))),
             Ok(found) => tracing::warn!(
                 peer = from,
                 manifest = digest,

@@ -7,6 +7,7 @@
 
 use super::downloads::BlobSpec;
 use super::fetch::{names_of, read};
+use super::origins::Fallback;
 use super::session::{ManifestResponse, registry_and_path};
 use super::{Credentials, Failure, Rights, Session};
 use crate::error::{Error, Result};
@@ -183,9 +184,18 @@ impl Images {
 
     /// Pulls the image of a task if it is missing. Tasks that need the same image share one pull.
     pub(crate) async fn ensure(&self, request: PullRequest) -> Result<PullResult> {
+        self.ensure_with(request, Fallback::AnyNode).await
+    }
+
+    pub(super) async fn ensure_with(
+        &self,
+        request: PullRequest,
+        fallback: Fallback,
+    ) -> Result<PullResult> {
         let key = format!(
-            "{} {:?}",
+            "{} {fallback:?} {:?} {:?}",
             request.reference,
+            request.platform,
             request
                 .auth
                 .as_ref()
@@ -198,7 +208,10 @@ impl Images {
                 return Ok(pulled);
             }
             let found = match self.pull_image(&request, &Sink::default()).await {
-                Err(error) => self.pull_from_peers_by_name(&request).await.ok_or(error),
+                Err(error) => self
+                    .pull_from_peers_by_name(&request, fallback)
+                    .await
+                    .ok_or(error),
                 pulled => return pulled,
             };
             if found.is_ok() {

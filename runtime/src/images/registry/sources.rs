@@ -3,6 +3,7 @@
 //! Owns: the limit of a download. Never: unpacks or interprets what it has downloaded.
 
 use super::http::within;
+use super::origins::Fallback;
 use super::pull::PullRequest;
 use super::request::{HttpRequest, shown};
 use super::retries::HTTP_DATE;
@@ -19,9 +20,19 @@ use wsw_api::image::Image;
 use wsw_api::time::SECOND;
 
 impl Images {
-    /// Returns an image that may be on another node or at its registry only.
-    pub async fn find_or_pull(&self, request: PullRequest) -> wsw_api::Result<Image> {
-        let pulled = self.ensure(request).await?;
+    /// Gets the base image of a build. A build runs its programs and gives them secrets, so a worker
+    /// never decides what the name means; with `registry_only` no other node does.
+    pub async fn pull_base(
+        &self,
+        request: PullRequest,
+        registry_only: bool,
+    ) -> wsw_api::Result<Image> {
+        let fallback = if registry_only {
+            Fallback::None
+        } else {
+            Fallback::Managers
+        };
+        let pulled = self.ensure_with(request, fallback).await?;
         Ok(self.find(&pulled.image)?)
     }
 

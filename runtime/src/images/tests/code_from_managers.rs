@@ -2,7 +2,7 @@
 
 use super::fixture::{Store, artifact, code, module};
 use crate::error::Error;
-use crate::images::{CodeAnswer, Image, PeerBlob, Peers};
+use crate::images::{CodeAnswer, Image, PeerBlob, PeerName, Peers};
 use async_trait::async_trait;
 use std::collections::BTreeSet;
 use std::io;
@@ -64,7 +64,7 @@ impl Peers for Others {
         }))
     }
 
-    async fn named(&self, _name: &str) -> Option<String> {
+    async fn named(&self, _name: &str) -> Option<PeerName> {
         None
     }
 

@@ -2,7 +2,7 @@
 
 use super::fake_registry::FakeRegistry;
 use super::fixture::{Store, artifact, module};
-use crate::images::{CodeAnswer, PeerBlob, Peers, PullRequest};
+use crate::images::{CodeAnswer, PeerBlob, PeerName, Peers, PullRequest};
 use async_trait::async_trait;
 use std::collections::BTreeSet;
 use std::io;
@@ -68,8 +68,12 @@ impl Peers for Peer {
         }))
     }
 
-    async fn named(&self, name: &str) -> Option<String> {
-        Some(self.store.images.named(name)?.0).filter(|_| self.fault != Fault::Down)
+    async fn named(&self, name: &str) -> Option<PeerName> {
+        let (digest, _) = self.store.images.named(name)?;
+        (self.fault != Fault::Down).then(|| PeerName {
+            digest,
+            ..PeerName::default()
+        })
     }
 
     async fn code(&self, _request: &CodeRequest, _look: bool) -> io::Result<CodeAnswer> {
@@ -190,7 +194,7 @@ impl Peers for Several {
         Ok(None)
     }
 
-    async fn named(&self, name: &str) -> Option<String> {
+    async fn named(&self, name: &str) -> Option<PeerName> {
         self.peers[0].named(name).await
     }
 
