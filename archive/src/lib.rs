@@ -39,7 +39,8 @@ pub use error::{CopyError, Error, Result, go_error_text};
 pub use header::{BLOCK, EntryHeader, write_padding};
 #[cfg(target_os = "linux")]
 pub use linux::{
-    Owner, Packer, Root, UnpackOptions, empty_folder, open_resolved, remove_tree, unpack,
+    Owner, Packer, Root, UnpackOptions, empty_folder, kept_attributes, open_resolved, remove_tree,
+    unpack,
 };
 pub use local::Renames;
 pub use reader::{Entry, EntryKind, MAX_LAYER_ENTRIES, TarReader};

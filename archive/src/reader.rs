@@ -166,6 +166,7 @@ pub struct TarReader<R> {
     padding: u64,
     entries: u64,
     max_entries: u64,
+    allows_unpadded_end: bool,
 }
 
 impl<R: Read> TarReader<R> {
@@ -175,7 +176,15 @@ impl<R: Read> TarReader<R> {
             padding: 0,
             entries: 0,
             max_entries,
+            allows_unpadded_end: false,
         }
+    }
+
+    /// Lets the stream end after a file's content, as Go does: Docker's client and some image tools
+    /// do not fill the last block.
+    pub fn allow_unpadded_end(mut self) -> Self {
+        self.allows_unpadded_end = true;
+        self
     }
 
     /// Skips what is left of the current entry and reads the next one. Returns `None` at the end of
@@ -183,8 +192,12 @@ impl<R: Read> TarReader<R> {
     pub fn next_entry(&mut self) -> Result<Option<Entry<'_>>> {
         self.skip_rest()?;
         let mut extensions = Extensions::default();
+        let mut is_announced = false;
         loop {
             let Some(header) = read_header(self.content.get_mut())? else {
+                if is_announced {
+                    return Err(Error::truncated());
+                }
                 return Ok(None);
             };
             self.entries += 1;
@@ -199,6 +212,7 @@ impl<R: Read> TarReader<R> {
             if !is_extension(kind) {
                 return self.entry(&header, extensions, stored).map(Some);
             }
+            is_announced |= kind != EntryType::XGlobalHeader;
             self.begin_content(stored);
             extensions.read(kind, &mut self.content, stored)?;
             self.skip_rest()?;
@@ -218,7 +232,7 @@ impl<R: Read> TarReader<R> {
         self.content.set_limit(rest);
         self.padding = 0;
         let skipped = io::copy(&mut self.content, &mut io::sink())?;
-        if skipped == rest {
+        if skipped == rest || (self.allows_unpadded_end && skipped >= unread) {
             Ok(())
         } else {
             Err(Error::truncated())

@@ -128,7 +128,7 @@ mod tests {
         let config = json!({"Env": ["A=1"], "Cmd": ["old"], "WorkingDir": "/srv", "User": "u"});
         let changes = [
             "ENTRYPOINT [\"/bin/app\"]",
-            "CMD --port $A",
+            "CMD serve $A",
             "ENV A=2 B=\"x $A\"",
             "EXPOSE 80 53/udp",
             "LABEL a=b",
@@ -139,7 +139,7 @@ mod tests {
             "ONBUILD RUN make",
         ];
         let expected = json!({
-            "Env": ["A=2", "B=x 1"], "Cmd": ["/bin/sh", "-c", "--port $A"],
+            "Env": ["A=2", "B=x 1"], "Cmd": ["/bin/sh", "-c", "serve $A"],
             "Entrypoint": ["/bin/app"], "WorkingDir": "/srv/app", "User": "u",
             "ExposedPorts": {"80/tcp": {}, "53/udp": {}}, "Labels": {"a": "b"},
             "Volumes": {"/data": {}}, "StopSignal": "SIGQUIT", "OnBuild": ["RUN make"],

@@ -49,7 +49,8 @@ pub struct Process {
     pub folder: String,
     /// User and group by name or number; empty for root.
     pub user: String,
-    /// `default`, `none` or `host`.
+    pub hostname: String,
+    /// `default`, `none`, `host`, or a network of the node.
     pub network: String,
     pub mounts: Vec<HostMount>,
     /// Lines of `/etc/hosts`.
@@ -126,8 +127,8 @@ pub trait Host: Send + Sync + 'static {
     fn platform(&self) -> Platform;
     /// Current wall time.
     fn now(&self) -> Time;
-    /// Finds an image on this node, then on other nodes, then at its registry. With `pull` the
-    /// registry is asked first.
+    /// Finds an image on this node, at its registry or on a manager. With `pull` only the registry
+    /// decides what a name means.
     async fn base(
         &self,
         name: &str,

@@ -71,22 +71,37 @@ pub struct Options {
     pub no_cache_stages: Vec<String>,
     /// Asks registries for newer base images.
     pub pull: bool,
-    /// `default`, `none` or `host`.
+    /// `default`, `none`, `host`, or a network of the node.
     pub network: String,
     /// Lines of `/etc/hosts`, as in a container's spec.
     pub hosts: Vec<String>,
     pub shm_bytes: u64,
     pub ulimits: Vec<Ulimit>,
     pub limits: Resources,
-    /// Further contexts by name: folders.
-    pub contexts: BTreeMap<String, PathBuf>,
+    /// Further contexts, which replace the images and stages with their names.
+    pub contexts: BTreeMap<String, NamedContext>,
+}
+
+/// Value of `--build-context`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum NamedContext {
+    Folder(PathBuf),
+    /// Name or ID.
+    Image(String),
 }
 
 impl Options {
+    /// Value of a `--build-arg`.
+    pub(crate) fn argument(&self, name: &str) -> Option<&str> {
+        self.arguments.get(name)?.as_deref()
+    }
+
     /// Returns true if a context from a git repository keeps its folder `.git`.
     pub fn keeps_git_folder(&self) -> bool {
-        let value = self.arguments.get("BUILDKIT_CONTEXT_KEEP_GIT_DIR");
-        matches!(value, Some(Some(value)) if value == "1" || value == "true")
+        matches!(
+            self.argument("BUILDKIT_CONTEXT_KEEP_GIT_DIR"),
+            Some("1" | "true")
+        )
     }
 }
 

@@ -6,8 +6,9 @@
 
 use crate::language::{Dockerfile, From, Instruction, Kind, words};
 use crate::platform::{self, Platform};
-use crate::{Error, Options};
+use crate::{Error, NamedContext, Options};
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 /// Arguments that every `RUN` may use without `ARG`. They are in no image's history.
 const PROXIES: [&str; 5] = [
@@ -25,8 +26,8 @@ pub enum Base {
     /// Number of an earlier stage.
     Stage(usize),
     Image(String),
-    /// Further context of the build, by name.
-    Context(String),
+    /// Further context of the build.
+    Folder(PathBuf),
 }
 
 #[derive(Debug, Clone)]
@@ -54,9 +55,45 @@ pub struct Plan {
 
 /// Returns true for an argument like `HTTP_PROXY`.
 pub(crate) fn is_proxy(name: &str) -> bool {
-    PROXIES
+    PROXIES.iter().any(|proxy| proxy.eq_ignore_ascii_case(name))
+}
+
+/// Finds the further context that replaces an image or a stage.
+fn named_context(name: &str, options: &Options) -> Option<Base> {
+    let short = name.strip_prefix("docker.io/").unwrap_or(name);
+    let short = short.strip_prefix("library/").unwrap_or(short);
+    let short = short.strip_suffix(":latest").unwrap_or(short);
+    let contexts = &options.contexts;
+    Some(match contexts.get(name).or_else(|| contexts.get(short))? {
+        NamedContext::Folder(folder) => Base::Folder(folder.clone()),
+        NamedContext::Image(image) if image == "scratch" => Base::Scratch,
+        NamedContext::Image(image) => Base::Image(image.clone()),
+    })
+}
+
+/// Source with a name that no stage has.
+fn outside(name: &str, options: &Options) -> Base {
+    match name {
+        "scratch" => Base::Scratch,
+        name => named_context(name, options).unwrap_or_else(|| Base::Image(name.to_owned())),
+    }
+}
+
+/// Value of the predefined argument `TARGETSTAGE`.
+fn target_stage(file: &Dockerfile, options: &Options) -> String {
+    let last = file
+        .instructions
         .iter()
-        .any(|proxy| *proxy == name || proxy.to_ascii_uppercase() == name)
+        .rev()
+        .find_map(|one| match &one.kind {
+            Kind::From(from) => Some(from.name.as_str()),
+            _ => None,
+        });
+    let mut names = [options.target.as_str()].into_iter().chain(last);
+    names
+        .find(|name| !name.is_empty())
+        .unwrap_or("default")
+        .to_owned()
 }
 
 impl Plan {
@@ -72,20 +109,32 @@ impl Plan {
         let mut this = Self {
             stages: Vec::new(),
             target: 0,
-            globals: BTreeMap::new(),
+            globals: [("TARGETSTAGE".to_owned(), target_stage(file, options))].into(),
             escape: file.directives().escape,
             build_platform,
             target_platform,
             warnings: file.warnings().to_vec(),
         };
+        // Predefined arguments take the client's value without an `ARG`.
+        for (name, value) in &options.arguments {
+            if let (Some(value), Some(_)) = (value, this.global(name)) {
+                this.globals.insert(name.clone(), value.clone());
+            }
+        }
         for instruction in &file.instructions {
             this.add(instruction, options)?;
         }
         if this.stages.is_empty() {
             return Err(Error::Failed("no build stage in current context".into()));
         }
+        for stage in &mut this.stages {
+            if let Some(base) = named_context(&stage.name, options) {
+                stage.base = base;
+                stage.instructions.clear();
+            }
+        }
         this.target = this.find_target(&options.target)?;
-        this.mark_needed(this.target);
+        this.mark_needed(vec![this.target]);
         this.warn_of_unused_arguments(file, options);
         Ok(this)
     }
@@ -154,18 +203,8 @@ impl Plan {
             text if text.is_empty() => self.target_platform.clone(),
             text => Platform::parse(&text).map_err(|error| bad(error.to_string()))?,
         };
-        let base = match image.as_str() {
-            "scratch" => Base::Scratch,
-            image => match self.find_name(image) {
-                Some(stage) => Base::Stage(stage),
-                None if options.contexts.contains_key(image) => Base::Context(image.to_owned()),
-                None => Base::Image(image.to_owned()),
-            },
-        };
-        let is_known = !from.name.is_empty() && self.find_name(&from.name).is_some();
-        if is_known {
-            return Err(bad(format!("duplicate name {}", from.name)));
-        }
+        let stage = self.find_name(&image);
+        let base = stage.map_or_else(|| outside(&image, options), Base::Stage);
         Ok(Stage {
             from: instruction.clone(),
             base,
@@ -176,9 +215,10 @@ impl Plan {
         })
     }
 
+    /// Of several stages with one name, the last counts.
     fn find_name(&self, name: &str) -> Option<usize> {
         let is_it = |stage: &Stage| !stage.name.is_empty() && stage.name.eq_ignore_ascii_case(name);
-        self.stages.iter().position(is_it)
+        self.stages.iter().rposition(is_it)
     }
 
     /// Source that `--from` names in a stage.
@@ -195,12 +235,10 @@ impl Plan {
             Some(number) if number < self.stages.len() => Err(Error::Failed(format!(
                 "invalid from flag value {name}: the stage is defined later in the Dockerfile"
             ))),
-            _ if options.contexts.contains_key(name) => Ok(Base::Context(name.to_owned())),
-            _ if name == "scratch" => Ok(Base::Scratch),
             Some(number) => Err(Error::Failed(format!(
                 "invalid from flag value {number}: there is no such build stage"
             ))),
-            None => Ok(Base::Image(name.to_owned())),
+            None => Ok(outside(name, options)),
         }
     }
 
@@ -219,8 +257,27 @@ impl Plan {
             .ok_or_else(|| Error::Failed(format!("target stage {target:?} could not be found")))
     }
 
-    fn mark_needed(&mut self, target: usize) {
-        let mut waiting = vec![target];
+    /// Adds the stages that the `ONBUILD` triggers of a stage's base take files from.
+    pub(crate) fn add_triggers(&mut self, stage: usize, triggers: &[String]) {
+        // An invalid trigger is reported when it runs.
+        for file in triggers
+            .iter()
+            .flat_map(|text| Dockerfile::parse(text.as_bytes()))
+        {
+            let names = file.instructions.iter().flat_map(sources);
+            let needed = names
+                .filter_map(|name| self.earlier(&name, stage))
+                .collect();
+            self.mark_needed(needed);
+        }
+    }
+
+    fn earlier(&self, name: &str, stage: usize) -> Option<usize> {
+        let found = name.parse().ok().or_else(|| self.find_name(name));
+        found.filter(|found| *found < stage)
+    }
+
+    fn mark_needed(&mut self, mut waiting: Vec<usize>) {
         while let Some(number) = waiting.pop() {
             let Some(stage) = self.stages.get_mut(number) else {
                 continue;
@@ -232,11 +289,7 @@ impl Plan {
                 waiting.push(base);
             }
             let names: Vec<String> = stage.instructions.iter().flat_map(sources).collect();
-            for name in names {
-                let numbered = name.parse().ok();
-                let earlier = numbered.or_else(|| self.find_name(&name));
-                waiting.extend(earlier.filter(|earlier| *earlier < number));
-            }
+            waiting.extend(names.iter().filter_map(|name| self.earlier(name, number)));
         }
     }
 
@@ -247,7 +300,10 @@ impl Plan {
         });
         let declared: BTreeSet<&str> = declared.flatten().collect();
         let is_unused = |name: &&String| {
-            !declared.contains(name.as_str()) && !is_proxy(name) && !name.starts_with("BUILDKIT_")
+            !declared.contains(name.as_str())
+                && !is_proxy(name)
+                && !name.starts_with("BUILDKIT_")
+                && *name != "SOURCE_DATE_EPOCH"
         };
         let unused: Vec<&str> = options
             .arguments
@@ -332,11 +388,6 @@ mod tests {
                 "ARG a\nFROM $a",
                 Options::default(),
                 "line 2: base name ($a) should not be blank",
-            ),
-            (
-                "FROM a AS x\nFROM b AS X",
-                Options::default(),
-                "duplicate name x",
             ),
             (
                 "FROM a",

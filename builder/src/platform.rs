@@ -60,6 +60,7 @@ impl Platform {
         Some(match name {
             "PLATFORM" => self.to_string(),
             "OS" => self.os.clone(),
+            "OSVERSION" => String::new(),
             "ARCH" => self.architecture.clone(),
             "VARIANT" => self.variant.clone(),
             _ => return None,

@@ -71,8 +71,12 @@ impl Running {
     /// Waits for the end. Returns the image; none if the client only asked for capabilities.
     pub async fn wait(&self) -> Result<Option<BuiltImage>, Status> {
         self.ended().await?;
+        Ok(self.built())
+    }
+
+    pub fn built(&self) -> Option<BuiltImage> {
         let built = self.built.lock().unwrap_or_else(PoisonError::into_inner);
-        Ok(built.clone())
+        built.clone()
     }
 }
 

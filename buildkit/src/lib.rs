@@ -19,6 +19,7 @@ mod cache;
 mod client;
 mod display;
 mod grpc;
+mod inputs;
 mod local;
 mod messages;
 mod options;

@@ -6,17 +6,19 @@
 use crate::grpc::Status;
 use std::collections::BTreeMap;
 use wsw_api::spec::{Resources, Ulimit};
-use wsw_builder::Options;
 use wsw_builder::git::Repository;
+use wsw_builder::{NamedContext, Options};
 
 /// Frontend that clients name for Dockerfiles.
 pub const DOCKERFILE: &str = "dockerfile.v0";
 /// Address of archives that a client reads from its standard input.
 const ARCHIVE: &str = "http://buildkit-session/";
+/// Beginning of the address of a context that is an image.
+pub const IMAGE: &str = "docker-image://";
 /// Period of processor quotas that do not name one, in microseconds: the kernel's default.
 const CPU_PERIOD: u64 = 100_000;
 
-/// Main context of a build.
+/// Files of a context.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Context {
     Folder(String),
@@ -41,8 +43,8 @@ pub struct Request {
     /// Folder with the Dockerfile, if the client names one.
     pub dockerfile_folder: Option<String>,
     pub context: Context,
-    /// Further contexts: name in the Dockerfile, name of the folder.
-    pub contexts: BTreeMap<String, String>,
+    /// Further contexts with files, by their names in the Dockerfile.
+    pub contexts: BTreeMap<String, Context>,
 }
 
 /// Creates the error for something that BuildKit has and wsw does not.
@@ -85,11 +87,16 @@ fn set_member(request: &mut Request, group: &str, name: &str, value: &str) -> Re
             request.options.labels.insert(name, text);
         }
         "context" => {
-            let folder = value.strip_prefix("local:").ok_or_else(|| {
-                let what = format!("build context {name}={value}");
-                unsupported(&what, "further contexts are folders of the client")
-            })?;
-            request.contexts.insert(name, folder.to_owned());
+            if let Some(image) = value.strip_prefix(IMAGE) {
+                let image = NamedContext::Image(image.to_owned());
+                request.options.contexts.insert(name, image);
+            } else if let Some(folder) = value.strip_prefix("local:") {
+                request
+                    .contexts
+                    .insert(name, Context::Folder(folder.to_owned()));
+            } else {
+                request.contexts.insert(name, remote_context(value)?);
+            }
         }
         "attest" if value.contains("disabled=true") => {}
         "attest" => {
@@ -113,19 +120,7 @@ fn set(request: &mut Request, key: &str, value: &str) -> Result<bool, Status> {
         "filename" => request.dockerfile = value.to_owned(),
         "dockerfilekey" => request.dockerfile_folder = Some(value.to_owned()),
         "contextkey" => request.context = Context::Folder(value.to_owned()),
-        "context" => match value.strip_prefix(ARCHIVE) {
-            Some(id) => request.context = Context::Archive(format!("/{id}")),
-            None if Repository::is_context(value) => {
-                let repository = Repository::parse(value);
-                let repository = repository.map_err(|error| Status::failed(error.to_string()))?;
-                request.context = Context::Repository(repository);
-            }
-            None => {
-                let what = format!("build context {value:?}");
-                let why = "use a folder or a git repository, or send an archive to docker build -";
-                return Err(unsupported(&what, why));
-            }
-        },
+        "context" => request.context = remote_context(value)?,
         "target" => options.target = value.to_owned(),
         "platform" if value.contains(',') => {
             let why = "build them one after the other";
@@ -177,6 +172,19 @@ fn set(request: &mut Request, key: &str, value: &str) -> Result<bool, Status> {
         _ => return Ok(false),
     }
     Ok(true)
+}
+
+/// Parses the address of a context that is no directory of the client.
+fn remote_context(address: &str) -> Result<Context, Status> {
+    if let Some(id) = address.strip_prefix(ARCHIVE) {
+        return Ok(Context::Archive(format!("/{id}")));
+    }
+    if !Repository::is_context(address) {
+        let why = "use a folder or a git repository, or send an archive to docker build -";
+        return Err(unsupported(&format!("build context {address:?}"), why));
+    }
+    let repository = Repository::parse(address).map(Context::Repository);
+    repository.map_err(|error| Status::failed(error.to_string()))
 }
 
 fn list(value: &str) -> impl Iterator<Item = &str> {
@@ -245,7 +253,7 @@ mod tests {
         let request = request.unwrap();
         let options = request.options;
         assert_eq!(request.dockerfile, "app.Dockerfile");
-        assert_eq!(request.contexts["docs"], "docs");
+        assert_eq!(request.contexts["docs"], Context::Folder("docs".into()));
         assert_eq!(options.hosts, ["10.0.0.1 db", "::1 db"]);
         assert_eq!(options.arguments["A"].as_deref(), Some("1=2"));
         assert_eq!(options.labels["a:b"], "c");
@@ -283,11 +291,7 @@ mod tests {
             ("attest:sbom", "", "sbom"),
             ("cgroup-parent", "x", "cgroup-parent"),
             ("context", "https://example.com/a.tar", "example.com"),
-            (
-                "context:base",
-                "docker-image://alpine",
-                "docker-image://alpine",
-            ),
+            ("context:base", "oci-layout://alpine", "oci-layout://alpine"),
             ("multi-platform", "true", "multi-platform"),
             ("new:option", "", "new:option"),
             ("platform", "linux/amd64,linux/arm64", "several platforms"),

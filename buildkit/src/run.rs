@@ -77,7 +77,7 @@ fn check_cache(cache: &CacheOptions) -> Result<Vec<String>, Status> {
 
 /// Checks the first request of a build. Returns the result that it wants.
 pub fn check(request: &SolveRequest) -> Result<Order, Status> {
-    check_inputs(request.definition.as_ref(), &request.frontend_inputs)?;
+    check_definition(request.definition.as_ref())?;
     if request.source_policy.is_some() {
         return Err(unsupported("a source policy", "sources are not checked"));
     }
@@ -132,23 +132,16 @@ fn with_tag(name: &str) -> String {
 }
 
 /// Refuses builds that consist of BuildKit's own steps.
-fn check_inputs(
-    definition: Option<&Definition>,
-    inputs: &BTreeMap<String, Definition>,
-) -> Result<(), Status> {
+fn check_definition(definition: Option<&Definition>) -> Result<(), Status> {
     if definition.is_some_and(|definition| !definition.steps.is_empty()) {
         return Err(unsupported("a build in LLB", "use a Dockerfile"));
-    }
-    if let Some(name) = inputs.keys().next() {
-        let why = "a context cannot be the result of another build";
-        return Err(unsupported(&format!("build context {name:?}"), why));
     }
     Ok(())
 }
 
 /// Checks a request of the client's build function.
 pub fn check_frontend(request: &gateway::SolveRequest) -> Result<(), Status> {
-    check_inputs(request.definition.as_ref(), &request.frontend_inputs)?;
+    check_definition(request.definition.as_ref())?;
     if request.frontend == DOCKERFILE {
         return Ok(());
     }
@@ -195,7 +188,7 @@ pub async fn run(
     for warning in &running.order.warnings {
         running.display.show(of_warning(&line, warning)).await;
     }
-    request.options.contexts = contexts;
+    request.options.contexts.extend(contexts);
     let build = Build {
         context,
         dockerfile,
@@ -347,8 +340,8 @@ mod tests {
     fn refuses_what_only_buildkit_has() {
         let definition = Definition {
             steps: vec![bytes::Bytes::from_static(b"x")],
+            ..Definition::default()
         };
-        let inputs = BTreeMap::from([("base".to_owned(), definition.clone())]);
         let cases = [
             (request("oci", ""), "output \"oci\""),
             (
@@ -357,13 +350,6 @@ mod tests {
                     ..SolveRequest::default()
                 },
                 "LLB",
-            ),
-            (
-                SolveRequest {
-                    frontend_inputs: inputs,
-                    ..SolveRequest::default()
-                },
-                "build context \"base\"",
             ),
             (
                 SolveRequest {

@@ -3,7 +3,6 @@
 //! Owns: the methods that are served and their answers. Everything else is "unimplemented", which
 //! clients understand as the answer of an older daemon.
 
-use crate::ImageBuilder;
 use crate::builds::{Builds, Running};
 use crate::cache::{check_filters, prune, usage};
 use crate::grpc::server::{read, refuse, respond, respond_all};
@@ -18,6 +17,7 @@ use crate::messages::gateway::{
 use crate::messages::{Empty, Platform, now};
 use crate::run::{Tools, check, check_frontend, run};
 use crate::sessions::Sessions;
+use crate::{ImageBuilder, inputs};
 use futures_util::{StreamExt, future, stream};
 use http::{HeaderMap, Request, Response};
 use hyper::body::Incoming;
@@ -35,7 +35,9 @@ const BUILD_ID: &str = "buildkit-controlapi-buildid";
 /// Label of the worker with the address for `host-gateway`.
 const HOST_GATEWAY: &str = "org.mobyproject.buildkit.worker.moby.host-gateway-ip";
 /// Calls that a client's build function may use.
-const FRONTEND: [&str; 6] = [
+const FRONTEND: [&str; 8] = [
+    "reference.output",
+    "gateway.evaluate",
     "solve.base",
     "resolveimage",
     "readfile",
@@ -117,6 +119,8 @@ impl State {
             match method {
                 "Ping" => return respond(asked(body).await.map(|()| pong())),
                 "Solve" => return respond(self.build(&parts.headers, body).await),
+                // `Solve` has done all the work.
+                "Evaluate" => return respond(asked(body).await.map(|()| Empty {})),
                 "Return" => return respond(self.end(&parts.headers, body).await),
                 _ => {}
             }
@@ -160,6 +164,7 @@ impl State {
             let frontend = gateway::SolveRequest {
                 frontend: request.frontend,
                 frontend_options: request.frontend_options,
+                frontend_inputs: request.frontend_inputs,
                 ..gateway::SolveRequest::default()
             };
             let result = self.run(&entry.build, &frontend).await;
@@ -226,8 +231,9 @@ impl State {
             build.end(Err(error.clone()));
             return Err(error);
         }
+        let definition = build.built().map(|built| inputs::of_image(&built.image));
         let result = BuildResult {
-            reference: Some(Reference { id }),
+            reference: Some(Reference { id, definition }),
         };
         Ok(gateway::SolveResponse {
             result: Some(result),
@@ -240,7 +246,7 @@ impl State {
             builder: &self.builder,
             sessions: &self.sessions,
         };
-        if let Some(built) = run(tools, build, &request.frontend_options).await? {
+        if let Some(built) = run(tools, build, &inputs::resolve(request)?).await? {
             build.set_built(built);
         }
         Ok(())

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use wsw_builder::NamedContext;
 use wsw_builder::git::Repository;
 use wsw_builder::ignore::IgnoreFile;
 
@@ -40,7 +41,7 @@ const DEFINITION: Limits = Limits {
 pub struct Sources {
     pub dockerfile: Vec<u8>,
     pub context: PathBuf,
-    pub contexts: BTreeMap<String, PathBuf>,
+    pub contexts: BTreeMap<String, NamedContext>,
     /// Digest of the line that loaded the Dockerfile.
     pub line: String,
 }
@@ -79,13 +80,12 @@ impl Loader<'_> {
         };
         let mut contexts = BTreeMap::new();
         for (name, source) in &self.request.contexts {
-            let text = format!("[context {name}] load from client");
-            let line = self.display.start(&text).await;
-            let loaded = match self.ignored(source, &line).await {
-                Ok(patterns) => self.context(source, &patterns, &line).await,
-                Err(error) => Err(error),
+            let folder = match source {
+                Context::Archive(path) => self.archive(path).await?,
+                Context::Repository(address) => self.repository(address).await?,
+                Context::Folder(source) => self.named_context(name, source).await?,
             };
-            contexts.insert(name.clone(), end(line, loaded).await?);
+            contexts.insert(name.clone(), NamedContext::Folder(folder));
         }
         Ok(Sources {
             dockerfile: definition.dockerfile,
@@ -93,6 +93,16 @@ impl Loader<'_> {
             contexts,
             line: self.display.digest(&text),
         })
+    }
+
+    async fn named_context(&self, name: &str, source: &str) -> Result<PathBuf, Status> {
+        let text = format!("[context {name}] load from client");
+        let line = self.display.start(&text).await;
+        let loaded = match self.ignored(source, &line).await {
+            Ok(patterns) => self.context(source, &patterns, &line).await,
+            Err(error) => Err(error),
+        };
+        end(line, loaded).await
     }
 
     async fn main_context(&self, source: &str, ignore: Option<Vec<u8>>) -> Result<PathBuf, Status> {

@@ -11,7 +11,7 @@ fn build(node: &Node, dockerfile: &str, flags: &str) -> Run {
     std::fs::copy(guest("tick"), context.join("app.wasm")).expect("the guest is built");
     std::fs::write(context.join("Dockerfile"), dockerfile).expect("the directory is writable");
     node.line(&format!(
-        "build -q --platform wasi/wasm {flags} {}",
+        "build --platform wasi/wasm {flags} {}",
         context.display()
     ))
 }
@@ -21,17 +21,20 @@ fn builds_never_take_a_workers_image_by_name() {
     let cluster = Cluster::of(2);
     let (manager, worker, other) = (&cluster.manager, &cluster.workers[0], &cluster.workers[1]);
     let base = "FROM scratch\nCOPY app.wasm /\nENTRYPOINT [\"/app.wasm\"]\n";
-    let id = build(worker, base, &format!("-t {NAME}")).ok();
-    let events = worker.line(
+    let id = build(worker, base, &format!("-q -t {NAME}")).ok();
+    let events = || {
+        worker.line(
         "events --since 1 --until 0s -f type=image --format {{.Action}},{{.Actor.Attributes.name}}",
-    );
-    assert_eq!(events.ok(), format!("tag,{NAME}\ncreate,{id}"));
+    ).ok()
+    };
+    let expected = format!("tag,{NAME}\ncreate,{id}");
+    until_value("the build's events", events, |text| *text == expected);
     let on_top = format!("FROM {NAME}\nLABEL a=b\n");
     let refused = |node: &Node, flags: &str| {
         let error = build(node, &on_top, flags).failed();
         assert!(error.contains("127.0.0.1:1"), "{error}");
     };
-    refused(manager, "");
+    refused(manager, "-q");
 
     // A service takes the image, and its task says from where.
     let flags = "--name app --no-resolve-image --constraint node.role==manager";
@@ -49,10 +52,10 @@ fn builds_never_take_a_workers_image_by_name() {
         text.contains(&origin)
     });
     // The manager's copy is still the worker's image, until a user of the manager names it.
-    refused(manager, "");
-    refused(other, "");
+    refused(manager, "-q");
+    refused(other, "-q");
     manager.wsw(&["tag", NAME, NAME]).ok();
-    build(manager, &on_top, "").ok();
+    build(manager, &on_top, "-q").ok();
     refused(other, "--pull");
-    build(other, &on_top, "").ok();
+    build(other, &on_top, "-q").ok();
 }

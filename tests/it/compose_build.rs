@@ -63,3 +63,23 @@ fn builds_images_and_watches_their_files() {
     );
     project.wait_output("web", &["cat", "/builder"], "again\n");
 }
+
+#[test]
+fn service_is_the_context_of_another() {
+    require!(Root, buildx());
+    let project = Project::new(
+        r#"
+name: site
+services:
+  base: {build: {dockerfile_inline: "FROM eon01/infinite\nLABEL a=b\nWORKDIR /base"}}
+  top:
+    build:
+      dockerfile_inline: "FROM first\nCOPY --from=first /base /copy"
+      additional_contexts: {first: "service:base"}
+"#,
+    );
+    harness::link_plugins(&project.0.folder().join("docker"), &[harness::buildx()]);
+    run(project.command(&["build"]).env("COMPOSE_BAKE", "true")).ok();
+    let label = project.0.line("inspect -f {{.Config.Labels.a}} site-top");
+    assert_eq!(label.ok(), "b\n");
+}

@@ -6,6 +6,7 @@
 //! files are opened; pseudo file systems are never entered; memory use does not grow with the tree
 //! or the archive.
 
+mod attributes;
 mod open;
 mod pack;
 mod remove;
@@ -14,6 +15,7 @@ mod root;
 mod tests;
 mod unpack;
 
+pub use attributes::kept_attributes;
 pub use open::open_resolved;
 pub use pack::Packer;
 pub use remove::{empty_folder, remove_tree};

@@ -35,6 +35,7 @@ pub struct Packer<'a, W> {
     links: HashMap<(u64, u64), Vec<u8>>,
     link_bytes: usize,
     buffer: Vec<u8>,
+    has_user_attributes: bool,
 }
 
 /// A folder whose entries are being packed.
@@ -53,7 +54,14 @@ impl<'a, W: Write> Packer<'a, W> {
             links: HashMap::new(),
             link_bytes: 0,
             buffer: vec![0; BUFFER],
+            has_user_attributes: false,
         }
+    }
+
+    /// Also writes the extended attributes `user.*`, which `docker cp` leaves out.
+    pub fn with_user_attributes(mut self) -> Self {
+        self.has_user_attributes = true;
+        self
     }
 
     /// Packs the file or folder behind a handle under this name. The name is empty for the root of a
@@ -115,6 +123,9 @@ impl<'a, W: Write> Packer<'a, W> {
                 let name = [path, b"/"].concat();
                 header.name = &name;
                 header.kind = EntryType::Directory;
+                if self.has_user_attributes {
+                    header.attributes = super::kept_attributes(&node)?;
+                }
                 header.write(&mut self.out)?;
                 return self.enter(&node, &status, path, parent_device);
             }
@@ -194,7 +205,11 @@ impl<'a, W: Write> Packer<'a, W> {
         let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let file = rustix::fs::open(proc_path(node.as_fd()), flags, Mode::empty())
             .map_err(|error| open_failed(path, error))?;
-        header.attributes.extend(capability(&file));
+        if self.has_user_attributes {
+            header.attributes = super::kept_attributes(&node)?;
+        } else {
+            header.attributes.extend(capability(&file));
+        }
         header.write(&mut self.out)?;
         self.copy_content(file.into(), header.size)
     }

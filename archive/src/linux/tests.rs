@@ -211,7 +211,7 @@ fn refuses_to_change_kinds_and_reports_damage() {
         unpacked(&root, "/nope", &file, true),
         Err(CopyError::NotFound)
     ));
-    assert!(message(unpacked(&root, "/d", &file[..700], false)).contains("cut off"));
+    assert!(message(unpacked(&root, "/d", &file[..512], false)).contains("cut off"));
     assert!(message(unpacked(&root, "/d", &[b'x'; 2_000], false)).contains("checksum"));
     unpacked(&root, "/", &file, false).unwrap();
     assert_eq!(fs::read(dir.path().join("d")).unwrap(), b"f");

@@ -74,7 +74,7 @@ pub fn unpack(
         folder_times: Vec::new(),
         folder_bytes: 0,
     };
-    let mut reader = TarReader::new(archive, u64::MAX);
+    let mut reader = TarReader::new(archive, u64::MAX).allow_unpadded_end();
     while let Some(mut entry) = reader.next_entry()? {
         let name = renames.apply(utf8(&entry.name)?);
         if let EntryKind::HardLink(to) = &mut entry.kind {

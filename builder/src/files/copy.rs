@@ -5,7 +5,7 @@
 //! descriptor in the target's tree; sockets are left out.
 
 use super::select::{CopySource, MAX_DEPTH, is_left_out};
-use super::tree::{Node, Tree};
+use super::tree::{NewFolders, Node, Tree, create_folder, set_owner, unless_forbidden};
 use super::{Chmod, at};
 use crate::Error;
 use crate::ignore::IgnoreFile;
@@ -21,15 +21,27 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use wsw_archive::path;
 
 /// Hard links that are remembered. Beyond it, a file is copied again under each name.
-const MAX_LINKS: usize = 100_000;
-const CAPABILITY: &str = "security.capability";
+pub(super) const MAX_LINKS: usize = 100_000;
 
 /// Owner of the copied files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ownership {
     /// That of each source: for files of an image.
     Source,
+    /// For files of a context.
+    Root,
+    /// `--chown`, which also applies to new directories and to the content of archives.
     Fixed(u32, u32),
+}
+
+impl Ownership {
+    /// Returns the owner of `--chown`.
+    pub(crate) fn fixed(self) -> Option<(u32, u32)> {
+        match self {
+            Self::Fixed(uid, gid) => Some((uid, gid)),
+            Self::Source | Self::Root => None,
+        }
+    }
 }
 
 /// Place and properties of the copies.
@@ -41,8 +53,6 @@ pub(crate) struct Target<'a> {
     pub owner: Ownership,
     pub chmod: Option<Chmod>,
     pub exclude: IgnoreFile,
-    /// Replaces links on the way to the target by folders (`--link`).
-    pub replaces_links: bool,
     /// Keeps the folders in front of the sources (`--parents`).
     pub keeps_parents: bool,
 }
@@ -73,7 +83,8 @@ pub(crate) fn copy(source: &CopySource, target: &Target<'_>) -> Result<(), Error
     let (folder, name) = if path::names_folder(&place) || is_existing_folder() {
         (place.clone(), source_name.to_owned())
     } else {
-        path::split(&place)
+        let resolved = target.tree.resolve(&place);
+        path::split(&resolved.map_err(|error| at("stat", &place, error))?)
     };
     if target.exclude.excludes(source_name) {
         return Ok(());
@@ -87,6 +98,33 @@ pub(crate) fn copy(source: &CopySource, target: &Target<'_>) -> Result<(), Error
         path: &full,
     };
     copier.copy_node(&source.node, place, "", 0)
+}
+
+/// Copies a file or directory into the top of a tree. A directory keeps its own owner and mode, too.
+pub(crate) fn duplicate(
+    source: &Node,
+    tree: &Tree,
+    name: &CStr,
+    owner: Ownership,
+) -> Result<(), Error> {
+    let target = Target {
+        tree,
+        path: format!("/{}", name.to_string_lossy()),
+        owner,
+        chmod: None,
+        exclude: IgnoreFile::default(),
+        keeps_parents: false,
+    };
+    let mut copier = Copier {
+        target: &target,
+        links: HashMap::new(),
+    };
+    let place = Place {
+        parent: tree.as_fd(),
+        name,
+        path: &target.path,
+    };
+    copier.copy_node(source, place, "", 0)
 }
 
 struct Copier<'a> {
@@ -112,18 +150,17 @@ impl Place<'_> {
 }
 
 impl Copier<'_> {
-    /// Opens the folder that the copies are put in. A new one gets their owner.
+    /// Opens the directory that the copies are put in. New ones get `--chown` and an octal `--chmod`.
     fn open_target(&self, folder: &str) -> Result<OwnedFd, Error> {
-        let failed = |error| at("mkdir", folder, error);
-        let made = self
-            .target
-            .tree
-            .create_folders(folder, self.target.replaces_links);
-        let (opened, is_new) = made.map_err(failed)?;
-        if let (true, Ownership::Fixed(uid, gid)) = (is_new, self.target.owner) {
-            set_owner(opened.as_fd(), uid, gid).map_err(failed)?;
-        }
-        Ok(opened)
+        let new = NewFolders {
+            owner: self.target.owner.fixed(),
+            mode: match self.target.chmod {
+                Some(Chmod::Fixed(mode)) => Some(mode),
+                Some(Chmod::Symbolic(_)) | None => None,
+            },
+        };
+        let made = self.target.tree.create_folders(folder, new);
+        made.map_err(|error| at("mkdir", folder, error))
     }
 
     fn copy_content(
@@ -173,8 +210,15 @@ impl Copier<'_> {
     ) -> Result<(), Error> {
         let kind = source.kind();
         if kind == FileType::Directory {
-            let folder = self.folder(place)?;
+            let (folder, is_new) = self.folder(place)?;
             self.copy_content(source, &folder, below, place.path, depth + 1)?;
+            // An excluded directory stays only if an exception has put something into it.
+            if is_new
+                && self.target.exclude.excludes(below)
+                && rustix::fs::unlinkat(place.parent, place.name, AtFlags::REMOVEDIR).is_ok()
+            {
+                return Ok(());
+            }
             return self.finish(source, folder.as_fd(), place);
         }
         if kind == FileType::Socket {
@@ -193,26 +237,30 @@ impl Copier<'_> {
                 self.finish_by_name(source, place)
             }
             kind => {
-                let mode = Mode::from_raw_mode(source.status.st_mode & 0o7777);
+                let mode = self.mode_of(source);
                 let device = source.status.st_rdev;
                 rustix::fs::mknodat(place.parent, place.name, kind, mode, device)
                     .map_err(place.failed("mknod"))?;
-                self.finish_by_name(source, place)
+                self.finish_by_name(source, place)?;
+                // The umask may have removed some bits.
+                rustix::fs::chmodat(place.parent, place.name, mode, AtFlags::empty())
+                    .map_err(place.failed("chmod"))
             }
         }
     }
 
     /// Opens a folder of this name, which may exist already, also as a link to a folder.
-    fn folder(&self, place: Place<'_>) -> Result<OwnedFd, Error> {
-        let replaces_links = self.target.replaces_links;
-        let made = self.target.tree.create_folders(place.path, replaces_links);
-        match made {
-            Ok((folder, _)) => Ok(folder),
-            Err(Errno::NOTDIR) => Err(Error::Failed(format!(
-                "cannot copy to non-directory: {}",
-                place.path
-            ))),
-            Err(error) => Err(at("mkdir", place.path, error)),
+    /// Returns true if it is new.
+    fn folder(&self, place: Place<'_>) -> Result<(OwnedFd, bool), Error> {
+        match create_folder(place.parent, place.name) {
+            Err(Errno::NOTDIR | Errno::LOOP) => {
+                let linked = self.target.tree.find(place.path);
+                let linked = linked.and_then(|node| Ok((node.folder()?, false)));
+                linked.map_err(|_| {
+                    Error::Failed(format!("cannot copy to non-directory: {}", place.path))
+                })
+            }
+            made => made.map_err(place.failed("mkdir")),
         }
     }
 
@@ -245,37 +293,38 @@ impl Copier<'_> {
         let mut file = File::from(file);
         let mut from = source.read().map_err(place.failed("open source of"))?;
         io::copy(&mut from, &mut file).map_err(|error| at("write", place.path, error))?;
-        self.finish(source, file.as_fd(), place)?;
-        // Set last: a change of owner removes it.
-        let mut value = [0; 64];
-        if let Ok(length) = rustix::fs::fgetxattr(&from, CAPABILITY, &mut value[..]) {
-            let value = value.get(..length).unwrap_or_default();
-            let set = rustix::fs::fsetxattr(&file, CAPABILITY, value, XattrFlags::empty());
-            match set {
-                Ok(()) | Err(Errno::OPNOTSUPP | Errno::PERM) => {}
-                Err(error) => return Err(at("lsetxattr", place.path, error)),
-            }
-        }
-        Ok(())
+        self.finish(source, file.as_fd(), place)
+    }
+
+    fn mode_of(&self, source: &Node) -> Mode {
+        let mode = source.status.st_mode & 0o7777;
+        Mode::from_raw_mode(match &self.target.chmod {
+            Some(chmod) => chmod.apply(mode, source.is_folder()),
+            None => mode,
+        })
     }
 
     fn owner_of(&self, source: &Node) -> (u32, u32) {
         match self.target.owner {
             Ownership::Source => (source.status.st_uid, source.status.st_gid),
+            Ownership::Root => (0, 0),
             Ownership::Fixed(uid, gid) => (uid, gid),
         }
     }
 
-    /// Sets owner, mode and time of an open file or folder.
+    /// Sets owner, extended attributes, mode and time of an open file or folder.
     fn finish(&self, source: &Node, file: BorrowedFd<'_>, place: Place<'_>) -> Result<(), Error> {
         let (uid, gid) = self.owner_of(source);
         set_owner(file, uid, gid).map_err(place.failed("chown"))?;
-        let mode = source.status.st_mode & 0o7777;
-        let mode = match &self.target.chmod {
-            Some(chmod) => chmod.apply(mode, source.is_folder()),
-            None => mode,
-        };
-        rustix::fs::fchmod(file, Mode::from_raw_mode(mode)).map_err(place.failed("chmod"))?;
+        // After the owner, whose change removes capabilities.
+        let attributes = wsw_archive::kept_attributes(&source.fd);
+        for (name, value) in attributes.map_err(|error| at("lgetxattr", place.path, error))? {
+            match rustix::fs::fsetxattr(file, name.as_str(), &value, XattrFlags::empty()) {
+                Ok(()) | Err(Errno::OPNOTSUPP | Errno::PERM) => {}
+                Err(error) => return Err(at("lsetxattr", place.path, error)),
+            }
+        }
+        rustix::fs::fchmod(file, self.mode_of(source)).map_err(place.failed("chmod"))?;
         rustix::fs::futimens(file, &times(source)).map_err(place.failed("chtimes"))
     }
 
@@ -303,20 +352,6 @@ fn clear(place: Place<'_>) -> Result<(), Error> {
     }
 }
 
-fn set_owner(file: BorrowedFd<'_>, uid: u32, gid: u32) -> Result<(), Errno> {
-    let owner = (Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)));
-    unless_forbidden(rustix::fs::fchown(file, owner.0, owner.1))
-}
-
-/// Ignores that a daemon without root may not set owners: it builds images for WebAssembly only,
-/// whose files have no use for one.
-fn unless_forbidden(changed: Result<(), Errno>) -> Result<(), Errno> {
-    match changed {
-        Err(Errno::PERM) if !rustix::process::geteuid().is_root() => Ok(()),
-        changed => changed,
-    }
-}
-
 fn times(source: &Node) -> Timestamps {
     let time = Timespec {
         tv_sec: source.status.st_mtime,
@@ -329,141 +364,4 @@ fn times(source: &Node) -> Timestamps {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::super::select;
-    use super::*;
-    use std::fs;
-    use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
-    use std::path::Path;
-
-    struct Trees {
-        _dir: tempfile::TempDir,
-        from: std::path::PathBuf,
-        to: std::path::PathBuf,
-    }
-
-    fn trees() -> Trees {
-        let dir = tempfile::tempdir().unwrap();
-        let (from, to) = (dir.path().join("from"), dir.path().join("to"));
-        fs::create_dir_all(from.join("dir/sub")).unwrap();
-        fs::create_dir(&to).unwrap();
-        fs::write(from.join("a"), "a").unwrap();
-        fs::write(from.join("dir/b"), "b").unwrap();
-        fs::write(from.join("dir/sub/c.md"), "c").unwrap();
-        Trees {
-            _dir: dir,
-            from,
-            to,
-        }
-    }
-
-    fn own(path: &Path) -> Ownership {
-        let status = fs::metadata(path).unwrap();
-        Ownership::Fixed(status.uid(), status.gid())
-    }
-
-    fn run(
-        trees: &Trees,
-        source: &str,
-        path: &str,
-        change: impl Fn(&mut Target<'_>),
-    ) -> Result<(), Error> {
-        let (from, to) = (
-            Tree::open(&trees.from).unwrap(),
-            Tree::open(&trees.to).unwrap(),
-        );
-        let mut target = Target {
-            tree: &to,
-            path: path.into(),
-            owner: own(&trees.from),
-            chmod: None,
-            exclude: IgnoreFile::default(),
-            replaces_links: false,
-            keeps_parents: false,
-        };
-        change(&mut target);
-        for file in select(&from, source)?.open(&from) {
-            copy(&file?, &target)?;
-        }
-        Ok(())
-    }
-
-    #[test]
-    fn target_decides_between_name_and_folder() {
-        let trees = trees();
-        run(&trees, "a", "/x/y", |_| ()).unwrap();
-        run(&trees, "a", "/x/", |_| ()).unwrap();
-        run(&trees, "a", "/x", |_| ()).unwrap();
-        run(&trees, "dir", "/d", |_| ()).unwrap();
-        for name in ["x/y", "x/a", "d/b", "d/sub/c.md"] {
-            assert!(trees.to.join(name).is_file(), "{name}");
-        }
-        let error = run(&trees, "dir", "/x/a", |_| ()).unwrap_err();
-        assert!(error.to_string().contains("mkdir /x/a"), "{error}");
-    }
-
-    #[test]
-    fn keeps_modes_times_and_hard_links() {
-        let trees = trees();
-        let file = trees.from.join("dir/b");
-        fs::set_permissions(&file, fs::Permissions::from_mode(0o4751)).unwrap();
-        fs::hard_link(&file, trees.from.join("dir/again")).unwrap();
-        symlink("b", trees.from.join("dir/link")).unwrap();
-        run(&trees, "dir", "/", |_| ()).unwrap();
-        let status = |name: &str| fs::symlink_metadata(trees.to.join(name)).unwrap();
-        assert_eq!(status("b").mode() & 0o7777, 0o4751);
-        assert_eq!(status("b").mtime(), fs::metadata(&file).unwrap().mtime());
-        assert_eq!(status("b").ino(), status("again").ino());
-        assert!(status("link").is_symlink());
-    }
-
-    #[test]
-    fn applies_options_of_the_instruction() {
-        let trees = trees();
-        run(&trees, "dir", "/", |target| {
-            target.exclude = IgnoreFile::of_patterns(["**/*.md"].into_iter()).unwrap();
-            target.chmod = Some(Chmod::parse("u=rwX,go=").unwrap());
-        })
-        .unwrap();
-        assert!(!trees.to.join("sub/c.md").exists());
-        assert_eq!(
-            fs::metadata(trees.to.join("b")).unwrap().mode() & 0o777,
-            0o600
-        );
-        run(&trees, "dir/./sub/*", "/p", |target| {
-            target.keeps_parents = true
-        })
-        .unwrap();
-        assert!(trees.to.join("p/sub/c.md").exists());
-    }
-
-    #[test]
-    fn links_in_the_target_stay_inside() {
-        let trees = trees();
-        let outside = tempfile::tempdir().unwrap();
-        symlink(outside.path(), trees.to.join("out")).unwrap();
-        symlink("../../real", trees.to.join("up")).unwrap();
-        fs::create_dir(trees.to.join("real")).unwrap();
-        let _ = run(&trees, "a", "/out/", |_| ());
-        run(&trees, "a", "/up/", |_| ()).unwrap();
-        assert!(trees.to.join("real/a").exists());
-        assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 0);
-        run(&trees, "a", "/up/", |target| target.replaces_links = true).unwrap();
-        assert!(!trees.to.join("up").is_symlink() && trees.to.join("up/a").exists());
-    }
-
-    #[test]
-    fn replaces_files_but_not_folders() {
-        let trees = trees();
-        fs::write(trees.to.join("kept"), "old").unwrap();
-        symlink("kept", trees.to.join("a")).unwrap();
-        run(&trees, "a", "/a", |_| ()).unwrap();
-        assert_eq!(fs::read(trees.to.join("kept")).unwrap(), b"old");
-        fs::create_dir_all(trees.to.join("b/inner")).unwrap();
-        let error = run(&trees, "dir", "/", |_| ()).unwrap_err();
-        assert!(
-            error.to_string().contains("over the directory /b"),
-            "{error}"
-        );
-    }
-}
+mod tests;

@@ -1,17 +1,22 @@
-//! Digests of files for cache keys: names, kinds, modes and contents, but no times.
+//! Digests of files for cache keys: everything that a copy keeps, except times.
 //!
 //! Invariant: each field is preceded by its length, so that different files never give the same
 //! input.
 
+use super::copy::MAX_LINKS;
 use super::select::{CopySource, MAX_DEPTH, is_left_out};
 use super::tree::Node;
 use crate::Error;
 use crate::ignore::IgnoreFile;
 use rustix::fs::FileType;
 use sha2::{Digest, Sha256};
+use std::collections::HashMap;
 use std::io::Read;
 
 const BUFFER: usize = 128 << 10;
+/// Part of every key. Raise it when a step gives another result than in a released version, so that
+/// the cache entries of that version are not found.
+const RULES: u8 = 2;
 
 /// Collects everything that a cache key depends on.
 #[derive(Clone)]
@@ -21,6 +26,7 @@ impl Hasher {
     /// Begins a key; `parent` is the key of the state before the step.
     pub(crate) fn new(parent: &str) -> Self {
         let mut this = Self(Sha256::new());
+        this.add(&[RULES]);
         this.add(parent.as_bytes());
         this
     }
@@ -47,7 +53,7 @@ impl Hasher {
             self.add(name.as_bytes());
         }
         self.add(file.kept_path.as_bytes());
-        self.add_node(&file.node, "", exclude, owners, 0)
+        self.add_node(&file.node, "", exclude, owners, 0, &mut HashMap::new())
     }
 
     fn add_node(
@@ -57,12 +63,28 @@ impl Hasher {
         exclude: &IgnoreFile,
         owners: bool,
         depth: usize,
+        links: &mut HashMap<(u64, u64), String>,
     ) -> Result<(), Error> {
         let failed = |error| super::at("read", path, error);
         // A copied folder gives only its content.
         let is_source_folder = depth == 0 && node.is_folder();
         if !is_source_folder {
             self.add(&node.status.st_mode.to_le_bytes());
+            self.add(&node.status.st_rdev.to_le_bytes());
+            let attributes = wsw_archive::kept_attributes(&node.fd);
+            for (name, value) in attributes.map_err(|error| super::at("lgetxattr", path, error))? {
+                self.add(name.as_bytes());
+                self.add(&value);
+            }
+            self.add(b"");
+        }
+        if !node.is_folder() {
+            // The first name of a file with several tells hard links from equal files.
+            let inode = (node.status.st_dev, node.status.st_ino);
+            self.add(links.get(&inode).map_or("", String::as_str).as_bytes());
+            if node.status.st_nlink > 1 && links.len() < MAX_LINKS {
+                links.entry(inode).or_insert_with(|| path.to_owned());
+            }
         }
         if owners && !is_source_folder {
             self.add(&node.status.st_uid.to_le_bytes());
@@ -89,7 +111,7 @@ impl Hasher {
                         continue;
                     }
                     self.add(name.as_bytes());
-                    self.add_node(&entry, &inner, exclude, owners, depth + 1)?;
+                    self.add_node(&entry, &inner, exclude, owners, depth + 1, links)?;
                 }
                 // Marks the end: the next file is not one of this folder.
                 self.add(b"");
@@ -129,10 +151,28 @@ mod tests {
         let tree = Tree::open(folder).unwrap();
         let exclude = IgnoreFile::of_patterns(exclude.iter().copied()).unwrap();
         let mut hasher = Hasher::new("parent");
-        for file in select(&tree, ".").unwrap().open(&tree) {
+        for file in select(&tree, ".", false).unwrap().open(&tree) {
             hasher.add_files(&file.unwrap(), &exclude, false).unwrap();
         }
         hasher.finish()
+    }
+
+    #[test]
+    fn hard_links_differ_from_equal_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let (a, b) = (dir.path().join("a"), dir.path().join("b"));
+        fs::write(&a, "x").unwrap();
+        fs::write(&b, "x").unwrap();
+        let separate = digest(dir.path(), &[]);
+        fs::remove_file(&b).unwrap();
+        fs::hard_link(&a, &b).unwrap();
+        assert_ne!(digest(dir.path(), &[]), separate);
+    }
+
+    #[test]
+    fn keys_of_released_versions_are_not_found() {
+        let released = Sha256::digest(b"\x05\0\0\0\0\0\0\0files");
+        assert_ne!(Hasher::new("files").finish(), hex::encode(released));
     }
 
     #[test]

@@ -21,15 +21,15 @@ mod size;
 mod tree;
 mod users;
 
-pub(crate) use copy::{Ownership, Target, copy};
+pub(crate) use copy::{Ownership, Target, copy, duplicate};
 pub use decompress::inflated;
 pub(crate) use decompress::is_archive;
 pub(crate) use digest::Hasher;
 pub(crate) use mode::Chmod;
 pub use mount_points::remove_mount_points;
-pub(crate) use select::{Selection, select};
+pub(crate) use select::{select, single};
 pub use size::size;
-pub(crate) use tree::{Node, Tree};
+pub(crate) use tree::{NewFolders, Node, Tree};
 pub(crate) use users::owner;
 
 use std::io;

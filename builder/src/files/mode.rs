@@ -15,6 +15,8 @@ pub(crate) struct Clause {
     permissions: u32,
     /// `X`: execution for folders, and for files that someone may execute.
     has_conditional: bool,
+    /// `g=u`: position of the three bits that are copied.
+    copied: Option<u32>,
 }
 
 impl Chmod {
@@ -31,8 +33,8 @@ impl Chmod {
                 .map(Self::Fixed)
                 .ok_or_else(bad);
         }
-        let clauses = text.split(',').map(clause).collect::<Option<Vec<_>>>();
-        clauses.map(Self::Symbolic).ok_or_else(bad)
+        let clauses = text.split(',').map(clauses).collect::<Option<Vec<_>>>();
+        Ok(Self::Symbolic(clauses.ok_or_else(bad)?.concat()))
     }
 
     /// Returns the new permissions of a file that has these.
@@ -44,21 +46,21 @@ impl Chmod {
         clauses.iter().fold(mode & 0o7777, |mode, clause| {
             let executes = clause.has_conditional && (is_folder || mode & 0o111 != 0);
             let wanted = clause.permissions | if executes { 0o111 } else { 0 };
-            let wanted = wanted & clause.users;
+            let copied = clause.copied.map_or(0, |at| ((mode >> at) & 0o7) * 0o111);
+            let wanted = (wanted | copied) & clause.users;
             match clause.operation {
                 '+' => mode | wanted,
                 '-' => mode & !wanted,
-                _ => (mode & !(clause.users & 0o777)) | wanted,
+                _ => (mode & !(clause.users & 0o6777)) | wanted,
             }
         })
     }
 }
 
-fn clause(text: &str) -> Option<Clause> {
+/// Parses the operations for one set of users: `u+x-w`.
+fn clauses(text: &str) -> Option<Vec<Clause>> {
     let position = text.find(['+', '-', '='])?;
     let (users, rest) = text.split_at_checked(position)?;
-    let mut rest = rest.chars();
-    let operation = rest.next()?;
     let mut bits = 0;
     for user in users.chars() {
         bits |= match user {
@@ -69,27 +71,33 @@ fn clause(text: &str) -> Option<Clause> {
             _ => return None,
         };
     }
-    let mut clause = Clause {
-        users: if users.is_empty() { 0o7777 } else { bits },
-        operation,
-        permissions: 0,
-        has_conditional: false,
-    };
-    for permission in rest {
-        clause.permissions |= match permission {
-            'r' => 0o444,
-            'w' => 0o222,
-            'x' => 0o111,
-            's' => 0o6000,
-            't' => 0o1000,
-            'X' => {
-                clause.has_conditional = true;
-                0
-            }
+    let mut clauses = Vec::new();
+    for letter in rest.chars() {
+        if matches!(letter, '+' | '-' | '=') {
+            clauses.push(Clause {
+                users: if users.is_empty() { 0o7777 } else { bits },
+                operation: letter,
+                permissions: 0,
+                has_conditional: false,
+                copied: None,
+            });
+            continue;
+        }
+        let clause = clauses.last_mut()?;
+        match letter {
+            'r' => clause.permissions |= 0o444,
+            'w' => clause.permissions |= 0o222,
+            'x' => clause.permissions |= 0o111,
+            's' => clause.permissions |= 0o6000,
+            't' => clause.permissions |= 0o1000,
+            'X' => clause.has_conditional = true,
+            'u' => clause.copied = Some(6),
+            'g' => clause.copied = Some(3),
+            'o' => clause.copied = Some(0),
             _ => return None,
-        };
+        }
     }
-    Some(clause)
+    Some(clauses)
 }
 
 #[cfg(test)]

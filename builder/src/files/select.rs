@@ -35,17 +35,13 @@ pub(crate) struct Selection {
 }
 
 impl Selection {
-    pub(crate) fn len(&self) -> usize {
-        self.paths.len()
-    }
-
     /// Opens the files in the order of their names.
     pub(crate) fn open<'a>(
         &'a self,
         tree: &'a Tree,
     ) -> impl Iterator<Item = Result<CopySource, Error>> + 'a {
         self.paths.iter().map(|path| {
-            let node = tree.find(path).or_else(|_| tree.find_link(path));
+            let node = tree.find(path);
             let kept = path.strip_prefix(&self.pivot).unwrap_or(path);
             Ok(CopySource {
                 path: path.clone(),
@@ -56,8 +52,18 @@ impl Selection {
     }
 }
 
-/// Finds the files of a source. A missing one is an error; wildcards that match nothing are, too.
-pub(crate) fn select(tree: &Tree, source: &str) -> Result<Selection, Error> {
+/// Opens the one file or directory with this name, in which wildcards have no meaning.
+pub(crate) fn single(tree: &Tree, name: &str) -> Result<CopySource, Error> {
+    Ok(CopySource {
+        path: name.to_owned(),
+        kept_path: String::new(),
+        node: tree.find(name).map_err(|error| missing(name, error))?,
+    })
+}
+
+/// Finds the files of a source. Wildcards may match nothing, but the directory in front of them has
+/// to exist. Only with `--parents` does `**` match several levels.
+pub(crate) fn select(tree: &Tree, source: &str, keeps_parents: bool) -> Result<Selection, Error> {
     let (kept_from, source) = pivot(source);
     let cleaned = path::clean(&format!("/{source}"));
     let name = cleaned.trim_start_matches('/');
@@ -70,20 +76,25 @@ pub(crate) fn select(tree: &Tree, source: &str) -> Result<Selection, Error> {
         });
     }
     let bad = |_| Error::Failed(format!("syntax error in pattern: {source}"));
-    let glob = Glob::path(name).map_err(bad)?;
+    // Go negates a class with `^` only.
+    let mut pattern = name.replace("[!", "[\\!");
+    while !keeps_parents && pattern.contains("**") {
+        pattern = pattern.replace("**", "*");
+    }
+    let glob = Glob::path(&pattern).map_err(bad)?;
     // Folders that cannot match are not read: the walk begins below the part without wildcards.
     let fixed = name.split('/').take_while(|part| !has_wildcards(part));
-    let start = fixed.map(unescaped).collect::<Vec<_>>().join("/");
+    let fixed: Vec<String> = fixed.map(unescaped).collect();
+    let start = fixed.join("/");
+    let levels = match pattern.contains("**") {
+        true => MAX_DEPTH,
+        false => name.split('/').count() - fixed.len(),
+    };
     let mut found = Vec::new();
-    if let Ok(node) = tree.find(&start) {
-        let levels = match name.contains("**") {
-            true => MAX_DEPTH,
-            false => name.split('/').count(),
-        };
-        matching(&node, &start, &glob, levels, &mut found)?;
-    }
-    if found.is_empty() {
-        return Err(missing(name, Errno::NOENT));
+    match tree.find(&start) {
+        Ok(node) => matching(&node, &start, &glob, levels, &mut found)?,
+        Err(Errno::NOENT) if keeps_parents => {}
+        Err(error) => return Err(missing(&start, error)),
     }
     Ok(Selection {
         paths: found,
@@ -164,7 +175,7 @@ mod tests {
     use std::fs;
 
     fn names(tree: &Tree, source: &str) -> Vec<String> {
-        select(tree, source).unwrap().paths
+        select(tree, source, true).unwrap().paths
     }
 
     #[test]
@@ -183,8 +194,8 @@ mod tests {
         assert_eq!(names(&tree, "star\\*"), ["star*"]);
         assert_eq!(names(&tree, "."), [""]);
         assert_eq!(names(&tree, "../../a.go"), ["a.go"]);
-        for missing in ["nothing", "*.rs", "a.go/x"] {
-            let error = select(&tree, missing).unwrap_err().to_string();
+        for missing in ["nothing", "nothing/*.rs", "a.go/x"] {
+            let error = select(&tree, missing, false).unwrap_err().to_string();
             assert!(error.contains("file not found in build context"), "{error}");
         }
     }
@@ -196,7 +207,7 @@ mod tests {
         fs::write(dir.path().join("x/y/z"), "").unwrap();
         let tree = Tree::open(dir.path()).unwrap();
         let kept = |source| {
-            let selection = select(&tree, source).unwrap();
+            let selection = select(&tree, source, true).unwrap();
             let file = selection.open(&tree).next().unwrap();
             file.unwrap().kept_path
         };
@@ -214,6 +225,6 @@ mod tests {
         std::os::unix::fs::symlink("../secret", context.join("a")).unwrap();
         std::os::unix::fs::symlink(dir.path().join("secret"), context.join("b")).unwrap();
         let tree = Tree::open(&context).unwrap();
-        assert!(select(&tree, "a").is_err() && select(&tree, "b").is_err());
+        assert!(select(&tree, "a", false).is_err() && select(&tree, "b", false).is_err());
     }
 }

@@ -3,18 +3,30 @@
 //! Invariant: the kernel resolves every path below the top (`openat2` with `RESOLVE_IN_ROOT`):
 //! absolute links and `..` start at the top, too.
 
-use rustix::fs::{Dir, FileType, Mode, OFlags, ResolveFlags, Stat};
+use rustix::fs::{Dir, FileType, Gid, Mode, OFlags, ResolveFlags, Stat, Uid};
 use rustix::io::Errno;
 use std::ffi::{CStr, CString};
 use std::fs::File;
 use std::io::{self, Read};
-use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 
 const HANDLE: OFlags = OFlags::PATH.union(OFlags::CLOEXEC);
 const FOLDER: OFlags = OFlags::RDONLY
     .union(OFlags::DIRECTORY)
     .union(OFlags::CLOEXEC);
+
+/// Symbolic links in one path: the kernel's limit.
+const MAX_SYMLINKS: usize = 40;
+
+/// Owner and mode of directories that are created on the way to a target.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct NewFolders {
+    /// None for root, with the group of a set-group-ID parent.
+    pub owner: Option<(u32, u32)>,
+    /// None for 0755.
+    pub mode: Option<u32>,
+}
 
 #[derive(Debug)]
 pub(crate) struct Tree(OwnedFd);
@@ -129,80 +141,89 @@ impl Tree {
         is_complete.then_some(bytes)
     }
 
-    /// Opens a folder for writing in it. Missing ones are created with mode 0755 and owned by root.
-    /// With `replaces_links`, links on the way are replaced by folders. Returns true if the last one
-    /// is new.
-    pub(crate) fn create_folders(
-        &self,
-        path: &str,
-        replaces_links: bool,
-    ) -> Result<(OwnedFd, bool), Errno> {
-        let mut path_so_far = String::new();
-        let mut is_new = false;
-        for part in path
-            .split('/')
-            .filter(|part| !part.is_empty() && *part != ".")
-        {
-            let parent = self.open_with(&path_so_far, FOLDER, ResolveFlags::empty())?;
-            path_so_far = format!("{path_so_far}/{part}");
-            if part == ".." {
-                continue;
-            }
-            let has_link = replaces_links
-                && self
-                    .find_link(&path_so_far)
-                    .is_ok_and(|node| node.kind() == FileType::Symlink);
-            if has_link {
-                rustix::fs::unlinkat(&parent, part, rustix::fs::AtFlags::empty())?;
-            }
-            is_new = match rustix::fs::mkdirat(&parent, part, Mode::from_raw_mode(0o755)) {
-                Ok(()) => {
-                    let made = rustix::fs::openat(
-                        &parent,
-                        part,
-                        FOLDER | OFlags::NOFOLLOW,
-                        Mode::empty(),
-                    )?;
-                    // The process's umask may have removed some bits.
-                    rustix::fs::fchmod(&made, Mode::from_raw_mode(0o755))?;
-                    true
+    /// Returns the absolute path without symbolic links. Its end need not exist.
+    pub(crate) fn resolve(&self, path: &str) -> Result<String, Errno> {
+        let mut waiting: Vec<String> = path.rsplit('/').map(str::to_owned).collect();
+        let (mut resolved, mut links) = ("/".to_owned(), 0);
+        while let Some(part) = waiting.pop() {
+            let next = wsw_archive::path::join(&resolved, &part);
+            match self.find_link(&next) {
+                Ok(node) if node.kind() == FileType::Symlink => {
+                    links += 1;
+                    if links > MAX_SYMLINKS {
+                        return Err(Errno::LOOP);
+                    }
+                    let target = node.link_target()?;
+                    let target = target.to_str().map_err(|_| Errno::ILSEQ)?;
+                    if target.starts_with('/') {
+                        resolved.truncate(1);
+                    }
+                    waiting.extend(target.rsplit('/').map(str::to_owned));
                 }
-                Err(Errno::EXIST) => {
-                    // A link to a folder that does not exist yet: the folder is made in its place.
-                    self.create_link_target(&path_so_far)?;
-                    false
-                }
+                Ok(_) | Err(Errno::NOENT) => resolved = next,
                 Err(error) => return Err(error),
-            };
+            }
         }
-        let folder = self.open_with(&path_so_far, FOLDER, ResolveFlags::empty())?;
-        Ok((folder, is_new))
+        Ok(resolved)
     }
 
-    fn create_link_target(&self, path: &str) -> Result<(), Errno> {
-        match self.find(path) {
-            Ok(node) if node.is_folder() => Ok(()),
-            Ok(_) => Err(Errno::NOTDIR),
-            Err(Errno::NOENT) => {
-                let target = self.find_link(path)?.link_target()?;
-                let target = target.to_str().map_err(|_| Errno::NOENT)?;
-                let parent = wsw_archive::path::parent(path);
-                let full = match target.starts_with('/') {
-                    true => wsw_archive::path::clean(target),
-                    false => wsw_archive::path::join(&parent, target),
-                };
-                // Only one level: a longer chain of missing targets is a mistake in the image.
-                let (folder, name) = wsw_archive::path::split(&full);
-                let folder = self.open_with(&folder, FOLDER, ResolveFlags::empty())?;
-                rustix::fs::mkdirat(&folder, name.as_str(), Mode::from_raw_mode(0o755))
-            }
-            Err(error) => Err(error),
+    /// Opens a directory for writing in it. Missing ones are created, also behind symbolic links.
+    pub(crate) fn create_folders(&self, path: &str, new: NewFolders) -> Result<OwnedFd, Errno> {
+        let mut mode = new.mode.unwrap_or(0o755) & 0o777;
+        if !rustix::process::geteuid().is_root() {
+            // Only root can fill a directory without these.
+            mode |= 0o700;
         }
+        let mut folder = self.find("/")?.folder()?;
+        for part in self
+            .resolve(path)?
+            .split('/')
+            .filter(|part| !part.is_empty())
+        {
+            let (inner, is_new) = create_folder(folder.as_fd(), part)?;
+            if is_new {
+                if let Some((uid, gid)) = new.owner {
+                    set_owner(inner.as_fd(), uid, gid)?;
+                }
+                let inherited = rustix::fs::fstat(&inner)?.st_mode & 0o2000;
+                rustix::fs::fchmod(&inner, Mode::from_raw_mode(mode | inherited))?;
+            }
+            folder = inner;
+        }
+        Ok(folder)
+    }
+}
+
+/// Opens or creates one directory, and follows no link. Returns true if it is new.
+pub(super) fn create_folder(
+    parent: BorrowedFd<'_>,
+    name: impl rustix::path::Arg + Copy,
+) -> Result<(OwnedFd, bool), Errno> {
+    let is_new = match rustix::fs::mkdirat(parent, name, Mode::RWXU) {
+        Ok(()) => true,
+        Err(Errno::EXIST) => false,
+        Err(error) => return Err(error),
+    };
+    let folder = rustix::fs::openat(parent, name, FOLDER | OFlags::NOFOLLOW, Mode::empty())?;
+    Ok((folder, is_new))
+}
+
+pub(super) fn set_owner(file: BorrowedFd<'_>, uid: u32, gid: u32) -> Result<(), Errno> {
+    let owner = (Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)));
+    unless_forbidden(rustix::fs::fchown(file, owner.0, owner.1))
+}
+
+/// Ignores that a daemon without root may not set owners: it builds images for WebAssembly only,
+/// whose files have no use for one.
+pub(super) fn unless_forbidden(changed: Result<(), Errno>) -> Result<(), Errno> {
+    match changed {
+        Err(Errno::PERM) if !rustix::process::geteuid().is_root() => Ok(()),
+        changed => changed,
     }
 }
 
 impl AsFd for Tree {
-    fn as_fd(&self) -> std::os::fd::BorrowedFd<'_> {
+    fn as_fd(&self) -> BorrowedFd<'_> {
         self.0.as_fd()
     }
 }

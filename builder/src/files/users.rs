@@ -6,29 +6,41 @@ use crate::Error;
 /// Size of `/etc/passwd` and `/etc/group`.
 const MAX_TABLE: u64 = 16 << 20;
 
-/// Finds uid and gid. Without a group it is the user's own, or the number of the user.
+/// Finds uid and gid. Without a group it is the user's own, or the number of the user. As in
+/// BuildKit, a name that its table lacks counts as not given, and a missing table is an error.
 pub(crate) fn owner(tree: &Tree, text: &str) -> Result<(u32, u32), Error> {
     let (user, group) = match text.split_once(':') {
         Some((user, group)) => (user, Some(group)),
         None => (text, None),
     };
-    let (uid, own_group) = match user.parse::<u32>() {
-        Ok(uid) => (uid, uid),
-        Err(_) if user.is_empty() => (0, 0),
-        Err(_) => find(tree, "/etc/passwd", user, &[2, 3])
-            .and_then(|ids| Some((*ids.first()?, *ids.get(1)?)))
-            .ok_or_else(|| missing("user", user))?,
+    let (uid, own_group) = match number(user) {
+        Some(uid) => (uid, uid),
+        None => {
+            let table = tree.read_small("/etc/passwd", MAX_TABLE);
+            let table = table.ok_or_else(|| missing("user", user))?;
+            find(&table, user, 2)
+                .zip(find(&table, user, 3))
+                .unwrap_or_default()
+        }
     };
-    let gid = match group {
-        None | Some("") => own_group,
-        Some(group) => match group.parse::<u32>() {
-            Ok(gid) => gid,
-            Err(_) => find(tree, "/etc/group", group, &[2])
-                .and_then(|ids| ids.first().copied())
-                .ok_or_else(|| missing("group", group))?,
-        },
+    let gid = match group.map(|group| number(group).ok_or(group)) {
+        None => own_group,
+        Some(Ok(gid)) => gid,
+        Some(Err(name)) => {
+            let table = tree.read_small("/etc/group", MAX_TABLE);
+            let table = table.ok_or_else(|| missing("group", name))?;
+            find(&table, name, 2).unwrap_or(own_group)
+        }
     };
     Ok((uid, gid))
+}
+
+/// Returns an ID that needs no table. The highest number means "no change" to the kernel.
+fn number(text: &str) -> Option<u32> {
+    match text {
+        "" | "root" => Some(0),
+        text => text.parse().ok().filter(|id| *id != u32::MAX),
+    }
 }
 
 fn missing(kind: &str, name: &str) -> Error {
@@ -37,14 +49,12 @@ fn missing(kind: &str, name: &str) -> Error {
     ))
 }
 
-/// Returns fields with numbers of the line that begins with this name.
-fn find(tree: &Tree, table: &str, name: &str, fields: &[usize]) -> Option<Vec<u32>> {
-    let bytes = tree.read_small(table, MAX_TABLE)?;
-    let text = String::from_utf8_lossy(&bytes);
+/// Returns an ID in the line that begins with this name.
+fn find(table: &[u8], name: &str, field: usize) -> Option<u32> {
+    let text = String::from_utf8_lossy(table);
     let mut lines = text.lines().map(|line| line.split(':').collect::<Vec<_>>());
     let line = lines.find(|line| line.first() == Some(&name))?;
-    let number = |field: &usize| line.get(*field)?.parse().ok();
-    fields.iter().map(number).collect()
+    number(line.get(field)?)
 }
 
 #[cfg(test)]
@@ -72,7 +82,8 @@ mod tests {
         ] {
             assert_eq!(owner(&tree, text).unwrap(), expected, "{text}");
         }
-        for bad in ["nobody", "web:nobody"] {
+        std::fs::remove_dir_all(dir.path().join("etc")).unwrap();
+        for bad in ["nobody", "1:nobody"] {
             let error = owner(&tree, bad).unwrap_err().to_string();
             assert!(error.contains("\"nobody\""), "{error}");
         }

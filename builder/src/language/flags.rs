@@ -59,7 +59,7 @@ impl Flags {
         for (_, value) in of_this_name {
             value.get_or_insert_with(|| "true".to_owned());
         }
-        match self.text(name)?.as_str() {
+        match self.text(name)?.to_ascii_lowercase().as_str() {
             "" => Ok(None),
             "true" => Ok(Some(true)),
             "false" => Ok(Some(false)),

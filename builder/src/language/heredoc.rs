@@ -1,4 +1,4 @@
-//! Heredocs: `<<EOF`, `<<-EOF`, `<<"EOF"`.
+//! Heredocs: `<<EOF`, `<<-EOF`, `<<"EOF"`, `<< EOF`.
 //!
 //! Owns: finding them in a line of `RUN`, `COPY` or `ADD`. Their content is read by `lines`.
 
@@ -27,13 +27,13 @@ impl Heredoc {
             Some(rest) => (rest, true),
             None => (rest, false),
         };
-        let is_quoted = rest.contains(['"', '\'']);
-        let name = words::expand(rest, '\\', &|_| None).ok()?;
-        let is_name = !name.is_empty()
-            && !name.contains(|letter: char| {
-                is_blank(letter) || letter.is_whitespace() || letter == '<'
-            })
-            && !rest.contains(['$', '\\', '<']);
+        let rest = rest.trim_start_matches(is_blank);
+        let is_quoted = rest.contains(['"', '\'', '\\']);
+        let [name]: [String; 1] = words::expand_all(rest, '\\', &|_| None)
+            .ok()?
+            .try_into()
+            .ok()?;
+        let is_name = !name.is_empty() && !rest.contains(['$', '<', '\r']);
         is_name.then_some(Self {
             name,
             content: String::new(),
@@ -77,11 +77,18 @@ pub(super) fn of_line(text: &str, escape: char) -> Vec<Heredoc> {
     {
         return Vec::new();
     }
-    let words = words::split(rest, escape);
-    words
-        .iter()
-        .filter_map(|word| Heredoc::parse(word))
-        .collect()
+    let mut words = words::split(rest, escape).into_iter();
+    let (mut heredocs, mut is_arithmetic) = (Vec::new(), false);
+    while let Some(mut word) = words.next() {
+        let operator = word.trim_start_matches(|digit: char| digit.is_ascii_digit());
+        // In `$(( 1 << 2 ))` it is a shift.
+        if matches!(operator, "<<" | "<<-") && !is_arithmetic {
+            word = format!("{word} {}", words.next().unwrap_or_default());
+        }
+        is_arithmetic = (is_arithmetic || word.contains("$((")) && !word.contains("))");
+        heredocs.extend(Heredoc::parse(&word));
+    }
+    heredocs
 }
 
 #[cfg(test)]
@@ -92,7 +99,7 @@ mod tests {
     fn tells_heredocs_from_other_words() {
         for (word, name) in [
             ("<<EOF", Some("EOF")),
-            ("<<-'E F'", None),
+            ("<<-'E F'", Some("E F")),
             ("3<<\"EOF\"", Some("EOF")),
             ("<<'EOF'", Some("EOF")),
             ("<<<text", None),

@@ -76,8 +76,6 @@ pub struct Copy {
     pub from: String,
     pub chown: String,
     pub chmod: String,
-    /// Copies without regard to the files below: links in the target are not followed.
-    pub link: bool,
     /// Keeps the folders of the sources.
     pub parents: bool,
     pub exclude: Vec<String>,
@@ -98,12 +96,21 @@ pub enum Source {
 pub struct Run {
     pub command: Command,
     pub heredocs: Vec<Heredoc>,
-    pub mounts: Vec<Mount>,
+    pub mounts: Vec<MountFlag>,
     /// `default`, `none` or `host`; empty for the build's.
     pub network: String,
 }
 
-/// `RUN --mount=…`.
+/// `RUN --mount=…` as it is written.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MountFlag {
+    /// Keys in lower case with their values, which may contain variables.
+    pub fields: Vec<(String, String)>,
+    /// Stage, image or context. It contains no variable.
+    pub from: String,
+}
+
+/// `RUN --mount=…` with its variables replaced.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Mount {
     pub kind: MountKind,

@@ -231,7 +231,7 @@ fn directives(lines: &[&str]) -> Result<Directives, Error> {
         };
         let key = key.to_ascii_lowercase();
         if !matches!(key.as_str(), "escape" | "syntax" | "check") {
-            continue;
+            break;
         }
         if seen.contains(&key) {
             return Err(error(

@@ -23,7 +23,8 @@ pub mod words;
 
 pub use heredoc::Heredoc;
 pub use instruction::{
-    Command, Copy, From, HealthCheck, Instruction, Kind, Mount, MountKind, Run, Sharing, Source,
+    Command, Copy, From, HealthCheck, Instruction, Kind, Mount, MountFlag, MountKind, Run, Sharing,
+    Source,
 };
 pub use lines::{Directives, MAX_DOCKERFILE, MAX_LINES};
 

@@ -2,60 +2,79 @@
 //!
 //! Owns: its keys, as BuildKit names them.
 
-use super::instruction::{Mount, MountKind, Sharing};
+use super::instruction::{Mount, MountFlag, MountKind, Sharing};
 
 /// Agent that `docker build --ssh default` forwards.
 const DEFAULT_AGENT: &str = "default";
 
-/// Parses the value of one flag.
-pub(super) fn parse(text: &str) -> Result<Mount, String> {
-    let fields = fields(text);
-    let kind = fields.iter().find(|(key, _)| key == "type");
-    let kind = match kind.map_or("bind", |(_, value)| value.as_str()) {
-        "bind" => MountKind::Bind,
-        "cache" => MountKind::Cache,
-        "tmpfs" => MountKind::Tmpfs,
-        "secret" => MountKind::Secret,
-        "ssh" => MountKind::Ssh,
-        other => return Err(format!("unsupported mount type {other:?}")),
-    };
-    let mut mount = Mount {
-        kind,
-        target: String::new(),
-        source: String::new(),
-        from: String::new(),
-        id: String::new(),
-        read_only: None,
-        sharing: Sharing::default(),
-        uid: None,
-        gid: None,
-        mode: None,
-        required: false,
-        env: String::new(),
-        size: 0,
-    };
-    for (key, value) in fields {
-        set(&mut mount, &key, &value)?;
+impl MountFlag {
+    /// Parses the value of one flag. One without variables is checked at once.
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        let fields = fields(text);
+        let from = fields.iter().rfind(|(key, _)| key == "from");
+        let from = from.map(|(_, value)| value.clone()).unwrap_or_default();
+        if from.contains('$') {
+            return Err("variable expansion is not supported for from in --mount".into());
+        }
+        if !text.contains('$') {
+            Mount::new(&fields)?;
+        }
+        Ok(Self { fields, from })
     }
-    match kind {
-        MountKind::Secret if mount.id.is_empty() => {
-            let name = wsw_archive::path::base(&mount.target);
-            if mount.target.is_empty() {
-                return Err("type=secret requires an id, or a target to take it from".into());
+}
+
+impl Mount {
+    /// Interprets the fields of a flag, whose variables are replaced.
+    pub(crate) fn new(fields: &[(String, String)]) -> Result<Self, String> {
+        let kind = fields.iter().find(|(key, _)| key == "type");
+        let kind = kind.map(|(_, value)| value.to_ascii_lowercase());
+        let kind = match kind.as_deref().unwrap_or("bind") {
+            "bind" => MountKind::Bind,
+            "cache" => MountKind::Cache,
+            "tmpfs" => MountKind::Tmpfs,
+            "secret" => MountKind::Secret,
+            "ssh" => MountKind::Ssh,
+            other => return Err(format!("unsupported mount type {other:?}")),
+        };
+        let mut mount = Self {
+            kind,
+            target: String::new(),
+            source: String::new(),
+            from: String::new(),
+            id: String::new(),
+            read_only: None,
+            sharing: Sharing::default(),
+            uid: None,
+            gid: None,
+            mode: None,
+            required: false,
+            env: String::new(),
+            size: 0,
+        };
+        for (key, value) in fields {
+            set(&mut mount, key, value)?;
+        }
+        match kind {
+            MountKind::Secret if mount.id.is_empty() => {
+                let name = wsw_archive::path::base(&mount.target);
+                if mount.target.is_empty() {
+                    return Err("type=secret requires an id, or a target to take it from".into());
+                }
+                mount.id = name.to_owned();
             }
-            mount.id = name.to_owned();
+            MountKind::Ssh if mount.id.is_empty() => mount.id = DEFAULT_AGENT.to_owned(),
+            MountKind::Cache | MountKind::Bind | MountKind::Tmpfs if mount.target.is_empty() => {
+                return Err("mount requires a target".into());
+            }
+            _ => {}
         }
-        MountKind::Ssh if mount.id.is_empty() => mount.id = DEFAULT_AGENT.to_owned(),
-        MountKind::Cache | MountKind::Bind | MountKind::Tmpfs if mount.target.is_empty() => {
-            return Err("mount requires a target".into());
-        }
-        _ => {}
+        Ok(mount)
     }
-    Ok(mount)
 }
 
 fn set(mount: &mut Mount, key: &str, value: &str) -> Result<(), String> {
-    let switch = || match value {
+    let lower = value.to_ascii_lowercase();
+    let switch = || match lower.as_str() {
         "" | "true" | "1" => Ok(true),
         "false" | "0" => Ok(false),
         _ => Err(format!("invalid value for {key}: {value}")),
@@ -69,12 +88,7 @@ fn set(mount: &mut Mount, key: &str, value: &str) -> Result<(), String> {
         "target" | "dst" | "destination" => mount.target = value.to_owned(),
         "source" | "src" if kind == MountKind::Secret => mount.id = value.to_owned(),
         "source" | "src" => mount.source = value.to_owned(),
-        "from" => {
-            if value.contains('$') {
-                return Err("variable expansion is not supported for from in --mount".into());
-            }
-            mount.from = value.to_owned();
-        }
+        "from" => mount.from = value.to_owned(),
         "id" => mount.id = value.to_owned(),
         "readonly" | "ro" => mount.read_only = Some(switch()?),
         "readwrite" | "rw" => mount.read_only = Some(!switch()?),
@@ -83,12 +97,15 @@ fn set(mount: &mut Mount, key: &str, value: &str) -> Result<(), String> {
         }
         "env" if kind == MountKind::Secret => mount.env = value.to_owned(),
         "sharing" if kind == MountKind::Cache => {
-            mount.sharing = match value {
+            mount.sharing = match lower.as_str() {
                 "shared" => Sharing::Shared,
                 "private" => Sharing::Private,
                 "locked" => Sharing::Locked,
                 other => return Err(format!("unsupported sharing value {other:?}")),
             };
+        }
+        "mode" | "uid" | "gid" if matches!(kind, MountKind::Bind | MountKind::Tmpfs) => {
+            return Err(format!("{key} not allowed for bind and tmpfs mounts"));
         }
         "mode" => mount.mode = Some(number(8)?),
         "uid" => mount.uid = Some(number(10)?),
@@ -124,22 +141,27 @@ fn fields(text: &str) -> Vec<(String, String)> {
     fields.map(pair).collect()
 }
 
-/// Parses a size such as `64m`.
+/// Parses a size such as `64m` or `1.5GiB`.
 fn bytes(text: &str) -> Option<u64> {
     let text = text.to_ascii_lowercase();
-    let text = text.trim_end_matches('b');
+    let text = text.trim_end_matches(['b', 'i']);
     let (digits, scale) = match text.chars().last()? {
         'k' => (text.strip_suffix('k')?, 1 << 10),
         'm' => (text.strip_suffix('m')?, 1 << 20),
         'g' => (text.strip_suffix('g')?, 1 << 30),
         _ => (text, 1),
     };
-    digits.parse::<u64>().ok()?.checked_mul(scale)
+    let bytes = digits.parse::<f64>().ok()? * f64::from(scale);
+    (0.0..9e18).contains(&bytes).then_some(bytes as u64)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn parse(text: &str) -> Result<Mount, String> {
+        Mount::new(&MountFlag::parse(text)?.fields)
+    }
 
     #[test]
     fn parses_all_kinds_of_mounts() {
@@ -168,7 +190,8 @@ mod tests {
             ("type=cache", "requires a target"),
             ("type=secret", "requires an id"),
             ("target=/a,colour=red", "unexpected key 'colour'"),
-            ("target=/a,uid=x", "invalid value for uid"),
+            ("type=cache,target=/a,uid=x", "invalid value for uid"),
+            ("target=/a,uid=1", "uid not allowed"),
             ("target=/a,from=$x", "variable expansion"),
         ] {
             let error = parse(text).unwrap_err();

@@ -5,9 +5,10 @@
 
 use super::flags::Flags;
 use super::heredoc::Heredoc;
-use super::instruction::{Command, Copy, From, HealthCheck, Instruction, Kind, Run, Source};
+use super::instruction::{
+    Command, Copy, From, HealthCheck, Instruction, Kind, MountFlag, Run, Source,
+};
 use super::lines::{Line, Lines, error, is_blank};
-use super::mounts;
 use super::words;
 use crate::Error;
 
@@ -53,10 +54,7 @@ fn kind(line: &Line, escape: char) -> ParseResult<Kind> {
     let text = line.text.trim_matches(is_blank);
     let (word, rest) = text.split_once(is_blank).unwrap_or((text, ""));
     let name = word.to_ascii_uppercase();
-    let (mut flags, rest) = match name.as_str() {
-        "ADD" | "COPY" | "FROM" | "HEALTHCHECK" | "RUN" => Flags::take(rest, escape),
-        _ => (Flags::default(), rest.trim_start_matches(is_blank)),
-    };
+    let (mut flags, rest) = Flags::take(rest, escape);
     let kind = match name.as_str() {
         "FROM" => Kind::From(from(&mut flags, rest)?),
         "ARG" => Kind::Arg(arguments(rest, escape)?),
@@ -209,8 +207,6 @@ fn list(rest: &str) -> ParseResult<Option<Vec<String>>> {
 fn command(rest: &str) -> ParseResult<Command> {
     Ok(match list(rest)? {
         Some(arguments) => Command::Exec(arguments),
-        // An empty command line clears the base image's.
-        None if rest.is_empty() => Command::Exec(Vec::new()),
         None => Command::Shell(rest.to_owned()),
     })
 }
@@ -224,7 +220,7 @@ fn volumes(rest: &str) -> ParseResult<Vec<String>> {
     if given.iter().any(|path| path.trim().is_empty()) {
         return Err("VOLUME specified can not be an empty string".into());
     }
-    Ok(given)
+    Ok(given.iter().map(|path| path.trim().to_owned()).collect())
 }
 
 fn plain_words(rest: &str) -> Vec<String> {
@@ -238,10 +234,11 @@ fn copy(name: &str, flags: &mut Flags, rest: &str, heredocs: &[Heredoc]) -> Pars
         is_add,
         chown: flags.text("chown")?,
         chmod: flags.text("chmod")?,
-        link: flags.switch("link")?.unwrap_or_default(),
         exclude: flags.all("exclude")?,
         ..Copy::default()
     };
+    // Docker Engine makes the same image with and without it.
+    flags.switch("link")?;
     if is_add {
         copy.checksum = flags.text("checksum")?;
         copy.keep_git_dir = flags.switch("keep-git-dir")?.unwrap_or_default();
@@ -297,15 +294,12 @@ fn run(flags: &mut Flags, rest: &str, heredocs: &[Heredoc]) -> ParseResult<Run> 
     if !flags.all("device")?.is_empty() {
         return Err("RUN --device is not supported".into());
     }
-    if rest.is_empty() {
-        return Err("RUN requires at least one argument".into());
-    }
     Ok(Run {
         command: command(rest)?,
         heredocs: heredocs.to_vec(),
         mounts: mounts
             .iter()
-            .map(|text| mounts::parse(text))
+            .map(|text| MountFlag::parse(text))
             .collect::<ParseResult<_>>()?,
         network,
     })
@@ -326,7 +320,7 @@ fn health_check(flags: &mut Flags, rest: &str) -> ParseResult<HealthCheck> {
     if !kind.eq_ignore_ascii_case("CMD") {
         return Err(format!("Unknown type {kind:?} in HEALTHCHECK (try CMD)"));
     }
-    if rest.is_empty() {
+    if rest.is_empty() || list(rest)?.is_some_and(|list| list.is_empty()) {
         return Err("Missing command after HEALTHCHECK CMD".into());
     }
     let mut duration = |name: &str| -> ParseResult<i64> {

@@ -80,7 +80,7 @@ fn tells_shell_form_from_json() {
             Kind::Cmd(Command::Exec(vec!["a".into(), "b c".into()])),
             Kind::Cmd(shell("['a']")),
             Kind::Cmd(shell("[ -f x ]")),
-            Kind::Cmd(Command::Exec(Vec::new())),
+            Kind::Cmd(shell("")),
         ]
     );
     let default = ["/bin/sh".to_owned(), "-c".into()];

@@ -24,23 +24,11 @@ pub fn expand_all(text: &str, escape: char, lookup: Lookup<'_>) -> Result<Vec<St
     Ok(expander.words)
 }
 
-/// Replaces the variables of a heredoc, by the rules of a shell: quotes have no meaning, and the
-/// escape has one only in front of `$` and itself.
+/// Replaces the variables and escapes of a heredoc, in which quotes have no meaning.
 pub fn expand_text(text: &str, lookup: Lookup<'_>) -> Result<String, String> {
     let mut expander = Expander::new(text, '\\', lookup);
-    while let Some(letter) = expander.letters.next() {
-        match letter {
-            '$' => {
-                let value = expander.variable()?;
-                expander.add(&value)?;
-            }
-            '\\' => {
-                let escaped = expander.letters.next_if(|next| matches!(next, '$' | '\\'));
-                expander.add(escaped.unwrap_or(letter).encode_utf8(&mut [0; 4]))?;
-            }
-            letter => expander.add(letter.encode_utf8(&mut [0; 4]))?,
-        }
-    }
+    expander.keeps_quotes = true;
+    expander.until(None)?;
     Ok(expander.text)
 }
 
@@ -86,6 +74,9 @@ struct Expander<'a> {
     is_in_word: bool,
     /// Nested `${a:-${b:-…}}`.
     depth: usize,
+    keeps_quotes: bool,
+    /// True in a pattern, whose escapes belong to the pattern.
+    keeps_escapes: bool,
 }
 
 /// Variables within the default values of others.
@@ -108,6 +99,8 @@ impl<'a> Expander<'a> {
             word: String::new(),
             is_in_word: false,
             depth: 0,
+            keeps_quotes: false,
+            keeps_escapes: false,
         }
     }
 
@@ -152,14 +145,17 @@ impl<'a> Expander<'a> {
             }
             self.letters.next();
             match letter {
-                '\'' => self.single_quotes()?,
-                '"' => self.double_quotes()?,
+                '\'' if !self.keeps_quotes => self.single_quotes()?,
+                '"' if !self.keeps_quotes => self.double_quotes()?,
                 '$' => {
                     let value = self.variable()?;
                     self.add_split(&value)?;
                 }
                 letter if letter == self.escape => {
                     if let Some(next) = self.letters.next() {
+                        if self.keeps_escapes {
+                            self.add("\\")?;
+                        }
                         self.add(next.encode_utf8(&mut [0; 4]))?;
                     }
                 }
@@ -227,7 +223,7 @@ impl<'a> Expander<'a> {
                 name.push(special);
             }
             _ => {
-                let is_part = |letter: &char| letter.is_ascii_alphanumeric() || *letter == '_';
+                let is_part = |letter: &char| letter.is_alphanumeric() || *letter == '_';
                 while let Some(letter) = self.letters.next_if(is_part) {
                     name.push(letter);
                 }
@@ -268,7 +264,7 @@ impl<'a> Expander<'a> {
             }
             '#' | '%' => {
                 let is_greedy = self.letters.next_if_eq(&modifier).is_some();
-                let pattern = self.argument('}')?;
+                let pattern = self.pattern('}')?;
                 without_part(
                     &value.unwrap_or_default(),
                     &pattern,
@@ -278,7 +274,7 @@ impl<'a> Expander<'a> {
             }
             '/' => {
                 let is_all = self.letters.next_if_eq(&'/').is_some();
-                let pattern = self.raw_pattern()?;
+                let pattern = self.pattern('/')?;
                 let replacement = self.argument('}')?;
                 replaced(&value.unwrap_or_default(), &pattern, &replacement, is_all)
             }
@@ -329,24 +325,12 @@ impl<'a> Expander<'a> {
         Ok(read)
     }
 
-    /// Reads the pattern of `${name/pattern/…}`, whose escapes belong to the pattern.
-    fn raw_pattern(&mut self) -> Result<String, String> {
-        let mut pattern = String::new();
-        while let Some(letter) = self.letters.next() {
-            match letter {
-                '/' => return Ok(pattern),
-                '\\' => {
-                    let next = self.letters.next();
-                    // `\/` stands for a slash, any other escape is the pattern's.
-                    if next != Some('/') {
-                        pattern.push('\\');
-                    }
-                    pattern.extend(next);
-                }
-                letter => pattern.push(letter),
-            }
-        }
-        Err("syntax error: missing '/' in ${}".into())
+    /// Reads the pattern of `${name#pattern}` or `${name/pattern/…}`.
+    fn pattern(&mut self, stop: char) -> Result<String, String> {
+        let outer = std::mem::replace(&mut self.keeps_escapes, true);
+        let pattern = self.argument(stop);
+        self.keeps_escapes = outer;
+        pattern
     }
 }
 
@@ -439,9 +423,9 @@ mod tests {
     }
 
     #[test]
-    fn heredocs_keep_quotes_and_other_escapes() {
+    fn heredocs_keep_quotes_but_no_escapes() {
         let text = "'$a' \"\\$a\" \\n \\\\\n";
-        assert_eq!(expand_text(text, &lookup).unwrap(), "'one' \"$a\" \\n \\\n");
+        assert_eq!(expand_text(text, &lookup).unwrap(), "'one' \"$a\" n \\\n");
     }
 
     #[test]

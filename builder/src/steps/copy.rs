@@ -7,7 +7,7 @@ use super::sources::{Input, OpenOrigin, Origin};
 use super::{Session, State, blocking};
 use crate::Error;
 use crate::config::timestamp;
-use crate::files::{self, Chmod, Hasher, Ownership, Selection, Target, Tree};
+use crate::files::{self, Chmod, Hasher, NewFolders, Ownership, Target, Tree};
 use crate::git::Repository;
 use crate::host::Layer;
 use crate::ignore::IgnoreFile;
@@ -19,15 +19,13 @@ use wsw_archive::{CopyError, Owner, Renames, Root, UnpackOptions, path};
 /// Everything that the copy itself needs, for a thread that may block.
 struct Job {
     inputs: Vec<Input>,
-    name: &'static str,
     target: String,
     chown: String,
     chmod: Option<Chmod>,
     exclude: IgnoreFile,
-    replaces_links: bool,
     keeps_parents: bool,
-    /// Files of a context belong to root, those of an image keep their owners.
-    keeps_owners: bool,
+    /// Owner without `--chown`.
+    owner: Ownership,
     unpacks: bool,
     unpacks_downloads: bool,
 }
@@ -46,18 +44,23 @@ pub(super) fn absolute(working_dir: &str, given: &str) -> String {
 }
 
 impl Session {
+    /// `COPY` or `ADD`, from `origin` or else from what the instruction names.
     pub(super) async fn copy(
         &mut self,
         state: &mut State,
         instruction: &Instruction,
         copy: &Copy,
+        origin: Option<Origin>,
     ) -> Result<bool, Error> {
         let name = if copy.is_add { "ADD" } else { "COPY" };
         let explain = |error: Error| match error {
             Error::Failed(text) => Error::Failed(format!("{name} failed: {text}")),
             other => other,
         };
-        let origin = self.origin(&copy.from).await.map_err(explain)?;
+        let origin = match origin {
+            Some(origin) => origin,
+            None => self.origin(&copy.from).await.map_err(explain)?,
+        };
         let (job, text) = self
             .job(state, instruction, copy, name, &origin)
             .await
@@ -97,6 +100,11 @@ impl Session {
             &state.config.config.working_dir,
             &expand.word(&copy.target)?,
         );
+        let mut copy = copy.clone();
+        copy.checksum = expand.word(&copy.checksum)?;
+        // Heredocs are written last.
+        copy.sources
+            .sort_by_key(|source| matches!(source, Source::Heredoc(_)));
         let (mut inputs, mut shown) = (Vec::new(), Vec::new());
         for source in &copy.sources {
             let input = match source {
@@ -112,7 +120,7 @@ impl Session {
                 }
                 Source::Path(path) => {
                     let path = expand.word(path)?;
-                    let input = self.input(path.clone(), copy, &target).await?;
+                    let input = self.input(path.clone(), &copy).await?;
                     // The address of a repository is shown without its login.
                     shown.push(match &input.commit {
                         Some(commit) => commit.repository.to_string(),
@@ -140,28 +148,29 @@ impl Session {
         let exclude = exclude.collect::<Result<Vec<_>, Error>>()?;
         let job = Job {
             inputs,
-            name,
             target,
             chown,
             chmod,
             exclude: IgnoreFile::of_patterns(exclude.iter().map(String::as_str))?,
-            replaces_links: copy.link,
             keeps_parents: copy.parents,
-            keeps_owners: matches!(origin, Origin::State(_)),
+            owner: origin.ownership(),
             unpacks: copy.is_add && copy.unpack != Some(false),
             unpacks_downloads: copy.unpack == Some(true),
         };
         Ok((job, text))
     }
 
-    async fn input(&self, path: String, copy: &Copy, target: &str) -> Result<Input, Error> {
+    async fn input(&self, path: String, copy: &Copy) -> Result<Input, Error> {
         let lower = path.to_ascii_lowercase();
         let is_url = lower.starts_with("http://") || lower.starts_with("https://");
         if copy.is_add && Repository::is_source(&path) {
             return self.repository(&path, copy).await;
         }
         if copy.is_add && is_url {
-            return self.download(&path, copy, target).await;
+            return self.download(&path, &copy.checksum).await;
+        }
+        if is_url {
+            return Err(Error::Failed("source can't be a URL for COPY".into()));
         }
         if !copy.checksum.is_empty() {
             return Err(Error::Failed(
@@ -186,12 +195,12 @@ impl Session {
     ) -> Result<(Job, String), Error> {
         let mut key = Hasher::new(&state.key);
         key.add(text.as_bytes());
-        for flag in [
-            job.replaces_links,
-            job.keeps_parents,
-            job.unpacks,
-            job.unpacks_downloads,
-        ] {
+        let patterns: Vec<_> = job.inputs.iter().map(|input| &input.pattern).collect();
+        let selection = format!("{:?}", (patterns, job.exclude.lines(), job.keeps_parents));
+        for field in [&selection, &job.target, &job.chown] {
+            key.add(field.as_bytes());
+        }
+        for flag in [job.unpacks, job.unpacks_downloads] {
             key.add(&[u8::from(flag)]);
         }
         let (job, content) = match origin {
@@ -199,13 +208,7 @@ impl Session {
             Origin::State(from) => {
                 // The same layers have the same files, which are read once.
                 let mut id = Hasher::new(&from.files_key());
-                job.exclude
-                    .lines()
-                    .iter()
-                    .for_each(|line| id.add(line.as_bytes()));
-                job.inputs
-                    .iter()
-                    .for_each(|input| id.add(input.pattern.as_bytes()));
+                id.add(selection.as_bytes());
                 let id = id.finish();
                 let is_known = job.inputs.iter().all(|input| input.own_folder.is_none());
                 match self.uses.content(&id).filter(|_| is_known) {
@@ -245,7 +248,7 @@ impl Session {
         written.keep(key).await
     }
 
-    /// `WORKDIR`: creates the folder if it is missing.
+    /// `WORKDIR`: creates missing directories for the current user.
     pub(super) async fn work_dir(
         &mut self,
         state: &mut State,
@@ -260,8 +263,16 @@ impl Session {
         let given = expand.word(folder)?;
         let full = absolute(&state.config.config.working_dir, &given);
         let folder = path::clean(&full);
-        state.config.config.working_dir.clone_from(&folder);
-        let text = format!("WORKDIR {folder}");
+        let config = &mut state.config.config;
+        config.working_dir = if given.starts_with('/') {
+            given
+        } else {
+            folder.clone()
+        };
+        let (text, user) = (
+            format!("WORKDIR {}", config.working_dir),
+            config.user.clone(),
+        );
         let mut hasher = Hasher::new(&state.key);
         hasher.add(text.as_bytes());
         let key = hasher.finish();
@@ -284,7 +295,8 @@ impl Session {
             if tree.find(&folder).is_ok_and(|node| node.is_folder()) {
                 return Ok((false, written));
             }
-            let made = tree.create_folders(&folder, false);
+            let owner = files::owner(&tree, &user).ok().filter(|_| !user.is_empty());
+            let made = tree.create_folders(&folder, NewFolders { owner, mode: None });
             made.map_err(|error| files::at("mkdir", &folder, error))?;
             Ok((true, written))
         })
@@ -314,8 +326,8 @@ impl Job {
                 }
                 let own = own_tree(input)?;
                 let tree = own.as_ref().unwrap_or(&origin.tree);
-                for file in files::select(tree, &input.pattern)?.open(tree) {
-                    hasher.add_files(&file?, &self.exclude, self.keeps_owners)?;
+                for file in files::select(tree, &input.pattern, self.keeps_parents)?.open(tree) {
+                    hasher.add_files(&file?, &self.exclude, self.owner == Ownership::Source)?;
                 }
             }
             Ok((self, hasher.finish()))
@@ -327,48 +339,32 @@ impl Job {
     fn run(self, origin: &Tree, root: OwnedFd) -> Result<(), Error> {
         let tree = Tree::of(root);
         let owner = match self.chown.as_str() {
-            "" if self.keeps_owners => Ownership::Source,
-            "" => Ownership::Fixed(0, 0),
+            "" => self.owner,
             text => {
                 let (uid, gid) = files::owner(&tree, text)?;
                 Ownership::Fixed(uid, gid)
             }
         };
-        let mut selections: Vec<(Option<Tree>, Selection, bool)> = Vec::new();
-        for input in &self.inputs {
-            let own_tree = own_tree(input)?;
-            let selection = files::select(own_tree.as_ref().unwrap_or(origin), &input.pattern)?;
-            let unpacks = if input.is_download {
-                self.unpacks_downloads
-            } else {
-                self.unpacks
-            };
-            selections.push((own_tree, selection, unpacks));
-        }
-        let count = selections
-            .iter()
-            .map(|(_, selection, _)| selection.len())
-            .sum::<usize>();
-        if count > 1 && !path::names_folder(&self.target) {
-            return Err(Error::Failed(format!(
-                "When using {} with more than one source file, the destination must be a directory and end with a /",
-                self.name
-            )));
-        }
         let target = Target {
             tree: &tree,
             path: self.target,
             owner,
             chmod: self.chmod,
             exclude: self.exclude,
-            replaces_links: self.replaces_links,
             keeps_parents: self.keeps_parents,
         };
-        for (own_tree, selection, unpacks) in &selections {
-            for file in selection.open(own_tree.as_ref().unwrap_or(origin)) {
+        for input in &self.inputs {
+            let own = own_tree(input)?;
+            let from = own.as_ref().unwrap_or(origin);
+            let unpacks = if input.is_download {
+                self.unpacks_downloads
+            } else {
+                self.unpacks
+            };
+            for file in files::select(from, &input.pattern, self.keeps_parents)?.open(from) {
                 let file = file?;
                 let is_file = file.node.kind() == FileType::RegularFile;
-                let archive = match *unpacks && is_file {
+                let archive = match unpacks && is_file {
                     true => file.node.read().ok(),
                     false => None,
                 };
@@ -393,9 +389,10 @@ fn own_tree(input: &Input) -> Result<Option<Tree>, Error> {
 fn unpack(archive: &files::Node, target: &Target<'_>) -> Result<(), Error> {
     let failed = |error: &dyn std::fmt::Display| Error::Failed(format!("unpack: {error}"));
     let folder = path::clean(&target.path);
+    let owner = target.owner.fixed();
     target
         .tree
-        .create_folders(&folder, target.replaces_links)
+        .create_folders(&folder, NewFolders { owner, mode: None })
         .map_err(|error| files::at("mkdir", &folder, error))?;
     let file = archive
         .read()
@@ -406,10 +403,7 @@ fn unpack(archive: &files::Node, target: &Target<'_>) -> Result<(), Error> {
     let options = UnpackOptions {
         folder: &folder,
         shown_folder: "/",
-        owner: match target.owner {
-            Ownership::Fixed(uid, gid) if (uid, gid) != (0, 0) => Owner::Fixed(uid, gid),
-            _ => Owner::Archive,
-        },
+        owner: owner.map_or(Owner::Archive, |(uid, gid)| Owner::Fixed(uid, gid)),
         keeps_kinds: false,
     };
     wsw_archive::unpack(

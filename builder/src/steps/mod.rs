@@ -3,7 +3,7 @@
 //! ```text
 //! state      result of the instructions so far      settings   ENV, CMD, LABEL, …: change the configuration
 //! copy       COPY, ADD                              run        RUN        sources    where copies come from
-//! repository git repositories of ADD
+//! repository git repositories of ADD                 mounts     RUN --mount
 //! ```
 //!
 //! Invariants: the same instructions on the same files give the same image, times included, as long
@@ -12,6 +12,7 @@
 
 mod agent;
 mod copy;
+mod mounts;
 mod repository;
 mod run;
 pub(crate) mod settings;
@@ -24,15 +25,17 @@ use crate::cache::{Cache, Uses};
 use crate::config::{ImageConfig, timestamp};
 use crate::files::Hasher;
 use crate::host::{FinishedImage, Host, Layer};
-use crate::language::{Dockerfile, Instruction, Kind};
+use crate::language::{Copy, Dockerfile, Instruction, Kind, Source};
 use crate::plan::{Base, Plan};
 use crate::platform::Platform;
 use crate::{Build, BuildFolder, BuiltFiles, BuiltImage, Client, Error, Progress, ProgressSender};
 use bytes::Bytes;
+use sources::Origin;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use wsw_api::Time;
 use wsw_api::log::Stream;
 
 /// Layers that an overlay can have.
@@ -151,6 +154,7 @@ impl Session {
         for warning in self.plan.warnings.clone() {
             self.report(Progress::Warning(warning)).await?;
         }
+        self.plan_triggers().await;
         let needed = self.plan.stages.iter().filter(|stage| stage.is_needed);
         let total = needed
             .map(|stage| stage.instructions.len() + 1)
@@ -170,6 +174,38 @@ impl Session {
         }
         let state = self.stages.remove(&self.plan.target);
         state.ok_or_else(|| Error::Failed("no build stage in current context".into()))
+    }
+
+    /// Adds the stages that only `ONBUILD` triggers need.
+    async fn plan_triggers(&mut self) {
+        for number in (1..=self.plan.target).rev() {
+            let stages = &self.plan.stages;
+            if stages.iter().take(number).all(|stage| stage.is_needed) {
+                return;
+            }
+            let Some(stage) = stages.get(number).filter(|stage| stage.is_needed) else {
+                continue;
+            };
+            let triggers: Vec<String> = match (stage.base.clone(), stage.platform.clone()) {
+                (Base::Stage(base), _) => {
+                    let all = stages
+                        .get(base)
+                        .into_iter()
+                        .flat_map(|base| &base.instructions);
+                    let triggers = all.filter_map(|one| match &one.kind {
+                        Kind::OnBuild(trigger) => Some(trigger.clone()),
+                        _ => None,
+                    });
+                    triggers.collect()
+                }
+                // A missing image is reported by the step that needs it.
+                (base, platform) => {
+                    let state = self.base(&base, &platform).await.unwrap_or_default();
+                    state.config.config.on_build
+                }
+            };
+            self.plan.add_triggers(number, &triggers);
+        }
     }
 
     /// Removes what the cache has too much. The client does not wait for it.
@@ -218,6 +254,15 @@ impl Session {
         };
         self.begin_step(total, &stage.from).await?;
         let mut state = self.base(&stage.base, &stage.platform).await?;
+        if let Base::Folder(folder) = &stage.base {
+            let all = Copy {
+                sources: vec![Source::Path("/".into())],
+                target: "/".into(),
+                ..Copy::default()
+            };
+            let origin = Some(Origin::Folder(folder.clone()));
+            self.copy(&mut state, &stage.from, &all, origin).await?;
+        }
         state.is_cmd_set = false;
         let triggers = std::mem::take(&mut state.config.config.on_build);
         if !triggers.is_empty() {
@@ -253,15 +298,12 @@ impl Session {
     /// First state of a stage, or the files that a copy comes from.
     async fn base(&mut self, base: &Base, platform: &Platform) -> Result<State, Error> {
         match base {
-            Base::Scratch => Ok(State::scratch(platform)),
-            Base::Stage(number) => self.stages.get(number).cloned().ok_or_else(|| {
-                Error::Failed(format!(
-                    "stage {number} is needed by an ONBUILD trigger, but was not built"
-                ))
-            }),
-            Base::Context(name) => Err(Error::Failed(format!(
-                "the build context {name:?} is a folder: use it with COPY --from"
-            ))),
+            Base::Scratch | Base::Folder(_) => Ok(State::scratch(platform)),
+            Base::Stage(number) => self
+                .stages
+                .get(number)
+                .cloned()
+                .ok_or_else(|| Error::Failed(format!("stage {number} was not built"))),
             Base::Image(name) => {
                 let key = format!("{name} {platform}");
                 if let Some(known) = self.images.get(&key) {
@@ -293,7 +335,7 @@ impl Session {
     /// Carries out one instruction. Returns true if its result was in the cache.
     async fn apply(&mut self, state: &mut State, instruction: &Instruction) -> Result<bool, Error> {
         match &instruction.kind {
-            Kind::Copy(copy) => self.copy(state, instruction, copy).await,
+            Kind::Copy(copy) => self.copy(state, instruction, copy, None).await,
             Kind::Run(run) => self.run_command(state, instruction, run).await,
             Kind::WorkDir(folder) => self.work_dir(state, instruction, folder).await,
             _ => {
@@ -314,7 +356,10 @@ impl Session {
 
     fn uses_cache(&self) -> bool {
         let options = &self.build.options;
-        let name = self.stage_name();
+        let name = match self.plan.stages.as_slice() {
+            [only] => only.name.clone(),
+            _ => self.stage_name(),
+        };
         let is_excluded = |stage: &String| stage.eq_ignore_ascii_case(&name);
         !options.no_cache && !options.no_cache_stages.iter().any(is_excluded)
     }
@@ -367,10 +412,25 @@ impl Session {
         Ok(())
     }
 
-    /// Adds the labels of the build and stores the image.
+    /// Applies the labels, date and platform of the build and stores the image.
     async fn finish(self, mut state: State) -> Result<BuiltImage, Error> {
         let labels = self.build.options.labels.clone();
         state.config.config.labels.extend(labels);
+        let epoch = self.build.options.argument("SOURCE_DATE_EPOCH");
+        if let Some(text) = epoch.filter(|text| !text.is_empty()) {
+            let bad = |_| Error::Failed(format!("invalid SOURCE_DATE_EPOCH: {text}"));
+            let seconds: u32 = text.parse().map_err(bad)?;
+            state.set_date(timestamp(Time(u64::from(seconds) * wsw_api::time::SECOND)));
+        }
+        // `--platform` also applies to a last stage that was built for another one.
+        let (config, wanted) = (&mut state.config, &self.plan.target_platform);
+        if !self.build.options.platform.is_empty()
+            && config.os == wanted.os
+            && config.architecture != wanted.architecture
+        {
+            config.architecture.clone_from(&wanted.architecture);
+            config.variant.clone_from(&wanted.variant);
+        }
         let names = self.build.options.names.clone();
         let config = serde_json::to_value(&state.config).map_err(|error| {
             Error::Failed(format!("the configuration cannot be written: {error}"))

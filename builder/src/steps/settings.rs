@@ -44,7 +44,7 @@ impl Expand<'_> {
         Ok(all)
     }
 
-    fn pairs(&self, given: &[(String, String)]) -> Result<Vec<(String, String)>, Error> {
+    pub(super) fn pairs(&self, given: &[(String, String)]) -> Result<Vec<(String, String)>, Error> {
         let pair = |(name, value): &(String, String)| Ok((self.word(name)?, self.word(value)?));
         given.iter().map(pair).collect()
     }
@@ -63,9 +63,8 @@ pub(super) fn apply(
     session: &Session,
     escape: char,
 ) -> Result<String, Error> {
-    let before = state.clone();
     let expand = Expand {
-        state: &before,
+        state,
         escape,
         line: instruction.line,
     };
@@ -74,13 +73,12 @@ pub(super) fn apply(
         message,
     };
     let shell = state.config.shell();
-    let config = &mut state.config.config;
     Ok(match &instruction.kind {
         Kind::Arg(arguments) => return declare(state, arguments, session, instruction, escape),
         Kind::Env(given) => {
             let mut text = "ENV".to_owned();
             for (name, value) in expand.pairs(given)? {
-                config.set_variable(&name, &value);
+                state.set_env(&name, &value);
                 text += &format!(" {name}={value}");
             }
             text
@@ -89,28 +87,35 @@ pub(super) fn apply(
             let mut text = "LABEL".to_owned();
             for (name, value) in expand.pairs(given)? {
                 text += &format!(" {name}={value}");
-                config.labels.insert(name, value);
+                state.config.config.labels.insert(name, value);
             }
             text
         }
         Kind::Cmd(command) => {
-            config.cmd = command.arguments(&shell);
-            let text = format!("CMD {}", listed(&config.cmd));
+            state.config.config.cmd = command.arguments(&shell);
+            let text = format!("CMD {}", listed(&state.config.config.cmd));
+            state
+                .config
+                .config
+                .other
+                .insert("ArgsEscaped".into(), json!(true));
             state.is_cmd_set = true;
             text
         }
         Kind::Entrypoint(command) => {
-            config.entrypoint = command.arguments(&shell);
+            state.config.config.entrypoint = command.arguments(&shell);
             // The base image's arguments belong to its own program.
-            if !before.is_cmd_set {
-                config.cmd.clear();
+            if !state.is_cmd_set {
+                state.config.config.cmd.clear();
             }
-            format!("ENTRYPOINT {}", listed(&config.entrypoint))
+            format!("ENTRYPOINT {}", listed(&state.config.config.entrypoint))
         }
         Kind::Expose(given) => {
             let ports = ports(&expand.words(given)?).map_err(bad)?;
             let text = format!("EXPOSE {}", listed(&ports));
-            config
+            state
+                .config
+                .config
                 .exposed_ports
                 .extend(ports.into_iter().map(|port| (port, json!({}))));
             text
@@ -122,36 +127,38 @@ pub(super) fn apply(
                 return Err(bad("VOLUME specified can not be an empty string".into()));
             }
             let text = format!("VOLUME {}", listed(&paths));
-            config
+            state
+                .config
+                .config
                 .volumes
                 .extend(paths.into_iter().map(|path| (path, json!({}))));
             text
         }
         Kind::User(user) => {
-            config.user = expand.word(user)?;
-            format!("USER {}", config.user)
+            state.config.config.user = expand.word(user)?;
+            format!("USER {}", state.config.config.user)
         }
         Kind::StopSignal(signal) => {
-            config.stop_signal = expand.word(signal)?;
-            check_signal(&config.stop_signal).map_err(bad)?;
-            format!("STOPSIGNAL {}", config.stop_signal)
+            state.config.config.stop_signal = expand.word(signal)?;
+            check_signal(&state.config.config.stop_signal).map_err(bad)?;
+            format!("STOPSIGNAL {}", state.config.config.stop_signal)
         }
         Kind::HealthCheck(check) => {
             let value = health_check(check);
             let text = format!("HEALTHCHECK {value}");
-            config.healthcheck = Some(value);
+            state.config.config.healthcheck = Some(value);
             text
         }
         Kind::Shell(given) => {
-            config.shell.clone_from(given);
+            state.config.config.shell.clone_from(given);
             format!("SHELL {}", listed(given))
         }
         Kind::OnBuild(trigger) => {
-            config.on_build.push(trigger.clone());
+            state.config.config.on_build.push(trigger.clone());
             format!("ONBUILD {trigger}")
         }
         Kind::Maintainer(name) => {
-            state.config.author = expand.word(name)?;
+            state.config.author.clone_from(name);
             format!("MAINTAINER {}", state.config.author)
         }
         // `Session::apply` carries out all others.
@@ -162,6 +169,7 @@ pub(super) fn apply(
 }
 
 /// `ARG`: a value of the client wins over the default, which wins over one from before `FROM`.
+/// Without any of them the variable stays as it is.
 fn declare(
     state: &mut State,
     arguments: &[(String, Option<String>)],
@@ -193,7 +201,7 @@ fn declare(
             Some(value) => format!(" {name}={value}"),
             None => format!(" {name}"),
         };
-        state.arguments.insert(name, value);
+        state.arguments.extend(value.map(|value| (name, value)));
     }
     Ok(text)
 }
@@ -202,8 +210,13 @@ fn declare(
 pub(crate) fn ports(given: &[String]) -> Result<Vec<String>, String> {
     let mut ports = Vec::new();
     for text in given {
-        let (range, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-        let protocol = protocol.to_ascii_lowercase();
+        // An address and a port of the host have no meaning in an image.
+        let text = text.rsplit(':').next().unwrap_or_default();
+        let (range, protocol) = text.split_once('/').unwrap_or((text, ""));
+        let protocol = match protocol {
+            "" => "tcp".to_owned(),
+            given => given.to_ascii_lowercase(),
+        };
         if !matches!(protocol.as_str(), "tcp" | "udp" | "sctp") {
             return Err(format!("invalid proto: {protocol}"));
         }
@@ -218,25 +231,12 @@ pub(crate) fn ports(given: &[String]) -> Result<Vec<String>, String> {
 fn port_range(text: &str) -> Option<RangeInclusive<u16>> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let (first, last) = (first.parse().ok()?, last.parse().ok()?);
-    (first > 0 && first <= last).then_some(first..=last)
+    (first <= last).then_some(first..=last)
 }
 
-/// Accepts numbers and names, with or without `SIG`. The runtime knows the names.
+/// Accepts numbers and names, with or without `SIG`.
 pub(crate) fn check_signal(signal: &str) -> Result<(), String> {
-    let is_number = signal
-        .parse::<u32>()
-        .is_ok_and(|number| (1..=64).contains(&number));
-    let name = signal.to_ascii_uppercase();
-    let name = name.strip_prefix("SIG").unwrap_or(&name);
-    let is_name = name.starts_with(|first: char| first.is_ascii_uppercase())
-        && name
-            .chars()
-            .all(|letter| letter.is_ascii_alphanumeric() || "+-".contains(letter));
-    if is_number || is_name {
-        Ok(())
-    } else {
-        Err(format!("invalid signal: {signal}"))
-    }
+    wsw_api::signal::parse(signal).map(drop)
 }
 
 /// Converts a health check to the form of the image's configuration.
@@ -280,7 +280,7 @@ mod tests {
         let given = |text: &str| ports(&[text.to_owned()]);
         assert_eq!(given("80").unwrap(), ["80/tcp"]);
         assert_eq!(given("53-54/UDP").unwrap(), ["53/udp", "54/udp"]);
-        for bad in ["0", "a", "70000", "9-8", "80/xyz"] {
+        for bad in ["a", "70000", "9-8", "80/xyz"] {
             assert!(given(bad).is_err(), "{bad}");
         }
     }

@@ -3,9 +3,8 @@
 use super::repository::Commit;
 use super::{Session, State, blocking};
 use crate::Error;
-use crate::files::Tree;
+use crate::files::{Ownership, Tree};
 use crate::host::WrittenFiles;
-use crate::language::Copy;
 use crate::plan::Base;
 use sha2::{Digest, Sha256};
 use std::io::Read;
@@ -17,6 +16,16 @@ pub(super) enum Origin {
     /// Folder of this node.
     Folder(PathBuf),
     State(Box<State>),
+}
+
+impl Origin {
+    /// Files of a context belong to root, those of an image keep their owners.
+    pub(super) fn ownership(&self) -> Ownership {
+        match self {
+            Self::Folder(_) => Ownership::Root,
+            Self::State(_) => Ownership::Source,
+        }
+    }
 }
 
 /// Opened tree, mounted as long as this exists.
@@ -43,11 +52,8 @@ impl Session {
             return Ok(Origin::Folder(self.build.context.clone()));
         }
         let base = self.plan.source(from, self.stage, &self.build.options)?;
-        if let Base::Context(name) = &base {
-            let folder = self.build.options.contexts.get(name).cloned();
-            return folder
-                .map(Origin::Folder)
-                .ok_or_else(|| Error::Failed(format!("no build context {name:?}")));
+        if let Base::Folder(folder) = base {
+            return Ok(Origin::Folder(folder));
         }
         let platform = self
             .plan
@@ -96,25 +102,13 @@ impl Session {
     }
 
     /// Downloads a source of `ADD`.
-    pub(super) async fn download(
-        &self,
-        url: &str,
-        copy: &Copy,
-        target: &str,
-    ) -> Result<Input, Error> {
+    pub(super) async fn download(&self, url: &str, checksum: &str) -> Result<Input, Error> {
         let path = url.split(['?', '#']).next().unwrap_or(url);
         let rest = path.split_once("://").map_or(path, |(_, rest)| rest);
-        let name = match rest.split_once('/') {
-            Some((_, path)) => path.rsplit('/').next().unwrap_or_default(),
-            None => "",
-        };
-        let name = match name {
-            "" if target.ends_with('/') => {
-                return Err(Error::Failed(format!(
-                    "cannot determine filename from url: {url}"
-                )));
-            }
-            "" => "download",
+        let path = rest.split_once('/').map_or("", |(_, path)| path);
+        let path = percent_encoding::percent_decode_str(path).decode_utf8_lossy();
+        let name = match wsw_archive::path::base(&path) {
+            "." | "/" => "__unnamed__",
             name => name,
         };
         let folder = self.scratch.next_path();
@@ -122,7 +116,7 @@ impl Session {
         std::fs::create_dir(&folder)
             .map_err(|error| crate::files::at("mkdir", "download", error))?;
         let downloaded = self.host.download(url, &file).await?;
-        let (checksum, url) = (copy.checksum.clone(), url.to_owned());
+        let (checksum, url) = (checksum.to_owned(), url.to_owned());
         blocking(move || {
             if !checksum.is_empty() {
                 check(&file, &checksum, &url)?;

@@ -7,14 +7,20 @@ use crate::host::{BaseImage, Layer};
 use crate::platform::Platform;
 use std::collections::BTreeMap;
 
+const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
 #[derive(Debug, Clone, Default)]
 pub(crate) struct State {
     /// Identifies everything that led here.
     pub key: String,
     pub config: ImageConfig,
     pub layers: Vec<Layer>,
-    /// Arguments that the stage has declared, with their values.
-    pub arguments: BTreeMap<String, Option<String>>,
+    /// Values of `ARG` that no later `ENV` has replaced.
+    pub arguments: BTreeMap<String, String>,
+    /// Position of each variable in the configuration's `Env`.
+    positions: BTreeMap<String, usize>,
+    /// Number of history entries that the base image has.
+    inherited: usize,
     /// A `CMD` of this stage stays when an `ENTRYPOINT` follows.
     pub is_cmd_set: bool,
 }
@@ -32,8 +38,8 @@ impl State {
             ..Self::default()
         };
         if platform.os == "linux" {
-            let path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-            this.config.config.set_variable("PATH", path);
+            this.set_env("PATH", DEFAULT_PATH);
+            this.config.config.working_dir = "/".into();
         }
         this
     }
@@ -48,12 +54,23 @@ impl State {
             ))
         })?;
         config.complete_history(image.layers.len());
-        Ok(Self {
+        let names = config
+            .config
+            .env
+            .iter()
+            .map(|line| split(line).0.to_owned());
+        let mut this = Self {
             key,
+            positions: names.zip(0..).collect(),
+            inherited: config.history.len(),
             config,
             layers: image.layers,
             ..Self::default()
-        })
+        };
+        if this.config.os == "linux" && !this.positions.contains_key("PATH") {
+            this.set_env("PATH", DEFAULT_PATH);
+        }
+        Ok(this)
     }
 
     /// Digest that identifies the state for users.
@@ -92,12 +109,48 @@ impl State {
     ) {
         let is_empty = layers.len() == self.layers.len();
         self.layers = layers;
-        self.advance(key, text, created, is_empty);
+        // A step that ran again may have written other files, on which later steps depend.
+        let mut key = Hasher::new(&key);
+        key.add(self.files_key().as_bytes());
+        self.advance(key.finish(), text, created, is_empty);
     }
 
-    /// Value of a variable in an instruction: `ENV` wins over `ARG`.
-    pub(crate) fn variable(&self, name: &str) -> Option<String> {
-        let argument = || self.arguments.get(name).cloned().flatten();
-        self.config.config.variable(name).or_else(argument)
+    /// Gives the image and all steps of this build one date.
+    pub(crate) fn set_date(&mut self, date: String) {
+        for step in self.config.history.iter_mut().skip(self.inherited) {
+            step.created.clone_from(&date);
+        }
+        self.config.created = date;
     }
+
+    /// Value of a variable in an instruction: the latest `ENV` or `ARG` with a value counts.
+    pub(crate) fn variable(&self, name: &str) -> Option<String> {
+        self.arguments.get(name).cloned().or_else(|| {
+            let line = self.config.config.env.get(*self.positions.get(name)?)?;
+            Some(split(line).1.to_owned())
+        })
+    }
+
+    /// All variables, by the same rule.
+    pub(crate) fn variables(&self) -> BTreeMap<String, String> {
+        let env = self.config.config.env.iter().map(|line| split(line));
+        let env = env.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        env.chain(self.arguments.clone()).collect()
+    }
+
+    /// `ENV`: a variable keeps its position.
+    pub(crate) fn set_env(&mut self, name: &str, value: &str) {
+        self.arguments.remove(name);
+        let env = &mut self.config.config.env;
+        let position = *self.positions.entry(name.to_owned()).or_insert(env.len());
+        let line = format!("{name}={value}");
+        match env.get_mut(position) {
+            Some(old) => *old = line,
+            None => env.push(line),
+        }
+    }
+}
+
+fn split(variable: &str) -> (&str, &str) {
+    variable.split_once('=').unwrap_or((variable, ""))
 }

@@ -96,10 +96,9 @@ impl Store {
                 owner: Ownership::Source,
                 chmod: None,
                 exclude: IgnoreFile::default(),
-                replaces_links: false,
                 keeps_parents: false,
             };
-            for file in files::select(&from, ".").unwrap().open(&from) {
+            for file in files::select(&from, ".", false).unwrap().open(&from) {
                 files::copy(&file.unwrap(), &target).unwrap();
             }
         }
@@ -204,7 +203,7 @@ impl Host for FakeHost {
     ) -> Result<BaseImage, Error> {
         let config = match name {
             "alpine" => json!({"Env": ["PATH=/bin"], "Cmd": ["/bin/sh"]}),
-            "onbuild" => json!({"OnBuild": ["ENV A=1"]}),
+            "onbuild" => json!({"Env": ["PATH=/bin"], "OnBuild": ["ENV A=1"]}),
             _ => return Err(Error::Failed(format!("No such image: {name}"))),
         };
         Ok(BaseImage {

@@ -219,7 +219,7 @@ async fn process_gets_arguments_mounts_and_secrets() {
         RUN --mount=type=secret,id=token --mount=type=secret,id=token,env=TOKEN --mount=type=cache,target=/c --mount=target=conf,source=conf show\n";
     machine.build(file).await;
     let process = machine.host.last_process();
-    assert_eq!(process.env, ["PATH=/bin", "A=env", "B=b", "C=c"]);
+    assert_eq!(process.env, ["A=arg", "B=b", "C=c", "PATH=/bin"]);
     let secrets: Vec<&[u8]> = process.secrets.iter().map(|line| line.reveal()).collect();
     assert_eq!(secrets, [b"TOKEN=hidden"]);
     assert_eq!(
@@ -239,7 +239,7 @@ async fn triggers_of_the_base_image_run_first() {
     let machine = Machine::start().await;
     let file = "FROM onbuild\nENV B=2\n";
     let config = machine.build(file).await;
-    assert_eq!(config["config"]["Env"], json!(["A=1", "B=2"]));
+    assert_eq!(config["config"]["Env"], json!(["PATH=/bin", "A=1", "B=2"]));
     assert_eq!(config["config"].get("OnBuild"), None);
 }
 
@@ -287,7 +287,6 @@ async fn failures_say_what_docker_says() {
     wsw_test_support::require!(Prerequisite::Root);
     let machine = Machine::start().await;
     machine.write("a", "");
-    machine.write("b", "");
     for (file, expected) in [
         (
             "FROM alpine\nRUN exit 3",
@@ -296,10 +295,6 @@ async fn failures_say_what_docker_says() {
         (
             "FROM alpine\nCOPY x /",
             "COPY failed: file not found in build context or excluded by .dockerignore: stat x: file does not exist",
-        ),
-        (
-            "FROM alpine\nCOPY a b /c",
-            "COPY failed: When using COPY with more than one source file, the destination must be a directory and end with a /",
         ),
         ("FROM alpine\nCOPY --chown=nobody a /", "can't find user"),
         (
@@ -398,4 +393,20 @@ async fn cached_commits_are_not_loaded_again() {
     let moved = file.replace("#v1", "#v2");
     machine.build(&moved).await;
     assert_eq!(machine.host.checkouts(), 4);
+}
+
+#[tokio::test]
+async fn steps_after_a_repeated_one_see_its_new_files() {
+    let machine = Machine::start().await;
+    let file = "FROM alpine AS a\nRUN write $no_proxy 1\nFROM a\nRUN write z 1\n";
+    for name in ["first", "second"] {
+        let options = Options {
+            // A proxy is in no key, like anything that a command downloads.
+            arguments: [("NO_PROXY".to_owned(), Some(name.to_owned()))].into(),
+            no_cache_stages: vec!["a".into()],
+            ..Options::default()
+        };
+        let (built, _) = machine.build_with(file, options).await;
+        assert_eq!(machine.host.files(&built.unwrap().image), [name, "z"]);
+    }
 }

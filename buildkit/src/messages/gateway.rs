@@ -51,6 +51,8 @@ pub struct BuildResult {
 pub struct Reference {
     #[prost(string, tag = "1")]
     pub id: String,
+    #[prost(message, optional, tag = "2")]
+    pub definition: Option<Definition>,
 }
 
 /// Last call of a client's build function: its result, or the error that ended it.

@@ -8,6 +8,7 @@ pub mod control;
 pub mod gateway;
 pub mod session;
 
+use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 use wsw_api::Time;
 
@@ -38,6 +39,25 @@ pub struct RpcStatus {
 pub struct Definition {
     #[prost(bytes = "bytes", repeated, tag = "1")]
     pub steps: Vec<bytes::Bytes>,
+    /// Clients need an entry for the digest of each step.
+    #[prost(btree_map = "string, message", tag = "2")]
+    pub metadata: BTreeMap<String, Empty>,
+}
+
+/// One step of a [`Definition`]. The last one only names the result as its input.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Operation {
+    #[prost(message, repeated, tag = "1")]
+    pub inputs: Vec<Identifier>,
+    #[prost(message, optional, tag = "3")]
+    pub source: Option<Identifier>,
+}
+
+/// Digest of an input, or address of a source.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Identifier {
+    #[prost(string, tag = "1")]
+    pub text: String,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -1,6 +1,7 @@
 //! Services of the client's session: files, credentials, secrets.
 
 use bytes::Bytes;
+use std::collections::BTreeMap;
 use std::fmt;
 
 /// Packet of a file transfer in either direction.
@@ -44,6 +45,8 @@ pub struct Stat {
     /// Target of a symbolic link, or first name of a file with several.
     #[prost(string, tag = "7")]
     pub link: String,
+    #[prost(btree_map = "string, bytes", tag = "10")]
+    pub attributes: BTreeMap<String, Vec<u8>>,
 }
 
 /// Part of an archive, or of a connection with an SSH agent.
@@ -114,6 +117,7 @@ mod tests {
             mode: 1 << 27 | 0o644,
             modified: 1_000_000_000,
             link: "target".into(),
+            attributes: [(String::new(), Vec::new())].into(),
         };
         let expected = Packet {
             stat: Some(stat),

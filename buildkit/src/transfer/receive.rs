@@ -136,6 +136,13 @@ impl Receiver {
             }
         };
         created.map_err(|error| failed(&path, &error))?;
+        // As with BuildKit, capabilities and security labels of the client's files stay behind.
+        for (name, value) in &stat.attributes {
+            if name.starts_with("user.") && stat.link.is_empty() {
+                let set = self.tree.set_attribute(&path, name, value);
+                set.map_err(|error| failed(&path, &error))?;
+            }
+        }
         match stat.mode & GO_KINDS {
             GO_FOLDER => self.folders.push((path, metadata)),
             0 if stat.link.is_empty() => self.wanted.push_back(FileRequest { id, path, metadata }),
@@ -233,6 +240,7 @@ mod tests {
                 mode,
                 modified: 1_000_000_000,
                 link: link.into(),
+                ..Stat::default()
             }),
             ..Packet::default()
         }

@@ -43,7 +43,7 @@ pub async fn send_archive(channel: &Channel, files: Files) -> Result<u64, Status
             let data = chunk.into();
             send(&frames, encode(&Piece { data }))
         });
-        let mut packer = Packer::new(&root, &mut out);
+        let mut packer = Packer::new(&root, &mut out).with_user_attributes();
         let place = PathBuf::from(format!("/proc/self/fd/{}", node.as_raw_fd()));
         for name in names(&place)? {
             let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
@@ -173,11 +173,15 @@ fn list(
         };
         let text = |path: &Path| path.to_string_lossy().into_owned();
         let modified = status.mtime().saturating_mul(1_000_000_000);
+        let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let node = rustix::fs::open(root.join(&path), flags, Mode::empty())?;
+        let attributes = wsw_archive::kept_attributes(&node)?.into_iter().collect();
         let stat = Stat {
             path: text(&path),
             mode: kind | go_mode(status.mode()),
             modified: modified.saturating_add(status.mtime_nsec()),
             link: text(&link),
+            attributes,
         };
         listed.push((path.clone(), stat));
         if status.is_dir() {

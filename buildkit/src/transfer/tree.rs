@@ -6,7 +6,8 @@
 //! says: in a build context all files belong to root.
 
 use rustix::fs::{
-    AtFlags, CWD, Mode, OFlags, ResolveFlags, Timespec, Timestamps, UTIME_OMIT, mkdirat, openat,
+    AtFlags, CWD, Mode, OFlags, ResolveFlags, Timespec, Timestamps, UTIME_OMIT, XattrFlags,
+    mkdirat, openat,
 };
 use rustix::io::Errno;
 use std::fs::File;
@@ -103,6 +104,15 @@ impl Tree {
         let flags = OFlags::WRONLY | OFlags::CLOEXEC;
         let file = open_resolved(&self.0, path, flags, BELOW)?;
         Ok(File::from(file))
+    }
+
+    /// Sets an extended attribute of a file or directory, if the file system can store it.
+    pub fn set_attribute(&self, path: &str, name: &str, value: &[u8]) -> io::Result<()> {
+        let file = open_resolved(&self.0, path, OFlags::RDONLY | OFlags::CLOEXEC, BELOW)?;
+        match rustix::fs::fsetxattr(&file, name, value, XattrFlags::empty()) {
+            Err(Errno::OPNOTSUPP) => Ok(()),
+            set => Ok(set?),
+        }
     }
 
     /// Sets the metadata of a folder that is complete.

@@ -30,10 +30,10 @@ pub fn options(query: &Query) -> Result<Options> {
     let hosts = query.0.iter().filter(|(key, _)| key == "extrahosts");
     let network = match text("networkmode") {
         "" | "default" | "bridge" => "default",
-        mode @ ("none" | "host") => mode,
+        mode if !mode.starts_with("container:") => mode,
         other => {
             return Err(Error::invalid(format!(
-                "networkmode: a build cannot use the network {other:?}; use default, none or host"
+                "networkmode: a build cannot use the network {other:?}; use default, none, host or the name of a network"
             )));
         }
     };
@@ -155,15 +155,18 @@ fn full_name(name: &str) -> Result<String> {
 pub struct Lines {
     /// Prints only the image's id.
     pub is_quiet: bool,
+    /// `version=2`: clients look for the ID in a line with BuildKit's name for it.
+    is_buildkit: bool,
     container: Option<String>,
     /// Bytes of a letter that the next output completes.
     incomplete: Vec<u8>,
 }
 
 impl Lines {
-    pub fn new(is_quiet: bool) -> Self {
+    pub fn new(query: &Query) -> Self {
         Self {
-            is_quiet,
+            is_quiet: query.flag("q"),
+            is_buildkit: query.get("version") == Some("2"),
             ..Self::default()
         }
     }
@@ -234,6 +237,9 @@ impl Lines {
     pub fn finish(&self, built: &BuiltImage) -> Vec<Value> {
         if self.is_quiet {
             return vec![printed(format!("{}\n", built.image))];
+        }
+        if self.is_buildkit {
+            return vec![json!({"id": "moby.image.id", "aux": {"ID": built.image}})];
         }
         let mut lines = vec![
             json!({"aux": {"ID": built.image}}),

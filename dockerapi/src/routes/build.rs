@@ -207,9 +207,9 @@ fn repository(address: &str) -> Result<Option<Repository>, ApiError> {
 pub async fn start(mut call: Call) -> Answer {
     let text = |name: &str| call.query.get(name).unwrap_or_default().to_owned();
     let (remote, dockerfile) = (text("remote"), text("dockerfile"));
-    if text("version") == "2" {
+    if remote == "client-session" || !matches!(text("outputs").as_str(), "" | "null" | "[]") {
         return Err(ApiError::missing(
-            "BuildKit's form of POST /build",
+            "POST /build with outputs or with a context in a session",
             "install the plugin buildx, or set DOCKER_BUILDKIT=0",
         ));
     }
@@ -251,7 +251,7 @@ pub async fn start(mut call: Call) -> Answer {
         dockerfile: content,
         options,
     };
-    let lines = build::Lines::new(call.query.flag("q"));
+    let lines = build::Lines::new(&call.query);
     let running = run(builder, build, client, cancel, folder);
     answer(running, lines).await
 }

@@ -17,7 +17,7 @@ use wsw_api::payload::{AssignedPayload, PayloadData, PayloadFile, PayloadKind, P
 use wsw_api::spec::{
     BindOptions, ContainerSpec, LogDriver, Mount, MountKind, TaskSpec, TmpfsOptions,
 };
-use wsw_api::standalone::{HostOptions, NetworkMode, Settings, Standalone};
+use wsw_api::standalone::{HostOptions, MountOptions, NetworkMode, Settings, Standalone};
 use wsw_api::{NodeId, PayloadId, ServiceId, TaskId};
 use wsw_builder::Error;
 use wsw_builder::host::{HostMount, Layer, OutputSender, Process, WrittenFiles};
@@ -190,19 +190,10 @@ impl Drop for Container {
     }
 }
 
-fn request(id: TaskId, hostname: &str, image: &str, process: Process) -> TaskRequest {
+/// Adds the mounts to a container. Returns the content of the secrets among them.
+fn add_mounts(container: &mut ContainerSpec, mounts: Vec<HostMount>) -> Vec<Arc<AssignedPayload>> {
     let mut payloads = Vec::new();
-    let mut container = ContainerSpec {
-        image: image.to_owned(),
-        command: process.arguments,
-        env: process.env,
-        dir: process.folder,
-        user: process.user,
-        ..ContainerSpec::default()
-    };
-    container.confinement.hosts = process.hosts;
-    container.confinement.ulimits = process.ulimits;
-    for mount in process.mounts {
+    for mount in mounts {
         match mount {
             HostMount::Path {
                 source,
@@ -255,11 +246,40 @@ fn request(id: TaskId, hostname: &str, image: &str, process: Process) -> TaskReq
             }
         }
     }
+    payloads
+}
+
+fn request(id: TaskId, hostname: &str, image: &str, process: Process) -> TaskRequest {
+    let mut container = ContainerSpec {
+        image: image.to_owned(),
+        command: process.arguments,
+        env: process.env,
+        dir: process.folder,
+        user: process.user,
+        hostname: process.hostname,
+        ..ContainerSpec::default()
+    };
+    container.confinement.hosts = process.hosts;
+    container.confinement.ulimits = process.ulimits;
+    let payloads = add_mounts(&mut container, process.mounts);
     let network = match process.network.as_str() {
         "none" => NetworkMode::None,
         "host" => NetworkMode::Host,
-        _ => NetworkMode::Bridge,
+        "default" => NetworkMode::Bridge,
+        name => NetworkMode::Named(name.to_owned()),
     };
+    // Builds run programs from a tmpfs.
+    let executable = MountOptions {
+        tmpfs: vec!["exec".into()],
+        ..MountOptions::default()
+    };
+    let tmpfs = container
+        .mounts
+        .iter()
+        .filter(|mount| mount.kind == MountKind::Tmpfs);
+    let mount_options = tmpfs
+        .map(|mount| (mount.target.clone(), executable.clone()))
+        .collect();
     let mut spec = TaskSpec {
         container,
         host_network: network == NetworkMode::Host,
@@ -275,6 +295,7 @@ fn request(id: TaskId, hostname: &str, image: &str, process: Process) -> TaskReq
         spec: spec.clone(),
         host: HostOptions {
             shm_bytes: process.shm_bytes,
+            mount_options,
             ..HostOptions::default()
         },
         network,

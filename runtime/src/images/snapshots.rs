@@ -228,7 +228,7 @@ fn unpack(folder: &Path, blob: &Path, diff: &str, below: &[PathBuf]) -> Result<(
         hash: Hash::like(diff),
     };
     let mut unpacker = LayerUnpacker::open(folder, below)?;
-    let mut entries = TarReader::new(&mut reader, MAX_LAYER_ENTRIES);
+    let mut entries = TarReader::new(&mut reader, MAX_LAYER_ENTRIES).allow_unpadded_end();
     while let Some(mut entry) = entries.next_entry()? {
         unpacker.add(&mut entry)?;
     }

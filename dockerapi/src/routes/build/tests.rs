@@ -101,7 +101,7 @@ async fn built(dockerfile: &str, is_quiet: bool) -> Result<String, ApiError> {
         dockerfile: dockerfile.into(),
         options: Default::default(),
     };
-    let lines = build::Lines::new(is_quiet);
+    let lines = build::Lines::new(&call::Query(vec![("q".into(), is_quiet.to_string())]));
     let client = Arc::new(Logins(Map::new()));
     let items = run(builder, build, client, Cancel::register(""), folder);
     let body = answer(items, lines).await?.into_body();
