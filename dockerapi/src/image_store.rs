@@ -30,12 +30,14 @@ pub trait ImageStore: Send + Sync + 'static {
     ) -> Result<Vec<String>>;
     async fn image_remove(&self, reference: &str, force: bool) -> Result<Vec<ImageRemoval>>;
     /// Pulls an image. A failure before the first line of progress is returned directly, a later
-    /// one ends the stream. A name with neither tag nor digest selects all tags.
+    /// one ends the stream. A name with neither tag nor digest selects all tags. With `or_copy`,
+    /// an image that the registry does not deliver is copied from another node.
     async fn image_pull(
         &self,
         reference: String,
         platform: Option<String>,
         auth: Option<RegistryAuth>,
+        or_copy: bool,
     ) -> Result<ProgressStream>;
     async fn image_push(
         &self,

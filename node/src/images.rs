@@ -243,6 +243,7 @@ impl ImageStore for DaemonBackend {
         reference: String,
         asked: Option<String>,
         auth: Option<RegistryAuth>,
+        or_copy: bool,
     ) -> Result<ProgressStream> {
         let request = store::PullRequest {
             reference,
@@ -254,6 +255,9 @@ impl ImageStore for DaemonBackend {
             let named = store::Reference::parse(&request.reference).map_err(Error::from)?;
             let pulled = match named.tag.is_none() && named.digest.is_none() {
                 true => node.runtime.images().pull_all(&request, &sink).await?,
+                false if or_copy => {
+                    vec![node.runtime.images().pull_or_copy(&request, &sink).await?]
+                }
                 false => vec![node.runtime.images().pull(&request, &sink).await?],
             };
             for one in pulled {

@@ -157,3 +157,19 @@ fn a_transfer_survives_corrupted_and_dead_sources() {
     });
     assert!(late.log().contains("image copied from another node"));
 }
+
+#[test]
+fn run_copies_an_image_that_only_another_node_has() {
+    let cluster = Cluster::of(1);
+    let (manager, worker) = (&cluster.manager, &cluster.workers[0]);
+    let registry = crate::harness::free_tcp_port();
+    let name = format!("127.0.0.1:{registry}/sum:1");
+    load(manager, &image_tar(manager.folder(), "sum", &guest("sum")));
+    manager.wsw(&["tag", "sum", &name]).ok();
+    for policy in ["never", "always"] {
+        worker.wsw(&["create", "--pull", policy, &name]).failed();
+    }
+    let done = worker.wsw(&["run", "--rm", &name, "1", "41"]);
+    assert!(done.err.contains("sum:1 from node "), "{}", done.err);
+    assert!(done.ok().contains("42"));
+}

@@ -77,12 +77,13 @@ pub async fn pull(session: Session, matches: Matches) -> Result<(), Error> {
 }
 
 /// Pulls the image of a container that is about to be created. Shows the progress on standard
-/// error, because standard output belongs to the container.
+/// error, because standard output belongs to the container. `or_copy` allows a copy from another node.
 pub async fn fetch(
     session: &Session,
     image: &str,
     platform: &str,
     quiet: bool,
+    or_copy: bool,
 ) -> Result<(), Error> {
     let parsed = reference::parse(image).ok_or_else(|| bad(image))?;
     let tag = parsed.digest.or(parsed.tag).unwrap_or("latest");
@@ -92,6 +93,9 @@ pub async fn fetch(
     ];
     if !platform.is_empty() {
         query.push(("platform", platform.to_lowercase()));
+    }
+    if or_copy {
+        query.push(("wsw-nodes", "1".to_owned()));
     }
     let headers = [credentials::header(parsed.familiar)];
     let answer = session

@@ -108,6 +108,7 @@ pub async fn load(mut call: Call) -> Answer {
 }
 
 /// `POST /images/create?fromImage&tag&platform`: pulls an image. Without `fromImage` it imports one.
+/// `wsw-nodes`, which `wsw run` sets, allows a copy from another node.
 pub async fn create(call: Call) -> Answer {
     let name = call.query.get("fromImage").unwrap_or_default();
     if name.is_empty() {
@@ -124,6 +125,7 @@ pub async fn create(call: Call) -> Answer {
                 reference,
                 platform(&call, "platform")?,
                 auth(&call.headers)?,
+                call.query.flag("wsw-nodes"),
             )
             .await?,
     )

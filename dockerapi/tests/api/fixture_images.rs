@@ -110,6 +110,7 @@ impl ImageStore for Fixture {
         reference: String,
         _platform: Option<String>,
         auth: Option<RegistryAuth>,
+        _or_copy: bool,
     ) -> Result<ProgressStream> {
         if self.state.lock().unwrap().containers {
             let status = format!("Status: Image is up to date for {reference}");

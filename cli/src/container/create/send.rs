@@ -38,7 +38,7 @@ pub async fn send(session: &Session, matches: &Matches, request: Request) -> Res
     };
     let (platform, quiet) = (matches.text_or("platform", ""), matches.on("quiet"));
     if pull == "always" && !is_file {
-        image::fetch(session, &image, platform, quiet).await?;
+        image::fetch(session, &image, platform, quiet, false).await?;
     }
     let mut query = Vec::new();
     for flag in ["name", "platform"] {
@@ -58,7 +58,7 @@ pub async fn send(session: &Session, matches: &Matches, request: Request) -> Res
                 let name = registry::with_tag(&image);
                 output::warn(&format!("Unable to find image '{name}' locally"));
             }
-            image::fetch(session, &image, platform, quiet).await?;
+            image::fetch(session, &image, platform, quiet, true).await?;
             create().await?
         }
         other => other?,

@@ -158,6 +158,36 @@ impl Images {
         Ok(self.pull_image(request, sink).await?)
     }
 
+    /// Pulls the image of a standalone container. If that fails, copies it from another node and says
+    /// so.
+    pub async fn pull_or_copy(
+        &self,
+        request: &PullRequest,
+        sink: &Sink,
+    ) -> wsw_api::Result<PullResult> {
+        let error = match Box::pin(self.pull(request, sink)).await {
+            Ok(pulled) => return Ok(pulled),
+            Err(error) => error,
+        };
+        let copied = match Box::pin(self.pull_from_peers(request)).await {
+            None => Box::pin(self.pull_from_peers_by_name(request, Fallback::AnyNode)).await,
+            by_digest => by_digest,
+        };
+        let Some(copied) = copied else {
+            return Err(error);
+        };
+        PullCounts::count(&self.pull_counts.node);
+        let node = self.copied_from(&copied.image).unwrap_or_default();
+        sink.message("", format!("Cannot pull: {}", error.message))
+            .await;
+        sink.message(
+            "",
+            format!("Status: Copied {} from node {node}", copied.name),
+        )
+        .await;
+        Ok(copied)
+    }
+
     /// Pulls all tags of a repository one after the other.
     pub async fn pull_all(
         &self,
