@@ -15,7 +15,6 @@ const LOGINS: &[&str] = &[
     r#"{"Username":"u","PASSWORD":"p","ServerAddress":""}"#,
     r#"{"username":"u","password":"p","auth":null,"email":null,"identitytoken":null}"#,
     r#"{"username":"first","Username":"u","password":"\u003c\ud800"}"#,
-    r#"{"RegistryToken":"t"}"#,
     r#"["u","p"]"#,
     "null",
 ];

@@ -46,13 +46,7 @@ pub async fn create(mut call: Call) -> Answer {
     }
     let platform = &super::transfers::platform(&call, "platform")?.unwrap_or_default();
     let image = images::found(&reference, call.backend.image(&reference).await)?;
-    if !is_for(&image, platform) {
-        // The class makes docker's client pull the image.
-        return Err(ApiError::not_found(format!(
-            "image with reference {reference} was found but its platform ({}/{}) does not match the specified platform ({platform})",
-            image.platform.os, image.platform.architecture
-        )));
-    }
+    check_platform(&reference, &image, platform)?;
     let networks = networks(&call).await;
     let settings = settings(&call, config, &image, &networks)?;
     let is_discarded = settings.network == NetworkMode::Host && !settings.ports.is_empty();
@@ -65,6 +59,21 @@ pub async fn create(mut call: Call) -> Answer {
         warnings,
     };
     call::json(StatusCode::CREATED, &created)
+}
+
+/// Refuses an image of another platform. The error's class makes docker's client pull the image.
+pub(super) fn check_platform(
+    reference: &str,
+    image: &Image,
+    platform: &str,
+) -> Result<(), ApiError> {
+    if is_for(image, platform) {
+        return Ok(());
+    }
+    Err(ApiError::not_found(format!(
+        "image with reference {reference} was found but its platform ({}/{}) does not match the specified platform ({platform})",
+        image.platform.os, image.platform.architecture
+    )))
 }
 
 /// Returns true when an image fits the platform that a client asked for, such as `linux/arm/v7`.
@@ -152,7 +161,7 @@ pub async fn rename(call: Call) -> Answer {
 
 /// `POST /containers/{id}/update`.
 pub async fn update(mut call: Call) -> Answer {
-    let mut host: HostConfig = call.json().await?;
+    let mut host: HostConfig = call.optional_json().await?.unwrap_or_default();
     // Before API 1.40, clients sent 0 for a limit that stays as it is.
     host.pids = host.pids.filter(|pids| *pids != 0 || call.version.has(40));
     let update = create::update(&host, call.backend.local().cpus)?;

@@ -107,7 +107,7 @@ async fn status(call: &Call) -> Result<Status, ApiError> {
 
 /// `POST /exec/{id}/start`.
 pub async fn start(mut call: Call) -> Answer {
-    let config: ExecStart = call.json().await?;
+    let config: ExecStart = call.optional_json().await?.unwrap_or_default();
     let size = size(config.console.as_deref())?;
     let status = status(&call).await?;
     let size = size.or(status.command.size);

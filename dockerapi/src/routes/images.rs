@@ -153,7 +153,12 @@ fn syntax() -> ApiError {
 
 /// Finds the requested image, with moby's error if there is none.
 async fn find(call: &Call) -> Result<Image, ApiError> {
-    found(&call.name, call.backend.image(&call.name).await)
+    let image = found(&call.name, call.backend.image(&call.name).await)?;
+    for parameter in ["platform", "platforms"] {
+        let platform = super::transfers::platform(call, parameter)?.unwrap_or_default();
+        super::create::check_platform(&call.name, &image, &platform)?;
+    }
+    Ok(image)
 }
 
 pub(super) fn found(name: &str, image: wsw_api::Result<Image>) -> Result<Image, ApiError> {

@@ -137,6 +137,11 @@ pub async fn push(call: Call) -> Answer {
         "" => call.name.clone(),
         tag => format!("{}:{tag}", call.name),
     };
+    if let Some(platform) = platform(&call, "platform")?
+        && let Ok(image) = call.backend.image(&reference).await
+    {
+        super::create::check_platform(&reference, &image, &platform)?;
+    }
     progress(
         call.backend
             .image_push(reference, auth(&call.headers)?)

@@ -42,7 +42,7 @@ pub async fn inspect(call: Call) -> Answer {
 
 /// `POST /volumes/create`.
 pub async fn create(mut call: Call) -> Answer {
-    let new = volume::read(call.json().await?)?;
+    let new = volume::read(call.optional_json().await?.unwrap_or_default())?;
     let made = call.backend.volume_create(new).await?;
     call::json(StatusCode::CREATED, &volume::write(&made, None))
 }
@@ -111,7 +111,7 @@ pub async fn prune(call: Call) -> Answer {
     }
     call.backend.pruned(Kind::Volume, reclaimed);
     call::ok(&Pruned {
-        deleted: Some(deleted).filter(|deleted| !deleted.is_empty()),
+        deleted: Some(deleted),
         reclaimed,
     })
 }

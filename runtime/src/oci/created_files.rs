@@ -11,7 +11,7 @@ use crate::executor::TaskRequest;
 use crate::images::Image;
 use crate::mounts::kernel;
 use crate::oci::bundle::{self, image_mounts, mounts, rootfs, users};
-use crate::oci::create::ImageLayers;
+use crate::oci::create::{ImageLayers, group_and_runtime};
 use crate::oci::{Containers, ended_files, removal};
 use crate::process_spec::cwd;
 use rustix::fs::Mode;
@@ -34,6 +34,8 @@ pub(super) async fn make(
     request: &TaskRequest,
     image: &Image,
 ) -> Result<()> {
+    // Refuses an unknown runtime now, not at the start.
+    group_and_runtime(oci, request)?;
     let _permit = oci
         .preparing
         .acquire()

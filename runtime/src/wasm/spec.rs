@@ -452,6 +452,17 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn a_cpu_quota_is_a_cpu_limit() {
+        let mut container = wsw_api::standalone::Standalone::default();
+        let host = &mut Arc::make_mut(&mut container.settings).host;
+        (host.cpu_quota, host.cpu_period) = (10_000, 50_000);
+        let mut request = request(ContainerSpec::default());
+        request.standalone = Some(Arc::new(container));
+        let written = serde_json::json!(linux(&request).unwrap());
+        assert_eq!(written["resources"]["cpu"]["quota"], 20_000);
+    }
+
+    #[test]
     fn spec_contains_only_documented_annotations() {
         let mut request = request(ContainerSpec::default());
         let mut spec = (*request.spec).clone();

@@ -69,6 +69,7 @@ pub fn read(mut config: Config, context: &Context<'_>) -> Result<Settings> {
     let mut host = config.host.take().unwrap_or_default();
     let networking = config.networking.take().unwrap_or_default();
     adapt(&mut host, context);
+    fill_zero_values(&mut host);
     let own_volumes = config.volumes.clone().unwrap_or_default();
     let exposes = config.exposed.iter().flatten().next().is_some();
     check_hostname(&config, &host)?;
@@ -181,6 +182,7 @@ fn adapt(host: &mut HostConfig, context: &Context<'_>) {
         };
         !is_default
     });
+    host.isolation = host.isolation.as_deref().map(str::to_ascii_lowercase);
     host.pids = host.pids.filter(|pids| *pids > 0);
     host.memory_swappiness = host.memory_swappiness.filter(|value| *value != -1);
     if !context.version.has(42) {
@@ -193,6 +195,25 @@ fn adapt(host: &mut HostConfig, context: &Context<'_>) {
     let is_unset = host.ipc.as_deref().unwrap_or_default().is_empty();
     if is_unset && !context.version.has(40) {
         host.ipc = Some("shareable".to_owned());
+    }
+}
+
+/// Adds what Go never omits, so that `inspect` returns it whatever the client left out.
+fn fill_zero_values(host: &mut HostConfig) {
+    if let Some(size) = &mut host.console_size {
+        size.resize(2, 0);
+    }
+    for limit in host.ulimits.iter_mut().flatten() {
+        limit.soft.get_or_insert(0);
+        limit.hard.get_or_insert(0);
+    }
+    for device in host.devices.iter_mut().flatten() {
+        device.target.get_or_insert_default();
+        device.permissions.get_or_insert_default();
+    }
+    for request in host.device_requests.iter_mut().flatten() {
+        request.driver.get_or_insert_default();
+        request.count.get_or_insert(0);
     }
 }
 
@@ -284,7 +305,7 @@ fn volumes_from(host: &HostConfig, context: &Context<'_>) -> Result<Vec<(String,
             )));
         }
         let found = (context.find)(name)
-            .ok_or_else(|| Error::not_found(format!("No such container: {name}")))?;
+            .ok_or_else(|| Error::invalid(format!("No such container: {name}")))?;
         Ok((container_id(found), is_read_only))
     };
     host.volumes_from.iter().flatten().map(one).collect()

@@ -66,6 +66,11 @@ pub fn read(
                 ..Endpoint::default()
             },
         };
+        if place.mac.zip(mac).is_some_and(|(one, other)| one != other) {
+            return Err(Error::invalid(format!(
+                "MacAddress differs from the MAC address for the network {own}; leave it out"
+            )));
+        }
         place.mac = place.mac.or(mac);
         for link in links {
             if !place.links.contains(&link) {

@@ -4,9 +4,9 @@
 //! the values.
 
 use crate::model::create::{HostConfig, Words};
-use crate::model::task as api;
+use crate::model::{Map, task as api};
 use wsw_api::confine::{Confinement, Dns, Seccomp, Ulimit, capability};
-use wsw_api::standalone::HostOptions;
+use wsw_api::standalone::{HostOptions, Namespace};
 use wsw_api::{Error, Result};
 
 /// Names of the fields in errors of [`Confinement::check`], which are those of a service, and in
@@ -22,6 +22,7 @@ const FIELDS: [(&str, &str); 8] = [
     ("ContainerSpec.", "HostConfig."),
 ];
 
+const DOMAIN: &str = "kernel.domainname";
 /// Booleans as Go parses them. An option without a value is true.
 const TRUE: [&str; 7] = ["", "1", "t", "T", "true", "True", "TRUE"];
 const FALSE: [&str; 6] = ["0", "f", "F", "false", "False", "FALSE"];
@@ -40,7 +41,7 @@ pub fn read(host: &HostConfig, options: &mut HostOptions) -> Result<Confinement>
             search: host.dns_search.clone().unwrap_or_default(),
             options: host.dns_options.clone().unwrap_or_default(),
         },
-        sysctls: host.sysctls.clone().unwrap_or_default(),
+        sysctls: sysctls(host, options),
         capability_add: capabilities("CapAdd", &host.capability_add)?,
         capability_drop: capabilities("CapDrop", &host.capability_drop)?,
         ulimits: host.ulimits.iter().flatten().map(ulimit).collect(),
@@ -59,6 +60,21 @@ pub fn read(host: &HostConfig, options: &mut HostOptions) -> Result<Confinement>
         error
     })?;
     Ok(out)
+}
+
+/// Converts names with slashes to those with dots. `kernel.domainname` replaces `Domainname`.
+fn sysctls(host: &HostConfig, options: &mut HostOptions) -> Map {
+    let dotted = |(name, value): (&String, &String)| {
+        // Beside slashes, a dot is part of an interface's name.
+        let separator = if name.contains('.') { "/" } else { "." };
+        (name.replace('/', separator), value.clone())
+    };
+    let mut all: Map = host.sysctls.iter().flatten().map(dotted).collect();
+    let is_valid = |domain: &String| wsw_api::confine::check_name(DOMAIN, domain).is_ok();
+    if options.uts != Namespace::Host && all.get(DOMAIN).is_some_and(is_valid) {
+        options.domain = all.remove(DOMAIN).unwrap_or_default();
+    }
+    all
 }
 
 fn capabilities(field: &str, given: &Option<Words>) -> Result<Vec<String>> {

@@ -125,7 +125,7 @@ impl Container<'_> {
             },
             memory_swappiness: host.memory_swappiness,
             oom_kill_disable: host.is_oom_killer_disabled,
-            pids: Some(limits.pids).filter(|pids| *pids > 0),
+            pids: sent.pids.map(|_| limits.pids),
             ulimits: sent.ulimits,
             mounts: sent.mounts.unwrap_or_default(),
             masked_paths: paths(&host.masked_paths, &MASKED_PATHS),
@@ -164,7 +164,6 @@ impl Container<'_> {
             stop_signal: sent.stop_signal.unwrap_or_default(),
             stop_timeout: sent.stop_timeout,
             shell: words(sent.shell).and_then(|words| some_list(&words)),
-            ..Default::default()
         }
     }
 }
