@@ -64,8 +64,8 @@ struct Socket {
     local: Option<SocketAddr>,
     listening: Option<listeners::Entry>,
     own_port: Option<OwnPort>,
-    /// A stream of WASI 0.3 accepts its connections.
-    has_stream: bool,
+    /// Real address, if a stream of WASI 0.3 accepts its connections.
+    stream: Option<SocketAddr>,
     /// Set by the first connection to an overlay network.
     outgoing: Option<OutgoingConnection>,
     /// Shared with the streams of WASI 0.3, which keep the descriptor open.
@@ -75,8 +75,8 @@ struct Socket {
 impl Socket {
     /// Returns true while its stream listens: the address cannot be bound then.
     fn is_open(&self) -> bool {
-        let entry = self.listening.as_ref();
-        entry.is_some_and(|entry| TcpListener::bind(entry.address()).is_err())
+        self.stream
+            .is_some_and(|real| TcpListener::bind(real).is_err())
     }
 }
 
@@ -129,7 +129,7 @@ impl Sockets {
                 local,
                 listening: None,
                 own_port: None,
-                has_stream: false,
+                stream: None,
                 outgoing: None,
                 permit: Arc::new(permit),
             },
@@ -139,7 +139,7 @@ impl Sockets {
     /// Removes a socket that the guest has dropped. Call it after the socket was closed.
     pub(super) fn forget(&mut self, number: u32) {
         match self.known.remove(&number) {
-            Some(mut socket) if socket.has_stream => {
+            Some(mut socket) if socket.stream.is_some() => {
                 socket.own_port = None;
                 self.streams.push(socket);
                 self.streams.retain(Socket::is_open);
@@ -213,10 +213,15 @@ impl Sockets {
     }
 
     /// Registers a socket whose connections a stream accepts.
-    pub(super) fn listens_by_stream(&mut self, number: u32, entry: Option<listeners::Entry>) {
+    pub(super) fn listens_by_stream(
+        &mut self,
+        number: u32,
+        real: SocketAddr,
+        entry: Option<listeners::Entry>,
+    ) {
         if let Some(socket) = self.known.get_mut(&number) {
             socket.listening = entry;
-            socket.has_stream = true;
+            socket.stream = Some(real);
         }
     }
 }

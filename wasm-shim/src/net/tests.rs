@@ -147,7 +147,7 @@ async fn listening_streams_outlive_their_socket() {
         let stream = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let entry = net.register(Protocol::Tcp, 80, stream.local_addr().unwrap());
         sockets.add(number, net.socket().unwrap(), None);
-        sockets.listens_by_stream(number, entry);
+        sockets.listens_by_stream(number, stream.local_addr().unwrap(), entry);
         sockets.forget(number);
         stream
     };

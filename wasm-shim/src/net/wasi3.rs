@@ -138,7 +138,7 @@ async fn listen(
             .await?;
     let guest = store.data_mut();
     let entry = guest.open.announce(number, &guest.net, real);
-    guest.open.listens_by_stream(number, entry);
+    guest.open.listens_by_stream(number, real, entry);
     Ok(accepted)
 }
 
