@@ -4,13 +4,13 @@
 //! made once per task, as soon as its image is on the node.
 //! Never: knows how either kind runs.
 
+mod deferred;
+
 use crate::ContainerFiles;
 use crate::Overlay;
 use crate::config::Config;
 use crate::error::{Error, Result};
-use crate::executor::{
-    AdoptedTask, Capabilities, Controller, Executor, Exit, Interactive, ProcessStart, TaskRequest,
-};
+use crate::executor::{AdoptedTask, Capabilities, Controller, Executor, TaskRequest};
 use crate::files;
 use crate::images::{Image, Images, runnable};
 use crate::oci::Containers;
@@ -21,21 +21,18 @@ use crate::task_image;
 use crate::volumes::Volumes;
 use crate::wasm::Wasm;
 use async_trait::async_trait;
-use bytes::Bytes;
+use deferred::DeferredController;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
-use std::sync::{Arc, OnceLock, Weak};
-use std::time::Duration;
-use tokio::sync::mpsc;
+use std::sync::{Arc, Weak};
 use wsw_api::exec::NO_SHELL;
 use wsw_api::files::NO_FILES;
-use wsw_api::health::{Check, HealthConfig};
-use wsw_api::log::Stream;
+use wsw_api::health::HealthConfig;
 use wsw_api::network::Bridge;
 use wsw_api::shim::{HandoverOutcome, RUNTIME_NAME, canonical_runtime};
 use wsw_api::spec::MountKind;
-use wsw_api::usage::{ServedCount, Usage};
+use wsw_api::usage::ServedCount;
 use wsw_api::{ServiceId, TaskId, labels};
 
 /// The executor of a node, with its stores.
@@ -196,7 +193,7 @@ impl Runtime {
     }
 
     /// Counts of the connections to those services that have containers here. Wasm tasks have their
-    /// own ([`Usage::served`]).
+    /// own ([`wsw_api::usage::Usage::served`]).
     pub async fn served(&self, services: &[ServiceId]) -> Vec<(ServiceId, ServedCount)> {
         match &self.containers {
             Ok(containers) => containers.served(services).await,
@@ -352,12 +349,7 @@ impl Executor for Runtime {
         if task.standalone.is_none() && driver != task.spec.log_driver {
             Arc::make_mut(&mut task.spec).log_driver = driver;
         }
-        Arc::new(DeferredController {
-            runtime: self.me.clone(),
-            request: task,
-            inner: OnceLock::new(),
-            choosing: tokio::sync::Mutex::default(),
-        })
+        Arc::new(DeferredController::new(self.me.clone(), task))
     }
 
     fn keep(&self, ended: Vec<TaskRequest>) {
@@ -420,99 +412,5 @@ impl Executor for Runtime {
             Ok(containers) => containers.discard(task).await,
             Err(_) => Ok(()),
         }
-    }
-}
-
-/// Controller of a task whose kind is unknown until its image is on the node.
-struct DeferredController {
-    runtime: Weak<Runtime>,
-    request: TaskRequest,
-    inner: OnceLock<Arc<dyn Controller>>,
-    choosing: tokio::sync::Mutex<()>,
-}
-
-impl DeferredController {
-    fn inner(&self) -> Result<&Arc<dyn Controller>> {
-        self.inner
-            .get()
-            .ok_or_else(|| Error::Refused("the task is not prepared".into()))
-    }
-
-    async fn choose(&self) -> Result<&Arc<dyn Controller>> {
-        let _permit = self.choosing.lock().await;
-        if let Some(inner) = self.inner.get() {
-            return Ok(inner);
-        }
-        let runtime = self
-            .runtime
-            .upgrade()
-            .ok_or_else(|| Error::Temporary("the runtime is closed".into()))?;
-        let image = task_image::find_or_pull(&runtime.images, &self.request).await?;
-        let request = crate::process_spec::expanded(&self.request)?;
-        let chosen = runtime.choose(&request, image)?;
-        Ok(self.inner.get_or_init(|| chosen))
-    }
-}
-
-#[async_trait]
-impl Controller for DeferredController {
-    async fn prepare(&self) -> Result<()> {
-        self.choose().await?.prepare().await
-    }
-    async fn start(&self) -> Result<ProcessStart> {
-        self.inner()?.start().await
-    }
-    fn serve(&self) {
-        if let Some(inner) = self.inner.get() {
-            inner.serve();
-        }
-    }
-    async fn wait(&self) -> Result<Exit> {
-        self.inner()?.wait().await
-    }
-    async fn drain(&self, grace: Duration) {
-        if let Some(inner) = self.inner.get() {
-            inner.drain(grace).await;
-        }
-    }
-    async fn shutdown(&self) -> Result<()> {
-        self.inner()?.shutdown().await
-    }
-    async fn terminate(&self) -> Result<()> {
-        self.inner()?.terminate().await
-    }
-    async fn kill(&self, signal: u32) -> Result<()> {
-        self.inner()?.kill(signal).await
-    }
-    async fn usage(&self) -> Result<Usage> {
-        self.inner()?.usage().await
-    }
-    async fn remove(&self, keep_files: bool) -> Result<()> {
-        match self.inner.get() {
-            Some(inner) => inner.remove(keep_files).await,
-            None => Ok(()),
-        }
-    }
-    fn pid(&self) -> Option<u32> {
-        self.inner.get().and_then(|inner| inner.pid())
-    }
-    fn image_origin(&self) -> Option<String> {
-        let image = &self.request.spec.container.image;
-        self.runtime.upgrade()?.images.copied_from(image)
-    }
-    fn stop_signal(&self) -> u32 {
-        self.inner.get().map_or(0, |inner| inner.stop_signal())
-    }
-    fn health_check(&self) -> Option<Check> {
-        self.inner.get().and_then(|inner| inner.health_check())
-    }
-    fn guest_input(&self, ends: bool) -> Option<mpsc::Sender<Bytes>> {
-        self.inner.get()?.guest_input(ends)
-    }
-    fn guest_output(&self) -> Option<mpsc::Receiver<(Stream, Bytes)>> {
-        self.inner.get()?.guest_output()
-    }
-    fn interactive(&self) -> Result<Option<&dyn Interactive>> {
-        self.inner()?.interactive()
     }
 }
