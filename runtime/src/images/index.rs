@@ -1,11 +1,14 @@
 //! The list of images with their names and descriptions.
 //!
-//! Owns: `index.json`, always replaced as a whole.
+//! Owns: `index.json`, always replaced as a whole; `journal` has what was added since.
 //! Invariants: every name refers to an image in the list; a file written by a newer version is
 //! refused.
 
+mod journal;
 mod origins;
 mod removal;
+
+pub(super) use journal::IndexFiles;
 
 use super::held::HeldLayers;
 use super::reference::{self, Reference, familiar};
@@ -15,7 +18,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use wsw_api::Time;
 use wsw_api::image::Image;
 use wsw_api::shim::Kind;
@@ -31,9 +34,6 @@ struct Record {
     blobs: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     origin: Option<origins::Origin>,
-    /// The record as the file has it, so that a change encodes only the images that it concerns.
-    #[serde(skip)]
-    json: OnceLock<Vec<u8>>,
 }
 
 impl Record {
@@ -54,8 +54,6 @@ pub(crate) struct Index {
     version: u32,
     /// Digest of each full name with tag.
     names: OrdMap<String, String>,
-    /// Written by [`Self::encode`].
-    #[serde(skip_serializing)]
     images: OrdMap<String, Arc<Record>>,
     #[serde(default, skip_serializing_if = "HeldLayers::is_empty")]
     pub(super) held: HeldLayers,
@@ -97,36 +95,13 @@ impl Index {
         })
     }
 
-    fn encode(&self) -> serde_json::Result<Vec<u8>> {
-        let mut bytes = serde_json::to_vec(self)?;
-        // The images follow as the object's last member.
-        bytes.pop();
-        bytes.extend_from_slice(b",\"images\":{");
-        for (digest, record) in &self.images {
-            let json = match record.json.get() {
-                Some(json) => json,
-                None => {
-                    let member = [serde_json::to_vec(digest)?, serde_json::to_vec(record)?];
-                    record.json.get_or_init(|| member.join(&b':'))
-                }
-            };
-            bytes.extend_from_slice(json);
-            bytes.push(b',');
-        }
-        bytes.pop_if(|last| *last == b',');
-        bytes.extend_from_slice(b"}}");
-        Ok(bytes)
-    }
-
     fn record_mut(&mut self, digest: &str) -> Option<&mut Record> {
-        let record = Arc::make_mut(self.images.get_mut(digest)?);
-        record.json.take();
-        Some(record)
+        self.images.get_mut(digest).map(Arc::make_mut)
     }
 
-    pub(crate) fn write(&self, path: &Path) -> Result<()> {
-        let bytes = self
-            .encode()
+    /// Returns what it has written.
+    fn write(&self, path: &Path) -> Result<Vec<u8>> {
+        let bytes = serde_json::to_vec(self)
             .map_err(|error| Error::Invalid(format!("image index: {error}")))?;
         // Refuse to write an index that the next daemon process could not read.
         if bytes.len() as u64 > MAX_INDEX {
@@ -136,7 +111,8 @@ impl Index {
             )));
         }
         files::write_synced(path, &bytes, 0o600)
-            .map_err(|e| Error::io(format_args!("write {}", path.display()), &e))
+            .map_err(|e| Error::io(format_args!("write {}", path.display()), &e))?;
+        Ok(bytes)
     }
 
     /// Adds an image. Its names are removed from the images that had them before. An image that is
@@ -146,7 +122,6 @@ impl Index {
             image,
             blobs,
             origin: None,
-            json: OnceLock::new(),
         };
         let digest = record.image.digest.clone();
         if let Some(known) = self.images.get(&digest) {

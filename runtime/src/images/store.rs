@@ -11,7 +11,7 @@ use super::claims::Claims;
 use super::classify::{self, ClassifiedImage};
 use super::code::Uses;
 use super::compilations::{Failures, Places};
-use super::index::Index;
+use super::index::{Index, IndexFiles};
 use super::layout::ArchiveImage;
 use super::offers::{CodeAnswer, Offers};
 use super::prune::LastUses;
@@ -69,7 +69,7 @@ struct Inner {
     /// Replaced as a whole, so that readers never wait for the disk.
     index: RwLock<Arc<Index>>,
     /// Locked during each change of index and blobs.
-    writing: Mutex<()>,
+    writing: Mutex<IndexFiles>,
     /// The index has kept layers, or times of names, that its file does not have yet.
     is_ahead: AtomicBool,
 }
@@ -82,13 +82,11 @@ impl Inner {
             .clone()
     }
 
-    /// Writes a changed index to disk, then makes it visible.
-    fn commit(&self, index: Index) -> Result<Arc<Index>> {
-        index.write(&self.root.join("index.json"))?;
-        self.is_ahead.store(false, Ordering::Relaxed);
+    /// Makes a changed index visible.
+    fn show(&self, index: Index) -> Arc<Index> {
         let index = Arc::new(index);
         *self.index.write().unwrap_or_else(PoisonError::into_inner) = index.clone();
-        Ok(index)
+        index
     }
 
     /// Keeps layers of a build's step without waiting for the disk. [`Self::catch_up`] has to follow.
@@ -104,16 +102,16 @@ impl Inner {
     /// Makes a changed index visible before it is on disk.
     fn go_ahead(&self, index: Index) {
         self.is_ahead.store(true, Ordering::Relaxed);
-        *self.index.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(index);
+        self.show(index);
     }
 
     /// Writes the index if its file is older.
     fn catch_up(&self) {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut disk = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         if !self.is_ahead.load(Ordering::Relaxed) {
             return;
         }
-        match self.index().write(&self.root.join("index.json")) {
+        match disk.write(&self.index()) {
             Ok(()) => self.is_ahead.store(false, Ordering::Relaxed),
             // The next change of the images writes them, or reports the error.
             Err(error) => {
@@ -127,7 +125,7 @@ impl Inner {
         area: StagingArea,
         images: Vec<(ArchiveImage, ClassifiedImage)>,
     ) -> Result<Vec<String>> {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut disk = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.index();
         let mut index = (*before).clone();
         // A build whose steps were all in the cache makes the same image again.
@@ -136,7 +134,7 @@ impl Inner {
             image.module_digest.is_empty()
                 && before.knows(&image.digest, &found.names, &found.aliases)
         });
-        let (mut staged, mut answer) = (Vec::new(), Vec::new());
+        let (mut staged, mut answer, mut new) = (Vec::new(), Vec::new(), Vec::new());
         for (found, mut classified) in images {
             // An artifact may omit its creation time to be reproducible. Use the current time then.
             classified.image.created = classified.image.created.or(Some(crate::clock::now()));
@@ -161,6 +159,8 @@ impl Inner {
                     .into_iter()
                     .map(|blob| (blob.digest, blob.path)),
             );
+            let tags: Vec<String> = found.names.iter().map(Reference::tagged).collect();
+            new.push((classified.image.digest.clone(), tags));
             index.add(classified.image, blobs, &found.names);
         }
         staged.sort();
@@ -178,7 +178,8 @@ impl Inner {
         if is_known {
             self.go_ahead(index);
         } else {
-            self.commit(index)?;
+            disk.add(&index, new)?;
+            self.show(index);
         }
         Ok(answer)
     }
@@ -189,11 +190,13 @@ impl Inner {
         compiler: &dyn Compile,
         change: impl FnOnce(&mut Index) -> Result<T>,
     ) -> Result<T> {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut disk = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let mut index = (*self.index()).clone();
         let modules = index.modules();
         let done = change(&mut index)?;
-        let index = self.commit(index)?;
+        disk.write(&index)?;
+        self.is_ahead.store(false, Ordering::Relaxed);
+        let index = self.show(index);
         self.blobs.sweep(&index.blobs());
         self.snapshots.sweep(&index);
         modules
@@ -214,7 +217,7 @@ impl Images {
         let staging = root.join("tmp");
         let _ = std::fs::remove_dir_all(&staging);
         files::folder(&staging, 0o700)?;
-        let (blobs, index) = (Blobs::open(root)?, Index::read(&root.join("index.json"))?);
+        let (blobs, (disk, index)) = (Blobs::open(root)?, IndexFiles::open(root)?);
         let swept = blobs.sweep(&index.blobs());
         if swept > 0 {
             tracing::info!(swept, "removed unreferenced blobs");
@@ -233,7 +236,7 @@ impl Images {
             blobs,
             snapshots,
             index: RwLock::new(Arc::new(index)),
-            writing: Mutex::new(()),
+            writing: Mutex::new(disk),
             is_ahead: AtomicBool::new(false),
         };
         Ok(Self {
@@ -402,6 +405,10 @@ impl Images {
 
     /// Writes what is not on disk yet, before the daemon exits. Blocking.
     pub(crate) fn flush(&self) {
+        // Earlier versions do not read the journal.
+        if self.inner.writing.lock().is_ok_and(|disk| disk.has_journal) {
+            self.inner.is_ahead.store(true, Ordering::Relaxed);
+        }
         self.inner.catch_up();
     }
 
