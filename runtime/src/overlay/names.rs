@@ -3,7 +3,7 @@
 //! Owns: making both in the container's network namespace. The net shim answers.
 //! Invariant: the container can use port 53 of all its addresses itself.
 
-use crate::oci::network::{namespace, nat};
+use crate::oci::network::{namespace, program};
 use rustix::net::{AddressFamily, SocketFlags, SocketType};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -21,7 +21,7 @@ const BACKLOG: i32 = 128;
 pub(super) fn open(container: &Path, servers: Vec<IpAddr>) -> io::Result<Vec<OwnedFd>> {
     namespace::enter(container, move || {
         // Without rules the service takes the port itself.
-        let port = match nat::run("nft", &["-f", "-"], Some(&rules())) {
+        let port = match program::run("nft", &["-f", "-"], Some(&rules())) {
             Ok(_) => RESOLVER_PORT,
             Err(error) => {
                 tracing::warn!(error, "the name service of a container takes its port 53");

@@ -15,7 +15,7 @@ use super::{datagrams, links, plain, streams};
 use crate::error::{Error, Result};
 use crate::files;
 use crate::oci::network::netlink::{Socket, Way};
-use crate::oci::network::{namespace as namespaces, nat};
+use crate::oci::network::{namespace as namespaces, program};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -226,7 +226,7 @@ pub(super) fn write(update: &Update, retired: &RetiredFlows) -> io::Result<()> {
         }
     }
     if !update.script.is_empty() {
-        let done = nat::run("nft", &["-f", "-"], Some(&update.script));
+        let done = program::run("nft", &["-f", "-"], Some(&update.script));
         done.map_err(|error| io::Error::other(error.chars().take(MAX_ERROR).collect::<String>()))?;
     }
     if update.is_complete {

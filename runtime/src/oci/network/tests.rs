@@ -27,7 +27,7 @@ fn on_node(test: impl FnOnce(&Network) + Send + 'static) {
 /// Runs `ip` in the calling thread's namespace.
 pub(super) fn ip(words: &str) {
     let words: Vec<&str> = words.split(' ').collect();
-    nat::run("ip", &words, None).unwrap();
+    program::run("ip", &words, None).unwrap();
 }
 
 /// Adds a port with a lower hardware address than any other to a bridge.

@@ -22,7 +22,7 @@ mod watch;
 
 pub(crate) use forwarding::prepare_bridge;
 
-use super::nat::run;
+use super::program::run;
 use crate::oci::host::tools;
 use foreign::Foreign;
 use forwarding::Forwarding;

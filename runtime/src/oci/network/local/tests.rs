@@ -344,7 +344,7 @@ async fn rules_follow_a_new_network() {
     Node::run(|node| {
         node.create(1, spec("front", ""));
         node.networks.isolate();
-        let rules = crate::oci::network::nat::run("nft", &["list ruleset"], None);
+        let rules = crate::oci::network::program::run("nft", &["list ruleset"], None);
         assert!(rules.unwrap().contains("br-010101010101"));
     });
 }

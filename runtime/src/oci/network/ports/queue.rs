@@ -5,7 +5,7 @@
 
 use super::last_response::{Exchanges, STARTS};
 use crate::oci::network::netlink::{ACK, HEADER, Message, NESTED, Socket, attribute, attributes};
-use crate::oci::network::{namespace, nat};
+use crate::oci::network::{namespace, program};
 use crate::{files, reactor};
 use rustix::net::{RecvFlags, SendFlags};
 use std::collections::BTreeSet;
@@ -90,7 +90,8 @@ fn open(script: &str) -> io::Result<OwnedFd> {
             .attribute(MASK, &FAIL_OPEN)
             .attribute(FLAGS, &FAIL_OPEN),
     )?;
-    let nft = |script: &str| nat::run("nft", &["-f", "-"], Some(script)).map_err(io::Error::other);
+    let nft =
+        |script: &str| program::run("nft", &["-f", "-"], Some(script)).map_err(io::Error::other);
     let whole = format!("{script}add rule ip {TABLE} {CHAIN} queue num {QUEUE} bypass\n");
     if nft(&whole).is_err() {
         nft(script)?;
