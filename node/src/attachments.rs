@@ -165,7 +165,6 @@ fn check(place: &Endpoint) -> Result<()> {
             has_own_mac,
             "leave it out: it follows from the IP address",
         ),
-        ("Links", !place.links.is_empty(), "use a network alias"),
     ];
     match unsupported.iter().find(|(_, is_set, _)| *is_set) {
         None => Ok(()),
@@ -368,6 +367,11 @@ pub async fn leave(node: &Node) {
 /// once.
 pub async fn connect(node: &Node, task: &LocalTask, endpoint: Endpoint) -> Result<()> {
     check(&endpoint)?;
+    if task.is_running() && !endpoint.links.is_empty() {
+        return Err(Error::unimplemented(
+            "EndpointConfig.Links in a network of the swarm: stop the container first, or use a network alias",
+        ));
+    }
     let network = endpoint.network.clone();
     let is_same = |one: &str, other: &str| crate::local_networks::is_same(node, one, other);
     let added = endpoint.clone();
@@ -461,14 +465,10 @@ mod tests {
             },
             Endpoint {
                 ipv6: Some([0xfd00, 0, 0, 0, 0, 0, 0, 1].into()),
-                ..place.clone()
-            },
-            Endpoint {
-                links: vec![("db".into(), "sql".into())],
                 ..place
             },
         ];
-        let fields = ["MacAddress", "IPAMConfig.IPv6Address", "Links"];
+        let fields = ["MacAddress", "IPAMConfig.IPv6Address"];
         for (place, field) in others.iter().zip(fields) {
             let error = check(place).unwrap_err();
             assert_eq!(error.class, Class::Unimplemented);

@@ -167,6 +167,19 @@ fn ipv6_addresses_are_independent_of_ipv4() {
     }
     let refused = node.line("network create --ipv6 --subnet fd00:6::/80 other");
     assert_has(&refused.err, &["Pool overlaps"]);
+
+    // Peers learn the new MAC address of an IPv6 address without asking.
+    node.line("rm -f db").ok();
+    serve(
+        &node,
+        "db",
+        "--network six --ip6 fd00:6::5 --mac-address 02:00:00:00:00:05",
+    );
+    until("the advertisement", || {
+        let known = shell(&node, "web", "busybox ip -6 neigh").ok();
+        let is_new = known.contains("fd00:6::5 dev eth0 lladdr 02:00:00:00:00:05");
+        is_new.then_some(()).ok_or(known)
+    });
 }
 
 #[test]

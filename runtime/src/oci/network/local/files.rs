@@ -10,12 +10,21 @@ use crate::oci::bundle::etc_files;
 use wsw_api::TaskId;
 
 impl LocalNetworks {
-    /// Brings the container's `hosts` up to date. Called once its files exist; later changes do it
-    /// themselves. Blocking.
+    /// Brings the container's `hosts` up to date, and the neighbour caches of its peers. Called once its
+    /// files exist; later changes do it themselves. Blocking.
     pub(crate) fn refresh(&self, task: TaskId) -> Result<()> {
         // Another container that joins or leaves now changes the same file.
         let _changing = self.change();
-        self.write_hosts(task)
+        self.write_hosts(task)?;
+        // Not with the new interface: its bridge needs a moment before it forwards.
+        if let Ok(place) = self.place(task) {
+            for member in place.joined.members.iter().filter(|own| own.ipv6.is_some()) {
+                if let Err(error) = super::links::advertise(&place.namespace, member.position) {
+                    tracing::debug!(%task, %error, "cannot advertise an IPv6 address");
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Changes the files of a running container after its places have changed.

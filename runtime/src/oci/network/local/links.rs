@@ -167,6 +167,19 @@ pub(super) fn connect(
     inside.up(index)
 }
 
+/// Sends an unsolicited neighbour advertisement from a container's interface. Otherwise its peers use
+/// the MAC address of the IPv6 address's previous owner for half a minute.
+pub(super) fn advertise(container: &Path, position: u32) -> io::Result<()> {
+    let name = link_inside(position as usize);
+    namespace::enter(container, move || {
+        std::fs::write(format!("/proc/sys/net/ipv6/conf/{name}/ndisc_notify"), "1")?;
+        // With that setting the kernel sends one whenever the MAC address is set.
+        let inside = Socket::open()?;
+        let own = inside.links()?.into_iter().find(|link| link.name == name);
+        own.map_or(Ok(()), |link| inside.pin_mac(&link))
+    })
+}
+
 /// Removes the link of a container to a network.
 pub(super) fn disconnect(task: TaskId, member: &Member, container: &Path) -> io::Result<()> {
     if member.is_macvlan {
