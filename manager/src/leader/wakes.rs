@@ -251,6 +251,22 @@ fn quiet_cluster_causes_few_leader_rounds() {
     assert!(rounds <= 12, "{rounds} rounds in ten quiet seconds");
 }
 
+#[test]
+fn leaders_own_node_is_not_down_while_its_worker_is_connected() {
+    let (mut desk, own) = (Desk::empty(), NodeId::default());
+    let _open = [
+        desk.open(NODE, 1, MAX_FRAMES),
+        desk.open(own, 2, MAX_FRAMES),
+    ];
+    let state = |desk: &Desk, id: NodeId| desk.store.node(&id).unwrap().status.state;
+    desk.rounds(false);
+    assert_eq!(state(&desk, NODE), NodeState::Down);
+    assert_eq!(state(&desk, own), NodeState::Ready);
+    desk.arrive(Arrival::Closed(2));
+    desk.rounds(false);
+    assert_eq!(state(&desk, own), NodeState::Down);
+}
+
 /// Number of complete sets among the frames that were sent.
 fn sets(workers: &mut [mpsc::Receiver<ManagerFrame>]) -> usize {
     let mut sets = 0;

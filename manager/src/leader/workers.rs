@@ -240,6 +240,12 @@ impl Workers {
     /// Checks sessions for timeouts. Must run after the queued frames were handled.
     pub fn expire(&mut self, view: &Store, now: Time) -> Vec<Change> {
         self.sessions.set_slack(timing::nanos(timing::slack()));
+        // The leader's own worker is in this process: its silence means a busy machine.
+        if let Some(own) = self.managers.leader
+            && self.by_node.contains_key(&own)
+        {
+            self.sessions.keep_alive(own, now);
+        }
         self.sessions.expire(view, now)
     }
 

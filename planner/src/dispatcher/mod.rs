@@ -352,6 +352,14 @@ impl Sessions {
             .collect()
     }
 
+    /// Renews the deadline of a node with a session that is known to be alive without a frame.
+    pub fn keep_alive(&mut self, node: NodeId, now: Time) {
+        if self.live.contains_key(&node) {
+            let until = now.after(self.heartbeat.timeout);
+            self.deadlines.set(node, until, Reason::Silent);
+        }
+    }
+
     /// Evaluates deadlines. Call it after draining the inbound queue: a frame that waits there is
     /// not silence.
     pub fn expire(&mut self, view: &Store, now: Time) -> Vec<Change> {
