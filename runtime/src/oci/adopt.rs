@@ -14,7 +14,7 @@ use crate::oci::bundle::rootfs;
 use crate::oci::container::{Container, State, lost};
 use crate::oci::network::standalone;
 use crate::oci::{Containers, cgroup, ended_files, removal};
-use crate::task_api::TaskState;
+use crate::task_api::{Refusal, TaskState};
 use futures_util::StreamExt;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -219,7 +219,8 @@ async fn ask(oci: &Arc<Containers>, record: &Record, state: &mut State) -> Optio
                 .ok()
         }
     };
-    let Some(answer) = asked.await else {
+    // A shim that dies or is silent says nothing about the task: `wait` asks again and cleans up.
+    let Some(answer @ (Ok(_) | Err(Refusal::Status(..)))) = asked.await else {
         state.pump = oci.pump(record).ok();
         (state.shim, state.place, state.start_unknown) = (Some(shim), Some(place), true);
         return Some(AdoptedState::Running(
@@ -240,7 +241,7 @@ async fn ask(oci: &Arc<Containers>, record: &Record, state: &mut State) -> Optio
         }),
         // Not started, or not even created.
         _ => {
-            let _ = shim.delete(&id, "").await;
+            oci.delete_task(&shim, record.task, Some(record)).await;
             oci.leave_shim(place).await;
             clear(oci, record).await;
             return None;
@@ -263,7 +264,7 @@ async fn ask(oci: &Arc<Containers>, record: &Record, state: &mut State) -> Optio
         if let Err(error) = oci.bundles.write_end(record.task, &exit) {
             tracing::warn!(task = %record.task, %error, "cannot record container exit");
         }
-        let _ = shim.delete(&id, "").await;
+        oci.delete_task(&shim, record.task, Some(record)).await;
         if let Some(pump) = state.pump.take() {
             pump.finish().await;
         }
@@ -280,7 +281,7 @@ async fn forget(oci: &Arc<Containers>, record: &Record) {
     if shim.as_ref().is_some_and(|shim| shim.is_suspect()) {
         oci.clean_up(record.task, Some(record)).await;
     } else if let Some(shim) = shim {
-        let _ = shim.delete(&record.task.to_string(), "").await;
+        oci.delete_task(&shim, record.task, Some(record)).await;
         if let Ok(pump) = oci.pump(record) {
             pump.finish().await;
         }
