@@ -27,6 +27,7 @@ pub fn container_defaults(args: &Args) -> Result<ContainerDefaults> {
         ulimits,
         pools,
         network: crate::network_defaults::read(args)?,
+        no_dnat: args.dnat == Some(false),
         host_gateway: args.host_gateway_ip,
         node: node_defaults(args)?,
     })

@@ -108,6 +108,10 @@ pub struct Args {
     /// DNS option of containers that name none [default: the node's]
     #[arg(long = "dns-opt", value_name = "OPTION")]
     pub dns_opts: Vec<String>,
+    /// Forward published ports to containers in the kernel. --dnat=false uses a slower proxy, to which
+    /// the firewall's input rules apply [default: true]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub dnat: Option<bool>,
     /// IP address that the special 'host-gateway' string in --host resolves to [default: this
     /// node's in its containers' network]
     #[arg(long, value_name = "IP")]

@@ -46,7 +46,13 @@ fn read_only_binds_of_the_root_hold_no_mounts_of_other_tasks() {
     node.line(&format!("run -d --name app {quick} {INFINITE}"))
         .ok();
     let root = "type=bind,source=/,target=/host,readonly";
+    // A runtime of which the daemon does not know that it has the option `rro`.
+    let shim = node.folder().join("containerd-shim-other-v2");
+    let real = run(Command::new("which").arg("containerd-shim-runc-v2")).ok();
+    std::os::unix::fs::symlink(real.trim(), &shim).unwrap();
+    let other = format!("--container-label wsw.runtime={}", shim.display());
     let services = [
+        ("other", format!("{root} {other} {quick} {INFINITE}")),
         ("one", format!("{root} {quick} {INFINITE}")),
         (
             "two",
@@ -83,7 +89,7 @@ fn read_only_binds_of_the_root_hold_no_mounts_of_other_tasks() {
 
     let late = "mount -t tmpfs t /mnt/late && echo late >/mnt/late/f";
     run(Command::new("nsenter").args(["-m", "-t", &node.pid().to_string(), "sh", "-c", late])).ok();
-    for (name, seen) in [("one", "below"), ("two", "belowlate\n")] {
+    for (name, seen) in [("one", "below"), ("other", "below"), ("two", "belowlate\n")] {
         let script = "cat /host/mnt/f /host/mnt/late/f; echo >/host/mnt/f";
         let done = node.wsw(&["exec", &container_of(&node, name), "sh", "-c", script]);
         assert!(done.out == seen && done.err.contains("Read-only"), "{done}");

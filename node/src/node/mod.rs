@@ -267,6 +267,9 @@ impl Node {
         let mut description = self
             .worker()
             .map_or_else(alone, |worker| worker.description());
+        for problem in &mut description.problems {
+            *problem = super::checks::of_worker(problem);
+        }
         description
             .problems
             .extend(self.runtime.missing_limits().warnings());

@@ -148,7 +148,7 @@ impl Ports {
     pub(crate) fn problem(&self) -> Option<String> {
         let why = self.lock().problem.clone()?;
         Some(format!(
-            "WARNING: published ports are slow and hide clients' addresses from containers: {why}. Fix: install nftables, and reboot if the kernel was upgraded"
+            "WARNING: published ports are slow, and may hide clients' addresses from containers: {why}. Fix: install nftables and the kernel modules nft_numgen, nft_fib and nft_socket. Fix: install nftables, and reboot if the kernel was upgraded"
         ))
     }
 
