@@ -200,7 +200,8 @@ impl Compiler {
         };
         this.sweep(|name| {
             let code = name.trim_end_matches(checksums::SUFFIX);
-            !kept.iter().any(|suffix| code.ends_with(suffix))
+            // A crash may have left a checksum without its code.
+            !kept.iter().any(|suffix| code.ends_with(suffix)) || !this.folder.join(code).exists()
         });
         Ok(this)
     }

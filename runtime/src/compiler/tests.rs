@@ -74,6 +74,19 @@ async fn caches_code_per_engine() {
 }
 
 #[tokio::test]
+async fn removes_checksums_without_code() {
+    let (dir, old, module) = fixture(r#"cat; echo '{"ok":{"kind":"http"}}' >&2"#);
+    old.compile("sha256:ab", &module).await.unwrap();
+    std::fs::remove_file(old.artifact("sha256:ab")).unwrap();
+    let cache = dir.path().join("compiled");
+    let count = || std::fs::read_dir(&cache).unwrap().count();
+    assert_eq!(count(), 1);
+    let (same, running) = (engine("engine-1"), BTreeSet::new());
+    Compiler::open(old.program, None, cache.clone(), same, &running).unwrap();
+    assert_eq!(count(), 0);
+}
+
+#[tokio::test]
 async fn keeps_code_of_running_shims_after_an_update() {
     let (dir, old, module) = fixture(r#"cat; echo '{"ok":{"kind":"http"}}' >&2"#);
     old.compile("sha256:ab", &module).await.unwrap();
