@@ -12,7 +12,7 @@ tunnel=wswb$$ servers=()
 # attach SERVICE NODE: finds the container of a service on a node. `within SERVICE NODE COMMAND…`
 # then runs a command in its network.
 declare -A container=()
-attach() { container[$1-$2]=$(at "$2" inspect --format '{{.State.Pid}}' "$(at "$2" ps -q --filter "name=$1." | sed -n 1p)"); }
+attach() { container[$1-$2]=$(at "$2" inspect --format '{{.State.Pid}}' "$(at "$2" ps -q --filter "name=^/$1[.]" | sed -n 1p)"); }
 within() { nsenter --net="/proc/${container[$1-$2]}/ns/net" -- "${@:3}"; }
 # serve NAMESPACE COMMAND…: starts a server in a network namespace, until `stop_servers`.
 serve() {

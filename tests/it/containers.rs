@@ -300,7 +300,7 @@ fn stats_show_actual_usage() {
     ])
     .ok();
     let idle = node
-        .wsw(&["ps", "-q", "--filter", "name=idle"])
+        .wsw(&["ps", "-q", "--filter", "name=^/idle"])
         .ok()
         .trim()
         .to_owned();

@@ -7,10 +7,12 @@ use serde_json::{Value, json};
 use std::path::Path;
 
 fn only(node: &Node, service: &str) -> String {
-    node.line(&format!("ps -q --no-trunc --filter name={service}.1."))
-        .ok()
-        .trim()
-        .to_owned()
+    node.line(&format!(
+        "ps -q --no-trunc --filter name=^/{service}[.]1[.]"
+    ))
+    .ok()
+    .trim()
+    .to_owned()
 }
 
 fn serve(node: &Node, name: &str, more: &[&str], words: &[&str]) -> String {

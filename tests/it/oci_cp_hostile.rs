@@ -15,7 +15,7 @@ fn container(node: &Node, name: &str, arguments: &[&str]) -> String {
         &[arguments, &["eon01/infinite"]],
     )
     .ok();
-    node.line(&format!("ps -q --no-trunc --filter name={name}."))
+    node.line(&format!("ps -q --no-trunc --filter name=^/{name}[.]"))
         .ok()
         .trim()
         .to_owned()
@@ -354,7 +354,7 @@ fn errors_name_what_cannot_be_copied() {
     ))
     .ok();
     let tick = node
-        .wsw(&["ps", "-q", "--filter", "name=tick."])
+        .wsw(&["ps", "-q", "--filter", "name=^/tick[.]"])
         .ok()
         .trim()
         .to_owned();
@@ -449,7 +449,7 @@ fn errors_name_what_cannot_be_copied() {
         .ok();
     until("the container to end", || {
         match node
-            .wsw(&["ps", "-q", "--no-trunc", "--filter", "name=box."])
+            .wsw(&["ps", "-q", "--no-trunc", "--filter", "name=^/box[.]"])
             .ok()
             .trim()
         {

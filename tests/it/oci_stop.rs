@@ -44,7 +44,7 @@ fn serve(node: &Node, name: &str, script: &str, more: &[&str]) -> String {
     node.wsw(&words).ok();
     until("the container to be ready", || {
         let id = node
-            .line(&format!("ps -q --no-trunc --filter name={name}."))
+            .line(&format!("ps -q --no-trunc --filter name=^/{name}[.]"))
             .ok()
             .trim()
             .to_owned();
@@ -97,7 +97,7 @@ fn uses_the_stop_signal_of_image_or_service() {
             assert!(node.wsw(&["logs", &id]).ok().contains(signal), "{name}");
         }
     }
-    let own = node.wsw(&["ps", "-aq", "--filter", "name=own0."]).ok();
+    let own = node.wsw(&["ps", "-aq", "--filter", "name=^/own0[.]"]).ok();
     for client in &clients() {
         let shown = run(&mut node.client(
             client,

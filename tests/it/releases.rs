@@ -265,8 +265,8 @@ fn same_payloads(node: &Node, recorded: &ReleaseOutput) {
 /// The task of `box` gets the secret's second version and the expanded config, on whichever node.
 fn payloads_reach_their_task(nodes: &[&Node]) {
     let read = until("the task of box to run", || {
-        let mut runs = nodes.iter().map(|node| {
-            let id = node.line("ps -q --filter name=box.").ok();
+        let runs = nodes.iter().map(|node| {
+            let id = node.line("ps -q --filter name=^/box[.]").ok();
             node.wsw(&[
                 "exec",
                 id.trim(),
@@ -275,7 +275,10 @@ fn payloads_reach_their_task(nodes: &[&Node]) {
                 "/run/secrets/password",
             ])
         });
-        runs.find(|run| run.code == 0).ok_or_else(String::new)
+        let (mut passed, failed): (Vec<_>, Vec<_>) = runs.partition(|run| run.code == 0);
+        passed
+            .pop()
+            .ok_or_else(|| failed.iter().map(ToString::to_string).collect())
     });
     assert_eq!(read.out, "name=box\nsecond");
     let mount = "--secret source=password.v1,target=old";

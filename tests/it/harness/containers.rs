@@ -257,7 +257,7 @@ pub fn node_with_container(arguments: &[&str]) -> (Node, String) {
 /// Waits for the container of a service and returns its ID.
 #[track_caller]
 pub fn container_of(node: &Node, service: &str) -> String {
-    let filter = format!("name={service}.");
+    let filter = format!("name=^/{service}[.]");
     let ids = || {
         node.wsw(&["ps", "-q", "--no-trunc", "--filter", &filter])
             .ok()
