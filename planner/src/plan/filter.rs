@@ -28,9 +28,10 @@ pub(super) enum Filter {
     Payloads,
     HostNetwork,
     Propagation,
+    NodeNetworks,
 }
 
-const ALL: [Filter; 10] = [
+const ALL: [Filter; 11] = [
     Filter::Ready,
     Filter::Resources,
     Filter::Plugin,
@@ -41,6 +42,7 @@ const ALL: [Filter; 10] = [
     Filter::Payloads,
     Filter::HostNetwork,
     Filter::Propagation,
+    Filter::NodeNetworks,
 ];
 
 /// Number of nodes that each filter refuses.
@@ -69,6 +71,9 @@ impl Filter {
             }
             Self::Propagation => {
                 format!("version of wsw too old for bind propagation on {counted}")
+            }
+            Self::NodeNetworks => {
+                format!("version of wsw too old for macvlan networks on {counted}")
             }
             Self::HostNetwork => {
                 format!("version of wsw too old for the network host on {counted}")
@@ -112,12 +117,14 @@ pub(super) struct Pipeline<'t> {
     has_payloads: bool,
     host_network: bool,
     propagates: bool,
+    has_node_networks: bool,
 }
 
 impl<'t> Pipeline<'t> {
     pub(super) fn new(template: &'t Template) -> Self {
         let placement = &template.spec.placement;
         let mounts = &template.spec.container.mounts;
+        let networks = &template.spec.networks;
         let host = template
             .endpoint
             .ports
@@ -135,6 +142,7 @@ impl<'t> Pipeline<'t> {
             has_payloads: !template.spec.container.payloads.is_empty(),
             host_network: template.spec.host_network,
             propagates: mounts.iter().any(|mount| !mount.propagation().is_private()),
+            has_node_networks: networks.iter().any(|network| network.on_node.is_some()),
         }
     }
 
@@ -170,6 +178,7 @@ impl<'t> Pipeline<'t> {
     }
 
     fn passes(&self, filter: Filter, view: &Store, row: &Row<'_>, copies: u32) -> bool {
+        let knows = |feature: Feature| announced(&row.node.description) >= feature.level();
         match filter {
             Filter::Ready => row.is_available(),
             Filter::Resources => {
@@ -185,18 +194,11 @@ impl<'t> Pipeline<'t> {
             }
             Filter::HostPort => self.host_ports.iter().all(|port| row.has_port(view, *port)),
             Filter::MaxReplicas => self.max_replicas == 0 || u64::from(copies) < self.max_replicas,
-            // An older worker would ignore them and start the task without its files.
-            Filter::Payloads => {
-                !self.has_payloads || announced(&row.node.description) >= Feature::Payloads.level()
-            }
-            // An older worker would ignore these settings.
-            Filter::Propagation => {
-                !self.propagates
-                    || announced(&row.node.description) >= Feature::BindPropagation.level()
-            }
-            Filter::HostNetwork => {
-                !self.host_network || announced(&row.node.description) >= Feature::Networks.level()
-            }
+            // An older worker would ignore these settings and start the task without them.
+            Filter::Payloads => !self.has_payloads || knows(Feature::Payloads),
+            Filter::HostNetwork => !self.host_network || knows(Feature::Networks),
+            Filter::Propagation => !self.propagates || knows(Feature::BindPropagation),
+            Filter::NodeNetworks => !self.has_node_networks || knows(Feature::NodeNetworks),
         }
     }
 }
@@ -257,17 +259,17 @@ mod tests {
 
     #[test]
     fn explanations_match_swarm() {
-        assert_eq!(explain(&[0; 10], ""), "no suitable node");
+        assert_eq!(explain(&[0; ALL.len()], ""), "no suitable node");
         assert_eq!(
-            explain(&[1, 0, 0, 0, 0, 0, 0, 0, 0, 0], ""),
+            explain(&[1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0], ""),
             "no suitable node (1 node not available for new tasks)"
         );
         assert_eq!(
-            explain(&[1, 2, 0, 3, 0, 0, 0, 0, 0, 0], ""),
+            explain(&[1, 2, 0, 3, 0, 0, 0, 0, 0, 0, 0], ""),
             "no suitable node (scheduling constraints not satisfied on 3 nodes; insufficient resources on 2 nodes; 1 node not available for new tasks)"
         );
         assert_eq!(
-            explain(&[0, 0, 0, 0, 1, 1, 4, 0, 0, 0], ""),
+            explain(&[0, 0, 0, 0, 1, 1, 4, 0, 0, 0, 0], ""),
             "no suitable node (max replicas per node limit exceed; unsupported platform on 1 node; host-mode port already in use on 1 node)"
         );
     }

@@ -1,7 +1,7 @@
 //! Scenarios of placement: filters, preferences, tasks that cannot be placed, and the split of a
 //! large plan.
 
-use crate::fixture::{World, node_id, spec};
+use crate::fixture::{World, attachments, network_spec, node_id, spec};
 use expect_test::expect;
 use std::sync::Arc;
 use wsw_api::control::Write;
@@ -294,6 +294,20 @@ fn splits_a_large_plan_at_slots() {
             slot[0].slot
         );
     }
+}
+
+#[test]
+fn old_nodes_get_no_tasks_in_macvlan_networks() {
+    let mut world = World::latest(1);
+    let mut service = spec("web", 1);
+    service.task.networks = attachments(&[world.create_network("lan", &[])]);
+    service.task.networks[0].on_node = Some(Box::new(network_spec("lan", &[])));
+    world.set_node(1, |node| announce(Arc::make_mut(&mut node.description), 4));
+    let web = world.create(service);
+    expect![[r#"
+        1 - running pending [no suitable node (version of wsw too old for macvlan networks on 1 node)]
+    "#]]
+    .assert_eq(&world.show(web));
 }
 
 #[test]
