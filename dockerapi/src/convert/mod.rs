@@ -5,6 +5,7 @@
 //! its API name, unless it has the empty value that every docker CLI sends.
 
 pub mod build;
+pub mod changed_settings;
 pub mod confine;
 pub mod container;
 pub mod create;

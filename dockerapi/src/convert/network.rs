@@ -13,7 +13,7 @@ use wsw_api::network::{
     CONFIG_ONLY, Ipam, MACVLAN, Network, NetworkAddress, NetworkAttachment, NetworkScope,
     NetworkSpec, Pool,
 };
-use wsw_api::network_options::{self, switch};
+use wsw_api::network_options::switch;
 use wsw_api::overlay::NetworkRow;
 use wsw_api::spec::{Annotations, TaskSpec};
 use wsw_api::standalone::LocalNetwork;
@@ -373,7 +373,7 @@ pub fn read_attachments(attachments: Vec<api::Attachment>) -> Result<Vec<Network
         Ok(NetworkAttachment {
             network,
             aliases: attachment.aliases.unwrap_or_default(),
-            options: network_options::endpoint(attachment.options)?,
+            options: attachment.options.unwrap_or_default(),
             on_node: None,
         })
     };

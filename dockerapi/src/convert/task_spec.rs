@@ -57,7 +57,6 @@ fn read_log_driver(driver: api::LogDriver) -> Result<LogDriver> {
 }
 
 fn read_container(mut spec: api::ContainerSpec) -> Result<ContainerSpec> {
-    super::check_env("ContainerSpec.Env", &spec.env)?;
     let confinement = confine::read(&mut spec)?;
     Ok(ContainerSpec {
         image: spec.image.unwrap_or_default(),

@@ -2,6 +2,7 @@
 
 use super::transfers;
 use crate::call::{self, Call};
+use crate::convert::changed_settings;
 use crate::convert::service;
 use crate::error::{Answer, ApiError};
 use crate::filters::Filters;
@@ -83,6 +84,7 @@ pub async fn create(mut call: Call) -> Answer {
         spec.annotations.name =
             names::choose(rand::random(), |name| store.service_by_name(name).is_some());
     }
+    changed_settings::check(&spec.task, None)?;
     check_propagation(&call, &spec.task).await?;
     let auth = transfers::auth(&call.headers)?;
     check_image(&call, &spec.task, auth.as_ref()).await?;
@@ -141,6 +143,7 @@ pub async fn update(mut call: Call) -> Answer {
     spec.task.host_network = has_host;
     service_networks::add_specs(&call, &mut spec.task).await?;
     let current = resolve::service(&call.view().await?, &call.name)?;
+    changed_settings::check(&spec.task, Some(&current.spec.task))?;
     check_propagation(&call, &spec.task).await?;
     let auth = transfers::auth(&call.headers)?;
     let from = match call.query.get("registryAuthFrom").unwrap_or_default() {
