@@ -68,10 +68,10 @@ install_container_programs() {
 page_tools=$cache/page-tools
 install_page_tools() {
   { have node && have npm; } || try_install_packages nodejs npm || return
-  cmp -s "$root/dashboard/package.json" "$page_tools/package.json" && return
+  cmp -s "$root/node/dashboard/package.json" "$page_tools/package.json" && return
   say "fetching the tools for the dashboard's page"
   rm -rf "$page_tools" "$page_tools.part" && mkdir -p "$page_tools.part"
-  cp "$root/dashboard/package.json" "$page_tools.part/"
+  cp "$root/node/dashboard/package.json" "$page_tools.part/"
   (cd "$page_tools.part" && npm install --no-audit --no-fund --no-package-lock >&2) || die "npm cannot install them"
   mv "$page_tools.part" "$page_tools"
 }

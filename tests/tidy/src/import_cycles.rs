@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 /// Crates without import cycles.
-const CRATES: [&str; 2] = ["manager", "net"];
+const CRATES: [&str; 2] = ["manager", "node/net"];
 
 /// Source code by module path.
 type Modules = BTreeMap<Vec<String>, String>;

@@ -8,75 +8,7 @@ const LONGEST_FUNCTION: usize = 125;
 /// Tests may be longer, because many are tables of cases or consecutive steps of one cluster.
 const LONGEST_TEST: usize = 170;
 /// Crates that only compute: no clock, no random numbers, no input or output.
-const PURE: [&str; 2] = ["api", "planner"];
-/// Crates and their permitted dependencies, which point downwards only.
-const BELOW: [(&str, &[&str]); 20] = [
-    ("api", &[]),
-    ("archive", &["api"]),
-    (
-        "bench",
-        &[
-            "api",
-            "manager",
-            "net",
-            "node",
-            "runtime",
-            "settings",
-            "wasm-shim",
-            "worker",
-        ],
-    ),
-    ("builder", &["api", "archive", "gojson"]),
-    ("buildkit", &["api", "archive", "builder"]),
-    ("net", &["api"]),
-    ("net-shim", &["api"]),
-    ("planner", &["api"]),
-    ("wasm-shim", &["api"]),
-    ("runtime", &["api", "archive", "gojson", "x509"]),
-    ("manager", &["api", "net", "planner"]),
-    ("worker", &["api", "net", "runtime"]),
-    (
-        "dockerapi",
-        &["api", "builder", "gojson", "listener", "planner"],
-    ),
-    ("dashboard", &["listener"]),
-    ("gojson", &[]),
-    ("listener", &[]),
-    ("x509", &[]),
-    ("settings", &[]),
-    (
-        "cli",
-        &[
-            "api",
-            "archive",
-            "dashboard",
-            "dockerapi",
-            "gojson",
-            "settings",
-            "x509",
-        ],
-    ),
-    (
-        "node",
-        &[
-            "api",
-            "builder",
-            "buildkit",
-            "dashboard",
-            "dockerapi",
-            "gojson",
-            "listener",
-            "manager",
-            "net",
-            "planner",
-            "runtime",
-            "settings",
-            "wasm-shim",
-            "worker",
-            "x509",
-        ],
-    ),
-];
+const PURE: [&str; 2] = ["api", "manager/planner"];
 
 fn rust_files() -> Vec<(String, String)> {
     files(|name| name.ends_with(".rs"))
@@ -307,18 +239,41 @@ fn deciding_crates_are_pure() {
     none("impure", &offences);
 }
 
+/// The crates that a crate may use, by the table in ARCHITECTURE.md.
+fn permitted<'a>(architecture: &'a str, name: &str) -> Option<Vec<&'a str>> {
+    let quoted = |cell: &'a str| cell.split('`').skip(1).step_by(2);
+    let (_, table) = architecture.split_once("| crate | may use |")?;
+    let mut rows = table.lines().take_while(|row| !row.is_empty());
+    rows.find_map(|row| {
+        let mut cells = row.split('|').skip(1);
+        quoted(cells.next()?).find(|found| *found == name)?;
+        Some(quoted(cells.next()?).collect())
+    })
+}
+
 #[test]
 fn dependencies_point_downwards() {
+    let architecture = std::fs::read_to_string(root().join("ARCHITECTURE.md")).expect("it exists");
     let mut offences = Vec::new();
-    for (folder, below) in BELOW {
-        for name in dependencies(&manifest(folder)) {
-            if name == "wasmtime" && folder != "wasm-shim" {
-                offences.push(format!("{folder} uses wasmtime: only wasm-shim knows it"));
+    for (path, manifest) in files(|name| name == "Cargo.toml") {
+        let is_product = !["tests/", "guest-examples/", "manager/patches/"]
+            .iter()
+            .any(|other| path.starts_with(other));
+        let Some(user) = path.rsplit('/').nth(1).filter(|_| is_product) else {
+            continue;
+        };
+        let Some(below) = permitted(&architecture, user) else {
+            offences.push(format!("{user} is not in the table of ARCHITECTURE.md"));
+            continue;
+        };
+        for name in dependencies(&manifest) {
+            if name == "wasmtime" && user != "wasm-shim" {
+                offences.push(format!("{user} uses wasmtime: only wasm-shim knows it"));
             }
             if let Some(used) = name.strip_prefix("wsw-")
                 && !below.contains(&used)
             {
-                offences.push(format!("{folder} uses {used}"));
+                offences.push(format!("{user} uses {used}"));
             }
         }
     }

@@ -221,7 +221,7 @@ mod tests {
 
     #[test]
     fn key_contains_the_pinned_version() {
-        let workspace = include_str!("../../Cargo.toml");
+        let workspace = include_str!("../../../Cargo.toml");
         assert!(workspace.contains(&format!("wasmtime = {{ version = \"={WASMTIME_VERSION}\"")));
         let own = engine();
         assert!(own.key.starts_with(&format!("{WASMTIME_VERSION}-")));
