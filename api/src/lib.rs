@@ -43,6 +43,7 @@ pub mod processor;
 pub mod ranges;
 pub mod registry;
 pub mod relay;
+pub mod runtime;
 pub mod session;
 pub mod shim;
 pub mod signal;

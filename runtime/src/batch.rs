@@ -4,10 +4,10 @@
 //! of once per file: an operation takes some 50 µs, and waking a thread takes as long on an idle
 //! machine and many times that on a busy one.
 
-use crate::error::{Error, Result};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Semaphore, oneshot};
+use wsw_api::runtime::{Error, Result};
 
 /// Maximum number of queued operations; beyond it callers wait. Each holds the bytes of a bundle (2
 /// KiB).

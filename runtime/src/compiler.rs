@@ -18,8 +18,6 @@
 
 mod checksums;
 
-use crate::error::{Error, Result};
-use crate::files;
 use crate::images::Code;
 use crate::program::Program;
 use crate::users::User;
@@ -36,7 +34,9 @@ use tokio::io::AsyncReadExt;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use wsw_api::Time;
 use wsw_api::code::{CodeRequest, Engine};
+use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{CompileReport, Kind};
+use wsw_archive::files;
 
 /// Memory limit of a compilation. A 13 MB guest takes 0.5 GB.
 const MEMORY_LIMIT: u64 = 2 << 30;

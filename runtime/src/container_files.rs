@@ -5,7 +5,6 @@
 //! Invariants: the process is verified to be the container's before its root is used; a slow client
 //! slows the copy down, and a disconnected one ends it.
 
-use crate::error::{Error, Result};
 use crate::images;
 use crate::oci::RootMount;
 use bytes::Bytes;
@@ -17,6 +16,7 @@ use tokio::io::AsyncRead;
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use tokio_util::io::SyncIoBridge;
 use wsw_api::files::{Extract, PathStat};
+use wsw_api::runtime::{Error, Result};
 use wsw_archive::{
     ChunkWriter, CopyError, Owner, Packer, Renames, Root, UnpackOptions, path, unpack,
 };
@@ -179,7 +179,7 @@ fn permit() -> wsw_api::Result<SemaphorePermit<'static>> {
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, CopyError> + Send + 'static,
 ) -> wsw_api::Result<T> {
-    let done = crate::files::blocking(work)
+    let done = wsw_archive::files::blocking(work)
         .await
         .map_err(wsw_api::Error::from)?;
     done.map_err(|error| {

@@ -6,7 +6,6 @@
 //! called again; a step that succeeded before returns the same result again.
 
 use crate::ContainerFiles;
-use crate::error::{Error, Result};
 use crate::networks::{Overlay, ServiceDialer};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -24,6 +23,7 @@ use wsw_api::network::Sandbox;
 use wsw_api::overlay::Attachment;
 use wsw_api::payload::{AssignedPayload, PayloadData};
 use wsw_api::registry::RegistryAuth;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::{Platform, PortConfig, TaskSpec};
 use wsw_api::standalone::{HostOptions, NetworkMode, Standalone};
 use wsw_api::usage::Usage;

@@ -6,7 +6,6 @@
 //! answers before it reads a byte, so one that exits without an answer has not taken the
 //! connection: all answers are read before the end of the socket counts.
 
-use crate::error::{Error, Result};
 use crate::seqpacket::{Seqpacket, is_closed};
 use std::collections::BTreeMap;
 use std::io;
@@ -18,6 +17,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{
     CONTRACT, Handover, HandoverAnswer, HandoverOutcome, MAX_HANDOVER, OLDEST_HANDOVER,
 };

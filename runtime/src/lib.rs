@@ -36,10 +36,8 @@ mod compiler;
 mod config;
 mod container_files;
 mod container_settings;
-mod error;
 mod executor;
 mod fifo;
-mod files;
 mod handovers;
 pub mod heap;
 mod image_uses;
@@ -82,7 +80,6 @@ mod overlay;
 pub use config::Config;
 pub use container_files::{ArchiveChunks, ContainerFiles};
 pub use container_settings::{ContainerDefaults, added_runtimes};
-pub use error::{Error, Result};
 pub use executor::{
     AdoptedState, AdoptedTask, AttachStreams, Capabilities, Controller, Exec, Executor, Exit,
     Interactive, ProcessStart, ReportRestart, RestartStep, RunState, Stop, Streams, TaskRequest,
@@ -97,4 +94,5 @@ pub use oci::host::runtime_probe;
 pub use pools::parse as address_pools;
 pub use published::{OpenPort, PortOwner};
 pub use runtime::Runtime;
+pub use wsw_api::runtime::{Error, Result};
 pub use wsw_api::shim::HandoverOutcome;

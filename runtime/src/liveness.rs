@@ -5,11 +5,11 @@
 //! Invariant: a process that could go on by itself never counts as hung, however long it takes.
 //! Never: kills a process.
 
-use crate::files;
 use rustix::process::{Pid, Signal};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use wsw_archive::files;
 
 /// Pause between two looks at a process.
 const PAUSE: Duration = Duration::from_secs(2);

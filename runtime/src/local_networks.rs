@@ -4,7 +4,6 @@
 //! Owns: the reason on nodes without containers.
 //! Never: changes the settings of a container, from which its next start takes its networks.
 
-use crate::error::{Error, Result};
 use crate::networks::{ConnectedContainer, JoinWatch};
 use crate::oci::Containers;
 use crate::runtime::Runtime;
@@ -12,6 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use wsw_api::network::NetworkSpec;
 use wsw_api::overlay::Attachment;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::{Endpoint, LocalNetwork};
 use wsw_api::{NetworkId, TaskId, Time};
 

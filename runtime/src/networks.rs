@@ -4,7 +4,6 @@
 //! connections of Wasm tasks, on nodes without containers, too. [`ConnectedContainer`] describes a
 //! container whose networks are changed while it runs.
 
-use crate::error::Result;
 use async_trait::async_trait;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -16,6 +15,7 @@ use wsw_api::confine::Dns;
 use wsw_api::overlay::TableChange;
 use wsw_api::overlay::tunnel::{ReceiveKeys, SendKeys};
 use wsw_api::relay::Opening;
+use wsw_api::runtime::Result;
 use wsw_api::shim::HandoverOutcome;
 use wsw_api::standalone::LocalNetwork;
 use wsw_api::{NodeId, TaskId};

@@ -2,9 +2,9 @@
 //!
 //! Owns: the default ranges, `--default-address-pool`, and the choice by the node's routes. Pure.
 
-use crate::error::{Error, Result};
 use std::net::Ipv4Addr;
 use wsw_api::Error as Refusal;
+use wsw_api::runtime::{Error, Result};
 
 /// Prefix length of a network with an address for each of the 1,024 ports of a bridge.
 pub(crate) const PREFIX: u8 = 22;

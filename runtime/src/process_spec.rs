@@ -3,13 +3,13 @@
 //! Owns: Docker's rules for entry point, arguments, working directory, environment and host name;
 //! the replacement of placeholders. Pure.
 
-use crate::error::{Error, Result};
 use crate::executor::TaskRequest;
 use crate::images::Image;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use wsw_api::mount::{NOT_ON_ROOT, is_root};
 use wsw_api::placeholders::Fields;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::{ContainerSpec, TaskSpec};
 
 /// Digits of a container's id in its host name.

@@ -6,7 +6,6 @@
 
 #![allow(unsafe_code)]
 
-use crate::error::{Error, Result};
 use crate::users::User;
 use rustix::process::{Resource, Rlimit};
 use std::fs::File;
@@ -14,6 +13,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use wsw_api::runtime::{Error, Result};
 
 /// This program's own file.
 #[derive(Debug)]

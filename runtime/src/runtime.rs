@@ -9,9 +9,7 @@ mod deferred;
 use crate::ContainerFiles;
 use crate::Overlay;
 use crate::config::Config;
-use crate::error::{Error, Result};
 use crate::executor::{AdoptedTask, Capabilities, Controller, Executor, TaskRequest};
-use crate::files;
 use crate::images::{Image, Images, runnable};
 use crate::oci::Containers;
 use crate::payloads::Payloads;
@@ -30,10 +28,12 @@ use wsw_api::exec::NO_SHELL;
 use wsw_api::files::NO_FILES;
 use wsw_api::health::HealthConfig;
 use wsw_api::network::Bridge;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{HandoverOutcome, RUNTIME_NAME, canonical_runtime};
 use wsw_api::spec::MountKind;
 use wsw_api::usage::ServedCount;
 use wsw_api::{ServiceId, TaskId, labels};
+use wsw_archive::files;
 
 /// The executor of a node, with its stores.
 pub struct Runtime {

@@ -3,8 +3,8 @@
 //! Owns: refusing them by name, so that none is silently lost. Those without a meaning for a guest
 //! (`ShmSize`, `Domainname`) are accepted. Pure.
 
-use crate::error::{Error, Result};
 use wsw_api::mount::Propagation;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::{HostOptions, Namespace, NetworkMode, Settings};
 
 /// Refuses settings that need a Linux container.

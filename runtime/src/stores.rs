@@ -5,8 +5,6 @@
 
 use crate::compiler::{Compile, Compiler};
 use crate::config::Config;
-use crate::error::{Error, Result};
-use crate::files;
 use crate::images::{Images, Insecure, Mirrors, RetryPolicy, Trust};
 use crate::mounts::Roots;
 use crate::payloads::Payloads;
@@ -18,6 +16,8 @@ use sha2::{Digest, Sha256};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use wsw_api::runtime::{Error, Result};
+use wsw_archive::files;
 
 /// Length limit of a Unix socket's path in bytes (`sun_path` without its final zero).
 const MAX_SOCKET_PATH: usize = 107;

@@ -4,9 +4,9 @@
 //! named by tag is looked up each time, but an unreachable registry stops no task whose image is on
 //! the node. Images that were loaded instead of pulled are used as they are.
 
-use crate::error::{Error, Result};
 use crate::executor::TaskRequest;
 use crate::images::{Image, Images, PullRequest};
+use wsw_api::runtime::{Error, Result};
 
 /// Returns the image on this node, pulling it first when needed. A standalone container keeps the
 /// image that its name meant when it was created.

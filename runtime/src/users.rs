@@ -5,14 +5,14 @@
 //! and kept, so that files of earlier tasks still belong to the same user. Without root everything
 //! runs as the daemon's own user.
 
-use crate::error::{Error, Result};
-use crate::files;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
+use wsw_api::runtime::{Error, Result};
+use wsw_archive::files;
 
 /// First id of a range that distributions do not use, below `nobody` (65,534).
 const FIRST: u32 = 64_000;

@@ -5,7 +5,6 @@
 
 use crate::config::Config;
 use crate::container_files::ContainerFiles;
-use crate::error::Result;
 use crate::executor::{AdoptedTask, Controller, TaskRequest};
 use crate::images::{Image, WrittenFolder};
 use crate::networks::{ConnectedContainer, JoinWatch, Overlay};
@@ -19,6 +18,7 @@ use std::sync::Arc;
 use wsw_api::network::{Bridge, NetworkSpec};
 use wsw_api::overlay::Attachment;
 use wsw_api::overlay::shim::Counters;
+use wsw_api::runtime::Result;
 use wsw_api::shim::HandoverOutcome;
 use wsw_api::spec::Protocol;
 use wsw_api::standalone::{Endpoint, LocalNetwork};

@@ -5,8 +5,6 @@
 //! Invariant: works for containers in any state, and never stops or changes one.
 
 use crate::container_files::ArchiveChunks;
-use crate::error::Result;
-use crate::files;
 use crate::images::{self, Image, NewLayer, WrittenFolder};
 use crate::runtime::Runtime;
 use bytes::Bytes;
@@ -14,8 +12,10 @@ use std::io;
 use std::path::PathBuf;
 use tokio::sync::{Semaphore, mpsc};
 use wsw_api::TaskId;
+use wsw_api::runtime::Result;
 use wsw_api::standalone::Change;
 use wsw_archive::ChunkWriter;
+use wsw_archive::files;
 
 /// Concurrent exports on this node. Each one holds a thread until its client is done.
 const MAX_EXPORTS: usize = 16;

@@ -31,6 +31,12 @@ impl From<io::Error> for Error {
     }
 }
 
+impl From<Error> for wsw_api::runtime::Error {
+    fn from(error: Error) -> Self {
+        Self::Invalid(error.0)
+    }
+}
+
 /// Reason why files could not be copied.
 #[derive(Debug, thiserror::Error)]
 pub enum CopyError {

@@ -6,13 +6,14 @@
 //! header   metadata → tar headers                  chunks   written bytes → chunks of a stream
 //! path     names as Go and docker split them       local    files of the calling user (`docker cp` at the client)
 //! glob     patterns with wildcards                 ignore   `.dockerignore`, for client and builder
+//! files    the daemon's own files: exact modes, atomic writes (Linux only)
 //! portable the same without the functions of Linux
 //! linux/   root    a tree that another user may change while it is copied          open     `openat2`, repeated
 //!          pack    a path of it → tar              unpack   tar → a folder of it      remove   emptying a folder
 //! ```
 //!
-//! `docker load`, image layers and `docker cp` share the one reader. The crate has no async runtime,
-//! no network and no containers: the client links it alone.
+//! `docker load`, image layers and `docker cp` share the one reader. The crate has no network
+//! and no containers: the client links it alone.
 //!
 //! Linux only, because they need `openat2`, `O_PATH`, extended attributes and file ownership:
 //! everything in `linux/` (`Root`, `Packer`, `unpack`, `remove_tree`). On other systems
@@ -22,6 +23,8 @@
 
 mod chunks;
 mod error;
+#[cfg(target_os = "linux")]
+pub mod files;
 pub mod glob;
 mod header;
 pub mod ignore;

@@ -4,8 +4,8 @@
 //! [`wsw_archive::TarReader`] parses the tar.
 //! Never: creates a file by a name from the archive.
 
-use crate::error::{Error, Result};
 use std::io::{self, Read};
+use wsw_api::runtime::{Error, Result};
 use wsw_archive::{Entry, EntryKind, TarReader};
 
 /// Entries of an archive of images: `docker save` writes up to four for each layer, of 1,000 images

@@ -14,11 +14,11 @@ use super::registry::{BlobSpec, Downloads, Peers};
 use super::staging::StagingArea;
 use super::store::Images;
 use crate::compiler::MAX_ARTIFACT;
-use crate::error::{Error, Result};
-use crate::files;
 use std::path::Path;
 use wsw_api::code::{CodeOffer, CodeRequest};
+use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::Kind;
+use wsw_archive::files;
 
 /// Moment at which a node that compiles for itself gets the code of a new module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

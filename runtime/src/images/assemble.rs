@@ -17,8 +17,6 @@ use super::staging::{StagedFile, StagingArea};
 use super::store::Images;
 use super::unpack::relative;
 use super::written::WrittenFolder;
-use crate::error::{Error, Result};
-use crate::files;
 use oci_spec::image::ImageManifest;
 use serde_json::{Value, json};
 use std::fs::File;
@@ -27,6 +25,8 @@ use std::path::{Path, PathBuf};
 use tokio::io::AsyncRead;
 use tokio_util::io::SyncIoBridge;
 use wsw_api::image::Image;
+use wsw_api::runtime::{Error, Result};
+use wsw_archive::files;
 use wsw_archive::{MAX_LAYER_ENTRIES, TarReader};
 
 const OCI_LAYER_ZSTD: &str = "application/vnd.oci.image.layer.v1.tar+zstd";

@@ -5,13 +5,13 @@
 //! while the file is staged.
 
 use super::digest::{Hash, same_kind};
-use crate::error::{Error, Result};
-use crate::files;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
+use wsw_api::runtime::{Error, Result};
+use wsw_archive::files;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Blobs {

@@ -10,9 +10,9 @@
 use super::index::Index;
 use super::names::ImageUser;
 use super::store::Images;
-use crate::error::{Error, Result};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use wsw_api::runtime::{Error, Result};
 
 /// Stands for the id of a container that does not exist yet, in refusals.
 const NEW_CONTAINER: &str = "(new)";

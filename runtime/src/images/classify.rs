@@ -15,12 +15,12 @@ use super::layout::{
 use super::limits::{ImageSize, MAX_LAYER};
 use super::module_search;
 use super::staging::{StagedFile, StagingArea};
-use crate::error::{Error, Result};
 use oci_spec::image::{Descriptor, ImageManifest};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use wsw_api::health::HealthConfig;
 use wsw_api::image::Image;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::Platform;
 
 /// The CNCF Wasm artifact, which has exactly one layer.

@@ -6,13 +6,13 @@
 //! Never: compiles (`crate::compiler`), or copies code (`arrivals`).
 
 use super::store::Images;
-use crate::error::Result;
-use crate::files;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use wsw_api::Time;
 use wsw_api::image::{Code, Image};
+use wsw_api::runtime::Result;
+use wsw_archive::files;
 
 /// Number of tasks that use each module.
 #[derive(Debug, Clone, Default)]

@@ -4,12 +4,12 @@
 //! are not repeated for a while.
 //! Never: compiles.
 
-use crate::error::Error;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use wsw_api::NodeId;
+use wsw_api::runtime::Error;
 
 /// Modules that this node copies and compiles for others at a time. Each takes as much disk space
 /// as its module, and half a GB of memory for the larger guests.

@@ -2,12 +2,12 @@
 
 use super::archive::{truncated, unreadable};
 use super::unpack::{FOLDER, failed, shown, times};
-use crate::error::{Error, Result};
 use rustix::fs::{Gid, Mode, OFlags, ResolveFlags, Uid};
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::fd::OwnedFd;
 use std::path::Path;
+use wsw_api::runtime::{Error, Result};
 use wsw_archive::SparseMap;
 
 /// Shortest run of zeros that becomes a hole: a block of common file systems.

@@ -8,11 +8,11 @@ use super::layer::LayerWriter;
 use super::unpack::shown;
 use super::whiteouts::{LowerLayers, ParentCache, find, names_in};
 use super::written::{HANDLE, MAX_DEPTH, Present};
-use crate::error::{Error, Result};
 use rustix::fs::{FileType, Mode};
 use rustix::io::Errno;
 use std::io::{self, Write};
 use std::path::PathBuf;
+use wsw_api::runtime::{Error, Result};
 
 struct Export<'a, W> {
     layers: LowerLayers<'a>,

@@ -17,8 +17,6 @@ use super::module_search::{
 use super::staging::MAX_JSON;
 use super::store::Images;
 use super::unpack::{failed, times};
-use crate::error::{Error, Result};
-use crate::files;
 use oci_spec::image::ImageManifest;
 use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
@@ -26,6 +24,8 @@ use std::io::Read;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use wsw_api::image::Image;
+use wsw_api::runtime::{Error, Result};
+use wsw_archive::files;
 use wsw_archive::{EntryKind, MAX_LAYER_ENTRIES, TarReader};
 
 /// Name of an image's directory among the unpacked layers.

@@ -12,8 +12,6 @@ pub(super) use journal::IndexFiles;
 
 use super::held::HeldLayers;
 use super::reference::{self, Reference, familiar};
-use crate::error::{Error, Result};
-use crate::files;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +19,9 @@ use std::path::Path;
 use std::sync::Arc;
 use wsw_api::Time;
 use wsw_api::image::Image;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::Kind;
+use wsw_archive::files;
 
 const VERSION: u32 = 1;
 /// Size of `index.json`: enough for thousands of images.

@@ -11,7 +11,6 @@ use super::attributes::{self, handle_path};
 use super::limits::{MAX_LAYER, MAX_UNPACKED_LAYER, check_room};
 use super::unpack::{OPAQUE, WHITEOUT, shown, split};
 use super::written::{Item, Present, Purpose, WrittenFolder, walk};
-use crate::error::{Error, Result};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use rustix::fs::{FileType, Mode, OFlags, Stat};
@@ -22,6 +21,7 @@ use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 use tar::EntryType;
+use wsw_api::runtime::{Error, Result};
 use wsw_archive::{BLOCK, EntryHeader, write_padding};
 
 /// Total length of the names remembered for files with several hard links. Beyond it, such a file is

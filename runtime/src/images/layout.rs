@@ -7,12 +7,12 @@
 use super::choose::{self, MAX_DEPTH};
 use super::reference::{Reference, familiar};
 use super::staging::{StagedFile, StagingArea};
-use crate::error::{Error, Result};
 use oci_spec::image::{Descriptor, ImageIndex, ImageManifest};
 use serde::Deserialize;
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::io::Read;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::Platform;
 
 pub(crate) const OCI_MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";

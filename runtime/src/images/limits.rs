@@ -3,8 +3,8 @@
 //! Owns: the limits that pulls, loads and unpacking share. Announced sizes are checked before the
 //! bytes are read.
 
-use crate::error::{Error, Result};
 use std::path::Path;
+use wsw_api::runtime::{Error, Result};
 
 /// One layer as it is stored or sent. Layers of machine learning images have some 10 GiB.
 pub(crate) const MAX_LAYER: u64 = 64 << 30;

@@ -7,11 +7,11 @@ use super::decompress::{buffered, decompressed};
 use super::layout;
 use super::staging::StagingArea;
 use super::store::Images;
-use crate::error::{Error, Result};
-use crate::files;
 use tokio::io::AsyncRead;
 use tokio_util::io::SyncIoBridge;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::Platform;
+use wsw_archive::files;
 
 impl Images {
     /// Loads an OCI layout or a `docker save` archive (plain, gzip or zstd). Returns the names of

@@ -6,8 +6,8 @@
 
 use super::archive::{self, ArchiveKind, Kind};
 use super::staging::{StagedFile, StagingArea};
-use crate::error::{Error, Result};
 use std::collections::BTreeMap;
+use wsw_api::runtime::{Error, Result};
 
 const WHITEOUT: &str = ".wh.";
 const OPAQUE: &str = ".wh..wh..opq";

@@ -13,8 +13,6 @@ use super::reference;
 use super::staging::StagingArea;
 use super::store::Images;
 use crate::compiler::Compile;
-use crate::error::{Error, Result};
-use crate::files;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
@@ -24,7 +22,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 use wsw_api::NodeId;
 use wsw_api::code::{CodeOffer, CodeRequest};
+use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::Kind;
+use wsw_archive::files;
 
 /// Answer to a request for the code of a module.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,12 +7,12 @@
 use super::index::Index;
 use super::names::ImageUser;
 use super::store::Images;
-use crate::files;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 use wsw_api::Time;
 use wsw_api::image::{Image, ImageRemoval, Prune};
 use wsw_api::time::{Nanos, SECOND};
+use wsw_archive::files;
 
 /// Time that an image without a tag is kept after its last use: long enough for a rollback, a
 /// restart, or a stack that is removed and deployed again.

@@ -4,8 +4,8 @@
 //! `latest`) and the short form.
 
 pub(crate) use super::digest::{is_digest, is_hex};
-use crate::error::{Error, Result};
 use std::fmt;
+use wsw_api::runtime::{Error, Result};
 
 const DEFAULT_DOMAIN: &str = "docker.io";
 const OFFICIAL: &str = "library/";

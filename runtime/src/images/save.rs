@@ -9,8 +9,6 @@ use super::layout::{MAX_IMAGES, parse};
 use super::reference::{Reference, familiar};
 use super::staging::MAX_JSON;
 use super::store::Images;
-use crate::error::{Error, Result};
-use crate::files;
 use oci_spec::image::ImageManifest;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -18,7 +16,9 @@ use std::fs::File;
 use std::io::{self, Write};
 use tokio::io::AsyncRead;
 use tokio_util::io::SyncIoBridge;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::Platform;
+use wsw_archive::files;
 
 /// Blobs of one archive. Each one is an open file until it is written.
 const MAX_BLOBS: usize = 20_000;

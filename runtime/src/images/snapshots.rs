@@ -14,8 +14,6 @@ use super::digest::Hash;
 use super::index::Index;
 use super::limits::MAX_UNPACKED_LAYER;
 use super::unpack::LayerUnpacker;
-use crate::error::{Error, Result};
-use crate::files;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -24,6 +22,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use wsw_api::image::Image;
+use wsw_api::runtime::{Error, Result};
+use wsw_archive::files;
 use wsw_archive::{MAX_LAYER_ENTRIES, TarReader};
 
 /// Digits of a chain id in a folder's name. 128 bits are unique, and the mount options of an

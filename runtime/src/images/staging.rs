@@ -8,14 +8,14 @@ use super::blobs::copy_hashed;
 use super::decompress::{MAX_UNPACKED, decompressed_file};
 use super::digest::{Hash, same_kind};
 use super::limits::{MAX_LAYER, check_room};
-use crate::error::{Error, Result};
-use crate::files;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use wsw_api::runtime::{Error, Result};
+use wsw_archive::files;
 
 /// Largest JSON document of an image. Manifests and configurations have a few KiB.
 pub(crate) const MAX_JSON: u64 = 4 << 20;

@@ -23,14 +23,14 @@ use super::snapshots::Snapshots;
 use super::staging::{MAX_JSON, StagingArea};
 use super::temporary::TemporaryImages;
 use crate::compiler::Compile;
-use crate::error::{Error, Result};
-use crate::files;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use tokio::sync::Semaphore;
 use wsw_api::image::Image;
+use wsw_api::runtime::{Error, Result};
+use wsw_archive::files;
 
 /// Concurrent loads and imports. Each one holds a blocking thread until its client has sent everything.
 const LOADS_AT_ONCE: usize = 4;

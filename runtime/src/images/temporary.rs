@@ -7,10 +7,10 @@
 use super::held::diff_ids;
 use super::layer::Layer;
 use super::store::Images;
-use crate::error::Result;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use wsw_api::image::Image;
+use wsw_api::runtime::Result;
 use wsw_api::spec::Platform;
 
 /// Temporary images by their digests.

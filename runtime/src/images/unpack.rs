@@ -9,7 +9,6 @@
 
 use super::copy::{copy_exactly, copy_up, status_in, write_pieces};
 use super::whiteouts::{LowerLayers, ParentCache, Removal, Whiteouts, hide, make_opaque};
-use crate::error::{Error, Result};
 use rustix::fs::{
     AtFlags, FileType, Gid, Mode, OFlags, ResolveFlags, Timespec, Timestamps, Uid, XattrFlags,
 };
@@ -18,6 +17,7 @@ use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
+use wsw_api::runtime::{Error, Result};
 use wsw_archive::{Entry, EntryKind};
 
 pub(super) const WHITEOUT: &[u8] = b".wh.";

@@ -7,13 +7,13 @@
 //! that is not merged, overlayfs would show the whiteout itself.
 
 use super::unpack::{FOLDER, split};
-use crate::error::{Error, Result};
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat};
 use rustix::io::Errno;
 use std::collections::BTreeSet;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
+use wsw_api::runtime::{Error, Result};
 
 const OPAQUE_ATTRIBUTE: &str = "trusted.overlay.opaque";
 /// Total length of the removed names. 100,000 files have some ten MiB.

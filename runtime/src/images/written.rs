@@ -10,13 +10,13 @@
 use super::attributes::{self, CAPABILITY};
 use super::unpack::{FOLDER, shown, split};
 use super::whiteouts::{self, LowerLayers, ParentCache};
-use crate::error::{Error, Result};
 use rustix::fs::{Dir, FileType, Mode, OFlags, Stat};
 use rustix::io::Errno;
 use std::collections::BTreeSet;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
+use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::{Change, ChangeKind};
 use wsw_archive::MAX_LAYER_ENTRIES;
 

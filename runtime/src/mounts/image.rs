@@ -4,12 +4,12 @@
 //! file would hide the image's directory of that name, so it gets a copy of what the image has there.
 
 use super::{MountSource, Mounts, ResolvedMount, place};
-use crate::error::{Error, Result};
 use std::fs;
 use std::io;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 use wsw_api::mount::is_root;
+use wsw_api::runtime::{Error, Result};
 
 /// Size limit of such a copy, which each task has in memory: the default size of a tmpfs.
 const MAX_COPY: u64 = 64 << 20;

@@ -20,9 +20,7 @@ pub(crate) mod source;
 mod tests;
 mod trees;
 
-use crate::error::{Error, Result};
 use crate::executor::TaskRequest;
-use crate::files;
 use crate::payloads::{PayloadFolder, Payloads, Readers};
 use crate::users::User;
 use crate::volumes::{Kind, NewVolume, Volumes};
@@ -36,7 +34,9 @@ use std::sync::Arc;
 pub(crate) use trees::Roots;
 use wsw_api::TaskId;
 use wsw_api::mount::{DEFAULT_TMPFS_BYTES, DEFAULT_TMPFS_MODE};
+use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::{Mount, MountKind};
+use wsw_archive::files;
 
 /// Folder of a bundle that contains its task's mounts.
 pub(crate) const FOLDER: &str = "m";

@@ -4,11 +4,11 @@
 //! receives folders; files with the same parent share it.
 
 use super::{MountSource, ResolvedMount, kernel};
-use crate::error::{Error, Result};
 use std::fs;
 use std::io;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
+use wsw_api::runtime::{Error, Result};
 
 /// Folder that is passed to the guest.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,7 +5,6 @@
 //! answers; a slow process is waited for; a call to one that hangs is a temporary error and ends the
 //! connection, so that the process is replaced.
 
-use crate::error::{Error, Result};
 use crate::liveness;
 use crate::seqpacket::Seqpacket;
 use std::collections::BTreeMap;
@@ -18,6 +17,7 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::overlay::shim::{Answer, Command, MAX_MESSAGE, Request, Response, State};
+use wsw_api::runtime::{Error, Result};
 
 /// Commands without an answer, above the number of a node's containers: each may drain for half a
 /// minute. Further ones wait.

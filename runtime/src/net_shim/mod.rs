@@ -16,7 +16,6 @@ mod process;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use crate::error::{Error, Result};
 use crate::handovers::Handovers;
 use crate::program::Program;
 use crate::shim_process::Process;
@@ -31,6 +30,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use wsw_api::overlay::shim::{Answer, CONTRACT, Command, State};
+use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{HandoverOutcome, OLDEST_HANDOVER};
 use wsw_api::spec::Protocol;
 use wsw_api::{ServiceId, TaskId};

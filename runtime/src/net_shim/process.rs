@@ -3,8 +3,6 @@
 //! Owns: its folder, its arguments, and the wait until it listens.
 
 use super::client::Control;
-use crate::error::{Error, Result};
-use crate::files;
 use crate::overlay::namespace;
 use crate::program::Program;
 use crate::shim_process::{Process, log_tail, open_log};
@@ -12,7 +10,9 @@ use crate::users::User;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use wsw_api::overlay::shim::{SOCKET, SUBCOMMAND};
+use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::HANDOVER_SUFFIX;
+use wsw_archive::files;
 
 /// Time limit for a new process to listen.
 const START_LIMIT: Duration = Duration::from_secs(10);

@@ -1,7 +1,6 @@
 //! Tests with a shim that this process plays: it answers commands and takes connections.
 
 use super::NetShim;
-use crate::error::Error;
 use crate::program::Program;
 use rustix::net::{
     AddressFamily, RecvFlags, SendFlags, Shutdown, SocketAddrUnix, SocketFlags, SocketType,
@@ -13,6 +12,7 @@ use std::thread;
 use wsw_api::overlay::shim::{
     Answer, CONTRACT, Command, MAX_MESSAGE, Request, Response, State, Target,
 };
+use wsw_api::runtime::Error;
 use wsw_api::shim::{Handover, HandoverAnswer, HandoverOutcome};
 use wsw_api::{ServiceId, TaskId};
 

@@ -64,7 +64,7 @@ pub(super) async fn adopt(oci: &Arc<Containers>, ended: &BTreeSet<TaskId>) -> Ve
         for point in kernel::mounted_below(&folder) {
             let _ = kernel::detach(&point);
         }
-        if let Err(error) = crate::files::remove_tree(&folder) {
+        if let Err(error) = wsw_archive::files::remove_tree(&folder) {
             tracing::warn!(path = %folder.display(), %error, "cannot remove leftovers of container");
         }
     }
@@ -81,7 +81,7 @@ async fn sweep(oci: &Arc<Containers>, kept: &BTreeSet<TaskId>, with_files: BTree
     forgotten(oci, kept).await;
     let own = oci.clone();
     let kept = kept.clone();
-    let done = crate::files::blocking(move || {
+    let done = wsw_archive::files::blocking(move || {
         let names = kept
             .iter()
             .map(ToString::to_string)

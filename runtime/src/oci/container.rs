@@ -5,9 +5,7 @@
 //! the shim runs runc for it.
 
 use crate::clock::now;
-use crate::error::{Error, Result};
 use crate::executor::{Exit, ProcessStart, RunState, TaskRequest};
-use crate::files;
 use crate::images::Image;
 use crate::oci::bundle::{self, Record, resources};
 use crate::oci::io::logs::Pump;
@@ -23,8 +21,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use wsw_api::log::Stream;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::Standalone;
 use wsw_api::{ServiceId, TaskId, Time};
+use wsw_archive::files;
 
 pub(super) const SIGKILL: u32 = 9;
 /// Exit code of a task that is gone although its exit was not observed.

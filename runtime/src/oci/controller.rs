@@ -11,12 +11,10 @@
 //! known and never changes; `remove` also cleans up after failed steps.
 
 use crate::ContainerFiles;
-use crate::error::{Error, Result};
 use crate::executor::{
     AttachStreams, Controller, Exec, Exit, Interactive, ProcessStart, ReportRestart, RunState,
     Stop, Streams,
 };
-use crate::files;
 use crate::oci::bundle;
 use crate::oci::container::{Container, SIGKILL};
 use crate::oci::exec::{self, ContainerExec};
@@ -32,8 +30,10 @@ use tokio::sync::watch;
 use wsw_api::exec::{Command, Size};
 use wsw_api::health::Check;
 use wsw_api::network::{BridgeLink, Sandbox};
+use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::Standalone;
 use wsw_api::usage::Usage;
+use wsw_archive::files;
 
 /// Part of the grace period that a drain may take. The rest is left to the container, which writes
 /// its data after the stop signal.

@@ -4,9 +4,7 @@
 //! Invariant: the record is written last; anything made before it is found by name and removed
 //! ([`super::removal`]).
 
-use crate::error::{Error, Result};
 use crate::executor::TaskRequest;
-use crate::files;
 use crate::images::Image;
 use crate::oci::bundle::spec::{self, BundleInputs};
 use crate::oci::bundle::{self, Record};
@@ -30,7 +28,9 @@ use std::sync::Arc;
 use wsw_api::health::HealthConfig;
 use wsw_api::labels;
 use wsw_api::overlay::shim::OwnDns;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::{NetworkMode, Standalone};
+use wsw_archive::files;
 
 const SIGTERM: u32 = 15;
 

@@ -6,7 +6,6 @@
 //! Invariant: a creation that fails leaves neither files nor volumes of its own.
 //! Never: connects a container to a network.
 
-use crate::error::{Error, Result};
 use crate::executor::TaskRequest;
 use crate::images::Image;
 use crate::mounts::kernel;
@@ -21,6 +20,7 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::Mount;
 
 /// Permissions of new folders.
@@ -44,7 +44,7 @@ pub(super) async fn make(
     let layers = ImageLayers::find(oci, request, image).await?;
     let (own, task) = (oci.clone(), request.task);
     let (request, image) = (request.clone(), image.clone());
-    let made = crate::files::blocking(move || build(&own, &request, &image, &layers)).await?;
+    let made = wsw_archive::files::blocking(move || build(&own, &request, &image, &layers)).await?;
     if made.is_err()
         && let Err(error) = removal::discard(oci, task, None).await
     {

@@ -11,9 +11,7 @@
 //! Never: keeps the image.
 
 use crate::ContainerFiles;
-use crate::error::{Error, Result};
 use crate::executor::TaskRequest;
-use crate::files;
 use crate::mounts::{Roots, kernel};
 use crate::oci::bundle::rootfs;
 use crate::oci::created_files::{FOLDER_MODE, make_folders};
@@ -30,7 +28,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use tokio::sync::OwnedMutexGuard;
 use wsw_api::TaskId;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::{Mount, MountKind};
+use wsw_archive::files;
 
 pub(super) const NOTE: &str = "remains.json";
 /// Beginning of the names of places where roots are mounted for copies; a number follows.

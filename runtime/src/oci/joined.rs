@@ -10,9 +10,7 @@
 //! that is used again leads to no other one.
 
 use crate::ContainerFiles;
-use crate::error::{Error, Result};
 use crate::executor::TaskRequest;
-use crate::files;
 use crate::mounts::kernel;
 use crate::oci::Containers;
 use crate::oci::bundle::rootfs;
@@ -25,7 +23,9 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use wsw_api::TaskId;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::{HostOptions, Namespace, NetworkMode, container};
+use wsw_archive::files;
 
 const SHM: &str = "shm";
 /// Files in the bundle that containers with one network share.

@@ -36,9 +36,7 @@ mod written;
 
 use crate::config::Config;
 use crate::container_settings::ContainerDefaults;
-use crate::error::{Error, Result};
 use crate::executor::{AdoptedTask, Controller, TaskRequest};
-use crate::files;
 use crate::image_uses::ImageUses;
 use crate::images::{Image, Images};
 use crate::mounts::Roots;
@@ -73,9 +71,11 @@ use wsw_api::log::{LogLimits, Stream};
 use wsw_api::network::Bridge;
 use wsw_api::overlay::PLAIN_OPTION;
 use wsw_api::overlay::shim::Counters;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::HandoverOutcome;
 use wsw_api::usage::ServedCount;
 use wsw_api::{ServiceId, TaskId};
+use wsw_archive::files;
 
 pub(crate) use ended_files::RootMount;
 pub(crate) use host::tools::RUNTIME;

@@ -6,8 +6,6 @@
 //! to start. Links are removed last, after the answer to the client, and so is an ended process that
 //! its shim still knows, with the bundle.
 
-use crate::error::{Error, Result};
-use crate::files;
 use crate::oci::Containers;
 use crate::oci::bundle::rootfs;
 use crate::oci::container::Container;
@@ -16,6 +14,8 @@ use crate::volumes::Volumes;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use wsw_api::TaskId;
+use wsw_api::runtime::{Error, Result};
+use wsw_archive::files;
 
 /// Removes everything that an ended task has except its volumes, which it keeps until it is removed
 /// from the node.

@@ -10,9 +10,7 @@
 //! Never: restarts a container that its service wants to end.
 
 use crate::clock::now;
-use crate::error::{Error, Result};
 use crate::executor::{Exit, ProcessStart, ReportRestart, RestartStep, Stop};
-use crate::files;
 use crate::mounts::kernel;
 use crate::oci::container::{Container, KILL_LIMIT, SIGKILL};
 use crate::oci::io::stdin::Reader;
@@ -25,6 +23,8 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::path::PathBuf;
 use std::sync::Arc;
 use wsw_api::Time;
+use wsw_api::runtime::{Error, Result};
+use wsw_archive::files;
 
 /// Exit code of a container that could not be started again for another reason than its program.
 const NOT_STARTED: u32 = 128;

@@ -11,7 +11,6 @@
 
 use super::router::Router;
 use super::streams;
-use crate::files;
 use crate::oci::network::namespace as namespaces;
 use nix::sys::socket::{
     ControlMessageOwned, MsgFlags, SockaddrIn, SockaddrIn6, SockaddrStorage, recvmsg,
@@ -30,6 +29,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::overlay::{Owner, Table};
+use wsw_archive::files;
 
 /// Datagrams that wait for one service: the first ones of some clients.
 const MAX_QUEUE: usize = 64;

@@ -3,11 +3,11 @@
 //! The kernel does not report the end of a connection to others, so its list is read repeatedly.
 
 use super::Attachments;
-use crate::files;
 use crate::oci::network::tables::{self, ESTABLISHED, LISTENING, of_process as read};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
+use wsw_archive::files;
 
 /// Time without a new connection after which the other nodes are taken to know that the task does not
 /// serve any more. A busy node learns it late, and keeps sending connections until then.

@@ -4,8 +4,6 @@
 //! Invariants: it has no way to the node's own network; it outlives the daemon, and making it again
 //! changes nothing.
 
-use crate::error::{Error, Result};
-use crate::files;
 use crate::oci::network::namespace;
 use crate::oci::network::netlink::Socket;
 use std::fs;
@@ -13,6 +11,8 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use wsw_api::overlay::NetworkRow;
+use wsw_api::runtime::{Error, Result};
+use wsw_archive::files;
 
 /// Device for packets to other nodes.
 pub(super) const TUN: &str = "wsw0";

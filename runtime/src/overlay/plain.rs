@@ -11,8 +11,6 @@
 use super::links::to_host;
 use super::namespace::{TUN_MTU, prepare_router};
 use super::router::Router;
-use crate::error::{Error, Result};
-use crate::files;
 use crate::oci::network::namespace as namespaces;
 use crate::oci::network::netlink::{Encapsulation, Socket, Way};
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +23,8 @@ use std::time::Duration;
 use wsw_api::NodeId;
 use wsw_api::network::ipv6_of;
 use wsw_api::overlay::NetworkRow;
+use wsw_api::runtime::{Error, Result};
+use wsw_archive::files;
 
 /// Device for packets to other nodes without encryption. The rules contain its name.
 pub(super) const DEVICE: &str = "wsw1";

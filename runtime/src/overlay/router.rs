@@ -15,8 +15,6 @@ use super::plain::Nodes;
 use super::state::State;
 use super::sync::{self, Kernel};
 use super::{names, probe, shim_record};
-use crate::error::{Error, Result};
-use crate::files;
 use crate::net_shim::NetShim;
 use crate::networks::AdoptedTunnels;
 use crate::oci::network::namespace as namespaces;
@@ -25,7 +23,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use wsw_api::overlay::shim::State as ShimState;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::{NetworkId, NodeId, TaskId};
+use wsw_archive::files;
 
 /// Namespace in the folder of the net shim.
 const NAMESPACE: &str = "router";

@@ -7,8 +7,6 @@ use super::changes::{self, Changes};
 use super::namespace::{has_ipv6, prepare_router};
 use super::router::Router;
 use super::{bypass, carrier};
-use crate::error::{Error, Result};
-use crate::files;
 use crate::oci::network::namespace as namespaces;
 use futures_util::StreamExt;
 use std::collections::BTreeSet;
@@ -18,7 +16,9 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 use wsw_api::overlay::TableChange;
 use wsw_api::overlay::shim::{Command, MAX_CHANGE_ROWS, Resolver, State as ShimState};
+use wsw_api::runtime::{Error, Result};
 use wsw_api::{NodeId, TaskId};
+use wsw_archive::files;
 
 /// File with the node and the address whose port the net shim shares.
 pub(super) const PORT_FILE: &str = "port";

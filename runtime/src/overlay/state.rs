@@ -7,7 +7,6 @@ use super::changes::Changes;
 use super::local::LocalNames;
 use super::plain::Nodes;
 use super::rules::Containers;
-use crate::error::Error;
 use crate::networks::{AdoptedTunnels, ServiceDialer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -16,6 +15,7 @@ use std::sync::Arc;
 use wsw_api::TaskId;
 use wsw_api::overlay::Table;
 use wsw_api::overlay::shim::Resolver;
+use wsw_api::runtime::Error;
 
 #[derive(Default)]
 pub(super) struct State {

@@ -7,7 +7,6 @@
 //! task at once, further ones wait in the backlog.
 
 use super::router::Router;
-use crate::error::Error;
 use crate::oci::network::namespace as namespaces;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 use std::io;
@@ -19,6 +18,7 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
+use wsw_api::runtime::Error;
 use wsw_api::shim::HandoverOutcome;
 
 /// Port of the listener in the router namespace, and of the socket for datagrams.

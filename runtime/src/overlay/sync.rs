@@ -12,8 +12,6 @@ use super::rules::{self, Rules, Update};
 use super::shim_record::ShimRecord;
 use super::state::State;
 use super::{datagrams, links, plain, streams};
-use crate::error::{Error, Result};
-use crate::files;
 use crate::oci::network::netlink::{Socket, Way};
 use crate::oci::network::{namespace as namespaces, program};
 use std::io;
@@ -26,6 +24,8 @@ use tokio_util::task::AbortOnDropHandle;
 use wsw_api::NodeId;
 use wsw_api::network::ipv6_of;
 use wsw_api::overlay::shim::State as ShimState;
+use wsw_api::runtime::{Error, Result};
+use wsw_archive::files;
 
 /// Pause after a failed pass.
 const RETRY: Duration = Duration::from_secs(1);

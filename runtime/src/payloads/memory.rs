@@ -6,13 +6,13 @@
 //! Invariant: the folder is on a tmpfs, belongs to the daemon's user, and no other user can enter
 //! it.
 
-use crate::error::{Error, Result};
 use sha2::{Digest, Sha256};
 use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use wsw_api::runtime::{Error, Result};
 
 /// File system in memory that every Linux has and every user can write to.
 const SHARED_MEMORY: &str = "/dev/shm";

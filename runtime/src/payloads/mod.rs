@@ -15,9 +15,7 @@ mod targets;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use crate::error::{Error, Result};
 use crate::executor::TaskRequest;
-use crate::files;
 use crate::process_spec::fields;
 use crate::users::User;
 use std::borrow::Cow;
@@ -32,7 +30,9 @@ use targets::{Target, Targets};
 use wsw_api::TaskId;
 use wsw_api::payload::{PayloadKind, PayloadRef};
 use wsw_api::placeholders::PayloadFields;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::ContainerSpec;
+use wsw_archive::files;
 
 /// Name of the folder of [`Payloads::private`].
 const PRIVATE: &str = "private";

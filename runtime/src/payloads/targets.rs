@@ -3,10 +3,10 @@
 //! Owns: the default folders, owner and mode of each file, and the refusal of targets that collide.
 //! Pure.
 
-use crate::error::{Error, Result};
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 use wsw_api::payload::{PayloadKind, PayloadRef};
+use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::ContainerSpec;
 
 /// Permission bits that a file can have; the others would change the user of a program.

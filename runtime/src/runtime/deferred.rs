@@ -1,7 +1,6 @@
 //! Controller that passes each call on to that of a container or a Wasm task.
 
 use super::Runtime;
-use crate::error::{Error, Result};
 use crate::executor::{Controller, Exit, Interactive, ProcessStart, TaskRequest};
 use crate::task_image;
 use async_trait::async_trait;
@@ -11,6 +10,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use wsw_api::health::Check;
 use wsw_api::log::Stream;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::usage::Usage;
 
 /// Controller of a task whose kind is unknown until its image is on the node.

@@ -7,9 +7,9 @@ mod connection;
 pub(crate) use connection::MonitoredStream;
 
 use crate::clock::now;
-use crate::error::Error;
 use ttrpc::Code;
 use wsw_api::Time;
+use wsw_api::runtime::Error;
 
 /// Reason why a call failed.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -3,7 +3,6 @@
 //! Owns: the names below `volumes/`. `.new-…` and `.gone-…` are interrupted steps; the name of a
 //! volume never begins with a dot.
 
-use crate::files;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,6 +12,7 @@ use std::path::{Path, PathBuf};
 use wsw_api::Time;
 use wsw_api::mount::volume_name;
 use wsw_api::volume::DAMAGED;
+use wsw_archive::files;
 
 /// Folder of the volume's files, which tasks mount.
 pub(super) const DATA: &str = "_data";

@@ -3,11 +3,11 @@
 //! Invariant: they are copied into its settings, so that they outlive the other containers.
 
 use crate::Runtime;
-use crate::error::{Error, Result};
-use crate::files;
 use std::path::Path;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::{Mount, MountKind};
 use wsw_api::standalone::{Settings, container};
+use wsw_archive::files;
 
 impl Runtime {
     /// Replaces the references to other containers in the settings by their mounts.

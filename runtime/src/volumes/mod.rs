@@ -19,8 +19,6 @@ mod watch;
 pub use options::Kind;
 pub use watch::{Change, Watch};
 
-use crate::error::{Error, Result};
-use crate::files;
 use crate::mounts::kernel;
 use disk::Meta;
 use rustix::fs::Mode;
@@ -33,8 +31,10 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use users::Users;
 use wsw_api::TaskId;
 use wsw_api::mount::{LOCAL_DRIVER, volume_name};
+use wsw_api::runtime::{Error, Result};
 use wsw_api::volume::ANONYMOUS;
 pub use wsw_api::volume::{NewVolume, Volume};
+use wsw_archive::files;
 
 /// Label with the task that a volume was created for. The volume is removed with this task.
 const OWNER: &str = "wsw.task";

@@ -15,8 +15,6 @@
 //! Never: removes what is mounted below a folder, trusts the contents of files that the shim wrote.
 
 use crate::batch::Batch;
-use crate::error::{Error, Result};
-use crate::files;
 use crate::mounts::Mounts;
 use crate::users::User;
 use serde::{Deserialize, Serialize};
@@ -24,8 +22,10 @@ use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{EXIT_REPORT, ExitReport};
 use wsw_api::{ServiceId, TaskId};
+use wsw_archive::files;
 
 const RECORD: &str = "record.json";
 const CONFIG: &str = "config.json";

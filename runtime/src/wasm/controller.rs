@@ -9,7 +9,6 @@ mod streams;
 
 use super::Wasm;
 use crate::clock::now;
-use crate::error::{Error, Result};
 use crate::executor::{Controller, Exit, ProcessStart, TaskRequest};
 use crate::images::{CodeUse, Image};
 use crate::task_api::Refusal;
@@ -24,6 +23,7 @@ use tokio::net::unix::pipe;
 use tokio::sync::mpsc;
 use ttrpc::Code;
 use wsw_api::log::Stream;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::ExitReport;
 use wsw_api::usage::Usage;
 use wsw_api::{ServiceId, TaskId, Time};

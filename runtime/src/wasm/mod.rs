@@ -23,7 +23,6 @@ mod spec;
 mod tests;
 
 use crate::config::Config;
-use crate::error::Result;
 use crate::executor::{AdoptedTask, Capabilities, Controller, Executor, TaskRequest};
 use crate::image_uses::ImageUses;
 use crate::images::{Image, Images};
@@ -42,6 +41,7 @@ use std::os::fd::BorrowedFd;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use tokio::sync::Semaphore;
+use wsw_api::runtime::Result;
 use wsw_api::shim::HandoverOutcome;
 use wsw_api::spec::{Platform, Protocol};
 use wsw_api::{ServiceId, TaskId};

@@ -6,15 +6,15 @@ use super::services::Services;
 use super::shim::{self, Cgroups, HOMES, Pool, Settings, SharedDialer};
 use super::{PREPARING, Wasm};
 use crate::config::Config;
-use crate::error::Result;
-use crate::files;
 use crate::image_uses::ImageUses;
 use crate::mounts::Mounts;
 use crate::stores::Stores;
 use crate::users::User;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
+use wsw_api::runtime::Result;
 use wsw_api::shim::Confinement;
+use wsw_archive::files;
 
 pub(super) async fn open(config: &Config, stores: &Stores) -> Result<Arc<Wasm>> {
     let boot = bundle::boot_id();

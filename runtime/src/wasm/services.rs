@@ -5,13 +5,13 @@
 //! Never: chooses the replica, unless the client connected to the address of one; the shim does, for
 //! each request.
 
-use crate::error::Result;
 use crate::wasm::shim::Pool;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use wsw_api::runtime::Result;
 use wsw_api::shim::HandoverOutcome;
 use wsw_api::spec::Protocol;
 use wsw_api::{ServiceId, TaskId};

@@ -3,7 +3,6 @@
 //! Owns: the `WSW_*` variables and the annotations of `wsw_api::shim`.
 //! Never: reads or writes a file.
 
-use crate::error::{Error, Result};
 use crate::executor::TaskRequest;
 use crate::images::Image;
 use crate::mounts::GuestFolder;
@@ -14,6 +13,7 @@ use std::collections::HashMap;
 use std::path::Path;
 use wsw_api::generic;
 use wsw_api::labels::{self, WasmLabels};
+use wsw_api::runtime::{Error, Result};
 use wsw_api::shim;
 
 /// Version of the runtime spec that the bundle follows.

@@ -5,14 +5,14 @@
 //! after a line that may be incomplete.
 
 use super::{Index, MAX_INDEX, Record};
-use crate::error::{Error, Result};
-use crate::files;
 use crate::images::blobs::digest_of;
 use serde::{Deserialize, Serialize};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use wsw_api::runtime::{Error, Result};
+use wsw_archive::files;
 
 const INDEX: &str = "index.json";
 const JOURNAL: &str = "index.journal";

@@ -1,10 +1,10 @@
 //! What the index remembers about images of other nodes.
 
 use super::{Index, Record};
-use crate::error::{Error, Result};
 use crate::images::reference::Reference;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use wsw_api::runtime::{Error, Result};
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Origin {

@@ -5,11 +5,11 @@
 //! has ended needs its files for the next start.
 
 use super::Index;
-use crate::error::{Error, Result};
 use crate::images::ImageUser;
 use crate::images::reference::{Reference, familiar};
 use std::collections::BTreeMap;
 use wsw_api::image::ImageRemoval;
+use wsw_api::runtime::{Error, Result};
 
 /// Characters of an id in an error text.
 const SHORT_ID: usize = 12;

@@ -8,7 +8,6 @@
 use super::Failure;
 use super::fetch::{FetchedImage, names_of, read, wants};
 use super::pull::PullRequest;
-use crate::error::{Error, Result};
 use crate::images::arrivals::Compilation;
 use crate::images::progress::Sink;
 use crate::images::pull_counts::PullCounts;
@@ -20,6 +19,7 @@ use std::io::ErrorKind;
 use std::time::Duration;
 use tokio::time::timeout;
 use wsw_api::registry::RegistryAuth;
+use wsw_api::runtime::{Error, Result};
 
 /// Largest image that is downloaded for the check. Components that contain an interpreter have some
 /// 40 MiB.

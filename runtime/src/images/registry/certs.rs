@@ -5,12 +5,12 @@
 //! Owns: reading them. They are read for each session, so a change needs no restart.
 //! Invariant: a certificate is used only for the registry whose folder it is in.
 
-use crate::error::{Error, Result};
-use crate::files;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use wsw_api::runtime::{Error, Result};
+use wsw_archive::files;
 use wsw_x509::{Identity, Verifier};
 
 /// Size of one file. A bundle of all authorities of a system has a quarter of it.

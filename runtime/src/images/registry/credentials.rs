@@ -3,13 +3,13 @@
 //! Owns: Docker's JSON format of them.
 //! Invariant: credentials never appear in errors or debug output.
 
-use crate::error::{Error, Result};
 use base64::Engine;
 use base64::alphabet;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use serde::Deserialize;
 use std::fmt;
 use wsw_api::registry::{MAX_REGISTRY_AUTH, RegistryAuth};
+use wsw_api::runtime::{Error, Result};
 
 const LENIENT: GeneralPurposeConfig =
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);

@@ -9,8 +9,6 @@
 use super::failure::Failure;
 use super::http::within;
 use super::session::Session;
-use crate::error::{Error, Result};
-use crate::files;
 use crate::images::blobs::Blobs;
 use crate::images::digest::Hash;
 use crate::images::limits::check_room;
@@ -25,6 +23,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::Semaphore;
+use wsw_api::runtime::{Error, Result};
+use wsw_archive::files;
 
 /// Concurrent downloads of all pulls together. docker uses three for each pull.
 const AT_ONCE: usize = 6;

@@ -4,12 +4,12 @@
 //! Invariant: no text contains credentials or a signed address.
 
 use super::request::shown;
-use crate::error::Error;
 use reqwest::header::HeaderMap;
 use reqwest::{StatusCode, Url};
 use serde::Deserialize;
 use std::fmt;
 use std::time::Duration;
+use wsw_api::runtime::Error;
 
 /// Length of a registry's own message in an error.
 const MAX_TEXT: usize = 512;

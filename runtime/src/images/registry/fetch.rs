@@ -6,7 +6,6 @@
 use super::downloads::BlobSpec;
 use super::session::ManifestResponse;
 use super::{Failure, Session};
-use crate::error::{Error, Result};
 use crate::images::arrivals::Compilation;
 use crate::images::layout::{ArchiveImage, MAX_LAYERS, parse};
 use crate::images::limits::{ImageSize, MAX_LAYER};
@@ -17,6 +16,7 @@ use crate::images::store::Images;
 use futures_util::{StreamExt, TryStreamExt};
 use oci_spec::image::ImageManifest;
 use std::collections::BTreeSet;
+use wsw_api::runtime::{Error, Result};
 
 /// docker's default for `max-concurrent-downloads`.
 const BLOBS_AT_ONCE: usize = 3;

@@ -10,7 +10,6 @@ use super::failure::Failure;
 use super::redirects::{follow, redirected};
 use super::request::{Body, FilePart, HttpRequest, describe, shown};
 use super::retries::{RetryPolicy, retry_after};
-use crate::error::{Error, Result};
 use futures_util::StreamExt;
 use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH};
 use reqwest::redirect::Policy;
@@ -18,6 +17,7 @@ use reqwest::{Client, Response};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::OnceCell;
+use wsw_api::runtime::{Error, Result};
 
 /// Time to connect, including TLS. A registry on the other side of the world takes a second.
 const CONNECT_LIMIT: Duration = Duration::from_secs(15);
@@ -71,7 +71,8 @@ impl Transport {
                 builder.tls_danger_accept_invalid_certs(true)
             } else {
                 let certs = self.certs.clone();
-                builder.tls_backend_preconfigured(crate::files::blocking(|| certs.tls()).await??)
+                builder
+                    .tls_backend_preconfigured(wsw_archive::files::blocking(|| certs.tls()).await??)
             };
             builder
                 .build()

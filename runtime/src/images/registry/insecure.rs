@@ -4,8 +4,8 @@
 //! Owns: the syntax of the list and its evaluation. Loopback addresses are always insecure
 //! registries.
 
-use crate::error::{Error, Result};
 use std::net::IpAddr;
+use wsw_api::runtime::{Error, Result};
 
 /// Entries of the list.
 const MAX_ENTRIES: usize = 256;

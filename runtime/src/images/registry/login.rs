@@ -34,7 +34,7 @@ impl Images {
                 Some(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
             )
         };
-        let other = |failure: Failure| Error::from(crate::error::Error::from(failure));
+        let other = |failure: Failure| Error::from(wsw_api::runtime::Error::from(failure));
         let session = Session::at(
             self.transport.clone(),
             &self.trust,

@@ -6,8 +6,6 @@
 
 use super::session::{MANIFESTS, ManifestResponse};
 use super::{Failure, Session};
-use crate::error::Result;
-use crate::files;
 use crate::images::blobs::digest_of;
 use crate::images::digest::{is_digest, same_kind};
 use crate::images::store::Images;
@@ -15,6 +13,8 @@ use reqwest::Method;
 use reqwest::header::{ACCEPT, HeaderMap, HeaderValue};
 use std::fs;
 use std::path::{Path, PathBuf};
+use wsw_api::runtime::Result;
+use wsw_archive::files;
 
 /// Cached manifests; the oldest are removed. An image has one, and one for its index.
 const MAX_CACHED: usize = 1_024;

@@ -6,12 +6,12 @@
 use super::pull::tag_or_digest;
 use super::session::{DOCKER_IO, ManifestResponse, registry_and_path};
 use super::{Failure, Session};
-use crate::error::{Error, Result};
 use crate::images::reference::Reference;
 use crate::images::store::Images;
 use reqwest::Url;
 use std::slice::Iter;
 use wsw_api::registry::RegistryAuth;
+use wsw_api::runtime::{Error, Result};
 
 /// Mirrors of one daemon. Each one that is down delays a pull.
 const MAX_MIRRORS: usize = 32;

@@ -11,7 +11,6 @@ use super::downloads::{BlobSpec, Downloads, PartialBlob, finish};
 use super::fetch::wants;
 use super::origins::{Fallback, PeerName};
 use super::pull::{PullRequest, PullResult, platform_of, shown};
-use crate::error::{Error, Result};
 use crate::images::blobs::Blobs;
 use crate::images::choose::{self, MAX_DEPTH};
 use crate::images::digest::same_kind;
@@ -32,6 +31,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use wsw_api::NodeId;
 use wsw_api::code::CodeRequest;
 use wsw_api::image::ImageDescriptor;
+use wsw_api::runtime::{Error, Result};
 
 /// Consecutive attempts without progress before the registry is asked instead. Each attempt asks
 /// all peers.

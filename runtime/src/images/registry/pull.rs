@@ -10,7 +10,6 @@ use super::fetch::{names_of, read};
 use super::origins::Fallback;
 use super::session::{ManifestResponse, registry_and_path};
 use super::{Credentials, Failure, Rights, Session};
-use crate::error::{Error, Result};
 use crate::images::arrivals::Compilation;
 use crate::images::choose::{self, MAX_DEPTH};
 use crate::images::classify::is_wasm_image;
@@ -22,6 +21,7 @@ use crate::images::store::Images;
 use oci_spec::image::{Descriptor, ImageIndex, ImageManifest};
 use wsw_api::image::ImageDescriptor;
 use wsw_api::registry::RegistryAuth;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::Platform;
 
 /// An image to pull.

@@ -7,7 +7,6 @@ use super::pull::shown;
 use super::request::Body;
 use super::upload::Upload;
 use super::{Credentials, Failure, Rights, Session};
-use crate::error::{Error, Result};
 use crate::images::progress::{Sink, short};
 use crate::images::reference::{Reference, familiar};
 use crate::images::store::Images;
@@ -17,6 +16,7 @@ use oci_spec::image::ImageManifest;
 use reqwest::Method;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use wsw_api::registry::RegistryAuth;
+use wsw_api::runtime::{Error, Result};
 
 /// docker's default for `max-concurrent-uploads`.
 const BLOBS_AT_ONCE: usize = 5;

@@ -5,9 +5,9 @@
 
 use super::failure::Failure;
 use super::request::{Body, HttpRequest, describe};
-use crate::error::Error;
 use reqwest::header::LOCATION;
 use reqwest::{Method, Response, StatusCode, Url};
+use wsw_api::runtime::Error;
 
 /// Compares scheme, host and port.
 pub(super) fn same_origin(one: &Url, other: &Url) -> bool {

@@ -2,7 +2,6 @@
 //!
 //! Invariants: a request can be sent repeatedly; addresses are shown without their query.
 
-use crate::error::{Error, Result};
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use reqwest::header::{HeaderMap, HeaderValue};
@@ -13,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::io::{AsyncReadExt, AsyncSeekExt};
 use tokio_util::io::ReaderStream;
+use wsw_api::runtime::{Error, Result};
 
 /// Bytes read from a blob's file at a time.
 const CHUNK: usize = 128 * 1024;

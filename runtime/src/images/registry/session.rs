@@ -13,13 +13,13 @@ use super::http::{Transport, read_up_to};
 use super::redirects::same_origin;
 use super::request::{Body, HttpRequest};
 use super::token;
-use crate::error::{Error, Result};
 use crate::images::blobs::digest_of;
 use crate::images::digest::{is_digest, same_kind};
 use crate::images::reference::Reference;
 use reqwest::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderValue, RANGE};
 use reqwest::{Method, Response, StatusCode, Url};
 use std::sync::{Arc, PoisonError, RwLock};
+use wsw_api::runtime::{Error, Result};
 
 /// Registry of images without a registry in their name.
 pub(super) const DOCKER_IO: &str = "docker.io";

@@ -7,7 +7,6 @@ use super::origins::Fallback;
 use super::pull::PullRequest;
 use super::request::{HttpRequest, shown};
 use super::retries::HTTP_DATE;
-use crate::error::{Error, Result};
 use crate::images::limits::{MAX_LAYER, check_room};
 use crate::images::store::Images;
 use futures_util::StreamExt;
@@ -17,6 +16,7 @@ use std::path::Path;
 use tokio::io::AsyncWriteExt;
 use wsw_api::Time;
 use wsw_api::image::Image;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::time::SECOND;
 
 impl Images {

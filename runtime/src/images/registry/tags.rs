@@ -5,10 +5,10 @@
 use super::failure::Failure;
 use super::http::read_up_to;
 use super::session::{MAX_MANIFEST, Session};
-use crate::error::Error;
 use reqwest::header::{HeaderMap, LINK};
 use reqwest::{Method, Response, Url};
 use std::collections::BTreeSet;
+use wsw_api::runtime::Error;
 
 /// Tags that `pull --all-tags` accepts. The largest official repositories have some thousands.
 pub(crate) const MAX_TAGS: usize = 10_000;

@@ -10,10 +10,10 @@ use super::credentials::Credentials;
 use super::failure::Failure;
 use super::http::{Transport, read_up_to};
 use super::request::{Body, HttpRequest};
-use crate::error::Error;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
 use reqwest::{Method, StatusCode, Url};
 use serde::Deserialize;
+use wsw_api::runtime::Error;
 
 /// Size of a token server's response. Tokens have a few KiB.
 const MAX_ANSWER: usize = 256 * 1024;

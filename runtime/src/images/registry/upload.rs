@@ -8,7 +8,6 @@
 use super::failure::Failure;
 use super::request::{Body, FilePart};
 use super::session::Session;
-use crate::error::Error;
 use crate::images::progress::{Sink, short};
 use reqwest::header::{CONTENT_RANGE, CONTENT_TYPE, HeaderMap, HeaderValue, LOCATION, RANGE};
 use reqwest::{Method, Response, StatusCode, Url};
@@ -16,6 +15,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use wsw_api::runtime::Error;
 
 /// Interrupted requests of one upload, with or without progress.
 const MAX_TRIES: u32 = 200;

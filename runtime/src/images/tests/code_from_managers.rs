@@ -1,7 +1,6 @@
 //! Compiled code from managers: what a node without a compiler runs, and who may make it.
 
 use super::fixture::{Store, artifact, code, module};
-use crate::error::Error;
 use crate::images::{CodeAnswer, Image, PeerBlob, PeerName, Peers};
 use async_trait::async_trait;
 use std::collections::BTreeSet;
@@ -9,6 +8,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use wsw_api::code::CodeRequest;
+use wsw_api::runtime::Error;
 
 /// Content that other nodes send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

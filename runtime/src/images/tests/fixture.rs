@@ -1,7 +1,6 @@
 //! A store in a temporary folder, and archives in the formats of common tools.
 
 use crate::compiler::Compile;
-use crate::error::{Error, Result};
 use crate::images::blobs::digest_of;
 use crate::images::{Code, ImageUser, Images, RetryPolicy, Trust};
 use async_trait::async_trait;
@@ -12,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use wsw_api::code::{CodeRequest, CodeTarget, Engine};
+use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::Kind;
 
 pub const ARTIFACT_CONFIG: &str = "application/vnd.wasm.config.v0+json";

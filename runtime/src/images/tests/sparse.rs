@@ -1,10 +1,10 @@
 //! Layers with sparse files in all forms of GNU tar, and invalid maps.
 
-use crate::error::Result;
 use crate::images::unpack::LayerUnpacker;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::process::Command;
+use wsw_api::runtime::Result;
 use wsw_archive::{MAX_LAYER_ENTRIES, TarReader};
 
 /// Size of the test file, far more than its content.

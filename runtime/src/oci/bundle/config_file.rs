@@ -5,12 +5,12 @@
 //! Invariant: the mount goes with the others in the bundle, the file with the task's secrets.
 
 use super::CONFIG;
-use crate::error::{Error, Result};
 use crate::executor::TaskRequest;
 use crate::payloads::Payloads;
 use serde_json::Value;
 use std::fs;
 use std::path::Path;
+use wsw_api::runtime::{Error, Result};
 
 /// Writes the spec that the shim reads. Blocking.
 pub(crate) fn write(

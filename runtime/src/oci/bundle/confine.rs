@@ -3,11 +3,11 @@
 //! Owns: Docker's rules: adding takes precedence over dropping, defaults, the places of init
 //! programs. Pure except for reading this process's capabilities and finding programs on the node.
 
-use crate::error::{Error, Result};
 use crate::oci::host::tools;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use wsw_api::confine::{ALL, CAPABILITIES, Confinement, Ulimit};
+use wsw_api::runtime::{Error, Result};
 
 /// Docker's default capabilities.
 pub(crate) const DEFAULT: [&str; 14] = [

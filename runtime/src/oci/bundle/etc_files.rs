@@ -6,11 +6,11 @@
 //! Invariant: a name is one word of one line, whatever it contains.
 //! Never: changes a file of the node.
 
-use crate::error::{Error, Result};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use wsw_api::confine::{Confinement, Dns, HOST_GATEWAY};
 use wsw_api::overlay::shim::RESOLVER;
+use wsw_api::runtime::{Error, Result};
 
 /// The node's name servers.
 const RESOLV: &str = "/etc/resolv.conf";

@@ -6,8 +6,6 @@
 //! Owns: their mounts, which are removed with the bundle.
 //! Never: changes an image: what a container writes is in its own folder.
 
-use crate::error::{Error, Result};
-use crate::files;
 use crate::images::Images;
 use crate::mounts::{kernel, source};
 use crate::oci::bundle::rootfs;
@@ -15,7 +13,9 @@ use serde_json::{Value, json};
 use std::io;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
+use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::ImageMount;
+use wsw_archive::files;
 
 /// Folder in a bundle, and in the folder of a container's own files.
 const FOLDER: &str = "images";

@@ -23,9 +23,7 @@ pub(crate) mod spec;
 pub(crate) mod users;
 
 use crate::clock::now;
-use crate::error::{Error, Result};
 use crate::executor::{Exit, ProcessStart, is_standalone};
-use crate::files;
 use crate::overlay::Attachments;
 use confine::INIT;
 use rustix::fs::{FileType, Mode};
@@ -34,7 +32,9 @@ use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use wsw_api::health::Check;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::{ServiceId, TaskId, Time};
+use wsw_archive::files;
 
 const RECORD: &str = "record.json";
 const END: &str = "end.json";

@@ -7,7 +7,6 @@
 //! Invariant: a volume is marked as used before anything refers to it.
 //! Never: removes what a source contains.
 
-use crate::error::{Error, Result};
 use crate::executor::TaskRequest;
 use crate::mounts::source::{self, Source};
 use crate::mounts::{FOLDER, Roots, kernel};
@@ -20,6 +19,7 @@ use std::os::fd::AsFd;
 use std::path::Path;
 use wsw_api::TaskId;
 use wsw_api::mount::{DEFAULT_TMPFS_MODE, Propagation};
+use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::{BindOptions, Mount, MountKind};
 use wsw_api::standalone::{MountOptions, tmpfs_options};
 

@@ -3,11 +3,11 @@
 //! Owns: their form in the runtime spec, for a new container and for a change of a running one. Pure.
 //! Never: writes to a control group (the runtime does).
 
-use crate::error::{Error, Result};
 use crate::executor::TaskRequest;
 use crate::oci::devices::WEIGHTS;
 use serde_json::{Map, Value, json};
 use wsw_api::cgroup::MissingLimits;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::Resources;
 use wsw_api::standalone::HostOptions;
 

@@ -5,8 +5,6 @@
 //! are removed with the task; a mount is removed before its folders.
 //! Never: changes a layer.
 
-use crate::error::{Error, Result};
-use crate::files;
 use crate::mounts::kernel;
 use crate::oci::ended_files;
 use rustix::mount::MountFlags;
@@ -15,6 +13,8 @@ use std::fs;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
+use wsw_api::runtime::{Error, Result};
+use wsw_archive::files;
 
 /// Folder in the working folder of an overlay with which the kernel marks a mount that was not synced.
 const UNSYNCED: &str = "work/incompat";

@@ -3,10 +3,10 @@
 //! Owns: evaluating seccomp profiles in Docker's format (`seccomp.json` is the default one): groups
 //! of names that always apply, or only with certain capabilities, architectures or kernels. Pure.
 
-use crate::error::{Error, Result};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use wsw_api::confine::Seccomp;
+use wsw_api::runtime::{Error, Result};
 
 const DEFAULT: &str = include_str!("seccomp.json");
 

@@ -3,7 +3,6 @@
 //! Owns: masked and read-only paths, namespaces, command and environment; the additional settings of
 //! standalone containers. Pure: values that depend on the node (user, mounts, folders) are passed in.
 
-use crate::error::{Error, Result};
 use crate::executor::TaskRequest;
 use crate::images::Image;
 use crate::oci::bundle::resources::{self, KernelLimits};
@@ -15,6 +14,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use wsw_api::confine::{MASKED_PATHS, READ_ONLY_PATHS, Ulimit};
 use wsw_api::generic;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::Seccomp;
 use wsw_api::standalone::{HostOptions, Namespace};
 

@@ -4,13 +4,13 @@
 //! container's root and limited in size.
 //! Never: reads accounts of the machine.
 
-use crate::error::{Error, Result};
 use rustix::fs::{Mode, OFlags, ResolveFlags};
 use rustix::io::Errno;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
+use wsw_api::runtime::{Error, Result};
 
 /// Size limit of a file of accounts, which has some KiB.
 const MAX_FILE: u64 = 4 << 20;

@@ -8,15 +8,15 @@
 //! Invariants: a device in the second folder replaces one of the same name in the first; a name that
 //! two files of one folder have is not usable; an invalid file hides no other.
 
-use crate::error::{Error, Result};
-use crate::files;
 use crate::oci::devices::yaml;
 use crate::process_spec::merged;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::DeviceRequest;
+use wsw_archive::files;
 
 /// Size limit of a file; that of a GPU has some dozen KiB.
 const MAX_FILE: u64 = 4 << 20;

@@ -7,11 +7,11 @@
 pub(crate) mod cdi;
 mod yaml;
 
-use crate::error::{Error, Result};
 use rustix::fs::{FileType, Stat};
 use serde_json::{Map, Value, json};
 use std::io;
 use std::path::{Path, PathBuf};
+use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::{Device, DeviceLimit, DeviceLimitKind, HostOptions};
 
 /// Folder of the node's devices.

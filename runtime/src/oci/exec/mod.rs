@@ -13,9 +13,7 @@
 mod process;
 mod streams;
 
-use crate::error::{Error, Result};
 use crate::executor::{Exec, Streams};
-use crate::files;
 use crate::oci::Containers;
 use crate::oci::bundle::{self, Record, users};
 use crate::oci::shim::client::Shim;
@@ -29,6 +27,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use streams::{PendingStreams, StreamEnds};
 use tokio_util::sync::CancellationToken;
 use wsw_api::exec::{Command, Size};
+use wsw_api::runtime::{Error, Result};
+use wsw_archive::files;
 
 /// Folder of commands in a bundle.
 const FOLDER: &str = "x";

@@ -4,12 +4,12 @@
 //! Pure. Restrictions of the container's process (bounding set, no new privileges, limits) also
 //! apply to its commands, unless they are privileged.
 
-use crate::error::{Error, Result};
 use crate::oci::bundle::users::User;
 use crate::process_spec::merged;
 use serde_json::{Value, json};
 use wsw_api::confine::CAPABILITIES;
 use wsw_api::exec::{Command, Size};
+use wsw_api::runtime::{Error, Result};
 
 /// Variable that Docker sets for processes with a terminal.
 const TERMINAL: &str = "TERM=xterm";

@@ -7,7 +7,6 @@
 //! silence once the command has ended (a child may hold it for ever).
 //! Never: frames the output or interprets keys.
 
-use crate::error::{Error, Result};
 use crate::executor::Streams;
 use crate::fifo;
 use crate::oci::bundle;
@@ -22,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::exec::Command;
 use wsw_api::log::Stream;
+use wsw_api::runtime::{Error, Result};
 
 /// Size of one read: the capacity of a pipe.
 const PIECE: usize = 64 << 10;

@@ -8,7 +8,6 @@
 //! Invariant: a probe leaves no file, no process and no zombie.
 //! Never: runs a process in the container.
 
-use crate::files;
 use rustix::process::{WaitOptions, getpid, set_child_subreaper, wait};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -17,6 +16,7 @@ use std::path::{Path, PathBuf};
 use std::process::{ExitCode, Stdio};
 use std::time::{Duration, Instant};
 use tokio::process::Command;
+use wsw_archive::files;
 
 /// Hidden subcommand of the probe.
 pub const SUBCOMMAND: &str = "container-probe";

@@ -8,7 +8,6 @@
 //! files, unless a probe was too slow: then the next daemon process chooses again.
 //! Never: runs a container itself.
 
-use crate::files;
 use crate::oci::host::runtime_probe::ProbeError;
 use crate::oci::host::tools;
 use serde::{Deserialize, Serialize};
@@ -17,6 +16,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 use std::time::Duration;
+use wsw_archive::files;
 
 /// Candidates. The shim's default comes last: of two equally fast ones the first is taken.
 const PROGRAMS: [&str; 2] = ["crun", "runc"];

@@ -4,11 +4,11 @@
 //! Never: installs or changes anything.
 
 use crate::container_settings::RUNC;
-use crate::error::{Error, Result};
 use crate::oci::bundle::rootfs;
 use crate::oci::host::runtime_select::OciRuntime;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use wsw_api::runtime::{Error, Result};
 
 /// Name of the runtime for Linux containers.
 pub(crate) use wsw_api::shim::CONTAINER_RUNTIME as RUNTIME;

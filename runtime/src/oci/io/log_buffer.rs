@@ -46,7 +46,7 @@ impl LogBuffer {
                     .fetch_sub(chunk.len() + OVERHEAD, Ordering::SeqCst);
                 let (write, dropped) = (write.clone(), counts.dropped.swap(0, Ordering::SeqCst));
                 // An error means that the daemon is exiting.
-                let _ = crate::files::blocking(move || write(stream, &chunk, dropped)).await;
+                let _ = wsw_archive::files::blocking(move || write(stream, &chunk, dropped)).await;
             }
         };
         (buffer, writer)

@@ -8,8 +8,6 @@
 //! close the FIFOs, which it does after the last output.
 //! Never: reads faster than the disk writes, unless the log is non-blocking.
 
-use crate::error::{Error, Result};
-use crate::files;
 use crate::oci::io::log_buffer::LogBuffer;
 use crate::oci::io::output_broadcast::OutputBroadcast;
 use bytes::Bytes;
@@ -26,6 +24,8 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use wsw_api::log::{HEAD, LogLimits, MAX_DRIFT, MAX_LINE, Stream, older_name};
+use wsw_api::runtime::{Error, Result};
+use wsw_archive::files;
 
 /// Size of one read: the capacity of a pipe.
 const CHUNK: usize = 64 << 10;

@@ -5,7 +5,6 @@
 //! client ends the input.
 //! Invariant: a FIFO is written to, and closed, only while the shim reads it.
 
-use crate::error::{Error, Result};
 use crate::fifo::{PIECES, write};
 use crate::oci::bundle;
 use crate::oci::shim::client::Shim;
@@ -13,6 +12,7 @@ use bytes::Bytes;
 use std::path::Path;
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
+use wsw_api::runtime::{Error, Result};
 
 pub(crate) const NAME: &str = "stdin";
 

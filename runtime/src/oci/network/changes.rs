@@ -5,8 +5,6 @@
 
 use super::local::ContainerRecord;
 use super::{namespace, standalone};
-use crate::error::{Error, Result};
-use crate::files;
 use crate::networks::{ConnectedContainer, JoinWatch};
 use crate::oci::Containers;
 use std::net::IpAddr;
@@ -14,8 +12,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use wsw_api::network::{NetworkScope, NetworkSpec};
 use wsw_api::overlay::Attachment;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::{Endpoint, LocalNetwork};
 use wsw_api::{NetworkId, ServiceId, TaskId, Time};
+use wsw_archive::files;
 
 /// Size of a container's file with its host name, to which it can write.
 const MAX_HOSTNAME: u64 = 4_096;

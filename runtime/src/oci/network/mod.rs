@@ -27,8 +27,6 @@ pub(crate) mod standalone;
 pub(crate) mod tables;
 pub(crate) mod traffic;
 
-use crate::error::{Error, Result};
-use crate::files;
 use crate::oci::bundle::etc_files;
 use crate::overlay::{Attachments, Router};
 use crate::pools::{self, PREFIX, Pool, Subnet};
@@ -43,6 +41,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use wsw_api::TaskId;
 use wsw_api::network::{Bridge, mac};
+use wsw_api::runtime::{Error, Result};
+use wsw_archive::files;
 
 /// Maximum number of ports of a bridge: addresses beyond it cannot be used.
 const PORTS: u32 = 1 << (32 - PREFIX);

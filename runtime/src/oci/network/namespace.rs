@@ -3,12 +3,12 @@
 //! Owns: making, entering and removing them. A thread of its own moves into the namespace and ends
 //! there, so no other thread ever changes its network.
 
-use crate::files;
 use crate::oci::network::netlink::Socket;
 use std::fs::File;
 use std::io;
 use std::os::fd::AsFd;
 use std::path::Path;
+use wsw_archive::files;
 
 /// Stack of the threads: they start programs and hold one netlink answer on the heap.
 const STACK: usize = 256 << 10;

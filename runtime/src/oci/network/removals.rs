@@ -11,8 +11,6 @@
 
 use super::netlink::Socket;
 use super::{Network, failed};
-use crate::error::Result;
-use crate::files;
 use crate::oci::Containers;
 use crate::oci::bundle::Record;
 use crate::oci::container::Container;
@@ -25,6 +23,8 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use wsw_api::TaskId;
+use wsw_api::runtime::Result;
+use wsw_archive::files;
 
 /// Maximum number of removals in progress. Each one holds a thread. Beyond them a container that ends
 /// waits for others.

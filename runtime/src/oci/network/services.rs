@@ -12,8 +12,6 @@
 //! Never: touches a TCP connection.
 
 use super::ports::Ports;
-use crate::error::{Error, Result};
-use crate::files;
 use crate::net_shim::NetShim;
 use crate::oci::bundle::Record;
 use crate::overlay::socket_option;
@@ -25,9 +23,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use wsw_api::overlay::shim::{Answer, Command, MAX_STATE_ENTRIES, Target};
+use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::HandoverOutcome;
 use wsw_api::usage::ServedCount;
 use wsw_api::{ServiceId, TaskId};
+use wsw_archive::files;
 
 /// Pause before what the shim refused is sent again.
 const RETRY: Duration = Duration::from_secs(1);

@@ -8,7 +8,6 @@
 
 use super::link_inside;
 use super::local::{BridgeMember, ContainerRecord};
-use crate::error::{Error, Result};
 use crate::executor::TaskRequest;
 use crate::oci::Containers;
 use crate::oci::bundle::{Record, etc_files};
@@ -18,6 +17,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use wsw_api::TaskId;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::TaskSpec;
 use wsw_api::standalone::{Endpoint, NetworkMode, Settings, Standalone};
 

@@ -1,10 +1,10 @@
 //! The kernel's tables of a container's sockets and routes, as `/proc/net` prints them.
 
 use super::namespace;
-use crate::files;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use wsw_api::subnet::Subnet;
+use wsw_archive::files;
 
 /// Size limit of a table: 150 bytes for each of some 400,000 sockets.
 const MAX_TABLE: u64 = 64 << 20;

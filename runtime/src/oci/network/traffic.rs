@@ -2,9 +2,9 @@
 //!
 //! Owns: adding them up for `docker stats`. A container that is just ending has none.
 
-use crate::files;
 use std::path::Path;
 use wsw_api::usage::{Counts, Traffic};
+use wsw_archive::files;
 
 /// Size limit of the table: two lines of headings and one per link.
 const MAX_TABLE: u64 = 64 << 10;

@@ -2,8 +2,8 @@
 //!
 //! Owns: both forms of that output. Never: connects.
 
-use crate::error::{Error, Result};
 use serde::{Deserialize, Serialize};
+use wsw_api::runtime::{Error, Result};
 
 /// Socket and Task API version of a shim.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

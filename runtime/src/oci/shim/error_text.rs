@@ -3,8 +3,8 @@
 //! Owns: deriving the cause from a shim's refusal, which runc and crun word differently, and
 //! wording it like Docker, whose text includes runc's. Pure.
 
-use crate::error::Error;
 use crate::task_api::Refusal;
+use wsw_api::runtime::Error;
 
 /// Docker's exit codes for a first process that could not be run.
 const NOT_FOUND: u32 = 127;

@@ -6,13 +6,13 @@
 //! five seconds per event, a refused connection nothing, so a new socket replaces the old one by
 //! rename.
 
-use crate::error::{Error, Result};
 use async_trait::async_trait;
 use containerd_shim_protos::api;
 use containerd_shim_protos::shim_async::{Events, create_events};
 use std::path::Path;
 use std::sync::Arc;
 use ttrpc::asynchronous::{Server, TtrpcContext};
+use wsw_api::runtime::{Error, Result};
 
 struct Sink;
 
@@ -25,7 +25,7 @@ impl Events for Sink {
 
 /// Serves events at this path until the returned server is dropped.
 pub(crate) async fn serve(path: &Path) -> Result<Server> {
-    let temp = crate::files::temporary(path.parent().unwrap_or(Path::new("/")));
+    let temp = wsw_archive::files::temporary(path.parent().unwrap_or(Path::new("/")));
     let failed = |error: ttrpc::Error| {
         Error::Temporary(format!("events socket {}: {error}", path.display()))
     };

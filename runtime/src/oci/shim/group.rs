@@ -4,8 +4,6 @@
 //! Invariant: a shim is started by one caller at a time, and none while tasks are created in
 //! another.
 
-use crate::error::{Error, Result};
-use crate::files;
 use crate::oci::host::tools::Tools;
 use crate::oci::shim::address::Address;
 use crate::oci::shim::client::{CALL_LIMIT, Shim};
@@ -19,6 +17,8 @@ use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 use tokio_util::task::AbortOnDropHandle;
+use wsw_api::runtime::{Error, Result};
+use wsw_archive::files;
 
 const RECORD: &str = "shim.json";
 const MAX_RECORD: u64 = 64 << 10;

@@ -7,8 +7,6 @@
 //! one that does not is killed. One of standalone containers ends [`IDLE_TIME`] after its last task.
 //! Never: decides what a dead shim means for a task.
 
-use crate::error::Result;
-use crate::files;
 use crate::oci::host::tools::Tools;
 use crate::oci::shim::client::Shim;
 use crate::oci::shim::group::{Group, read_record};
@@ -20,6 +18,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use wsw_api::ServiceId;
+use wsw_api::runtime::Result;
+use wsw_archive::files;
 
 /// Maximum number of tasks per shim. Shims of containerd 1.6 report each exit (of a container, and
 /// of every runc that they run) to queues of 32 entries and block once one is full. With fewer

@@ -3,7 +3,6 @@
 //! Invariant: the state names a container's networks only after its links were made.
 
 use super::Router;
-use crate::error::{Error, Result};
 use crate::oci::network::namespace as namespaces;
 use crate::oci::network::netlink::Socket;
 use crate::overlay::{Attachments, links, namespace};
@@ -12,6 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 use wsw_api::confine::Dns;
 use wsw_api::overlay::Attachment;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::{NetworkId, TaskId};
 
 impl Router {

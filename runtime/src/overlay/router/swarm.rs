@@ -2,7 +2,6 @@
 //! connections to other nodes.
 
 use super::Router;
-use crate::error::{Error, Result};
 use crate::networks::{AdoptedTunnels, Overlay, ServiceDialer};
 use crate::overlay::namespace;
 use async_trait::async_trait;
@@ -17,6 +16,7 @@ use wsw_api::overlay::TableChange;
 use wsw_api::overlay::shim::{Answer, Command};
 use wsw_api::overlay::tunnel::{ReceiveKeys, SendKeys};
 use wsw_api::relay::Opening;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::HandoverOutcome;
 
 /// Time for which keys wait for a net shim that is being started.

@@ -1,7 +1,6 @@
 //! Creation of a Wasm task in a shim: its place, its bundle and its mounts.
 
 use super::{TaskController, streams};
-use crate::error::{Error, Result};
 use crate::executor::TaskRequest;
 use crate::images::{CodeUse, Image};
 use crate::mounts::Mounts;
@@ -11,6 +10,7 @@ use crate::wasm::shim::Lease;
 use crate::wasm::{Wasm, keyvalue, requirements, spec};
 use ttrpc::Code;
 use wsw_api::mount::is_root;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::Kind;
 
 /// Number of shims that are tried before a task fails for lack of room: a full one, one that dies

@@ -1,7 +1,6 @@
 //! Streams of a Wasm command whose input is open: the daemon's ends of the FIFOs in its bundle.
 
 use super::TaskController;
-use crate::error::{Error, Result};
 use crate::fifo::{self, PIECES};
 use crate::users::User;
 use bytes::Bytes;
@@ -12,6 +11,7 @@ use tokio::net::unix::pipe::OpenOptions;
 use tokio::sync::mpsc;
 use tokio_util::io::ReaderStream;
 use wsw_api::log::Stream;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{STDERR, STDIN, STDOUT};
 
 /// Bytes of output that are read at a time: what a pipe holds.

@@ -14,13 +14,13 @@
 
 mod location;
 
-use crate::files;
 use location::{make_bases, read, write};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
+use wsw_archive::files;
 
 /// Memory of a shim besides its guests: the pool keeps 1,024 used slots of 0.6 MiB warm; then
 /// queues, code, heap.

@@ -5,7 +5,6 @@
 //! Never: decides what an answer means for the task.
 
 use super::process::Place;
-use crate::error::{Error, Result};
 use crate::handovers::Handovers;
 use crate::liveness;
 use crate::shim_process::Process;
@@ -23,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use ttrpc::Error as Rpc;
 use ttrpc::asynchronous::transport::Socket;
 use ttrpc::context::Context;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{CONTRACT, Confinement, METRIC_BEGUN, METRIC_BUSY};
 use wsw_api::usage::{ServedCount, Usage};
 use wsw_api::{TaskId, Time};

@@ -4,13 +4,13 @@
 //! Owns: that file. Written before the process is started, removed when it is gone.
 
 use super::pool::Group;
-use crate::error::{Error, Result};
-use crate::files;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::Network;
+use wsw_archive::files;
 
 const SUFFIX: &str = ".shim.json";
 const MAX_RECORD: u64 = 64 * 1024;

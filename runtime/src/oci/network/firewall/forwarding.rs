@@ -39,7 +39,7 @@ impl Forwarding {
                 let links = Socket::open()?.links()?;
                 let ports = links.iter().filter(|link| link.master != 0);
                 let masters: Vec<String> = ports.map(|link| link.master.to_string()).collect();
-                crate::files::write_synced(
+                wsw_archive::files::write_synced(
                     &self.record(family),
                     masters.join("\n").as_bytes(),
                     0o600,

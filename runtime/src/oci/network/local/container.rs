@@ -4,8 +4,6 @@
 //! Invariants: a record exists while a container has such a place; the files of a running container
 //! are changed in place, because they are mounted, and lines that the container wrote itself stay.
 
-use crate::error::{Error, Result};
-use crate::files;
 use crate::oci::bundle::{self, etc_files};
 use serde::{Deserialize, Serialize};
 use std::fs::OpenOptions;
@@ -15,8 +13,10 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use wsw_api::confine::Dns;
 use wsw_api::network::Ipv6Link;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::{ContainerPort, LocalNetwork};
 use wsw_api::{NetworkId, TaskId};
+use wsw_archive::files;
 
 /// File in the bundle.
 const RECORD: &str = "networks.json";

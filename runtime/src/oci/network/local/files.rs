@@ -5,9 +5,9 @@
 
 use super::container::{self, ContainerRecord, Member};
 use super::{LocalNetworks, Place, State};
-use crate::error::Result;
 use crate::oci::bundle::etc_files;
 use wsw_api::TaskId;
+use wsw_api::runtime::Result;
 
 impl LocalNetworks {
     /// Brings the container's `hosts` up to date, and the neighbour caches of its peers. Called once its

@@ -6,7 +6,6 @@
 
 use super::container::Member;
 use super::{failed, links, refused};
-use crate::error::{Error, Result};
 use crate::oci::network::netlink::Socket;
 use crate::oci::network::{link_inside, namespace};
 use std::fs::File;
@@ -16,6 +15,7 @@ use std::path::Path;
 use std::sync::Arc;
 use wsw_api::TaskId;
 use wsw_api::network::NetworkSpec;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::{LocalNetwork, Macvlan};
 
 /// Returns the interface that the node has to create for a new network; empty if there is none.

@@ -7,13 +7,13 @@
 
 use super::container::{self, BridgeMember, ContainerRecord, Member};
 use super::{LocalNetworks, Place, failed, links, refused, variables};
-use crate::error::{Error, Result};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use wsw_api::network::{CONFIG_ONLY, Ipv6Link, ipv6_of, mac_of};
 use wsw_api::overlay::Attachment;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::{Endpoint, LocalNetwork};
 use wsw_api::{NetworkId, TaskId};
 

@@ -32,7 +32,6 @@ mod variables;
 pub(crate) use container::{BridgeMember, ContainerRecord};
 
 use super::firewall::Firewall;
-use crate::error::{Error, Result};
 use crate::networks::JoinWatch;
 use crate::overlay::Router;
 use crate::pools::{self, Pool};
@@ -41,6 +40,7 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use wsw_api::network::{NetworkScope, NetworkSpec};
+use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::LocalNetwork;
 use wsw_api::{Class, NetworkId, TaskId, Time};
 

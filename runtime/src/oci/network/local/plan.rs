@@ -4,12 +4,12 @@
 //! Never: changes the kernel or the disk.
 
 use super::{LocalNetworks, failed, links, macvlan, refused};
-use crate::error::{Error, Result};
 use crate::oci::network;
 use crate::pools;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use wsw_api::network::{CONFIG_ONLY, MACVLAN, NetworkSpec};
+use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::{LocalNetwork, Plan};
 use wsw_api::subnet::Subnet;
 use wsw_api::{NetworkId, Time};

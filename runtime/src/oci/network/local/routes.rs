@@ -1,11 +1,11 @@
 //! Ways of a container to other machines, and its default routes.
 
 use super::{LocalNetworks, failed, links};
-use crate::error::Result;
 use std::cmp::Reverse;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::Path;
 use wsw_api::TaskId;
+use wsw_api::runtime::Result;
 use wsw_api::standalone::DEFAULT_BRIDGE;
 
 /// Link that leads a container's packets to other machines.

@@ -1,9 +1,9 @@
 //! Describes the node's own networks to the firewall.
 
 use super::{LocalNetworks, State};
-use crate::error::{Error, Result};
 use crate::oci::network::firewall::{Bridge, Owner};
 use std::net::IpAddr;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::{ContainerPort, LocalNetwork};
 
 impl LocalNetworks {

@@ -2,11 +2,11 @@
 //!
 //! Invariant: a file is complete or absent. One that cannot be read is left alone and reported.
 
-use crate::error::{Error, Result};
-use crate::files;
 use std::path::{Path, PathBuf};
 use wsw_api::NetworkId;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::LocalNetwork;
+use wsw_archive::files;
 
 /// Size of one file: a request for a network is smaller.
 const MAX_FILE: u64 = 4 << 20;

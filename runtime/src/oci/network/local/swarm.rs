@@ -5,9 +5,9 @@
 //! swarm removes the network.
 
 use super::LocalNetworks;
-use crate::error::Result;
 use std::sync::Arc;
 use wsw_api::network::NetworkSpec;
+use wsw_api::runtime::Result;
 use wsw_api::standalone::{Endpoint, LocalNetwork};
 use wsw_api::{NetworkId, TaskId, Time};
 

@@ -3,7 +3,6 @@
 //! The kernel does not report the end of a connection to others, so its table is read repeatedly.
 
 use super::{Ports, queue};
-use crate::files;
 use crate::oci::network::tables::{self, CLOSE_WAIT, ESTABLISHED, SYN_RECEIVED};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -11,6 +10,7 @@ use std::time::Duration;
 use wsw_api::overlay::shim::Target;
 use wsw_api::spec::Protocol;
 use wsw_api::{ServiceId, TaskId};
+use wsw_archive::files;
 
 /// Pause between two looks at the table. Most connections end within the first one.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -20,7 +20,6 @@ mod queue;
 mod rules;
 
 use super::firewall::Firewall;
-use crate::files;
 use crate::oci::Containers;
 use crate::overlay::conntrack::{self, RetiredFlows};
 use crate::published::{OpenPort, PortOwner};
@@ -34,6 +33,7 @@ use tokio::sync::Notify;
 use wsw_api::overlay::shim::Target;
 use wsw_api::spec::Protocol;
 use wsw_api::{ServiceId, TaskId};
+use wsw_archive::files;
 
 /// Names of the tables.
 const PORTS: &str = "ports";

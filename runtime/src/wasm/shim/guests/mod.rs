@@ -7,7 +7,6 @@
 
 mod channel;
 
-use crate::error::{Error, Result};
 use crate::networks::ServiceDialer;
 use channel::Channel;
 use std::collections::BTreeSet;
@@ -18,6 +17,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use wsw_api::TaskId;
+use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{GuestCall, GuestRequest, GuestResult, HandoverOutcome, MAX_ADDRESSES};
 
 /// Maximum number of running requests per shim. Each may hold a connection's descriptor.

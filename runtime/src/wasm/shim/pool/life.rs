@@ -3,8 +3,6 @@
 
 use super::table::Entry;
 use super::{Group, Pool, Settings};
-use crate::error::Result;
-use crate::files;
 use crate::wasm::shim::cgroup::Budget;
 use crate::wasm::shim::client::Shim;
 use crate::wasm::shim::process::{self, FolderAccess, HOMES, ShimArgs};
@@ -12,7 +10,9 @@ use crate::wasm::shim::record::{self, Record};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::SetOnce;
+use wsw_api::runtime::Result;
 use wsw_api::shim::{CONTRACT, Network};
+use wsw_archive::files;
 
 impl Pool {
     /// Reconnects to the shims of a previous daemon process and forgets those that do not answer.

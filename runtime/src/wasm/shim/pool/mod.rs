@@ -16,8 +16,6 @@ use super::cgroup::{Budget, Cgroups};
 use super::client::Shim;
 use super::guests::SharedDialer;
 use super::process::{FolderAccess, HOMES, Place, SOCKETS};
-use crate::error::{Error, Result};
-use crate::files;
 use crate::networks::ServiceDialer;
 use crate::program::Program;
 use crate::users::User;
@@ -29,8 +27,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use table::{Entry, SUSPICION, Starting, State};
+use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{Confinement, Network};
 use wsw_api::{ServiceId, TaskId};
+use wsw_archive::files;
 
 /// Tasks that share a shim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,7 +1,6 @@
 //! Table of the shims: their tasks and their room, and the services whose shims died.
 
 use super::Group;
-use crate::error::Result;
 use crate::wasm::shim::cgroup::Budget;
 use crate::wasm::shim::client::Shim;
 use std::collections::BTreeMap;
@@ -9,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::SetOnce;
 use wsw_api::ServiceId;
+use wsw_api::runtime::Result;
 use wsw_api::shim::Network;
 
 /// Services whose shims died twice within this time get shims of their own.

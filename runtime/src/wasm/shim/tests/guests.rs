@@ -1,7 +1,6 @@
 //! Tests of requests that a shim sends for its guests.
 
 use super::super::guests::{Guests, SharedDialer};
-use crate::error::Result;
 use crate::networks::ServiceDialer;
 use async_trait::async_trait;
 use rustix::net::{
@@ -15,6 +14,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use wsw_api::TaskId;
+use wsw_api::runtime::Result;
 use wsw_api::shim::{
     GuestCall, GuestFrame, GuestRequest, GuestResult, HandoverOutcome, MAX_HANDOVER,
 };

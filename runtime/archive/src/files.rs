@@ -3,20 +3,20 @@
 //! Owns: temporary names, syncing, renaming.
 //! Never: follows a link when it reads a file that another user could have placed.
 
-use crate::error::{Error, Result};
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
+use wsw_api::runtime::{Error, Result};
 
-pub(crate) use wsw_archive::remove_tree;
+pub use crate::linux::remove_tree;
 
 /// Prefix of temporary names, which are replaced by the real name once the file is complete.
 const TEMPORARY: &str = ".tmp-";
 
 /// Returns a name in `folder` that no other call of this or another process uses.
-pub(crate) fn temporary(folder: &Path) -> PathBuf {
+pub fn temporary(folder: &Path) -> PathBuf {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     folder.join(format!(
         "{TEMPORARY}{}-{}",
@@ -26,7 +26,7 @@ pub(crate) fn temporary(folder: &Path) -> PathBuf {
 }
 
 /// Removes temporary files that a previous process left in a folder used only by the daemon.
-pub(crate) fn sweep_temporary(folder: &Path) {
+pub fn sweep_temporary(folder: &Path) {
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         if entry
             .file_name()
@@ -39,7 +39,7 @@ pub(crate) fn sweep_temporary(folder: &Path) {
 }
 
 /// Creates the folder if it is missing and sets its mode.
-pub(crate) fn folder(path: &Path, mode: u32) -> Result<()> {
+pub fn folder(path: &Path, mode: u32) -> Result<()> {
     let made = fs::DirBuilder::new()
         .recursive(true)
         .mode(mode)
@@ -51,7 +51,7 @@ pub(crate) fn folder(path: &Path, mode: u32) -> Result<()> {
 }
 
 /// Writes a file atomically and durably: temporary name, sync, rename, sync of the folder.
-pub(crate) fn write_synced(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
+pub fn write_synced(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     let parent = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     let temp = temporary(parent);
     let written = OpenOptions::new()
@@ -74,7 +74,7 @@ pub(crate) fn write_synced(path: &Path, bytes: &[u8], mode: u32) -> io::Result<(
 }
 
 /// Renames a complete temporary file to its real name: mode, sync, rename, sync of the folder.
-pub(crate) fn publish(temp: &Path, path: &Path, mode: u32) -> io::Result<()> {
+pub fn publish(temp: &Path, path: &Path, mode: u32) -> io::Result<()> {
     let file = File::open(temp)?;
     file.set_permissions(Permissions::from_mode(mode))?;
     file.sync_all()?;
@@ -83,13 +83,13 @@ pub(crate) fn publish(temp: &Path, path: &Path, mode: u32) -> io::Result<()> {
 }
 
 /// Makes the names in a folder durable.
-pub(crate) fn sync_folder(path: &Path) -> io::Result<()> {
+pub fn sync_folder(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
 /// Reads a small file that another user may have written: no links, no devices, at most `max`
 /// bytes.
-pub(crate) fn read_bounded(path: &Path, max: u64) -> io::Result<Vec<u8>> {
+pub fn read_bounded(path: &Path, max: u64) -> io::Result<Vec<u8>> {
     let flags = (rustix::fs::OFlags::NOFOLLOW | rustix::fs::OFlags::NONBLOCK).bits();
     let file = OpenOptions::new()
         .read(true)
@@ -110,7 +110,7 @@ pub(crate) fn read_bounded(path: &Path, max: u64) -> io::Result<Vec<u8>> {
 }
 
 /// Names of subfolders that are numbers.
-pub(crate) fn numbered(folder: &Path) -> Vec<u32> {
+pub fn numbered(folder: &Path) -> Vec<u32> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     entries
         .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
@@ -119,7 +119,7 @@ pub(crate) fn numbered(folder: &Path) -> Vec<u32> {
 }
 
 /// Removes a file, if it exists.
-pub(crate) fn remove(path: &Path) -> io::Result<()> {
+pub fn remove(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other,
@@ -127,9 +127,7 @@ pub(crate) fn remove(path: &Path) -> io::Result<()> {
 }
 
 /// Runs blocking file operations outside the async threads.
-pub(crate) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T> {
+pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
     tokio::task::spawn_blocking(work)
         .await
         .map_err(|error| Error::Temporary(format!("file work was cut off: {error}")))

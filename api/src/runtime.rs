@@ -1,9 +1,9 @@
-//! Errors of tasks, images and volumes.
+//! Errors of a node's tasks, images, volumes and networks.
 //!
 //! Owns: the kinds, and whether a retry can help ([`Error::is_temporary`]). The texts are for
 //! users: they appear in a task's status or in an API answer and never contain a secret.
 
-/// Error of this crate.
+/// Error of the runtime and of the crates that it is built from.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// Docker's text, which clients look for.
@@ -18,7 +18,7 @@ pub enum Error {
     #[error("remove {name}: volume is in use by {} tasks", users.len())]
     VolumeInUse {
         name: String,
-        users: Vec<wsw_api::TaskId>,
+        users: Vec<crate::TaskId>,
     },
     /// Volume driver that this node does not have.
     #[error("{0}")]
@@ -53,7 +53,7 @@ pub enum Error {
     Refused(String),
 }
 
-/// `std::result::Result` with this crate's error.
+/// `std::result::Result` with the runtime's error.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
@@ -63,18 +63,12 @@ impl Error {
     }
 
     /// Wraps an I/O error with the failed operation: `cannot write X: …`.
-    pub(crate) fn io(doing: impl std::fmt::Display, error: &std::io::Error) -> Self {
+    pub fn io(doing: impl std::fmt::Display, error: &std::io::Error) -> Self {
         Self::Temporary(format!("cannot {doing}: {error}"))
     }
 }
 
-impl From<wsw_archive::Error> for Error {
-    fn from(error: wsw_archive::Error) -> Self {
-        Self::Invalid(error.to_string())
-    }
-}
-
-impl From<Error> for wsw_api::Error {
+impl From<Error> for crate::Error {
     fn from(error: Error) -> Self {
         let message = error.to_string();
         match error {
