@@ -1,96 +1,294 @@
-//! Import cycles between the files of a crate: such files can only be understood together.
+//! Import cycles between the modules of a crate: such modules can only be understood together.
+//!
+//! Test code does not count. A name that `lib.rs` re-exports belongs to the module that it comes
+//! from; what `lib.rs` defines itself is one more module. The parsing relies on rustfmt's layout.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use crate::{files, none};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Crates without import cycles.
-const CRATES: [&str; 2] = ["manager", "node/net"];
+/// Crates in which the rule holds for single files, too.
+const STRICT: [&str; 2] = ["manager/src", "node/net/src"];
 
-/// Source code by module path.
-type Modules = BTreeMap<Vec<String>, String>;
+/// Path of a module; empty for the crate's root.
+type Module = Vec<String>;
+/// For each module, the modules that it imports and where it does so.
+type Graph = BTreeMap<Module, BTreeMap<Module, BTreeSet<String>>>;
 
-/// Reads the modules below a folder, without their unit tests and comments.
-fn read(folder: &Path, parent: &[String], modules: &mut Modules) {
-    for entry in std::fs::read_dir(folder).expect("readable").flatten() {
-        let path = entry.path();
-        let stem = path.file_stem().expect("a name").to_string_lossy();
-        let mut module = parent.to_vec();
-        if !matches!(&*stem, "mod" | "lib") {
-            module.push(stem.into_owned());
-        }
-        if path.is_dir() {
-            read(&path, &module, modules);
-            continue;
-        }
-        let text = std::fs::read_to_string(&path).expect("text");
-        let code = text.split("#[cfg(test)]\nmod tests {").take(1);
-        let lines = code.flat_map(str::lines);
-        let lines = lines.filter(|line| !line.trim_start().starts_with("//"));
-        modules.insert(module, lines.collect::<Vec<_>>().join("\n"));
-    }
+struct Source {
+    file: String,
+    /// Numbered lines without comments and test code. A `use` declaration is one line.
+    lines: Vec<(usize, String)>,
 }
 
-/// Expands `a::{b, c::{d, e}}` into `a::b`, `a::c::d` and `a::c::e`.
-fn expand(tree: &str) -> Vec<String> {
-    let (mut prefixes, mut paths, mut path) = (Vec::new(), Vec::new(), String::new());
-    for character in tree.chars().chain([',']).filter(|c| !c.is_whitespace()) {
-        match character {
-            '{' => prefixes.push(std::mem::take(&mut path)),
-            ',' | '}' => {
-                paths.push(prefixes.concat() + &std::mem::take(&mut path));
-                if character == '}' {
-                    prefixes.pop();
-                }
+/// The rest of a line that declares an item with this keyword.
+fn declared<'a>(line: &'a str, keyword: &str) -> Option<&'a str> {
+    let item = match line.strip_prefix("pub") {
+        Some(rest) => {
+            rest.split_once(if rest.starts_with('(') { ") " } else { " " })?
+                .1
+        }
+        None => line,
+    };
+    item.strip_prefix(keyword)?.strip_prefix(' ')
+}
+
+fn product_lines(text: &str) -> Vec<(usize, String)> {
+    let indent = |line: &str| line.len() - line.trim_start().len();
+    let mut rest = (1..)
+        .zip(text.lines())
+        .filter(|(_, line)| !line.trim().starts_with("//"));
+    let mut lines = Vec::new();
+    while let Some((number, line)) = rest.next() {
+        let mut code = line.trim().to_owned();
+        if code == "#![cfg(test)]" {
+            break;
+        }
+        if code == "#[cfg(test)]" || code.starts_with("#[cfg(all(test,") {
+            let last = rest.find(|(_, next)| {
+                indent(next) == indent(line) && next.ends_with([';', ',', '}', '{'])
+            });
+            if last.is_some_and(|(_, last)| last.ends_with('{')) {
+                rest.find(|(_, next)| {
+                    indent(next) == indent(line) && matches!(next.trim(), "}" | "};")
+                });
             }
-            _ => path.push(character),
+            continue;
+        }
+        while declared(&code, "use").is_some()
+            && code.ends_with(['{', ','])
+            && let Some((_, next)) = rest.next()
+        {
+            code.push_str(next.trim());
+        }
+        lines.push((number, code));
+    }
+    lines
+}
+
+/// Expands `a::{b, c::{d as e}};` into `a::b` and `a::c::d`, each with the name that it gets.
+fn expand(tree: &str) -> Vec<(String, String)> {
+    let (mut prefixes, mut paths) = (Vec::new(), Vec::new());
+    for piece in tree.split_inclusive(['{', '}', ',', ';']) {
+        let text = piece.trim_end_matches(['{', '}', ',', ';']).trim();
+        if piece.ends_with('{') {
+            prefixes.push(text);
+        } else if let Some(path) = text.split_whitespace().next() {
+            let name = text.rsplit([' ', ':']).next().unwrap_or(text);
+            paths.push((prefixes.concat() + path, name.to_owned()));
+        }
+        if piece.ends_with('}') {
+            prefixes.pop();
         }
     }
     paths
 }
 
-/// Finds the other module of the crate that a path refers to.
-fn resolve(path: &str, module: &[String], modules: &Modules) -> Option<Vec<String>> {
-    let mut target = module.to_vec();
-    for (place, part) in path.split("::").enumerate() {
-        match part {
-            "crate" => target.clear(),
-            "super" => drop(target.pop()),
-            "self" => {}
-            name => target.push(name.to_owned()),
+struct Crate {
+    modules: BTreeMap<Module, Source>,
+    /// Paths of the names that the root imports.
+    reexports: BTreeMap<String, String>,
+}
+
+impl Crate {
+    /// Follows the `mod` declarations from the root file in `directory`.
+    fn read(directory: &str, texts: &BTreeMap<String, String>) -> Self {
+        let mut modules = BTreeMap::new();
+        let mut pending = vec![Module::new()];
+        while let Some(module) = pending.pop() {
+            let stem = [&[directory.to_owned()], &module[..]].concat().join("/");
+            let (file, text) = [".rs", "/mod.rs", "/lib.rs", "/main.rs"]
+                .iter()
+                .find_map(|end| texts.get_key_value(&format!("{stem}{end}")))
+                .unwrap_or_else(|| panic!("{stem}: no file"));
+            let (file, lines) = (file.clone(), product_lines(text));
+            let children = lines
+                .iter()
+                .filter_map(|(_, line)| declared(line, "mod")?.strip_suffix(';'));
+            pending.extend(children.map(|child| [&module[..], &[child.to_owned()]].concat()));
+            modules.insert(module, Source { file, lines });
         }
-        if !target.is_empty() && !modules.contains_key(&target) {
-            target.pop();
-            // A path that starts with an unknown name belongs to another crate.
-            target.truncate(if place == 0 { 0 } else { target.len() });
-            break;
+        let root = modules[&Module::new()].lines.iter();
+        let imports = root
+            .filter_map(|(_, line)| declared(line, "use"))
+            .flat_map(expand);
+        let reexports: BTreeMap<_, _> = imports.map(|(path, name)| (name, path)).collect();
+        assert!(
+            !reexports.contains_key("*"),
+            "{directory}: re-export by name, since `*` hides cycles"
+        );
+        Self { modules, reexports }
+    }
+
+    /// The module that a path in `module` refers to. Paths into other crates give `module` or none.
+    fn resolve(&self, path: &str, module: &[String]) -> Option<Module> {
+        let mut target = module.to_vec();
+        for part in path.split("::") {
+            match part {
+                "crate" => target.clear(),
+                "super" => drop(target.pop()),
+                "self" => {}
+                name => target.push(name.to_owned()),
+            }
+            if !self.modules.contains_key(&target) {
+                target.pop();
+                return match self.reexports.get(part) {
+                    Some(origin) if target.is_empty() && !module.is_empty() => {
+                        self.resolve(origin, &[]).filter(|found| !found.is_empty())
+                    }
+                    _ => Some(target),
+                };
+            }
+        }
+        Some(target)
+    }
+
+    /// Imports between modules, whose paths are cut to `depth`.
+    fn imports(&self, depth: usize) -> Graph {
+        let cut = |module: &Module| module.iter().take(depth).cloned().collect::<Module>();
+        let mut graph = Graph::new();
+        for (module, Source { file, lines }) in &self.modules {
+            // Within an inline module, `super` is the file itself.
+            let has_inline = lines
+                .iter()
+                .any(|(_, line)| declared(line, "mod").is_some_and(|rest| rest.ends_with('{')));
+            for (number, line) in lines {
+                for path in self.paths(line, module) {
+                    if let Some(target) = self.resolve(&path, module)
+                        && cut(&target) != cut(module)
+                        && !(has_inline && module.len() == 1 && path.starts_with("super::"))
+                    {
+                        let places = graph.entry(cut(module)).or_default().entry(cut(&target));
+                        places
+                            .or_default()
+                            .insert(format!("{file}:{number}: {path}"));
+                    }
+                }
+            }
+        }
+        graph
+    }
+
+    /// The paths in a line. The root depends only on those of its imports that its own code uses.
+    fn paths(&self, line: &str, module: &[String]) -> Vec<String> {
+        let code = line.split('"').step_by(2);
+        let words =
+            code.flat_map(|code| code.split(|c: char| !(c.is_alphanumeric() || "_:".contains(c))));
+        match (declared(line, "use"), module) {
+            (Some(_), []) => Vec::new(),
+            (Some(tree), _) => expand(tree).into_iter().map(|(path, _)| path).collect(),
+            (None, []) if declared(line, "mod").is_none() => words
+                .filter_map(|word| {
+                    let origin = self.reexports.get(word.split("::").next()?).cloned();
+                    origin.or_else(|| word.contains("::").then(|| word.to_owned()))
+                })
+                .collect(),
+            (None, _) if !line.contains("::") => Vec::new(),
+            (None, _) => words
+                .filter(|word| word.starts_with("crate::") || word.starts_with("super::"))
+                .map(str::to_owned)
+                .collect(),
         }
     }
-    (!target.is_empty() && target != module).then_some(target)
+}
+
+/// The shortest chain of imports, including both ends.
+fn chain<'a>(graph: &'a Graph, from: &'a Module, to: &Module) -> Option<Vec<&'a Module>> {
+    let mut seen = BTreeSet::new();
+    let mut pending = VecDeque::from([vec![from]]);
+    while let Some(chain) = pending.pop_front() {
+        let last = *chain.last()?;
+        if last == to {
+            return Some(chain);
+        }
+        let next = graph.get(last).into_iter().flat_map(BTreeMap::keys);
+        pending.extend(
+            next.filter(|next| seen.insert(*next))
+                .map(|next| [&chain[..], &[next]].concat()),
+        );
+    }
+    None
+}
+
+/// Describes cycles, shortest first. Each time the step with the fewest imports is taken out of the
+/// graph, so that removing those imports leaves no cycle.
+fn cycles(mut graph: Graph) -> Vec<String> {
+    let name = |module: &Module| {
+        if module.is_empty() {
+            "crate".to_owned()
+        } else {
+            module.join("::")
+        }
+    };
+    let mut found = Vec::new();
+    loop {
+        let edges = graph
+            .iter()
+            .flat_map(|(from, targets)| targets.keys().map(move |to| (from, to)));
+        let cycles =
+            edges.filter_map(|(from, to)| Some([vec![from], chain(&graph, to, from)?].concat()));
+        let Some(cycle) = cycles.min_by_key(Vec::len) else {
+            return found;
+        };
+        let names: Vec<String> = cycle.iter().copied().map(name).collect();
+        let mut text = names.join(" -> ");
+        let places = |step: &[&Module]| &graph[step[0]][step[1]];
+        let weakest = cycle
+            .windows(2)
+            .min_by_key(|step| places(step).len())
+            .expect("a step");
+        for step in cycle.windows(2) {
+            let (places, shown) = (places(step), places(weakest).len());
+            text.extend(
+                places
+                    .iter()
+                    .take(shown)
+                    .map(|place| format!("\n    {place}")),
+            );
+            if places.len() > shown {
+                text += &format!(" (and {} more)", places.len() - shown);
+            }
+        }
+        found.push(text);
+        let (from, to) = (weakest[0].clone(), weakest[1].clone());
+        graph.entry(from).or_default().remove(&to);
+    }
 }
 
 #[test]
-fn files_have_no_import_cycles() {
-    for name in CRATES {
-        let mut modules = Modules::new();
-        let source = crate::root().join(name);
-        read(&source.join("src"), &[], &mut modules);
-        let mut imports: BTreeMap<&Vec<String>, BTreeSet<Vec<String>>> = BTreeMap::new();
-        for (module, code) in modules.iter().filter(|(module, _)| !module.is_empty()) {
-            let uses = code.split("use ").skip(1);
-            let uses = uses.filter_map(|rest| rest.split(';').next());
-            let words = code.split(|c: char| !(c.is_alphanumeric() || "_:".contains(c)));
-            let inline = words.filter(|word| word.starts_with("crate::"));
-            let paths = uses.flat_map(expand).chain(inline.map(str::to_owned));
-            let others = paths.filter_map(|path| resolve(&path, module, &modules));
-            imports.insert(module, others.collect());
-        }
-        // A module without imports among the remaining ones is in no cycle.
-        while let Some(free) = imports.iter().find_map(|(module, others)| {
-            let is_free = !others.iter().any(|other| imports.contains_key(other));
-            is_free.then_some(*module)
-        }) {
-            imports.remove(free);
-        }
-        assert!(imports.is_empty(), "cycles in {name}: {imports:#?}");
+fn modules_have_no_import_cycles() {
+    let texts = files(|name| name.ends_with(".rs")).into_iter().collect();
+    let mut offences = Vec::new();
+    for (manifest, _) in crate::product_manifests() {
+        let directory = manifest.replace("Cargo.toml", "src");
+        let depth = if STRICT.contains(&&*directory) {
+            usize::MAX
+        } else {
+            1
+        };
+        let cycles = cycles(Crate::read(&directory, &texts).imports(depth));
+        offences.extend(cycles.iter().map(|cycle| format!("{directory}: {cycle}")));
     }
+    none("import cycles", &offences);
+}
+
+#[test]
+fn cycles_pass_reexports_but_not_test_code() {
+    let texts = [
+        (
+            "src/lib.rs",
+            "mod a;\nmod b;\nmod c;\npub use a::{\n    A as First,\n};",
+        ),
+        ("src/a.rs", "mod inner;\nuse crate::c::C;"),
+        ("src/a/inner.rs", "type B = super::super::b::B;"),
+        ("src/b.rs", "use crate::First;"),
+        (
+            "src/c.rs",
+            "#[cfg(test)]\nmod tests {\n    use crate::a::A;\n}",
+        ),
+    ];
+    let texts = texts.map(|(file, text)| (file.to_owned(), text.to_owned()));
+    assert_eq!(
+        cycles(Crate::read("src", &texts.into()).imports(1)),
+        ["a -> b -> a\n    src/a/inner.rs:1: super::super::b::B\n    src/b.rs:1: crate::First"]
+    );
 }

@@ -66,6 +66,14 @@ pub fn files(keep: impl Fn(&str) -> bool) -> Vec<(String, String)> {
     found
 }
 
+/// Manifests of the crates that the product is made of, by their path.
+pub fn product_manifests() -> Vec<(String, String)> {
+    let others = ["tests/", "guest-examples/", "manager/patches/"];
+    let mut manifests = files(|name| name == "Cargo.toml");
+    manifests.retain(|(path, _)| !others.iter().any(|other| path.starts_with(other)));
+    manifests
+}
+
 /// Fails the test with the list of offences, unless it is empty.
 #[track_caller]
 pub fn none(what: &str, offences: &[String]) {

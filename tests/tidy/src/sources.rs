@@ -255,11 +255,8 @@ fn permitted<'a>(architecture: &'a str, name: &str) -> Option<Vec<&'a str>> {
 fn dependencies_point_downwards() {
     let architecture = std::fs::read_to_string(root().join("ARCHITECTURE.md")).expect("it exists");
     let mut offences = Vec::new();
-    for (path, manifest) in files(|name| name == "Cargo.toml") {
-        let is_product = !["tests/", "guest-examples/", "manager/patches/"]
-            .iter()
-            .any(|other| path.starts_with(other));
-        let Some(user) = path.rsplit('/').nth(1).filter(|_| is_product) else {
+    for (path, manifest) in crate::product_manifests() {
+        let Some(user) = path.rsplit('/').nth(1) else {
             continue;
         };
         let Some(below) = permitted(&architecture, user) else {
