@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
-use wsw_dockerapi::model::schema::{self, GoType};
+use wsw_engine_types::schema::{self, GoType};
 
 use super::errors::Error;
 

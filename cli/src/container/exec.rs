@@ -1,6 +1,6 @@
 //! `exec`: runs a command in a running container and exits with its code.
 
-use wsw_dockerapi::model::exec::{ExecConfig, ExecStart};
+use wsw_engine_types::exec::{ExecConfig, ExecStart};
 
 use crate::{
     Session,

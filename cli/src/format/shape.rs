@@ -2,12 +2,12 @@
 //! `events` print.
 //!
 //! Never: names a field. Fields, their order and the rules of omission are in the schemas of
-//! `wsw_dockerapi::model`.
+//! `wsw_engine_types`.
 
 use std::rc::Rc;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use wsw_dockerapi::model::schema::{Field, GoType, Type};
+use wsw_engine_types::schema::{Field, GoType, Type};
 
 use crate::template::{Kind, Val};
 
@@ -75,7 +75,7 @@ fn find<'a>(value: &'a Val, key: &str) -> Option<&'a Val> {
 
 #[cfg(test)]
 mod tests {
-    use wsw_dockerapi::model::service::Service;
+    use wsw_engine_types::service::Service;
 
     use super::*;
     use crate::template::compact;

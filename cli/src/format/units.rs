@@ -1,8 +1,8 @@
 //! Formats sizes, durations and floats as docker does (go-units, Go's `fmt`).
 
 pub use wsw_api::template::numbers::{duration, shortest};
-pub use wsw_dockerapi::human_duration;
-pub use wsw_dockerapi::human_size::{bytes_size, human_size, human_size_digits};
+pub use wsw_engine_types::human_duration;
+pub use wsw_engine_types::human_size::{bytes_size, human_size, human_size_digits};
 
 #[cfg(test)]
 mod tests {

@@ -1,6 +1,6 @@
 //! `network create`.
 
-use wsw_dockerapi::model::network::{ConfigFrom, Ipam, NetworkCreate, Pool};
+use wsw_engine_types::network::{ConfigFrom, Ipam, NetworkCreate, Pool};
 
 use crate::{
     Session, args::Matches, errors::Error, output, request::part, service::options::pairs,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use wsw_dockerapi::model::node::Node;
+use wsw_engine_types::node::Node;
 
 use super::reference;
 use crate::{

@@ -2,7 +2,7 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use wsw_api::payload::PayloadKind;
-use wsw_dockerapi::model::{payload::SecretSpec, task::LogDriver};
+use wsw_engine_types::{payload::SecretSpec, task::LogDriver};
 
 use super::{content, list_path};
 use crate::{

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::Value;
 use wsw_api::payload::PayloadKind;
-use wsw_dockerapi::model::payload::{Config, Secret};
+use wsw_engine_types::payload::{Config, Secret};
 
 use super::path;
 use crate::{

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use wsw_api::payload::{DEFAULT_MODE, PayloadKind};
-use wsw_dockerapi::model::task::{ConfigFile, ConfigReference, SecretFile, SecretReference};
+use wsw_engine_types::task::{ConfigFile, ConfigReference, SecretFile, SecretReference};
 
 use super::list_path;
 use crate::{Session, args::values, client::filters, errors::Error, request::part, task::text};

@@ -2,7 +2,7 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use wsw_api::payload::{PayloadKind, VERSION_OF};
-use wsw_dockerapi::model::payload::SecretSpec;
+use wsw_engine_types::payload::SecretSpec;
 
 use super::{content, create, path};
 use crate::{Session, args::Matches, errors::Error, request::read};

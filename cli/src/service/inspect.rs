@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use wsw_dockerapi::model::service::Service;
+use wsw_engine_types::service::Service;
 
 use super::pretty;
 use crate::{

@@ -2,7 +2,7 @@
 //! service's spec.
 
 use wsw_api::confine::ULIMITS;
-use wsw_dockerapi::model::{
+use wsw_engine_types::{
     Map,
     mount::{BindOptions, ImageOptions, Mount, VolumeOptions},
     network::Attachment,

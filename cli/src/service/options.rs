@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use wsw_dockerapi::model::{
+use wsw_engine_types::{
     Empty, Map,
     service::{
         EndpointSpec, Mode, Port, Ratio, Replicated, ReplicatedJob, ServiceSpec, UpdateConfig,

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use wsw_dockerapi::model::{
+use wsw_engine_types::{
     mount::Mount,
     service::Port,
     task::{GenericResource, Preference, Ulimit},

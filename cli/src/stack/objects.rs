@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use wsw_api::payload::PayloadKind;
-use wsw_dockerapi::model::{network::NetworkCreate, payload::SecretSpec};
+use wsw_engine_types::{network::NetworkCreate, payload::SecretSpec};
 
 use super::of_stack;
 use crate::{

@@ -1,7 +1,7 @@
 //! `swarm init`.
 
 use serde_json::Value;
-use wsw_dockerapi::model::swarm::{InitRequest, SwarmSpec};
+use wsw_engine_types::swarm::{InitRequest, SwarmSpec};
 
 use super::{flags, token, unlock};
 use crate::{

@@ -1,7 +1,7 @@
 //! `swarm join`.
 
 use serde_json::Value;
-use wsw_dockerapi::model::swarm::JoinRequest;
+use wsw_engine_types::swarm::JoinRequest;
 
 use super::flags;
 use crate::{Session, args::Matches, errors::Error, output, request::part};

@@ -3,7 +3,7 @@
 use std::io::{BufRead, IsTerminal};
 
 use serde_json::Value;
-use wsw_dockerapi::model::swarm::UnlockRequest;
+use wsw_engine_types::swarm::UnlockRequest;
 
 use super::update::{self, Rotate};
 use crate::{Session, args::Matches, errors::Error, output, platform, request::part, task::text};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use http::Method;
 use serde_json::Value;
-use wsw_dockerapi::model::system::Event;
+use wsw_engine_types::system::Event;
 
 use crate::{
     Session,

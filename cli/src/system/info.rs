@@ -1,7 +1,7 @@
 //! `info`.
 
 use serde_json::{Value, json};
-use wsw_dockerapi::model::system::Info;
+use wsw_engine_types::system::Info;
 
 use super::version::client_facts;
 use crate::{

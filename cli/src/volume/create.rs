@@ -1,6 +1,6 @@
 //! `volume create`.
 
-use wsw_dockerapi::model::{Empty, volume::NewVolume};
+use wsw_engine_types::{Empty, volume::NewVolume};
 
 use super::flags::CLUSTER;
 use crate::{

@@ -199,7 +199,7 @@ pub trait Backend: ImageStore + VolumeStore + ExecStore + FileStore + ContainerS
         Vec::new()
     }
     /// Returns the default options of new networks with this driver.
-    fn network_options(&self, _driver: &str) -> crate::model::Map {
+    fn network_options(&self, _driver: &str) -> wsw_engine_types::Map {
         Default::default()
     }
     /// Returns the node's own network for containers, once it exists.

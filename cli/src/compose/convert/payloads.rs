@@ -5,7 +5,7 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::Value;
 use wsw_api::payload::PayloadKind;
-use wsw_dockerapi::model::{payload::SecretSpec, task::LogDriver};
+use wsw_engine_types::{payload::SecretSpec, task::LogDriver};
 
 use super::{Namespace, field};
 use crate::{errors::Error, payload::content, request::set};

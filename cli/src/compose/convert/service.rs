@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use wsw_api::payload::{DEFAULT_MODE, PayloadKind};
-use wsw_dockerapi::model::{
+use wsw_engine_types::{
     Empty,
     network::Attachment,
     service::{EndpointSpec, Mode, Port, Replicated, ReplicatedJob, ServiceSpec, UpdateConfig},

@@ -3,7 +3,6 @@
 
 use super::time;
 use crate::call::Query;
-use crate::model::image::CacheRecord;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -12,6 +11,7 @@ use wsw_api::log::Stream;
 use wsw_api::spec::Resources;
 use wsw_api::{Error, Result};
 use wsw_builder::{BuiltImage, Options, Progress, Record};
+use wsw_engine_types::image::CacheRecord;
 
 /// Digits of an id in the output.
 const SHORT: usize = 12;
@@ -89,8 +89,8 @@ fn number(query: &Query, name: &str) -> Result<u64> {
 }
 
 fn ulimits(query: &Query) -> Result<Vec<Ulimit>> {
-    let given: Vec<crate::model::task::Ulimit> = parsed(query, "ulimits")?;
-    let limit = |given: crate::model::task::Ulimit| {
+    let given: Vec<wsw_engine_types::task::Ulimit> = parsed(query, "ulimits")?;
+    let limit = |given: wsw_engine_types::task::Ulimit| {
         let name = given.name;
         Ok(Ulimit {
             name: name.ok_or_else(|| Error::invalid("ulimits: an entry needs a Name"))?,

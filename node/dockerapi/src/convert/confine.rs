@@ -4,11 +4,11 @@
 //! values.
 
 use super::{some_list, some_text};
-use crate::model::task as api;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use wsw_api::confine::{Confinement, Dns, Seccomp, Ulimit, capability};
 use wsw_api::{Error, Result};
+use wsw_engine_types::task as api;
 
 /// Reads these settings and removes them from a container's spec.
 pub fn read(spec: &mut api::ContainerSpec) -> Result<Confinement> {

@@ -1,8 +1,8 @@
 //! Generic resources: reservations of services, offers of nodes, and assignments to tasks.
 
-use crate::model::task as api;
 use wsw_api::generic::{GenericReservation, GenericResource};
 use wsw_api::{Error, Result};
+use wsw_engine_types::task as api;
 
 /// Converts reservations from the API. A service reserves an amount, also of named resources.
 pub fn read(path: &str, list: Vec<api::GenericResource>) -> Result<Vec<GenericReservation>> {

@@ -3,10 +3,10 @@
 //! Owns: SwarmKit's error messages. Never: runs a check.
 
 use super::{go_nanos, some_list, time};
-use crate::model::container as results;
-use crate::model::task as api;
 use wsw_api::health::{Health, HealthConfig, SHORTEST};
 use wsw_api::{Error, Result};
+use wsw_engine_types::container as results;
+use wsw_engine_types::task as api;
 
 /// Converts the configuration from the API.
 pub fn read(config: api::HealthConfig) -> Result<HealthConfig> {

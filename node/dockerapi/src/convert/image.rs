@@ -1,12 +1,12 @@
 //! Images of this node.
 
 use super::{some_list, some_map, some_text, time};
-use crate::human_size::human_size;
 use crate::image_store::{Code, Image, ImageDescriptor, ImageRemoval, Step};
-use crate::model::container::GraphDriver;
-use crate::model::{Empty, image as api};
 use std::collections::BTreeMap;
 use wsw_api::time::SECOND;
+use wsw_engine_types::container::GraphDriver;
+use wsw_engine_types::human_size::human_size;
+use wsw_engine_types::{Empty, image as api};
 
 /// Name of the storage driver: images and containers are in wsw's own store.
 pub const STORE: &str = "wsw";

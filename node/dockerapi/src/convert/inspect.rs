@@ -9,14 +9,14 @@ mod standalone;
 use super::container::Container;
 use super::predefined::{self, BRIDGE, HOST};
 use super::{image::STORE, mount, some_list, time};
-use crate::model::task::Ulimit;
-use crate::model::{Empty, container as api};
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::confine::{self, MASKED_PATHS, READ_ONLY_PATHS, Seccomp};
 use wsw_api::health::HealthConfig;
 use wsw_api::network::Sandbox;
 use wsw_api::standalone::RestartPolicy;
 use wsw_api::{Time, labels, shim};
+use wsw_engine_types::task::Ulimit;
+use wsw_engine_types::{Empty, container as api};
 
 /// Prefix of the runtime's exit reason when the kernel killed the process for lack of memory.
 const OUT_OF_MEMORY: &str = "out of memory: ";
@@ -283,7 +283,7 @@ impl Container<'_> {
     }
 
     /// Returns the mounts of the service with placeholders expanded for this task.
-    fn asked_mounts(&self) -> Vec<crate::model::mount::Mount> {
+    fn asked_mounts(&self) -> Vec<wsw_engine_types::mount::Mount> {
         let mounts = self.spec().into_iter().flat_map(|spec| &spec.mounts);
         let own = |asked: &wsw_api::spec::Mount| {
             mount::write(&wsw_api::spec::Mount {

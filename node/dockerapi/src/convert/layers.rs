@@ -3,10 +3,10 @@
 
 use super::image::repository;
 use crate::error::ApiError;
-use crate::model::image as api;
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::image::Image;
 use wsw_api::standalone::Change;
+use wsw_engine_types::image as api;
 
 /// Converts a list of changes; none for an empty one.
 pub fn changes(changes: &[Change]) -> Option<Vec<api::FileChange>> {

@@ -1,5 +1,5 @@
 //! Conversions between Docker's API objects and ours, one file per kind. Docker's names and formats
-//! are only used here and in [`crate::model`].
+//! are only used here and in [`wsw_engine_types`].
 //!
 //! Invariant: no setting of a user is lost silently. A field without a counterpart is refused by
 //! its API name, unless it has the empty value that every docker CLI sends.
@@ -105,7 +105,7 @@ pub fn some_list<T: Clone>(list: &[T]) -> Option<Vec<T>> {
 }
 
 /// Returns a map, or none (`null` in most responses) when it is empty.
-pub fn some_map(map: &crate::model::Map) -> Option<crate::model::Map> {
+pub fn some_map(map: &wsw_engine_types::Map) -> Option<wsw_engine_types::Map> {
     (!map.is_empty()).then(|| map.clone())
 }
 

@@ -4,10 +4,10 @@
 //! targets.
 
 use super::{go_nanos, non_negative, refuse_unsupported, some_text, unsupported};
-use crate::model::mount as api;
 use wsw_api::mount::Propagation;
 use wsw_api::spec::{BindOptions, Mount, MountKind, TmpfsOptions, VolumeDriver, VolumeOptions};
 use wsw_api::{Error, Result};
+use wsw_engine_types::mount as api;
 
 /// Converts a mount from the API.
 pub fn read(mount: api::Mount) -> Result<Mount> {

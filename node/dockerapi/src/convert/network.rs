@@ -6,7 +6,6 @@ mod config;
 pub mod members;
 
 use super::{predefined, some_list, some_map, some_text, time};
-use crate::model::{Map, Version, network as api};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use wsw_api::network::{
@@ -19,6 +18,7 @@ use wsw_api::spec::{Annotations, TaskSpec};
 use wsw_api::standalone::LocalNetwork;
 use wsw_api::subnet::Subnet;
 use wsw_api::{Cluster, Error, NetworkId, Result, Task, Time};
+use wsw_engine_types::{Map, Version, network as api};
 use wsw_planner::Store;
 
 /// Option under which Docker shows the number of an overlay network.

@@ -1,10 +1,10 @@
 //! Nodes of the cluster.
 
 use super::{some_text, task_spec::write_platform, time};
-use crate::model::{self, node as api};
 use std::collections::BTreeSet;
 use wsw_api::spec::{Annotations, Availability, NodeRole, NodeSpec};
 use wsw_api::{Error, Node, NodeId, Result};
+use wsw_engine_types::{self as model, node as api};
 
 /// Converts a spec from the API. The CLI sends back everything that it has read.
 pub fn read(spec: api::NodeSpec) -> Result<NodeSpec> {

@@ -5,7 +5,6 @@
 //! Never: writes the content of a secret to a response or an error.
 
 use super::{time, unsupported};
-use crate::model::{Version, payload as api, task as refs};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use wsw_api::payload::{
@@ -13,6 +12,7 @@ use wsw_api::payload::{
 };
 use wsw_api::spec::Annotations;
 use wsw_api::{Error, PayloadId, Result};
+use wsw_engine_types::{Version, payload as api, task as refs};
 
 /// The only templating driver of Docker.
 const GOLANG: &str = "golang";

@@ -1,7 +1,7 @@
 //! The query parameter `platform`: `OS`, `ARCH`, `OS/ARCH[/VARIANT]`, or an OCI platform in JSON.
 
-use crate::model::model;
 use wsw_api::{Error, Result};
+use wsw_engine_types::image::OciPlatform;
 
 /// Names that may stand alone: Go's, and those of WebAssembly images.
 const SYSTEMS: &str = "aix android darwin dragonfly freebsd illumos ios js linux netbsd openbsd \
@@ -9,16 +9,11 @@ const SYSTEMS: &str = "aix android darwin dragonfly freebsd illumos ios js linux
 const ARCHITECTURES: &str = "386 aarch64 amd64 arm arm64 armel armhf i386 loong64 mips mips64 \
     mips64le mipsle ppc64 ppc64le riscv64 s390x x86-64 x86_64";
 
-model! {
-    /// The form in JSON.
-    Parts { os: String = "os", architecture: String = "architecture", variant: String = "variant" }
-}
-
 /// Returns `OS[/ARCH[/VARIANT]]` in lower case; empty if the parameter is.
 pub fn read(given: &str) -> Result<String> {
     let mut text = given.trim().to_ascii_lowercase();
     if text.starts_with('{') {
-        let Parts {
+        let OciPlatform {
             os,
             architecture,
             variant,

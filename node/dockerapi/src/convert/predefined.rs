@@ -5,12 +5,12 @@
 
 use super::time;
 use crate::backend::LocalNode;
-use crate::model::network as api;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use wsw_api::network::{Bridge, NetworkScope};
 use wsw_api::overlay::MTU_OPTION;
 use wsw_api::{Cluster, NetworkId};
+use wsw_engine_types::network as api;
 
 /// The node's own network for containers.
 pub const BRIDGE: &str = "bridge";

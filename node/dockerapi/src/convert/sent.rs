@@ -5,9 +5,9 @@
 //! these parts only if they were sent.
 //! Invariant: the numbers of the parts are stored in `ServiceSpec::sent` and never change.
 
-use crate::model::service::{ServiceSpec, UpdateConfig};
-use crate::model::task::{RestartPolicy, SeLinux};
 use wsw_api::spec;
+use wsw_engine_types::service::{ServiceSpec, UpdateConfig};
+use wsw_engine_types::task::{RestartPolicy, SeLinux};
 
 #[derive(Clone, Copy)]
 enum Part {

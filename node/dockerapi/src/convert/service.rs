@@ -3,7 +3,6 @@
 //! Owns: mode, update settings and ports. [`super::task_spec`] has the task template.
 
 use super::{go_nanos, network::with_prefix, sent, some_list, some_text, task_spec, time};
-use crate::model::{self, service as api};
 use wsw_api::automation::Automation;
 use wsw_api::object::NodeState;
 use wsw_api::spec::{
@@ -11,6 +10,7 @@ use wsw_api::spec::{
     ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder,
 };
 use wsw_api::{Error, NodeId, Result, Service, Task, TaskState, object};
+use wsw_engine_types::{self as model, service as api};
 use wsw_planner::Store;
 use wsw_planner::plan::next_run_by_wall_clock;
 

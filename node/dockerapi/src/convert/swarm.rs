@@ -5,12 +5,12 @@
 
 use super::{go_nanos, non_negative, refuse_unsupported, time, unsupported};
 use crate::backend::{InitRequest, JoinSwarm};
-use crate::model::{self, swarm as api, system::ClusterInfo};
 use wsw_api::control::{CustomRoot, InitSpec};
 use wsw_api::network::AddressPool;
 use wsw_api::spec::{Annotations, Availability, ClusterSpec};
 use wsw_api::subnet::Subnet;
 use wsw_api::{Cluster, Error, Result};
+use wsw_engine_types::{self as model, swarm as api, system::ClusterInfo};
 
 /// The only valid name of a cluster.
 const NAME: &str = "default";

@@ -5,12 +5,12 @@
 
 use super::{image::STORE, node::role, some_list, swarm, time};
 use crate::backend::{LOCKED, LocalNode, SwarmState};
-use crate::model::{Map, system as api};
 use crate::negotiate::{ENGINE, NEWEST, OLDEST};
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::object::NodeDescription;
 use wsw_api::spec::NodeRole;
 use wsw_api::{Node, NodeId, shim};
+use wsw_engine_types::{Map, system as api};
 use wsw_planner::Store;
 
 /// Docker Hub's address for accounts.

@@ -4,7 +4,6 @@
 //! always finds the same task.
 
 use super::{service::write_ports, some_text, task_spec, time};
-use crate::model::{self, task as api};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -12,6 +11,7 @@ use wsw_api::object::{NodeState, Template};
 use wsw_api::spec::PublishMode;
 use wsw_api::task::DesiredState;
 use wsw_api::{NodeId, ServiceId, Task, TaskId, TaskState, TaskStatus};
+use wsw_engine_types::{self as model, task as api};
 use wsw_planner::Store;
 
 /// Length of a container id. The first half is the task's own id.

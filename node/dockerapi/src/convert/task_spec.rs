@@ -7,12 +7,12 @@ use super::{
     confine, generic, go_nanos, health, mount, non_negative, payload, refuse_unsupported,
     some_list, some_text, unsupported,
 };
-use crate::model::{self, task as api};
 use wsw_api::spec::{
     ContainerSpec, LogDriver, Placement, Platform, ResourceRequirements, Resources,
     RestartCondition, RestartPolicy, TaskSpec,
 };
 use wsw_api::{Error, Result};
+use wsw_engine_types::{self as model, task as api};
 use wsw_planner::Store;
 
 /// Converts a template from the API.

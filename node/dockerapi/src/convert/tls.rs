@@ -4,10 +4,10 @@
 //! Never: verifies a certificate; an invalid one has no fields.
 
 use super::some_text;
-use crate::model::node::TlsInfo;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use wsw_api::object::{Cluster, NodeDescription};
 use wsw_api::trust::Issuer;
+use wsw_engine_types::node::TlsInfo;
 
 const SEQUENCE: u8 = 0x30;
 const INTEGER: u8 = 0x02;

@@ -3,13 +3,13 @@
 use super::{task, time, unsupported};
 use crate::error::ApiError;
 use crate::filters::Filters;
-use crate::model::volume as api;
 use crate::volume_store::{NewVolume, Volume};
 use wsw_api::mount::LOCAL_DRIVER;
+use wsw_engine_types::volume as api;
 
 /// Converts a volume to the API, with its size if it was measured.
 pub fn write(volume: &Volume, size: Option<u64>) -> api::Volume {
-    let some = |map: &crate::model::Map| Some((!map.is_empty()).then(|| map.clone()));
+    let some = |map: &wsw_engine_types::Map| Some((!map.is_empty()).then(|| map.clone()));
     let usage = size.map(|size| api::UsageData {
         users: i64::try_from(volume.users.len()).ok(),
         size: i64::try_from(size).ok(),

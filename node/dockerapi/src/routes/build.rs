@@ -9,7 +9,6 @@
 use crate::call::{self, Call};
 use crate::convert::{build, image};
 use crate::error::{Answer, ApiError};
-use crate::model::image::{CachePruneReport, CacheRecord};
 use async_trait::async_trait;
 use axum::body::Body;
 use axum::response::IntoResponse;
@@ -29,6 +28,7 @@ use wsw_api::registry::{MAX_REGISTRY_AUTH, RegistryAuth};
 use wsw_builder::files::context;
 use wsw_builder::git::Repository;
 use wsw_builder::{Build, BuildFolder, Builder, BuiltImage, Client, Error, Progress, Prune};
+use wsw_engine_types::image::{CachePruneReport, CacheRecord};
 
 const LOGINS_HEADER: &str = "x-registry-config";
 /// Events that wait for a slow client. A full queue slows the build down.

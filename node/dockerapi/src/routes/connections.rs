@@ -11,12 +11,12 @@ use crate::call::Call;
 use crate::convert::create::networks::endpoint;
 use crate::convert::predefined::{BRIDGE, HOST, NONE};
 use crate::error::{Answer, ApiError};
-use crate::model::network::Connection;
 use crate::resolve;
 use axum::response::IntoResponse;
 use http::StatusCode;
 use wsw_api::network::NetworkScope;
 use wsw_api::{Class, Error, LocalTask, TaskId};
+use wsw_engine_types::network::Connection;
 
 /// moby's error texts.
 const PRIVATE: &str = "container cannot be connected to multiple networks with one of the networks in private (none) mode";

@@ -8,13 +8,13 @@ use crate::convert::container::{Container, ConversionContext};
 use crate::convert::task::{container_id, ids_from};
 use crate::error::{Answer, ApiError};
 use crate::filters::Filters;
-use crate::model::{container::ContainerSummary, network::Endpoint};
 use crate::volume_store::Volume;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use wsw_api::overlay::NetworkRow;
 use wsw_api::standalone;
 use wsw_api::{LocalTask, NetworkId, TaskId, Time};
+use wsw_engine_types::{container::ContainerSummary, network::Endpoint};
 use wsw_planner::Store;
 
 const FILTERS: &[&str] = &[

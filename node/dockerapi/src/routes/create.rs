@@ -11,12 +11,12 @@ use crate::call::{self, Call};
 use crate::convert::create::{self, Context};
 use crate::convert::task::container_id;
 use crate::error::{Answer, ApiError};
-use crate::model::create::{Config, HostConfig};
-use crate::model::{Updated, whole};
 use axum::response::IntoResponse;
 use http::StatusCode;
 use wsw_api::TaskId;
 use wsw_api::standalone::{NetworkMode, Settings};
+use wsw_engine_types::create::{Config, HostConfig};
+use wsw_engine_types::{Updated, whole};
 
 /// Names of processors besides Go's own, as `--platform` may have them.
 const ARCHITECTURES: [(&str, &str); 5] = [

@@ -13,12 +13,12 @@ use super::stdio::{End, Stdio, output};
 use crate::call::{self, Call};
 use crate::convert::task::container_id;
 use crate::error::{Answer, ApiError};
-use crate::model::exec::{ExecConfig, ExecCreated, ExecInspect, ExecProcess, ExecStart};
 use base64::Engine;
 use http::StatusCode;
 use tokio::sync::Semaphore;
 use wsw_api::Error;
 use wsw_api::exec::{Command, Escape, Size, Status, detach_keys};
+use wsw_engine_types::exec::{ExecConfig, ExecCreated, ExecInspect, ExecProcess, ExecStart};
 
 /// Maximum number of clients connected to commands; each holds a connection and some buffers.
 const MAX_CLIENTS: usize = 512;

@@ -7,13 +7,13 @@ use crate::convert::layers::SharedLayers;
 use crate::error::{Answer, ApiError};
 use crate::filters::{self, Filters};
 use crate::image_store::{Image, Prune};
-use crate::model::image::ManifestSummary;
 use axum::response::IntoResponse;
 use http::StatusCode;
 use regex::Regex;
 use std::collections::BTreeMap;
 use wsw_api::time::SECOND;
 use wsw_api::{Class, Time};
+use wsw_engine_types::image::ManifestSummary;
 
 const FILTERS: &[&str] = &[
     "before",

@@ -10,14 +10,14 @@ use super::transfers::{encoded, json_lines, platform};
 use crate::call::{self, Call};
 use crate::convert::layers;
 use crate::error::{Answer, ApiError};
-use crate::model::create::Config;
-use crate::model::image::{Committed, Line};
 use axum::body::Body;
 use axum::response::IntoResponse;
 use futures_util::{StreamExt, stream};
 use http::{StatusCode, header};
 use serde_json::json;
 use wsw_api::standalone::Commit;
+use wsw_engine_types::create::Config;
+use wsw_engine_types::image::{Committed, Line};
 
 /// `GET /containers/{id}/changes`: `null` without changes, as in moby.
 pub async fn changes(call: Call) -> Answer {

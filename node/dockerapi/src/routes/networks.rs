@@ -7,7 +7,6 @@ use crate::call::{self, Call};
 use crate::convert::{network, network::members, predefined};
 use crate::error::{Answer, ApiError};
 use crate::filters::Filters;
-use crate::model::network as api;
 use crate::resolve;
 use axum::response::IntoResponse;
 use http::StatusCode;
@@ -21,6 +20,7 @@ use wsw_api::network::{CONFIG_ONLY, Network, NetworkScope, NetworkSpec};
 use wsw_api::overlay::NetworkRow;
 use wsw_api::standalone::LocalNetwork;
 use wsw_api::{Class, Error, NetworkId, Time};
+use wsw_engine_types::network as api;
 use wsw_planner::Store;
 
 const FILTERS: &[&str] = &["dangling", "driver", "id", "label", "name", "scope", "type"];

@@ -4,10 +4,10 @@ use crate::call::{self, Call};
 use crate::convert::node;
 use crate::error::Answer;
 use crate::filters::Filters;
-use crate::model::node::NodeSpec;
 use crate::resolve;
 use wsw_api::Node;
 use wsw_api::control::Write;
+use wsw_engine_types::node::NodeSpec;
 
 const FILTERS: &[&str] = &["id", "label", "membership", "name", "node.label", "role"];
 

@@ -7,7 +7,6 @@ use crate::call::{self, Call};
 use crate::convert::payload;
 use crate::error::{Answer, ApiError};
 use crate::filters::Filters;
-use crate::model::{self, payload as api, service::ServiceSpec};
 use crate::resolve;
 use axum::response::IntoResponse;
 use http::StatusCode;
@@ -15,6 +14,7 @@ use wsw_api::Error;
 use wsw_api::control::Write;
 use wsw_api::entry::Outcome;
 use wsw_api::payload::{Payload, PayloadKind, PayloadSpec};
+use wsw_engine_types::{self as model, payload as api, service::ServiceSpec};
 use wsw_planner::Store;
 
 const FILTERS: &[&str] = &["id", "label", "name", "names"];

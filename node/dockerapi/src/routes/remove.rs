@@ -8,12 +8,12 @@ use super::control::{kill_and_wait, local_task};
 use crate::call::{self, Call};
 use crate::convert::task::container_id;
 use crate::error::{Answer, ApiError};
-use crate::model::whole;
 use axum::response::IntoResponse;
 use http::StatusCode;
 use std::time::Duration;
 use wsw_api::event::Kind;
 use wsw_api::{Error, TaskId};
+use wsw_engine_types::whole;
 
 /// Time limit for releasing the resources of an ended container, which are a few unmounts. The
 /// client gets an error if a disk hangs.

@@ -4,9 +4,9 @@ use crate::backend::LocalNode;
 use crate::call::Call;
 use crate::convert::predefined;
 use crate::error::ApiError;
-use crate::model::service::ServiceSpec;
 use crate::resolve;
 use wsw_api::spec::TaskSpec;
+use wsw_engine_types::service::ServiceSpec;
 use wsw_planner::Store;
 
 /// Adds the specs of the networks that each node sets up on its own, after [`resolve_targets`].

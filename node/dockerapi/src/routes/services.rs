@@ -6,7 +6,6 @@ use crate::convert::changed_settings;
 use crate::convert::service;
 use crate::error::{Answer, ApiError};
 use crate::filters::Filters;
-use crate::model::{self, service as api};
 use crate::names;
 use crate::resolve;
 use crate::routes::{payloads, service_networks};
@@ -17,6 +16,7 @@ use wsw_api::feature::Feature;
 use wsw_api::registry::{AuthFrom, RegistryAuth};
 use wsw_api::spec::{ServiceMode, TaskSpec};
 use wsw_api::{Error, Service};
+use wsw_engine_types::{self as model, service as api};
 use wsw_planner::plan::has_converged_by_load;
 
 /// Beginning of the name with which docker's client introduces itself.

@@ -8,7 +8,6 @@ use crate::backend::Backend;
 use crate::call::{self, Call, Query};
 use crate::convert::{task::container_id, time};
 use crate::error::Answer;
-use crate::model::{Empty, stats as api};
 use axum::body::Body;
 use axum::response::IntoResponse;
 use bytes::Bytes;
@@ -19,6 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use wsw_api::usage::{Traffic, Usage};
 use wsw_api::{TaskId, Time};
+use wsw_engine_types::{Empty, stats as api};
 
 /// Interval of docker's engine.
 const PERIOD: Duration = Duration::from_secs(1);

@@ -3,9 +3,9 @@
 use crate::call::{self, Call};
 use crate::convert::swarm;
 use crate::error::Answer;
-use crate::model::swarm as api;
 use wsw_api::Error;
 use wsw_api::control::Rotation;
+use wsw_engine_types::swarm as api;
 
 /// `GET /swarm`.
 pub async fn inspect(call: Call) -> Answer {

@@ -5,11 +5,11 @@ use crate::call::{self, Call};
 use crate::convert::layers::SharedLayers;
 use crate::convert::{image, system};
 use crate::error::{Answer, ApiError};
-use crate::model::image::ImageSummary;
-use crate::model::system::{DiskUsage, Info};
 use axum::response::IntoResponse;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, PRAGMA};
 use http::{HeaderName, HeaderValue, StatusCode};
+use wsw_engine_types::image::ImageSummary;
+use wsw_engine_types::system::{DiskUsage, Info};
 
 /// `/_ping`: first request of the CLI. Describes the daemon in headers and must not be cached.
 pub async fn ping(call: Call) -> Answer {

@@ -9,9 +9,9 @@ use super::control::local_task;
 use crate::call::{self, Call};
 use crate::convert::{task::container_id, time};
 use crate::error::{Answer, ApiError};
-use crate::model::answers;
 use wsw_api::Error;
 use wsw_api::time::SECOND;
+use wsw_engine_types::answers;
 
 answers! {
     /// Processes of a container.

@@ -7,8 +7,6 @@ use crate::call::{self, Call};
 use crate::convert::{image, platform, some_text};
 use crate::error::{Answer, ApiError};
 use crate::image_store::{Progress, ProgressStream};
-use crate::model::image::{ErrorLine, Line, LineDetail};
-use crate::model::system::LoginAnswer;
 use axum::body::Body;
 use axum::response::IntoResponse;
 use base64::Engine;
@@ -16,6 +14,8 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use http::{HeaderMap, StatusCode, header};
 use wsw_api::registry::{MAX_REGISTRY_AUTH, RegistryAuth};
+use wsw_engine_types::image::{ErrorLine, Line, LineDetail};
+use wsw_engine_types::system::LoginAnswer;
 
 const AUTH_HEADER: &str = "x-registry-auth";
 
@@ -100,7 +100,7 @@ pub async fn load(mut call: Call) -> Answer {
         } else {
             "Loaded image"
         };
-        encoded(&crate::model::image::Progress {
+        encoded(&wsw_engine_types::image::Progress {
             stream: Some(format!("{word}: {name}\n")),
         })
     });

@@ -3,11 +3,11 @@
 use crate::call::{self, Call};
 use crate::convert::volume;
 use crate::error::{Answer, ApiError};
-use crate::model::volume::{Pruned, Volumes};
 use crate::volume_store::{ANONYMOUS, Volume};
 use axum::response::IntoResponse;
 use http::StatusCode;
 use wsw_api::event::Kind;
+use wsw_engine_types::volume::{Pruned, Volumes};
 
 /// Minor version from which a prune only removes anonymous volumes by default.
 const PRUNES_ANONYMOUS: u32 = 42;
@@ -69,7 +69,7 @@ pub async fn update(call: Call) -> Answer {
 }
 
 /// Returns all volumes with their sizes, for `GET /system/df`.
-pub async fn measured(call: &Call) -> Vec<crate::model::volume::Volume> {
+pub async fn measured(call: &Call) -> Vec<wsw_engine_types::volume::Volume> {
     let mut shown = Vec::new();
     for one in call.backend.volumes() {
         let size = call

@@ -9,7 +9,6 @@ use crate::backend::WaitCondition;
 use crate::call::Call;
 use crate::convert::task::container_id;
 use crate::error::{Answer, ApiError};
-use crate::model::answers;
 use axum::body::Body;
 use axum::response::IntoResponse;
 use bytes::Bytes;
@@ -18,6 +17,7 @@ use futures_util::{FutureExt, stream};
 use http::header;
 use std::convert::Infallible;
 use wsw_api::{LocalTask, TaskId, TaskState};
+use wsw_engine_types::answers;
 
 const NOT_RUNNING: &str = "not-running";
 const NEXT_EXIT: &str = "next-exit";

@@ -12,7 +12,6 @@ pub(super) mod standalone;
 use super::{system::node_id, task::container_id};
 use crate::backend::{Backend, Image, LocalNode};
 use crate::filters::Filters;
-use crate::model::{Map, container as api};
 use crate::volume_store::Volume;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,6 +22,7 @@ use wsw_api::standalone::Standalone;
 use wsw_api::standalone::state::ContainerState;
 use wsw_api::time::SECOND;
 use wsw_api::{LocalTask, NodeId, ServiceId, TaskId, TaskState, Template, Time};
+use wsw_engine_types::{Map, container as api};
 use wsw_planner::Store;
 
 /// Container with everything known about it.
@@ -223,7 +223,7 @@ impl Container<'_> {
     /// Returns the status text, such as `Up 3 seconds`.
     fn status(&self) -> String {
         let ago = |at: Option<Time>| {
-            crate::human_duration(Duration::from_nanos(
+            wsw_engine_types::human_duration(Duration::from_nanos(
                 self.local.now.since(at.unwrap_or(self.task.status.at)),
             ))
         };

@@ -1,9 +1,9 @@
 //! Mounts of a container: those of its settings, and the volumes of its image.
 
 use super::Container;
-use crate::model::container as api;
 use wsw_api::TaskId;
 use wsw_api::spec::{Mount, MountKind};
+use wsw_engine_types::container as api;
 
 impl api::MountPoint {
     /// Compares like moby: with the volume's name (the source for a bind mount) or the target.

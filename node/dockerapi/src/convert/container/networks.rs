@@ -3,13 +3,13 @@
 use super::Container;
 use crate::convert::predefined::{self, BRIDGE, HOST, NONE};
 use crate::filters::Filters;
-use crate::model::{container as api, network::Endpoint};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use wsw_api::NetworkId;
 use wsw_api::network::{BridgeLink, Ipv6Link, Sandbox, ipv6_of, mac, mac_of};
 use wsw_api::overlay::Attachment;
 use wsw_api::standalone::NetworkMode;
+use wsw_engine_types::{container as api, network::Endpoint};
 
 impl Container<'_> {
     /// Returns the addresses of the container; none unless it runs.

@@ -1,10 +1,10 @@
 //! Ports of a container: those that its image exposes, and those that its service publishes.
 
 use super::Container;
-use crate::model::container as api;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use wsw_api::spec::PublishMode;
+use wsw_engine_types::container as api;
 
 /// Parses a port exposed by an image, such as `80/tcp`; TCP is the default.
 fn exposed(port: &str) -> Option<(u16, &'static str)> {

@@ -5,8 +5,6 @@ use super::Container;
 use super::networks::hardware_text;
 use crate::convert::predefined::{BRIDGE, HOST, NONE};
 use crate::convert::{some_list, some_map};
-use crate::model::container as api;
-use crate::model::create::{Config, HostConfig};
 use crate::resolve;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -14,6 +12,8 @@ use wsw_api::NetworkId;
 use wsw_api::network::Sandbox;
 use wsw_api::spec::{Mount, MountKind};
 use wsw_api::standalone::{self, ContainerPort, Endpoint, NetworkMode, Standalone};
+use wsw_engine_types::container as api;
+use wsw_engine_types::create::{Config, HostConfig};
 
 /// Number of digits of a container's id that are one of its names in a network.
 const SHORT_ID: usize = 12;

@@ -2,9 +2,9 @@
 //!
 //! Invariant: they are recorded with the container, so a later change of a flag does not affect it.
 
-use crate::model::create::{Config, LogConfig};
 use wsw_api::defaults::NodeDefaults;
 use wsw_api::spec::LogDriver;
+use wsw_engine_types::create::{Config, LogConfig};
 
 /// Fills in the settings that a request leaves open.
 pub fn with_defaults(mut config: Config, defaults: &NodeDefaults) -> Config {

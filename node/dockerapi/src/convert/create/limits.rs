@@ -3,12 +3,12 @@
 //! Owns: moby's checks and errors. Zero means "not set" in requests.
 
 use crate::convert::{refuse_unsupported, unsupported};
-use crate::model::create as api;
 use wsw_api::spec::{ResourceRequirements, Resources};
 use wsw_api::standalone::{
     DeviceLimit, DeviceLimitKind, HostOptions, ResourceUpdate, RestartPolicy,
 };
 use wsw_api::{Error, Result};
+use wsw_engine_types::create as api;
 
 /// Smallest memory limit.
 const MIN_MEMORY: i64 = 6 << 20;

@@ -17,7 +17,6 @@ pub use defaults::with_defaults;
 pub use limits::update;
 
 use crate::convert::{health, task::container_id};
-use crate::model::create::{Config, HostConfig};
 use crate::negotiate::ApiVersion;
 use wsw_api::image::Image;
 use wsw_api::labels;
@@ -25,6 +24,7 @@ use wsw_api::spec::{ContainerSpec, LogDriver, TaskSpec};
 use wsw_api::standalone::{NetworkMode, RestartPolicy, Settings};
 use wsw_api::time::SECOND;
 use wsw_api::{Error, Result, TaskId, shim};
+use wsw_engine_types::create::{Config, HostConfig};
 
 /// Names of the default runtime for Linux images.
 const DEFAULT_RUNTIMES: [&str; 2] = ["runc", shim::CONTAINER_RUNTIME];
@@ -260,7 +260,7 @@ fn grace(seconds: i64) -> u64 {
 }
 
 /// Converts the health check, with moby's errors instead of those of a service.
-fn check(given: crate::model::task::HealthConfig) -> Result<wsw_api::health::HealthConfig> {
+fn check(given: wsw_engine_types::task::HealthConfig) -> Result<wsw_api::health::HealthConfig> {
     health::read(given).map_err(|error| {
         let text = error.message.rsplit("ContainerSpec: ").next();
         Error::invalid(

@@ -5,8 +5,6 @@
 //! Never: reads a path; the node checks whether a source exists.
 
 use crate::convert::mount;
-use crate::model::create::HostConfig;
-use crate::model::mount as api;
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::mount::{LOCAL_DRIVER, NOT_ON_ROOT, is_root, volume_name};
 use wsw_api::spec::{Mount, MountKind};
@@ -14,6 +12,8 @@ use wsw_api::standalone::{
     ImageMount, MountOptions, check_propagation, read_bind, read_tmpfs, tmpfs_options,
 };
 use wsw_api::{Error, Result};
+use wsw_engine_types::create::HostConfig;
+use wsw_engine_types::mount as api;
 
 /// Maximum number of mounts of one container: each is a system call at its start.
 const MAX_MOUNTS: usize = 1_024;

@@ -4,10 +4,10 @@
 //! up at the start, so a missing one is no error here.
 
 use super::Context;
-use crate::model::create::{EndpointSettings, HostConfig, NetworkingConfig};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use wsw_api::standalone::{DEFAULT_BRIDGE, Endpoint, NetworkMode};
 use wsw_api::{Error, Result};
+use wsw_engine_types::create::{EndpointSettings, HostConfig, NetworkingConfig};
 
 /// Docker's other name for the node's own bridge.
 const DEFAULT: &str = "default";

@@ -4,10 +4,10 @@
 
 use super::{Context, bytes};
 use crate::convert::{non_negative, task::container_id};
-use crate::model::create as api;
 use wsw_api::exec::Size;
 use wsw_api::standalone::{Device, DeviceRequest, HostOptions, Namespace};
 use wsw_api::{Error, Result};
+use wsw_engine_types::create as api;
 
 const CONTAINER: &str = "container:";
 const HOST: &str = "host";
@@ -170,7 +170,7 @@ fn device_rules(rules: &[String]) -> Result<Vec<String>> {
     Ok(rules.to_vec())
 }
 
-fn annotations(host: &api::HostConfig) -> Result<crate::model::Map> {
+fn annotations(host: &api::HostConfig) -> Result<wsw_engine_types::Map> {
     let annotations = host.annotations.clone().unwrap_or_default();
     if annotations.keys().any(String::is_empty) {
         return Err(Error::invalid(

@@ -2,11 +2,11 @@
 //!
 //! Owns: the text forms (`80/tcp`, `8000-8010`) and moby's errors for them.
 
-use crate::model::create::{Binding, HostConfig};
 use std::net::IpAddr;
 use wsw_api::spec::Protocol;
 use wsw_api::standalone::{ContainerPort, PortBinding};
 use wsw_api::{Error, Result};
+use wsw_engine_types::create::{Binding, HostConfig};
 
 const PROTOCOLS: [Protocol; 3] = [Protocol::Tcp, Protocol::Udp, Protocol::Sctp];
 /// Maximum number of published ports of one container: each has a listener of its own per address.

@@ -3,12 +3,12 @@
 //! Owns: moby's rules for the merge. `inspect` shows the merged configuration.
 
 use crate::convert::{check_env, health, some_list};
-use crate::model::create::{Config, Keys, Words};
-use crate::model::task::HealthConfig;
 use serde_json::json;
 use std::collections::BTreeSet;
 use wsw_api::image::Image;
 use wsw_api::{Error, Result};
+use wsw_engine_types::create::{Config, Keys, Words};
+use wsw_engine_types::task::HealthConfig;
 
 /// Adds the image's settings to those of the user.
 pub fn merge(config: &mut Config, image: &Image) -> Result<()> {

@@ -3,11 +3,11 @@
 //! Owns: Docker's text forms of them (`--security-opt`, `--add-host`). [`wsw_api::confine`] checks
 //! the values.
 
-use crate::model::create::{HostConfig, Words};
-use crate::model::{Map, task as api};
 use wsw_api::confine::{Confinement, Dns, Seccomp, Ulimit, capability};
 use wsw_api::standalone::{HostOptions, Namespace};
 use wsw_api::{Error, Result};
+use wsw_engine_types::create::{HostConfig, Words};
+use wsw_engine_types::{Map, task as api};
 
 /// Names of the fields in errors of [`Confinement::check`], which are those of a service, and in
 /// this request.

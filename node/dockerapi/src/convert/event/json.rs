@@ -1,8 +1,8 @@
 //! Events as JSON: Docker's names of kinds, actions and scopes.
 
-use crate::model::system as api;
 use wsw_api::event::{Action, Event, Kind};
 use wsw_api::time::SECOND;
+use wsw_engine_types::system as api;
 
 pub(super) const fn kind(kind: Kind) -> &'static str {
     match kind {

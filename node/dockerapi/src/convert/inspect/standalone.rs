@@ -7,11 +7,11 @@ use super::{PRIVATE, SHM_SIZE, default_swap, restart, texts};
 use crate::convert::container::Container;
 use crate::convert::container::standalone::{config, host_config, requested_mac};
 use crate::convert::{health, some_list};
-use crate::model::create::{Binding, Keys, Words};
-use crate::model::{Empty, container as api};
 use std::collections::BTreeMap;
 use wsw_api::confine::{MASKED_PATHS, READ_ONLY_PATHS};
 use wsw_api::standalone::Standalone;
+use wsw_engine_types::create::{Binding, Keys, Words};
+use wsw_engine_types::{Empty, container as api};
 
 fn words(given: Option<Words>) -> Option<Vec<String>> {
     given.map(|words| words.0)

@@ -1,9 +1,9 @@
 //! Checks of requests for config-only networks, for networks that use one, and for macvlan networks.
 
-use crate::model::network::NetworkCreate;
 use wsw_api::network::MACVLAN;
 use wsw_api::standalone::Macvlan;
 use wsw_api::{Error, Result};
+use wsw_engine_types::network::NetworkCreate;
 
 /// Refuses settings that belong to the other one of the two networks.
 pub(super) fn check(body: &NetworkCreate) -> Result<()> {

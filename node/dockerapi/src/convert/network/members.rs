@@ -3,13 +3,13 @@
 
 use crate::convert::predefined::derived_id;
 use crate::convert::task::container_id;
-use crate::model::{Map, network as api};
 use crate::resolve::service_name;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use wsw_api::spec::PublishMode;
 use wsw_api::{NetworkId, Node, NodeId, Service, Task, TaskState};
+use wsw_engine_types::{Map, network as api};
 use wsw_planner::Store;
 
 /// Digits of a node's id in the name of a peer, as many as Docker shows.

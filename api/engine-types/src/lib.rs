@@ -11,6 +11,8 @@ pub mod client;
 pub mod container;
 pub mod create;
 pub mod exec;
+mod human_duration;
+pub mod human_size;
 pub mod image;
 pub mod mount;
 pub mod network;
@@ -24,6 +26,8 @@ pub mod system;
 pub mod task;
 pub mod volume;
 
+pub use human_duration::human_duration;
+
 /// Declares structs of responses: every field is an [`Option`] under its name in Docker's JSON, and
 /// omitted when `None`. What follows the JSON name is explained in [`schema`].
 macro_rules! answers {
@@ -35,7 +39,7 @@ macro_rules! answers {
         pub struct $name {
             $(#[serde(rename = $json, skip_serializing_if = "Option::is_none")] pub $field: Option<$ty>,)*
         }
-        $crate::model::schema::go_struct! { [$($go)?] $name omit {
+        $crate::schema::go_struct! { [$($go)?] $name omit {
             $($json [$($go_name)?] [$($rule)?] [$($printed)?] [$ty])*
         } }
     )*};
@@ -54,20 +58,20 @@ macro_rules! whole {
         pub struct $name {
             $($(#[$attribute])* #[serde(rename = $json)] pub $field: $ty,)*
         }
-        $crate::model::schema::go_struct! { [$($go)?] $name always {
+        $crate::schema::go_struct! { [$($go)?] $name always {
             $($json [$($go_name)?] [$($rule)?] [$($printed)?] [$ty])*
         } }
     )*};
 }
 pub(crate) use whole;
 
-/// Like [`answers`], for requests too, which [`wsw_gojson`] reads. (A derived `Deserialize` is
+/// Like [`answers`], for requests too, which `wsw_gojson` reads. (A derived `Deserialize` is
 /// several times as much code.)
 macro_rules! model {
     ($($(#[$doc:meta])* $name:ident $(as $go:literal)? {
         $($field:ident: $ty:ty = $json:literal $(named $go_name:literal)? $([$rule:ident])? $(as $printed:ty)?),* $(,)?
     })*) => {$(
-        $crate::model::answers! { $(#[$doc])* $name $(as $go)? {
+        $crate::answers! { $(#[$doc])* $name $(as $go)? {
             $($field: $ty = $json $(named $go_name)? $([$rule])? $(as $printed)?),*
         } }
 

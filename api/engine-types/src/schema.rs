@@ -214,15 +214,15 @@ macro_rules! go_struct {
     ([$go:literal] $name:ident $default:ident {
         $($json:literal $go_name:tt $rule:tt $printed:tt $ty:tt)*
     }) => {
-        impl $crate::model::schema::GoType for $name {
-            const TYPE: &'static $crate::model::schema::Type =
-                &$crate::model::schema::Type::Struct(&$crate::model::schema::Schema {
+        impl $crate::schema::GoType for $name {
+            const TYPE: &'static $crate::schema::Type =
+                &$crate::schema::Type::Struct(&$crate::schema::Schema {
                     name: $go,
-                    declared: &[$($crate::model::schema::Field {
-                        name: $crate::model::schema::go_name!($go_name $json),
+                    declared: &[$($crate::schema::Field {
+                        name: $crate::schema::go_name!($go_name $json),
                         json: $json,
-                        presence: $crate::model::schema::presence!($rule $default),
-                        ty: $crate::model::schema::go_type!($printed $ty),
+                        presence: $crate::schema::presence!($rule $default),
+                        ty: $crate::schema::go_type!($printed $ty),
                     }),*],
                 });
         }
@@ -241,21 +241,21 @@ macro_rules! go_name {
 pub(crate) use go_name;
 
 macro_rules! presence {
-    ([] $default:ident) => { $crate::model::schema::presence!([$default] omit) };
-    ([always] $default:ident) => { $crate::model::schema::Presence::Always };
-    ([omit] $default:ident) => { $crate::model::schema::Presence::Omit };
-    ([pointer] $default:ident) => { $crate::model::schema::Presence::Pointer };
-    ([nullable] $default:ident) => { $crate::model::schema::Presence::Nullable };
-    ([unknown] $default:ident) => { $crate::model::schema::Presence::Unknown };
+    ([] $default:ident) => { $crate::schema::presence!([$default] omit) };
+    ([always] $default:ident) => { $crate::schema::Presence::Always };
+    ([omit] $default:ident) => { $crate::schema::Presence::Omit };
+    ([pointer] $default:ident) => { $crate::schema::Presence::Pointer };
+    ([nullable] $default:ident) => { $crate::schema::Presence::Nullable };
+    ([unknown] $default:ident) => { $crate::schema::Presence::Unknown };
 }
 pub(crate) use presence;
 
 macro_rules! go_type {
     ([] [$ty:ty]) => {
-        <$ty as $crate::model::schema::GoType>::TYPE
+        <$ty as $crate::schema::GoType>::TYPE
     };
     ([$printed:ty] [$ty:ty]) => {
-        <$printed as $crate::model::schema::GoType>::TYPE
+        <$printed as $crate::schema::GoType>::TYPE
     };
 }
 pub(crate) use go_type;
@@ -263,8 +263,8 @@ pub(crate) use go_type;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::service::{ServiceSpec, UpdateConfig};
-    use crate::model::task::{ContainerSpec, Privileges, TaskSpec};
+    use crate::service::{ServiceSpec, UpdateConfig};
+    use crate::task::{ContainerSpec, Privileges, TaskSpec};
     use serde_json::json;
 
     #[test]

@@ -1,8 +1,12 @@
 //! Images (`image.Summary`, `image.InspectResponse`, `registry.DistributionInspect`).
 
-use super::{Empty, Map, answers, whole};
+use super::{Empty, Map, answers, model, whole};
 use std::collections::BTreeMap;
 
+model! {
+    /// Platform with OCI's field names.
+    OciPlatform { architecture: String = "architecture", os: String = "os", variant: String = "variant" }
+}
 answers! {
     /// An item of `GET /images/json`.
     ImageSummary {
@@ -44,8 +48,6 @@ answers! {
     ManifestDescriptor { media_type: String = "mediaType", digest: String = "digest", size: u64 = "size", platform: OciPlatform = "platform" }
     /// Response of `GET /distribution/{name}/json`.
     Distribution { descriptor: Descriptor = "Descriptor", platforms: Vec<OciPlatform> = "Platforms" }
-    /// Platform with OCI's field names.
-    OciPlatform { architecture: String = "architecture", os: String = "os", variant: String = "variant" }
     /// One line of the response to a removal.
     RemovalLine { untagged: String = "Untagged", deleted: String = "Deleted" }
     /// One step of `GET /images/{name}/history`.
