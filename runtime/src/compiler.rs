@@ -19,8 +19,6 @@
 mod checksums;
 
 use crate::images::Code;
-use crate::program::Program;
-use crate::users::User;
 use async_trait::async_trait;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,6 +35,8 @@ use wsw_api::code::{CodeRequest, Engine};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{CompileReport, Kind};
 use wsw_archive::files;
+use wsw_shim_common::program::Program;
+use wsw_shim_common::users::User;
 
 /// Memory limit of a compilation. A 13 MB guest takes 0.5 GB.
 const MEMORY_LIMIT: u64 = 2 << 30;

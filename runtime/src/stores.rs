@@ -8,8 +8,6 @@ use crate::config::Config;
 use crate::images::{Images, Insecure, Mirrors, RetryPolicy, Trust};
 use crate::mounts::Roots;
 use crate::payloads::Payloads;
-use crate::program::Program;
-use crate::users::{self, User, Users};
 use crate::volumes::Volumes;
 use crate::wasm::shim;
 use sha2::{Digest, Sha256};
@@ -18,6 +16,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use wsw_api::runtime::{Error, Result};
 use wsw_archive::files;
+use wsw_shim_common::program::Program;
+use wsw_shim_common::users::{self, User, Users};
 
 /// Length limit of a Unix socket's path in bytes (`sun_path` without its final zero).
 const MAX_SOCKET_PATH: usize = 107;

@@ -22,7 +22,6 @@ mod trees;
 
 use crate::executor::TaskRequest;
 use crate::payloads::{PayloadFolder, Payloads, Readers};
-use crate::users::User;
 use crate::volumes::{Kind, NewVolume, Volumes};
 use crate::wasm::shim::FolderAccess;
 use owners::Owners;
@@ -37,6 +36,7 @@ use wsw_api::mount::{DEFAULT_TMPFS_BYTES, DEFAULT_TMPFS_MODE};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::{Mount, MountKind};
 use wsw_archive::files;
+use wsw_shim_common::users::User;
 
 /// Folder of a bundle that contains its task's mounts.
 pub(crate) const FOLDER: &str = "m";

@@ -6,12 +6,12 @@
 //! mount.
 //! mount.
 
-use crate::users::User;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::sync::{Arc, Mutex, PoisonError};
+use wsw_shim_common::users::User;
 
 /// Maximum number of cached namespaces, one per user of a service; beyond it a namespace is created
 /// for each mount.

@@ -4,12 +4,12 @@
 //! texts, and the check of access rights.
 
 use super::kernel;
-use crate::users::User;
 use rustix::fs::{FileType, Stat};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 use wsw_api::runtime::{Error, Result};
+use wsw_shim_common::users::User;
 
 /// Source that was found.
 pub(crate) struct Source {

@@ -4,12 +4,12 @@ mod secrets;
 
 use super::*;
 use crate::payloads::tests as payloads;
-use crate::users::User;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use wsw_api::spec::{ContainerSpec, TmpfsOptions, VolumeOptions};
+use wsw_shim_common::users::User;
 use wsw_test_support::prerequisites::Prerequisite::Root;
 use wsw_test_support::require;
 

@@ -5,8 +5,6 @@
 //! answers; a slow process is waited for; a call to one that hangs is a temporary error and ends the
 //! connection, so that the process is replaced.
 
-use crate::liveness;
-use crate::seqpacket::Seqpacket;
 use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -18,6 +16,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::overlay::shim::{Answer, Command, MAX_MESSAGE, Request, Response, State};
 use wsw_api::runtime::{Error, Result};
+use wsw_shim_common::liveness;
+use wsw_shim_common::seqpacket::Seqpacket;
 
 /// Commands without an answer, above the number of a node's containers: each may drain for half a
 /// minute. Further ones wait.

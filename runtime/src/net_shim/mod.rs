@@ -16,10 +16,6 @@ mod process;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use crate::handovers::Handovers;
-use crate::program::Program;
-use crate::shim_process::Process;
-use crate::users::User;
 use client::Control;
 use process::Place;
 use std::net::SocketAddr;
@@ -34,6 +30,10 @@ use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{HandoverOutcome, OLDEST_HANDOVER};
 use wsw_api::spec::Protocol;
 use wsw_api::{ServiceId, TaskId};
+use wsw_shim_common::handovers::Handovers;
+use wsw_shim_common::program::Program;
+use wsw_shim_common::shim_process::Process;
+use wsw_shim_common::users::User;
 
 /// Least time between the starts of two processes: one that ends at once must not keep the machine
 /// busy.

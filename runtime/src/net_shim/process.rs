@@ -4,15 +4,15 @@
 
 use super::client::Control;
 use crate::overlay::namespace;
-use crate::program::Program;
-use crate::shim_process::{Process, log_tail, open_log};
-use crate::users::User;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use wsw_api::overlay::shim::{SOCKET, SUBCOMMAND};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::HANDOVER_SUFFIX;
 use wsw_archive::files;
+use wsw_shim_common::program::Program;
+use wsw_shim_common::shim_process::{Process, log_tail, open_log};
+use wsw_shim_common::users::User;
 
 /// Time limit for a new process to listen.
 const START_LIMIT: Duration = Duration::from_secs(10);

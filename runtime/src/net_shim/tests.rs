@@ -1,7 +1,6 @@
 //! Tests with a shim that this process plays: it answers commands and takes connections.
 
 use super::NetShim;
-use crate::program::Program;
 use rustix::net::{
     AddressFamily, RecvFlags, SendFlags, Shutdown, SocketAddrUnix, SocketFlags, SocketType,
 };
@@ -15,6 +14,7 @@ use wsw_api::overlay::shim::{
 use wsw_api::runtime::Error;
 use wsw_api::shim::{Handover, HandoverAnswer, HandoverOutcome};
 use wsw_api::{ServiceId, TaskId};
+use wsw_shim_common::program::Program;
 
 pub(crate) const SERVICE: ServiceId = ServiceId::from_bytes([1; 16]);
 

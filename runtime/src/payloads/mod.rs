@@ -17,7 +17,6 @@ pub(crate) mod tests;
 
 use crate::executor::TaskRequest;
 use crate::process_spec::fields;
-use crate::users::User;
 use std::borrow::Cow;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +32,7 @@ use wsw_api::placeholders::PayloadFields;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::ContainerSpec;
 use wsw_archive::files;
+use wsw_shim_common::users::User;
 
 /// Name of the folder of [`Payloads::private`].
 const PRIVATE: &str = "private";

@@ -16,7 +16,6 @@
 
 use crate::batch::Batch;
 use crate::mounts::Mounts;
-use crate::users::User;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -26,6 +25,7 @@ use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{EXIT_REPORT, ExitReport};
 use wsw_api::{ServiceId, TaskId};
 use wsw_archive::files;
+use wsw_shim_common::users::User;
 
 const RECORD: &str = "record.json";
 const CONFIG: &str = "config.json";

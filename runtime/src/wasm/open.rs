@@ -9,12 +9,12 @@ use crate::config::Config;
 use crate::image_uses::ImageUses;
 use crate::mounts::Mounts;
 use crate::stores::Stores;
-use crate::users::User;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use wsw_api::runtime::Result;
 use wsw_api::shim::Confinement;
 use wsw_archive::files;
+use wsw_shim_common::users::User;
 
 pub(super) async fn open(config: &Config, stores: &Stores) -> Result<Arc<Wasm>> {
     let boot = bundle::boot_id();

@@ -6,12 +6,12 @@
 //! [`KILL_LIMIT`].
 //! Never: calls the shim.
 
-use crate::reactor::register;
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::time::Duration;
 use tokio::io::Interest;
+use wsw_shim_common::reactor::register;
 
 /// Time limit for a killed process to disappear: it does so at once unless the kernel blocks it.
 const KILL_LIMIT: Duration = Duration::from_secs(5);

@@ -6,12 +6,12 @@
 //! like those of a dead one.
 //! Never: decides what that means for a task.
 
-use crate::liveness;
 use crate::oci::shim::client::Shim;
 use crate::oci::shim::process::Process;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
+use wsw_shim_common::liveness;
 
 /// Pause between two checks.
 const PAUSE: Duration = Duration::from_secs(5);

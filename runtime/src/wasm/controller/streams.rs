@@ -2,7 +2,6 @@
 
 use super::TaskController;
 use crate::fifo::{self, PIECES};
-use crate::users::User;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use std::os::unix::fs::chown;
@@ -13,6 +12,7 @@ use tokio_util::io::ReaderStream;
 use wsw_api::log::Stream;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{STDERR, STDIN, STDOUT};
+use wsw_shim_common::users::User;
 
 /// Bytes of output that are read at a time: what a pipe holds.
 const CHUNK: usize = 64 << 10;

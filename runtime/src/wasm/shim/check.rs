@@ -4,11 +4,11 @@
 //! The node reports the result before its first shim runs (engine label `wsw.wasm.isolation`). Each
 //! shim reports it again when it is connected, so the label shows what took effect.
 
-use crate::program::Program;
-use crate::users::User;
 use std::path::Path;
 use std::process::Stdio;
 use wsw_api::shim::Confinement;
+use wsw_shim_common::program::Program;
+use wsw_shim_common::users::User;
 
 /// Runs `wsw wasm-shim --check`. Blocking; takes as long as starting a process.
 pub(crate) fn check(program: &Program, user: Option<User>, code: &Path) -> Confinement {

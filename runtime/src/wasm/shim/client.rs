@@ -5,9 +5,6 @@
 //! Never: decides what an answer means for the task.
 
 use super::process::Place;
-use crate::handovers::Handovers;
-use crate::liveness;
-use crate::shim_process::Process;
 use crate::task_api::{MonitoredStream, Refusal, TaskState, timestamp};
 use crate::wasm::shim::guests::{Admission, Guests, SharedDialer};
 use containerd_shim_protos::api;
@@ -26,6 +23,9 @@ use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{CONTRACT, Confinement, METRIC_BEGUN, METRIC_BUSY};
 use wsw_api::usage::{ServedCount, Usage};
 use wsw_api::{TaskId, Time};
+use wsw_shim_common::handovers::Handovers;
+use wsw_shim_common::liveness;
+use wsw_shim_common::shim_process::Process;
 
 /// Time after which a missing answer is a reason to look at the process.
 const LATE: Duration = Duration::from_secs(10);

@@ -3,13 +3,13 @@
 //! Owns: sockets, folders and arguments of a shim.
 
 use super::cgroup::Cgroup;
-use crate::program::Program;
-use crate::shim_process::{Process, log_tail, open_log};
-use crate::users::User;
 use std::path::{Path, PathBuf};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{HANDOVER_SUFFIX, Network};
 use wsw_archive::files;
+use wsw_shim_common::program::Program;
+use wsw_shim_common::shim_process::{Process, log_tail, open_log};
+use wsw_shim_common::users::User;
 
 /// Folders below `<exec root>/wasm`: the sockets, and the shims' own folders.
 pub(crate) const SOCKETS: &str = "s";

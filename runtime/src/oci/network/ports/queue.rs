@@ -6,7 +6,6 @@
 use super::last_response::{Exchanges, STARTS};
 use crate::oci::network::netlink::{ACK, HEADER, Message, NESTED, Socket, attribute, attributes};
 use crate::oci::network::{namespace, program};
-use crate::reactor;
 use rustix::net::{RecvFlags, SendFlags};
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -15,6 +14,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 use tokio::io::Interest;
 use wsw_archive::files;
+use wsw_shim_common::reactor;
 
 const TABLE: &str = "wsw_drain";
 const CHAIN: &str = "daemon";

@@ -8,7 +8,6 @@
 //! that they never wait behind requests.
 
 use super::Guests;
-use crate::seqpacket;
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendFlags};
 use std::io::{self, IoSliceMut};
 use std::mem::MaybeUninit;
@@ -18,6 +17,7 @@ use std::sync::Arc;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use wsw_api::shim::{GuestFrame, GuestRequest, GuestResult, MAX_HANDOVER};
+use wsw_shim_common::seqpacket;
 
 /// See the module's documentation.
 pub(super) struct Channel(AsyncFd<OwnedFd>);

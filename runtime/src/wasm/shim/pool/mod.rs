@@ -17,8 +17,6 @@ use super::client::Shim;
 use super::guests::SharedDialer;
 use super::process::{FolderAccess, HOMES, Place, SOCKETS};
 use crate::networks::ServiceDialer;
-use crate::program::Program;
-use crate::users::User;
 pub(crate) use lease::Lease;
 use lease::Reservation;
 use requests::RequestTotals;
@@ -31,6 +29,8 @@ use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{Confinement, Network};
 use wsw_api::{ServiceId, TaskId};
 use wsw_archive::files;
+use wsw_shim_common::program::Program;
+use wsw_shim_common::users::User;
 
 /// Tasks that share a shim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

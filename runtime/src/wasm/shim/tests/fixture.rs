@@ -3,7 +3,6 @@
 use super::super::process::Place;
 use super::super::record::Record;
 use super::super::{Group, Pool, Settings, SharedDialer, Shim};
-use crate::program::Program;
 use async_trait::async_trait;
 use containerd_shim_protos::{api, shim_async};
 use rustix::net::{
@@ -25,6 +24,7 @@ use wsw_api::shim::{
     CONTRACT, Confinement, EXIT_REPORT, ExitReport, Handover, HandoverAnswer, HandoverOutcome,
     Network,
 };
+use wsw_shim_common::program::Program;
 
 pub(crate) const ENGINE: &str = "engine-1";
 pub(crate) const BOOT: &str = "boot-1";

@@ -28,7 +28,7 @@ enum Activity {
 
 /// Returns once a process that owes an answer has been idle for so long that none will come. A
 /// stopped process is continued, because its tasks cannot be managed without it.
-pub(crate) async fn hung(pid: u32) {
+pub async fn hung(pid: u32) {
     let mut idle = 0;
     while idle < IDLE_LOOKS {
         tokio::time::sleep(PAUSE).await;

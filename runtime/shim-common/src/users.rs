@@ -20,14 +20,14 @@ const COUNT: u32 = 1_500;
 
 /// User and group id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct User {
+pub struct User {
     pub uid: u32,
     pub gid: u32,
 }
 
 impl User {
     /// Owner of a service's files: `--user`, or root by default, as with Docker.
-    pub(crate) fn of_service(text: &str) -> Result<Self> {
+    pub fn of_service(text: &str) -> Result<Self> {
         let id = |text: &str| {
             if matches!(text, "" | "root") {
                 Some(0)
@@ -50,7 +50,7 @@ impl User {
 
 /// All are none without root.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Users {
+pub struct Users {
     pub shim: Option<User>,
     pub compiler: Option<User>,
     /// User of the net shim.
@@ -59,7 +59,7 @@ pub(crate) struct Users {
 
 impl Users {
     /// Reads the stored choice or makes one.
-    pub(crate) fn choose(data_root: &Path) -> Result<Self> {
+    pub fn choose(data_root: &Path) -> Result<Self> {
         if !rustix::process::geteuid().is_root() {
             return Ok(Self::default());
         }
@@ -167,7 +167,7 @@ impl Accounts {
 
 /// Says which folder keeps the shim's user from reaching `path`, before a shim fails on it with
 /// less to go by.
-pub(crate) fn check_reachable(what: &str, path: &Path, user: Option<User>) -> Result<()> {
+pub fn check_reachable(what: &str, path: &Path, user: Option<User>) -> Result<()> {
     let Some(user) = user else { return Ok(()) };
     for folder in path.ancestors().skip(1) {
         let Ok(meta) = fs::metadata(folder) else {

@@ -16,15 +16,15 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 /// Maximum number of descriptors of one message.
-pub(crate) const MAX_DESCRIPTORS: usize = wsw_api::overlay::shim::MAX_DESCRIPTORS;
+pub const MAX_DESCRIPTORS: usize = wsw_api::overlay::shim::MAX_DESCRIPTORS;
 /// Size of the send buffer. A message may be short, but each counts as a whole page.
 const BUFFER: usize = 1 << 20;
 
 /// See the module's documentation.
-pub(crate) struct Seqpacket(AsyncFd<OwnedFd>);
+pub struct Seqpacket(AsyncFd<OwnedFd>);
 
 /// Connects to a listening socket.
-pub(crate) fn connect(path: &Path) -> io::Result<AsyncFd<OwnedFd>> {
+pub fn connect(path: &Path) -> io::Result<AsyncFd<OwnedFd>> {
     let socket = rustix::net::socket_with(
         AddressFamily::UNIX,
         SocketType::SEQPACKET,
@@ -37,21 +37,17 @@ pub(crate) fn connect(path: &Path) -> io::Result<AsyncFd<OwnedFd>> {
 }
 
 impl Seqpacket {
-    pub(crate) fn connect(path: &Path) -> io::Result<Self> {
+    pub fn connect(path: &Path) -> io::Result<Self> {
         connect(path).map(Self)
     }
 
     /// Process id of the other end; none if the kernel does not know it.
-    pub(crate) fn peer(&self) -> Option<u32> {
+    pub fn peer(&self) -> Option<u32> {
         let peer = sockopt::socket_peercred(self.0.get_ref()).ok()?;
         u32::try_from(peer.pid.as_raw_nonzero().get()).ok()
     }
 
-    pub(crate) async fn send(
-        &self,
-        message: &[u8],
-        descriptors: &[BorrowedFd<'_>],
-    ) -> io::Result<()> {
+    pub async fn send(&self, message: &[u8], descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {
         loop {
             let mut ready = self.0.writable().await?;
             let sent = ready.try_io(|socket| {
@@ -78,7 +74,7 @@ impl Seqpacket {
     }
 
     /// Receives a message and returns its length; 0 at the end.
-    pub(crate) async fn receive(&self, buffer: &mut [u8]) -> io::Result<usize> {
+    pub async fn receive(&self, buffer: &mut [u8]) -> io::Result<usize> {
         loop {
             let mut ready = self.0.readable().await?;
             let received = ready.try_io(|socket| {
@@ -97,7 +93,7 @@ impl Seqpacket {
 
 /// Returns true for an error of a socket whose other end is closed: what was not sent was not
 /// received.
-pub(crate) fn is_closed(error: &io::Error) -> bool {
+pub fn is_closed(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset | io::ErrorKind::NotConnected

@@ -17,7 +17,7 @@ use wsw_api::runtime::{Error, Result};
 
 /// This program's own file.
 #[derive(Debug)]
-pub(crate) struct Program {
+pub struct Program {
     /// Path to execute: the opened file by its descriptor.
     path: PathBuf,
     _file: Option<File>,
@@ -25,7 +25,7 @@ pub(crate) struct Program {
 
 impl Program {
     /// Opens the file at `path`.
-    pub(crate) fn open(path: &Path) -> Result<Self> {
+    pub fn open(path: &Path) -> Result<Self> {
         let file =
             File::open(path).map_err(|e| Error::io(format_args!("open {}", path.display()), &e))?;
         Ok(Self {
@@ -35,8 +35,7 @@ impl Program {
     }
 
     /// Uses the path itself: for scripts, whose interpreter has to open them again.
-    #[cfg(test)]
-    pub(crate) fn script(path: &Path) -> Self {
+    pub fn script(path: &Path) -> Self {
         Self {
             path: path.to_owned(),
             _file: None,
@@ -45,12 +44,7 @@ impl Program {
 
     /// Builds a command for one of the hidden subcommands. Its streams are closed until the caller
     /// sets them; it can write at most `max_file` bytes to a file.
-    pub(crate) fn command(
-        &self,
-        subcommand: &str,
-        user: Option<User>,
-        max_file: Option<u64>,
-    ) -> Command {
+    pub fn command(&self, subcommand: &str, user: Option<User>, max_file: Option<u64>) -> Command {
         let mut command = Command::new(&self.path);
         command
             .arg0("wsw")

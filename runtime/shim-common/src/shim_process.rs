@@ -21,7 +21,7 @@ const EXIT_LIMIT: Duration = Duration::from_millis(500);
 const LOG_TAIL: u64 = 2_048;
 
 /// Opens a shim's log without following links, because the folder belongs to the shims' user.
-pub(crate) fn open_log(path: &Path, create: bool) -> std::io::Result<File> {
+pub fn open_log(path: &Path, create: bool) -> std::io::Result<File> {
     let flags = (rustix::fs::OFlags::NOFOLLOW | rustix::fs::OFlags::NONBLOCK).bits();
     OpenOptions::new()
         .read(true)
@@ -33,7 +33,7 @@ pub(crate) fn open_log(path: &Path, create: bool) -> std::io::Result<File> {
 }
 
 /// Last lines of the log, for an error text.
-pub(crate) fn log_tail(path: &Path) -> String {
+pub fn log_tail(path: &Path) -> String {
     let read = || -> std::io::Result<String> {
         let mut file = open_log(path, false)?;
         let length = file.metadata()?.len();
@@ -55,7 +55,7 @@ pub(crate) fn log_tail(path: &Path) -> String {
 }
 
 /// Handle of a shim's process.
-pub(crate) enum Process {
+pub enum Process {
     /// Started by this daemon process.
     Child(Box<Child>),
     /// Started by a previous one.
@@ -66,7 +66,7 @@ pub(crate) enum Process {
 
 impl Process {
     /// Opens a process that is not our child, by the id that the kernel reports for its socket.
-    pub(crate) fn adopt(pid: u32) -> Self {
+    pub fn adopt(pid: u32) -> Self {
         let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
         let fd = pid.and_then(|pid| rustix::process::pidfd_open(pid, PidfdFlags::NONBLOCK).ok());
         fd.and_then(|fd| register(fd, Interest::READABLE).ok())
@@ -74,7 +74,7 @@ impl Process {
     }
 
     /// Returns how the process ended, once it has.
-    pub(crate) async fn ended(&mut self) -> String {
+    pub async fn ended(&mut self) -> String {
         match self {
             Self::Child(child) => match child.wait().await {
                 Ok(status) => status.to_string(),
@@ -90,7 +90,7 @@ impl Process {
 
     /// Kills the process unless it exits in time, and returns how it ended. A shim that cannot be
     /// reached must not keep running tasks.
-    pub(crate) async fn terminate(mut self) -> String {
+    pub async fn terminate(mut self) -> String {
         if let Ok(how) = tokio::time::timeout(EXIT_LIMIT, self.ended()).await {
             return how;
         }

@@ -33,7 +33,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 type Pending = Mutex<BTreeMap<u64, oneshot::Sender<HandoverOutcome>>>;
 
 /// Channel to one shim.
-pub(crate) struct Handovers {
+pub struct Handovers {
     socket: Arc<Seqpacket>,
     pending: Arc<Pending>,
     next: AtomicU64,
@@ -44,7 +44,7 @@ pub(crate) struct Handovers {
 }
 
 impl Handovers {
-    pub(crate) fn connect(path: &Path) -> Result<Self> {
+    pub fn connect(path: &Path) -> Result<Self> {
         let socket = Seqpacket::connect(path)
             .map_err(|e| Error::io(format_args!("connect to {}", path.display()), &e))?;
         let socket = Arc::new(socket);
@@ -61,7 +61,7 @@ impl Handovers {
     }
 
     /// Sets the version of the shim's contract.
-    pub(crate) fn speaking(self, contract: u32) -> Self {
+    pub fn speaking(self, contract: u32) -> Self {
         Self {
             contract: contract.max(OLDEST_HANDOVER),
             ..self
@@ -69,13 +69,13 @@ impl Handovers {
     }
 
     /// True if the channel has ended; the shim may still run and accept a new one.
-    pub(crate) fn is_closed(&self) -> bool {
+    pub fn is_closed(&self) -> bool {
         self.closed.is_cancelled()
     }
 
     /// Offers a connection. Unless the answer is [`HandoverOutcome::Taken`] the caller still has
     /// it. None if the shim exited without taking it.
-    pub(crate) async fn offer(
+    pub async fn offer(
         &self,
         service: ServiceId,
         port: (Protocol, u16),
@@ -86,7 +86,7 @@ impl Handovers {
     }
 
     /// Offers a connection to one task of the service, under the same conditions.
-    pub(crate) async fn offer_to(
+    pub async fn offer_to(
         &self,
         service: ServiceId,
         task: Option<TaskId>,
