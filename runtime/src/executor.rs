@@ -25,7 +25,7 @@ use wsw_api::payload::{AssignedPayload, PayloadData};
 use wsw_api::registry::RegistryAuth;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::{Platform, PortConfig, TaskSpec};
-use wsw_api::standalone::{HostOptions, NetworkMode, Standalone};
+use wsw_api::standalone::{HostOptions, NetworkMode, Owner, Standalone};
 use wsw_api::usage::Usage;
 use wsw_api::{NodeId, ServiceId, TaskId, Time};
 
@@ -82,11 +82,6 @@ impl TaskRequest {
     }
 }
 
-/// True for a standalone container, whose service has the same bytes as its own id.
-pub(crate) fn is_standalone(task: TaskId, service: ServiceId) -> bool {
-    task.as_bytes() == service.as_bytes()
-}
-
 /// Kinds of tasks that this node can run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Capabilities {
@@ -110,7 +105,7 @@ pub trait Executor: Send + Sync + 'static {
     /// Called once, before [`Self::adopt`].
     fn keep(&self, _ended: Vec<TaskRequest>) {}
     /// Finds the tasks of a previous daemon process, standalone containers among them
-    /// ([`AdoptedTask::is_standalone`]): its records, checked against the shims. Called once,
+    /// ([`AdoptedTask::owner`]): its records, checked against the shims. Called once,
     /// before any `controller`. The files of the tasks in `ended` are kept; all standalone
     /// containers belong there.
     async fn adopt(&self, ended: &BTreeSet<TaskId>) -> Vec<AdoptedTask>;
@@ -337,18 +332,11 @@ pub struct Exit {
 /// Task of a previous daemon process.
 pub struct AdoptedTask {
     pub task: TaskId,
-    pub service: ServiceId,
+    pub owner: Owner,
     pub slot: u32,
     pub template: u64,
     pub state: AdoptedState,
     pub controller: Arc<dyn Controller>,
-}
-
-impl AdoptedTask {
-    /// True for a standalone container.
-    pub fn is_standalone(&self) -> bool {
-        is_standalone(self.task, self.service)
-    }
 }
 
 /// State in which an adopted task was found.

@@ -11,7 +11,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use tokio::sync::watch;
 use wsw_api::network::NetworkAddress;
 use wsw_api::overlay::{Attachment, NetworkRow, Table, TableChange, TaskRow};
-use wsw_api::standalone::service_of;
+use wsw_api::standalone::Owner;
 use wsw_api::{NetworkId, NodeId, TaskId};
 
 /// See the module's documentation.
@@ -86,7 +86,9 @@ impl Networks {
     /// Returns this node's standalone containers in networks of the swarm, as the leader knows them.
     pub fn containers(&self) -> Vec<(Arc<NetworkRow>, TaskId)> {
         let table = self.table();
-        let is_own = |row: &&TaskRow| row.node == self.node && row.service == service_of(row.task);
+        let is_own = |row: &&TaskRow| {
+            row.node == self.node && Owner::of(row.task, row.service) == Owner::Standalone
+        };
         let rows = table.tasks().filter(is_own);
         rows.filter_map(|row| Some((Arc::clone(table.network(&row.network)?), row.task)))
             .collect()

@@ -17,6 +17,7 @@ use crate::confine::Dns;
 use crate::id::{NetworkId, NodeId, ServiceId, TaskId};
 use crate::relay::Opening;
 use crate::shim::HandoverOutcome;
+use crate::standalone::Owner;
 use crate::subnet::Subnet;
 use crate::usage::ServedCount;
 use serde::{Deserialize, Serialize};
@@ -179,6 +180,13 @@ pub struct Target {
     /// of a [`State`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subnets: Option<Vec<Subnet>>,
+}
+
+impl Target {
+    /// Returns the owner of the container.
+    pub fn owner(&self) -> Owner {
+        Owner::of(self.task, self.service)
+    }
 }
 
 /// Message of the shim.

@@ -12,6 +12,7 @@ mod local_network;
 mod macvlan;
 mod mounts;
 pub mod names;
+mod owner;
 pub mod restart;
 pub mod state;
 
@@ -21,9 +22,10 @@ pub use macvlan::{Macvlan, MacvlanMode};
 pub use mounts::{
     ImageMount, MountOptions, check_propagation, read_bind, read_tmpfs, tmpfs_options,
 };
+pub use owner::{Owner, service_of};
 
 use crate::exec::Size;
-use crate::id::{NetworkId, ServiceId, TaskId};
+use crate::id::{NetworkId, TaskId};
 use crate::network::NetworkSpec;
 use crate::spec::{Protocol, TaskSpec};
 use crate::subnet::Subnet;
@@ -282,11 +284,6 @@ pub fn container(id: &str) -> Option<TaskId> {
     };
     let number = u128::from_str_radix(digits, 16).ok()?;
     Some(TaskId::from_bytes(number.to_be_bytes()))
-}
-
-/// Returns the service id that stands for a container without a service.
-pub const fn service_of(container: TaskId) -> ServiceId {
-    ServiceId::from_bytes(*container.as_bytes())
 }
 
 /// Exit that a client waited for.

@@ -153,8 +153,8 @@ impl WaitFor {
 mod tests {
     use super::super::fixture::container;
     use super::*;
-    use crate::id::ServiceId;
     use crate::standalone::LastRun;
+    use crate::standalone::service_of;
     use std::sync::Arc;
 
     fn ended(exit_code: u32) -> Standalone {
@@ -173,7 +173,7 @@ mod tests {
         let state = ContainerState::of(&record, activity);
         LocalTask {
             id: record.id,
-            service: ServiceId::from_bytes(*record.id.as_bytes()),
+            service: service_of(record.id),
             slot: 0,
             template: None,
             status: state.status(&record, Time(3), Some(7)),

@@ -17,8 +17,10 @@ use wsw_api::payload::{AssignedPayload, PayloadData, PayloadFile, PayloadKind, P
 use wsw_api::spec::{
     BindOptions, ContainerSpec, LogDriver, Mount, MountKind, TaskSpec, TmpfsOptions,
 };
-use wsw_api::standalone::{HostOptions, MountOptions, NetworkMode, Settings, Standalone};
-use wsw_api::{NodeId, PayloadId, ServiceId, TaskId};
+use wsw_api::standalone::{
+    HostOptions, MountOptions, NetworkMode, Settings, Standalone, service_of,
+};
+use wsw_api::{NodeId, PayloadId, TaskId};
 use wsw_builder::Error;
 use wsw_builder::host::{HostMount, Layer, OutputSender, Process, WrittenFiles};
 use wsw_builder::platform::Platform;
@@ -314,7 +316,7 @@ fn request(id: TaskId, hostname: &str, image: &str, process: Process) -> TaskReq
     };
     TaskRequest {
         task: id,
-        service: ServiceId::from_bytes(*id.as_bytes()),
+        service: service_of(id),
         service_name: standalone.name.clone(),
         service_labels: Default::default(),
         slot: 0,

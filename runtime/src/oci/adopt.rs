@@ -186,7 +186,7 @@ async fn one(oci: &Arc<Containers>, record: Record, end: Option<Exit>) -> Option
     ));
     Some(AdoptedTask {
         task: record.task,
-        service: record.service,
+        owner: record.owner(),
         slot: record.slot,
         template: record.template,
         state: found,

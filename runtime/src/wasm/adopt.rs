@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use ttrpc::Code;
 use wsw_api::shim::ExitReport;
+use wsw_api::standalone::Owner;
 
 /// Concurrent `State` calls: shims answer them from memory.
 const CONCURRENT_CALLS: usize = 256;
@@ -84,7 +85,7 @@ async fn one(wasm: &Wasm, record: Record, report: Option<ExitReport>) -> Option<
     let controller = Arc::new(TaskController::adopted(wasm, &record, lease, pid, exit));
     Some(AdoptedTask {
         task: record.task,
-        service: record.service,
+        owner: Owner::of(record.task, record.service),
         slot: record.slot,
         template: record.template,
         state,

@@ -18,9 +18,9 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::task::JoinHandle;
+use wsw_api::TaskId;
 use wsw_api::spec::Protocol;
-use wsw_api::standalone::{ContainerPort, PortBinding, Standalone};
-use wsw_api::{ServiceId, TaskId};
+use wsw_api::standalone::{ContainerPort, PortBinding, Standalone, service_of};
 use wsw_runtime::{Error, OpenPort, PortOwner, Result};
 
 /// See the module's documentation.
@@ -92,7 +92,7 @@ impl ContainerPorts {
             tracing::warn!(container = %id, %error, "the container may get other ports when the daemon restarts");
         }
         // A standalone container is a service of its own.
-        let service = ServiceId::from_bytes(*id.as_bytes());
+        let service = service_of(id);
         let open = ports.iter().map(|binding| OpenPort {
             protocol: binding.container.protocol,
             address: binding.address.or(self.default),

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
+use wsw_api::standalone::Owner;
 use wsw_api::usage::Usage;
 use wsw_api::{ServiceId, TaskId, Time};
 use wsw_runtime::{Capabilities, Error, Overlay, ProcessStart, Result};
@@ -185,7 +186,7 @@ impl Executor for ScriptHandle {
             };
             AdoptedTask {
                 task,
-                service: guest.service,
+                owner: Owner::of(task, guest.service),
                 slot: 1,
                 template: 1,
                 state,

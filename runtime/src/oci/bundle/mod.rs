@@ -23,7 +23,7 @@ pub(crate) mod spec;
 pub(crate) mod users;
 
 use crate::clock::now;
-use crate::executor::{Exit, ProcessStart, is_standalone};
+use crate::executor::{Exit, ProcessStart};
 use crate::overlay::Attachments;
 use confine::INIT;
 use rustix::fs::{FileType, Mode};
@@ -33,6 +33,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use wsw_api::health::Check;
 use wsw_api::runtime::{Error, Result};
+use wsw_api::standalone::Owner;
 use wsw_api::{ServiceId, TaskId, Time};
 use wsw_archive::files;
 
@@ -98,9 +99,14 @@ pub(crate) struct Record {
 }
 
 impl Record {
+    /// Owner of the container.
+    pub(crate) fn owner(&self) -> Owner {
+        Owner::of(self.task, self.service)
+    }
+
     /// True for a standalone container: its files and volumes stay when a run ends.
     pub(crate) fn is_standalone(&self) -> bool {
-        is_standalone(self.task, self.service)
+        self.owner() == Owner::Standalone
     }
 
     /// Address for published connections, and whether it is in the router namespace.

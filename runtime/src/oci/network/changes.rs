@@ -13,8 +13,8 @@ use std::sync::Arc;
 use wsw_api::network::{NetworkScope, NetworkSpec};
 use wsw_api::overlay::Attachment;
 use wsw_api::runtime::{Error, Result};
-use wsw_api::standalone::{Endpoint, LocalNetwork};
-use wsw_api::{NetworkId, ServiceId, TaskId, Time};
+use wsw_api::standalone::{Endpoint, LocalNetwork, service_of};
+use wsw_api::{NetworkId, TaskId, Time};
 use wsw_archive::files;
 
 /// Size of a container's file with its host name, to which it can write.
@@ -236,7 +236,7 @@ impl Containers {
     fn changed(&self, task: TaskId) -> Result<()> {
         if self.local.is_standalone(task) {
             // A standalone container is a service of its own.
-            let service = ServiceId::from_bytes(*task.as_bytes());
+            let service = service_of(task);
             let address = self.local.published_address(task).map(IpAddr::V4);
             self.services.relocate(service, task, address);
         }

@@ -7,6 +7,7 @@ use crate::convert::task::container_id;
 use std::collections::BTreeMap;
 use wsw_api::event::{Action, CopyStep, Event, ExecStep, Kind, TaskEvent, What};
 use wsw_api::mount::LOCAL_DRIVER;
+use wsw_api::standalone::Owner;
 use wsw_api::time::SECOND;
 use wsw_api::{TaskId, Time};
 
@@ -42,8 +43,7 @@ pub fn of_task(event: &TaskEvent) -> Event {
         What::Updated => (Action::Update, None),
         What::Destroyed => (Action::Destroy, None),
     };
-    // A standalone container has no service: the ids are the same.
-    let is_standalone = event.service.as_bytes() == event.task.as_bytes();
+    let is_standalone = Owner::of(event.task, event.service) == Owner::Standalone;
     let service = event
         .template
         .as_ref()

@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use wsw_api::overlay::shim::OwnDns;
 use wsw_api::overlay::{ServiceRow, TaskRow};
-use wsw_api::{NetworkId, NodeId, ServiceId, TaskId};
+use wsw_api::standalone::service_of;
+use wsw_api::{NetworkId, NodeId, TaskId};
 
 impl LocalNetworks {
     /// Name service of a container; none without a network that has names.
@@ -51,7 +52,7 @@ pub(super) fn rows(state: &State, id: NetworkId) -> Option<LocalRows> {
         };
         let names = place.joined.names(*task, member);
         // Each container is a service of its own, so that several can have the same alias.
-        let service = ServiceId::from_bytes(*task.as_bytes());
+        let service = service_of(*task);
         tasks.push(TaskRow {
             network: id,
             task: *task,

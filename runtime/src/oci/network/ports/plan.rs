@@ -3,12 +3,12 @@
 //! Invariant: the kernel cannot offer a refused connection to another task, so a task of a service
 //! gets connections only once it listens. Until then the worker's listener holds them.
 
-use crate::executor::is_standalone;
 use crate::published::OpenPort;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use wsw_api::overlay::shim::Target;
 use wsw_api::spec::Protocol;
+use wsw_api::standalone::Owner;
 use wsw_api::{ServiceId, TaskId};
 
 /// Time after which a port on which no task listens refuses connections. The listener holds one for
@@ -31,7 +31,7 @@ pub(super) struct Backend {
 impl Backend {
     /// No other task could take the connections of a standalone container.
     fn is_ready(&self, port: &OpenPort) -> bool {
-        is_standalone(self.target.task, self.target.service)
+        self.target.owner() == Owner::Standalone
             || self.listens(port, false)
             || self.listens(port, true)
     }

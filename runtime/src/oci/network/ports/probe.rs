@@ -1,12 +1,12 @@
 //! Looks into the network namespaces of containers: their addresses, routes and listening ports.
 
 use super::Ports;
-use crate::executor::is_standalone;
 use crate::oci::network::tables::{self, LISTENING, UNCONNECTED};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use wsw_api::overlay::shim::Target;
 use wsw_api::spec::Protocol;
+use wsw_api::standalone::Owner;
 use wsw_api::subnet::Subnet;
 
 /// Shortest and longest pause between two looks at a container that does not listen yet.
@@ -29,7 +29,7 @@ impl Ports {
 
     /// Returns the IPv6 address of a standalone container, on the interface that has `target`.
     pub(super) fn ipv6(&self, target: &Target) -> Option<Target> {
-        if !is_standalone(target.task, target.service) {
+        if target.owner() != Owner::Standalone {
             return None;
         }
         let namespace = self.namespace(target.task);

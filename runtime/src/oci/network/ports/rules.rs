@@ -3,10 +3,10 @@
 //! Invariant: a script changes all rules in one transaction, and keeps the values of the counters.
 
 use super::plan::Forward;
-use crate::executor::is_standalone;
 use std::collections::BTreeSet;
 use wsw_api::ServiceId;
 use wsw_api::overlay::client_address::OPTION_START;
+use wsw_api::standalone::Owner;
 
 /// Counter of the connections to all services.
 pub(super) const TOTAL: &str = "services";
@@ -105,7 +105,7 @@ fn chains(family: &str, table: &str, loopback: &str, forwards: &[&Forward]) -> S
 
 fn counters(forward: &Forward) -> Vec<String> {
     let mut targets = forward.targets.iter();
-    if targets.any(|target| is_standalone(target.task, target.service)) {
+    if targets.any(|target| target.owner() == Owner::Standalone) {
         return Vec::new();
     }
     vec![TOTAL.to_owned(), counter(forward.port.service)]
