@@ -1,0 +1,126 @@
+//! Messages on the handover socket of a shim: connections for its tasks, and requests of its guests.
+//!
+//! ```text
+//! channels for connections   daemon -> shim   Handover, with a client's connection
+//!                            shim -> daemon   HandoverAnswer
+//! channels for guests        daemon -> shim   GuestFrame::Serve first
+//!                            shim -> daemon   GuestRequest, of a task in overlay networks
+//!                            daemon -> shim   GuestFrame::Answer
+//! ```
+
+use crate::id::{ServiceId, TaskId};
+use crate::spec::Protocol;
+use serde::{Deserialize, Serialize};
+use std::net::{Ipv4Addr, SocketAddr};
+
+/// Suffix of the hand-off socket beside the ttrpc socket.
+pub const HANDOVER_SUFFIX: &str = ".fd";
+/// Size limit of a hand-off message: header only.
+pub const MAX_HANDOVER: usize = 512;
+
+/// Header of one hand-off message (MessagePack, named fields); exactly one descriptor comes with
+/// it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Handover {
+    pub contract: u32,
+    /// Number of the message on this socket; the answer repeats it.
+    pub seq: u64,
+    pub service: ServiceId,
+    /// Target port of the published port that the client connected to.
+    pub port: u16,
+    /// Protocol of the descriptor: a connection (TCP), or a datagram socket to connect to a task's
+    /// port, one for each flow (UDP).
+    #[serde(default)]
+    pub protocol: Protocol,
+    /// Address of the client, as the ingress saw it.
+    pub client: SocketAddr,
+    /// The only task that may take the connection; none for any task of the service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub task: Option<TaskId>,
+}
+
+/// The shim's answer to one [`Handover`] (MessagePack, named fields).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HandoverAnswer {
+    pub seq: u64,
+    pub outcome: HandoverOutcome,
+}
+
+/// Request of a shim for one of its tasks, which is in overlay networks (MessagePack, named fields).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GuestRequest {
+    /// Number of the request of this shim; the answer repeats it.
+    pub seq: u64,
+    pub task: TaskId,
+    pub call: GuestCall,
+}
+
+/// Call of a guest.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum GuestCall {
+    /// Asks for the addresses of a name.
+    Lookup(String),
+    /// Delivers the connection whose descriptor comes with the message. `port` is the client's.
+    Connect { port: u16, target: SocketAddr },
+}
+
+/// Message of the daemon about requests of guests (MessagePack, named fields). It comes without a
+/// descriptor; that distinguishes it from a [`Handover`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum GuestFrame {
+    /// Requests may be sent on this channel.
+    Serve,
+    /// Answer to the request with this number.
+    Answer { seq: u64, result: GuestResult },
+}
+
+/// Result of a [`GuestCall`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum GuestResult {
+    /// Addresses of the name, at most [`MAX_ADDRESSES`]. May be empty: the name exists, and no task
+    /// serves it now.
+    Addresses(Vec<Ipv4Addr>),
+    /// None of the task's networks has the name.
+    Unknown,
+    /// The target has the connection.
+    Connected,
+    /// The target does not belong to the task's networks, or does not accept the connection.
+    Refused,
+    /// Too many requests of this shim are running.
+    Busy,
+}
+
+/// Maximum number of addresses of a name; each takes up to 9 of the [`MAX_HANDOVER`] bytes.
+pub const MAX_ADDRESSES: usize = 32;
+
+/// Result of a hand-off.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HandoverOutcome {
+    /// The shim owns the connection; the daemon closes its copy.
+    Taken,
+    /// The service has no ready task here; nothing was read from the connection.
+    None,
+    /// The shim's limit of connections is reached; nothing was read from the connection.
+    Full,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn largest_messages_fit_into_the_buffer() {
+        let answer = GuestFrame::Answer {
+            seq: u64::MAX,
+            result: GuestResult::Addresses(vec![Ipv4Addr::BROADCAST; MAX_ADDRESSES]),
+        };
+        let request = GuestRequest {
+            seq: u64::MAX,
+            task: TaskId::from_bytes([255; 16]),
+            call: GuestCall::Lookup("x".repeat(254)),
+        };
+        let answer = rmp_serde::to_vec_named(&answer).unwrap();
+        let request = rmp_serde::to_vec_named(&request).unwrap();
+        assert!(answer.len() <= MAX_HANDOVER && request.len() <= MAX_HANDOVER);
+    }
+}
