@@ -45,6 +45,12 @@ answers! {
     NetworkMode { mode: String = "NetworkMode", annotations: Map = "Annotations" }
     /// Endpoints by the names of their networks.
     Networks { networks: BTreeMap<String, EndpointSettings> = "Networks" }
+    /// `POST /containers/{id}/wait`.
+    WaitResponse { error: WaitError = "Error", code: u32 = "StatusCode" }
+    /// Reason why there is no exit code, or why the container was not removed.
+    WaitError { message: String = "Message" }
+    /// Processes of a container.
+    Processes { titles: Vec<String> = "Titles", processes: Vec<Vec<String>> = "Processes" }
 }
 whole! {
     /// Response of `GET /containers/{id}/json`.
@@ -266,6 +272,10 @@ whole! {
         #[serde(skip_serializing_if = "String::is_empty")]
         ipv6: String = "IPv6Address",
     }
+    /// `POST /containers/prune`.
+    PruneResponse { deleted: Option<Vec<String>> = "ContainersDeleted", reclaimed: u64 = "SpaceReclaimed" }
+    /// Response of `POST /containers/create`.
+    ContainerCreated { id: String = "Id", warnings: Vec<String> = "Warnings" }
 }
 
 fn is_false(flag: &bool) -> bool {

@@ -16,7 +16,7 @@ use http::StatusCode;
 use wsw_api::TaskId;
 use wsw_api::standalone::{NetworkMode, Settings};
 use wsw_engine_types::create::{Config, HostConfig};
-use wsw_engine_types::{Updated, whole};
+use wsw_engine_types::{Updated, container::ContainerCreated};
 
 /// Names of processors besides Go's own, as `--platform` may have them.
 const ARCHITECTURES: [(&str, &str); 5] = [
@@ -29,11 +29,6 @@ const ARCHITECTURES: [(&str, &str); 5] = [
 /// Reason why a task has no name and no limits of its own.
 const OF_SERVICE: &str =
     "a task has its name and limits from its service; use docker service update";
-
-whole! {
-    /// Response of `POST /containers/create`.
-    ContainerCreated { id: String = "Id", warnings: Vec<String> = "Warnings" }
-}
 
 /// `POST /containers/create`.
 pub async fn create(mut call: Call) -> Answer {

@@ -13,18 +13,13 @@ use http::StatusCode;
 use std::time::Duration;
 use wsw_api::event::Kind;
 use wsw_api::{Error, TaskId};
-use wsw_engine_types::whole;
+use wsw_engine_types::container::PruneResponse;
 
 /// Time limit for releasing the resources of an ended container, which are a few unmounts. The
 /// client gets an error if a disk hangs.
 const REMOVE_LIMIT: Duration = Duration::from_secs(30);
 /// Supported keys of `docker container prune --filter`.
 const PRUNE_FILTERS: &[&str] = &["label", "label!", "until"];
-
-whole! {
-    /// `POST /containers/prune`.
-    PruneResponse { deleted: Option<Vec<String>> = "ContainersDeleted", reclaimed: u64 = "SpaceReclaimed" }
-}
 
 /// `DELETE /containers/{id}`: a running container only with `force`. The service of a task then
 /// starts another one.

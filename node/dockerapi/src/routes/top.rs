@@ -11,14 +11,7 @@ use crate::convert::{task::container_id, time};
 use crate::error::{Answer, ApiError};
 use wsw_api::Error;
 use wsw_api::time::SECOND;
-use wsw_engine_types::answers;
-
-answers! {
-    /// Processes of a container.
-    Processes { titles: Vec<String> = "Titles", processes: Vec<Vec<String>> = "Processes" }
-    /// Line of a Wasm task.
-    WasmProcess { titles: Vec<&'static str> = "Titles", processes: Vec<Vec<String>> = "Processes" }
-}
+use wsw_engine_types::container::Processes;
 
 /// Columns of `ps -ef`, docker's default.
 const TITLES: [&str; 8] = ["UID", "PID", "PPID", "C", "STIME", "TTY", "TIME", "CMD"];
@@ -129,8 +122,8 @@ pub async fn top(call: Call) -> Answer {
         clock,
         command,
     ];
-    call::ok(&WasmProcess {
-        titles: Some(TITLES.to_vec()),
+    call::ok(&Processes {
+        titles: Some(TITLES.map(String::from).into()),
         processes: Some(vec![line]),
     })
 }

@@ -17,18 +17,11 @@ use futures_util::{FutureExt, stream};
 use http::header;
 use std::convert::Infallible;
 use wsw_api::{LocalTask, TaskId, TaskState};
-use wsw_engine_types::answers;
+use wsw_engine_types::container::{WaitError, WaitResponse};
 
 const NOT_RUNNING: &str = "not-running";
 const NEXT_EXIT: &str = "next-exit";
 const REMOVED: &str = "removed";
-
-answers! {
-    /// `POST /containers/{id}/wait`.
-    WaitResponse { error: WaitError = "Error", code: u32 = "StatusCode" }
-    /// Reason why there is no exit code, or why the container was not removed.
-    WaitError { message: String = "Message" }
-}
 
 impl WaitResponse {
     fn new(code: u32, error: String) -> Self {
