@@ -6,7 +6,7 @@
 use crate::entry::Outcome;
 use crate::id::{NetworkId, NodeId, PayloadId, RequestId, ServiceId, TaskId};
 use crate::network::NetworkSpec;
-use crate::overlay::WantedAttachment;
+use crate::overlay::{ContainerRequest, WantedAttachment};
 use crate::payload::{PayloadKind, PayloadSpec};
 use crate::registry::{AuthFrom, RegistryAuth};
 use crate::spec::{Availability, ClusterSpec, NodeRole, NodeSpec, ServiceSpec};
@@ -163,5 +163,15 @@ impl std::fmt::Debug for CustomRoot {
         f.debug_struct("CustomRoot")
             .field("certificate", &self.certificate)
             .finish_non_exhaustive()
+    }
+}
+
+impl ContainerRequest {
+    /// Returns the write that carries the request out for this node.
+    pub fn into_write(self, node: NodeId) -> Write {
+        match self {
+            Self::Attach(wanted) => Write::AttachContainer { node, wanted },
+            Self::Detach(rows) => Write::DetachContainers { node, rows },
+        }
     }
 }

@@ -7,6 +7,7 @@ use crate::health::Health;
 use crate::id::{ServiceId, TaskId};
 use crate::object::Template;
 use crate::standalone::Standalone;
+use crate::standalone::state::ContainerState;
 use crate::task::{TaskState, TaskStatus};
 use crate::time::Time;
 use std::sync::Arc;
@@ -43,5 +44,15 @@ impl LocalTask {
             TaskState::Starting => self.started.is_some(),
             _ => false,
         }
+    }
+}
+
+impl ContainerState {
+    /// Returns the state of a container that [`Self::status`] describes; none for a service's task.
+    pub fn of_task(task: &LocalTask) -> Option<Self> {
+        task.standalone.as_ref()?;
+        let state = Self::of_status(&task.status)?;
+        let is_paused = state == Self::Running && task.paused;
+        Some(if is_paused { Self::Paused } else { state })
     }
 }

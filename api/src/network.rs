@@ -5,9 +5,7 @@
 
 use crate::confine::Dns;
 use crate::id::NetworkId;
-use crate::object::Meta;
-use crate::overlay::Attachment;
-use crate::spec::Annotations;
+use crate::meta::{Annotations, Meta};
 use crate::subnet::Subnet;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -219,25 +217,6 @@ pub struct Ipv6Link {
     pub address: Ipv6Addr,
     pub prefix: u8,
     pub gateway: Ipv6Addr,
-}
-
-/// Network and files of a running container, as its node set them up.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Sandbox {
-    /// None if the container cannot reach anything outside of its networks.
-    pub bridge: Option<BridgeLink>,
-    /// Links to overlay networks, in the order of their names in the container (`eth0`, …).
-    pub networks: Vec<Attachment>,
-    /// IPv6 addresses in networks of the node; the key of the default bridge is none.
-    pub ipv6: BTreeMap<Option<NetworkId>, Ipv6Link>,
-    /// File of its network namespace.
-    pub namespace: String,
-    /// Folder of its `hosts`, `hostname` and `resolv.conf`, and of its root file system.
-    pub bundle: String,
-    /// Folder of the overlay's `upper` and `work` directories.
-    pub writable: String,
-    /// The node's AppArmor profile for containers; empty without one.
-    pub apparmor: String,
 }
 
 /// The node's bridge for containers.

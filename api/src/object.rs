@@ -6,26 +6,18 @@
 
 use crate::generic::GenericResource;
 use crate::id::{ClusterId, NodeId, ServiceId};
+pub use crate::meta::Meta;
 use crate::network::NetworkAddress;
 use crate::spec::{
     Annotations, ClusterSpec, EndpointSpec, NodeRole, NodeSpec, Platform, PortConfig, Resources,
     ServiceSpec, TaskSpec,
 };
 use crate::time::Time;
-use crate::trust::{Issuer, RootRotation};
+use crate::trust::{Issuer, JoinTokens, RootRotation};
 use crate::unlock::UnlockKey;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// Version and times of any object.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Meta {
-    /// Raft index of the last change. `apply` sets it.
-    pub version: u64,
-    pub created_at: Time,
-    pub updated_at: Time,
-}
 
 /// The cluster itself: one per store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,13 +47,6 @@ pub struct Cluster {
     /// The root being rotated to, while nodes get their certificates.
     #[serde(default)]
     pub rotation: Option<Box<RootRotation>>,
-}
-
-/// Secrets that let a node join; one for each role.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct JoinTokens {
-    pub worker: String,
-    pub manager: String,
 }
 
 /// A node: its operator's settings, its own description, and its status as the leader sees it.

@@ -6,8 +6,7 @@
 //! never changes: new content is a new version, an object with an id of its own.
 
 use crate::id::PayloadId;
-use crate::object::Meta;
-use crate::spec::Annotations;
+use crate::meta::{Annotations, Meta};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use std::fmt;

@@ -6,6 +6,9 @@
 //! Invariants: a session is fenced by (boot nonce, number), the newer wins; a worker keeps a status
 //! until it is committed; the complete set comes first, then differences, in order.
 
+pub mod tables;
+
+use self::tables::{EncodedRows, EndpointChange};
 use crate::automation::Load;
 use crate::generic::GenericResource;
 use crate::id::{NodeId, ServiceId, SessionId, TaskId};
@@ -15,7 +18,6 @@ use crate::overlay::TableChange;
 use crate::payload::AssignedPayload;
 use crate::registry::RegistryAuth;
 use crate::spec::{NodeRole, PortConfig};
-use crate::tables::{EncodedRows, EndpointChange};
 use crate::task::{DesiredState, TaskStatus};
 use crate::trust::Trust;
 use serde::{Deserialize, Serialize};

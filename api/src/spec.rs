@@ -8,6 +8,7 @@
 pub use crate::confine::{Confinement, Dns, Seccomp, Ulimit};
 use crate::generic::GenericReservation;
 use crate::health::HealthConfig;
+pub use crate::meta::Annotations;
 pub use crate::mount::{BindOptions, Mount, MountKind, TmpfsOptions, VolumeDriver, VolumeOptions};
 use crate::network::{AddressPool, NetworkAttachment};
 use crate::payload::PayloadRef;
@@ -17,13 +18,6 @@ use std::collections::BTreeMap;
 
 /// Maximum replicas: more is a typing error, and one request must not create unlimited tasks.
 pub const MAX_REPLICAS: u64 = 1_000_000;
-
-/// Name and labels of any object.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Annotations {
-    pub name: String,
-    pub labels: BTreeMap<String, String>,
-}
 
 /// A service as its user described it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,7 +6,6 @@
 //! together.
 //! Never: parses or creates a certificate.
 
-use crate::object::JoinTokens;
 use crate::time::{SECOND, Time};
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +18,13 @@ const LATEST: u64 = 80;
 /// Pause between two attempts to renew, in milliseconds: the first, and the maximum that it doubles
 /// up to.
 const PAUSE: (u64, u64) = (1_000, 300_000);
+
+/// Secrets that let a node join; one for each role.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JoinTokens {
+    pub worker: String,
+    pub manager: String,
+}
 
 /// Issuer of a node's certificate: subject and public key, base64 of DER, as docker shows them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -204,10 +204,11 @@ mod tests {
     use wsw_api::entry::{Change, Entry};
     use wsw_api::id::ClusterId;
     use wsw_api::object::{
-        Cluster, JoinTokens, ManagerStatus, Meta, Node, NodeDescription, NodeState, NodeStatus,
+        Cluster, ManagerStatus, Meta, Node, NodeDescription, NodeState, NodeStatus,
     };
     use wsw_api::spec::{Annotations, Availability, ClusterSpec, NodeSpec};
     use wsw_api::trust::Issuer;
+    use wsw_api::trust::JoinTokens;
 
     const OWN: u8 = 1;
     const OWN_RAFT: RaftId = 10;

@@ -13,9 +13,10 @@ use wsw_api::control::InitSpec;
 use wsw_api::entry::{Change, Entry};
 use wsw_api::feature::announced;
 use wsw_api::id::{ClusterId, NodeId};
-use wsw_api::object::{Cluster, JoinTokens, ManagerStatus, Meta, Node, NodeState, NodeStatus};
+use wsw_api::object::{Cluster, ManagerStatus, Meta, Node, NodeState, NodeStatus};
 use wsw_api::spec::{Annotations, NodeRole, NodeSpec};
 use wsw_api::time::Time;
+use wsw_api::trust::JoinTokens;
 
 /// Creates the identity of the first manager, and the cluster's root.
 pub fn identity(init: &InitSpec) -> io::Result<(Identity, ca::Root)> {

@@ -19,7 +19,7 @@ use tokio::sync::broadcast::error::RecvError;
 use wsw_api::event::What;
 use wsw_api::exec::{NO_PAUSE, NO_RESTART, NO_TERMINAL, Size};
 use wsw_api::files::NO_FILES;
-use wsw_api::network::Sandbox;
+use wsw_api::sandbox::Sandbox;
 use wsw_api::usage::Usage;
 use wsw_api::{Error, Result, TaskId};
 use wsw_runtime::ContainerFiles;

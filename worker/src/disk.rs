@@ -236,7 +236,7 @@ mod tests {
     use super::*;
     use crate::store::StoredTask;
     use crate::tests::fake::{assigned, endpoint, service_id, task_id};
-    use wsw_api::tables::EndpointChange;
+    use wsw_api::session::tables::EndpointChange;
     use wsw_api::{DesiredState, Time};
 
     fn record() -> Record {

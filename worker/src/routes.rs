@@ -152,8 +152,8 @@ fn row(endpoint: &ServiceEndpoint) -> (ServiceId, ServiceRoute) {
 mod tests {
     use super::*;
     use crate::tests::fake::{endpoint, node_id, service_id};
+    use wsw_api::session::tables::EndpointChange;
     use wsw_api::spec::NodeRole;
-    use wsw_api::tables::EndpointChange;
 
     #[test]
     fn nodes_that_left_have_no_address() {

@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::payload::AssignedPayload;
 use wsw_api::registry::RegistryAuth;
+use wsw_api::session::tables::EndpointChange;
 use wsw_api::session::{AssignedTask, Assignments, PeerNode, ServiceEndpoint};
-use wsw_api::tables::EndpointChange;
 use wsw_api::{DesiredState, NodeId, PayloadId, ServiceId, TaskId, Template};
 
 /// Task as assigned by the leader.

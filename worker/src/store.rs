@@ -19,8 +19,8 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use wsw_api::session::tables::EndpointChange;
 use wsw_api::session::{AssignedTask, PeerNode, ServiceEndpoint};
-use wsw_api::tables::EndpointChange;
 use wsw_api::{NodeId, ServiceId, TaskId, TaskStatus, Template, Time};
 
 const MAGIC: &[u8; 8] = b"wswtasks";

@@ -18,7 +18,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 use wsw_api::ServiceId;
 use wsw_api::session::ServiceEndpoint;
-use wsw_api::tables::EndpointChange;
+use wsw_api::session::tables::EndpointChange;
 
 /// Connections held on the node: half of those that may be handed off at a time, so that other
 /// services stay reachable. Each is a descriptor and a few hundred bytes.

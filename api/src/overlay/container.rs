@@ -6,7 +6,6 @@
 //! Owns: the stored attachment, and the requests of nodes (MessagePack, named fields).
 //! Invariant: a container is attached to a network at most once.
 
-use crate::control::Write;
 use crate::id::{NetworkId, NodeId, TaskId};
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
@@ -46,14 +45,4 @@ pub struct WantedAttachment {
 pub enum ContainerRequest {
     Attach(Box<WantedAttachment>),
     Detach(Vec<(NetworkId, TaskId)>),
-}
-
-impl ContainerRequest {
-    /// Returns the write that carries the request out for this node.
-    pub fn into_write(self, node: NodeId) -> Write {
-        match self {
-            Self::Attach(wanted) => Write::AttachContainer { node, wanted },
-            Self::Detach(rows) => Write::DetachContainers { node, rows },
-        }
-    }
 }

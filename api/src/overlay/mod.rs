@@ -72,6 +72,11 @@ pub struct PoolRow {
 }
 
 impl NetworkRow {
+    /// Its IPv4 subnets, then the IPv6 one.
+    pub fn subnets(&self) -> impl Iterator<Item = Subnet> + '_ {
+        self.pools.iter().map(|pool| pool.subnet).chain(self.ipv6)
+    }
+
     /// The range that contains the address.
     pub fn pool_of(&self, address: Ipv4Addr) -> Option<&PoolRow> {
         let address = IpAddr::V4(address);

@@ -15,9 +15,9 @@ use super::TableChange;
 use super::tunnel::{ReceiveKeys, SendKeys};
 use crate::confine::Dns;
 use crate::id::{NetworkId, NodeId, ServiceId, TaskId};
+use crate::owner::Owner;
 use crate::relay::Opening;
 use crate::shim::HandoverOutcome;
-use crate::standalone::Owner;
 use crate::subnet::Subnet;
 use crate::usage::ServedCount;
 use serde::{Deserialize, Serialize};
@@ -154,7 +154,7 @@ impl OwnDns {
         // The resolver would forward to itself.
         let servers = servers.filter(|server| *server != RESOLVER);
         let aliases = links.iter().map(|(target, alias)| {
-            let is_id = target.len() == 64 && crate::standalone::container(target).is_some();
+            let is_id = target.len() == 64 && target.bytes().all(|byte| byte.is_ascii_hexdigit());
             let name = target.get(..12).filter(|_| is_id).unwrap_or(target);
             (alias.to_ascii_lowercase(), name.to_owned())
         });

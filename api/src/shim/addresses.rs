@@ -1,6 +1,5 @@
 //! Ports and address ranges of a Wasm task, and their form in annotations.
 
-use crate::overlay::Attachment;
 use crate::spec::{PortConfig, Protocol};
 use crate::subnet::Subnet;
 use std::collections::BTreeSet;
@@ -84,14 +83,6 @@ impl fmt::Display for Listen {
 pub struct Ranges(Vec<Subnet>);
 
 impl Ranges {
-    pub fn of(networks: &[Attachment]) -> Self {
-        let ranges = networks.iter().flat_map(|attachment| {
-            let pools = attachment.network.pools.iter().map(|pool| pool.subnet);
-            pools.chain(attachment.network.ipv6)
-        });
-        Self(ranges.collect())
-    }
-
     /// Reads the annotation's value: `10.0.1.0/24,fd00:1::/64`.
     pub fn parse(text: &str) -> Option<Self> {
         let ranges = text.split(',').filter(|range| !range.is_empty());
@@ -106,6 +97,12 @@ impl Ranges {
     pub fn contains(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
         self.0.iter().any(|range| range.contains(address))
+    }
+}
+
+impl FromIterator<Subnet> for Ranges {
+    fn from_iter<I: IntoIterator<Item = Subnet>>(subnets: I) -> Self {
+        Self(subnets.into_iter().collect())
     }
 }
 

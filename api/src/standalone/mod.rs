@@ -12,17 +12,16 @@ mod local_network;
 mod macvlan;
 mod mounts;
 pub mod names;
-mod owner;
 pub mod restart;
 pub mod state;
 
+pub use crate::owner::{Owner, service_of};
 pub use endpoints::{DEFAULT_BRIDGE, MAX_NAME_BYTES};
 pub use local_network::Plan;
 pub use macvlan::{Macvlan, MacvlanMode};
 pub use mounts::{
     ImageMount, MountOptions, check_propagation, read_bind, read_tmpfs, tmpfs_options,
 };
-pub use owner::{Owner, service_of};
 
 use crate::exec::Size;
 use crate::id::{NetworkId, TaskId};

@@ -1,11 +1,10 @@
 //! States of a container as Docker names them, and the conditions of `wait`.
 //!
 //! Owns: how a state follows from a container's record and its current activity, and how a
-//! [`LocalTask`] carries it. Pure.
+//! [`TaskStatus`] carries it. Pure.
 
 use super::Standalone;
 use crate::error::{Error, Result};
-use crate::local_task::LocalTask;
 use crate::task::{TaskState, TaskStatus};
 use crate::time::Time;
 
@@ -68,14 +67,10 @@ impl ContainerState {
         }
     }
 
-    /// Returns the state of a container that [`Self::status`] describes; none for a service's task.
-    pub fn of_task(task: &LocalTask) -> Option<Self> {
-        task.standalone.as_ref()?;
-        let state = ALL
-            .into_iter()
-            .find(|state| state.as_str() == &*task.status.message)?;
-        let is_paused = state == Self::Running && task.paused;
-        Some(if is_paused { Self::Paused } else { state })
+    /// Reverses [`Self::status`].
+    pub(crate) fn of_status(status: &TaskStatus) -> Option<Self> {
+        ALL.into_iter()
+            .find(|state| state.as_str() == &*status.message)
     }
 
     /// Describes the container like a task: the message is the state's name. As in Docker, a
@@ -153,6 +148,7 @@ impl WaitFor {
 mod tests {
     use super::super::fixture::container;
     use super::*;
+    use crate::local_task::LocalTask;
     use crate::standalone::LastRun;
     use crate::standalone::service_of;
     use std::sync::Arc;

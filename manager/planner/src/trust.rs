@@ -44,8 +44,8 @@ mod tests {
     use super::*;
     use crate::fixture::{cluster, cluster_object, node_id, put};
     use std::sync::Arc;
-    use wsw_api::object::JoinTokens;
     use wsw_api::time::Time;
+    use wsw_api::trust::JoinTokens;
     use wsw_api::trust::RootRotation;
 
     fn issuer_of(name: &str) -> Issuer {

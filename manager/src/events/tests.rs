@@ -4,10 +4,10 @@ use super::*;
 use wsw_api::automation::{SCALE_MAX, SCALE_TARGET, Scale};
 use wsw_api::feature::LATEST_LEVEL;
 use wsw_api::id::ClusterId;
-use wsw_api::object::{Cluster, JoinTokens, Meta};
+use wsw_api::object::{Cluster, Meta};
 use wsw_api::payload::PayloadSpec;
 use wsw_api::spec::{Annotations, ClusterSpec, EndpointSpec, ServiceMode, ServiceSpec, TaskSpec};
-use wsw_api::trust::Issuer;
+use wsw_api::trust::{Issuer, JoinTokens};
 
 /// Applies one change and returns the events of the entry.
 fn events(store: &mut Store, change: Change) -> Vec<Event> {

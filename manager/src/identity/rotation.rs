@@ -14,8 +14,8 @@ use base64::engine::general_purpose::STANDARD;
 use time::{Duration, OffsetDateTime};
 use wsw_api::control::CustomRoot;
 use wsw_api::id::NodeId;
-use wsw_api::object::{Cluster, JoinTokens};
-use wsw_api::trust::{RootChange, RootRotation};
+use wsw_api::object::Cluster;
+use wsw_api::trust::{JoinTokens, RootChange, RootRotation};
 use wsw_api::{Error, Result};
 use wsw_net::Credentials;
 

@@ -66,7 +66,7 @@ impl FrameRate {
 mod tests {
     use super::*;
     use wsw_api::NodeId;
-    use wsw_api::tables::{EncodedRows, TableRows};
+    use wsw_api::session::tables::{EncodedRows, TableRows};
     use wsw_api::time::SECOND;
 
     #[test]

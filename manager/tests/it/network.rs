@@ -44,7 +44,7 @@ async fn serve(root: &Path) -> TestManager {
 }
 
 impl TestManager {
-    fn tokens(&self) -> wsw_api::object::JoinTokens {
+    fn tokens(&self) -> wsw_api::trust::JoinTokens {
         self.manager.store().cluster().unwrap().join_tokens.clone()
     }
 

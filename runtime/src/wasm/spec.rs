@@ -207,7 +207,8 @@ fn annotations(
     if !labels.outbound.is_empty() {
         all.insert(shim::ALLOW_OUTBOUND.to_owned(), labels.outbound.to_string());
     }
-    let networks = shim::Ranges::of(&request.networks);
+    let attachments = request.networks.iter();
+    let networks: shim::Ranges = attachments.flat_map(|to| to.network.subnets()).collect();
     if !networks.is_empty() && kind != shim::Kind::Module {
         all.insert(shim::NETWORKS.to_owned(), networks.to_string());
     }

@@ -19,7 +19,7 @@ use wsw_api::exec::{Command, Size, Status};
 use wsw_api::files::NO_FILES;
 use wsw_api::log::Query;
 use wsw_api::log_stream::LogSelector;
-use wsw_api::network::Sandbox;
+use wsw_api::sandbox::Sandbox;
 use wsw_api::standalone::WaitedExit;
 use wsw_api::standalone::state::{Activity, WaitFor};
 use wsw_api::usage::Usage;

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::{mpsc, watch};
 use wsw_api::exec::{Command, Size};
 use wsw_api::log::Stream;
-use wsw_api::network::Sandbox;
+use wsw_api::sandbox::Sandbox;
 use wsw_runtime::{AttachStreams, ContainerFiles, Error, Exec, ReportRestart, Result, Streams};
 
 /// Written as soon as the process runs.

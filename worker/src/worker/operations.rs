@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 use wsw_api::event::{CopyStep, What};
 use wsw_api::exec;
-use wsw_api::network::Sandbox;
+use wsw_api::sandbox::Sandbox;
 use wsw_api::usage::Usage;
 use wsw_api::{LocalTask, TaskId, TaskStatus};
 use wsw_runtime::{AttachStreams, ContainerFiles, Streams};

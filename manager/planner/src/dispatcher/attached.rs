@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::id::{NetworkId, NodeId};
 use wsw_api::overlay::TableChange;
-use wsw_api::tables::{EncodedRows, TableRows};
+use wsw_api::session::tables::{EncodedRows, TableRows};
 
 /// Maximum network rows in one frame: about 1 MiB.
 pub(super) const MAX_NETWORK_ROWS: usize = 4_000;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use wsw_api::tables::{EncodedRows, TableRows};
+use wsw_api::session::tables::{EncodedRows, TableRows};
 
 /// Maximum differences that are kept. Sessions receive them at the same moments, so nearly all lack
 /// the same one; the others are slow or have just begun.

@@ -17,9 +17,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use wsw_api::id::{NodeId, ServiceId};
 use wsw_api::object::Node;
+use wsw_api::session::tables::{EncodedRows, TableRows};
 use wsw_api::session::{PeerNode, ServiceEndpoint};
 use wsw_api::spec::{NodeRole, PortConfig, PublishMode};
-use wsw_api::tables::{EncodedRows, TableRows};
 
 /// Current rows of all tables.
 #[derive(Debug, Default)]

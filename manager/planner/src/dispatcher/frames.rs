@@ -3,7 +3,7 @@
 //! Owns: the split of a set into frames. A new frame begins before a limit would be exceeded.
 
 use wsw_api::session::Assignments;
-use wsw_api::tables::EncodedRows;
+use wsw_api::session::tables::EncodedRows;
 
 /// Maximum size of the templates, payloads, credentials and names in one frame, which is then about
 /// as large as a log entry. Each of them is smaller than that.

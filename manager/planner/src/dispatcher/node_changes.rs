@@ -8,7 +8,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use wsw_api::id::NodeId;
 use wsw_api::session::ServiceEndpoint;
-use wsw_api::tables::EndpointChange;
+use wsw_api::session::tables::EndpointChange;
 
 /// See the module's documentation.
 #[derive(Debug)]

@@ -3,8 +3,8 @@
 //! Owns: the estimated size of each row. A new frame begins before the limit would be exceeded.
 
 use wsw_api::id::{NodeId, ServiceId};
+use wsw_api::session::tables::{EndpointChange, TableRows};
 use wsw_api::session::{PeerNode, ServiceEndpoint};
-use wsw_api::tables::{EndpointChange, TableRows};
 
 /// Maximum size of the rows in one frame, unless a single one is larger: with 10,000 nodes it takes a
 /// quarter of that.
@@ -74,8 +74,8 @@ mod tests {
     use super::*;
     use crate::fixture::{node_id, service_id};
     use wsw_api::session::MAX_MANAGER_FRAME;
+    use wsw_api::session::tables::EncodedRows;
     use wsw_api::spec::PortConfig;
-    use wsw_api::tables::EncodedRows;
 
     #[test]
     fn large_tables_are_split_by_size() {

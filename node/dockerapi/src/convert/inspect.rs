@@ -12,7 +12,7 @@ use super::{image::STORE, mount, some_list, time};
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::confine::{self, MASKED_PATHS, READ_ONLY_PATHS, Seccomp};
 use wsw_api::health::HealthConfig;
-use wsw_api::network::Sandbox;
+use wsw_api::sandbox::Sandbox;
 use wsw_api::standalone::RestartPolicy;
 use wsw_api::{Time, labels, shim};
 use wsw_engine_types::task::Ulimit;

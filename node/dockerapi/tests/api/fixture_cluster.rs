@@ -4,10 +4,11 @@ use super::{Fixture, NODE, SESSION, containers};
 use std::sync::Arc;
 use wsw_api::entry::Change;
 use wsw_api::feature::LATEST_LEVEL;
-use wsw_api::object::{JoinTokens, ManagerStatus, Meta, NodeDescription, NodeState, NodeStatus};
+use wsw_api::object::{ManagerStatus, Meta, NodeDescription, NodeState, NodeStatus};
 use wsw_api::spec::{
     Annotations, Availability, ClusterSpec, NodeRole, NodeSpec, Platform, Resources,
 };
+use wsw_api::trust::JoinTokens;
 use wsw_api::{Cluster, ClusterId, Node};
 
 impl Fixture {

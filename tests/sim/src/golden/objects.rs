@@ -9,8 +9,8 @@ use wsw_api::health::HealthConfig;
 use wsw_api::id::{ClusterId, NetworkId, NodeId, PayloadId, ServiceId, TaskId};
 use wsw_api::network::{Network, NetworkAttachment};
 use wsw_api::object::{
-    Cluster, JobStatus, JoinTokens, ManagerStatus, Meta, Node, NodeDescription, NodeState,
-    NodeStatus, Service, Template, UpdateState, UpdateStatus,
+    Cluster, JobStatus, ManagerStatus, Meta, Node, NodeDescription, NodeState, NodeStatus, Service,
+    Template, UpdateState, UpdateStatus,
 };
 use wsw_api::payload::{Payload, PayloadData, PayloadFile, PayloadKind, PayloadRef, PayloadSpec};
 use wsw_api::spec::{
@@ -22,7 +22,7 @@ use wsw_api::spec::{
 };
 use wsw_api::task::{DesiredState, Task, TaskState, TaskStatus};
 use wsw_api::time::Time;
-use wsw_api::trust::{Issuer, RootRotation};
+use wsw_api::trust::{Issuer, JoinTokens, RootRotation};
 use wsw_api::unlock::UnlockKey;
 
 pub fn cluster_id() -> ClusterId {

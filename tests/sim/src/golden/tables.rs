@@ -5,7 +5,7 @@ use super::objects::{node_id, service_id};
 use wsw_api::id::NodeId;
 use wsw_api::overlay::TableChange;
 use wsw_api::session::Assignments;
-use wsw_api::tables::{EncodedRows, EndpointChange, TableRows};
+use wsw_api::session::tables::{EncodedRows, EndpointChange, TableRows};
 
 pub(super) fn rows() -> TableRows {
     let whole = frames::assignments();

@@ -6,8 +6,9 @@ use crate::filters::Filters;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use wsw_api::NetworkId;
-use wsw_api::network::{BridgeLink, Ipv6Link, Sandbox, ipv6_of, mac, mac_of};
+use wsw_api::network::{BridgeLink, Ipv6Link, ipv6_of, mac, mac_of};
 use wsw_api::overlay::Attachment;
+use wsw_api::sandbox::Sandbox;
 use wsw_api::standalone::NetworkMode;
 use wsw_engine_types::{container as api, network::Endpoint};
 

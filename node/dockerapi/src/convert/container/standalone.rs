@@ -9,7 +9,7 @@ use crate::resolve;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use wsw_api::NetworkId;
-use wsw_api::network::Sandbox;
+use wsw_api::sandbox::Sandbox;
 use wsw_api::spec::{Mount, MountKind};
 use wsw_api::standalone::{self, ContainerPort, Endpoint, NetworkMode, Standalone};
 use wsw_engine_types::container as api;

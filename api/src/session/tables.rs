@@ -8,10 +8,10 @@
 //! Invariant: a service is in one list only: its whole row, a change of the row, or its removal.
 //! Never: decides which changes a worker lacks (`planner::dispatcher`).
 
+use super::{Assignments, PeerNode, ServiceEndpoint};
 use crate::error::{Error, Result};
 use crate::id::{NodeId, ServiceId};
 use crate::overlay::TableChange;
-use crate::session::{Assignments, PeerNode, ServiceEndpoint};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use std::sync::Arc;
