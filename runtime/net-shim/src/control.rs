@@ -11,11 +11,11 @@ use crate::forward::{Bypass, BypassRequest, Services};
 use crate::frames::{Frames, Refusal};
 use crate::names::Resolvers;
 use crate::shared::Shared;
-use crate::socket::{self, Connection, Message};
 use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use tokio::net::UnixListener;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use wsw_api::id::{NodeId, ServiceId, TaskId};
@@ -25,6 +25,8 @@ use wsw_api::overlay::shim::{
 };
 use wsw_api::overlay::{TableChange, bypass};
 use wsw_api::shim::HandoverOutcome;
+use wsw_shim_common::listener;
+use wsw_shim_common::seqpacket::{Message, Seqpacket};
 
 /// Unfinished `Drain` commands: more than a node has containers.
 const MAX_DRAINS: usize = 4_096;
@@ -63,17 +65,18 @@ impl Control {
             let control = self.clone();
             async move { control.serve_connection(connection).await }
         };
+        let socket = UnixListener::from_std(listener.into())?;
         tokio::select! {
-            error = socket::serve(listener, "control", serve) => Err(error),
+            () = listener::serve(socket, "control", serve) => Ok(()),
             () = self.exit.cancelled() => Ok(()),
         }
     }
 
     /// Answers the requests of one connection until it ends.
-    async fn serve_connection(&self, connection: Connection) -> io::Result<()> {
+    async fn serve_connection(&self, connection: Seqpacket) -> io::Result<()> {
         let connection = Arc::new(connection);
         let mut parts = None;
-        while let Some(message) = connection.receive(MAX_MESSAGE).await? {
+        while let Some(message) = connection.receive_message(MAX_MESSAGE).await? {
             let seq = sequence_number(&message.bytes);
             let (command, descriptors) = match decode(message) {
                 Ok(decoded) => decoded,
@@ -203,7 +206,7 @@ impl Control {
     /// Begins to drain a target; the response follows when it is done.
     fn drain(
         &self,
-        connection: &Arc<Connection>,
+        connection: &Arc<Seqpacket>,
         seq: u64,
         (service, task): (ServiceId, TaskId),
         limit: Duration,
@@ -225,7 +228,7 @@ impl Control {
     /// once; otherwise the response follows.
     fn offer(
         &self,
-        connection: &Arc<Connection>,
+        connection: &Arc<Seqpacket>,
         seq: u64,
         request: BypassRequest,
         descriptors: Vec<OwnedFd>,
@@ -310,7 +313,7 @@ fn sequence_number(message: &[u8]) -> u64 {
 
 /// Decodes a command and checks the number of its descriptors.
 fn decode(message: Message) -> Result<(Command, Vec<OwnedFd>), String> {
-    if message.is_cut {
+    if message.is_truncated {
         return Err("the message is too large".to_owned());
     }
     let request: Request = rmp_serde::from_slice(&message.bytes)
@@ -333,8 +336,8 @@ fn exactly<const N: usize>(descriptors: Vec<OwnedFd>) -> Result<[OwnedFd; N], St
         .map_err(|descriptors| format!("{} descriptors instead of {N}", descriptors.len()))
 }
 
-async fn respond(connection: &Connection, seq: u64, answer: Answer) -> io::Result<()> {
+async fn respond(connection: &Seqpacket, seq: u64, answer: Answer) -> io::Result<()> {
     let response = Response { seq, answer };
     let message = rmp_serde::to_vec_named(&response).map_err(io::Error::other)?;
-    connection.send(&message).await
+    connection.send(&message, &[]).await
 }

@@ -19,7 +19,6 @@ mod names;
 mod router;
 mod sandbox;
 mod shared;
-mod socket;
 #[cfg(test)]
 mod tests;
 
@@ -36,6 +35,7 @@ use std::sync::Arc;
 use wsw_api::overlay::shim::SOCKET;
 pub use wsw_api::overlay::shim::SUBCOMMAND;
 use wsw_api::shim::HANDOVER_SUFFIX;
+use wsw_shim_common::listener;
 
 /// Runs the shim until it is asked to exit; `arguments` are those after the subcommand's name.
 pub fn main(arguments: &[String]) -> ExitCode {
@@ -63,8 +63,8 @@ pub fn main(arguments: &[String]) -> ExitCode {
 /// Opens what needs rights, gives them up, then serves.
 fn run(args: &Args) -> io::Result<()> {
     raise_descriptor_limit()?;
-    let control = socket::bind(&args.folder.join(SOCKET))?;
-    let handovers = socket::bind(&args.folder.join(format!("{SOCKET}{HANDOVER_SUFFIX}")))?;
+    let control = listener::bind(&args.folder.join(SOCKET))?;
+    let handovers = listener::bind(&args.folder.join(format!("{SOCKET}{HANDOVER_SUFFIX}")))?;
     let router = args.router.as_deref().map(RouterSockets::enter);
     let router = router.transpose()?;
     if !sandbox::enter(args.user, router.as_ref())? {
@@ -86,7 +86,7 @@ async fn serve(
     let shared = Arc::new(Shared::default());
     tokio::select! {
         result = Control::new(shared, services.clone()).serve(control) => result,
-        error = services.serve(handovers) => Err(error),
+        result = services.serve(handovers) => result,
     }
 }
 

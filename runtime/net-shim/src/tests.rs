@@ -1,12 +1,7 @@
 //! Rows and sockets for the tests of several modules, and the shim as a process.
 
-use crate::socket;
-use rustix::net::{
-    AddressFamily, SendAncillaryBuffer, SendAncillaryMessage, SendFlags, SocketAddrUnix,
-    SocketFlags, SocketType,
-};
-use std::io::{self, IoSlice};
-use std::mem::MaybeUninit;
+use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
+use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
@@ -16,6 +11,7 @@ use std::time::Duration;
 use wsw_api::id::{NetworkId, NodeId, ServiceId, TaskId};
 use wsw_api::overlay::shim::{Answer, Command, MAX_MESSAGE, Request, Resolver, Response, SOCKET};
 use wsw_api::overlay::{NetworkRow, PoolRow, ServiceRow, TableChange, TaskRow};
+use wsw_shim_common::{listener, seqpacket};
 use wsw_test_support::prerequisites::Prerequisite;
 use wsw_test_support::require;
 
@@ -120,13 +116,7 @@ pub fn connect(path: &Path) -> io::Result<OwnedFd> {
 
 /// Sends one message with descriptors to the shim.
 pub fn send(socket: impl AsFd, message: &[u8], descriptors: &[BorrowedFd<'_>]) {
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(120))];
-    let mut control = SendAncillaryBuffer::new(&mut space);
-    if !descriptors.is_empty() {
-        assert!(control.push(SendAncillaryMessage::ScmRights(descriptors)));
-    }
-    let message = [IoSlice::new(message)];
-    rustix::net::sendmsg(socket, &message, &mut control, SendFlags::NOSIGNAL).unwrap();
+    seqpacket::send(socket, message, descriptors).unwrap();
 }
 
 /// Encodes a request.
@@ -136,7 +126,7 @@ pub fn encoded(seq: u64, command: Command) -> Vec<u8> {
 
 /// Waits for the next response on a blocking socket.
 pub fn response(socket: &OwnedFd) -> Response {
-    let message = socket::receive(socket, MAX_MESSAGE).unwrap().unwrap();
+    let message = seqpacket::receive(socket, MAX_MESSAGE).unwrap().unwrap();
     rmp_serde::from_slice(&message.bytes).unwrap()
 }
 
@@ -171,7 +161,7 @@ impl Running {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join(SOCKET);
         // A file that a dead shim has left.
-        drop(socket::bind(&path).unwrap());
+        drop(listener::bind(&path).unwrap());
         let arguments = format!(
             "--folder {} --router /proc/self/ns/net --user 65534:65533",
             folder.path().display()

@@ -8,7 +8,6 @@
 
 use crate::seqpacket::{Seqpacket, is_closed};
 use std::collections::BTreeMap;
-use std::io;
 use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
 use std::path::Path;
@@ -154,17 +153,8 @@ impl Drop for PendingEntry<'_> {
 /// callers then learn that their connection was not taken.
 async fn receive(socket: Arc<Seqpacket>, pending: Arc<Pending>, closed: CancellationToken) {
     let mut buffer = [0_u8; MAX_HANDOVER];
-    let mut reset = false;
     loop {
         let answer = match socket.receive(&mut buffer).await {
-            // If a shim exits with unread messages, the kernel reports a reset once, before the
-            // answers that are still queued.
-            Err(error)
-                if error.kind() == io::ErrorKind::ConnectionReset
-                    && !std::mem::replace(&mut reset, true) =>
-            {
-                continue;
-            }
             Ok(0) | Err(_) => break,
             Ok(length) => {
                 rmp_serde::from_slice::<HandoverAnswer>(buffer.get(..length).unwrap_or_default())

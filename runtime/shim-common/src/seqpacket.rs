@@ -1,94 +1,132 @@
-//! Client's end of a `SOCK_SEQPACKET` socket: whole messages with descriptors.
+//! `SOCK_SEQPACKET` connections between daemon and shims: whole messages, with file descriptors.
 //!
-//! Owns: connecting, sending, receiving.
+//! Invariant: a message comes with all of its bytes and descriptors, or is marked as truncated.
 //! Never: knows what a message means.
 
-use crate::reactor::register;
 use rustix::net::{
-    AddressFamily, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage, SendFlags, SocketAddrUnix,
-    SocketFlags, SocketType, sockopt,
+    AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, ReturnFlags,
+    SendAncillaryBuffer, SendAncillaryMessage, SendFlags, SocketAddrUnix, SocketFlags, SocketType,
+    sockopt,
 };
-use std::io::{self, IoSlice};
+use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
+use tokio::net::UnixStream;
+use wsw_api::overlay::shim::MAX_DESCRIPTORS;
 
-/// Maximum number of descriptors of one message.
-pub const MAX_DESCRIPTORS: usize = wsw_api::overlay::shim::MAX_DESCRIPTORS;
-/// Size of the send buffer. A message may be short, but each counts as a whole page.
+/// Size of the daemon's send buffer. A message may be short, but each counts as a whole page.
 const BUFFER: usize = 1 << 20;
+/// The kernel's limit of descriptors in one message. A receiver takes only [`MAX_DESCRIPTORS`].
+const SCM_MAX_FD: usize = 253;
 
-/// See the module's documentation.
-pub struct Seqpacket(AsyncFd<OwnedFd>);
+/// One message.
+#[derive(Debug)]
+pub struct Message {
+    pub bytes: Vec<u8>,
+    pub descriptors: Vec<OwnedFd>,
+    /// Bytes or descriptors were more than fit.
+    pub is_truncated: bool,
+}
 
-/// Connects to a listening socket.
-pub fn connect(path: &Path) -> io::Result<AsyncFd<OwnedFd>> {
-    let socket = rustix::net::socket_with(
-        AddressFamily::UNIX,
-        SocketType::SEQPACKET,
-        SocketFlags::CLOEXEC | SocketFlags::NONBLOCK,
-        None,
-    )?;
-    rustix::net::connect(&socket, &SocketAddrUnix::new(path)?)?;
-    let _ = sockopt::set_socket_send_buffer_size(&socket, BUFFER);
-    register(socket, Interest::READABLE | Interest::WRITABLE)
+/// One end of a connection. tokio's type for streams only registers it with the reactor.
+#[derive(Debug)]
+pub struct Seqpacket(UnixStream);
+
+impl From<UnixStream> for Seqpacket {
+    fn from(socket: UnixStream) -> Self {
+        Self(socket)
+    }
 }
 
 impl Seqpacket {
+    /// Connects to a listening socket.
     pub fn connect(path: &Path) -> io::Result<Self> {
-        connect(path).map(Self)
+        let socket = socket()?;
+        rustix::net::connect(&socket, &SocketAddrUnix::new(path)?)?;
+        let _ = sockopt::set_socket_send_buffer_size(&socket, BUFFER);
+        UnixStream::from_std(socket.into()).map(Self)
     }
 
     /// Process id of the other end; none if the kernel does not know it.
     pub fn peer(&self) -> Option<u32> {
-        let peer = sockopt::socket_peercred(self.0.get_ref()).ok()?;
-        u32::try_from(peer.pid.as_raw_nonzero().get()).ok()
+        let pid = self.0.peer_cred().ok()?.pid()?;
+        u32::try_from(pid).ok().filter(|pid| *pid > 0)
     }
 
+    /// Sends one message.
     pub async fn send(&self, message: &[u8], descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {
-        loop {
-            let mut ready = self.0.writable().await?;
-            let sent = ready.try_io(|socket| {
-                let mut space =
-                    [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_DESCRIPTORS))];
-                let mut control = SendAncillaryBuffer::new(&mut space);
-                let has_room = descriptors.is_empty()
-                    || control.push(SendAncillaryMessage::ScmRights(descriptors));
-                if !has_room {
-                    return Err(io::ErrorKind::InvalidInput.into());
-                }
-                Ok(rustix::net::sendmsg(
-                    socket.as_fd(),
-                    &[IoSlice::new(message)],
-                    &mut control,
-                    SendFlags::NOSIGNAL,
-                )?)
-            });
-            match sent {
-                Ok(result) => return result.map(drop),
-                Err(_would_block) => {}
-            }
-        }
+        let send = || send(&self.0, message, descriptors);
+        self.0.async_io(Interest::WRITABLE, send).await
     }
 
-    /// Receives a message and returns its length; 0 at the end.
+    /// Receives the bytes of a message and returns their number; 0 at the connection's end. The
+    /// kernel closes descriptors that come with it.
     pub async fn receive(&self, buffer: &mut [u8]) -> io::Result<usize> {
-        loop {
-            let mut ready = self.0.readable().await?;
-            let received = ready.try_io(|socket| {
-                Ok(rustix::net::recv(
-                    socket.as_fd(),
-                    &mut *buffer,
-                    RecvFlags::empty(),
-                )?)
-            });
-            if let Ok(result) = received {
-                return result.map(|(_, length)| length);
+        self.read(|| Ok(rustix::net::recv(&self.0, &mut *buffer, RecvFlags::empty())?.1))
+            .await
+    }
+
+    /// Receives a message of at most `limit` bytes with its descriptors; none at the connection's end.
+    pub async fn receive_message(&self, limit: usize) -> io::Result<Option<Message>> {
+        self.read(|| receive(&self.0, limit)).await
+    }
+
+    async fn read<T>(&self, mut call: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        match self.0.async_io(Interest::READABLE, &mut call).await {
+            // If the peer exits with unread messages, the kernel reports a reset once, before the
+            // messages that the peer has sent.
+            Err(error) if error.kind() == io::ErrorKind::ConnectionReset => {
+                self.0.async_io(Interest::READABLE, call).await
             }
+            received => received,
         }
     }
+}
+
+pub(crate) fn socket() -> io::Result<OwnedFd> {
+    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+    let socket = rustix::net::socket_with(AddressFamily::UNIX, SocketType::SEQPACKET, flags, None)?;
+    Ok(socket)
+}
+
+/// Sends one message, with a single system call.
+pub fn send(socket: impl AsFd, message: &[u8], descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(SCM_MAX_FD))];
+    let mut control = SendAncillaryBuffer::new(&mut space);
+    if !descriptors.is_empty() && !control.push(SendAncillaryMessage::ScmRights(descriptors)) {
+        return Err(io::ErrorKind::InvalidInput.into());
+    }
+    let buffers = [IoSlice::new(message)];
+    rustix::net::sendmsg(socket, &buffers, &mut control, SendFlags::NOSIGNAL)?;
+    Ok(())
+}
+
+/// Receives one message of at most `limit` bytes; none at the connection's end.
+pub fn receive(socket: impl AsFd, limit: usize) -> io::Result<Option<Message>> {
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_DESCRIPTORS))];
+    let mut control = RecvAncillaryBuffer::new(&mut space);
+    let mut bytes = vec![0; limit];
+    let mut buffers = [IoSliceMut::new(&mut bytes)];
+    let flags = RecvFlags::CMSG_CLOEXEC;
+    let received = rustix::net::recvmsg(socket, &mut buffers, &mut control, flags)?;
+    let mut descriptors = Vec::new();
+    for part in control.drain() {
+        if let RecvAncillaryMessage::ScmRights(rights) = part {
+            descriptors.extend(rights);
+        }
+    }
+    if received.bytes == 0 && descriptors.is_empty() {
+        return Ok(None);
+    }
+    bytes.truncate(received.bytes);
+    let cut = ReturnFlags::TRUNC | ReturnFlags::CTRUNC;
+    Ok(Some(Message {
+        bytes,
+        descriptors,
+        is_truncated: received.flags.intersects(cut),
+    }))
 }
 
 /// Returns true for an error of a socket whose other end is closed: what was not sent was not

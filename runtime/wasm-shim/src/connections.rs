@@ -14,7 +14,7 @@
 //!
 //! Time is counted in ticks of a second, so that a request costs one load and one store.
 
-use crate::{handover::register, watch::Watch};
+use crate::watch::Watch;
 use rustix::{
     buffer::spare_capacity,
     event::{Timespec, epoll},
@@ -29,8 +29,10 @@ use std::{
     },
     time::Duration,
 };
+use tokio::io::Interest;
 use tokio::sync::Notify;
 use wsw_api::id::ServiceId;
+use wsw_shim_common::reactor::register;
 
 const TICK: Duration = Duration::from_secs(1);
 /// Ticks for which a connection must have been idle before it may be closed for others, so that the
@@ -198,7 +200,7 @@ impl Connections {
             .disconnects
             .as_ref()
             .map_err(|error| io::Error::new(error.kind(), error.to_string()))?;
-        let ready = register(disconnects.try_clone()?)?;
+        let ready = register(disconnects.try_clone()?, Interest::READABLE)?;
         loop {
             let mut guard = ready.readable().await?;
             let gone = read_disconnects(disconnects)?;

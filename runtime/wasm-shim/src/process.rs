@@ -45,6 +45,7 @@ use tokio::{
     sync::{Notify, mpsc},
 };
 use wsw_api::shim::{Confinement, HANDOVER_SUFFIX};
+use wsw_shim_common::listener;
 
 /// Time after which a shim without tasks and connections exits.
 const IDLE: Duration = Duration::from_secs(60);
@@ -208,13 +209,13 @@ async fn serve(
     let connections = MAX_CONNECTIONS.min(free / 2);
     let of_guests = Descriptors::new(u32::try_from(free - connections).unwrap_or(u32::MAX));
     let connections = usize::try_from(connections).unwrap_or(usize::MAX);
+    let handovers = UnixListener::from_std(handovers.into())?;
     let handover = handover::Listener::new(
-        handovers,
         services.clone(),
         net.clone(),
         guests.handle().clone(),
         connections,
-    )?;
+    );
     let capacity = usize::try_from(args.capacity).unwrap_or(usize::MAX);
     let tasks = Arc::new(Tasks::new(
         capacity,
@@ -236,7 +237,7 @@ async fn serve(
             confinement,
         ))));
     server.start().await.map_err(io::Error::other)?;
-    let handover = tokio::spawn(handover.run());
+    let handover = tokio::spawn(handover.run(handovers));
     tracing::info!(capacity = args.capacity, "serving");
     loop {
         tokio::select! {
@@ -292,7 +293,7 @@ impl Sockets {
         remove_dead(&handover)?;
         // Binds this one first: when the Task API accepts connections, the hand-off socket does
         // too.
-        let connections = handover::bind(&handover)?;
+        let connections = listener::bind(&handover)?;
         let tasks = StdUnixListener::bind(path)?;
         tasks.set_nonblocking(true)?;
         Ok(Self { tasks, connections })
@@ -325,7 +326,7 @@ fn accept(listener: UnixListener, clients: Arc<Clients>) -> ttrpc::r#async::tran
         futures_util::stream::unfold((listener, clients), |(listener, clients)| async move {
             loop {
                 match listener.accept().await {
-                    Ok((stream, _)) if handover::is_trusted(&stream) => {
+                    Ok((stream, _)) if listener::is_trusted(&stream) => {
                         let client = Client::new(stream, clients.clone());
                         return Some((Ok(client), (listener, clients)));
                     }

@@ -10,14 +10,16 @@
 //! message closes its channel and is logged.
 
 use super::services::Services;
-use crate::socket::{self, Connection};
 use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
+use tokio::net::UnixListener;
 use wsw_api::shim::{
     CONTRACT, Handover, HandoverAnswer, HandoverOutcome, MAX_HANDOVER, OLDEST_HANDOVER,
 };
 use wsw_api::spec::Protocol;
+use wsw_shim_common::listener;
+use wsw_shim_common::seqpacket::{Seqpacket, is_closed};
 
 /// Reason for closing a channel.
 #[derive(Debug, thiserror::Error)]
@@ -36,17 +38,19 @@ enum Error {
 
 impl Services {
     /// Serves channels. Returns only if the socket cannot be used.
-    pub async fn serve(self: Arc<Self>, listener: OwnedFd) -> io::Error {
+    pub async fn serve(self: Arc<Self>, listener: OwnedFd) -> io::Result<()> {
+        let socket = UnixListener::from_std(listener.into())?;
         let receive = |channel| receive_all(self.clone(), channel);
-        socket::serve(listener, "published connections", receive).await
+        listener::serve(socket, "published connections", receive).await;
+        Ok(())
     }
 }
 
 /// Receives connections until the daemon closes the channel.
-async fn receive_all(services: Arc<Services>, channel: Connection) -> Result<(), Error> {
+async fn receive_all(services: Arc<Services>, channel: Seqpacket) -> Result<(), Error> {
     let channel = Arc::new(channel);
-    while let Some(message) = channel.receive(MAX_HANDOVER).await? {
-        if message.is_cut {
+    while let Some(message) = channel.receive_message(MAX_HANDOVER).await? {
+        if message.is_truncated {
             return Err(Error::Truncated);
         }
         let count = message.descriptors.len();
@@ -83,20 +87,12 @@ async fn receive_all(services: Arc<Services>, channel: Connection) -> Result<(),
 }
 
 /// Answers the daemon, unless it has exited.
-async fn answer(channel: &Connection, seq: u64, outcome: HandoverOutcome) -> Result<(), Error> {
+async fn answer(channel: &Seqpacket, seq: u64, outcome: HandoverOutcome) -> Result<(), Error> {
     let answer = rmp_serde::to_vec_named(&HandoverAnswer { seq, outcome })?;
-    match channel.send(&answer).await {
+    match channel.send(&answer, &[]).await {
         Err(error) if !is_closed(&error) => Err(error.into()),
         _ => Ok(()),
     }
-}
-
-/// Returns true for the error of a channel whose other end is closed.
-fn is_closed(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset
-    )
 }
 
 #[cfg(test)]

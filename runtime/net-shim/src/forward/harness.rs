@@ -2,7 +2,7 @@
 
 use super::services::Services;
 use crate::router::RouterSockets;
-use crate::{socket, tests};
+use crate::tests;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Path, PathBuf};
@@ -15,6 +15,7 @@ use wsw_api::overlay::shim::Target;
 use wsw_api::shim::{CONTRACT, Handover, HandoverAnswer, HandoverOutcome, MAX_HANDOVER};
 use wsw_api::spec::Protocol;
 use wsw_api::{ServiceId, TaskId};
+use wsw_shim_common::{listener, seqpacket};
 
 pub(super) const SERVICE: ServiceId = ServiceId::from_bytes([1; 16]);
 pub(super) const TASK: TaskId = TaskId::from_bytes([2; 16]);
@@ -48,7 +49,7 @@ impl Channel {
 
     /// Receives an answer; none at the end of the channel.
     pub(super) async fn answer(&self) -> Option<HandoverAnswer> {
-        let receive = || socket::receive(&self.0, MAX_HANDOVER);
+        let receive = || seqpacket::receive(&self.0, MAX_HANDOVER);
         let received = self.0.async_io(Interest::READABLE, receive).await;
         let message = received.unwrap()?;
         Some(rmp_serde::from_slice(&message.bytes).unwrap())
@@ -101,7 +102,7 @@ impl Container {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("shim.sock.fd");
         let services = Services::new(router);
-        tokio::spawn(services.clone().serve(socket::bind(&path).unwrap()));
+        tokio::spawn(services.clone().serve(listener::bind(&path).unwrap()));
         services.admit(target);
         Self {
             services,

@@ -11,26 +11,21 @@
 //! Never: opens a channel; the daemon does, when a task starts.
 
 use super::lock;
-use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags};
 use std::{
     collections::BTreeMap,
-    io::{self, IoSlice},
-    mem::MaybeUninit,
-    os::fd::{BorrowedFd, OwnedFd},
+    os::fd::BorrowedFd,
     sync::{
         Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
-use tokio::{
-    io::{Interest, unix::AsyncFd},
-    sync::{oneshot, watch},
-};
+use tokio::sync::{oneshot, watch};
 use wsw_api::{
     id::TaskId,
     shim::{GuestCall, GuestRequest, GuestResult},
 };
+use wsw_shim_common::seqpacket::Seqpacket;
 
 /// Requests of one shim without an answer; further ones are refused. The daemon runs as many.
 const MAX_PENDING: usize = 512;
@@ -41,7 +36,7 @@ const CHANNEL_LIMIT: Duration = Duration::from_secs(2);
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
 /// Channel to a daemon that answers requests.
-pub type Channel = Arc<AsyncFd<OwnedFd>>;
+pub type Channel = Arc<Seqpacket>;
 
 /// See the module's documentation.
 #[derive(Default)]
@@ -91,12 +86,7 @@ impl Daemon {
         }
         let _entry = PendingEntry { daemon: self, seq };
         let asking = async {
-            channel
-                .async_io(Interest::WRITABLE, |socket| {
-                    send(socket, &message, connection)
-                })
-                .await
-                .ok()?;
+            channel.send(&message, connection.as_slice()).await.ok()?;
             answered.await.ok()
         };
         tokio::time::timeout(ANSWER_LIMIT, asking).await.ok()?
@@ -108,18 +98,6 @@ impl Daemon {
         let open = channels.wait_for(|open| !open.is_empty()).await.ok()?;
         open.last().cloned()
     }
-}
-
-fn send(socket: &OwnedFd, message: &[u8], connection: Option<BorrowedFd<'_>>) -> io::Result<()> {
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-    let mut control = SendAncillaryBuffer::new(&mut space);
-    let descriptors = connection.as_slice();
-    if !descriptors.is_empty() && !control.push(SendAncillaryMessage::ScmRights(descriptors)) {
-        return Err(io::ErrorKind::OutOfMemory.into());
-    }
-    let slices = [IoSlice::new(message)];
-    rustix::net::sendmsg(socket, &slices, &mut control, SendFlags::NOSIGNAL)?;
-    Ok(())
 }
 
 /// Channel in use; dropped when it has ended.

@@ -9,11 +9,9 @@ use crate::{
 use ::http::{Request, StatusCode, Version};
 use http_body_util::{BodyExt, Full};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use rustix::net::{
-    AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SocketFlags, SocketType,
-};
+use rustix::net::{AddressFamily, SocketFlags, SocketType};
 use rustls::{RootCertStore, ServerConfig, crypto::ring, pki_types::PrivateKeyDer};
-use std::{mem::MaybeUninit, os::fd::OwnedFd};
+use std::os::fd::OwnedFd;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
@@ -21,6 +19,7 @@ use tokio::{
 use tokio_rustls::TlsAcceptor;
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody};
 use wsw_api::shim::{GuestCall, GuestRequest, GuestResult, MAX_HANDOVER};
+use wsw_shim_common::seqpacket;
 
 /// Creates a task with this allow list; the folder contains its log.
 fn task(
@@ -305,17 +304,8 @@ async fn requests_time_out() {
 /// Answers requests like a daemon whose networks have the service `db` at 10.0.1.2, which serves
 /// HTTP on port 80. Ends with the channel.
 fn answer_requests(channel: OwnedFd, net: Arc<TaskNet>) {
-    loop {
-        let mut bytes = [0; MAX_HANDOVER];
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-        let mut control = RecvAncillaryBuffer::new(&mut space);
-        let mut slices = [io::IoSliceMut::new(&mut bytes)];
-        let flags = RecvFlags::CMSG_CLOEXEC;
-        let received = rustix::net::recvmsg(&channel, &mut slices, &mut control, flags).unwrap();
-        if received.bytes == 0 {
-            return;
-        }
-        let request: GuestRequest = rmp_serde::from_slice(&bytes[..received.bytes]).unwrap();
+    while let Some(mut message) = seqpacket::receive(&channel, MAX_HANDOVER).unwrap() {
+        let request: GuestRequest = rmp_serde::from_slice(&message.bytes).unwrap();
         let result = match request.call {
             GuestCall::Lookup(name) if name == "db" => {
                 GuestResult::Addresses(vec![[10, 0, 1, 2].into()])
@@ -323,11 +313,7 @@ fn answer_requests(channel: OwnedFd, net: Arc<TaskNet>) {
             GuestCall::Lookup(name) if name == "idle" => GuestResult::Addresses(Vec::new()),
             GuestCall::Lookup(_) => GuestResult::Unknown,
             GuestCall::Connect { target, .. } if target == address("10.0.1.2:80") => {
-                let Some(RecvAncillaryMessage::ScmRights(mut rights)) = control.drain().next()
-                else {
-                    panic!("no descriptor")
-                };
-                let mut stream = std::net::TcpStream::from(rights.next().unwrap());
+                let mut stream = std::net::TcpStream::from(message.descriptors.pop().unwrap());
                 // The request comes once the connection is made.
                 std::thread::spawn(move || {
                     stream.set_nonblocking(false).unwrap();
@@ -354,7 +340,7 @@ async fn own_networks_need_no_entry_in_the_list() {
     let (own, daemons) =
         rustix::net::socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, flags, None).unwrap();
     rustix::io::ioctl_fionbio(&own, true).unwrap();
-    let channel = Arc::new(crate::handover::register(own).unwrap());
+    let channel = Arc::new(tokio::net::UnixStream::from_std(own.into()).unwrap().into());
     let attached = net.shared.daemon.attach(channel);
     let daemon = std::thread::spawn({
         let net = net.clone();

@@ -4,14 +4,10 @@
 use containerd_shim_protos::{
     api, cgroups_v2::metrics::Metrics, protobuf::Message, shim_async::TaskClient,
 };
-use rustix::net::{
-    AddressFamily, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage, SendFlags, SocketAddrUnix,
-    SocketFlags, SocketType,
-};
+use rustix::net::{AddressFamily, RecvFlags, SocketAddrUnix, SocketFlags, SocketType};
 use serde_json::{Value, json};
 use std::{
-    io::{IoSlice, Write},
-    mem::MaybeUninit,
+    io::Write,
     net::{TcpListener, TcpStream},
     os::fd::{AsFd, OwnedFd},
     path::{Path, PathBuf},
@@ -27,6 +23,7 @@ use wsw_api::{
     },
     spec::Protocol,
 };
+use wsw_shim_common::seqpacket;
 
 /// Environment variable with the subcommand and arguments of the process, one per line.
 pub const PROCESS: &str = "WSW_TEST_PROCESS";
@@ -388,18 +385,7 @@ pub fn send(channel: &OwnedFd, bytes: &[u8], descriptors: &[&dyn AsFd]) {
         .iter()
         .map(|descriptor| descriptor.as_fd())
         .collect();
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(8))];
-    let mut control = SendAncillaryBuffer::new(&mut space);
-    if !borrowed.is_empty() {
-        assert!(control.push(SendAncillaryMessage::ScmRights(&borrowed)));
-    }
-    rustix::net::sendmsg(
-        channel,
-        &[IoSlice::new(bytes)],
-        &mut control,
-        SendFlags::empty(),
-    )
-    .unwrap();
+    seqpacket::send(channel, bytes, &borrowed).unwrap();
 }
 
 /// Receives the next answer; `None` when the channel was closed.

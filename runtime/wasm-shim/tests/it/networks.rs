@@ -5,11 +5,9 @@ use crate::{
     guests,
     harness::{self, Shim, service},
 };
-use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags};
 use serde_json::json;
 use std::{
-    io::{BufRead, BufReader, IoSliceMut, Write},
-    mem::MaybeUninit,
+    io::{BufRead, BufReader, Write},
     net::{SocketAddr, TcpStream},
     os::fd::OwnedFd,
 };
@@ -20,6 +18,7 @@ use wsw_api::{
         Network,
     },
 };
+use wsw_shim_common::seqpacket;
 
 fn send(channel: &OwnedFd, frame: &GuestFrame) {
     harness::send(channel, &rmp_serde::to_vec_named(frame).unwrap(), &[]);
@@ -27,20 +26,9 @@ fn send(channel: &OwnedFd, frame: &GuestFrame) {
 
 /// Receives the next request of a guest.
 fn receive(channel: &OwnedFd) -> (GuestRequest, Option<OwnedFd>) {
-    let mut bytes = [0; MAX_HANDOVER];
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-    let mut control = RecvAncillaryBuffer::new(&mut space);
-    let mut slices = [IoSliceMut::new(&mut bytes)];
-    let flags = RecvFlags::CMSG_CLOEXEC;
-    let message = rustix::net::recvmsg(channel, &mut slices, &mut control, flags).unwrap();
-    let mut descriptors = control.drain().flat_map(|part| match part {
-        RecvAncillaryMessage::ScmRights(rights) => rights.collect::<Vec<_>>(),
-        _ => Vec::new(),
-    });
-    let descriptor = descriptors.next();
-    drop(descriptors);
-    let request = rmp_serde::from_slice(&bytes[..message.bytes]).unwrap();
-    (request, descriptor)
+    let mut message = seqpacket::receive(channel, MAX_HANDOVER).unwrap().unwrap();
+    let request = rmp_serde::from_slice(&message.bytes).unwrap();
+    (request, message.descriptors.pop())
 }
 
 #[tokio::test]

@@ -5,13 +5,9 @@ use super::super::record::Record;
 use super::super::{Group, Pool, Settings, SharedDialer, Shim};
 use async_trait::async_trait;
 use containerd_shim_protos::{api, shim_async};
-use rustix::net::{
-    AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendFlags, SocketAddrUnix,
-    SocketType,
-};
+use rustix::net::{AddressFamily, SocketAddrUnix, SocketType};
 use std::collections::BTreeMap;
-use std::io::{IoSliceMut, Write};
-use std::mem::MaybeUninit;
+use std::io::Write;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -22,9 +18,10 @@ use ttrpc::r#async::{Server, TtrpcContext};
 use wsw_api::ServiceId;
 use wsw_api::shim::{
     CONTRACT, Confinement, EXIT_REPORT, ExitReport, Handover, HandoverAnswer, HandoverOutcome,
-    Network,
+    MAX_HANDOVER, Network,
 };
 use wsw_shim_common::program::Program;
+use wsw_shim_common::seqpacket;
 
 pub(crate) const ENGINE: &str = "engine-1";
 pub(crate) const BOOT: &str = "boot-1";
@@ -295,22 +292,9 @@ fn serve_handovers(path: &Path) {
 }
 
 fn answer(channel: &OwnedFd) -> Option<()> {
-    let mut buffer = [0_u8; 512];
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-    let mut control = RecvAncillaryBuffer::new(&mut space);
-    let received = rustix::net::recvmsg(
-        channel,
-        &mut [IoSliceMut::new(&mut buffer)],
-        &mut control,
-        RecvFlags::CMSG_CLOEXEC,
-    )
-    .ok()?;
-    let handover: Handover = rmp_serde::from_slice(buffer.get(..received.bytes)?).ok()?;
-    let mut descriptors = control.drain().flat_map(|message| match message {
-        RecvAncillaryMessage::ScmRights(rights) => rights.collect::<Vec<_>>(),
-        _ => vec![],
-    });
-    let connection = descriptors.next()?;
+    let mut message = seqpacket::receive(channel, MAX_HANDOVER).ok()??;
+    let handover: Handover = rmp_serde::from_slice(&message.bytes).ok()?;
+    let connection = message.descriptors.pop()?;
     let outcome = match handover.service.as_bytes()[0] {
         NOBODY => HandoverOutcome::None,
         FULL => HandoverOutcome::Full,
@@ -327,9 +311,7 @@ fn answer(channel: &OwnedFd) -> Option<()> {
         outcome,
     })
     .ok()?;
-    rustix::net::send(channel, &answer, SendFlags::NOSIGNAL)
-        .ok()
-        .map(drop)
+    seqpacket::send(channel, &answer, &[]).ok()
 }
 
 /// Writes the record of a shim of a previous daemon process.

@@ -3,12 +3,8 @@
 use super::super::guests::{Guests, SharedDialer};
 use crate::networks::ServiceDialer;
 use async_trait::async_trait;
-use rustix::net::{
-    AddressFamily, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage, SendFlags, SocketAddrUnix,
-    SocketType,
-};
-use std::io::{IoSlice, Read, Write};
-use std::mem::MaybeUninit;
+use rustix::net::{AddressFamily, RecvFlags, SocketAddrUnix, SocketType};
+use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
@@ -18,6 +14,7 @@ use wsw_api::runtime::Result;
 use wsw_api::shim::{
     GuestCall, GuestFrame, GuestRequest, GuestResult, HandoverOutcome, MAX_HANDOVER,
 };
+use wsw_shim_common::seqpacket;
 
 const DB: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 2);
 const OWN: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 5);
@@ -66,13 +63,7 @@ fn ask(channel: &OwnedFd, task: TaskId, call: GuestCall, with: Option<&OwnedFd>)
     let request = GuestRequest { seq: 7, task, call };
     let message = rmp_serde::to_vec_named(&request).unwrap();
     let descriptors: Vec<_> = with.iter().map(|descriptor| descriptor.as_fd()).collect();
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-    let mut control = SendAncillaryBuffer::new(&mut space);
-    if !descriptors.is_empty() {
-        assert!(control.push(SendAncillaryMessage::ScmRights(&descriptors)));
-    }
-    let slices = [IoSlice::new(&message)];
-    rustix::net::sendmsg(channel, &slices, &mut control, SendFlags::empty()).unwrap();
+    seqpacket::send(channel, &message, &descriptors).unwrap();
     let GuestFrame::Answer { seq, result } = receive(channel) else {
         panic!("no answer")
     };
