@@ -37,7 +37,6 @@ mod compiler;
 mod connection;
 mod connections;
 mod cpu;
-mod cri;
 mod describe;
 mod engine;
 mod files;

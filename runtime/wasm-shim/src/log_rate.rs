@@ -5,8 +5,8 @@
 //! line as soon as the task may write again, or when it ends.
 //! Never: waits or slows a guest down.
 
-use crate::cri;
 use std::sync::atomic::{AtomicU64, Ordering};
+use wsw_shim_common::log::count_lines;
 
 /// Bytes per second, including the timestamps of records: Swarm's executor forwards at most as
 /// much.
@@ -43,7 +43,7 @@ impl LogRate {
     /// Counts records that are not written.
     pub fn count_dropped(&self, records: &[u8]) {
         self.dropped
-            .fetch_add(cri::lines(records), Ordering::Relaxed);
+            .fetch_add(count_lines(records), Ordering::Relaxed);
     }
 
     /// Returns a line that reports the records dropped since the last call.

@@ -14,10 +14,7 @@
 //! A shim that is killed loses the records of the last [`MAX_DELAY`]. The record that was being
 //! written may be incomplete; readers ignore it.
 
-use crate::{
-    cri::Records,
-    log_files::{LOG_MODE, LogFiles},
-};
+use crate::log_files::LogFiles;
 use std::{
     fs::OpenOptions,
     io::{self, Write},
@@ -32,6 +29,7 @@ use std::{
 };
 use tokio::sync::{Notify, oneshot};
 use wsw_api::log::LogLimits;
+use wsw_shim_common::log::{LOG_MODE, Records};
 
 /// Unwritten bytes of one task: enough for a burst, small enough that one task cannot fill the
 /// queue.

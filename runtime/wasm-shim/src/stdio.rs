@@ -8,7 +8,6 @@
 use crate::{
     attached::Output,
     cpu::since_start,
-    cri::{LineCutter, Records},
     log_rate::LogRate,
     logs::{Log, Logs},
 };
@@ -24,6 +23,7 @@ use wasmtime_wasi::{
     p2::{OutputStream, Pollable, StreamError},
 };
 use wsw_api::log::Stream;
+use wsw_shim_common::log::{LineCutter, Records};
 
 /// Largest single write that is accepted at once.
 const MAX_WRITE: usize = 64 << 10;

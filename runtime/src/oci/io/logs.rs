@@ -1,6 +1,6 @@
 //! Container output: read from FIFOs, written to the task's log in the format of `wsw_api::log`.
 //!
-//! Owns: writing one log, and the reader of each stream.
+//! Owns: the reader of each stream.
 //! Invariants: the FIFOs are held open for writing as well, so they report no end of file and lose
 //! nothing while no daemon runs (once they are full, the container blocks); everything read is
 //! written at once, an incomplete line as a partial record; the times of a log strictly increase.
@@ -11,187 +11,72 @@
 use crate::oci::io::log_buffer::LogBuffer;
 use crate::oci::io::output_broadcast::OutputBroadcast;
 use bytes::Bytes;
-use std::collections::BTreeSet;
-use std::fs::{File, OpenOptions};
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::collections::BTreeMap;
+use std::fs::OpenOptions;
+use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, SystemTime};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use tokio::net::unix::pipe::{OpenOptions as PipeOptions, Receiver};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use wsw_api::log::{HEAD, LogLimits, MAX_DRIFT, MAX_LINE, Stream, older_name};
+use wsw_api::log::{HEAD, LogLimits, MAX_LINE, Stream};
 use wsw_api::runtime::{Error, Result};
 use wsw_archive::files;
+use wsw_shim_common::log::{LineCutter, LogFile, Records};
 
 /// Size of one read: the capacity of a pipe.
 const CHUNK: usize = 64 << 10;
 
 /// Log of one container.
 struct Log {
-    path: PathBuf,
-    limits: LogLimits,
-    file: Option<(File, u64)>,
-    /// Time of the last record in nanoseconds.
-    last: i128,
+    /// None if nothing is kept.
+    file: Option<LogFile>,
+    records: Records,
+    streams: BTreeMap<Stream, LineCutter>,
     /// Number of records that could not be written.
-    lost: u64,
-    /// Streams whose last line has no end yet.
-    unfinished: BTreeSet<Stream>,
+    dropped: u64,
 }
 
 impl Log {
     fn new(path: PathBuf, limits: LogLimits) -> Self {
-        let last = last_time(&path).unwrap_or_default();
         Self {
-            path,
-            limits,
-            file: None,
-            last,
-            lost: 0,
-            unfinished: BTreeSet::new(),
+            records: Records::after(last_time(&path).unwrap_or_default()),
+            file: (!limits.keeps_nothing()).then(|| LogFile::new(path, limits)),
+            streams: BTreeMap::new(),
+            dropped: 0,
         }
-    }
-
-    fn stamp(&mut self) -> String {
-        let now = OffsetDateTime::now_utc().unix_timestamp_nanos();
-        let next = self.last + 1;
-        self.last = if now >= next || next - now > i128::from(MAX_DRIFT) {
-            now
-        } else {
-            next
-        };
-        let at = OffsetDateTime::from_unix_timestamp_nanos(self.last)
-            .unwrap_or(OffsetDateTime::UNIX_EPOCH);
-        let date = at.date();
-        let nanos = at.nanosecond();
-        format!(
-            "{date}T{:02}:{:02}:{:02}.{nanos:09}Z",
-            at.hour(),
-            at.minute(),
-            at.second()
-        )
     }
 
     /// Writes a chunk as records; an incomplete line becomes a partial record.
     fn take(&mut self, stream: Stream, chunk: &[u8]) {
-        if self.limits.keeps_nothing() {
-            return;
-        }
-        let mut rest = chunk;
-        while !rest.is_empty() {
-            let end = rest
-                .iter()
-                .take(MAX_LINE + 1)
-                .position(|byte| *byte == b'\n');
-            let (text, after, full) = match end {
-                Some(end) => (rest.get(..end), rest.get(end + 1..), true),
-                None => (
-                    rest.get(..rest.len().min(MAX_LINE)),
-                    rest.get(rest.len().min(MAX_LINE)..),
-                    false,
-                ),
-            };
-            self.record(stream, full, text.unwrap_or_default());
-            rest = after.unwrap_or_default();
-        }
-        if chunk.ends_with(b"\n") {
-            self.unfinished.remove(&stream);
-        } else {
-            self.unfinished.insert(stream);
-        }
+        let Some(file) = &mut self.file else { return };
+        let now = SystemTime::now();
+        let lines = self
+            .streams
+            .entry(stream)
+            .or_insert(LineCutter::new(stream));
+        lines.push(chunk, now, &mut self.records);
+        lines.flush(now, &mut self.records);
+        file.append(&std::mem::take(&mut self.records.bytes), &mut self.dropped);
     }
 
     /// Ends the lines of an exited process, so that those of its next run are not joined to them.
     fn finish(&mut self) {
-        for stream in std::mem::take(&mut self.unfinished) {
-            self.record(stream, false, b"");
+        let Some(file) = &mut self.file else { return };
+        for lines in self.streams.values_mut() {
+            lines.finish(SystemTime::now(), &mut self.records);
         }
-    }
-
-    fn record(&mut self, stream: Stream, full: bool, text: &[u8]) {
-        let tag = if full { 'F' } else { 'P' };
-        let mut record = format!("{} {} {tag} ", self.stamp(), stream.as_str()).into_bytes();
-        record.extend_from_slice(text);
-        record.push(b'\n');
-        if let Err(error) = self.append(&record) {
-            self.file = None;
-            self.lost += 1;
-            if self.lost.is_power_of_two() {
-                tracing::error!(path = %self.path.display(), lost = self.lost, %error, "log records dropped");
-            }
-        }
-    }
-
-    fn append(&mut self, record: &[u8]) -> io::Result<()> {
-        if self.lost > 0 {
-            let note = format!(
-                "\n{} stderr F wsw: {} log records were lost\n",
-                self.stamp(),
-                self.lost
-            );
-            self.write(note.as_bytes())?;
-            self.lost = 0;
-        }
-        let length = self.open()?;
-        if length > 0 && length + record.len() as u64 > self.limits.max_size {
-            self.rotate()?;
-        }
-        self.write(record)
-    }
-
-    fn open(&mut self) -> io::Result<u64> {
-        if let Some((_, length)) = &self.file {
-            return Ok(*length);
-        }
-        let file = OpenOptions::new()
-            .append(true)
-            .create(true)
-            .mode(0o600)
-            .custom_flags(libc::O_NOFOLLOW)
-            .open(&self.path)?;
-        let length = file.metadata()?.len();
-        self.file = Some((file, length));
-        Ok(length)
-    }
-
-    fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.open()?;
-        if let Some((file, length)) = &mut self.file {
-            file.write_all(bytes)?;
-            *length += bytes.len() as u64;
-        }
-        Ok(())
-    }
-
-    fn rotate(&mut self) -> io::Result<()> {
-        self.file = None;
-        let name = self
-            .path
-            .file_name()
-            .unwrap_or_default()
-            .to_string_lossy()
-            .into_owned();
-        let older = |number| self.path.with_file_name(older_name(&name, number));
-        if self.limits.max_files <= 1 {
-            return files::remove(&self.path);
-        }
-        let moved = |from: &Path, to: &Path| match std::fs::rename(from, to) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        };
-        for number in (1..self.limits.max_files - 1).rev() {
-            moved(&older(number), &older(number + 1))?;
-        }
-        moved(&self.path, &older(1))
+        file.append(&std::mem::take(&mut self.records.bytes), &mut self.dropped);
     }
 }
 
 /// Time of the last record that a previous daemon process wrote.
-fn last_time(path: &Path) -> Option<i128> {
+fn last_time(path: &Path) -> Option<Duration> {
     let mut file = OpenOptions::new()
         .read(true)
         .custom_flags(libc::O_NOFOLLOW)
@@ -210,7 +95,7 @@ fn last_time(path: &Path) -> Option<i128> {
         .split(|byte| *byte == b'\n')
         .rev()
         .find_map(time)
-        .map(OffsetDateTime::unix_timestamp_nanos)
+        .and_then(|time| (time - OffsetDateTime::UNIX_EPOCH).try_into().ok())
 }
 
 /// Copies a container's output into its log until [`Self::finish`].
@@ -245,7 +130,9 @@ impl Pump {
             let log = log.clone();
             let write = move |stream, chunk: &[u8], dropped: u64| {
                 let mut log = log.lock().unwrap_or_else(PoisonError::into_inner);
-                log.lost += dropped;
+                if let Some(file) = &mut log.file {
+                    file.add_lost(dropped);
+                }
                 log.take(stream, chunk);
             };
             let (buffer, writer) = LogBuffer::new(limits.buffer as usize, write);
@@ -370,6 +257,7 @@ async fn read(mut pipe: Receiver, path: PathBuf, sinks: Sinks, signals: Signals)
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::Write;
 
     fn lines(path: &Path) -> Vec<String> {
         let text = std::fs::read_to_string(path).unwrap();

@@ -1,4 +1,4 @@
-//! Records of task logs: splits a guest's output into lines and adds timestamps (format:
+//! Records of task logs: splits a task's output into lines and adds timestamps (format:
 //! `wsw_api::log`).
 //!
 //! Owns: the encoding of a record and its timestamp.
@@ -6,7 +6,7 @@
 //! followed by its `F` record, or by an empty one if the stream ends first.
 //! Timestamps of a log strictly increase, unless the clock is set back
 //! by more than `MAX_DRIFT`.
-//! Never: accesses a file (`logs`).
+//! Never: accesses a file (`file`).
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use wsw_api::log::{HEAD, MAX_DRIFT, MAX_LINE, Stream};
@@ -23,6 +23,14 @@ pub struct Records {
 }
 
 impl Records {
+    /// Continues a log whose last record has this time since the epoch.
+    pub const fn after(last: Duration) -> Self {
+        Self {
+            bytes: Vec::new(),
+            last,
+        }
+    }
+
     /// Appends one record.
     pub fn push(&mut self, now: SystemTime, stream: Stream, full: bool, text: &[u8]) {
         let now = now.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
@@ -40,7 +48,7 @@ impl Records {
 }
 
 /// Appends a record with the timestamp of `other`, to which it refers.
-pub fn record_before(out: &mut Vec<u8>, other: &[u8], stream: Stream, text: &[u8]) {
+pub(super) fn record_before(out: &mut Vec<u8>, other: &[u8], stream: Stream, text: &[u8]) {
     out.extend_from_slice(other.get(..=HEAD).unwrap_or_default());
     end_record(out, stream, true, text);
 }
@@ -53,7 +61,7 @@ fn end_record(out: &mut Vec<u8>, stream: Stream, full: bool, text: &[u8]) {
 }
 
 /// Returns the number of lines that end in these records.
-pub fn lines(records: &[u8]) -> u64 {
+pub fn count_lines(records: &[u8]) -> u64 {
     let ends = records
         .split(|byte| *byte == b'\n')
         .filter(|record| record.get(TAG) == Some(&b'F'))
@@ -61,11 +69,13 @@ pub fn lines(records: &[u8]) -> u64 {
     u64::try_from(ends).unwrap_or(u64::MAX)
 }
 
-/// Splits one stream of a guest into records. Bytes after the last newline are kept until their
+/// Splits one stream of a task into records. Bytes after the last newline are kept until their
 /// line ends.
 pub struct LineCutter {
     stream: Stream,
     partial: Vec<u8>,
+    /// The beginning of the current line has been flushed.
+    is_flushed: bool,
 }
 
 impl LineCutter {
@@ -73,6 +83,7 @@ impl LineCutter {
         Self {
             stream,
             partial: Vec::new(),
+            is_flushed: false,
         }
     }
 
@@ -89,6 +100,7 @@ impl LineCutter {
                 whole.clear();
                 self.partial = whole;
             }
+            self.is_flushed = false;
             bytes = rest.get(1..).unwrap_or_default();
         }
         self.partial.extend_from_slice(bytes);
@@ -106,11 +118,18 @@ impl LineCutter {
         !self.partial.is_empty()
     }
 
-    /// Writes the last line of a stream that ended without a newline.
+    /// Writes the buffered part of a line without waiting for its end.
+    pub fn flush(&mut self, now: SystemTime, out: &mut Records) {
+        if self.has_begun() {
+            out.push(now, self.stream, false, &std::mem::take(&mut self.partial));
+            self.is_flushed = true;
+        }
+    }
+
+    /// Ends the last line of a stream that closed without a newline.
     pub fn finish(&mut self, now: SystemTime, out: &mut Records) {
-        if !self.partial.is_empty() {
-            let rest = std::mem::take(&mut self.partial);
-            out.push(now, self.stream, false, &rest);
+        self.flush(now, out);
+        if std::mem::take(&mut self.is_flushed) {
             out.push(now, self.stream, false, b"");
         }
     }
@@ -258,7 +277,14 @@ mod tests {
         ] {
             out.push(at(0), Stream::Stderr, full, text.as_bytes());
         }
-        assert_eq!((lines(&out.bytes), lines(b""), lines(b"\n\n")), (3, 0, 0));
+        assert_eq!(
+            (
+                count_lines(&out.bytes),
+                count_lines(b""),
+                count_lines(b"\n\n")
+            ),
+            (3, 0, 0)
+        );
         let mut note = Vec::new();
         record_before(&mut note, &out.bytes, Stream::Stdout, b"note");
         assert_eq!(
@@ -280,6 +306,18 @@ mod tests {
         assert_eq!(ends(&mut out), ["stderr P three", "stderr P "]);
         cutter.finish(at(0), &mut out);
         assert!(out.bytes.is_empty());
+    }
+
+    #[test]
+    fn flushed_lines_are_ended_once() {
+        for (rest, end) in [(&b"b\n"[..], "stdout F b"), (b"", "stdout P ")] {
+            let (mut cutter, mut out) = (LineCutter::new(Stream::Stdout), Records::default());
+            cutter.push(b"a", at(0), &mut out);
+            cutter.flush(at(0), &mut out);
+            cutter.push(rest, at(0), &mut out);
+            cutter.finish(at(0), &mut out);
+            assert_eq!(ends(&mut out), ["stdout P a", end]);
+        }
     }
 
     #[test]
