@@ -12,8 +12,6 @@ mod workdir;
 
 use crate::{
     cpu::CpuLimit,
-    guest::Identity,
-    interfaces::ConfigFile,
     net::NetSpec,
     preopens::{self, Preopens},
 };
@@ -53,6 +51,22 @@ pub struct TaskSpec {
     /// Size and number of its log files.
     pub log: LogLimits,
     pub net: NetSpec,
+}
+
+/// Arguments, environment and folders of a task, the same for all its instances.
+#[derive(Debug, Default)]
+pub struct Identity {
+    pub args: Vec<String>,
+    pub env: Vec<(String, String)>,
+    pub cwd: Option<String>,
+    pub folders: Preopens,
+}
+
+/// Config of a task: its name here, and its file on this machine.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ConfigFile {
+    pub name: String,
+    pub path: PathBuf,
 }
 
 /// Reason why a bundle was rejected.

@@ -11,11 +11,13 @@
 //! answer. An invalid frame closes its channel and is logged.
 
 use crate::{
-    connection::{self, ConnectionContext, Transport},
-    connections::Connections,
-    forwarded::ForwardedHeaders,
-    net::{self, listeners::Receiver, relay},
-    replica::Services,
+    net::{self, listeners::Receiver, relay, transport::Transport},
+    server::{
+        connection::{self, ConnectionContext},
+        connections::Connections,
+        forwarded::ForwardedHeaders,
+        replica::Services,
+    },
 };
 use std::{io, os::fd::OwnedFd, sync::Arc};
 use tokio::{net::UnixListener, sync::Semaphore};

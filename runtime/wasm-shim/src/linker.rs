@@ -6,7 +6,7 @@
 //! a component of 0.3, too.
 
 use crate::{
-    guest::{ComponentGuest, ModuleGuest},
+    guest::{ComponentGuest, ModuleGuest, files, sockets},
     interfaces,
 };
 use wasmtime::{Engine, ExternType, InstancePre, Module, UnknownImportError, component::Component};
@@ -104,8 +104,8 @@ pub fn component_linker(
     let mut linker = wasmtime::component::Linker::<ComponentGuest>::new(engine);
     wasmtime_wasi::p2::add_to_linker_async(&mut linker).map_err(engine_error)?;
     p3::add_to_linker(&mut linker).map_err(engine_error)?;
-    crate::net::sockets::add_to_linker(&mut linker).map_err(engine_error)?;
-    crate::files::component::add_to_linker(&mut linker).map_err(engine_error)?;
+    sockets::add_to_linker(&mut linker).map_err(engine_error)?;
+    files::component::add_to_linker(&mut linker).map_err(engine_error)?;
     wasmtime_wasi_http::p2::add_only_http_to_linker_async(&mut linker).map_err(engine_error)?;
     wasmtime_wasi_http::p3::add_to_linker(&mut linker).map_err(engine_error)?;
     interfaces::add_to_linker(&mut linker).map_err(engine_error)?;
@@ -117,7 +117,7 @@ pub fn module_linker(engine: &Engine) -> Result<wasmtime::Linker<ModuleGuest>, E
     let mut linker = wasmtime::Linker::<ModuleGuest>::new(engine);
     wasmtime_wasi::p1::add_to_linker_async(&mut linker, |guest| &mut guest.wasi)
         .map_err(engine_error)?;
-    crate::files::module::add_to_linker(&mut linker).map_err(engine_error)?;
+    files::module::add_to_linker(&mut linker).map_err(engine_error)?;
     Ok(linker)
 }
 

@@ -262,7 +262,7 @@ impl Programs {
 #[cfg(feature = "compiler")]
 mod tests {
     use super::*;
-    use crate::{compiler::Compiler, target::own_target, ticker::Ticker};
+    use crate::{compile::compiler::Compiler, target::own_target, ticker::Ticker};
 
     #[test]
     fn links_code_after_its_removal() {

@@ -13,8 +13,10 @@ use crate::{
     modules::{self, Program, Programs},
     net,
     quota::Descriptors,
-    replica::{self, Replica, Services},
-    request,
+    server::{
+        replica::{self, Replica, Services},
+        request,
+    },
     task::{CapacityPermit, NewTask, Stop, Task},
 };
 use std::{

@@ -2,7 +2,7 @@
 //! configs.
 
 use super::{Error, TaskSpec};
-use crate::{interfaces::ConfigFile, preopens::Folder};
+use crate::{bundle::ConfigFile, preopens::Folder};
 use oci_spec::runtime::{Mount, Spec};
 use std::{
     collections::HashMap,

@@ -12,8 +12,8 @@
 )]
 
 use super::Store;
-use crate::{guest::ComponentGuest, task::Task};
-use std::{collections::BTreeMap, path::PathBuf};
+use crate::{bundle::ConfigFile, guest::ComponentGuest, task::Task};
+use std::collections::BTreeMap;
 use wasmtime::component::{ComponentType, Linker, Lower};
 
 /// Drafts with the same functions; `runtime` is the first name of `store`.
@@ -32,13 +32,6 @@ enum Error {
     Upstream(String),
     #[component(name = "io")]
     Io(String),
-}
-
-/// Config of a task: its name here, and its file on this machine.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ConfigFile {
-    pub name: String,
-    pub path: PathBuf,
 }
 
 fn read(file: &ConfigFile) -> Result<String, Error> {

@@ -11,7 +11,6 @@ mod logging;
 pub mod store;
 
 use crate::guest::ComponentGuest;
-pub use config::ConfigFile;
 use wasmtime::{StoreContextMut, component::Linker};
 
 type Store<'a> = StoreContextMut<'a, ComponentGuest>;

@@ -50,7 +50,7 @@ impl TaskNet {
 
     /// Returns the real address of the task's own socket that `target` means. An address that the task
     /// may reach on the node keeps that meaning.
-    pub(super) fn own_port(&self, target: SocketAddr) -> Option<SocketAddr> {
+    pub fn own_port(&self, target: SocketAddr) -> Option<SocketAddr> {
         if self.is_own_port(target) {
             return Some(target);
         }
@@ -63,7 +63,7 @@ impl TaskNet {
     }
 
     /// Admits one connection from a socket of the task.
-    pub(super) fn expect_own(&self, client: SocketAddr) {
+    pub fn expect_own(&self, client: SocketAddr) {
         let pending = &mut lock(&self.loopback).pending;
         pending.truncate(MAX_PENDING - 1);
         pending.push_front(canonical(reached_at(client)));

@@ -8,22 +8,21 @@
 //!      ── to itself ──► connect ──► loopback: its own listening sockets
 //! client ── daemon ── hand-off ──► relay ──► the task's real port on loopback       (listeners: listening tasks)
 //! ```
-//! Owns: [`TaskNet`], the permissions of one task.
+//! Owns: [`TaskNet`], the permissions of one task. The functions that guests call are in
+//! `guest::sockets`.
 //! Invariants: only traffic that `wsw_api::outbound` allows leaves, except to the task's own overlay
 //! networks, and the address that was checked is the one connected. Guests receive traffic only
 //! through the shim's relays and flows, although their real ports are ordinary loopback ports:
 //! `accept` drops connections of other local processes, and their datagrams are dropped before the
 //! guest sees them. Refusals are written to the task's log.
 
-mod connect;
 pub mod daemon;
 pub mod http;
 pub mod listeners;
 mod local_addresses;
-pub mod lookup;
 mod loopback;
 mod names;
-mod overlay;
+pub mod overlay;
 mod proxy;
 pub mod relay;
 pub mod resolver;
@@ -31,7 +30,7 @@ pub mod sockets;
 #[cfg(test)]
 mod tests;
 mod tls;
-mod wasi3;
+pub mod transport;
 
 use crate::{
     activity::TaskActivity,
@@ -331,7 +330,7 @@ impl TaskNet {
         });
     }
 
-    fn refused_to_listen(&self, protocol: Protocol, address: SocketAddr) {
+    pub fn refused_to_listen(&self, protocol: Protocol, address: SocketAddr) {
         let (port, protocol) = (address.port(), protocol.as_str());
         self.note(&format!("{protocol} {address}"), || {
             format!("wsw: listening on {address}/{protocol} was refused: publish the port, such as -p 8080:{port}/{protocol}, and bind it on 0.0.0.0 or [::]; TCP ports for the task itself need the label {}=true", wsw_api::labels::LOOPBACK)

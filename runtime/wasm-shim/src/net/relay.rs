@@ -8,9 +8,10 @@
 use super::{
     canonical,
     listeners::{AssignedConnection, Listeners, Receiver},
-    lock, proxy, wrong,
+    lock, proxy,
+    transport::Transport,
+    wrong,
 };
-use crate::connection::Transport;
 use rustix::net::sockopt;
 use std::{
     io,

@@ -13,15 +13,17 @@
 //! requests is dropped after a short time, so an idle server needs no memory for guests.
 //! Never: decides when an instance is retired (`reuse`), or creates responses (`request`).
 
+use super::{
+    replica::Replica,
+    response_body::RequestBody,
+    reuse::{Limits, Occupancy, RequestEnd},
+    settle::Settler,
+};
 use crate::{
     command::reason,
     guest::{ComponentGuest, component_store},
     linker::LinkedProgram,
     metered::{Metered, is_interrupted},
-    replica::Replica,
-    response_body::RequestBody,
-    reuse::{Limits, Occupancy, RequestEnd},
-    settle::Settler,
 };
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use http::{

@@ -4,7 +4,7 @@
 //! Each function body becomes a single `unreachable`, which is valid for every type. Data segments
 //! are left out, because only code refers to them.
 
-use crate::compile::Error;
+use super::input::Error;
 use wasmtime::wasmparser::{self, BinaryReader};
 
 /// Magic number and version.

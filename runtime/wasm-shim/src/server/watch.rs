@@ -5,7 +5,7 @@
 //! Never: reads or writes (the data passes through [`WatchedStream`]), or accesses other
 //! connections (`connections`).
 
-use crate::connections::Connections;
+use super::connections::Connections;
 use std::{
     io,
     os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd},

@@ -2,16 +2,25 @@
 //! [`CompileReport`] as the last line of stderr. With `--describe` it only reads the module, which
 //! also works in a program without the compiler.
 //!
-//! Owns: the checks of the arguments and of the file's form, and all error messages.
+//! Owns: the checks of the arguments, and the order of the steps.
 //! Invariants: an artefact is written only after the shim's own linker has accepted the module. The
 //! report follows the last byte of the artefact. Invalid input ends in a report, never in a panic.
-//! Never: opens a file or a socket (`compile_sandbox`).
+//! Never: opens a file or a socket (`limits`).
+
+#[cfg(feature = "compiler")]
+pub mod compiler;
+mod describe;
+mod input;
+mod limits;
+#[cfg(feature = "compiler")]
+mod skeleton;
 
 use crate::{
     args::{self, CompileArgs},
-    compile_sandbox, describe, linker, sandbox,
+    sandbox,
     target::{engine_key, host_config, own_target},
 };
+use input::{Error, MAX_MODULE};
 use std::{
     io::{self, Read, Write},
     panic::AssertUnwindSafe,
@@ -22,51 +31,6 @@ use wsw_api::{
     code::CodeTarget,
     shim::{CompileReport, Kind},
 };
-
-/// Largest accepted file: several times the size of Python and JavaScript guests.
-const MAX_MODULE: u64 = 256 << 20;
-
-const MAGIC: &[u8] = b"\0asm";
-const CORE_VERSION: &[u8] = &[1, 0, 0, 0];
-const COMPONENT_VERSION: &[u8] = &[13, 0, 1, 0];
-
-/// Reason why a file is not compiled. Users see these texts after the file's name.
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    #[error("wasm-compile: {0}")]
-    Args(#[from] args::Error),
-    #[error("reading the module: {0}")]
-    Read(io::Error),
-    #[error("writing the artefact: {0}")]
-    Write(io::Error),
-    #[error("this node has another version of the engine")]
-    OtherEngine,
-    #[cfg(not(feature = "compiler"))]
-    #[error("this program was built without the compiler")]
-    NoCompiler,
-    #[error("there is no engine for {0}: {1}")]
-    Target(String, String),
-    #[error("the compiler could not drop its rights: {0}")]
-    Sandbox(sandbox::Error),
-    #[error("the file is empty")]
-    Empty,
-    #[error("the file is larger than {MAX_MODULE} bytes")]
-    TooLarge,
-    #[error("not a WebAssembly file (it starts with {0})")]
-    NotWasm(String),
-    #[error("this is WebAssembly text; translate it first (`wasm-tools parse`)")]
-    Text,
-    #[error("a precompiled artefact is never accepted; give the .wasm file that it was made from")]
-    Precompiled,
-    #[error("this is a WebAssembly file of an unknown version ({0})")]
-    Version(String),
-    #[error("not valid: {0}")]
-    Invalid(String),
-    #[error("the compiler failed on it: it ran out of memory, or has a fault")]
-    Panicked,
-    #[error(transparent)]
-    Link(#[from] linker::Error),
-}
 
 /// Runs `wsw wasm-compile`; `args` are the arguments after the subcommand's name.
 pub fn compile_main(args: Vec<String>) -> ExitCode {
@@ -106,7 +70,7 @@ fn run(args: &[String]) -> Result<Kind, Error> {
     sandbox::close_files().map_err(Error::Sandbox)?;
     let work = prepare(&args, &target)?;
     // From here on the process handles untrusted input.
-    compile_sandbox::enter(args.memory).map_err(Error::Sandbox)?;
+    limits::enter(args.memory).map_err(Error::Sandbox)?;
     let (kind, artefact) = std::panic::catch_unwind(AssertUnwindSafe(|| work(&bytes)))
         .unwrap_or(Err(Error::Panicked))?;
     let mut out = io::stdout().lock();
@@ -130,72 +94,11 @@ fn prepare(args: &CompileArgs, target: &CodeTarget) -> Result<Work, Error> {
     }
     #[cfg(feature = "compiler")]
     {
-        let compiler = crate::compiler::Compiler::new(target)?;
+        let compiler = compiler::Compiler::new(target)?;
         Ok(Box::new(move |bytes: &[u8]| compiler.compile(bytes)))
     }
     #[cfg(not(feature = "compiler"))]
     Err(Error::NoCompiler)
-}
-
-/// Form of a WebAssembly file.
-#[derive(Debug, PartialEq, Eq)]
-pub enum Form {
-    Module,
-    Component,
-}
-
-/// Determines the kind of a file from its first bytes.
-pub fn form(bytes: &[u8]) -> Result<Form, Error> {
-    if bytes.is_empty() {
-        return Err(Error::Empty);
-    }
-    if u64::try_from(bytes.len()).unwrap_or(u64::MAX) > MAX_MODULE {
-        return Err(Error::TooLarge);
-    }
-    if Engine::detect_precompiled(bytes).is_some() {
-        return Err(Error::Precompiled);
-    }
-    let (magic, rest) = bytes.split_at_checked(MAGIC.len()).unwrap_or((bytes, &[]));
-    if magic != MAGIC {
-        let text = bytes.trim_ascii_start();
-        let is_text = text.starts_with(b"(module") || text.starts_with(b"(component");
-        return Err(if is_text {
-            Error::Text
-        } else {
-            Error::NotWasm(start(bytes))
-        });
-    }
-    match rest.get(..CORE_VERSION.len()) {
-        Some(CORE_VERSION) => Ok(Form::Module),
-        Some(COMPONENT_VERSION) => Ok(Form::Component),
-        version => Err(Error::Version(hex::encode(version.unwrap_or(rest)))),
-    }
-}
-
-/// Describes the first bytes of a file for an error message.
-fn start(bytes: &[u8]) -> String {
-    let head = bytes.get(..4).unwrap_or(bytes);
-    match head {
-        b"\x7fELF" => "the ELF mark of a native program".to_owned(),
-        [0x1f, 0x8b, ..] => "the mark of a gzip file".to_owned(),
-        _ if head
-            .iter()
-            .all(|byte| byte.is_ascii_graphic() || *byte == b' ') =>
-        {
-            format!("{:?}", String::from_utf8_lossy(head))
-        }
-        _ => format!("bytes {}", hex::encode(head)),
-    }
-}
-
-/// Shortens an error of wasmtime to its first line.
-#[cfg(feature = "compiler")]
-pub fn first_line(text: &str) -> String {
-    text.split('\n')
-        .map(str::trim)
-        .find(|line| !line.is_empty())
-        .unwrap_or("unknown error")
-        .to_owned()
 }
 
 #[cfg(test)]

@@ -7,10 +7,13 @@
 
 #![allow(unsafe_code)]
 
-use crate::{
-    compile::{Error, Form, first_line, form},
-    describe, linker,
+use super::{
+    describe,
+    input::{Error, Form, first_line, form},
     skeleton::skeleton,
+};
+use crate::{
+    linker,
     target::{compiler_config, host_config, own_target},
 };
 use wasmtime::{Engine, Module, component::Component};

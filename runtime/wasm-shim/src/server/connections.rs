@@ -14,7 +14,7 @@
 //!
 //! Time is counted in ticks of a second, so that a request costs one load and one store.
 
-use crate::watch::Watch;
+use super::watch::Watch;
 use rustix::{
     buffer::spare_capacity,
     event::{Timespec, epoll},
@@ -285,7 +285,7 @@ impl Drop for ConnectionPermit {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::watch::{HEAD_LIMIT, STUCK_LIMIT, WatchedStream};
+    use crate::server::watch::{HEAD_LIMIT, STUCK_LIMIT, WatchedStream};
     use std::os::unix::net::UnixStream;
 
     const FLOODED: ServiceId = ServiceId::from_bytes([1; 16]);

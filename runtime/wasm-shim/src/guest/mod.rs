@@ -5,13 +5,15 @@
 //! (`net`).
 //! Never: inherits anything from this process.
 
+pub mod files;
+pub mod sockets;
+
 use crate::{
     attached::Output,
-    files::{self, TaskFiles},
+    files::TaskFiles,
     limits::Limiter,
     metered::interrupt_by_epochs,
     net::{self, TaskNet},
-    preopens::Preopens,
     task::Task,
 };
 use http::Request;
@@ -51,15 +53,6 @@ const MAX_CALLS: usize = 16_384;
 /// Total size of the names and values in a set of headers that a guest creates; the same limit
 /// applies to clients.
 const MAX_FIELDS: usize = 64 << 10;
-
-/// Arguments, environment and folders of a task, the same for all its instances.
-#[derive(Debug, Default)]
-pub struct Identity {
-    pub args: Vec<String>,
-    pub env: Vec<(String, String)>,
-    pub cwd: Option<String>,
-    pub folders: Preopens,
-}
 
 fn context(task: &Task) -> wasmtime_wasi::WasiCtxBuilder {
     let client = |name: &str| {

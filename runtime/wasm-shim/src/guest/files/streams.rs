@@ -4,8 +4,7 @@
 //! Invariant: a call permit is held during a read or write, but not until the guest fetches the
 //! result. A guest with many streams therefore cannot block itself.
 
-use super::TaskFiles;
-use crate::quota::Permit;
+use crate::{files::TaskFiles, quota::Permit};
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -49,7 +48,7 @@ impl Pollable for FileInput {
 impl InputStream for FileInput {
     fn read(&mut self, size: usize) -> StreamResult<Bytes> {
         if self.call.is_none() {
-            self.call = self.files.calls.clone().try_acquire_owned().ok();
+            self.call = self.files.try_call_permit();
         }
         if self.call.is_none() {
             return Ok(Bytes::new());
@@ -107,7 +106,7 @@ impl Pollable for FileOutput {
 #[async_trait]
 impl OutputStream for FileOutput {
     fn write(&mut self, bytes: Bytes) -> StreamResult<()> {
-        self.call = self.files.calls.clone().try_acquire_owned().ok();
+        self.call = self.files.try_call_permit();
         self.inner.write(bytes)
     }
 
@@ -120,11 +119,7 @@ impl OutputStream for FileOutput {
         if allowed > 0 {
             self.call = None;
         }
-        Ok(if self.files.calls.available_permits() == 0 {
-            0
-        } else {
-            allowed
-        })
+        Ok(if self.files.is_busy() { 0 } else { allowed })
     }
 
     async fn blocking_write_and_flush(&mut self, bytes: Bytes) -> StreamResult<()> {

@@ -4,11 +4,8 @@
 //! Owns: the permits of an instance's open files.
 //! Invariant: each function that may block first waits for a call permit of its task.
 
-use super::{
-    TaskFiles,
-    streams::{FileInput, FileOutput},
-};
-use crate::{guest::ComponentGuest, quota::Permit};
+use super::streams::{FileInput, FileOutput};
+use crate::{files::TaskFiles, guest::ComponentGuest, quota::Permit};
 use std::{collections::BTreeMap, sync::Arc};
 use wasmtime::{
     StoreContextMut,

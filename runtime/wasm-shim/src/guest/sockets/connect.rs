@@ -9,11 +9,11 @@
 //! Owns: the three functions above. All other connections are wasmtime-wasi's.
 //! Invariant: a refused connection never becomes usable, although the loopback connection exists.
 
-use super::{
-    overlay::{Dial, OutgoingConnection},
-    sockets::{interface, settle},
+use super::{interface, settle};
+use crate::{
+    guest::ComponentGuest,
+    net::overlay::{Dial, OutgoingConnection},
 };
-use crate::guest::ComponentGuest;
 use std::{io, net::SocketAddr};
 use wasmtime::{
     StoreContextMut,

@@ -4,11 +4,10 @@
 //! import that exists is not compared. The description is the same on every node, so it accepts
 //! guests that only 64-bit nodes run.
 
+use super::input::{Error, Form, form};
 use crate::{
-    compile::{Error, Form, form},
-    guest::ComponentGuest,
+    guest::{ComponentGuest, sockets},
     linker,
-    net::sockets,
 };
 use wasmtime::{
     Engine,
@@ -241,7 +240,8 @@ mod tests {
     #[cfg(feature = "compiler")]
     #[test]
     fn describes_files_like_the_compiler() {
-        let compiler = crate::compiler::Compiler::new(&crate::target::own_target()).unwrap();
+        let compiler =
+            crate::compile::compiler::Compiler::new(&crate::target::own_target()).unwrap();
         for wat in cases() {
             let compiled = compiler.compile(&wat::parse_str(&wat).unwrap());
             let compiled = compiled
@@ -254,7 +254,8 @@ mod tests {
     #[cfg(feature = "compiler")]
     #[test]
     fn rejects_invalid_files_like_the_compiler() {
-        let compiler = crate::compiler::Compiler::new(&crate::target::own_target()).unwrap();
+        let compiler =
+            crate::compile::compiler::Compiler::new(&crate::target::own_target()).unwrap();
         let engine = Engine::new(&host_config()).unwrap();
         let module = wat::parse_str(r#"(module (func (export "_start")))"#).unwrap();
         let cut = &module[..module.len() - 3];

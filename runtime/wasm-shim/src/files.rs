@@ -1,19 +1,9 @@
-//! File access of guests, with limits on open files and on concurrent calls.
+//! Limits on the open files and the concurrent file operations of a task.
 //!
-//! ```text
-//! component ── wasi:filesystem ──► component, wasi3 (limited) ► wasmtime-wasi ► blocking threads ► kernel
-//! module ───── fd_*, path_open ──► module (limited) ─────────────┘
-//! ```
 //! Owns: the open files of a task and its share of the blocking threads.
 //! Invariants: a file is counted before it is opened and until the guest has dropped all references
 //! to it, including streams. Calls of one task queue for its permits before they can delay those of
 //! other tasks. Opening a FIFO fails, because it would wait for the other end.
-//! Never: resolves a path; wasmtime-wasi keeps a guest inside its folders.
-
-pub mod component;
-pub mod module;
-mod streams;
-mod wasi3;
 
 use crate::{
     quota::{LimitReached, Permit, TaskQuota},
@@ -55,7 +45,7 @@ impl TaskFiles {
     }
 
     /// Reserves one open file. The first refusal is written to the task's log.
-    fn open(&self) -> Result<Arc<Permit>, LimitReached> {
+    pub fn open(&self) -> Result<Arc<Permit>, LimitReached> {
         self.quota.file().map(Arc::new).inspect_err(|full| {
             if !self.logged.swap(true, Ordering::Relaxed) {
                 self.sink
@@ -79,8 +69,18 @@ impl TaskFiles {
         done.map_err(io::Error::other)
     }
 
+    /// Returns true if a further blocking call would have to wait.
+    pub fn is_busy(&self) -> bool {
+        self.calls.available_permits() == 0
+    }
+
+    /// Takes the permit for one blocking call, if one is free.
+    pub fn try_call_permit(&self) -> Option<OwnedSemaphorePermit> {
+        self.calls.clone().try_acquire_owned().ok()
+    }
+
     /// Waits for the permit to make one blocking call.
-    async fn call_permit(&self) -> Option<OwnedSemaphorePermit> {
+    pub async fn call_permit(&self) -> Option<OwnedSemaphorePermit> {
         self.calls.clone().acquire_owned().await.ok()
     }
 }

@@ -9,12 +9,10 @@
 //!   rejected. The last replica still answers requests on connections that were accepted before, so
 //!   no request is lost between the hand-off of a connection and its first bytes.
 
+use super::{instances::Instances, queue::Queue, reuse::Limits};
 use crate::{
-    instances::Instances,
     linker::LinkedProgram,
     modules::Program,
-    queue::Queue,
-    reuse::Limits,
     task::{Stop, Task},
 };
 use std::{
@@ -97,7 +95,7 @@ impl Drop for InFlight {
 }
 
 /// Longest wait of a service's last replica for its connections to end, once it has answered the
-/// requests in flight. It exceeds [`crate::connection::FIRST_REQUEST`], the longest time in which a
+/// requests in flight. It exceeds [`super::connection::FIRST_REQUEST`], the longest time in which a
 /// connection without a request stays open.
 const LAST_REQUESTS: Duration = Duration::from_millis(1_500);
 

@@ -11,17 +11,15 @@
 //! - The request counts as in flight until its response body was sent.
 //! - Requests get permits in order of arrival.
 
-use crate::{
-    command::reason,
-    guest::MAX_QUEUED,
+use super::{
     instances::{self, Instances, Job, Server, SharedResponse},
-    metered::Metered,
     queue::Admission,
     replica::{InFlight, Replica},
     response_body::{self, Exchange, RequestBody, ResponseBody, SharedInstance},
     reuse::RequestEnd,
     watch::ActiveRequest,
 };
+use crate::{command::reason, guest::MAX_QUEUED, metered::Metered};
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use hyper::body::{Body, Incoming};
 use std::{

@@ -2,13 +2,10 @@
 //! the addresses.
 //!
 //! Owns: the whole interface, with its own resource type.
-//! Never: decides whether a name is allowed; [`super::TaskNet::lookup`] does.
+//! Never: decides whether a name is allowed; [`crate::net::TaskNet::lookup`] does.
 
-use super::{
-    LookupError,
-    sockets::{interface, settle},
-};
-use crate::guest::ComponentGuest;
+use super::{interface, settle};
+use crate::{guest::ComponentGuest, net::LookupError};
 use std::{net::IpAddr, vec};
 use tokio::sync::oneshot;
 use wasmtime::{

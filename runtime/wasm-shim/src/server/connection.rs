@@ -8,7 +8,7 @@
 //! (`Connection: close`, GOAWAY), or when no request comes for a moment. There is no idle timeout:
 //! TCP keep-alive detects dead peers, and `connections` closes connections that exceed its limits.
 
-use crate::{
+use super::{
     connections::ConnectionPermit,
     forwarded::ForwardedHeaders,
     replica::{InFlight, Service, ServiceConnection, Services},
@@ -17,16 +17,15 @@ use crate::{
     response_body::ResponseBody,
     watch::{Watch, WatchedStream},
 };
+use crate::net::transport::Transport;
 use http::{HeaderValue, Request, Response, Version, header};
 use hyper::{body::Incoming, service::service_fn};
 use hyper_util::{
     rt::{TokioExecutor, TokioIo},
     server::conn::auto,
 };
-use rustix::net::{AddressFamily, sockopt};
 use std::{
-    io,
-    os::fd::{AsFd, OwnedFd},
+    os::fd::AsFd,
     pin::pin,
     sync::{Arc, LazyLock},
     time::Duration,
@@ -41,9 +40,6 @@ const MAX_STREAMS: u32 = 128;
 /// Flow control windows for clients of a slow guest: per stream, and for the whole connection.
 const STREAM_WINDOW: u32 = 128 << 10;
 const CONNECTION_WINDOW: u32 = 1 << 20;
-/// TCP keep-alive: the first probe after a minute; a dead peer is detected after two.
-const KEEP_ALIVE_IDLE: Duration = Duration::from_secs(60);
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// Time for the first request on a connection whose service is closing: the client has just
 /// connected and cannot know that.
 pub const FIRST_REQUEST: Duration = Duration::from_secs(1);
@@ -69,38 +65,6 @@ static HTTP: LazyLock<auto::Builder<TokioExecutor>> = LazyLock::new(|| {
         .initial_connection_window_size(CONNECTION_WINDOW);
     builder
 });
-
-/// Client connection, or a stream that the daemon relays from another node.
-pub enum Transport {
-    Tcp(std::net::TcpStream),
-    Unix(std::os::unix::net::UnixStream),
-}
-
-impl Transport {
-    /// Converts a descriptor received over the hand-off socket.
-    pub fn new(descriptor: OwnedFd) -> io::Result<Self> {
-        let family = rustix::net::getsockname(&descriptor)?.address_family();
-        if sockopt::socket_type(&descriptor)? != rustix::net::SocketType::STREAM {
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a stream"));
-        }
-        rustix::io::ioctl_fionbio(&descriptor, true)?;
-        match family {
-            AddressFamily::UNIX => Ok(Self::Unix(descriptor.into())),
-            AddressFamily::INET | AddressFamily::INET6 => {
-                // Best effort: a peer that has disconnected shows up when the connection is served.
-                let _ = sockopt::set_tcp_nodelay(&descriptor, true);
-                let _ = sockopt::set_socket_keepalive(&descriptor, true);
-                let _ = sockopt::set_tcp_keepidle(&descriptor, KEEP_ALIVE_IDLE);
-                let _ = sockopt::set_tcp_keepintvl(&descriptor, KEEP_ALIVE_INTERVAL);
-                Ok(Self::Tcp(descriptor.into()))
-            }
-            _ => Err(io::Error::new(
-                io::ErrorKind::InvalidInput,
-                "neither TCP nor a Unix socket",
-            )),
-        }
-    }
-}
 
 /// Context of a connection.
 pub struct ConnectionContext {

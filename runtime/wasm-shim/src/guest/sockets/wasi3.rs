@@ -6,14 +6,14 @@
 //! streams have ended, because each of them keeps the descriptor open.
 //! Never: connects or sends; wasmtime-wasi does, after a check by `TaskNet`.
 
-use super::{
-    LookupError, TaskNet,
-    overlay::{Dial, OutgoingConnection},
-    sockets::BindRefusal,
-};
 use crate::{
     guest::ComponentGuest,
     held::{self, StreamEnd},
+    net::{
+        LookupError, TaskNet,
+        overlay::{Dial, OutgoingConnection},
+        sockets::BindRefusal,
+    },
     quota::Permit,
 };
 use futures_util::FutureExt;
@@ -79,7 +79,7 @@ fn connect_failed(error: &io::Error) -> SocketError {
 /// Returns the address family to use. Without IPv6 on the machine a guest's IPv6 server is served
 /// over IPv4.
 fn family(net: &TaskNet, wanted: IpAddressFamily) -> IpAddressFamily {
-    if net.shared.ipv6 {
+    if net.has_ipv6() {
         wanted
     } else {
         IpAddressFamily::Ipv4

@@ -8,10 +8,8 @@
 //! An instance that serves several requests is not ended with one of them.
 //! Never: creates responses of the shim itself (`request`).
 
-use crate::{
-    guest::MAX_QUEUED, instances::Occupant, limits::UnsentBytes, replica::InFlight,
-    reuse::RequestEnd, watch::ActiveRequest,
-};
+use super::{instances::Occupant, replica::InFlight, reuse::RequestEnd, watch::ActiveRequest};
+use crate::{guest::MAX_QUEUED, limits::UnsentBytes};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use http::{HeaderMap, Method, StatusCode, header::CONTENT_LENGTH};
