@@ -394,15 +394,10 @@ impl Container {
         let kernel = cgroup::kernel_limits(&oci.tools);
         let resources =
             resources::changed(&settings.spec.resources.limits, &settings.host, kernel)?;
-        let text = resources.to_string().into_bytes();
+        let text = serde_json::to_vec(&resources).map_err(bundle::entries::invalid)?;
         shim.update(&self.task.to_string(), text).await?;
         let bundle = oci.bundles.path(self.task);
-        files::blocking(move || {
-            let mut spec = bundle::read_config(&bundle)?;
-            resources::merge(&mut spec["linux"]["resources"], &resources);
-            bundle::write_config(&bundle, &spec)
-        })
-        .await?
+        files::blocking(move || bundle::config_file::update_resources(&bundle, &resources)).await?
     }
 
     /// Sends a signal that is meant to end the task.

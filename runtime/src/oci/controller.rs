@@ -305,7 +305,7 @@ impl Interactive for Container {
         let bundle = self.oci()?.bundles.path(self.task);
         let group = self.task.to_string();
         files::blocking(move || {
-            let user = ended_files::user(&bundle::read_config(&bundle)?);
+            let user = ended_files::user(bundle::config_file::read_process(&bundle)?.user());
             ContainerFiles::of_running(pid, &group, user).map(Arc::new)
         })
         .await?

@@ -21,7 +21,7 @@ use crate::payloads::Readers;
 use containerd_shim_protos::api::CreateTaskRequest;
 use containerd_shim_protos::protobuf::MessageField;
 use containerd_shim_protos::protobuf::well_known_types::any::Any;
-use serde_json::Value;
+use oci_spec::runtime::{Mount, Spec};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -221,7 +221,10 @@ fn make(
     };
     let spec = write_spec(oci, request, image, layers, parts)?;
     let donated = mounts::to_donate(request.task, &listed);
-    ended_files::note(&writable, &image.digest, &spec, &bundle, donated)?;
+    let mounts = spec.mounts().as_deref().unwrap_or_default();
+    let process = spec.process().as_ref();
+    let user = process.and_then(|process| ended_files::user(process.user()));
+    ended_files::note(&writable, &image.digest, mounts, user, &bundle, donated)?;
     let router_address = overlay.addresses().next().map(IpAddr::V4);
     let record = Record {
         address,
@@ -238,7 +241,7 @@ fn make(
 struct Parts<'a> {
     bundle: &'a Path,
     root: PathBuf,
-    mounts: Vec<Value>,
+    mounts: Vec<Mount>,
     netns: Option<PathBuf>,
 }
 
@@ -249,7 +252,7 @@ fn write_spec(
     image: &Image,
     layers: &ImageLayers,
     parts: Parts<'_>,
-) -> Result<Value> {
+) -> Result<Spec> {
     let mode = request.standalone.as_ref().map(|one| &one.settings.network);
     let shares_network = matches!(mode, Some(NetworkMode::Container(_)));
     // Containers with one network have one host name, too.
@@ -275,10 +278,10 @@ fn write_spec(
     )?);
     let shm = joined::shm(oci, host, parts.bundle)?;
     // A mount of the user's at the same place replaces it.
-    let is_free = |shm: &Value| {
+    let is_free = |shm: &Mount| {
         mounts
             .iter()
-            .all(|mount| mount["destination"] != shm["destination"])
+            .all(|mount| mount.destination() != shm.destination())
     };
     let shm = shm.filter(is_free);
     mounts.extend(shm);
@@ -291,9 +294,7 @@ fn write_spec(
         netns: parts.netns,
         shares_network,
         joined: joined::namespaces(oci, host, parts.bundle)?,
-        devices: devices.nodes,
-        device_rules: devices.rules,
-        device_limits: devices.limits,
+        devices,
         init: container
             .init
             .unwrap_or(false)

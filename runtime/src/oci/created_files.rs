@@ -9,13 +9,13 @@
 use crate::executor::TaskRequest;
 use crate::images::Image;
 use crate::mounts::kernel;
-use crate::oci::bundle::{self, image_mounts, mounts, rootfs, users};
+use crate::oci::bundle::{self, entries, image_mounts, mounts, rootfs, users};
 use crate::oci::create::{ImageLayers, group_and_runtime};
 use crate::oci::{Containers, ended_files, removal};
 use crate::process_spec::cwd;
+use oci_spec::runtime::Mount as SpecMount;
 use rustix::fs::Mode;
 use rustix::io::Errno;
-use serde_json::{Value, json};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Component, Path, PathBuf};
@@ -67,8 +67,7 @@ fn build(
     if has_plain_root(request, image, &listed) {
         rootfs::make_folders(&writable)?;
         let bundle = oci.bundles.path(request.task);
-        let spec = json!({"mounts": []});
-        ended_files::note(&writable, &image.digest, &spec, &bundle, Vec::new())?;
+        ended_files::note(&writable, &image.digest, &[], None, &bundle, Vec::new())?;
         return if is_temporary {
             Ok(())
         } else {
@@ -102,10 +101,7 @@ fn build(
     let failed = |e: io::Error| Error::io("make the folders of a container", &e);
     let opened = kernel::open_source(&root).map_err(failed)?;
     let folders = found.iter().filter(|mount| is_folder(mount));
-    let targets = folders.filter_map(|mount| {
-        let target = mount["destination"].as_str()?;
-        Some((PathBuf::from(target), mount_point_mode(mount)))
-    });
+    let targets = folders.map(|mount| (mount.destination().clone(), mount_point_mode(mount)));
     let working = (PathBuf::from(cwd(container, image)), FOLDER_MODE);
     for (folder, mode) in targets.chain([working]) {
         make_folders(opened.as_fd(), &folder, mode).map_err(|error| match error.kind() {
@@ -123,9 +119,9 @@ fn build(
     };
     // An unknown user is an error of the start, as with Docker.
     let user = users::find(&root, user, &container.groups).unwrap_or_default();
-    let spec = json!({"mounts": found, "process": {"user": {"uid": user.uid, "gid": user.gid}}});
+    let user = ended_files::user(&entries::user(&user));
     let donated = mounts::to_donate(request.task, &listed);
-    ended_files::note(&writable, &image.digest, &spec, &bundle, donated)?;
+    ended_files::note(&writable, &image.digest, &found, user, &bundle, donated)?;
     if !has_volumes && !is_temporary {
         ended_files::sync_note(&writable)?;
     }
@@ -148,21 +144,17 @@ fn has_plain_root(request: &TaskRequest, image: &Image, mounts: &[Mount]) -> boo
         && cwd(container, image).trim_matches('/').is_empty()
 }
 
-fn is_folder(mount: &Value) -> bool {
-    mount["type"] == "tmpfs"
-        || mount["source"]
-            .as_str()
-            .is_some_and(|path| Path::new(path).is_dir())
+fn is_folder(mount: &SpecMount) -> bool {
+    entries::has_type(mount, "tmpfs") || mount.source().as_deref().is_some_and(Path::is_dir)
 }
 
 /// Returns the permissions of a new mount point. runc gives those of an existing folder to the tmpfs
 /// that it mounts there.
-fn mount_point_mode(mount: &Value) -> u32 {
-    if mount["type"] != "tmpfs" {
+fn mount_point_mode(mount: &SpecMount) -> u32 {
+    if !entries::has_type(mount, "tmpfs") {
         return FOLDER_MODE;
     }
-    let options = mount["options"].as_array().into_iter().flatten();
-    let mut words = options.filter_map(Value::as_str).rev();
+    let mut words = mount.options().iter().flatten().rev();
     let digits = words.find_map(|word| word.strip_prefix("mode="));
     digits
         .and_then(|digits| u32::from_str_radix(digits, 8).ok())
@@ -241,15 +233,13 @@ mod tests {
 
     #[test]
     fn tmpfs_keeps_its_mode() {
-        for (mount, mode) in [
-            (
-                json!({"type": "tmpfs", "options": ["mode=755", "rw", "mode=700"]}),
-                0o700,
-            ),
-            (json!({"type": "tmpfs"}), 0o1777),
-            (json!({"type": "bind", "options": ["mode=700"]}), 0o755),
+        for (kind, options, mode) in [
+            ("tmpfs", &["mode=755", "rw", "mode=700"][..], 0o700),
+            ("tmpfs", &[], 0o1777),
+            ("bind", &["mode=700"], 0o755),
         ] {
-            assert_eq!(mount_point_mode(&mount), mode, "{mount}");
+            let mount = entries::mount("/a", kind, "", options);
+            assert_eq!(mount_point_mode(&mount), mode, "{mount:?}");
         }
     }
 }

@@ -13,12 +13,13 @@
 use crate::ContainerFiles;
 use crate::executor::TaskRequest;
 use crate::mounts::{Roots, kernel};
+use crate::oci::bundle::entries;
 use crate::oci::bundle::rootfs;
 use crate::oci::created_files::{FOLDER_MODE, make_folders};
 use crate::oci::{Containers, bundle};
 use crate::volumes::{Kind, Volumes};
+use oci_spec::runtime as oci;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
@@ -128,29 +129,25 @@ pub(super) fn unmount_copies(writable: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Writes the record; `spec` is the container's runtime spec, `donated` are the mounts that other
+/// Writes the record; `mounts` are those of the runtime spec, `donated` are the mounts that other
 /// containers can have. Blocking.
 pub(super) fn note(
     writable: &Path,
     image: &str,
-    spec: &Value,
+    mounts: &[oci::Mount],
+    user: Option<(u32, u32)>,
     bundle: &Path,
     donated: Vec<Mount>,
 ) -> Result<()> {
     // Files generated for containers (`/etc/hosts`) are removed with their bundles.
     let generated = bundle.parent().unwrap_or(bundle);
-    let mounts = spec["mounts"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter(|mount| mount["type"] == "bind");
-    let text = |value: &Value| PathBuf::from(value.as_str().unwrap_or_default());
+    let mounts = mounts
+        .iter()
+        .filter(|mount| entries::has_type(mount, "bind"));
     let binds = mounts.map(|mount| Bind {
-        source: text(&mount["source"]),
-        target: text(&mount["destination"]),
-        read_only: mount["options"]
-            .as_array()
-            .is_some_and(|options| options.iter().any(|option| option == "ro")),
+        source: mount.source().clone().unwrap_or_default(),
+        target: mount.destination().clone(),
+        read_only: entries::has_option(mount, "ro"),
         ..Bind::default()
     });
     let binds = binds
@@ -158,7 +155,7 @@ pub(super) fn note(
         .collect();
     let note = Note {
         image: image.to_owned(),
-        user: user(spec),
+        user,
         binds,
         mounts: donated,
     };
@@ -242,14 +239,8 @@ fn binds(note: &Note, volumes: &Volumes) -> Vec<Bind> {
 }
 
 /// Uid and gid of a container's user; none for root.
-pub(super) fn user(spec: &Value) -> Option<(u32, u32)> {
-    let id = |name: &str| {
-        spec["process"]["user"][name]
-            .as_u64()
-            .and_then(|id| u32::try_from(id).ok())
-            .unwrap_or_default()
-    };
-    Some((id("uid"), id("gid"))).filter(|user| *user != (0, 0))
+pub(super) fn user(user: &oci::User) -> Option<(u32, u32)> {
+    Some((user.uid(), user.gid())).filter(|user| *user != (0, 0))
 }
 
 impl Containers {
@@ -367,18 +358,24 @@ fn put(bind: &Bind, root: &OwnedFd, roots: &Roots) -> io::Result<()> {
 mod tests {
     use super::*;
     use futures_util::FutureExt;
-    use serde_json::json;
     use std::os::unix::fs::MetadataExt;
     use wsw_test_support::prerequisites::Prerequisite;
 
     #[test]
     fn unchanged_record_is_not_written_again() {
         let dir = tempfile::tempdir().unwrap();
-        let bind = json!({"type": "bind", "source": "/srv", "destination": "/data"});
-        let spec = json!({"mounts": [bind], "process": {"user": {"uid": 1, "gid": 2}}});
+        let mounts = [entries::bind("/data", "/srv", &[])];
         let write = |image: &str| {
             let donated = vec![Mount::default()];
-            note(dir.path(), image, &spec, Path::new("/b/1"), donated).unwrap();
+            note(
+                dir.path(),
+                image,
+                &mounts,
+                Some((1, 2)),
+                Path::new("/b/1"),
+                donated,
+            )
+            .unwrap();
             std::fs::metadata(dir.path().join(NOTE)).unwrap().ino()
         };
         let first = write("one");

@@ -13,9 +13,10 @@ use crate::ContainerFiles;
 use crate::executor::TaskRequest;
 use crate::mounts::kernel;
 use crate::oci::Containers;
+use crate::oci::bundle::entries;
 use crate::oci::bundle::rootfs;
 use crate::oci::bundle::spec::SHM_BYTES;
-use serde_json::{Value, json};
+use oci_spec::runtime::Mount;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
@@ -132,7 +133,7 @@ pub(super) fn namespaces(
 }
 
 /// Returns the mount of `/dev/shm` for a container that shares it; none for one with its own. Blocking.
-pub(super) fn shm(oci: &Containers, host: &HostOptions, bundle: &Path) -> Result<Option<Value>> {
+pub(super) fn shm(oci: &Containers, host: &HostOptions, bundle: &Path) -> Result<Option<Mount>> {
     let source = match &host.ipc {
         Namespace::Private | Namespace::WithoutMemory => return Ok(None),
         Namespace::Host => PathBuf::from(NODE_SHM),
@@ -149,9 +150,11 @@ pub(super) fn shm(oci: &Containers, host: &HostOptions, bundle: &Path) -> Result
         }
         Namespace::Shareable => make_shm(host, bundle)?,
     };
-    Ok(Some(
-        json!({"destination": "/dev/shm", "type": "bind", "source": source, "options": ["rbind", "rprivate"]}),
-    ))
+    Ok(Some(entries::bind(
+        "/dev/shm",
+        source,
+        &["rbind", "rprivate"],
+    )))
 }
 
 fn make_shm(host: &HostOptions, bundle: &Path) -> Result<PathBuf> {

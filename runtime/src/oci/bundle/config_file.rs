@@ -3,10 +3,15 @@
 //! Owns: keeping a spec whose environment has secrets off the disk. It is written beside the task's
 //! secrets, in memory, and mounted on the bundle's `config.json`.
 //! Invariant: the mount goes with the others in the bundle, the file with the task's secrets.
+//! Never: reads a whole spec into its type. Earlier versions copied parts of a user's seccomp profile
+//! as they were, in forms that only runtimes accept.
 
-use super::CONFIG;
+use super::{CONFIG, entries, resources};
 use crate::executor::TaskRequest;
 use crate::payloads::Payloads;
+use oci_spec::runtime::{LinuxResources, Process, Spec};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::fs;
 use std::path::Path;
@@ -17,28 +22,73 @@ pub(crate) fn write(
     payloads: &Payloads,
     request: &TaskRequest,
     bundle: &Path,
-    spec: &Value,
+    spec: &Spec,
 ) -> Result<()> {
+    // crun sets sysctls in the order of the file, which must not be that of a hash map.
+    let mut spec = serde_json::to_value(spec).map_err(entries::invalid)?;
+    spec.sort_all_objects();
     if request.secret_env.is_empty() {
-        return super::write_config(bundle, spec);
+        return super::write(bundle, CONFIG, &spec);
     }
     let folder = payloads.private(request.task)?;
-    super::write_config(&folder, spec)?;
+    super::write(&folder, CONFIG, &spec)?;
     let place = bundle.join(CONFIG);
     fs::write(&place, b"")
         .and_then(|()| Ok(rustix::mount::mount_bind(folder.join(CONFIG), &place)?))
         .map_err(|e| Error::io(format_args!("mount {}", place.display()), &e))
 }
 
+/// Reads the settings of the container's first process. Blocking.
+pub(crate) fn read_process(bundle: &Path) -> Result<Process> {
+    #[derive(Deserialize)]
+    struct Part {
+        process: Process,
+    }
+    read(bundle).map(|Part { process }| process)
+}
+
+/// Changes the limits that are set in `changes`, and keeps everything else. Blocking.
+pub(crate) fn update_resources(bundle: &Path, changes: &LinuxResources) -> Result<()> {
+    let mut spec: Value = read(bundle)?;
+    resources::merge(&mut spec["linux"]["resources"], changes)?;
+    super::write(bundle, CONFIG, &spec)
+}
+
+fn read<T: DeserializeOwned>(bundle: &Path) -> Result<T> {
+    let path = bundle.join(CONFIG);
+    super::read(&path).ok_or_else(|| Error::Temporary(format!("cannot read {}", path.display())))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::oci::bundle::{read_config, rootfs};
+    use crate::oci::bundle::rootfs;
     use crate::payloads::tests::{exec_root, request};
     use serde_json::json;
     use wsw_api::payload::PayloadData;
     use wsw_api::spec::ContainerSpec;
     use wsw_test_support::prerequisites::Prerequisite;
+
+    #[test]
+    fn reads_and_updates_specs_of_earlier_versions() {
+        let bundle = tempfile::tempdir().unwrap();
+        let spec = json!({
+            "process": {
+                "terminal": false, "user": {"uid": 1, "gid": 2, "additionalGids": [2]},
+                "args": ["sh"], "env": [], "cwd": "/", "oomScoreAdj": -5, "noNewPrivileges": false,
+                "capabilities": {"bounding": ["CAP_KILL"]},
+                "rlimits": [{"type": "RLIMIT_CORE", "hard": u64::MAX, "soft": 0}],
+            },
+            "linux": {
+                "resources": {"devices": [{"allow": true, "type": "c", "major": null}]},
+                "seccomp": {"syscalls": [{"args": [{"Op": "SCMP_CMP_EQ"}]}]},
+            },
+        });
+        fs::write(bundle.path().join(CONFIG), spec.to_string()).unwrap();
+        assert_eq!(json!(read_process(bundle.path()).unwrap()), spec["process"]);
+        update_resources(bundle.path(), &LinuxResources::default()).unwrap();
+        assert_eq!(read::<Value>(bundle.path()).unwrap(), spec);
+    }
 
     #[test]
     fn variables_with_secrets_are_in_memory_only() {
@@ -47,13 +97,15 @@ mod tests {
         let payloads = Payloads::new(memory.path());
         let mut request = request(ContainerSpec::default(), &[]);
         request.secret_env = vec![PayloadData::new(b"KEY=hidden".to_vec())];
-        let spec = json!({"env": ["KEY=hidden"]});
+        let mut spec = Spec::default();
+        let process = spec.process_mut().get_or_insert_default();
+        process.set_env(Some(vec!["KEY=hidden".into()]));
         let written = write(&payloads, &request, bundle.path(), &spec);
-        let read = read_config(bundle.path());
+        let read = read_process(bundle.path());
         // Before the checks: the folder cannot be removed with a mount in it.
         rootfs::unmount(bundle.path()).unwrap();
         written.unwrap();
-        assert_eq!(read.unwrap(), spec);
+        assert_eq!(&read.ok(), spec.process());
         assert!(fs::read(bundle.path().join(CONFIG)).unwrap().is_empty());
         payloads.remove(request.task).unwrap();
         assert!(!payloads.has(request.task));

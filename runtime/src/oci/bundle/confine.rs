@@ -3,8 +3,12 @@
 //! Owns: Docker's rules: adding takes precedence over dropping, defaults, the places of init
 //! programs. Pure except for reading this process's capabilities and finding programs on the node.
 
+use crate::oci::bundle::entries::{constant, invalid};
 use crate::oci::host::tools;
-use serde_json::{Value, json};
+use oci_spec::runtime::{
+    Capabilities, LinuxCapabilities, PosixRlimit, PosixRlimitBuilder, PosixRlimitType,
+};
+use std::collections::HashMap;
 use std::path::PathBuf;
 use wsw_api::confine::{ALL, CAPABILITIES, Confinement, Ulimit};
 use wsw_api::runtime::{Error, Result};
@@ -39,10 +43,15 @@ pub(crate) fn own() -> Vec<&'static str> {
         .lines()
         .find_map(|line| u64::from_str_radix(line.strip_prefix("CapBnd:")?.trim(), 16).ok())
         .unwrap_or(u64::MAX);
+    in_set(bounding)
+}
+
+/// Names of the capabilities in a bit set.
+pub(crate) fn in_set(bits: u64) -> Vec<&'static str> {
     CAPABILITIES
         .iter()
         .enumerate()
-        .filter(|(number, _)| bounding >> number & 1 == 1)
+        .filter(|(number, _)| bits >> number & 1 == 1)
         .map(|(_, name)| *name)
         .collect()
 }
@@ -78,39 +87,48 @@ fn of<'a>(asked: &'a Confinement, all: &[&'a str]) -> Vec<&'a str> {
 
 /// Runtime spec of the capabilities. A user other than root only has the bounding set, from which a
 /// program's file can grant them.
-pub(crate) fn capabilities(names: &[&str], uid: u32) -> Value {
-    if uid == 0 {
-        json!({"bounding": names, "effective": names, "permitted": names})
-    } else {
-        json!({"bounding": names})
-    }
+pub(crate) fn capabilities(names: &[&str], uid: u32) -> Result<LinuxCapabilities> {
+    let all = names.iter().map(|name| constant("capability", name));
+    let all = all.collect::<Result<Capabilities>>()?;
+    let held = (uid == 0).then(|| all.clone());
+    let mut sets = LinuxCapabilities::default();
+    sets.set_bounding(Some(all))
+        .set_effective(held.clone())
+        .set_permitted(held)
+        .set_inheritable(None)
+        .set_ambient(None);
+    Ok(sets)
 }
 
 /// Resource limits of processes: the service's own, then the node's defaults.
-pub(crate) fn rlimits(own: &[Ulimit], defaults: &[Ulimit]) -> Value {
+pub(crate) fn rlimits(own: &[Ulimit], defaults: &[Ulimit]) -> Result<Vec<PosixRlimit>> {
     // -1, all bits set, is the kernel's "no limit".
     let number = |limit: i64| u64::try_from(limit).unwrap_or(u64::MAX);
     let defaults = defaults
         .iter()
         .filter(|default| !own.iter().any(|limit| limit.name == default.name));
-    own.iter()
-        .chain(defaults)
-        .map(|limit| json!({"type": format!("RLIMIT_{}", limit.name.to_uppercase()), "hard": number(limit.hard), "soft": number(limit.soft)}))
-        .collect()
+    let convert = |limit: &Ulimit| {
+        let name = format!("RLIMIT_{}", limit.name.to_uppercase());
+        PosixRlimitBuilder::default()
+            .typ(constant::<PosixRlimitType>("ulimit", &name)?)
+            .hard(number(limit.hard))
+            .soft(number(limit.soft))
+            .build()
+            .map_err(invalid)
+    };
+    own.iter().chain(defaults).map(convert).collect()
 }
 
 /// Kernel parameters: Docker's defaults, which let a container without capabilities serve port 80,
 /// overridden by the service's own. The defaults are settings of the network: on the node's own they
 /// would change the node.
-pub(crate) fn sysctls(asked: &Confinement, has_own_network: bool) -> Value {
-    let mut all = if has_own_network {
-        json!({"net.ipv4.ip_unprivileged_port_start": "0", "net.ipv4.ping_group_range": "0 2147483647"})
-    } else {
-        json!({})
-    };
-    for (name, value) in &asked.sysctls {
-        all[name] = json!(value);
+pub(crate) fn sysctls(asked: &Confinement, has_own_network: bool) -> HashMap<String, String> {
+    let mut all = HashMap::new();
+    if has_own_network {
+        all.insert("net.ipv4.ip_unprivileged_port_start".into(), "0".into());
+        all.insert("net.ipv4.ping_group_range".into(), "0 2147483647".into());
     }
+    all.extend(asked.sysctls.clone());
     all
 }
 
@@ -124,6 +142,7 @@ pub(crate) fn init(path: &str) -> Result<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn adds_and_drops_capabilities_like_docker() {
@@ -153,6 +172,22 @@ mod tests {
     }
 
     #[test]
+    fn every_accepted_name_has_a_constant() {
+        for name in CAPABILITIES {
+            assert_eq!(
+                json!(capabilities(&[name], 1).unwrap()),
+                json!({"bounding": [name]})
+            );
+        }
+        let limits = wsw_api::confine::ULIMITS.map(|name| Ulimit {
+            name: name.into(),
+            soft: 0,
+            hard: 0,
+        });
+        assert_eq!(rlimits(&limits, &[]).unwrap().len(), limits.len());
+    }
+
+    #[test]
     fn ulimits_use_the_kernels_names() {
         let limit = |name: &str, soft, hard| Ulimit {
             name: name.into(),
@@ -164,7 +199,7 @@ mod tests {
             &[limit("nofile", 1, 1), limit("core", 0, -1)],
         );
         assert_eq!(
-            limits,
+            json!(limits.unwrap()),
             json!([{"type": "RLIMIT_NOFILE", "hard": u64::MAX, "soft": 5}, {"type": "RLIMIT_CORE", "hard": u64::MAX, "soft": 0}])
         );
     }

@@ -8,8 +8,9 @@
 
 use crate::images::Images;
 use crate::mounts::{kernel, source};
+use crate::oci::bundle::entries;
 use crate::oci::bundle::rootfs;
-use serde_json::{Value, json};
+use oci_spec::runtime::Mount;
 use std::io;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
@@ -40,7 +41,7 @@ pub(crate) fn find(
     layers: &[Vec<PathBuf>],
     bundle: &Path,
     writable: &Path,
-) -> Result<Vec<Value>> {
+) -> Result<Vec<Mount>> {
     let one = |(index, (mount, layers)): (usize, (&ImageMount, &Vec<PathBuf>))| {
         let name = index.to_string();
         let root = bundle.join(FOLDER).join(&name);
@@ -57,9 +58,11 @@ pub(crate) fn find(
             part
         };
         let access = if mount.read_only { "ro" } else { "rw" };
-        Ok::<_, Error>(
-            json!({"destination": mount.target, "type": "bind", "source": shown, "options": ["rbind", access, "rprivate"]}),
-        )
+        Ok::<_, Error>(entries::bind(
+            &mount.target,
+            shown,
+            &["rbind", access, "rprivate"],
+        ))
     };
     mounts.iter().zip(layers).enumerate().map(one).collect()
 }

@@ -12,6 +12,7 @@
 
 pub(crate) mod config_file;
 pub(crate) mod confine;
+pub(crate) mod entries;
 pub(crate) mod etc_files;
 pub(crate) mod image_mounts;
 pub(crate) mod init_files;
@@ -249,30 +250,15 @@ pub(crate) fn write_record(bundle: &Path, record: &Record) -> Result<()> {
     write(bundle, RECORD, record)
 }
 
-/// Writes the spec that the shim reads. [`config_file`] does it for the first time.
-pub(crate) fn write_config(bundle: &Path, config: &serde_json::Value) -> Result<()> {
-    write(bundle, CONFIG, config)
-}
-
-/// Reads the spec that the shim was given.
-pub(crate) fn read_config(bundle: &Path) -> Result<serde_json::Value> {
-    read(&bundle.join(CONFIG))
-        .ok_or_else(|| Error::Temporary(format!("cannot read {}", bundle.join(CONFIG).display())))
-}
-
 /// Returns a container's first program and its OOM score.
 pub(crate) fn first(bundle: &Path) -> Result<(String, i64)> {
-    let process = &read_config(bundle)?["process"];
-    let mut words = process["args"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(serde_json::Value::as_str);
+    let process = config_file::read_process(bundle)?;
+    let mut words = process.args().iter().flatten().map(String::as_str);
     let program = words
         .find(|word| ![INIT, "--"].contains(word))
         .unwrap_or_default()
         .to_owned();
-    Ok((program, process["oomScoreAdj"].as_i64().unwrap_or_default()))
+    Ok((program, process.oom_score_adj().unwrap_or_default().into()))
 }
 
 pub(crate) fn write(bundle: &Path, name: &str, value: &impl Serialize) -> Result<()> {

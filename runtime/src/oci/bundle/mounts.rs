@@ -10,10 +10,11 @@
 use crate::executor::TaskRequest;
 use crate::mounts::source::{self, Source};
 use crate::mounts::{FOLDER, Roots, kernel};
+use crate::oci::bundle::entries;
 use crate::oci::{bundle, copy};
 use crate::payloads::PayloadFolder;
 use crate::volumes::{Kind, NewVolume, Volumes, own_name};
-use serde_json::{Value, json};
+use oci_spec::runtime as oci;
 use std::io;
 use std::os::fd::AsFd;
 use std::path::Path;
@@ -82,7 +83,7 @@ pub(crate) fn to_donate(task: TaskId, mounts: &[Mount]) -> Vec<Mount> {
 }
 
 /// Converts the mounts of a task to entries of the runtime spec. Blocking.
-pub(crate) fn find(place: &MountInputs<'_>, mounts: &[Mount]) -> Result<Vec<Value>> {
+pub(crate) fn find(place: &MountInputs<'_>, mounts: &[Mount]) -> Result<Vec<oci::Mount>> {
     let found = mounts
         .iter()
         .enumerate()
@@ -97,12 +98,10 @@ pub(crate) fn find(place: &MountInputs<'_>, mounts: &[Mount]) -> Result<Vec<Valu
 
 /// Returns a read-only mount for each secret and config. The runtime follows links in the image
 /// within its root only.
-pub(crate) fn payloads(folders: &[PayloadFolder]) -> Vec<Value> {
+pub(crate) fn payloads(folders: &[PayloadFolder]) -> Vec<oci::Mount> {
     let files = folders.iter().flat_map(|folder| &folder.files);
     files
-        .map(|(target, source)| {
-            json!({"destination": target, "type": "bind", "source": source, "options": ["bind", "ro", "rprivate"]})
-        })
+        .map(|(target, source)| entries::bind(target, source, &["bind", "ro", "rprivate"]))
         .collect()
 }
 
@@ -116,7 +115,7 @@ impl MountInputs<'_> {
         self.request.host()?.mount_options.get(&mount.target)
     }
 
-    fn one(&self, index: usize, mount: &Mount) -> Result<Value> {
+    fn one(&self, index: usize, mount: &Mount) -> Result<oci::Mount> {
         match mount.kind {
             MountKind::Bind => {
                 let options = mount.bind.unwrap_or_default();
@@ -130,7 +129,7 @@ impl MountInputs<'_> {
         }
     }
 
-    fn volume(&self, index: usize, mount: &Mount) -> Result<Value> {
+    fn volume(&self, index: usize, mount: &Mount) -> Result<oci::Mount> {
         let options = mount.volume.clone().unwrap_or_default();
         let driver = options.driver.unwrap_or_default();
         let new = NewVolume {
@@ -195,7 +194,7 @@ impl MountInputs<'_> {
         path: &Path,
         options: BindOptions,
         flags: &[&str],
-    ) -> Result<Value> {
+    ) -> Result<oci::Mount> {
         let read_only = mount.read_only || flags.contains(&"ro");
         let mut words = vec![
             if options.non_recursive {
@@ -224,7 +223,7 @@ impl MountInputs<'_> {
                 return Err(source::invalid("bind", why));
             }
         }
-        Ok(json!({"destination": mount.target, "type": "bind", "source": path, "options": words}))
+        Ok(entries::bind(&mount.target, path, &words))
     }
 
     /// Mounts a read-only copy of a directory and of the mounts below it.
@@ -276,7 +275,7 @@ fn check_source(path: &Path, propagation: Propagation) -> Result<()> {
     )))
 }
 
-fn tmpfs(mount: &Mount, more: Option<&MountOptions>) -> Result<Value> {
+fn tmpfs(mount: &Mount, more: Option<&MountOptions>) -> Result<oci::Mount> {
     let options = mount.tmpfs.unwrap_or_default();
     let mut words = Vec::new();
     let given = more.map(|more| more.tmpfs.as_slice()).unwrap_or_default();
@@ -294,7 +293,7 @@ fn tmpfs(mount: &Mount, more: Option<&MountOptions>) -> Result<Value> {
     words.extend(given.iter().cloned());
     words.push(if mount.read_only { "ro" } else { "rw" }.into());
     let words = tmpfs_options(&words).map_err(|why| source::invalid("tmpfs", why))?;
-    Ok(json!({"destination": mount.target, "type": "tmpfs", "source": "tmpfs", "options": words}))
+    Ok(entries::mount(&mount.target, "tmpfs", "tmpfs", &words))
 }
 
 #[cfg(test)]
@@ -302,6 +301,7 @@ mod tests {
     use super::*;
     use crate::payloads::{Payloads, Readers, tests};
     use crate::process_spec::tests::standalone;
+    use serde_json::json;
     use wsw_api::spec::ContainerSpec;
     use wsw_api::standalone::{HostOptions, read_bind, read_tmpfs};
 
@@ -362,7 +362,7 @@ mod tests {
             has_rro: &|| true,
             roots: &Roots::default(),
         };
-        let found = find(&place, &list(&request, &[], &[])).unwrap();
+        let found = json!(find(&place, &list(&request, &[], &[])).unwrap());
         assert_eq!(found[0]["options"], json!(["rbind", "rw", "private"]));
         assert_eq!(
             found[1]["options"],
@@ -388,7 +388,8 @@ mod tests {
         let folders = Payloads::new(dir.path())
             .write(&request, Readers::Shim(None))
             .unwrap();
-        let mounts = payloads(&folders);
+        let mounts = json!(payloads(&folders));
+        let mounts = mounts.as_array().unwrap();
         let targets = mounts.iter().map(|mount| &mount["destination"]);
         assert_eq!(
             targets.collect::<Vec<_>>(),

@@ -4,8 +4,13 @@
 //! Never: writes to a control group (the runtime does).
 
 use crate::executor::TaskRequest;
-use crate::oci::devices::WEIGHTS;
-use serde_json::{Map, Value, json};
+use crate::oci::bundle::entries::{allow_device, invalid, non_empty};
+use crate::oci::devices::Devices;
+use oci_spec::runtime::{
+    LinuxBlockIo, LinuxCpu, LinuxDeviceCgroup, LinuxDeviceType, LinuxMemory, LinuxPids,
+    LinuxResources,
+};
+use serde_json::Value;
 use wsw_api::cgroup::MissingLimits;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::Resources;
@@ -25,65 +30,78 @@ pub(crate) struct KernelLimits {
     pub missing: MissingLimits,
 }
 
-impl KernelLimits {
-    /// Returns true if the kernel has a limit for block devices. `name` is that of the runtime spec.
-    pub(crate) fn has_device_limit(&self, name: &str) -> bool {
-        if name == WEIGHTS {
-            !self.missing.block_weight
-        } else {
-            !self.missing.block_rates
-        }
-    }
-}
-
-/// Resources of a new container. `rules` are those of its additional devices.
-pub(crate) fn of(request: &TaskRequest, kernel: KernelLimits, rules: &[Value]) -> Result<Value> {
+/// Resources of a new container.
+pub(crate) fn build(
+    request: &TaskRequest,
+    kernel: KernelLimits,
+    own: &Devices,
+) -> Result<LinuxResources> {
     let none = HostOptions::default();
     let host = request.host().unwrap_or(&none);
     let mut resources = limits(&request.spec.resources.limits, host, kernel)?;
-    resources["devices"] = devices(host, rules).into();
+    let mut block_io = resources.block_io_mut().take().unwrap_or_default();
+    if !kernel.missing.block_weight {
+        block_io.set_weight_device(non_empty(own.weights.clone()));
+    }
+    if !kernel.missing.block_rates {
+        block_io
+            .set_throttle_read_bps_device(non_empty(own.read_bytes.clone()))
+            .set_throttle_write_bps_device(non_empty(own.written_bytes.clone()))
+            .set_throttle_read_iops_device(non_empty(own.reads.clone()))
+            .set_throttle_write_iops_device(non_empty(own.writes.clone()));
+    }
+    resources
+        .set_block_io(non_empty(block_io))
+        .set_devices(Some(devices(host, &own.rules)));
     Ok(resources)
 }
 
 /// Limits of a container; those that are not set are left out.
-fn limits(limits: &Resources, host: &HostOptions, kernel: KernelLimits) -> Result<Value> {
+fn limits(limits: &Resources, host: &HostOptions, kernel: KernelLimits) -> Result<LinuxResources> {
     let (mut limits, host) = (*limits, &mut host.clone());
     // `info` has the warnings.
     kernel.missing.discard(&mut limits, host);
-    let groups = [
-        ("memory", memory(limits.memory_bytes, host, kernel)?),
-        ("cpu", cpu(limits.nano_cpus, host)?),
-        ("blockIO", block_io(host.block_weight)),
-    ];
-    let mut resources = json!({});
-    for (name, group) in groups {
-        if !group.is_empty() {
-            resources[name] = group.into();
-        }
-    }
-    if limits.pids > 0 {
-        resources["pids"] = json!({"limit": whole("pids", limits.pids.into())?});
-    }
+    let mut block_io = LinuxBlockIo::default();
+    block_io.set_weight(non_empty(host.block_weight));
+    let mut resources = LinuxResources::default();
+    resources
+        .set_memory(non_empty(memory(limits.memory_bytes, host, kernel)?))
+        .set_cpu(non_empty(cpu(limits.nano_cpus, host)?))
+        .set_block_io(non_empty(block_io))
+        .set_pids(non_empty(pids(whole("pids", limits.pids.into())?)));
     Ok(resources)
 }
 
 /// Limits for a change of a running container, whose settings have changed already.
-pub(crate) fn changed(own: &Resources, host: &HostOptions, kernel: KernelLimits) -> Result<Value> {
+pub(crate) fn changed(
+    own: &Resources,
+    host: &HostOptions,
+    kernel: KernelLimits,
+) -> Result<LinuxResources> {
     let mut resources = limits(own, host, kernel)?;
     if own.pids == 0 && !kernel.missing.pids {
         // Left out, it would stay as it is.
-        resources["pids"] = json!({"limit": UNLIMITED});
+        resources.set_pids(Some(pids(UNLIMITED)));
     }
     Ok(resources)
 }
 
+fn pids(limit: i64) -> LinuxPids {
+    *LinuxPids::default().set_limit(limit)
+}
+
 /// Rules for devices: those of every container, then its own. A privileged one may use all.
-fn devices(host: &HostOptions, own: &[Value]) -> Vec<Value> {
-    let device = |kind: &str, major: Option<u32>, minor: Option<u32>, access: &str| json!({"allow": true, "type": kind, "major": major, "minor": minor, "access": access});
+fn devices(host: &HostOptions, own: &[LinuxDeviceCgroup]) -> Vec<LinuxDeviceCgroup> {
+    use LinuxDeviceType::{B, C};
+    let all = |allow| {
+        let mut rule = LinuxDeviceCgroup::default();
+        rule.set_allow(allow).set_access(Some("rwm".into()));
+        rule
+    };
     let mut devices = vec![
-        json!({"allow": false, "access": "rwm"}),
-        device("c", None, None, "m"),
-        device("b", None, None, "m"),
+        all(false),
+        allow_device(C, None, None, "m"),
+        allow_device(B, None, None, "m"),
     ];
     for (major, minor) in [
         (1, 3),
@@ -95,11 +113,11 @@ fn devices(host: &HostOptions, own: &[Value]) -> Vec<Value> {
         (5, 1),
         (5, 2),
     ] {
-        devices.push(device("c", Some(major), Some(minor), "rwm"));
+        devices.push(allow_device(C, Some(major), Some(minor), "rwm"));
     }
-    devices.push(device("c", Some(136), None, "rwm"));
+    devices.push(allow_device(C, Some(136), None, "rwm"));
     if host.privileged {
-        devices.push(json!({"allow": true, "access": "rwm"}));
+        devices.push(all(true));
     } else {
         devices.extend(own.iter().cloned());
     }
@@ -110,30 +128,25 @@ fn whole(what: &str, value: u128) -> Result<i64> {
     i64::try_from(value).map_err(|_| Error::Invalid(format!("{what} limit: {value} is too large")))
 }
 
-fn memory(bytes: u64, host: &HostOptions, kernel: KernelLimits) -> Result<Map<String, Value>> {
-    let mut memory = Map::new();
+fn memory(bytes: u64, host: &HostOptions, kernel: KernelLimits) -> Result<LinuxMemory> {
+    let mut memory = LinuxMemory::default();
     if bytes > 0 {
         let limit = whole("memory", bytes.into())?;
-        memory.insert("limit".into(), limit.into());
+        memory.set_limit(Some(limit));
         if !kernel.missing.swap {
             // Docker's default: as much swap as memory. The runtime expects the sum.
             let swap = match host.memory_swap {
                 0 => limit.saturating_mul(2),
                 sum => sum,
             };
-            memory.insert("swap".into(), swap.into());
+            memory.set_swap(Some(swap));
         }
     }
-    if host.memory_reservation > 0 {
-        let reserved = whole("memory reservation", host.memory_reservation.into())?;
-        memory.insert("reservation".into(), reserved.into());
-    }
-    if let Some(swappiness) = host.memory_swappiness {
-        memory.insert("swappiness".into(), swappiness.into());
-    }
-    if host.is_oom_killer_disabled {
-        memory.insert("disableOOMKiller".into(), true.into());
-    }
+    let reserved = whole("memory reservation", host.memory_reservation.into())?;
+    memory
+        .set_reservation(non_empty(reserved))
+        .set_swappiness(host.memory_swappiness)
+        .set_disable_oom_killer(non_empty(host.is_oom_killer_disabled));
     Ok(memory)
 }
 
@@ -144,53 +157,42 @@ fn quota(nano_cpus: u64) -> Result<i64> {
     whole("CPU", quota.max(1_000))
 }
 
-fn cpu(nano_cpus: u64, host: &HostOptions) -> Result<Map<String, Value>> {
-    let mut cpu = Map::new();
-    if nano_cpus > 0 {
-        cpu.insert("quota".into(), quota(nano_cpus)?.into());
-        cpu.insert("period".into(), CPU_PERIOD.into());
-    } else {
-        if host.cpu_quota != 0 {
-            cpu.insert("quota".into(), host.cpu_quota.into());
-        }
-        if host.cpu_period > 0 {
-            cpu.insert("period".into(), host.cpu_period.into());
-        }
-    }
-    if host.cpu_shares > 0 {
-        cpu.insert("shares".into(), host.cpu_shares.into());
-    }
-    for (name, set) in [("cpus", &host.cpuset_cpus), ("mems", &host.cpuset_mems)] {
-        if !set.is_empty() {
-            cpu.insert(name.into(), set.as_str().into());
-        }
-    }
+fn cpu(nano_cpus: u64, host: &HostOptions) -> Result<LinuxCpu> {
+    let (quota, period) = match nano_cpus {
+        0 => (host.cpu_quota, host.cpu_period),
+        _ => (quota(nano_cpus)?, CPU_PERIOD),
+    };
+    let mut cpu = LinuxCpu::default();
+    cpu.set_quota(non_empty(quota))
+        .set_period(non_empty(period))
+        .set_shares(non_empty(host.cpu_shares))
+        .set_cpus(non_empty(host.cpuset_cpus.clone()))
+        .set_mems(non_empty(host.cpuset_mems.clone()));
     Ok(cpu)
 }
 
-fn block_io(weight: u16) -> Map<String, Value> {
-    let mut block_io = Map::new();
-    if weight > 0 {
-        block_io.insert("weight".into(), weight.into());
-    }
-    block_io
-}
-
 /// Enters changed resources into those of a container's spec.
-pub(crate) fn merge(current: &mut Value, changes: &Value) {
+pub(super) fn merge(current: &mut Value, changes: &LinuxResources) -> Result<()> {
+    let changes = serde_json::to_value(changes).map_err(invalid)?;
     for (name, group) in changes.as_object().into_iter().flatten() {
         for (key, value) in group.as_object().into_iter().flatten() {
             current[name.as_str()][key.as_str()] = value.clone();
         }
     }
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::process_spec::tests::{request, standalone};
+    use serde_json::json;
     use std::sync::Arc;
     use wsw_api::spec::ContainerSpec;
+
+    fn encoded(request: &TaskRequest, kernel: KernelLimits) -> Value {
+        json!(build(request, kernel, &Devices::default()).unwrap())
+    }
 
     fn without(missing: MissingLimits) -> KernelLimits {
         KernelLimits {
@@ -207,7 +209,7 @@ mod tests {
             .limits
             .memory_bytes = 100 << 20;
         assert_eq!(
-            of(&request, KernelLimits::default(), &[]).unwrap()["memory"],
+            encoded(&request, KernelLimits::default())["memory"],
             json!({"limit": 100 << 20, "swap": 200 << 20})
         );
         let no_swap = without(MissingLimits {
@@ -215,7 +217,7 @@ mod tests {
             ..MissingLimits::default()
         });
         assert_eq!(
-            of(&request, no_swap, &[]).unwrap()["memory"],
+            encoded(&request, no_swap)["memory"],
             json!({"limit": 100 << 20}),
             "a kernel that cannot refuses the container"
         );
@@ -234,7 +236,7 @@ mod tests {
             ..HostOptions::default()
         };
         let request = standalone(ContainerSpec::default(), host);
-        let resources = of(&request, KernelLimits::default(), &[]).unwrap();
+        let resources = encoded(&request, KernelLimits::default());
         assert_eq!(
             resources["cpu"],
             json!({"quota": 50_000, "shares": 512, "cpus": "0-1"})
@@ -249,7 +251,7 @@ mod tests {
             block_weight: true,
             ..MissingLimits::default()
         });
-        let resources = of(&request, version_2, &[]).unwrap();
+        let resources = encoded(&request, version_2);
         assert_eq!(resources["memory"], json!({"reservation": 5}));
         assert_eq!(resources.get("blockIO"), None);
     }
@@ -263,8 +265,8 @@ mod tests {
             pids: 0,
         };
         let changes = changed(&own, &HostOptions::default(), KernelLimits::default()).unwrap();
-        assert_eq!(changes["pids"], json!({"limit": -1}));
-        merge(&mut current, &changes);
+        assert_eq!(json!(changes.pids()), json!({"limit": -1}));
+        merge(&mut current, &changes).unwrap();
         assert_eq!(
             current,
             json!({

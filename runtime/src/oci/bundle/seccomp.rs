@@ -3,8 +3,11 @@
 //! Owns: evaluating seccomp profiles in Docker's format (`seccomp.json` is the default one): groups
 //! of names that always apply, or only with certain capabilities, architectures or kernels. Pure.
 
+use crate::oci::bundle::entries::{constant, invalid, non_empty};
+use oci_spec::runtime::{
+    LinuxSeccomp, LinuxSeccompArg, LinuxSeccompArgBuilder, LinuxSeccompOperator, LinuxSyscall,
+};
 use serde::Deserialize;
-use serde_json::{Value, json};
 use wsw_api::confine::Seccomp;
 use wsw_api::runtime::{Error, Result};
 
@@ -44,13 +47,23 @@ struct Rule {
     names: Vec<String>,
     action: String,
     #[serde(default)]
-    args: Option<Vec<Value>>,
+    args: Option<Vec<Argument>>,
     #[serde(rename = "errnoRet", default)]
     errno: Option<u32>,
     #[serde(default)]
     includes: Option<Condition>,
     #[serde(default)]
     excludes: Option<Condition>,
+}
+
+/// Condition on an argument of a system call.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Argument {
+    index: usize,
+    value: u64,
+    value_two: Option<u64>,
+    op: String,
 }
 
 #[derive(Default, Deserialize)]
@@ -83,7 +96,7 @@ pub(crate) fn profile(
     asked: &Seccomp,
     capabilities: &[&str],
     kernel: &str,
-) -> Result<Option<Value>> {
+) -> Result<Option<LinuxSeccomp>> {
     let text = match asked {
         Seccomp::Unconfined => return Ok(None),
         Seccomp::Default => DEFAULT,
@@ -115,17 +128,20 @@ pub(crate) fn profile(
         .syscalls
         .iter()
         .filter(|rule| holds(rule, capabilities, architecture, kernel))
-        .map(written);
-    let mut out =
-        json!({"defaultAction": profile.default_action, "syscalls": rules.collect::<Vec<_>>()});
-    for (key, list) in [("architectures", architectures), ("flags", profile.flags)] {
-        if !list.is_empty() {
-            out[key] = json!(list);
-        }
-    }
-    if let Some(errno) = profile.default_errno_ret {
-        out["defaultErrnoRet"] = json!(errno);
-    }
+        .map(convert_rule);
+    let architectures = architectures
+        .iter()
+        .map(|name| constant("seccomp architecture", name));
+    let flags = profile
+        .flags
+        .iter()
+        .map(|name| constant("seccomp flag", name));
+    let mut out = LinuxSeccomp::default();
+    out.set_default_action(constant("seccomp action", &profile.default_action)?)
+        .set_default_errno_ret(profile.default_errno_ret)
+        .set_syscalls(Some(rules.collect::<Result<_>>()?))
+        .set_architectures(non_empty(architectures.collect::<Result<_>>()?))
+        .set_flags(non_empty(flags.collect::<Result<_>>()?));
     Ok(Some(out))
 }
 
@@ -146,20 +162,31 @@ fn architectures(profile: &Profile, own: &[&str]) -> Vec<String> {
         .collect()
 }
 
-fn written(rule: &Rule) -> Value {
+fn convert_rule(rule: &Rule) -> Result<LinuxSyscall> {
     let names = if rule.name.is_empty() {
-        json!(rule.names)
+        rule.names.clone()
     } else {
-        json!([rule.name])
+        vec![rule.name.clone()]
     };
-    let mut out = json!({"names": names, "action": rule.action});
-    if let Some(args) = rule.args.as_ref().filter(|args| !args.is_empty()) {
-        out["args"] = json!(args);
+    let args = rule.args.iter().flatten().map(convert_argument);
+    let mut out = LinuxSyscall::default();
+    out.set_names(names)
+        .set_action(constant("seccomp action", &rule.action)?)
+        .set_args(non_empty(args.collect::<Result<_>>()?))
+        .set_errno_ret(rule.errno);
+    Ok(out)
+}
+
+fn convert_argument(argument: &Argument) -> Result<LinuxSeccompArg> {
+    let op: LinuxSeccompOperator = constant("seccomp operator", &argument.op)?;
+    let mut out = LinuxSeccompArgBuilder::default()
+        .index(argument.index)
+        .value(argument.value)
+        .op(op);
+    if let Some(value) = argument.value_two {
+        out = out.value_two(value);
     }
-    if let Some(errno) = rule.errno {
-        out["errnoRet"] = json!(errno);
-    }
-    out
+    out.build().map_err(invalid)
 }
 
 fn holds(rule: &Rule, capabilities: &[&str], architecture: &str, kernel: &str) -> bool {
@@ -189,6 +216,11 @@ fn version(text: &str) -> (u32, u32) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::{Value, json};
+
+    fn profile(asked: &Seccomp, capabilities: &[&str], kernel: &str) -> Result<Option<Value>> {
+        Ok(super::profile(asked, capabilities, kernel)?.map(|profile| json!(profile)))
+    }
 
     fn allowed(capabilities: &[&str], kernel: &str) -> Vec<String> {
         let profile = profile(&Seccomp::Default, capabilities, kernel)
@@ -250,7 +282,7 @@ mod tests {
         let own = own_architectures().1[0];
         let text = format!(
             r#"{{"defaultAction":"SCMP_ACT_ERRNO","flags":["SECCOMP_FILTER_FLAG_LOG"],"archMap":[{{"architecture":"SCMP_ARCH_PPC"}},{{"architecture":"{own}","subArchitectures":["SCMP_ARCH_X32"]}}],
-            "syscalls":[{{"names":["a"],"action":"x","excludes":{{"minKernel":"5.0"}}}},{{"names":["b"],"action":"x","excludes":{{"minKernel":"99.0"}}}}]}}"#
+            "syscalls":[{{"names":["a"],"action":"x","excludes":{{"minKernel":"5.0"}}}},{{"names":["b"],"action":"SCMP_ACT_LOG","excludes":{{"minKernel":"99.0"}}}}]}}"#
         );
         let mapped = read(&text).unwrap();
         assert_eq!(
@@ -260,8 +292,12 @@ mod tests {
                 &json!(["SECCOMP_FILTER_FLAG_LOG"])
             )
         );
-        assert_eq!(mapped["syscalls"], json!([{"names": ["b"], "action": "x"}]));
+        assert_eq!(
+            mapped["syscalls"],
+            json!([{"names": ["b"], "action": "SCMP_ACT_LOG"}])
+        );
         for (text, expected) in [
+            (r#"{"defaultAction":"x"}"#, "unknown seccomp action: \"x\""),
             (
                 r#"{"defaultAction":"x","syscalls":[{"name":"a","names":["b"],"action":"x"}]}"#,
                 "both 'name' and 'names' are specified",

@@ -5,11 +5,13 @@
 
 use crate::executor::TaskRequest;
 use crate::images::Image;
+use crate::oci::bundle::entries::{self, has_option, mount, non_empty};
 use crate::oci::bundle::resources::{self, KernelLimits};
 use crate::oci::bundle::users::User;
 use crate::oci::bundle::{confine, seccomp};
+use crate::oci::devices::Devices;
 use crate::process_spec::{args, cwd, hostname, merged};
-use serde_json::{Map, Value, json};
+use oci_spec::runtime::{Linux, LinuxNamespace, LinuxNamespaceType, Mount, Process, Root, Spec};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use wsw_api::confine::{MASKED_PATHS, READ_ONLY_PATHS, Ulimit};
@@ -27,7 +29,7 @@ pub(crate) struct BundleInputs<'a> {
     pub user: User,
     pub root: PathBuf,
     /// Binds, volumes, tmpfs.
-    pub mounts: Vec<Value>,
+    pub mounts: Vec<Mount>,
     /// Folder of `hosts`, `hostname` and `resolv.conf`.
     pub files: &'a Path,
     /// Its network namespace; none in the network of the node.
@@ -36,11 +38,7 @@ pub(crate) struct BundleInputs<'a> {
     pub shares_network: bool,
     /// Namespaces of other containers, by their type in the runtime spec.
     pub joined: BTreeMap<&'static str, PathBuf>,
-    /// Additional devices and their rules.
-    pub devices: Vec<Value>,
-    pub device_rules: Vec<Value>,
-    /// Limits for block devices, by their names in the runtime spec.
-    pub device_limits: Map<String, Value>,
+    pub devices: Devices,
     /// The node's init program, if requested (`--init`).
     pub init: Option<PathBuf>,
     pub cgroup: String,
@@ -91,142 +89,163 @@ pub(crate) fn runtime_spec(
     request: &TaskRequest,
     image: &Image,
     inputs: BundleInputs<'_>,
-) -> Result<Value> {
+) -> Result<Spec> {
     let container = &request.spec.container;
-    let name = hostname(request);
-    let asked = &container.confinement;
     let host = request.host().unwrap_or(&inputs.service_options);
-    let names = if host.privileged {
+    let capabilities = if host.privileged {
         confine::own()
     } else {
-        confine::names(asked)
+        confine::names(&container.confinement)
     };
+    let mut root = Root::default();
+    root.set_path(inputs.root.clone())
+        .set_readonly(Some(container.read_only));
+    let mut spec = Spec::default();
+    spec.set_version("1.0.2".into())
+        .set_process(Some(process(request, image, host, &capabilities, &inputs)?))
+        .set_root(Some(root))
+        .set_mounts(Some(mounts(host, container.read_only, &inputs)))
+        .set_linux(Some(linux(request, host, &capabilities, &inputs)?))
+        // The runtime refuses to change the name of the node.
+        .set_hostname((host.uts != Namespace::Host).then(|| hostname(request)))
+        .set_annotations(non_empty(host.annotations.clone().into_iter().collect()));
+    Ok(spec)
+}
+
+fn process(
+    request: &TaskRequest,
+    image: &Image,
+    host: &HostOptions,
+    capabilities: &[&str],
+    inputs: &BundleInputs<'_>,
+) -> Result<Process> {
+    let container = &request.spec.container;
+    let asked = &container.confinement;
     let mut words = command(request, image)?;
     if inputs.init.is_some() {
         words.splice(0..0, [confine::INIT.to_owned(), "--".into()]);
     }
-    let mut process = json!({
-        "terminal": container.tty,
-        "user": {"uid": inputs.user.uid, "gid": inputs.user.gid, "additionalGids": inputs.user.groups},
-        "args": words,
-        "env": env(request, image, &name),
-        "cwd": cwd(container, image),
-        "capabilities": confine::capabilities(&names, inputs.user.uid),
-        "oomScoreAdj": asked.oom_score_adj,
-        "noNewPrivileges": asked.no_new_privileges,
-        "rlimits": confine::rlimits(&asked.ulimits, inputs.ulimits),
-    });
-    if let Some(size) = host.console.filter(|_| container.tty) {
-        process["consoleSize"] = json!({"height": size.height, "width": size.width});
-    }
+    let console = host.console.filter(|_| container.tty);
     let is_confined = !asked.apparmor_disabled && !host.privileged;
-    if let Some(profile) = inputs.apparmor.filter(|_| is_confined) {
-        process["apparmorProfile"] = profile.into();
-    }
+    let oom_score = i32::try_from(asked.oom_score_adj).map_err(entries::invalid)?;
+    let mut process = Process::default();
+    process
+        .set_terminal(Some(container.tty))
+        .set_console_size(console.map(entries::console_size).transpose()?)
+        .set_user(entries::user(&inputs.user))
+        .set_args(Some(words))
+        .set_env(Some(env(request, image, &hostname(request))))
+        .set_cwd(cwd(container, image).into())
+        .set_capabilities(Some(confine::capabilities(capabilities, inputs.user.uid)?))
+        .set_oom_score_adj(Some(oom_score))
+        .set_no_new_privileges(Some(asked.no_new_privileges))
+        .set_rlimits(Some(confine::rlimits(&asked.ulimits, inputs.ulimits)?))
+        .set_apparmor_profile(inputs.apparmor.filter(|_| is_confined).map(str::to_owned));
+    Ok(process)
+}
+
+fn linux(
+    request: &TaskRequest,
+    host: &HostOptions,
+    capabilities: &[&str],
+    inputs: &BundleInputs<'_>,
+) -> Result<Linux> {
+    let asked = &request.spec.container.confinement;
     let of_machine = inputs.masked.iter().map(String::as_str);
     let masked: Vec<&str> = MASKED_PATHS.into_iter().chain(of_machine).collect();
-    let mut linux = json!({
-        "namespaces": namespaces(host, &inputs),
-        "cgroupsPath": inputs.cgroup,
-        "resources": resources::of(request, inputs.limits, &inputs.device_rules)?,
-        "maskedPaths": hidden(host, host.masked_paths.as_deref(), &masked),
-        "readonlyPaths": hidden(host, host.read_only_paths.as_deref(), &READ_ONLY_PATHS),
-        "sysctl": confine::sysctls(asked, inputs.netns.is_some() && !inputs.shares_network),
-    });
+    let read_only = hidden(host, host.read_only_paths.as_deref(), &READ_ONLY_PATHS);
+    let mut sysctls = confine::sysctls(asked, inputs.netns.is_some() && !inputs.shares_network);
     if !host.domain.is_empty() && host.uts != Namespace::Host {
         // The domain of the runtime spec is newer than this kernel parameter.
-        linux["sysctl"]["kernel.domainname"] = host.domain.as_str().into();
+        sysctls.insert("kernel.domainname".into(), host.domain.clone());
     }
-    for (limit, devices) in inputs.device_limits {
-        if inputs.limits.has_device_limit(&limit) {
-            linux["resources"]["blockIO"][limit] = devices;
-        }
-    }
-    if !inputs.devices.is_empty() {
-        linux["devices"] = inputs.devices.into();
-    }
-    if let Some(propagation) = root_propagation(&inputs.mounts) {
-        linux["rootfsPropagation"] = propagation.into();
-    }
+    let resources = resources::build(request, inputs.limits, &inputs.devices)?;
+    let mut linux = Linux::default();
+    linux
+        .set_namespaces(Some(namespaces(host, inputs)))
+        .set_cgroups_path(Some(inputs.cgroup.clone().into()))
+        .set_resources(Some(resources))
+        .set_masked_paths(Some(hidden(host, host.masked_paths.as_deref(), &masked)))
+        .set_readonly_paths(Some(read_only))
+        .set_sysctl(Some(sysctls))
+        .set_devices(non_empty(inputs.devices.nodes.clone()))
+        .set_rootfs_propagation(root_propagation(&inputs.mounts).map(str::to_owned));
     // A privileged container has a profile only if it names one.
-    if !(host.privileged && asked.seccomp == Seccomp::Default)
-        && let Some(profile) = seccomp::profile(&asked.seccomp, &names, inputs.kernel)?
-    {
-        linux["seccomp"] = profile;
+    if !(host.privileged && asked.seccomp == Seccomp::Default) {
+        linux.set_seccomp(seccomp::profile(
+            &asked.seccomp,
+            capabilities,
+            inputs.kernel,
+        )?);
     }
+    Ok(linux)
+}
+
+fn mounts(host: &HostOptions, read_only: bool, inputs: &BundleInputs<'_>) -> Vec<Mount> {
     let mut mounts = default_mounts(inputs.files, host);
     if let Some(init) = &inputs.init {
-        mounts.push(json!({"destination": confine::INIT, "type": "bind", "source": init, "options": ["bind", "ro", "rprivate"]}));
+        mounts.push(entries::bind(
+            confine::INIT,
+            init,
+            &["bind", "ro", "rprivate"],
+        ));
     }
     mounts.retain(|mount| !inputs.mounts.iter().any(|own| replaces(own, mount)));
     if host.ipc == Namespace::WithoutMemory {
         mounts.retain(|mount| target(mount) != "/dev/shm");
     }
-    if container.read_only {
+    if read_only {
         mounts.iter_mut().for_each(protect);
     }
-    mounts.extend(inputs.mounts);
+    mounts.extend_from_slice(&inputs.mounts);
     // A mount has to follow those of its parent folders.
-    mounts.sort_by_key(|mount| {
-        mount["destination"].as_str().map_or(0, |target| {
-            target.trim_end_matches('/').matches('/').count()
-        })
-    });
-    let mut spec = json!({
-        "ociVersion": "1.0.2",
-        "process": process,
-        "root": {"path": inputs.root, "readonly": container.read_only},
-        "mounts": mounts,
-        "linux": linux,
-    });
-    // The runtime refuses to change the name of the node.
-    if host.uts != Namespace::Host {
-        spec["hostname"] = name.into();
-    }
-    if !host.annotations.is_empty() {
-        spec["annotations"] = json!(host.annotations);
-    }
-    Ok(spec)
+    mounts.sort_by_key(|mount| target(mount).matches('/').count());
+    mounts
 }
 
-fn namespaces(host: &HostOptions, inputs: &BundleInputs<'_>) -> Vec<Value> {
+fn namespaces(host: &HostOptions, inputs: &BundleInputs<'_>) -> Vec<LinuxNamespace> {
+    use LinuxNamespaceType as Type;
     let mut all = Vec::new();
-    for (kind, asked) in [("pid", &host.pid), ("ipc", &host.ipc), ("uts", &host.uts)] {
-        match (asked, inputs.joined.get(kind)) {
-            (Namespace::Host, _) => {}
-            (_, Some(path)) => all.push(json!({"type": kind, "path": path})),
-            (_, None) => all.push(json!({"type": kind})),
+    let mut add = |kind, path: Option<&PathBuf>| {
+        let mut namespace = LinuxNamespace::default();
+        namespace.set_typ(kind).set_path(path.cloned());
+        all.push(namespace);
+    };
+    for (kind, name, asked) in [
+        (Type::Pid, "pid", &host.pid),
+        (Type::Ipc, "ipc", &host.ipc),
+        (Type::Uts, "uts", &host.uts),
+    ] {
+        if *asked != Namespace::Host {
+            add(kind, inputs.joined.get(name));
         }
     }
-    all.push(json!({"type": "mount"}));
+    add(Type::Mount, None);
     if let Some(path) = &inputs.netns {
-        all.push(json!({"type": "network", "path": path}));
+        add(Type::Network, Some(path));
     }
     if (inputs.limits.cgroup2 || host.private_cgroups_on_v1) && host.cgroup != Namespace::Host {
-        all.push(json!({"type": "cgroup"}));
+        add(Type::Cgroup, None);
     }
     all
 }
 
 /// Paths that the container cannot read or write: its own list, else Docker's. A privileged container
 /// has none.
-fn hidden(host: &HostOptions, own: Option<&[String]>, defaults: &[&str]) -> Value {
+fn hidden(host: &HostOptions, own: Option<&[String]>, defaults: &[&str]) -> Vec<String> {
     match own {
-        _ if host.privileged => json!([]),
-        Some(paths) => json!(paths),
-        None => json!(defaults),
+        _ if host.privileged => Vec::new(),
+        Some(paths) => paths.to_vec(),
+        None => defaults.iter().map(|path| (*path).to_owned()).collect(),
     }
 }
 
 /// Propagation that the root needs for its mounts to have theirs.
-fn root_propagation(mounts: &[Value]) -> Option<&'static str> {
+fn root_propagation(mounts: &[Mount]) -> Option<&'static str> {
     let has = |names: [&str; 2]| {
-        let options = mounts
+        mounts
             .iter()
-            .flat_map(|mount| mount["options"].as_array().into_iter().flatten());
-        options
-            .filter_map(Value::as_str)
-            .any(|option| names.contains(&option))
+            .any(|mount| names.iter().any(|name| has_option(mount, name)))
     };
     if has(["shared", "rshared"]) {
         Some("shared")
@@ -235,33 +254,33 @@ fn root_propagation(mounts: &[Value]) -> Option<&'static str> {
     }
 }
 
-fn target(mount: &Value) -> &str {
-    mount["destination"]
-        .as_str()
+fn target(mount: &Mount) -> &str {
+    mount
+        .destination()
+        .to_str()
         .unwrap_or_default()
         .trim_end_matches('/')
 }
 
 /// True if a mount of the user's replaces a default one: the same target, or `/dev` for everything
 /// below it.
-fn replaces(own: &Value, mount: &Value) -> bool {
+fn replaces(own: &Mount, mount: &Mount) -> bool {
     target(own) == target(mount) || target(own) == "/dev" && target(mount).starts_with("/dev/")
 }
 
 /// Makes a default mount read-only for containers with a read-only root, except those that programs
 /// have to write to.
-fn protect(mount: &mut Value) {
+fn protect(mount: &mut Mount) {
     let stays = ["/proc", "/dev", "/dev/pts", "/dev/shm", "/dev/mqueue"].contains(&target(mount));
-    if let Some(options) = mount["options"]
-        .as_array_mut()
-        .filter(|options| !stays && !options.contains(&json!("ro")))
-    {
-        options.push(json!("ro"));
+    if !stays && !has_option(mount, "ro") {
+        mount
+            .options_mut()
+            .get_or_insert_default()
+            .push("ro".into());
     }
 }
 
-fn default_mounts(files: &Path, host: &HostOptions) -> Vec<Value> {
-    let mount = |target: &str, kind: &str, source: &str, options: &[&str]| json!({"destination": target, "type": kind, "source": source, "options": options});
+fn default_mounts(files: &Path, host: &HostOptions) -> Vec<Mount> {
     let shm = match host.shm_bytes {
         0 => SHM_BYTES,
         bytes => bytes,
@@ -320,7 +339,11 @@ fn default_mounts(files: &Path, host: &HostOptions) -> Vec<Value> {
         ),
     ];
     for name in ["hosts", "hostname", "resolv.conf"] {
-        all.push(json!({"destination": format!("/etc/{name}"), "type": "bind", "source": files.join(name), "options": ["rbind", "rprivate"]}));
+        all.push(entries::bind(
+            format!("/etc/{name}"),
+            files.join(name),
+            &["rbind", "rprivate"],
+        ));
     }
     all
 }

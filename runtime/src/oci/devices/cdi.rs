@@ -8,10 +8,11 @@
 //! Invariants: a device in the second folder replaces one of the same name in the first; a name that
 //! two files of one folder have is not usable; an invalid file hides no other.
 
+use crate::oci::bundle::entries::{constant, mount, non_empty};
 use crate::oci::devices::yaml;
 use crate::process_spec::merged;
+use oci_spec::runtime as oci;
 use serde::Deserialize;
-use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use wsw_api::runtime::{Error, Result};
@@ -119,7 +120,7 @@ impl Registry {
     }
 
     /// Changes a container's runtime spec so that it has the requested devices.
-    pub(crate) fn apply(&self, requests: &[DeviceRequest], spec: &mut Value) -> Result<()> {
+    pub(crate) fn apply(&self, requests: &[DeviceRequest], spec: &mut oci::Spec) -> Result<()> {
         let mut names = Vec::new();
         for request in requests {
             if request.driver == DRIVER {
@@ -243,100 +244,98 @@ fn read(path: &Path) -> Result<Option<Spec>, String> {
     Ok(Some(spec))
 }
 
-/// Adds values to a list of the spec, which is made if it is missing.
-fn extend(list: &mut Value, values: impl IntoIterator<Item = Value>) {
-    if !list.is_array() {
-        *list = json!([]);
-    }
-    if let Some(list) = list.as_array_mut() {
-        list.extend(values);
-    }
-}
-
-/// Removes the entries of a list whose `key` has this value.
-fn replace(list: &mut Value, key: &str, value: &str) {
-    if let Some(list) = list.as_array_mut() {
-        list.retain(|entry| entry[key] != value);
-    }
-}
-
 impl Edits {
-    fn apply(&self, spec: &mut Value) -> Result<()> {
-        let process = &mut spec["process"];
-        let env = process["env"].as_array().into_iter().flatten();
-        let env: Vec<String> = env.filter_map(Value::as_str).map(str::to_owned).collect();
-        process["env"] = json!(merged(env.iter().chain(&self.env)));
-        let groups = self.groups.iter().filter(|gid| **gid != 0);
-        extend(
-            &mut process["user"]["additionalGids"],
-            groups.map(|gid| json!(gid)),
-        );
-        let owner = ["uid", "gid"].map(|name| process["user"][name].as_u64().filter(|id| *id > 0));
-        for device in &self.device_nodes {
-            device.apply(spec, owner)?;
+    fn apply(&self, spec: &mut oci::Spec) -> Result<()> {
+        let mut owner = (None, None);
+        if let Some(process) = spec.process_mut() {
+            let env = merged(process.env().iter().flatten().chain(&self.env));
+            let user = process.set_env(Some(env)).user_mut();
+            let groups = user.additional_gids_mut().get_or_insert_default();
+            groups.extend(self.groups.iter().filter(|gid| **gid != 0));
+            owner = (non_empty(user.uid()), non_empty(user.gid()));
         }
-        for mount in &self.mounts {
-            replace(&mut spec["mounts"], "destination", &mount.container_path);
-            let kind = match mount.kind.as_str() {
+        if let Some(linux) = spec.linux_mut() {
+            for device in &self.device_nodes {
+                device.apply(linux, owner)?;
+            }
+        }
+        let mounts = spec.mounts_mut().get_or_insert_default();
+        for edit in &self.mounts {
+            let target = Path::new(&edit.container_path);
+            let kind = match edit.kind.as_str() {
                 "" => "bind",
                 kind => kind,
             };
-            let made = json!({"destination": mount.container_path, "type": kind, "source": mount.host_path, "options": mount.options});
-            extend(&mut spec["mounts"], [made]);
+            mounts.retain(|mount| mount.destination() != target);
+            mounts.push(mount(target, kind, &edit.host_path, &edit.options));
         }
         for hook in &self.hooks {
-            let mut made = json!({"path": hook.path, "args": hook.args, "env": hook.env});
-            if let Some(timeout) = hook.timeout {
-                made["timeout"] = timeout.into();
-            }
-            extend(&mut spec["hooks"][hook.hook_name.as_str()], [made]);
+            hook.apply(spec.hooks_mut().get_or_insert_default());
         }
         Ok(())
     }
 }
 
+impl Hook {
+    fn apply(&self, hooks: &mut oci::Hooks) {
+        let list = match self.hook_name.as_str() {
+            "prestart" => hooks.prestart_mut(),
+            "createRuntime" => hooks.create_runtime_mut(),
+            "createContainer" => hooks.create_container_mut(),
+            "startContainer" => hooks.start_container_mut(),
+            "poststart" => hooks.poststart_mut(),
+            "poststop" => hooks.poststop_mut(),
+            // No runtime would call it.
+            _ => return,
+        };
+        let mut hook = oci::Hook::default();
+        hook.set_path(self.path.clone().into())
+            .set_args(Some(self.args.clone()))
+            .set_env(Some(self.env.clone()))
+            .set_timeout(self.timeout.map(i64::from));
+        list.get_or_insert_default().push(hook);
+    }
+}
+
 impl DeviceNode {
-    /// `owner`: uid and gid of the container's user, unless that is root.
-    fn apply(&self, spec: &mut Value, owner: [Option<u64>; 2]) -> Result<()> {
+    /// `uid` and `gid` are those of the container's user, unless that is root.
+    fn apply(&self, linux: &mut oci::Linux, (uid, gid): (Option<u32>, Option<u32>)) -> Result<()> {
         let source: &str = match self.host_path.as_str() {
             "" => &self.path,
             path => path,
         };
-        let (mut kind, mut major, mut minor) = (self.kind.clone(), self.major, self.minor);
-        if kind.is_empty() || (major == 0 && kind != "p") {
+        let path = Path::new(&self.path);
+        let mut node = oci::LinuxDevice::default();
+        if self.kind.is_empty() || (self.major == 0 && self.kind != "p") {
             let status = rustix::fs::stat(source).map_err(|error| {
                 Error::Invalid(format!("CDI device injection failed: {source}: {error}"))
             })?;
-            let found = super::kind_of(&status).ok_or_else(|| {
+            node = super::node(path, &status).ok_or_else(|| {
                 Error::Invalid(format!(
                     "CDI device injection failed: {source} is not a device"
                 ))
             })?;
-            kind = found.to_owned();
-            major = rustix::fs::major(status.st_rdev);
-            minor = rustix::fs::minor(status.st_rdev);
+        } else {
+            node.set_path(path.into())
+                .set_typ(constant("type of a CDI device", &self.kind)?)
+                .set_major(self.major.into())
+                .set_minor(self.minor.into());
         }
-        let mut node = json!({"path": self.path, "type": kind, "major": major, "minor": minor});
-        if let Some(mode) = self.file_mode {
-            node["fileMode"] = mode.into();
-        }
-        let own = [self.uid, self.gid].map(|id| id.map(u64::from));
-        for ((name, own), owner) in ["uid", "gid"].into_iter().zip(own).zip(owner) {
-            if let Some(id) = own.or(owner) {
-                node[name] = id.into();
-            }
-        }
-        let linux = &mut spec["linux"];
-        replace(&mut linux["devices"], "path", &self.path);
-        extend(&mut linux["devices"], [node]);
-        if kind != "p" {
+        node.set_file_mode(self.file_mode)
+            .set_uid(self.uid.or(uid))
+            .set_gid(self.gid.or(gid));
+        if node.typ() != oci::LinuxDeviceType::P {
             let access = match self.permissions.as_str() {
                 "" => "rwm",
                 access => access,
             };
-            let rule = json!({"allow": true, "type": kind, "major": major, "minor": minor, "access": access});
-            extend(&mut linux["resources"]["devices"], [rule]);
+            let resources = linux.resources_mut().get_or_insert_default();
+            let rules = resources.devices_mut().get_or_insert_default();
+            rules.push(super::rule(&node, access));
         }
+        let nodes = linux.devices_mut().get_or_insert_default();
+        nodes.retain(|other| other.path() != path);
+        nodes.push(node);
         Ok(())
     }
 }
@@ -344,6 +343,7 @@ impl DeviceNode {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     const GPUS: &str = r#"
 cdiVersion: 0.6.0
@@ -404,8 +404,10 @@ devices:
     #[test]
     fn gpus_get_devices_libraries_and_hooks() {
         let (_dir, registry) = registry(&[("etc/nvidia.yaml", GPUS)]);
-        let mut spec = json!({"process": {"env": ["A=1"], "user": {"uid": 5, "gid": 0}}, "mounts": [], "linux": {"resources": {"devices": []}}});
+        let spec = json!({"process": {"cwd": "/", "env": ["A=1"], "user": {"uid": 5, "gid": 0}}, "mounts": [], "linux": {"resources": {"devices": []}}});
+        let mut spec = serde_json::from_value(spec).unwrap();
         registry.apply(&[gpus(-1, &[])], &mut spec).unwrap();
+        let spec = json!(spec);
         assert_eq!(
             spec["process"]["env"],
             json!(["A=1", "NVIDIA_VISIBLE_DEVICES=void"])
@@ -439,7 +441,9 @@ devices:
     fn unknown_devices_are_refused_like_docker() {
         let (_dir, registry) = registry(&[("etc/broken.json", "{"), ("etc/notes.txt", "x")]);
         let refusal = |request| {
-            let error = registry.apply(&[request], &mut json!({})).unwrap_err();
+            let error = registry
+                .apply(&[request], &mut oci::Spec::default())
+                .unwrap_err();
             error.to_string()
         };
         assert_eq!(

@@ -7,10 +7,14 @@
 pub(crate) mod cdi;
 mod yaml;
 
+use crate::oci::bundle::entries::{allow_device, invalid};
+use oci_spec::runtime::{
+    LinuxDevice, LinuxDeviceCgroup, LinuxDeviceType, LinuxThrottleDevice,
+    LinuxThrottleDeviceBuilder, LinuxWeightDevice, LinuxWeightDeviceBuilder,
+};
 use rustix::fs::{FileType, Stat};
-use serde_json::{Map, Value, json};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::{Device, DeviceLimit, DeviceLimitKind, HostOptions};
 
@@ -27,28 +31,28 @@ const OWN: [&str; 8] = [
     ".udev",
     "console",
 ];
-/// Name of the limits that the kernel has together with a container's own weight.
-pub(crate) const WEIGHTS: &str = "weightDevice";
 /// Limit of devices in one container: a node with many disks has some thousands.
 const MAX_DEVICES: usize = 65_536;
 
 /// Devices of one container in the form of the runtime spec.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Devices {
-    pub nodes: Vec<Value>,
+    pub nodes: Vec<LinuxDevice>,
     /// Rules of its control group.
-    pub rules: Vec<Value>,
-    /// Limits for block devices, by their names in the runtime spec.
-    pub limits: Map<String, Value>,
+    pub rules: Vec<LinuxDeviceCgroup>,
+    /// Limits for block devices.
+    pub weights: Vec<LinuxWeightDevice>,
+    pub read_bytes: Vec<LinuxThrottleDevice>,
+    pub written_bytes: Vec<LinuxThrottleDevice>,
+    pub reads: Vec<LinuxThrottleDevice>,
+    pub writes: Vec<LinuxThrottleDevice>,
 }
 
 /// Finds the devices that a container's settings name. Blocking.
 pub(crate) fn find(host: &HostOptions) -> Result<Devices> {
     let mut found = Devices::default();
     if host.privileged {
-        for (path, status) in below(Path::new(DEV)) {
-            found.nodes.push(node(&path, &status));
-        }
+        found.nodes = below(Path::new(DEV), Path::new(DEV));
     }
     for device in &host.devices {
         add(&mut found, device)?;
@@ -57,71 +61,69 @@ pub(crate) fn find(host: &HostOptions) -> Result<Devices> {
         found.rules.push(read_rule(rule)?);
     }
     for limit in &host.device_limits {
-        let (name, device) = read_limit(limit)?;
-        let devices = found.limits.entry(name).or_insert_with(|| json!([]));
-        if let Some(devices) = devices.as_array_mut() {
-            devices.push(device);
-        }
+        add_limit(&mut found, limit)?;
     }
     Ok(found)
 }
 
-/// Returns the name of a limit in the runtime spec, and its device.
-fn read_limit(limit: &DeviceLimit) -> Result<(&'static str, Value)> {
+fn add_limit(found: &mut Devices, limit: &DeviceLimit) -> Result<()> {
     let DeviceLimit { path, kind, value } = limit;
     let status = rustix::fs::stat(path.as_str()).map_err(|error| {
         let error = io::Error::from(error);
         Error::Invalid(format!("limit of the block device {path:?}: {error}"))
     })?;
-    if kind_of(&status) != Some("b") {
+    let node = node(Path::new(path), &status);
+    let Some(node) = node.filter(|node| node.typ() == LinuxDeviceType::B) else {
         return Err(Error::Invalid(format!(
             "limit of the block device {path:?}: it is none"
         )));
-    }
-    let (name, field) = match kind {
-        DeviceLimitKind::Weight => (WEIGHTS, "weight"),
-        DeviceLimitKind::ReadBytes => ("throttleReadBpsDevice", "rate"),
-        DeviceLimitKind::WrittenBytes => ("throttleWriteBpsDevice", "rate"),
-        DeviceLimitKind::Reads => ("throttleReadIOPSDevice", "rate"),
-        DeviceLimitKind::Writes => ("throttleWriteIOPSDevice", "rate"),
     };
-    let (major, minor) = (
-        rustix::fs::major(status.st_rdev),
-        rustix::fs::minor(status.st_rdev),
-    );
-    let mut device = json!({"major": major, "minor": minor});
-    device[field] = (*value).into();
-    Ok((name, device))
+    let rates = match kind {
+        DeviceLimitKind::Weight => {
+            let weight = u16::try_from(*value).map_err(invalid)?;
+            let device = LinuxWeightDeviceBuilder::default()
+                .major(node.major())
+                .minor(node.minor())
+                .weight(weight);
+            found.weights.push(device.build().map_err(invalid)?);
+            return Ok(());
+        }
+        DeviceLimitKind::ReadBytes => &mut found.read_bytes,
+        DeviceLimitKind::WrittenBytes => &mut found.written_bytes,
+        DeviceLimitKind::Reads => &mut found.reads,
+        DeviceLimitKind::Writes => &mut found.writes,
+    };
+    let device = LinuxThrottleDeviceBuilder::default()
+        .major(node.major())
+        .minor(node.minor())
+        .rate(*value);
+    rates.push(device.build().map_err(invalid)?);
+    Ok(())
 }
 
-fn kind_of(status: &Stat) -> Option<&'static str> {
-    match FileType::from_raw_mode(status.st_mode) {
-        FileType::CharacterDevice => Some("c"),
-        FileType::BlockDevice => Some("b"),
-        _ => None,
-    }
+/// Describes a file as a device at `path`; none if it is no device.
+fn node(path: &Path, status: &Stat) -> Option<LinuxDevice> {
+    let kind = match FileType::from_raw_mode(status.st_mode) {
+        FileType::CharacterDevice => LinuxDeviceType::C,
+        FileType::BlockDevice => LinuxDeviceType::B,
+        _ => return None,
+    };
+    let mut node = LinuxDevice::default();
+    // JSON has no other strings than Unicode.
+    node.set_path(path.to_string_lossy().into_owned().into())
+        .set_typ(kind)
+        .set_major(rustix::fs::major(status.st_rdev).into())
+        .set_minor(rustix::fs::minor(status.st_rdev).into())
+        .set_file_mode(Some(status.st_mode & 0o7777))
+        .set_uid(Some(status.st_uid))
+        .set_gid(Some(status.st_gid));
+    Some(node)
 }
 
-fn node(path: &Path, status: &Stat) -> Value {
-    json!({
-        "path": path.to_string_lossy(),
-        "type": kind_of(status),
-        "major": rustix::fs::major(status.st_rdev),
-        "minor": rustix::fs::minor(status.st_rdev),
-        "fileMode": status.st_mode & 0o7777,
-        "uid": status.st_uid,
-        "gid": status.st_gid,
-    })
-}
-
-fn rule(status: &Stat, access: &str) -> Value {
-    json!({
-        "allow": true,
-        "type": kind_of(status),
-        "major": rustix::fs::major(status.st_rdev),
-        "minor": rustix::fs::minor(status.st_rdev),
-        "access": access,
-    })
+fn rule(node: &LinuxDevice, access: &str) -> LinuxDeviceCgroup {
+    let mut rule = LinuxDeviceCgroup::from(node);
+    rule.set_access(Some(access.to_owned()));
+    rule
 }
 
 /// Adds a device, or all devices in a folder.
@@ -149,27 +151,21 @@ fn add(found: &mut Devices, device: &Device) -> Result<()> {
         rustix::io::Errno::NOENT => wrong("no such file or directory"),
         error => wrong(&io::Error::from(error).to_string()),
     })?;
-    if kind_of(&status).is_some() {
-        found.nodes.push(node(target, &status));
-        found.rules.push(rule(&status, access));
-        return Ok(());
-    }
-    let inside = below(source);
-    if inside.is_empty() {
+    let nodes = node(target, &status).map_or_else(|| below(source, target), |node| vec![node]);
+    if nodes.is_empty() {
         return Err(wrong("not a device node"));
     }
-    for (path, status) in inside {
-        let below = path.strip_prefix(source).unwrap_or(&path);
-        found.nodes.push(node(&target.join(below), &status));
-        found.rules.push(rule(&status, access));
-    }
+    found
+        .rules
+        .extend(nodes.iter().map(|node| rule(node, access)));
+    found.nodes.extend(nodes);
     Ok(())
 }
 
-/// Devices in a folder and the folders in it, without links.
-fn below(folder: &Path) -> Vec<(PathBuf, Stat)> {
+/// Devices in the tree `source`, without links, with their paths below `target`.
+fn below(source: &Path, target: &Path) -> Vec<LinuxDevice> {
     let mut found = Vec::new();
-    let mut folders = vec![folder.to_owned()];
+    let mut folders = vec![source.to_owned()];
     while let Some(folder) = folders.pop() {
         for entry in std::fs::read_dir(&folder).into_iter().flatten().flatten() {
             let name = entry.file_name();
@@ -183,8 +179,9 @@ fn below(folder: &Path) -> Vec<(PathBuf, Stat)> {
             };
             if FileType::from_raw_mode(status.st_mode) == FileType::Directory {
                 folders.push(path);
-            } else if kind_of(&status).is_some() {
-                found.push((path, status));
+            } else {
+                let relative = path.strip_prefix(source).unwrap_or(&path);
+                found.extend(node(&target.join(relative), &status));
             }
         }
     }
@@ -201,7 +198,7 @@ fn is_access(text: &str) -> bool {
 }
 
 /// Reads a rule: `c 13:* rwm`.
-fn read_rule(text: &str) -> Result<Value> {
+fn read_rule(text: &str) -> Result<LinuxDeviceCgroup> {
     // Error text of moby.
     let wrong = || Error::Invalid(format!("invalid device cgroup rule format: '{text}'"));
     let words: Vec<&str> = text.split(' ').collect();
@@ -216,14 +213,14 @@ fn read_rule(text: &str) -> Result<Value> {
     if !["a", "b", "c"].contains(kind) || !is_access(access) {
         return Err(wrong());
     }
-    Ok(
-        json!({"allow": true, "type": kind, "major": number(major)?, "minor": number(minor)?, "access": access}),
-    )
+    let kind = kind.parse().map_err(|_| wrong())?;
+    Ok(allow_device(kind, number(major)?, number(minor)?, access))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     fn device(path: &str, target: &str, permissions: &str) -> HostOptions {
         HostOptions {
@@ -239,11 +236,11 @@ mod tests {
     #[test]
     fn finds_devices_with_their_numbers() {
         let found = find(&device("/dev/null", "/dev/hole", "r")).unwrap();
-        assert_eq!(found.nodes[0]["path"], "/dev/hole");
-        assert_eq!(found.nodes[0]["major"], 1);
+        assert_eq!(found.nodes[0].path(), Path::new("/dev/hole"));
+        assert_eq!(found.nodes[0].major(), 1);
         assert_eq!(
-            found.rules,
-            [json!({"allow": true, "type": "c", "major": 1, "minor": 3, "access": "r"})]
+            json!(found.rules),
+            json!([{"allow": true, "type": "c", "major": 1, "minor": 3, "access": "r"}])
         );
     }
 
@@ -273,7 +270,9 @@ mod tests {
                 kind: DeviceLimitKind::ReadBytes,
                 value: 1,
             };
-            let error = read_limit(&limit).unwrap_err().to_string();
+            let error = add_limit(&mut Devices::default(), &limit)
+                .unwrap_err()
+                .to_string();
             assert!(error.contains(expected), "{error}");
         }
     }
@@ -281,8 +280,8 @@ mod tests {
     #[test]
     fn reads_rules_of_control_groups() {
         assert_eq!(
-            read_rule("c 13:* rw").unwrap(),
-            json!({"allow": true, "type": "c", "major": 13, "minor": null, "access": "rw"})
+            json!(read_rule("c 13:* rw").unwrap()),
+            json!({"allow": true, "type": "c", "major": 13, "access": "rw"})
         );
         for bad in ["", "c 13:*", "d 1:2 r", "c 1 r", "c x:1 r", "c 1:2 rr"] {
             assert_eq!(

@@ -252,7 +252,7 @@ fn make(
     command: &Command,
     size: Option<Size>,
 ) -> Result<Preparation> {
-    let spec = bundle::read_config(bundle)?;
+    let first = bundle::config_file::read_process(bundle)?;
     let user = match command.user.as_str() {
         "" => None,
         user => Some(users::find(
@@ -261,7 +261,8 @@ fn make(
             &record.groups,
         )?),
     };
-    let process = process::of(&spec, command, user, size, oci.tools.capabilities)?;
+    let process = process::build_process(first, command, user, size, oci.tools.capabilities)?;
+    let process = serde_json::to_vec(&process).map_err(bundle::entries::invalid)?;
     let parent = bundle.join(FOLDER);
     files::folder(&parent, 0o700)?;
     let folder = parent.join(id);

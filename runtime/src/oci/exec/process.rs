@@ -5,114 +5,85 @@
 //! apply to its commands, unless they are privileged.
 
 use crate::oci::bundle::users::User;
+use crate::oci::bundle::{confine, entries};
 use crate::process_spec::merged;
-use serde_json::{Value, json};
-use wsw_api::confine::CAPABILITIES;
+use oci_spec::runtime::Process;
 use wsw_api::exec::{Command, Size};
-use wsw_api::runtime::{Error, Result};
+use wsw_api::runtime::Result;
 
 /// Variable that Docker sets for processes with a terminal.
 const TERMINAL: &str = "TERM=xterm";
 
-/// Builds the shim's `Process` as JSON; `given` are the capabilities of a privileged one, as a bit
-/// set.
-pub(crate) fn of(
-    spec: &Value,
+/// Derives a command's process from the container's first one. `given` are the capabilities of a
+/// privileged command, as a bit set.
+pub(crate) fn build_process(
+    mut process: Process,
     command: &Command,
     user: Option<User>,
     size: Option<Size>,
     given: u64,
-) -> Result<Vec<u8>> {
-    let mut process = spec["process"].clone();
-    let strings = |value: &Value| {
-        value
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(Value::as_str)
-            .map(str::to_owned)
-            .collect::<Vec<_>>()
-    };
-    let mut env = strings(&process["env"]);
+) -> Result<Process> {
+    let mut env = process.env_mut().take().unwrap_or_default();
     // Set by Docker for the container's terminal, which this command does not have.
-    if !command.tty && process["terminal"] == true {
+    if !command.tty && process.terminal() == Some(true) {
         env.retain(|variable| variable != TERMINAL);
     }
     if command.tty && !env.iter().any(|variable| variable.starts_with("TERM=")) {
         env.push(TERMINAL.into());
     }
-    process["args"] = json!(command.args);
-    process["env"] = json!(merged(env.iter().chain(&command.env)));
-    process["terminal"] = json!(command.tty);
+    process
+        .set_args(Some(command.args.clone()))
+        .set_env(Some(merged(env.iter().chain(&command.env))))
+        .set_terminal(Some(command.tty));
     if !command.dir.is_empty() {
-        process["cwd"] = json!(command.dir);
+        process.set_cwd(command.dir.clone().into());
     }
     if let Some(size) = size.filter(|_| command.tty) {
-        process["consoleSize"] = json!({"height": size.height, "width": size.width});
+        process.set_console_size(Some(entries::console_size(size)?));
     }
     if let Some(user) = user {
-        process["user"] = json!({"uid": user.uid, "gid": user.gid, "additionalGids": user.groups});
+        process.set_user(entries::user(&user));
     }
     if command.privileged {
-        let all = CAPABILITIES
-            .iter()
-            .enumerate()
-            .filter(|(bit, _)| given >> bit & 1 == 1)
-            .map(|(_, name)| *name)
-            .collect::<Vec<_>>();
-        process["capabilities"] = json!({"bounding": all, "permitted": all, "effective": all});
+        // It has them like root, whatever its user is.
+        process.set_capabilities(Some(confine::capabilities(&confine::in_set(given), 0)?));
     }
-    serde_json::to_vec(&process).map_err(|error| Error::Invalid(error.to_string()))
+    Ok(process)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::{Value, json};
 
     #[test]
     fn sets_term_only_with_a_terminal() {
-        let spec =
-            json!({"process": {"env": ["PATH=/bin", "TERM=xterm", "A=1"], "terminal": true}});
-        let env = |tty| -> Value {
-            serde_json::from_slice::<Value>(
-                &of(
-                    &spec,
-                    &Command {
-                        tty,
-                        ..Command::default()
-                    },
-                    None,
-                    None,
-                    0,
-                )
-                .unwrap(),
-            )
-            .unwrap()["env"]
-                .clone()
+        let mut first = Process::default();
+        let env = ["PATH=/bin", "TERM=xterm", "A=1"].map(String::from);
+        first.set_terminal(Some(true)).set_env(Some(env.into()));
+        let env = |tty| {
+            let command = Command {
+                tty,
+                ..Command::default()
+            };
+            let process = build_process(first.clone(), &command, None, None, 0).unwrap();
+            json!(process.env())
         };
         assert_eq!(env(false), json!(["PATH=/bin", "A=1"]));
         assert_eq!(env(true), json!(["PATH=/bin", "TERM=xterm", "A=1"]));
     }
 
     fn made(command: &Command, user: Option<User>) -> Value {
-        let spec = json!({"process": {
+        let first = json!({
             "args": ["tail"], "env": ["PATH=/bin", "A=1"], "cwd": "/www", "user": {"uid": 0}, "noNewPrivileges": true, "terminal": false,
-            "capabilities": {"bounding": ["CAP_CHOWN"]}, "rlimits": [1],
-        }});
-        serde_json::from_slice(
-            &of(
-                &spec,
-                command,
-                user,
-                Some(Size {
-                    height: 4,
-                    width: 9,
-                }),
-                0x3f_feff_ffff,
-            )
-            .unwrap(),
-        )
-        .unwrap()
+            "capabilities": {"bounding": ["CAP_CHOWN"]}, "rlimits": [{"type": "RLIMIT_CORE", "hard": 2, "soft": 1}],
+        });
+        let first = serde_json::from_value(first).unwrap();
+        let size = Size {
+            height: 4,
+            width: 9,
+        };
+        json!(build_process(first, command, user, Some(size), 0x3f_feff_ffff).unwrap())
     }
 
     #[test]
@@ -138,7 +109,11 @@ mod tests {
                 &plain["rlimits"],
                 &plain["capabilities"]["bounding"]
             ),
-            (&json!(true), &json!([1]), &json!(["CAP_CHOWN"]))
+            (
+                &json!(true),
+                &json!([{"type": "RLIMIT_CORE", "hard": 2, "soft": 1}]),
+                &json!(["CAP_CHOWN"])
+            )
         );
         assert!(plain["consoleSize"].is_null());
         let command = Command {

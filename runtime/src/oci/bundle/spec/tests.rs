@@ -2,25 +2,33 @@
 
 use super::*;
 use crate::process_spec::tests::{request, standalone};
+use serde_json::{Value, json};
 use std::sync::Arc;
 use wsw_api::spec::ContainerSpec;
 
+/// The spec as a runtime reads it.
+fn config(request: &TaskRequest, image: &Image, inputs: BundleInputs<'_>) -> Result<Value> {
+    runtime_spec(request, image, inputs).map(|spec| json!(spec))
+}
+
+fn destination(mount: &Value) -> &str {
+    mount["destination"].as_str().unwrap()
+}
+
 fn made(container: ContainerSpec, image: &Image) -> Result<Value> {
-    runtime_spec(&request(container), image, inputs())
+    config(&request(container), image, inputs())
 }
 
 fn inputs() -> BundleInputs<'static> {
     BundleInputs {
         user: User::default(),
         root: "rootfs".into(),
-        mounts: vec![json!({"destination": "/dev/shm", "type": "tmpfs"})],
+        mounts: vec![mount("/dev/shm", "tmpfs", "tmpfs", &["rw"])],
         files: Path::new("/b"),
         netns: Some("/n/1".into()),
         shares_network: false,
         joined: BTreeMap::new(),
-        devices: Vec::new(),
-        device_rules: Vec::new(),
-        device_limits: Default::default(),
+        devices: Devices::default(),
         init: Some("/usr/bin/tini-static".into()),
         cgroup: "/wsw/x/1".into(),
         limits: KernelLimits::default(),
@@ -42,7 +50,7 @@ fn paths_of_the_machine_are_masked_too() {
         masked: &["/sys/devices/system/cpu/cpu0/thermal_throttle".to_owned()],
         ..inputs()
     };
-    let spec = runtime_spec(&request, &Image::default(), inputs).unwrap();
+    let spec = config(&request, &Image::default(), inputs).unwrap();
     let masked = spec["linux"]["maskedPaths"].as_array().unwrap();
     assert_eq!(masked.len(), MASKED_PATHS.len() + 1);
 }
@@ -58,7 +66,7 @@ fn container_on_host_network_has_no_own_namespace() {
         netns: None,
         ..inputs()
     };
-    let spec = runtime_spec(&request, &Image::default(), inputs).unwrap();
+    let spec = config(&request, &Image::default(), inputs).unwrap();
     let namespaces = spec["linux"]["namespaces"].as_array().unwrap();
     assert!(
         namespaces
@@ -136,7 +144,7 @@ fn read_only_root_makes_default_files_read_only() {
                 .is_some_and(|all| all.contains(&json!("ro")))
         });
         read_only
-            .map(|mount| target(mount).to_owned())
+            .map(|mount| destination(mount).to_owned())
             .collect::<Vec<_>>()
     };
     assert_eq!(of(false), ["/sys", confine::INIT, "/sys/fs/cgroup"]);
@@ -152,8 +160,8 @@ fn read_only_root_makes_default_files_read_only() {
         ]
     );
     let (dev, pts) = (
-        json!({"destination": "/dev/"}),
-        json!({"destination": "/dev/pts"}),
+        entries::bind("/dev/", "/a", &[]),
+        entries::bind("/dev/pts", "/a", &[]),
     );
     assert!(replaces(&dev, &pts) && !replaces(&pts, &dev));
 }
@@ -197,7 +205,29 @@ fn command_of(host: HostOptions, inputs: BundleInputs<'_>) -> Value {
         args: vec!["true".into()],
         ..ContainerSpec::default()
     };
-    runtime_spec(&standalone(container, host), &Image::default(), inputs).unwrap()
+    config(&standalone(container, host), &Image::default(), inputs).unwrap()
+}
+
+#[test]
+fn has_no_defaults_of_the_library() {
+    let spec = command_of(HostOptions::default(), inputs());
+    for (part, expected) in [
+        ("", "hostname linux mounts ociVersion process root"),
+        ("/process/capabilities", "bounding effective permitted"),
+        (
+            "/linux",
+            "cgroupsPath maskedPaths namespaces readonlyPaths resources seccomp sysctl",
+        ),
+        ("/linux/resources", "devices"),
+    ] {
+        let fields = spec.pointer(part).unwrap().as_object().unwrap();
+        let mut names: Vec<_> = fields.keys().map(String::as_str).collect();
+        names.sort_unstable();
+        assert_eq!(names.join(" "), expected);
+    }
+    assert_eq!(spec["process"]["rlimits"], json!([]));
+    assert_eq!(spec["process"]["noNewPrivileges"], false);
+    assert_eq!(spec["root"]["readonly"], false);
 }
 
 #[test]
@@ -218,20 +248,21 @@ fn privileged_container_is_not_confined() {
         let options = mount["options"].as_array();
         options.is_some_and(|all| all.contains(&json!("ro")))
     };
-    let read_only = mounts.iter().filter(is_read_only).map(target);
+    let read_only = mounts.iter().filter(is_read_only).map(destination);
     assert_eq!(read_only.collect::<Vec<_>>(), [confine::INIT]);
 }
 
 #[test]
 fn block_devices_have_the_limits_of_the_kernel() {
-    let given = json!({"weightDevice": [{"weight": 5}], "throttleReadBpsDevice": [{"rate": 7}]});
+    let rates = json!([{"major": 8, "minor": 0, "rate": 7}]);
     let mut inputs = inputs();
-    inputs.device_limits = given.as_object().unwrap().clone();
+    inputs.devices.weights = serde_json::from_value(json!([{"weight": 5}])).unwrap();
+    inputs.devices.read_bytes = serde_json::from_value(rates.clone()).unwrap();
     inputs.limits.missing.block_weight = true;
     let spec = command_of(HostOptions::default(), inputs);
     assert_eq!(
         spec["linux"]["resources"]["blockIO"],
-        json!({"throttleReadBpsDevice": [{"rate": 7}]})
+        json!({"throttleReadBpsDevice": rates})
     );
 }
 
@@ -282,7 +313,7 @@ fn memory_is_shared_only_with_ipc() {
 
 #[test]
 fn shared_mounts_need_a_shared_root() {
-    let bind = |option: &str| vec![json!({"options": ["rbind", option]})];
+    let bind = |option: &str| vec![entries::bind("/a", "/a", &["rbind", option])];
     assert_eq!(root_propagation(&bind("rprivate")), None);
     assert_eq!(root_propagation(&bind("rslave")), Some("rslave"));
     assert_eq!(root_propagation(&bind("rshared")), Some("shared"));
