@@ -42,9 +42,9 @@ pub use error::{CopyError, Error, Result, go_error_text};
 pub use header::{BLOCK, EntryHeader, write_padding};
 #[cfg(target_os = "linux")]
 pub use linux::{
-    Owner, Packer, Root, UnpackOptions, empty_folder, kept_attributes, open_resolved, remove_tree,
-    unpack,
+    Child, FOLDER, HANDLE, Metadata, Node, Owner, Packer, Root, UnpackOptions, WriteError,
+    empty_folder, kept_attributes, open_resolved, proc_path, remove_tree, unpack,
 };
-pub use local::Renames;
+pub use path::Renames;
 pub use reader::{Entry, EntryKind, MAX_LAYER_ENTRIES, TarReader};
 pub use sparse::SparseMap;

@@ -4,20 +4,8 @@
 //! Uses `linux/` where it can, else `portable.rs`, which lists its restrictions.
 
 use crate::error::CopyError;
+use crate::path::Renames;
 use std::io::{self, Read, Write};
-
-/// Changes to the names of an archive while it is unpacked: docker's replacements of their first
-/// part. Each pair replaces the first occurrence of its old text, in order.
-#[derive(Debug, Clone, Default)]
-pub struct Renames(pub Vec<(String, String)>);
-
-impl Renames {
-    pub(crate) fn apply(&self, name: &str) -> String {
-        self.0.iter().fold(name.to_owned(), |name, (old, new)| {
-            name.replacen(old.as_str(), new, 1)
-        })
-    }
-}
 
 /// Packs a file or folder under this name. A trailing `/` or `/.` follows a link to a folder.
 #[cfg(target_os = "linux")]

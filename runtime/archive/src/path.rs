@@ -89,6 +89,34 @@ pub fn absolute(path: &str) -> String {
     with_trailing_part_of(&clean(&format!("/{path}")), path)
 }
 
+/// Splits a path in any encoding at its last slash. The parent of a single name is empty.
+pub fn split_bytes(path: &[u8]) -> (&[u8], &[u8]) {
+    match path.iter().rposition(|byte| *byte == b'/') {
+        Some(at) => (&path[..at.max(1)], &path[at + 1..]),
+        None => (&[], path),
+    }
+}
+
+/// Returns the path up to each of its components: `a`, `a/b`, `a/b/c`.
+pub fn prefixes(path: &[u8]) -> impl Iterator<Item = &[u8]> {
+    (1..=path.len())
+        .filter(|end| path[end - 1] != b'/' && matches!(path.get(*end), None | Some(b'/')))
+        .map(|end| &path[..end])
+}
+
+/// Changes to the names of an archive while it is unpacked: docker's replacements of their first
+/// part. Each pair replaces the first occurrence of its old text, in order.
+#[derive(Debug, Clone, Default)]
+pub struct Renames(pub Vec<(String, String)>);
+
+impl Renames {
+    pub(crate) fn apply(&self, name: &str) -> String {
+        self.0.iter().fold(name.to_owned(), |name, (old, new)| {
+            name.replacen(old.as_str(), new, 1)
+        })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

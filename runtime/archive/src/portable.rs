@@ -7,8 +7,7 @@
 
 use crate::error::{CopyError, Error, go_error_text};
 use crate::header::{BLOCK, EntryHeader, write_padding};
-use crate::local::Renames;
-use crate::path;
+use crate::path::{self, Renames};
 use crate::reader::{Entry, EntryKind, TarReader};
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Write};

@@ -8,12 +8,13 @@ use crate::client::SessionClient;
 use crate::display::{Display, Line};
 use crate::grpc::{Channel, Status};
 use crate::options::{Context, Request};
-use crate::transfer::{Limits, Selection, TransferSummary, Tree, fetch, unpack};
+use crate::transfer::{Limits, Selection, TransferSummary, fetch, unpack};
 use crate::{Folder, ImageBuilder};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use wsw_archive::Root;
 use wsw_builder::NamedContext;
 use wsw_builder::git::Repository;
 use wsw_builder::ignore::IgnoreFile;
@@ -252,7 +253,7 @@ async fn end<T>(line: Line<'_>, result: Result<T, Status>) -> Result<T, Status> 
 }
 
 fn read(folder: &Path, name: &str) -> Result<Option<Vec<u8>>, Status> {
-    Tree::open(folder)
+    Root::open(folder)
         .and_then(|tree| tree.read(name, MAX_DEFINITION))
         .map_err(|error| Status::failed(format!("failed to read {name}: {error}")))
 }

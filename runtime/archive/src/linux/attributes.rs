@@ -1,6 +1,6 @@
 //! Extended attributes that belong to a file, so that layers and copies keep them.
 
-use super::root::proc_path;
+use super::node::proc_path;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 

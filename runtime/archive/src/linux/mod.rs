@@ -1,5 +1,5 @@
 //! Copying files out of and into a tree that another user may change at the same time: the root of
-//! a container, or the calling user's own folders.
+//! a container, a layer, a build context, a volume, or the calling user's own directories.
 //!
 //! Invariants: nothing outside the root is read, created, changed or removed, whatever links, pipes
 //! and devices the tree has and however they are moved during the copy; only folders and regular
@@ -7,6 +7,9 @@
 //! or the archive.
 
 mod attributes;
+mod child;
+mod metadata;
+mod node;
 mod open;
 mod pack;
 mod remove;
@@ -16,6 +19,9 @@ mod tests;
 mod unpack;
 
 pub use attributes::kept_attributes;
+pub use child::Child;
+pub use metadata::{Metadata, WriteError};
+pub use node::{FOLDER, HANDLE, Node, proc_path};
 pub use open::open_resolved;
 pub use pack::Packer;
 pub use remove::{empty_folder, remove_tree};

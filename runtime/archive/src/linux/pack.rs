@@ -6,7 +6,8 @@
 //! many bytes in the archive as its header says, even if it changes meanwhile; pseudo file systems
 //! and the folder of devices are packed as empty folders. Sockets are left out, as with docker.
 
-use super::root::{FOLDER, HANDLE, Root, file_type, proc_path};
+use super::node::{FOLDER, HANDLE, file_type, proc_path};
+use super::root::Root;
 use crate::error::go_error_text;
 use crate::header::{BLOCK, EntryHeader, write_padding};
 use rustix::fs::{Dir, FileType, Mode, OFlags, Stat};

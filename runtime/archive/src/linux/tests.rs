@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::error::CopyError;
-use crate::local::Renames;
 use crate::path;
+use crate::path::Renames;
 use rustix::fs::{Mode, OFlags};
 use std::fs;
 use std::os::fd::OwnedFd;

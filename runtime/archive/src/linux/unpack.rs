@@ -1,20 +1,18 @@
 //! Unpacks a tar below a folder of a tree that another user may change at the same time, as docker
 //! does.
 //!
-//! Owns: creating and replacing the files of an archive, one entry at a time, with their metadata.
+//! Owns: Docker's rules and error texts for the entries of an archive.
 //! Invariants: the kernel resolves each parent folder below the root; every file is newly created in
 //! it and gets its metadata through a handle; no pipe, device or existing file is opened for writing;
 //! `trusted.*` attributes are never set; nothing is written to a pseudo file system.
 
-use super::remove::empty_folder;
-use super::root::{FOLDER, HANDLE, Root, file_type, proc_path};
+use super::child::Child;
+use super::metadata::{CHOWN, Metadata};
+use super::root::Root;
 use crate::error::{CopyError, Error, go_error_text};
-use crate::local::Renames;
-use crate::path;
+use crate::path::{self, Renames};
 use crate::reader::{Entry, EntryKind, TarReader};
-use rustix::fs::{
-    AtFlags, FileType, Gid, Mode, OFlags, StatVfsMountFlags, Timespec, Timestamps, Uid, XattrFlags,
-};
+use rustix::fs::{FileType, StatVfsMountFlags};
 use rustix::io::Errno;
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -116,9 +114,7 @@ struct Target<'a> {
 /// Names of one entry.
 #[derive(Clone, Copy)]
 struct Place<'a> {
-    parent: &'a OwnedFd,
-    /// Last part of the name: the file in `parent`.
-    file: &'a str,
+    child: Child<'a>,
     /// Name below the target folder.
     name: &'a str,
     /// Full path for error messages.
@@ -149,8 +145,8 @@ impl Target<'_> {
         let (folder, file) = name.rsplit_once('/').unwrap_or(("", name));
         let parent = self.parent(folder)?;
         let place = Place {
-            parent: &parent,
-            file,
+            child: Child::new(parent.as_fd(), file.as_bytes())
+                .map_err(|error| CopyError::from_io("lstat", &shown, error))?,
             name,
             shown: &shown,
         };
@@ -195,25 +191,23 @@ impl Target<'_> {
     fn create_folders(&self, folder: &str) -> Result<OwnedFd, CopyError> {
         let mut created = self.options.folder.to_owned();
         for part in folder.split('/') {
-            let failed = |error: Errno| {
-                let reason = go_error_text(&error.into());
+            let failed = |error: io::Error| {
+                let reason = go_error_text(&error);
                 let error = CopyError::Failed(format!("mkdir {created}/{part}: {reason}"));
                 self.explain(error, "")
             };
-            let parent = self.root.folder(&created).map_err(failed)?;
-            match rustix::fs::mkdirat(&parent, part, Mode::from_raw_mode(0o755)) {
-                Ok(()) => {
-                    let flags = FOLDER | OFlags::NOFOLLOW;
-                    let new =
-                        rustix::fs::openat(&parent, part, flags, Mode::empty()).map_err(failed)?;
-                    if let Owner::Fixed(uid, gid) = self.options.owner {
-                        set_owner(new.as_fd(), uid, gid).map_err(failed)?;
-                    }
-                }
-                Err(Errno::EXIST) => {}
-                Err(error) => return Err(failed(error)),
+            let next = path::join(&created, part);
+            let new = self.root.create_folder(next.as_bytes(), 0o755);
+            if let Some(new) = new.map_err(|error| failed(error.into()))?
+                && let Owner::Fixed(uid, gid) = self.options.owner
+            {
+                let metadata = Metadata {
+                    owner: Some((uid, gid)),
+                    ..Metadata::default()
+                };
+                metadata.apply(new).map_err(|error| failed(error.cause))?;
             }
-            created = path::join(&created, part);
+            created = next;
         }
         self.root.folder(&created).map_err(|error| {
             let reason = go_error_text(&error.into());
@@ -223,18 +217,11 @@ impl Target<'_> {
 
     fn create(&mut self, place: Place<'_>, entry: &mut Entry<'_>) -> Result<(), CopyError> {
         self.clear(place, &entry.kind)?;
-        let Place { parent, file, .. } = place;
-        let mode = Mode::from_raw_mode(entry.mode & 0o7777);
-        let initial_mode = Mode::RUSR | Mode::WUSR;
-        match &entry.kind {
-            EntryKind::File => self.create_file(place, entry),
-            EntryKind::Folder => {
-                match rustix::fs::mkdirat(parent, file, Mode::RWXU) {
-                    Ok(()) | Err(Errno::EXIST) => {}
-                    Err(error) => return Err(place.failed("mkdir", error)),
-                }
-                self.finish_folder(place, entry)
-            }
+        let (child, metadata) = (place.child, self.metadata(entry));
+        let created = match &entry.kind {
+            EntryKind::File => return create_file(place, entry, &metadata),
+            EntryKind::Folder => return self.create_folder(place, entry.modified, &metadata),
+            EntryKind::HardLink(to) => return self.create_hard_link(place, utf8(to)?),
             EntryKind::Symlink(to) => {
                 let to = utf8(to)?;
                 // Docker's rule with its error text. Safety does not depend on it: nothing is ever
@@ -246,57 +233,23 @@ impl Target<'_> {
                         place.shown
                     )));
                 }
-                rustix::fs::symlinkat(to, parent, file)
-                    .map_err(|error| place.failed("symlink", error))?;
-                self.set_metadata_by_name(place, entry, None)
+                child.create_symlink(to.as_bytes(), &metadata)
             }
-            EntryKind::HardLink(to) => self.create_hard_link(place, utf8(to)?),
             EntryKind::Device {
                 block,
                 major,
                 minor,
-            } => {
-                let kind = if *block {
-                    FileType::BlockDevice
-                } else {
-                    FileType::CharacterDevice
-                };
-                let device = rustix::fs::makedev(*major, *minor);
-                rustix::fs::mknodat(parent, file, kind, initial_mode, device)
-                    .map_err(|error| place.failed("mknod", error))?;
-                self.set_metadata_by_name(place, entry, Some((kind, mode)))
-            }
-            EntryKind::Fifo => {
-                rustix::fs::mknodat(parent, file, FileType::Fifo, initial_mode, 0)
-                    .map_err(|error| place.failed("mknod", error))?;
-                self.set_metadata_by_name(place, entry, Some((FileType::Fifo, mode)))
-            }
-        }
-    }
-
-    fn create_file(&self, place: Place<'_>, entry: &mut Entry<'_>) -> Result<(), CopyError> {
-        let flags =
-            OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let mode = Mode::RUSR | Mode::WUSR;
-        let file = rustix::fs::openat(place.parent, place.file, flags, mode)
-            .map_err(|error| place.failed("open", error))?;
-        let mut file = File::from(file);
-        if entry.sparse.is_some() {
-            return Err(CopyError::Invalid(
-                "sparse entries are not supported".into(),
-            ));
-        }
-        copy_content(entry, &mut file, place)?;
-        self.set_metadata(file.as_fd(), place, entry)?;
-        set_time(file.as_fd(), entry.modified).map_err(|error| place.failed("chtimes", error))
+            } => child.create_device(*block, (*major, *minor), &metadata),
+            EntryKind::Fifo => child.create_special(FileType::Fifo, 0, &metadata),
+        };
+        created.map_err(|error| place.failed(error.operation, error))
     }
 
     /// Removes what exists under the entry's name, except a folder that the entry is to update.
     fn clear(&self, place: Place<'_>, new: &EntryKind) -> Result<(), CopyError> {
-        let Place { parent, file, .. } = place;
-        let status = match rustix::fs::statat(parent, file, AtFlags::SYMLINK_NOFOLLOW) {
-            Err(Errno::NOENT) => return Ok(()),
-            other => other.map_err(|error| place.failed("lstat", error))?,
+        let existing = place.child.existing();
+        let Some(existing) = existing.map_err(|error| place.failed("lstat", error))? else {
+            return Ok(());
         };
         let refused = |existing: &str, new: &str| {
             CopyError::Invalid(format!(
@@ -304,29 +257,15 @@ impl Target<'_> {
                 place.shown, self.options.shown_folder
             ))
         };
-        let is_folder = file_type(&status) == FileType::Directory;
-        match (is_folder, *new == EntryKind::Folder) {
-            (true, true) => return Ok(()),
-            (true, false) if self.options.keeps_kinds => {
-                return Err(refused("directory", "non-directory"));
+        match (existing == FileType::Directory, *new == EntryKind::Folder) {
+            (true, true) => Ok(()),
+            (true, false) if self.options.keeps_kinds => Err(refused("directory", "non-directory")),
+            (false, true) if self.options.keeps_kinds => Err(refused("non-directory", "directory")),
+            _ => {
+                let removed = self.root.remove(&place.child, existing);
+                removed.map_err(|error| place.failed("unlinkat", error))
             }
-            (false, true) if self.options.keeps_kinds => {
-                return Err(refused("non-directory", "directory"));
-            }
-            (false, _) => {
-                return rustix::fs::unlinkat(parent, file, AtFlags::empty())
-                    .map_err(|error| place.failed("unlinkat", error));
-            }
-            (true, false) => {}
         }
-        let failed = |error: Errno| place.failed("unlinkat", error);
-        let flags = FOLDER | OFlags::NOFOLLOW;
-        let folder = rustix::fs::openat(parent, file, flags, Mode::empty()).map_err(failed)?;
-        if self.root.is_excluded(folder.as_fd()).map_err(failed)? {
-            return Err(failed(Errno::ACCESS));
-        }
-        empty_folder(&folder).map_err(|error| place.failed("unlinkat", error))?;
-        rustix::fs::unlinkat(parent, file, AtFlags::REMOVEDIR).map_err(failed)
     }
 
     /// Links to a file below the target folder, from the archive or there before.
@@ -339,102 +278,49 @@ impl Target<'_> {
             )));
         }
         let target = path::join(self.options.folder, &name);
-        let (folder, file) = target.rsplit_once('/').unwrap_or((".", &target));
-        let folder = if folder.is_empty() { "/" } else { folder };
-        let failed = |error: Errno| {
+        let linked = self.root.hard_link(target.as_bytes(), &place.child);
+        linked.map_err(|error| {
             let reason = go_error_text(&error.into());
             CopyError::Failed(format!("link {target} {shown}: {reason}"))
+        })
+    }
+
+    /// Creates or updates a directory, and remembers its time for the end.
+    fn create_folder(
+        &mut self,
+        place: Place<'_>,
+        modified: i64,
+        metadata: &Metadata,
+    ) -> Result<(), CopyError> {
+        let folder = match place.child.create_folder(0o700) {
+            Err(Errno::EXIST) => place
+                .child
+                .open_folder()
+                .map_err(|error| place.failed("open", error))?,
+            created => created.map_err(|error| place.failed("mkdir", error))?,
         };
-        let folder = self.root.folder(folder).map_err(failed)?;
-        rustix::fs::linkat(&folder, file, place.parent, place.file, AtFlags::empty())
-            .map_err(failed)
-    }
-
-    /// Sets a folder's owner, mode and attributes now, and its time at the end.
-    fn finish_folder(&mut self, place: Place<'_>, entry: &Entry<'_>) -> Result<(), CopyError> {
-        let open_failed = |error: Errno| place.failed("open", error);
-        let flags = FOLDER | OFlags::NOFOLLOW;
-        let folder = rustix::fs::openat(place.parent, place.file, flags, Mode::empty())
-            .map_err(open_failed)?;
-        if self.root.is_excluded(folder.as_fd()).map_err(open_failed)? {
-            return Err(place.failed("chmod", Errno::ACCESS));
-        }
-        self.set_metadata(folder.as_fd(), place, entry)?;
-        if self.folder_bytes + place.name.len() > MAX_FOLDER_BYTES {
-            return set_time(folder.as_fd(), entry.modified)
-                .map_err(|error| place.failed("chtimes", error));
-        }
-        self.folder_bytes += place.name.len();
-        let path = path::join(self.options.folder, place.name);
-        self.folder_times.push((path, entry.modified));
-        Ok(())
-    }
-
-    fn owner_of(&self, entry: &Entry<'_>) -> Option<(u32, u32)> {
-        match self.options.owner {
-            Owner::Archive => Some((entry.uid, entry.gid)),
-            Owner::Fixed(uid, gid) => Some((uid, gid)),
-            Owner::Caller => None,
-        }
-    }
-
-    /// Sets owner, mode and attributes. The owner is first: a change of owner clears set-user-id bits
-    /// and capabilities.
-    fn set_metadata(
-        &self,
-        file: BorrowedFd<'_>,
-        place: Place<'_>,
-        entry: &Entry<'_>,
-    ) -> Result<(), CopyError> {
-        if let Some((uid, gid)) = self.owner_of(entry) {
-            set_owner(file, uid, gid).map_err(|error| {
-                let reason = go_error_text(&error.into());
-                CopyError::Failed(format!(
-                    "failed to Lchown {:?} for UID {uid}, GID {gid}: {reason}",
-                    place.shown
-                ))
-            })?;
-        }
-        rustix::fs::fchmod(file, Mode::from_raw_mode(entry.mode & 0o7777))
-            .map_err(|error| place.failed("chmod", error))?;
-        for (name, value) in &entry.attributes {
-            match rustix::fs::fsetxattr(file, name.as_str(), value, XattrFlags::empty()) {
-                // The file system has no attributes, or the user may not set them.
-                Ok(()) | Err(Errno::OPNOTSUPP | Errno::PERM) => {}
-                Err(error) => return Err(place.failed("lsetxattr", error)),
-            }
+        let folder = self.root.unless_excluded(folder);
+        let folder = folder.map_err(|error| place.failed("chmod", error))?;
+        set_metadata(folder.as_fd(), place, metadata)?;
+        if self.folder_bytes + place.name.len() <= MAX_FOLDER_BYTES {
+            self.folder_bytes += place.name.len();
+            let path = path::join(self.options.folder, place.name);
+            self.folder_times.push((path, modified));
         }
         Ok(())
     }
 
-    /// Sets the metadata of links, pipes and devices, which must not be opened. The mode is set
-    /// through a handle, because the name may be a link by now.
-    fn set_metadata_by_name(
-        &self,
-        place: Place<'_>,
-        entry: &Entry<'_>,
-        mode: Option<(FileType, Mode)>,
-    ) -> Result<(), CopyError> {
-        let Place { parent, file, .. } = place;
-        let failed = |error: Errno| place.failed("chown", error);
-        if let Some((uid, gid)) = self.owner_of(entry) {
-            let (uid, gid) = (Uid::from_raw(uid), Gid::from_raw(gid));
-            let flags = AtFlags::SYMLINK_NOFOLLOW;
-            rustix::fs::chownat(parent, file, Some(uid), Some(gid), flags).map_err(failed)?;
+    fn metadata(&self, entry: &Entry<'_>) -> Metadata {
+        Metadata {
+            owner: match self.options.owner {
+                Owner::Archive => Some((entry.uid, entry.gid)),
+                Owner::Fixed(uid, gid) => Some((uid, gid)),
+                Owner::Caller => None,
+            },
+            // Only root may set capabilities.
+            ignored_attribute_errors: &[Errno::PERM],
+            ..Metadata::of_entry(entry)
         }
-        if let Some((created, mode)) = mode {
-            let node = rustix::fs::openat(parent, file, HANDLE, Mode::empty()).map_err(failed)?;
-            let status = rustix::fs::fstat(&node).map_err(failed)?;
-            if file_type(&status) != created {
-                return Err(CopyError::Failed(format!(
-                    "chmod {}: it was replaced meanwhile",
-                    place.shown
-                )));
-            }
-            rustix::fs::chmod(proc_path(node.as_fd()), mode).map_err(failed)?;
-        }
-        let times = timestamps(entry.modified);
-        rustix::fs::utimensat(parent, file, &times, AtFlags::SYMLINK_NOFOLLOW).map_err(failed)
     }
 
     /// Sets the modification times of all unpacked folders, the innermost first. Folders that were
@@ -442,7 +328,7 @@ impl Target<'_> {
     fn set_folder_times(self) {
         for (folder, modified) in self.folder_times.iter().rev() {
             if let Ok(folder) = self.root.folder(folder) {
-                let _ = set_time(folder.as_fd(), *modified);
+                let _ = Metadata::modified_at(*modified).apply(folder);
             }
         }
     }
@@ -453,23 +339,35 @@ fn leads_out(name: &str) -> bool {
     name == ".." || name.starts_with("../") || name.contains('\0')
 }
 
-fn set_owner(file: BorrowedFd<'_>, uid: u32, gid: u32) -> Result<(), Errno> {
-    rustix::fs::fchown(file, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)))
-}
-
-fn timestamps(seconds: i64) -> Timestamps {
-    let time = Timespec {
-        tv_sec: seconds,
-        tv_nsec: 0,
-    };
-    Timestamps {
-        last_access: time,
-        last_modification: time,
+fn create_file(
+    place: Place<'_>,
+    entry: &mut Entry<'_>,
+    metadata: &Metadata,
+) -> Result<(), CopyError> {
+    let file = place.child.create_file();
+    let mut file = file.map_err(|error| place.failed("open", error))?;
+    if entry.sparse.is_some() {
+        return Err(CopyError::Invalid(
+            "sparse entries are not supported".into(),
+        ));
     }
+    copy_content(entry, &mut file, place)?;
+    set_metadata(file.as_fd(), place, metadata)
 }
 
-fn set_time(file: BorrowedFd<'_>, seconds: i64) -> Result<(), Errno> {
-    rustix::fs::futimens(file, &timestamps(seconds))
+fn set_metadata(
+    file: BorrowedFd<'_>,
+    place: Place<'_>,
+    metadata: &Metadata,
+) -> Result<(), CopyError> {
+    metadata.apply(file).map_err(|error| match metadata.owner {
+        Some((uid, gid)) if error.operation == CHOWN => CopyError::Failed(format!(
+            "failed to Lchown {:?} for UID {uid}, GID {gid}: {}",
+            place.shown,
+            go_error_text(&error.cause)
+        )),
+        _ => place.failed(error.operation, error),
+    })
 }
 
 fn copy_content(entry: &mut Entry<'_>, file: &mut File, place: Place<'_>) -> Result<(), CopyError> {

@@ -3,7 +3,6 @@
 //! Owns: unpacking it below one folder with its limit, and reading the Dockerfile and the ignore file
 //! from it.
 
-use super::tree::Tree;
 use crate::Error;
 use crate::ignore::IgnoreFile;
 use crate::language::MAX_DOCKERFILE;
@@ -23,8 +22,7 @@ pub fn unpack(archive: impl Read + Send + 'static, folder: &Path) -> Result<(), 
     };
     let archive = super::inflated(archive).map_err(|error| unreadable(&error))?;
     let mut limited = Limited::new(archive);
-    let tree = Tree::open(folder).and_then(|tree| tree.root());
-    let root = Root::untrusted(tree.map_err(|error| unreadable(&error))?);
+    let root = Root::open(folder).map_err(|error| unreadable(&error))?;
     let options = UnpackOptions {
         folder: "/",
         shown_folder: "/",
@@ -68,7 +66,7 @@ impl<R: Read> Read for Limited<R> {
 /// Reads the Dockerfile of a context. `name` is the client's; empty for the default. Blocking.
 pub fn dockerfile(folder: &Path, name: &str) -> Result<Vec<u8>, Error> {
     let missing = |name: &str| Error::Failed(format!("Cannot locate specified Dockerfile: {name}"));
-    let tree = Tree::open(folder).map_err(|error| super::at("open", "context", error))?;
+    let tree = Root::open(folder).map_err(|error| super::at("open", "context", error))?;
     let names = match name {
         "" => vec!["Dockerfile", "dockerfile"],
         name => vec![name],
@@ -110,11 +108,11 @@ pub fn ignore_file_names(dockerfile: &str) -> [String; 2] {
 
 /// Reads the ignore file of a context; an empty one if there is none. Blocking.
 pub fn ignore_file(folder: &Path, dockerfile: &str) -> Result<IgnoreFile, Error> {
-    let tree = Tree::open(folder).map_err(|error| super::at("open", "context", error))?;
+    let tree = Root::open(folder).map_err(|error| super::at("open", "context", error))?;
     let names = ignore_file_names(dockerfile);
     let bytes = names
         .iter()
-        .find_map(|name| tree.read_small(name, MAX_DOCKERFILE as u64));
+        .find_map(|name| tree.read(name, MAX_DOCKERFILE as u64).ok()?);
     Ok(IgnoreFile::read(&bytes.unwrap_or_default())?)
 }
 

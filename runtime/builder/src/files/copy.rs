@@ -4,21 +4,18 @@
 //! Invariants: an existing file is replaced, never written through; the parent of each new file is a
 //! descriptor in the target's tree; sockets are left out.
 
+use super::folders::{NewFolders, ignored_owner_errors};
 use super::select::{CopySource, MAX_DEPTH, is_left_out};
-use super::tree::{NewFolders, Node, Tree, create_folder, set_owner, unless_forbidden};
 use super::{Chmod, at};
 use crate::Error;
 use crate::ignore::IgnoreFile;
-use rustix::fs::{
-    AtFlags, CWD, FileType, Gid, Mode, OFlags, Timespec, Timestamps, Uid, XattrFlags,
-};
+use rustix::fs::FileType;
 use rustix::io::Errno;
 use std::collections::HashMap;
 use std::ffi::{CStr, CString};
-use std::fs::File;
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
-use wsw_archive::path;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use wsw_archive::{Child, Metadata, Node, Root, WriteError, path};
 
 /// Hard links that are remembered. Beyond it, a file is copied again under each name.
 pub(super) const MAX_LINKS: usize = 100_000;
@@ -47,7 +44,7 @@ impl Ownership {
 /// Place and properties of the copies.
 #[derive(Debug)]
 pub(crate) struct Target<'a> {
-    pub tree: &'a Tree,
+    pub tree: &'a Root,
     /// Absolute path; it names a folder if it ends with a slash.
     pub path: String,
     pub owner: Ownership,
@@ -92,18 +89,14 @@ pub(crate) fn copy(source: &CopySource, target: &Target<'_>) -> Result<(), Error
     let parent = copier.open_target(&folder)?;
     let full = path::join(&folder, &name);
     let name = CString::new(name).map_err(|_| Error::Failed("a name contains a NUL".into()))?;
-    let place = Place {
-        parent: parent.as_fd(),
-        name: &name,
-        path: &full,
-    };
+    let place = Place::new(parent.as_fd(), &name, &full)?;
     copier.copy_node(&source.node, place, "", 0)
 }
 
 /// Copies a file or directory into the top of a tree. A directory keeps its own owner and mode, too.
 pub(crate) fn duplicate(
     source: &Node,
-    tree: &Tree,
+    tree: &Root,
     name: &CStr,
     owner: Ownership,
 ) -> Result<(), Error> {
@@ -119,11 +112,7 @@ pub(crate) fn duplicate(
         target: &target,
         links: HashMap::new(),
     };
-    let place = Place {
-        parent: tree.as_fd(),
-        name,
-        path: &target.path,
-    };
+    let place = Place::new(tree.as_fd(), name, &target.path)?;
     copier.copy_node(source, place, "", 0)
 }
 
@@ -136,16 +125,23 @@ struct Copier<'a> {
 /// Name of a new file.
 #[derive(Clone, Copy)]
 struct Place<'a> {
-    parent: BorrowedFd<'a>,
-    name: &'a CStr,
+    child: Child<'a>,
     /// Path from the top of the target's tree, for errors and hard links.
     path: &'a str,
 }
 
-impl Place<'_> {
-    fn failed(&self, operation: &str) -> impl Fn(Errno) -> Error {
-        let (operation, path) = (operation.to_owned(), self.path.to_owned());
-        move |error| at(&operation, &path, error)
+impl<'a> Place<'a> {
+    fn new(parent: BorrowedFd<'a>, name: &'a CStr, path: &'a str) -> Result<Self, Error> {
+        let child = Child::new(parent, name.to_bytes()).map_err(|error| at("open", path, error))?;
+        Ok(Self { child, path })
+    }
+
+    fn failed(self, operation: &'static str) -> impl Fn(Errno) -> Error {
+        move |error| at(operation, self.path, error)
+    }
+
+    fn check(self, written: Result<(), WriteError>) -> Result<(), Error> {
+        written.map_err(|error| at(error.operation, self.path, error))
     }
 }
 
@@ -159,7 +155,7 @@ impl Copier<'_> {
                 Some(Chmod::Symbolic(_)) | None => None,
             },
         };
-        let made = self.target.tree.create_folders(folder, new);
+        let made = new.create(self.target.tree, folder);
         made.map_err(|error| at("mkdir", folder, error))
     }
 
@@ -191,11 +187,7 @@ impl Copier<'_> {
                 "/" => format!("/{text}"),
                 folder_path => format!("{folder_path}/{text}"),
             };
-            let place = Place {
-                parent: folder.as_fd(),
-                name: &name,
-                path: &full,
-            };
+            let place = Place::new(folder.as_fd(), &name, &full)?;
             self.copy_node(&entry, place, &inner, depth)?;
         }
         Ok(())
@@ -213,9 +205,7 @@ impl Copier<'_> {
             let (folder, is_new) = self.folder(place)?;
             self.copy_content(source, &folder, below, place.path, depth + 1)?;
             // An excluded directory stays only if an exception has put something into it.
-            if is_new
-                && self.target.exclude.excludes(below)
-                && rustix::fs::unlinkat(place.parent, place.name, AtFlags::REMOVEDIR).is_ok()
+            if is_new && self.target.exclude.excludes(below) && place.child.remove_folder().is_ok()
             {
                 return Ok(());
             }
@@ -232,19 +222,12 @@ impl Copier<'_> {
             FileType::RegularFile => self.copy_file(source, place),
             FileType::Symlink => {
                 let to = source.link_target().map_err(place.failed("readlink"))?;
-                rustix::fs::symlinkat(&to, place.parent, place.name)
-                    .map_err(place.failed("symlink"))?;
-                self.finish_by_name(source, place)
+                let metadata = self.metadata(source);
+                place.check(place.child.create_symlink(to.as_bytes(), &metadata))
             }
             kind => {
-                let mode = self.mode_of(source);
-                let device = source.status.st_rdev;
-                rustix::fs::mknodat(place.parent, place.name, kind, mode, device)
-                    .map_err(place.failed("mknod"))?;
-                self.finish_by_name(source, place)?;
-                // The umask may have removed some bits.
-                rustix::fs::chmodat(place.parent, place.name, mode, AtFlags::empty())
-                    .map_err(place.failed("chmod"))
+                let (device, metadata) = (source.status.st_rdev, self.metadata(source));
+                place.check(place.child.create_special(kind, device, &metadata))
             }
         }
     }
@@ -252,7 +235,7 @@ impl Copier<'_> {
     /// Opens a folder of this name, which may exist already, also as a link to a folder.
     /// Returns true if it is new.
     fn folder(&self, place: Place<'_>) -> Result<(OwnedFd, bool), Error> {
-        match create_folder(place.parent, place.name) {
+        match place.child.open_or_create_folder() {
             Err(Errno::NOTDIR | Errno::LOOP) => {
                 let linked = self.target.tree.find(place.path);
                 let linked = linked.and_then(|node| Ok((node.folder()?, false)));
@@ -274,92 +257,58 @@ impl Copier<'_> {
             return Ok(false);
         };
         // A later source may have replaced the first copy.
-        let Ok(first) = self.target.tree.find_link(first) else {
+        if self.target.tree.find_link(first).is_err() {
             return Ok(false);
-        };
-        let from = format!("/proc/self/fd/{}", first.fd.as_raw_fd());
-        let flags = AtFlags::SYMLINK_FOLLOW;
-        rustix::fs::linkat(CWD, from, place.parent, place.name, flags)
-            .map_err(place.failed("link"))?;
+        }
+        let linked = self.target.tree.hard_link(first.as_bytes(), &place.child);
+        linked.map_err(place.failed("link"))?;
         Ok(true)
     }
 
     fn copy_file(&self, source: &Node, place: Place<'_>) -> Result<(), Error> {
-        let flags =
-            OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let mode = Mode::RUSR | Mode::WUSR;
-        let file = rustix::fs::openat(place.parent, place.name, flags, mode)
-            .map_err(place.failed("open"))?;
-        let mut file = File::from(file);
+        let mut file = place.child.create_file().map_err(place.failed("open"))?;
         let mut from = source.read().map_err(place.failed("open source of"))?;
         io::copy(&mut from, &mut file).map_err(|error| at("write", place.path, error))?;
         self.finish(source, file.as_fd(), place)
     }
 
-    fn mode_of(&self, source: &Node) -> Mode {
+    /// Returns owner, mode and time of a copy.
+    fn metadata(&self, source: &Node) -> Metadata {
         let mode = source.status.st_mode & 0o7777;
-        Mode::from_raw_mode(match &self.target.chmod {
-            Some(chmod) => chmod.apply(mode, source.is_folder()),
-            None => mode,
-        })
-    }
-
-    fn owner_of(&self, source: &Node) -> (u32, u32) {
-        match self.target.owner {
-            Ownership::Source => (source.status.st_uid, source.status.st_gid),
-            Ownership::Root => (0, 0),
-            Ownership::Fixed(uid, gid) => (uid, gid),
+        Metadata {
+            owner: Some(match self.target.owner {
+                Ownership::Source => (source.status.st_uid, source.status.st_gid),
+                Ownership::Root => (0, 0),
+                Ownership::Fixed(uid, gid) => (uid, gid),
+            }),
+            mode: Some(match &self.target.chmod {
+                Some(chmod) => chmod.apply(mode, source.is_folder()),
+                None => mode,
+            }),
+            ignored_owner_errors: ignored_owner_errors(),
+            ignored_attribute_errors: &[Errno::PERM],
+            ..Metadata::of_status(&source.status)
         }
     }
 
     /// Sets owner, extended attributes, mode and time of an open file or folder.
     fn finish(&self, source: &Node, file: BorrowedFd<'_>, place: Place<'_>) -> Result<(), Error> {
-        let (uid, gid) = self.owner_of(source);
-        set_owner(file, uid, gid).map_err(place.failed("chown"))?;
-        // After the owner, whose change removes capabilities.
         let attributes = wsw_archive::kept_attributes(&source.fd);
-        for (name, value) in attributes.map_err(|error| at("lgetxattr", place.path, error))? {
-            match rustix::fs::fsetxattr(file, name.as_str(), &value, XattrFlags::empty()) {
-                Ok(()) | Err(Errno::OPNOTSUPP | Errno::PERM) => {}
-                Err(error) => return Err(at("lsetxattr", place.path, error)),
-            }
-        }
-        rustix::fs::fchmod(file, self.mode_of(source)).map_err(place.failed("chmod"))?;
-        rustix::fs::futimens(file, &times(source)).map_err(place.failed("chtimes"))
-    }
-
-    /// Sets owner and time of a file that must not be opened.
-    fn finish_by_name(&self, source: &Node, place: Place<'_>) -> Result<(), Error> {
-        let (uid, gid) = self.owner_of(source);
-        let owner = (Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)));
-        let flags = AtFlags::SYMLINK_NOFOLLOW;
-        let changed = rustix::fs::chownat(place.parent, place.name, owner.0, owner.1, flags);
-        unless_forbidden(changed).map_err(place.failed("chown"))?;
-        rustix::fs::utimensat(place.parent, place.name, &times(source), flags)
-            .map_err(place.failed("chtimes"))
+        let attributes = attributes.map_err(|error| at("lgetxattr", place.path, error))?;
+        let metadata = self.metadata(source).with_attributes(attributes);
+        place.check(metadata.apply(file))
     }
 }
 
 /// Removes a file of this name. A folder is not replaced by a file.
 fn clear(place: Place<'_>) -> Result<(), Error> {
-    match rustix::fs::unlinkat(place.parent, place.name, AtFlags::empty()) {
+    match place.child.remove_file() {
         Ok(()) | Err(Errno::NOENT) => Ok(()),
         Err(Errno::ISDIR | Errno::PERM) => Err(Error::Failed(format!(
             "cannot copy a file over the directory {}",
             place.path
         ))),
         Err(error) => Err(at("remove", place.path, error)),
-    }
-}
-
-fn times(source: &Node) -> Timestamps {
-    let time = Timespec {
-        tv_sec: source.status.st_mtime,
-        tv_nsec: source.status.st_mtime_nsec as _,
-    };
-    Timestamps {
-        last_access: time,
-        last_modification: time,
     }
 }
 

@@ -5,13 +5,13 @@
 
 use super::copy::MAX_LINKS;
 use super::select::{CopySource, MAX_DEPTH, is_left_out};
-use super::tree::Node;
 use crate::Error;
 use crate::ignore::IgnoreFile;
 use rustix::fs::FileType;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::io::Read;
+use wsw_archive::Node;
 
 const BUFFER: usize = 128 << 10;
 /// Part of every key. Raise it when a step gives another result than in a released version, so that
@@ -142,13 +142,14 @@ impl Hasher {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Tree, select};
+    use super::super::select;
     use super::*;
     use std::fs;
     use std::path::Path;
+    use wsw_archive::Root;
 
     fn digest(folder: &Path, exclude: &[&str]) -> String {
-        let tree = Tree::open(folder).unwrap();
+        let tree = Root::open(folder).unwrap();
         let exclude = IgnoreFile::of_patterns(exclude.iter().copied()).unwrap();
         let mut hasher = Hasher::new("parent");
         for file in select(&tree, ".", false).unwrap().open(&tree) {

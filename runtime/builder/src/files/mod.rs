@@ -1,7 +1,7 @@
 //! Files on their way from a context, stage or archive into an image.
 //!
 //! ```text
-//! tree       paths below a folder, resolved by the kernel     select    names with wildcards → files
+//! folders    missing directories of a target                  select    names with wildcards → files
 //! digest     files → part of a cache key                      copy      files → another tree
 //! decompress gzip, bzip2, xz, zstd                            context   a received tar → folder
 //! ```
@@ -14,22 +14,22 @@ pub mod context;
 mod copy;
 mod decompress;
 mod digest;
+mod folders;
 mod mode;
 mod mount_points;
 mod select;
 mod size;
-mod tree;
 mod users;
 
 pub(crate) use copy::{Ownership, Target, copy, duplicate};
 pub use decompress::inflated;
 pub(crate) use decompress::is_archive;
 pub(crate) use digest::Hasher;
+pub(crate) use folders::NewFolders;
 pub(crate) use mode::Chmod;
 pub use mount_points::remove_mount_points;
 pub(crate) use select::{select, single};
 pub use size::size;
-pub(crate) use tree::{NewFolders, Node, Tree};
 pub(crate) use users::owner;
 
 use std::io;

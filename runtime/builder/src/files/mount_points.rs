@@ -2,18 +2,12 @@
 //!
 //! Invariant: no link is followed: the process could have put one in their way.
 
-use rustix::fs::{AtFlags, Mode, OFlags, ResolveFlags};
-use rustix::io::Errno;
-use std::os::fd::OwnedFd;
+use std::io;
 use std::path::Path;
+use wsw_archive::Root;
 
-const HANDLE: OFlags = OFlags::PATH.union(OFlags::CLOEXEC);
-
-fn open(folder: &Path, path: &str) -> Result<OwnedFd, Errno> {
-    let top = rustix::fs::open(folder, HANDLE | OFlags::DIRECTORY, Mode::empty())?;
-    let path = if path.is_empty() { "." } else { path };
-    let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
-    wsw_archive::open_resolved(&top, path, HANDLE | OFlags::NOFOLLOW, resolve)
+fn open(folder: &Path) -> io::Result<Root> {
+    Root::open(folder).map(Root::without_symlinks)
 }
 
 /// Removes the mount points of a process from the files that it has written, and their new parents.
@@ -23,7 +17,8 @@ pub fn remove_mount_points(written: &Path, below: &[impl AsRef<Path>], targets: 
         let cleaned = wsw_archive::path::clean(&format!("/{target}"));
         let mut path = cleaned.trim_start_matches('/');
         while !path.is_empty() {
-            let is_older = below.iter().any(|layer| open(layer.as_ref(), path).is_ok());
+            let mut layers = below.iter().flat_map(|layer| open(layer.as_ref()));
+            let is_older = layers.any(|layer| layer.find_link(path).is_ok());
             if is_older || remove_empty(written, path).is_err() {
                 break;
             }
@@ -32,17 +27,16 @@ pub fn remove_mount_points(written: &Path, below: &[impl AsRef<Path>], targets: 
     }
 }
 
-fn remove_empty(written: &Path, path: &str) -> Result<(), Errno> {
-    let (parent, name) = path.rsplit_once('/').unwrap_or(("", path));
-    let status = rustix::fs::fstat(open(written, path)?)?;
-    let parent = open(written, parent)?;
-    if rustix::fs::FileType::from_raw_mode(status.st_mode).is_dir() {
-        return rustix::fs::unlinkat(&parent, name, AtFlags::REMOVEDIR);
+fn remove_empty(written: &Path, path: &str) -> io::Result<()> {
+    let root = open(written)?;
+    let (node, child) = (root.find_link(path)?, root.child(path.as_bytes())?);
+    if node.is_folder() {
+        return Ok(child.remove_folder()?);
     }
-    if status.st_size > 0 {
-        return Err(Errno::NOTEMPTY);
+    if node.status.st_size > 0 {
+        return Err(io::Error::other("it is not empty"));
     }
-    rustix::fs::unlinkat(&parent, name, AtFlags::empty())
+    Ok(child.remove_file()?)
 }
 
 #[cfg(test)]

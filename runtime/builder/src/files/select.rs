@@ -3,12 +3,11 @@
 //! Owns: wildcards (`*`, `?`, `[a-z]`, `**`), the part that `--parents` keeps, and the exclusion of
 //! files (`--exclude`).
 
-use super::tree::{Node, Tree};
 use crate::Error;
 use crate::glob::{Glob, has_wildcards, unescaped};
 use crate::ignore::IgnoreFile;
 use rustix::io::Errno;
-use wsw_archive::path;
+use wsw_archive::{Node, Root, path};
 
 /// Files that match one name with wildcards.
 const MAX_MATCHES: usize = 100_000;
@@ -38,7 +37,7 @@ impl Selection {
     /// Opens the files in the order of their names.
     pub(crate) fn open<'a>(
         &'a self,
-        tree: &'a Tree,
+        tree: &'a Root,
     ) -> impl Iterator<Item = Result<CopySource, Error>> + 'a {
         self.paths.iter().map(|path| {
             let node = tree.find(path);
@@ -53,7 +52,7 @@ impl Selection {
 }
 
 /// Opens the one file or directory with this name, in which wildcards have no meaning.
-pub(crate) fn single(tree: &Tree, name: &str) -> Result<CopySource, Error> {
+pub(crate) fn single(tree: &Root, name: &str) -> Result<CopySource, Error> {
     Ok(CopySource {
         path: name.to_owned(),
         kept_path: String::new(),
@@ -63,7 +62,7 @@ pub(crate) fn single(tree: &Tree, name: &str) -> Result<CopySource, Error> {
 
 /// Finds the files of a source. Wildcards may match nothing, but the directory in front of them has
 /// to exist. Only with `--parents` does `**` match several levels.
-pub(crate) fn select(tree: &Tree, source: &str, keeps_parents: bool) -> Result<Selection, Error> {
+pub(crate) fn select(tree: &Root, source: &str, keeps_parents: bool) -> Result<Selection, Error> {
     let (kept_from, source) = pivot(source);
     let cleaned = path::clean(&format!("/{source}"));
     let name = cleaned.trim_start_matches('/');
@@ -174,7 +173,7 @@ mod tests {
     use super::*;
     use std::fs;
 
-    fn names(tree: &Tree, source: &str) -> Vec<String> {
+    fn names(tree: &Root, source: &str) -> Vec<String> {
         select(tree, source, true).unwrap().paths
     }
 
@@ -186,7 +185,7 @@ mod tests {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, name).unwrap();
         }
-        let tree = Tree::open(dir.path()).unwrap();
+        let tree = Root::open(dir.path()).unwrap();
         assert_eq!(names(&tree, "./a.go"), ["a.go"]);
         assert_eq!(names(&tree, "*.go"), ["a.go", "b.go"]);
         assert_eq!(names(&tree, "**/*.go"), ["a.go", "b.go", "x/y/c.go"]);
@@ -205,7 +204,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir_all(dir.path().join("x/y")).unwrap();
         fs::write(dir.path().join("x/y/z"), "").unwrap();
-        let tree = Tree::open(dir.path()).unwrap();
+        let tree = Root::open(dir.path()).unwrap();
         let kept = |source| {
             let selection = select(&tree, source, true).unwrap();
             let file = selection.open(&tree).next().unwrap();
@@ -224,7 +223,7 @@ mod tests {
         fs::write(dir.path().join("secret"), "").unwrap();
         std::os::unix::fs::symlink("../secret", context.join("a")).unwrap();
         std::os::unix::fs::symlink(dir.path().join("secret"), context.join("b")).unwrap();
-        let tree = Tree::open(&context).unwrap();
+        let tree = Root::open(&context).unwrap();
         assert!(select(&tree, "a", false).is_err() && select(&tree, "b", false).is_err());
     }
 }

@@ -1,14 +1,14 @@
 //! Users and groups by the names of an image: `--chown=www-data:www-data`.
 
-use super::tree::Tree;
 use crate::Error;
+use wsw_archive::Root;
 
 /// Size of `/etc/passwd` and `/etc/group`.
 const MAX_TABLE: u64 = 16 << 20;
 
 /// Finds uid and gid. Without a group it is the user's own, or the number of the user. As in
 /// BuildKit, a name that its table lacks counts as not given, and a missing table is an error.
-pub(crate) fn owner(tree: &Tree, text: &str) -> Result<(u32, u32), Error> {
+pub(crate) fn owner(tree: &Root, text: &str) -> Result<(u32, u32), Error> {
     let (user, group) = match text.split_once(':') {
         Some((user, group)) => (user, Some(group)),
         None => (text, None),
@@ -16,7 +16,7 @@ pub(crate) fn owner(tree: &Tree, text: &str) -> Result<(u32, u32), Error> {
     let (uid, own_group) = match number(user) {
         Some(uid) => (uid, uid),
         None => {
-            let table = tree.read_small("/etc/passwd", MAX_TABLE);
+            let table = tree.read("/etc/passwd", MAX_TABLE).ok().flatten();
             let table = table.ok_or_else(|| missing("user", user))?;
             find(&table, user, 2)
                 .zip(find(&table, user, 3))
@@ -27,7 +27,7 @@ pub(crate) fn owner(tree: &Tree, text: &str) -> Result<(u32, u32), Error> {
         None => own_group,
         Some(Ok(gid)) => gid,
         Some(Err(name)) => {
-            let table = tree.read_small("/etc/group", MAX_TABLE);
+            let table = tree.read("/etc/group", MAX_TABLE).ok().flatten();
             let table = table.ok_or_else(|| missing("group", name))?;
             find(&table, name, 2).unwrap_or(own_group)
         }
@@ -71,7 +71,7 @@ mod tests {
         )
         .unwrap();
         std::fs::write(dir.path().join("etc/group"), "staff:x:50:\n").unwrap();
-        let tree = Tree::open(dir.path()).unwrap();
+        let tree = Root::open(dir.path()).unwrap();
         for (text, expected) in [
             ("web", (33, 34)),
             ("web:staff", (33, 50)),

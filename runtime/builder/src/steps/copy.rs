@@ -7,14 +7,14 @@ use super::sources::{Input, OpenOrigin, Origin};
 use super::{Session, State, blocking};
 use crate::Error;
 use crate::config::timestamp;
-use crate::files::{self, Chmod, Hasher, NewFolders, Ownership, Target, Tree};
+use crate::files::{self, Chmod, Hasher, NewFolders, Ownership, Target};
 use crate::git::Repository;
 use crate::host::Layer;
 use crate::ignore::IgnoreFile;
 use crate::language::{Copy, Instruction, Source};
 use rustix::fs::FileType;
 use std::os::fd::OwnedFd;
-use wsw_archive::{CopyError, Owner, Renames, Root, UnpackOptions, path};
+use wsw_archive::{CopyError, Node, Owner, Renames, Root, UnpackOptions, path};
 
 /// Everything that the copy itself needs, for a thread that may block.
 struct Job {
@@ -291,12 +291,12 @@ impl Session {
         }
         let (root, written) = self.host.open(&state.layers).await?;
         let (is_new, written) = blocking(move || {
-            let tree = Tree::of(root);
+            let tree = Root::untrusted(root);
             if tree.find(&folder).is_ok_and(|node| node.is_folder()) {
                 return Ok((false, written));
             }
             let owner = files::owner(&tree, &user).ok().filter(|_| !user.is_empty());
-            let made = tree.create_folders(&folder, NewFolders { owner, mode: None });
+            let made = NewFolders { owner, mode: None }.create(&tree, &folder);
             made.map_err(|error| files::at("mkdir", &folder, error))?;
             Ok((true, written))
         })
@@ -336,8 +336,8 @@ impl Job {
     }
 
     /// Copies all sources. Blocking.
-    fn run(self, origin: &Tree, root: OwnedFd) -> Result<(), Error> {
-        let tree = Tree::of(root);
+    fn run(self, origin: &Root, root: OwnedFd) -> Result<(), Error> {
+        let tree = Root::untrusted(root);
         let owner = match self.chown.as_str() {
             "" => self.owner,
             text => {
@@ -380,39 +380,32 @@ impl Job {
 }
 
 /// Opens the folder that only this input has.
-fn own_tree(input: &Input) -> Result<Option<Tree>, Error> {
-    let opened = input.own_folder.as_deref().map(Tree::open).transpose();
+fn own_tree(input: &Input) -> Result<Option<Root>, Error> {
+    let opened = input.own_folder.as_deref().map(Root::open).transpose();
     opened.map_err(|error| files::at("open", "source", error))
 }
 
 /// Unpacks an archive into the target, which is a folder then.
-fn unpack(archive: &files::Node, target: &Target<'_>) -> Result<(), Error> {
+fn unpack(archive: &Node, target: &Target<'_>) -> Result<(), Error> {
     let failed = |error: &dyn std::fmt::Display| Error::Failed(format!("unpack: {error}"));
     let folder = path::clean(&target.path);
     let owner = target.owner.fixed();
-    target
-        .tree
-        .create_folders(&folder, NewFolders { owner, mode: None })
+    NewFolders { owner, mode: None }
+        .create(target.tree, &folder)
         .map_err(|error| files::at("mkdir", &folder, error))?;
     let file = archive
         .read()
         .map_err(|error| failed(&std::io::Error::from(error)))?;
     let reader = files::inflated(std::io::BufReader::new(file)).map_err(|error| failed(&error))?;
     let mut reader = files::context::Limited::new(reader);
-    let root = target.tree.root().map_err(|error| failed(&error))?;
     let options = UnpackOptions {
         folder: &folder,
         shown_folder: "/",
         owner: owner.map_or(Owner::Archive, |(uid, gid)| Owner::Fixed(uid, gid)),
         keeps_kinds: false,
     };
-    wsw_archive::unpack(
-        &Root::untrusted(root),
-        options,
-        &Renames::default(),
-        &mut reader,
-    )
-    .map_err(|error: CopyError| failed(&error))
+    wsw_archive::unpack(target.tree, options, &Renames::default(), &mut reader)
+        .map_err(|error: CopyError| failed(&error))
 }
 
 #[cfg(test)]

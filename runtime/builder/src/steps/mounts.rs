@@ -8,7 +8,7 @@ use super::sources::Origin;
 use super::{Session, State, blocking, copy};
 use crate::Error;
 use crate::cache::MountFolder;
-use crate::files::{self, Tree};
+use crate::files;
 use crate::host::HostMount;
 use crate::language::{Mount, MountFlag, MountKind};
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use wsw_api::payload::PayloadData;
-use wsw_archive::path;
+use wsw_archive::{Root, path};
 
 /// Beginning of the paths of agents, which end with their ids.
 const AGENTS: &str = "/run/buildkit/ssh_agent.";
@@ -67,7 +67,7 @@ impl Session {
         }
         let (root, mounted) = self.host.open(&state.layers).await?;
         let (mounts, _mounted) = blocking(move || {
-            let tree = Tree::of(root);
+            let tree = Root::untrusted(root);
             for mount in mounts.iter_mut().filter(|mount| !mount.target.is_empty()) {
                 // The runtime reports a target that it cannot create.
                 if let Ok(target) = tree.resolve(&mount.target) {
@@ -210,7 +210,7 @@ impl Session {
                 let link = format!("/proc/self/fd/{}", node.fd.as_raw_fd());
                 return Ok((std::fs::read_link(link).map_err(failed)?, opened));
             }
-            let tree = std::fs::create_dir(&place).and_then(|()| Tree::open(&place));
+            let tree = std::fs::create_dir(&place).and_then(|()| Root::open(&place));
             files::duplicate(&node, &tree.map_err(failed)?, c"source", owner)?;
             Ok((place.join("source"), opened))
         })

@@ -7,13 +7,14 @@
 use super::settings::Expand;
 use super::sources::Origin;
 use super::{Session, State, blocking};
-use crate::files::{self, Hasher, Tree};
+use crate::files::{self, Hasher};
 use crate::host::{HostMount, Process};
 use crate::ignore::IgnoreFile;
 use crate::language::{Command, Heredoc, Instruction, Mount, MountKind, Run};
 use crate::plan::is_proxy;
 use crate::{Error, Progress};
 use tokio::sync::mpsc;
+use wsw_archive::Root;
 
 /// Pieces of output that wait for a slow client.
 const OUTPUT_QUEUE: usize = 16;
@@ -176,7 +177,7 @@ impl Session {
                 Origin::Folder(folder) => {
                     let source = mount.source.clone();
                     hasher = blocking(move || {
-                        let tree = Tree::open(&folder)
+                        let tree = Root::open(&folder)
                             .map_err(|error| files::at("open", "build context", error))?;
                         let file = files::single(&tree, &source)?;
                         hasher.add_files(&file, &IgnoreFile::default(), false)?;

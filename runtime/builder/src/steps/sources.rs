@@ -3,12 +3,13 @@
 use super::repository::Commit;
 use super::{Session, State, blocking};
 use crate::Error;
-use crate::files::{Ownership, Tree};
+use crate::files::Ownership;
 use crate::host::WrittenFiles;
 use crate::plan::Base;
 use sha2::{Digest, Sha256};
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use wsw_archive::Root;
 
 /// Tree that a copy or a mount comes from.
 #[derive(Debug, Clone)]
@@ -30,7 +31,7 @@ impl Origin {
 
 /// Opened tree, mounted as long as this exists.
 pub(super) struct OpenOrigin {
-    pub tree: Tree,
+    pub tree: Root,
     _files: Option<Box<dyn WrittenFiles>>,
 }
 
@@ -67,14 +68,14 @@ impl Session {
     pub(super) async fn open_origin(&self, origin: &Origin) -> Result<OpenOrigin, Error> {
         match origin {
             Origin::Folder(folder) => Ok(OpenOrigin {
-                tree: Tree::open(folder)
+                tree: Root::open(folder)
                     .map_err(|error| crate::files::at("open", "build context", error))?,
                 _files: None,
             }),
             Origin::State(state) => {
                 let (root, files) = self.host.open(&state.layers).await?;
                 Ok(OpenOrigin {
-                    tree: Tree::of(root),
+                    tree: Root::untrusted(root),
                     _files: Some(files),
                 })
             }

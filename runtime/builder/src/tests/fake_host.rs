@@ -1,6 +1,6 @@
 //! Node for tests: each layer is a folder with all files up to it, and processes are a few words.
 
-use crate::files::{self, Ownership, Target, Tree};
+use crate::files::{self, Ownership, Target};
 use crate::git::Repository;
 use crate::host::*;
 use crate::ignore::IgnoreFile;
@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use wsw_api::Time;
+use wsw_archive::Root;
 
 #[derive(Default)]
 struct Store {
@@ -87,8 +88,8 @@ impl Store {
         fs::create_dir_all(&folder).unwrap();
         if let Some(top) = layers.last() {
             let (from, to) = (
-                Tree::open(&self.folder_of(top)).unwrap(),
-                Tree::open(&folder).unwrap(),
+                Root::open(&self.folder_of(top)).unwrap(),
+                Root::open(&folder).unwrap(),
             );
             let target = Target {
                 tree: &to,
@@ -215,7 +216,7 @@ impl Host for FakeHost {
 
     async fn open(&self, layers: &[Layer]) -> Result<(OwnedFd, Box<dyn WrittenFiles>), Error> {
         let files = self.store.copy(layers);
-        let root = Tree::open(&files.folder).unwrap().root().unwrap();
+        let root = std::fs::File::open(&files.folder).unwrap().into();
         Ok((root, Box::new(files)))
     }
 

@@ -7,12 +7,10 @@
 
 mod receive;
 mod send;
-mod tree;
 mod upload;
 
 pub use receive::{Limits, TransferSummary};
 pub use send::{send_archive, send_folder};
-pub use tree::Tree;
 pub use upload::unpack;
 
 use crate::Folder;
@@ -24,6 +22,7 @@ use receive::{Receiver, WINDOW};
 use std::path::PathBuf;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use wsw_archive::Root;
 
 const DIFF_COPY: &str = "/moby.filesync.v1.FileSync/DiffCopy";
 /// Received packets that are not written yet; clients send 32 KiB in each.
@@ -56,7 +55,7 @@ pub async fn fetch(
     let writer = tokio::task::spawn_blocking(move || -> Result<TransferSummary, String> {
         // Keeps the folder as long as this thread writes to it.
         let _parent = parent;
-        let tree = std::fs::create_dir(&target).and_then(|()| Tree::open(&target));
+        let tree = std::fs::create_dir(&target).and_then(|()| Root::open(&target));
         let tree = tree.map_err(|error| format!("build folder: {error}"))?;
         let mut receiver = Receiver::new(tree, limits);
         let mut answers = Vec::new();

@@ -1,14 +1,16 @@
 //! Receiver of a file transfer: a client lists its files, this side asks for their content.
 //!
 //! Owns: the order of the packets and the limits. No async code: the caller passes the packets on.
-//! Invariant: at most [`WINDOW`] files are requested at a time, so that few are open and neither side
-//! has to buffer more than these requests.
+//! Invariants: at most [`WINDOW`] files are requested at a time, so that few are open and neither side
+//! has to buffer more than these requests. No symbolic link is followed. Files belong to the daemon's
+//! user, whatever the client says: in a build context all files belong to root.
 
-use super::tree::{Metadata, Tree, set_metadata};
 use crate::messages::session::{Packet, Stat};
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::io::{self, Write};
+use std::time::Duration;
+use wsw_archive::{Metadata, Root};
 
 /// Files that are requested at a time.
 pub const WINDOW: usize = 32;
@@ -38,37 +40,56 @@ pub struct TransferSummary {
     pub special_files: u32,
 }
 
+/// Metadata in Go's form. It is set when nothing is written any more, which the mode may forbid.
+#[derive(Clone, Copy)]
+struct ModeAndTime {
+    mode: u32,
+    /// Nanoseconds since the Unix epoch.
+    modified: i64,
+}
+
+impl From<ModeAndTime> for Metadata {
+    fn from(sent: ModeAndTime) -> Self {
+        let since_epoch = Duration::from_nanos(u64::try_from(sent.modified).unwrap_or_default());
+        Self {
+            mode: Some(permissions(sent.mode)),
+            modified: since_epoch.try_into().ok(),
+            ..Self::default()
+        }
+    }
+}
+
 /// Regular file whose content is wanted.
 struct FileRequest {
     id: u32,
     path: String,
-    metadata: Metadata,
+    metadata: ModeAndTime,
 }
 
 struct Download {
     path: String,
     file: File,
-    metadata: Metadata,
+    metadata: ModeAndTime,
 }
 
 pub struct Receiver {
-    tree: Tree,
+    tree: Root,
     limits: Limits,
     /// Id of the next listed file.
     next: u32,
     wanted: VecDeque<FileRequest>,
     downloads: BTreeMap<u32, Download>,
     /// Their modes and times are set at the end, because new files change them.
-    folders: Vec<(String, Metadata)>,
+    folders: Vec<(String, ModeAndTime)>,
     is_listed: bool,
     has_finished: bool,
     received: TransferSummary,
 }
 
 impl Receiver {
-    pub fn new(tree: Tree, limits: Limits) -> Self {
+    pub fn new(tree: Root, limits: Limits) -> Self {
         Self {
-            tree,
+            tree: tree.without_symlinks(),
             limits,
             next: 0,
             wanted: VecDeque::new(),
@@ -120,33 +141,36 @@ impl Receiver {
         }
         let id = self.next;
         self.next += 1;
-        let path = stat.path;
-        let metadata = Metadata {
-            mode: permissions(stat.mode),
+        if !matches!(stat.mode & GO_KINDS, 0 | GO_FOLDER | GO_LINK) {
+            self.received.special_files += 1;
+            return Ok(());
+        }
+        self.create(id, &stat).map_err(|e| failed(&stat.path, e))
+    }
+
+    /// Creates a directory, a link or an empty file.
+    fn create(&mut self, id: u32, stat: &Stat) -> io::Result<()> {
+        let child = self.tree.child(stat.path.as_bytes())?;
+        let (path, link) = (stat.path.clone(), stat.link.as_bytes());
+        let metadata = ModeAndTime {
+            mode: stat.mode,
             modified: stat.modified,
         };
-        let created = match stat.mode & GO_KINDS {
-            GO_FOLDER => self.tree.create_folder(&path),
-            GO_LINK => self.tree.create_link(&path, &stat.link, metadata),
-            0 if stat.link.is_empty() => self.tree.create_file(&path),
-            0 => self.tree.create_name(&path, &stat.link),
-            _ => {
-                self.received.special_files += 1;
-                return Ok(());
-            }
-        };
-        created.map_err(|error| failed(&path, &error))?;
         // As with BuildKit, capabilities and security labels of the client's files stay behind.
-        for (name, value) in &stat.attributes {
-            if name.starts_with("user.") && stat.link.is_empty() {
-                let set = self.tree.set_attribute(&path, name, value);
-                set.map_err(|error| failed(&path, &error))?;
-            }
-        }
+        let attributes = stat.attributes.clone().into_iter();
+        let attributes = attributes.filter(|(name, _)| name.starts_with("user."));
+        let attributes = Metadata::default().with_attributes(attributes);
         match stat.mode & GO_KINDS {
-            GO_FOLDER => self.folders.push((path, metadata)),
-            0 if stat.link.is_empty() => self.wanted.push_back(FileRequest { id, path, metadata }),
-            _ => {}
+            GO_FOLDER => {
+                attributes.apply(child.create_folder(0o700)?)?;
+                self.folders.push((path, metadata));
+            }
+            GO_LINK => child.create_symlink(link, &metadata.into())?,
+            _ if link.is_empty() => {
+                attributes.apply(child.create_file()?)?;
+                self.wanted.push_back(FileRequest { id, path, metadata });
+            }
+            _ => self.tree.hard_link(link, &child)?,
         }
         Ok(())
     }
@@ -155,7 +179,7 @@ impl Receiver {
         while self.downloads.len() < WINDOW
             && let Some(FileRequest { id, path, metadata }) = self.wanted.pop_front()
         {
-            let file = self.tree.write(&path).map_err(|e| failed(&path, &e))?;
+            let file = self.tree.reopen(&path).map_err(|e| failed(&path, e))?;
             let download = Download {
                 path,
                 file,
@@ -182,10 +206,10 @@ impl Receiver {
         }
         if !data.is_empty() {
             let written = download.file.write_all(data);
-            return written.map_err(|error| failed(&download.path, &error));
+            return written.map_err(|error| failed(&download.path, error));
         }
-        let set = set_metadata(&download.file, download.metadata);
-        set.map_err(|error| failed(&download.path, &error))?;
+        let set = Metadata::from(download.metadata).apply(&download.file);
+        set.map_err(|error| failed(&download.path, error))?;
         self.downloads.remove(&id);
         Ok(())
     }
@@ -193,15 +217,16 @@ impl Receiver {
     /// Completes the folders, the innermost first.
     fn end(&mut self) -> Result<TransferSummary, String> {
         for (path, metadata) in self.folders.drain(..).rev() {
-            let set = self.tree.finish_folder(&path, metadata);
-            set.map_err(|error| failed(&path, &error))?;
+            let folder = self.tree.folder(&path).map_err(|e| failed(&path, e))?;
+            let set = Metadata::from(metadata).apply(folder);
+            set.map_err(|error| failed(&path, error))?;
         }
         Ok(self.received)
     }
 }
 
-fn failed(path: &str, error: &io::Error) -> String {
-    format!("{path:?}: {error}")
+fn failed(path: &str, error: impl Into<io::Error>) -> String {
+    format!("{path:?}: {}", error.into())
 }
 
 /// Converts Go's mode to the kernel's permissions.
@@ -229,7 +254,7 @@ mod tests {
 
     fn receiver() -> (tempfile::TempDir, Receiver) {
         let folder = tempfile::tempdir().unwrap();
-        let tree = Tree::open(folder.path()).unwrap();
+        let tree = Root::open(folder.path()).unwrap();
         (folder, Receiver::new(tree, LIMITS))
     }
 

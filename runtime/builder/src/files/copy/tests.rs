@@ -39,8 +39,8 @@ fn run(
     change: impl Fn(&mut Target<'_>),
 ) -> Result<(), Error> {
     let (from, to) = (
-        Tree::open(&trees.from).unwrap(),
-        Tree::open(&trees.to).unwrap(),
+        Root::open(&trees.from).unwrap(),
+        Root::open(&trees.to).unwrap(),
     );
     let mut target = Target {
         tree: &to,
