@@ -12,186 +12,39 @@
 //! context or image leads out of it.
 //! Never: runs a process or stores a blob itself: the node does ([`host::Host`]).
 
+mod build_folder;
 mod cache;
 mod changes;
+mod client;
 mod config;
+mod error;
 pub mod files;
 pub mod git;
 pub mod host;
 pub mod language;
+mod options;
+mod output;
 pub mod plan;
 pub mod platform;
 mod steps;
 #[cfg(test)]
 mod tests;
 
+pub use build_folder::BuildFolder;
 pub use cache::{Prune, Record};
 pub use changes::change_config;
+pub use client::{Client, Progress, ProgressSender};
+pub use error::Error;
+pub use options::{Build, NamedContext, Options};
+pub use output::{BuiltFiles, BuiltImage};
 pub use wsw_archive::{glob, ignore};
 
-use async_trait::async_trait;
-use bytes::Bytes;
 use cache::Cache;
 use git::Repository;
 use host::Host;
-use std::collections::BTreeMap;
-use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tokio::net::UnixStream;
-use tokio::sync::mpsc;
-use wsw_api::log::Stream;
-use wsw_api::registry::RegistryAuth;
-use wsw_api::spec::{Resources, Ulimit};
-
-/// One build.
-#[derive(Debug, Clone)]
-pub struct Build {
-    /// Folder with the files of the context, already without those of `.dockerignore`.
-    pub context: PathBuf,
-    pub dockerfile: Vec<u8>,
-    pub options: Options,
-}
-
-/// Settings of a build, from flags of `docker build`.
-#[derive(Debug, Clone, Default)]
-pub struct Options {
-    /// Full names with tags for the result.
-    pub names: Vec<String>,
-    /// None for a value that the Dockerfile's default sets.
-    pub arguments: BTreeMap<String, Option<String>>,
-    pub labels: BTreeMap<String, String>,
-    /// Stage to build; empty for the last one.
-    pub target: String,
-    /// `os/architecture/variant`; empty for this node's.
-    pub platform: String,
-    pub no_cache: bool,
-    /// Stages that are built without the cache.
-    pub no_cache_stages: Vec<String>,
-    /// Asks registries for newer base images.
-    pub pull: bool,
-    /// `default`, `none`, `host`, or a network of the node.
-    pub network: String,
-    /// Lines of `/etc/hosts`, as in a container's spec.
-    pub hosts: Vec<String>,
-    pub shm_bytes: u64,
-    pub ulimits: Vec<Ulimit>,
-    pub limits: Resources,
-    /// Further contexts, which replace the images and stages with their names.
-    pub contexts: BTreeMap<String, NamedContext>,
-}
-
-/// Value of `--build-context`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum NamedContext {
-    Folder(PathBuf),
-    /// Name or ID.
-    Image(String),
-}
-
-impl Options {
-    /// Value of a `--build-arg`.
-    pub(crate) fn argument(&self, name: &str) -> Option<&str> {
-        self.arguments.get(name)?.as_deref()
-    }
-
-    /// Returns true if a context from a git repository keeps its folder `.git`.
-    pub fn keeps_git_folder(&self) -> bool {
-        matches!(
-            self.argument("BUILDKIT_CONTEXT_KEEP_GIT_DIR"),
-            Some("1" | "true")
-        )
-    }
-}
-
-/// Event of a running build.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Progress {
-    /// A step begins. Numbers start with 1 and are unique within the build.
-    Started {
-        step: u32,
-        total: u32,
-        /// Name of its stage; empty for a build with one stage.
-        stage: String,
-        /// Instruction as written: `RUN make`.
-        text: String,
-    },
-    /// The step runs a process in this container.
-    Container {
-        step: u32,
-        id: String,
-    },
-    Output {
-        step: u32,
-        stream: Stream,
-        bytes: Bytes,
-    },
-    Ended {
-        step: u32,
-        cached: bool,
-        /// Digest that identifies the state after the step.
-        state: String,
-    },
-    Warning(String),
-}
-
-/// Image that a build made.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct BuiltImage {
-    /// Digest of its manifest, which is its id.
-    pub image: String,
-    pub config: String,
-    pub names: Vec<String>,
-}
-
-/// Files of a finished build that is not stored as an image. They are mounted as long as this exists.
-pub struct BuiltFiles {
-    /// Folder with all files.
-    pub root: OwnedFd,
-    /// Undoes the mount.
-    _mounted: Box<dyn host::WrittenFiles>,
-    /// Keeps the layers. Dropped after the mount.
-    _uses: cache::Uses,
-}
-
-/// Reason why a build failed. Users see these texts.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Error {
-    /// The Dockerfile is not valid, in this line.
-    #[error("dockerfile parse error on line {line}: {message}")]
-    Syntax { line: u32, message: String },
-    #[error("The command '{command}' returned a non-zero code: {code}")]
-    Command { command: String, code: u32 },
-    #[error("{0}")]
-    Failed(String),
-    #[error("build canceled")]
-    Cancelled,
-}
-
-impl From<ignore::InvalidPatterns> for Error {
-    fn from(error: ignore::InvalidPatterns) -> Self {
-        Self::Failed(format!("error reading .dockerignore: {error}"))
-    }
-}
-
-/// Person or program that started the build: source of secrets, credentials and SSH agents.
-#[async_trait]
-pub trait Client: Send + Sync {
-    /// Content of a secret (`--secret id=…`); none if the client has none.
-    async fn secret(&self, id: &str) -> Option<Bytes>;
-    /// Credentials for a registry.
-    async fn credentials(&self, registry: &str) -> Option<RegistryAuth>;
-    /// Returns true if the client forwards an SSH agent with this id (`--ssh`).
-    async fn has_ssh_agent(&self, _id: &str) -> bool {
-        false
-    }
-    /// Connects a process with that agent until one of them closes the connection.
-    async fn forward_ssh(&self, _id: &str, _process: UnixStream) {}
-}
-
-/// Queue for the events of a build. A full one slows the build down.
-pub type ProgressSender = mpsc::Sender<Progress>;
 
 /// Builder of a node: runs builds and keeps their cache.
 pub struct Builder {
@@ -301,31 +154,5 @@ impl Builder {
     /// Removes records of the build cache and returns them.
     pub async fn prune(&self, prune: Prune) -> Result<Vec<Record>, Error> {
         self.cache.prune(prune).await
-    }
-}
-
-/// Folder of one build; removed when dropped.
-#[derive(Debug)]
-pub struct BuildFolder(PathBuf);
-
-impl BuildFolder {
-    pub fn path(&self) -> &Path {
-        &self.0
-    }
-}
-
-impl Drop for BuildFolder {
-    fn drop(&mut self) {
-        let folder = std::mem::take(&mut self.0);
-        let remove = move || {
-            if let Err(error) = wsw_archive::remove_tree(&folder) {
-                tracing::warn!(%error, "cannot remove the folder of a build");
-            }
-        };
-        // A context may have many files, so no thread of the runtime waits for it.
-        match tokio::runtime::Handle::try_current() {
-            Ok(runtime) => drop(runtime.spawn_blocking(remove)),
-            Err(_) => remove(),
-        }
     }
 }

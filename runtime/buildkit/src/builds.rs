@@ -7,7 +7,6 @@
 
 use crate::display::Display;
 use crate::grpc::{Code, Status};
-use crate::run::Order;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -20,6 +19,28 @@ pub const MAX_BUILDS: usize = 256;
 const MAX_ENDED: usize = 64;
 /// Time between the first call of a build and `Control/Solve`: the client sends all at once.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Form of a build's result.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Output {
+    /// Image in the store of this node.
+    #[default]
+    Image,
+    /// Files in a folder of the client.
+    Folder,
+    /// Files in an archive of the client.
+    Archive,
+}
+
+/// Result that a client wants.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Order {
+    /// Names of the image.
+    pub names: Vec<String>,
+    pub output: Output,
+    /// Flags that have no effect.
+    pub warnings: Vec<String>,
+}
 
 /// One build.
 pub struct Running {

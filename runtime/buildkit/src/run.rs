@@ -2,7 +2,7 @@
 //!
 //! Owns: the checks of the request, the order of work, and BuildKit's texts for errors.
 
-use crate::builds::Running;
+use crate::builds::{Order, Output, Running};
 use crate::client::SessionClient;
 use crate::display::{Display, of_warning};
 use crate::grpc::{Code, Status};
@@ -31,28 +31,6 @@ const FOLDER: &str = "local";
 const ARCHIVE: &str = "tar";
 /// Cache metadata in the image itself (`--cache-to type=inline`).
 const INLINE: &str = "inline";
-
-/// Form of a build's result.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Output {
-    /// Image in the store of this node.
-    #[default]
-    Image,
-    /// Files in a folder of the client.
-    Folder,
-    /// Files in an archive of the client.
-    Archive,
-}
-
-/// Result that a client wants.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Order {
-    /// Names of the image.
-    pub names: Vec<String>,
-    pub output: Output,
-    /// Flags that have no effect.
-    pub warnings: Vec<String>,
-}
 
 /// Checks the flags of a remote build cache. A build does not fail for them: with BuildKit, too, a
 /// cache that is not there makes it slower only.

@@ -3,9 +3,13 @@
 mod fake_host;
 
 use super::*;
+use async_trait::async_trait;
+use bytes::Bytes;
 use fake_host::FakeHost;
 use serde_json::{Value, json};
 use std::fs;
+use tokio::sync::mpsc;
+use wsw_api::registry::RegistryAuth;
 use wsw_test_support::prerequisites::Prerequisite;
 
 struct Person;

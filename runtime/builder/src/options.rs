@@ -1,0 +1,65 @@
+//! Input of a build: context, Dockerfile and flags.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use wsw_api::spec::{Resources, Ulimit};
+
+/// One build.
+#[derive(Debug, Clone)]
+pub struct Build {
+    /// Folder with the files of the context, already without those of `.dockerignore`.
+    pub context: PathBuf,
+    pub dockerfile: Vec<u8>,
+    pub options: Options,
+}
+
+/// Settings of a build, from flags of `docker build`.
+#[derive(Debug, Clone, Default)]
+pub struct Options {
+    /// Full names with tags for the result.
+    pub names: Vec<String>,
+    /// None for a value that the Dockerfile's default sets.
+    pub arguments: BTreeMap<String, Option<String>>,
+    pub labels: BTreeMap<String, String>,
+    /// Stage to build; empty for the last one.
+    pub target: String,
+    /// `os/architecture/variant`; empty for this node's.
+    pub platform: String,
+    pub no_cache: bool,
+    /// Stages that are built without the cache.
+    pub no_cache_stages: Vec<String>,
+    /// Asks registries for newer base images.
+    pub pull: bool,
+    /// `default`, `none`, `host`, or a network of the node.
+    pub network: String,
+    /// Lines of `/etc/hosts`, as in a container's spec.
+    pub hosts: Vec<String>,
+    pub shm_bytes: u64,
+    pub ulimits: Vec<Ulimit>,
+    pub limits: Resources,
+    /// Further contexts, which replace the images and stages with their names.
+    pub contexts: BTreeMap<String, NamedContext>,
+}
+
+/// Value of `--build-context`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum NamedContext {
+    Folder(PathBuf),
+    /// Name or ID.
+    Image(String),
+}
+
+impl Options {
+    /// Value of a `--build-arg`.
+    pub(crate) fn argument(&self, name: &str) -> Option<&str> {
+        self.arguments.get(name)?.as_deref()
+    }
+
+    /// Returns true if a context from a git repository keeps its folder `.git`.
+    pub fn keeps_git_folder(&self) -> bool {
+        matches!(
+            self.argument("BUILDKIT_CONTEXT_KEEP_GIT_DIR"),
+            Some("1" | "true")
+        )
+    }
+}
