@@ -22,6 +22,9 @@
 //! work everywhere.
 
 mod chunks;
+mod compression;
+#[cfg(target_os = "linux")]
+mod decompress;
 mod error;
 #[cfg(target_os = "linux")]
 pub mod files;
@@ -38,6 +41,9 @@ mod reader;
 mod sparse;
 
 pub use chunks::ChunkWriter;
+pub use compression::Compression;
+#[cfg(target_os = "linux")]
+pub use decompress::Decompressor;
 pub use error::{CopyError, Error, Result, go_error_text};
 pub use header::{BLOCK, EntryHeader, write_padding};
 #[cfg(target_os = "linux")]

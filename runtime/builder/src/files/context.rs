@@ -20,7 +20,9 @@ pub fn unpack(archive: impl Read + Send + 'static, folder: &Path) -> Result<(), 
     let unreadable = |error: &dyn std::fmt::Display| {
         Error::Failed(format!("failed to read the build context: {error}"))
     };
-    let archive = super::inflated(archive).map_err(|error| unreadable(&error))?;
+    let archive = super::DECOMPRESSOR
+        .open(archive)
+        .map_err(|error| unreadable(&error))?;
     let mut limited = Limited::new(archive);
     let root = Root::open(folder).map_err(|error| unreadable(&error))?;
     let options = UnpackOptions {

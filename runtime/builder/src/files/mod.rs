@@ -3,7 +3,7 @@
 //! ```text
 //! folders    missing directories of a target                  select    names with wildcards → files
 //! digest     files → part of a cache key                      copy      files → another tree
-//! decompress gzip, bzip2, xz, zstd                            context   a received tar → folder
+//! users      `--chown` → IDs                                  context   a received tar → folder
 //! ```
 //!
 //! Invariants: no link leads out of a tree, neither while reading nor while writing; nothing is
@@ -12,7 +12,6 @@
 
 pub mod context;
 mod copy;
-mod decompress;
 mod digest;
 mod folders;
 mod mode;
@@ -22,8 +21,6 @@ mod size;
 mod users;
 
 pub(crate) use copy::{Ownership, Target, copy, duplicate};
-pub use decompress::inflated;
-pub(crate) use decompress::is_archive;
 pub(crate) use digest::Hasher;
 pub(crate) use folders::NewFolders;
 pub(crate) use mode::Chmod;
@@ -33,6 +30,12 @@ pub use size::size;
 pub(crate) use users::owner;
 
 use std::io;
+use wsw_archive::Decompressor;
+
+/// Formats of contexts and of the archives that `ADD` unpacks.
+pub(crate) const DECOMPRESSOR: Decompressor = Decompressor::All {
+    xz_memory_kib: 256 << 10,
+};
 
 /// Adds the path to an error, in Go's form.
 pub(crate) fn at(operation: &str, path: &str, error: impl Into<io::Error>) -> crate::Error {

@@ -368,7 +368,7 @@ impl Job {
                     true => file.node.read().ok(),
                     false => None,
                 };
-                let is_archive = archive.is_some_and(files::is_archive);
+                let is_archive = archive.is_some_and(|file| files::DECOMPRESSOR.is_archive(file));
                 match is_archive {
                     true => unpack(&file.node, &target)?,
                     false => files::copy(&file, &target)?,
@@ -396,7 +396,9 @@ fn unpack(archive: &Node, target: &Target<'_>) -> Result<(), Error> {
     let file = archive
         .read()
         .map_err(|error| failed(&std::io::Error::from(error)))?;
-    let reader = files::inflated(std::io::BufReader::new(file)).map_err(|error| failed(&error))?;
+    let reader = files::DECOMPRESSOR
+        .open(file)
+        .map_err(|error| failed(&error))?;
     let mut reader = files::context::Limited::new(reader);
     let options = UnpackOptions {
         folder: &folder,
