@@ -1,15 +1,17 @@
 //! Creates folders with exact modes, and files that are either complete or absent.
 //!
-//! Owns: temporary names, syncing, renaming.
+//! Owns: the temporary names in the runtime's directories.
 //! Never: follows a link when it reads a file that another user could have placed.
 
-use std::fs::{self, File, OpenOptions, Permissions};
+use crate::atomic::{AtomicFile, Durability};
+use std::fs::{self, OpenOptions, Permissions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use wsw_api::runtime::{Error, Result};
 
+pub use crate::atomic::sync_folder;
 pub use crate::linux::remove_tree;
 
 /// Prefix of temporary names, which are replaced by the real name once the file is complete.
@@ -50,41 +52,33 @@ pub fn folder(path: &Path, mode: u32) -> Result<()> {
         .map_err(|e| Error::io(format_args!("make folder {}", path.display()), &e))
 }
 
-/// Writes a file atomically and durably: temporary name, sync, rename, sync of the folder.
+/// Writes a file atomically and durably, with exactly this mode.
 pub fn write_synced(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
-    let parent = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
-    let temp = temporary(parent);
-    let written = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(&temp)
-        .and_then(|mut file| {
-            file.write_all(bytes)?;
-            file.set_permissions(Permissions::from_mode(mode))?;
-            file.sync_all()
-        });
-    let renamed = written
-        .and_then(|()| fs::rename(&temp, path))
-        .and_then(|()| sync_folder(parent));
-    if renamed.is_err() {
-        let _ = fs::remove_file(&temp);
-    }
-    renamed
+    let temp = temporary_for(path)?;
+    // An earlier process with the same ID may have left it.
+    remove(&temp)?;
+    let new = AtomicFile::create_new(temp, mode)?;
+    new.file().write_all(bytes)?;
+    commit(new, path, mode)
 }
 
-/// Renames a complete temporary file to its real name: mode, sync, rename, sync of the folder.
+/// Writes a file atomically that need not outlast a power failure. The umask decides its mode.
+pub fn write_unsynced(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    AtomicFile::create(temporary_for(path)?, 0o666)?.write_to(path, bytes, Durability::None)
+}
+
+/// Renames a complete temporary file to its real name, durably and with exactly this mode.
 pub fn publish(temp: &Path, path: &Path, mode: u32) -> io::Result<()> {
-    let file = File::open(temp)?;
-    file.set_permissions(Permissions::from_mode(mode))?;
-    file.sync_all()?;
-    fs::rename(temp, path)?;
-    sync_folder(path.parent().ok_or(io::ErrorKind::InvalidInput)?)
+    commit(AtomicFile::adopt(temp.to_owned())?, path, mode)
 }
 
-/// Makes the names in a folder durable.
-pub fn sync_folder(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
+fn temporary_for(path: &Path) -> io::Result<PathBuf> {
+    Ok(temporary(path.parent().ok_or(io::ErrorKind::InvalidInput)?))
+}
+
+fn commit(new: AtomicFile, path: &Path, mode: u32) -> io::Result<()> {
+    new.file().set_permissions(Permissions::from_mode(mode))?;
+    new.commit(path, Durability::Full).map(drop)
 }
 
 /// Reads a small file that another user may have written: no links, no devices, at most `max`

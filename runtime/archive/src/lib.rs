@@ -1,26 +1,28 @@
-//! Tar archives: reading them, writing them, and copying files out of and into a tree of files.
-//! Patterns that choose the files of a build's context.
+//! Files and archives: tar, confined writing of untrusted files, atomic writing of our own.
 //!
 //! ```text
-//! reader   tar → entries with their metadata       sparse   files with holes
-//! header   metadata → tar headers                  chunks   written bytes → chunks of a stream
-//! path     names as Go and docker split them       local    files of the calling user (`docker cp` at the client)
-//! glob     patterns with wildcards                 ignore   `.dockerignore`, for client and builder
-//! files    the daemon's own files: exact modes, atomic writes (Linux only)
-//! portable the same without the functions of Linux
-//! linux/   root    a tree that another user may change while it is copied          open     `openat2`, repeated
-//!          pack    a path of it → tar              unpack   tar → a folder of it      remove   emptying a folder
+//! reader      tar → entries with their metadata    sparse      files with holes
+//! header      metadata → tar headers               chunks      written bytes → chunks of a stream
+//! compression formats by their first bytes         decompress  their decoders
+//! glob        patterns with wildcards              ignore      `.dockerignore`
+//! path        names as Go and Docker split them    accounts    `/etc/passwd` and `/etc/group`
+//! atomic      replacing a file in one step         files       the runtime's own files
+//! local       `docker cp` at the client            portable    the same without Linux
+//! linux/      root   confines paths to a tree      open        `openat2`, repeated
+//!             node   reads a file of it            child       creates and removes one
+//!             pack   a path → tar                  metadata    its owner, mode and time
+//!             unpack tar → a directory             remove      empties a directory
 //! ```
 //!
-//! `docker load`, image layers and `docker cp` share the one reader. The crate has no network
-//! and no containers: the client links it alone.
+//! `docker load`, image layers, builds and `docker cp` share the one reader and the one writer. The
+//! crate has no network and no containers: the client links it alone.
 //!
-//! Linux only, because they need `openat2`, `O_PATH`, extended attributes and file ownership:
-//! everything in `linux/` (`Root`, `Packer`, `unpack`, `remove_tree`). On other systems
-//! [`local::pack`] and [`local::unpack`] use the standard library instead: no protection against
-//! changes during the copy, no hard links, devices, pipes and extended attributes. All other modules
-//! work everywhere.
+//! `linux/`, `files` and `decompress` are for Linux only. On other systems [`local::pack`] and
+//! [`local::unpack`] use the standard library instead: no protection against changes during the
+//! copy, no hard links, devices, pipes and extended attributes.
 
+pub mod accounts;
+mod atomic;
 mod chunks;
 mod compression;
 #[cfg(target_os = "linux")]
@@ -40,6 +42,7 @@ mod portable;
 mod reader;
 mod sparse;
 
+pub use atomic::{AtomicFile, Durability};
 pub use chunks::ChunkWriter;
 pub use compression::Compression;
 #[cfg(target_os = "linux")]

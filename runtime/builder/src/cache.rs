@@ -155,12 +155,10 @@ impl Cache {
     /// Writes a record. A lost one is only a step that is made again.
     async fn write(&self, record: &Record) {
         let path = self.record_path(&record.key);
-        let temporary = path.with_extension("new");
         let bytes = serde_json::to_vec(record).unwrap_or_default();
-        let written = match tokio::fs::write(&temporary, bytes).await {
-            Ok(()) => tokio::fs::rename(&temporary, &path).await,
-            Err(error) => Err(error),
-        };
+        let write = move || wsw_archive::files::write_unsynced(&path, &bytes);
+        let written = tokio::task::spawn_blocking(write).await;
+        let written = written.unwrap_or_else(|error| Err(error.into()));
         if let Err(error) = written {
             tracing::warn!(%error, "cannot write a record of the build cache");
         }

@@ -1,7 +1,7 @@
 //! Users and groups by the names of an image: `--chown=www-data:www-data`.
 
 use crate::Error;
-use wsw_archive::Root;
+use wsw_archive::{Root, accounts};
 
 /// Size of `/etc/passwd` and `/etc/group`.
 const MAX_TABLE: u64 = 16 << 20;
@@ -16,30 +16,29 @@ pub(crate) fn owner(tree: &Root, text: &str) -> Result<(u32, u32), Error> {
     let (uid, own_group) = match number(user) {
         Some(uid) => (uid, uid),
         None => {
-            let table = tree.read("/etc/passwd", MAX_TABLE).ok().flatten();
-            let table = table.ok_or_else(|| missing("user", user))?;
-            find(&table, user, 2)
-                .zip(find(&table, user, 3))
-                .unwrap_or_default()
+            let table = read(tree, "/etc/passwd").ok_or_else(|| missing("user", user))?;
+            accounts::find(&table, user).map_or((0, 0), |user| {
+                (user.id.unwrap_or(0), user.primary_group().unwrap_or(0))
+            })
         }
     };
     let gid = match group.map(|group| number(group).ok_or(group)) {
         None => own_group,
         Some(Ok(gid)) => gid,
         Some(Err(name)) => {
-            let table = tree.read("/etc/group", MAX_TABLE).ok().flatten();
-            let table = table.ok_or_else(|| missing("group", name))?;
-            find(&table, name, 2).unwrap_or(own_group)
+            let table = read(tree, "/etc/group").ok_or_else(|| missing("group", name))?;
+            let group = accounts::find(&table, name);
+            group.and_then(|group| group.id).unwrap_or(own_group)
         }
     };
     Ok((uid, gid))
 }
 
-/// Returns an ID that needs no table. The highest number means "no change" to the kernel.
+/// Returns an ID that needs no table.
 fn number(text: &str) -> Option<u32> {
     match text {
         "" | "root" => Some(0),
-        text => text.parse().ok().filter(|id| *id != u32::MAX),
+        text => accounts::parse_id(text),
     }
 }
 
@@ -49,12 +48,9 @@ fn missing(kind: &str, name: &str) -> Error {
     ))
 }
 
-/// Returns an ID in the line that begins with this name.
-fn find(table: &[u8], name: &str, field: usize) -> Option<u32> {
-    let text = String::from_utf8_lossy(table);
-    let mut lines = text.lines().map(|line| line.split(':').collect::<Vec<_>>());
-    let line = lines.find(|line| line.first() == Some(&name))?;
-    number(line.get(field)?)
+fn read(tree: &Root, path: &str) -> Option<String> {
+    let table = tree.read(path, MAX_TABLE).ok()??;
+    Some(String::from_utf8_lossy(&table).into_owned())
 }
 
 #[cfg(test)]
