@@ -32,7 +32,8 @@ use wsw_dockerapi::backend::{
     Backend, Buildkit, InitRequest, JoinSwarm, LocalNode, LogStream, SwarmState, WaitCondition,
 };
 use wsw_planner::Store;
-use wsw_worker::{Stop, StopRequest};
+use wsw_runtime::Stop;
+use wsw_worker::StopRequest;
 
 /// Backend of the Engine API.
 pub struct DaemonBackend {

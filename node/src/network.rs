@@ -11,11 +11,11 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::spec::NodeRole;
+use wsw_ingress::relay::Relay;
 use wsw_manager::Manager;
 use wsw_manager::identity::Identity;
 use wsw_net::{Credentials, Endpoint, Error, Gate, Handlers, ListenAddr, Peer, Protocol};
 use wsw_runtime::Overlay;
-use wsw_worker::relay::Relay;
 
 /// Pause between two attempts to bind the port.
 const REBIND: Duration = Duration::from_secs(1);

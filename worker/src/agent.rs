@@ -14,8 +14,6 @@
 use crate::board::Board;
 use crate::description::describe_node;
 use crate::disk::WriteResult;
-use crate::ingress::{self, Ingress, Problem};
-use crate::seam::Executor;
 use crate::session::{Session, SessionEvent};
 use crate::tasks::{Completion, Removal, Tasks};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,6 +26,8 @@ use wsw_api::object::NodeDescription;
 use wsw_api::session::{Goodbye, MAX_STATUSES, ManagerFrame, WorkerFrame};
 use wsw_api::trust::Issuer;
 use wsw_api::{NodeId, SessionId, TaskId};
+use wsw_ingress::ports::{self, Ingress, Problem};
+use wsw_runtime::Executor;
 
 /// Time limit for sending the last frame to a leader that does not read.
 const GOODBYE_LIMIT: Duration = Duration::from_secs(1);
@@ -449,7 +449,7 @@ impl AgentLoop {
 
     async fn leave(mut self, done: oneshot::Sender<()>) {
         self.goodbye(Goodbye::Leaving).await;
-        self.agent.ingress.set(ingress::Table::default());
+        self.agent.ingress.set(ports::Table::default());
         let tasks = &mut self.agent.tasks;
         tasks.kill_all();
         let ending = async {

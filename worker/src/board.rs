@@ -16,8 +16,6 @@ use crate::health::HealthResults;
 use crate::load::LoadReports;
 use crate::logs::holds::LogHolds;
 use crate::row::{Row, TaskRecord};
-use crate::seam::ProcessStart;
-use crate::waking::Waking;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -28,6 +26,9 @@ use wsw_api::metrics::Histogram;
 use wsw_api::object::Template;
 use wsw_api::session::AssignedTask;
 use wsw_api::{NodeId, ServiceId, TaskId, TaskState, TaskStatus, Time};
+use wsw_ingress::Waking;
+use wsw_ingress::ports::LocalTasks;
+use wsw_runtime::ProcessStart;
 
 #[derive(Debug, Default)]
 struct Inner {
@@ -366,13 +367,6 @@ impl Board {
             .collect()
     }
 
-    /// Returns true when the service has a task on this node that accepts connections, now or soon.
-    pub fn may_serve(&self, service: ServiceId) -> bool {
-        self.lock().rows.values().any(|row| {
-            row.record.service == service && row.wanted && row.record.status.state.is_live()
-        })
-    }
-
     /// Returns the tasks that are running and should be, for ports published in host mode.
     pub fn running(&self) -> Vec<TaskId> {
         let inner = self.lock();
@@ -444,6 +438,18 @@ impl Board {
         if let Some(row) = gone.filter(|row| row.announced) {
             self.events.send(row.event(What::Destroyed, self.node));
         }
+    }
+}
+
+impl LocalTasks for Board {
+    fn may_serve(&self, service: ServiceId) -> bool {
+        self.lock().rows.values().any(|row| {
+            row.record.service == service && row.wanted && row.record.status.state.is_live()
+        })
+    }
+
+    fn waking(&self) -> &Arc<Waking> {
+        &self.waking
     }
 }
 

@@ -1,11 +1,11 @@
 //! Limits on the concurrent calls to this node's executors, and the pauses between attempts.
 
 use crate::admission::Admission;
-use crate::seam::Controller;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use wsw_api::TaskId;
+use wsw_runtime::Controller;
 
 /// Maximum number of preparations in progress, and of starts. The limits are separate, so that a
 /// prepared task is not queued behind 10,000 preparations. 64 keeps every core and the shims'

@@ -11,7 +11,6 @@ use crate::board::Board;
 use crate::clock;
 use crate::logs::Readers;
 use crate::row::TaskRecord;
-use crate::seam::{Controller, Executor, Interactive, RestartStep, Stop};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::OwnedMutexGuard;
@@ -22,8 +21,10 @@ use wsw_api::files::NO_FILES;
 use wsw_api::sandbox::Sandbox;
 use wsw_api::usage::Usage;
 use wsw_api::{Error, Result, TaskId};
-use wsw_runtime::ContainerFiles;
-use wsw_runtime::{AttachStreams, Error as Failure};
+use wsw_runtime::{
+    AttachStreams, ContainerFiles, Controller, Error as Failure, Executor, Interactive,
+    RestartStep, Stop,
+};
 
 /// Controller of a task that has a driver.
 struct ControllerEntry {

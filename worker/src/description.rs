@@ -3,8 +3,8 @@
 //! Owns: the parts that come from the runtime: platforms, plugins, engine labels.
 //! Never: reads facts about the machine (the node does).
 
-use crate::seam::Executor;
 use wsw_api::object::{CONTAINERS_LABEL, NodeDescription, ROUTES_LABEL};
+use wsw_runtime::Executor;
 
 /// Engine label that names the isolation of Wasm tasks.
 const ISOLATION_LABEL: &str = "wsw.wasm.isolation";

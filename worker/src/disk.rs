@@ -9,13 +9,13 @@
 //! Never: blocks the agent's loop.
 
 use crate::logs::place;
-use crate::set::Change;
 use crate::store::{Error, Record, Store};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use wsw_api::{NodeId, ServiceId, TaskId};
+use wsw_ingress::RouteChange;
 
 /// Interval between attempts while writing fails.
 const RETRY: Duration = Duration::from_secs(1);
@@ -53,7 +53,7 @@ impl Batch {
 
     /// Takes the changed rows of services and nodes. They replace earlier ones of this batch, because
     /// a record's removals and changes are applied after its rows.
-    pub fn add_rows(&mut self, change: &mut Change) {
+    pub fn add_rows(&mut self, change: &mut RouteChange) {
         let record = &mut self.record;
         let is_new = |id: &ServiceId| change.endpoints.iter().any(|row| row.service == *id);
         record.removed_endpoints.retain(|id| !is_new(id));
@@ -262,14 +262,14 @@ mod tests {
             nodes: Vec::new(),
         };
         let mut batch = Batch::default();
-        batch.add_rows(&mut Change {
+        batch.add_rows(&mut RouteChange {
             endpoint_changes: vec![changed(1), changed(2)],
             removed_endpoints: vec![service_id(3)],
-            ..Change::default()
+            ..RouteChange::default()
         });
-        batch.add_rows(&mut Change {
+        batch.add_rows(&mut RouteChange {
             endpoints: vec![endpoint(1, 80), endpoint(3, 81)],
-            ..Change::default()
+            ..RouteChange::default()
         });
         assert_eq!(batch.record.endpoint_changes, [changed(2)]);
         assert!(batch.record.removed_endpoints.is_empty());

@@ -14,7 +14,6 @@ use crate::board::Board;
 use crate::call_limits::{CallLimits, MAX_ATTEMPTS, pause};
 use crate::clock;
 use crate::health::HealthChecker;
-use crate::seam::{Controller, Exit};
 use crate::step::{Action, Event, Facts, Stop, step};
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
@@ -24,7 +23,7 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::health::State;
 use wsw_api::{DesiredState, TaskId, TaskState, TaskStatus};
-use wsw_runtime::Error;
+use wsw_runtime::{Controller, Error, Exit};
 
 /// Time after which SIGKILL is sent again.
 const KILL_PAUSE: Duration = Duration::from_secs(10);

@@ -9,7 +9,6 @@
 
 use crate::board::Board;
 use crate::controllers::container;
-use crate::seam::{Controller, Interactive};
 use crate::worker::ADOPTION_LIMIT;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,7 +18,7 @@ use tokio::sync::watch::Sender;
 use wsw_api::event::{ExecStep, What};
 use wsw_api::exec::{Command, NO_SHELL, Size, Status};
 use wsw_api::{Error, Result, TaskId};
-use wsw_runtime::{Error as Failure, Exec, Streams};
+use wsw_runtime::{Controller, Error as Failure, Exec, Interactive, Streams};
 
 /// Maximum number of commands kept. A row takes a few hundred bytes, and clients only request
 /// recent ones. Commands that wait or run are never evicted.

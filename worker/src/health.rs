@@ -8,7 +8,6 @@
 //! Never: stops a task (its driver does).
 
 use crate::board::Board;
-use crate::seam::RunState;
 use crate::{clock, execs};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,6 +18,7 @@ use wsw_api::event::What;
 use wsw_api::exec::Command;
 use wsw_api::health::{Check, Health, MAX_OUTPUT, Probe, State};
 use wsw_api::{TaskId, Time};
+use wsw_runtime::RunState;
 
 /// Exit code that stands for a probe that could not run or timed out.
 const NO_CODE: i32 = -1;

@@ -5,8 +5,7 @@
 //!             frames                                    calls
 //! leader ◄────────────► agent ──► tasks ──► driver ×n ────────► runtime (Executor, Controller)
 //!                         │         └─► disk (assignments)
-//!                         └─► ingress ──► listener ×ports ────► runtime (Handover)
-//! other nodes ◄──────────── relay ◄──┴─ dialer (connections from and to Wasm tasks in overlay networks)
+//!                         └─► ingress (tables of ports, routes and networks)
 //! ```
 //! Invariants:
 //! - Running tasks do not depend on a leader: at start, ports are served and running tasks adopted
@@ -25,21 +24,15 @@ mod call_limits;
 mod clock;
 mod controllers;
 mod description;
-mod dialer;
 mod disk;
 mod driver;
 mod events;
 mod execs;
 mod health;
-mod ingress;
 mod load;
 pub mod logs;
 pub mod memory;
-mod networks;
-pub mod relay;
-mod routes;
 mod row;
-mod seam;
 mod session;
 mod set;
 mod standalone;
@@ -48,16 +41,10 @@ mod store;
 mod tasks;
 #[cfg(test)]
 mod tests;
-pub mod tunnels;
-mod waking;
 mod worker;
 
 pub use description::describe_node;
 pub use events::Ring;
-pub use ingress::Counters;
 pub use logs::place::log_path;
-pub use networks::Networks;
-pub use routes::Routes;
-pub use seam::{Handover, Stop, SwarmNetworks};
-pub use standalone::{Standalones, StopRequest};
+pub use standalone::{Standalones, StopRequest, SwarmNetworks};
 pub use worker::{Config, Error, Worker};

@@ -14,8 +14,6 @@
 
 use crate::board::Board;
 use crate::controllers;
-use crate::relay::Relay;
-use crate::seam::Handover;
 use futures_util::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -27,6 +25,8 @@ use wsw_api::session::MAX_LOADS;
 use wsw_api::time::Nanos;
 use wsw_api::usage::{ServedCount, Usage};
 use wsw_api::{ServiceId, TaskId};
+use wsw_ingress::Handover;
+use wsw_ingress::relay::Relay;
 
 /// Interval between two measurements. Ten times the load has to have an effect within three seconds.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -11,9 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::payload::AssignedPayload;
 use wsw_api::registry::RegistryAuth;
-use wsw_api::session::tables::EndpointChange;
 use wsw_api::session::{AssignedTask, Assignments, PeerNode, ServiceEndpoint};
 use wsw_api::{DesiredState, NodeId, PayloadId, ServiceId, TaskId, Template};
+use wsw_ingress::RouteChange;
 
 /// Task as assigned by the leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,23 +59,13 @@ pub struct Change {
     /// lists.
     pub changed: Vec<TaskId>,
     pub templates: Vec<Arc<Template>>,
-    /// New rows, and those that were replaced as a whole.
-    pub endpoints: Vec<ServiceEndpoint>,
-    /// Changes of the nodes in other rows.
-    pub endpoint_changes: Vec<EndpointChange>,
-    pub removed_endpoints: Vec<ServiceId>,
-    pub peers: Vec<PeerNode>,
-    pub removed_peers: Vec<NodeId>,
+    pub routes: RouteChange,
 }
 
 impl Change {
     /// Returns true when nothing changed.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
-    }
-    /// Returns true when published ports changed.
-    pub fn touches_endpoints(&self) -> bool {
-        !(self.endpoints.is_empty() && self.removed_endpoints.is_empty())
     }
 }
 
@@ -130,29 +120,29 @@ impl Set {
         for row in frame.endpoints {
             if self.endpoints.get(&row.service) != Some(&row) {
                 self.endpoints.insert(row.service, row.clone());
-                change.endpoints.push(row);
+                change.routes.endpoints.push(row);
             }
         }
         for row in frame.endpoint_changes {
             if let Some(known) = self.endpoints.get_mut(&row.service) {
                 row.apply(&mut known.nodes);
-                change.endpoint_changes.push(row);
+                change.routes.endpoint_changes.push(row);
             }
         }
         for service in gone_endpoints {
             if self.endpoints.remove(&service).is_some() {
-                change.removed_endpoints.push(service);
+                change.routes.removed_endpoints.push(service);
             }
         }
         for row in frame.peers {
             if self.peers.get(&row.node) != Some(&row) {
                 self.peers.insert(row.node, row.clone());
-                change.peers.push(row);
+                change.routes.peers.push(row);
             }
         }
         for node in gone_peers {
             if self.peers.remove(&node).is_some() {
-                change.removed_peers.push(node);
+                change.routes.removed_peers.push(node);
             }
         }
         change
@@ -248,6 +238,7 @@ mod tests {
         assigned, connected, endpoint, secret, service_id, task_id, template, template_with_secret,
     };
     use DesiredState as D;
+    use wsw_api::session::tables::EndpointChange;
 
     #[test]
     fn incremental_changes_only_move_forward() {
@@ -287,8 +278,12 @@ mod tests {
             endpoint_changes: vec![changed(1), changed(2)],
             ..Assignments::default()
         });
-        assert!(!change.touches_endpoints() && change.endpoints.is_empty());
-        assert_eq!(change.endpoint_changes, [changed(1)], "2 is not known");
+        assert!(!change.routes.touches_endpoints() && change.routes.endpoints.is_empty());
+        assert_eq!(
+            change.routes.endpoint_changes,
+            [changed(1)],
+            "2 is not known"
+        );
         let row = &set.endpoints[&service_id(1)];
         assert!(row.nodes.contains(&(NodeId::from_bytes([1; 16]), 1)));
         assert_eq!(row.ports, endpoint(1, 80).ports);
@@ -324,7 +319,7 @@ mod tests {
             ..Assignments::default()
         });
         assert_eq!(
-            (change.changed, change.removed_endpoints),
+            (change.changed, change.routes.removed_endpoints),
             (vec![task_id(1)], vec![service_id(1)])
         );
         assert_eq!(set.tasks[&task_id(1)].desired(), D::Remove);

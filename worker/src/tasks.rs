@@ -13,11 +13,7 @@ use crate::board::Board;
 use crate::call_limits::CallLimits;
 use crate::disk::{Disk, WriteResult};
 use crate::driver::Target;
-use crate::ingress;
 use crate::logs::place::{self, log_path};
-use crate::networks::Networks;
-use crate::relay::Relay;
-use crate::seam::{AdoptedTask, Controller, Executor};
 use crate::session::SentStatuses;
 use crate::set::{Set, TaskEntry};
 use crate::standalone;
@@ -31,7 +27,10 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use wsw_api::session::Assignments;
 use wsw_api::{NodeId, TaskId, TaskState, TaskStatus};
-use wsw_runtime::ServiceDialer;
+use wsw_ingress::Networks;
+use wsw_ingress::ports;
+use wsw_ingress::relay::Relay;
+use wsw_runtime::{AdoptedTask, Controller, Executor, ServiceDialer};
 
 /// Identity of this node and its shared services.
 #[derive(Clone)]
@@ -116,7 +115,8 @@ impl Tasks {
                 board.set_template(*id, template);
             }
         }
-        context.relay.routes().restore(&loaded.set);
+        let routes = context.relay.routes();
+        routes.restore(&loaded.set.endpoints, &loaded.set.peers);
         let (drivers, reapers, read, targets) = (
             JoinSet::new(),
             JoinSet::new(),
@@ -198,10 +198,9 @@ impl Tasks {
             }
         }
         self.resolve_unlisted();
-        let endpoints = change.touches_endpoints();
-        self.context.relay.routes().apply(&change);
-        self.board.waking.rows_changed(&change.endpoints);
-        self.board.waking.nodes_changed(&change.endpoint_changes);
+        let endpoints = change.routes.touches_endpoints();
+        self.context.relay.routes().apply(&change.routes);
+        self.board.waking.routes_changed(&change.routes);
         let rows: Vec<StoredTask> = change
             .added
             .iter()
@@ -213,7 +212,7 @@ impl Tasks {
             let again: BTreeSet<TaskId> = change.added.iter().copied().collect();
             batch.record.forgotten.retain(|id| !again.contains(id));
         }
-        batch.add_rows(&mut change);
+        batch.add_rows(&mut change.routes);
         batch.record.templates.extend(change.templates);
         batch.record.tasks.extend(rows);
         batch.start.extend(change.added);
@@ -249,11 +248,11 @@ impl Tasks {
         self.set
             .templates
             .values()
-            .any(|template| ingress::host_ports(template).next().is_some())
+            .any(|template| ports::host_ports(template).next().is_some())
     }
 
     /// Returns the ports that this node should serve now.
-    pub fn table(&self) -> ingress::Table {
+    pub fn table(&self) -> ports::Table {
         let running = if self.has_host_ports() {
             self.board.running()
         } else {
@@ -264,7 +263,7 @@ impl Tasks {
             .filter_map(|id| self.set.tasks.get(id))
             .map(|entry| (entry.task.service, entry.task.template));
         let keys: BTreeSet<_> = keys.collect();
-        ingress::table(
+        ports::table(
             &self.set.endpoints,
             keys.iter()
                 .filter_map(|key| self.set.templates.get(key))

@@ -13,16 +13,11 @@ pub(crate) use operations::ADOPTION_LIMIT;
 use crate::agent::{Agent, Command, PendingSession};
 use crate::board::Board;
 use crate::description::describe_node;
-use crate::dialer::Dialer;
 use crate::disk::Disk;
 use crate::events::Ring;
-use crate::ingress::{self, Counters, Ingress};
 use crate::load::Meter;
 use crate::logs::{Logs, Readers};
-use crate::networks::Networks;
-use crate::relay::Relay;
 use crate::row::TaskRecord;
-use crate::seam::{Executor, Handover};
 use crate::store::{self, Store};
 use crate::tasks::{NodeContext, Removal, Tasks};
 use std::collections::BTreeMap;
@@ -40,7 +35,10 @@ use wsw_api::object::NodeDescription;
 use wsw_api::session::{ManagerFrame, WorkerFrame};
 use wsw_api::trust::Issuer;
 use wsw_api::{LocalTask, NodeId, SessionId, TaskId, TaskState};
-use wsw_runtime::ServiceDialer;
+use wsw_ingress::ports::{self, Counters, Ingress};
+use wsw_ingress::relay::Relay;
+use wsw_ingress::{Dialer, Handover, Networks};
+use wsw_runtime::{Executor, ServiceDialer};
 
 /// Maximum number of queued commands for the agent; further callers wait.
 const MAX_COMMANDS: usize = 16;
@@ -112,7 +110,7 @@ impl Worker {
         .await??;
         let board = Arc::new(Board::of(config.node));
         let logs = config.data_root.join(LOGS);
-        let networks = Arc::new(Networks::new(config.node, Arc::clone(&executor)));
+        let networks = Arc::new(Networks::new(config.node, executor.overlay()));
         let dialer: Arc<dyn ServiceDialer> = Arc::new(Dialer::new(
             config.node,
             Arc::clone(&networks),
@@ -149,9 +147,9 @@ impl Worker {
         };
         let budget = crate::memory::budget();
         let relay = Arc::clone(&config.relay);
-        let shared = Arc::new(ingress::Shared::new(
+        let shared = Arc::new(ports::Shared::new(
             handover,
-            Arc::clone(&board),
+            board.clone(),
             Some(config.relay),
             &budget,
         ));

@@ -31,11 +31,11 @@ use wsw_api::event::Event;
 use wsw_api::object::NodeDescription;
 use wsw_api::trust::Trust;
 use wsw_dockerapi::backend::{LOCKED, SwarmState};
+use wsw_ingress::relay::Relay;
+use wsw_ingress::tunnels::Tunnels;
 use wsw_manager::Manager;
 use wsw_runtime::Runtime;
 use wsw_settings::Paths;
-use wsw_worker::relay::Relay;
-use wsw_worker::tunnels::Tunnels;
 use wsw_worker::{Ring, Standalones, Worker};
 
 /// moby's error texts.

@@ -16,13 +16,13 @@ use tokio_util::task::AbortOnDropHandle;
 use wsw_api::NodeId;
 use wsw_api::code::Engine;
 use wsw_api::object::NodeDescription;
+use wsw_ingress::relay::{self, Relay, Shims};
+use wsw_ingress::tunnels::{self, Tunnels};
 use wsw_manager::Manager;
 use wsw_manager::identity::Identity;
 use wsw_net::Protocol;
 use wsw_runtime::Executor;
 use wsw_worker::Worker;
-use wsw_worker::relay::{self, Relay, Shims};
-use wsw_worker::tunnels::{self, Tunnels};
 
 /// Returns the Wasm engine of this program. In debug builds tests can take its compiler away, to have
 /// nodes without one on a machine that has one.

@@ -18,6 +18,8 @@ use wsw_api::feature::LATEST_LEVEL;
 use wsw_api::join::JoinRequest;
 use wsw_api::object::NodeDescription;
 use wsw_api::spec::Availability;
+use wsw_ingress::Handover;
+use wsw_ingress::relay::{self, Relay, Shims};
 use wsw_manager::AdaptiveRuntime;
 use wsw_manager::identity::ca;
 use wsw_net::{Handler, Handlers, Protocol};
@@ -31,8 +33,7 @@ use wsw_node::transport::UnknownCluster;
 use wsw_node::trust;
 use wsw_runtime::Executor;
 use wsw_settings::Paths;
-use wsw_worker::relay::{self, Relay, Shims};
-use wsw_worker::{Handover, Worker};
+use wsw_worker::Worker;
 
 /// Longest wait for a certificate: managers refuse some of many requests that arrive at once.
 const ADMISSION: Duration = Duration::from_secs(100);

@@ -17,10 +17,10 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tracing_subscriber::filter::LevelFilter;
+use wsw_ingress::Handover;
 use wsw_node::capacity;
 use wsw_node::host::Host;
 use wsw_runtime::{ContainerDefaults, Executor, Runtime};
-use wsw_worker::Handover;
 
 /// Runs the nodes of the order on standard input until the input ends.
 pub async fn run() -> Result<()> {

@@ -11,12 +11,12 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use wsw_api::usage::Usage;
 use wsw_api::{ServiceId, TaskId};
+use wsw_ingress::Handover;
 use wsw_node::host::now;
 use wsw_runtime::{
     AdoptedTask, Capabilities, Controller, Error, Executor, Exit, HandoverOutcome, ProcessStart,
     Result, TaskRequest,
 };
-use wsw_worker::Handover;
 
 /// Signal of [`Controller::terminate`].
 const SIGKILL: u32 = 9;

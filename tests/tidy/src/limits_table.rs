@@ -140,6 +140,7 @@ fn every_limit_in_an_error_is_documented() {
         "planner",
         "manager",
         "worker",
+        "worker/ingress",
         "runtime",
         "dockerapi",
         "net",

@@ -5,14 +5,13 @@
 
 use super::{Run, changed};
 use crate::clock;
-use crate::seam::Exit;
 use crate::step::{Event, Stop};
 use std::time::Duration;
 use tokio::time::Instant;
 use wsw_api::event::What;
 use wsw_api::health::State;
 use wsw_api::{DesiredState, TaskState, TaskStatus};
-use wsw_runtime::Error;
+use wsw_runtime::{Error, Exit};
 
 /// Signal sent after the grace period.
 const SIGKILL: u32 = 9;

@@ -12,7 +12,6 @@ use super::driver::{self, Cause, UNKNOWN_EXIT};
 use super::{Shared, Standalones};
 use crate::clock;
 use crate::execs;
-use crate::seam::{AdoptedState, AdoptedTask, Controller, Executor, TaskRequest};
 use async_trait::async_trait;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +19,10 @@ use tokio::task::JoinSet;
 use wsw_api::TaskId;
 use wsw_api::standalone::state::Activity;
 use wsw_api::standalone::{LastRun, Namespace, NetworkMode, Standalone};
-use wsw_runtime::{Capabilities, ContainerFiles, Overlay, Result, ServiceDialer};
+use wsw_runtime::{
+    AdoptedState, AdoptedTask, Capabilities, ContainerFiles, Controller, Executor, Overlay, Result,
+    ServiceDialer, TaskRequest,
+};
 
 /// Executor for the tasks of services.
 struct ServiceExecutor(Arc<Shared>);

@@ -6,13 +6,12 @@
 //! Never: keeps output for a client that attaches later.
 
 use crate::logs::Readers;
-use crate::seam::Controller;
 use bytes::Bytes;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::mpsc;
 use wsw_api::log::Stream;
 use wsw_api::{Error, Result, TaskId, Time};
-use wsw_runtime::AttachStreams;
+use wsw_runtime::{AttachStreams, Controller};
 
 /// Clients that may wait for one container. `docker run` needs one; each costs two small queues.
 const MAX_CLIENTS: usize = 64;

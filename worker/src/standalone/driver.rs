@@ -16,7 +16,6 @@ use super::container::{Container, Ending, State};
 use crate::call_limits::pause;
 use crate::clock;
 use crate::health::HealthChecker;
-use crate::seam::{Controller, Exit, ProcessStart};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
@@ -26,7 +25,7 @@ use wsw_api::standalone::restart::Pauses;
 use wsw_api::standalone::state::Activity;
 use wsw_api::standalone::{LastRun, Standalone};
 use wsw_api::{Error, Result, Time};
-use wsw_runtime::Error as Failure;
+use wsw_runtime::{Controller, Error as Failure, Exit, ProcessStart};
 
 /// Attempts of a step that fails for a reason which may pass: less than a second, because a user
 /// waits for the answer.

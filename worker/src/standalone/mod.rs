@@ -31,9 +31,7 @@ pub mod store;
 
 use crate::board::Board;
 use crate::call_limits::CallLimits;
-use crate::ingress::ContainerPorts;
 use crate::logs::Readers;
-use crate::seam::{Executor, SwarmNetworks, TaskRequest};
 use container::{Container, service_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -44,7 +42,10 @@ use tokio_util::sync::CancellationToken;
 use wsw_api::standalone::Standalone;
 use wsw_api::standalone::names::container_id;
 use wsw_api::{Error, NodeId, Result, TaskId};
+use wsw_ingress::ports::ContainerPorts;
+use wsw_runtime::{Executor, TaskRequest};
 
+pub use networks::SwarmNetworks;
 pub use stop::Request as StopRequest;
 
 /// Subfolder of the data root with the logs of all tasks.

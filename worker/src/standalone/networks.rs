@@ -5,16 +5,27 @@
 
 use super::stop::is_live;
 use super::{Shared, Standalones};
-use crate::ingress::{self, ContainerPorts};
-use crate::seam::{Handover, SwarmNetworks};
 use crate::worker::ADOPTION_LIMIT;
+use async_trait::async_trait;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use wsw_api::overlay::Attachment;
 use wsw_api::standalone::{PortBinding, Standalone};
 use wsw_api::{Class, Error, TaskId};
+use wsw_ingress::Handover;
+use wsw_ingress::ports::{self, ContainerPorts};
 use wsw_runtime::Error as Failure;
+
+/// Addresses of standalone containers in networks of the swarm.
+#[async_trait]
+pub trait SwarmNetworks: Send + Sync + 'static {
+    /// Returns the attachments of a container that is about to start, for those of its networks that
+    /// belong to the swarm. One that is attached already keeps its addresses.
+    async fn attach(&self, container: &Standalone) -> wsw_api::Result<Vec<Attachment>>;
+    /// Notes that a container has ended and needs no addresses any more.
+    fn ended(&self);
+}
 
 impl Shared {
     /// Opens the published ports of a container that is about to start, or that runs already.
@@ -109,7 +120,7 @@ impl Standalones {
     pub fn publish(&self, handover: Arc<dyn Handover>, address: Option<IpAddr>, folder: PathBuf) {
         let shared = &self.0;
         let budget = crate::memory::budget();
-        let ingress = ingress::Shared::new(handover, Arc::clone(&shared.board), None, &budget);
+        let ingress = ports::Shared::new(handover, shared.board.clone(), None, &budget);
         let ports = ContainerPorts::new(Arc::new(ingress), address, folder);
         // A second call changes nothing.
         drop(shared.ports.set(ports));

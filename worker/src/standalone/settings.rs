@@ -5,13 +5,13 @@
 //! Invariant: a change that is refused leaves everything as it was.
 
 use super::Standalones;
-use crate::seam::Controller;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 use wsw_api::event::What;
 use wsw_api::standalone::state::Activity;
 use wsw_api::standalone::{ResourceUpdate, RestartPolicy, Settings, Standalone};
 use wsw_api::{Error, Result, TaskId};
+use wsw_runtime::Controller;
 
 impl Standalones {
     /// Changes limits and restart policy. Limits of a running container change at once.

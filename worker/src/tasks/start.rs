@@ -8,7 +8,6 @@ use crate::clock;
 use crate::disk::WriteResult;
 use crate::driver::{Driver, Target, waits};
 use crate::execs;
-use crate::seam::{AdoptedState, AdoptedTask, Controller, TaskRequest};
 use crate::set::TaskEntry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,6 +16,7 @@ use tokio::sync::watch;
 use wsw_api::payload::PayloadRef;
 use wsw_api::session::AssignedTask;
 use wsw_api::{TaskId, TaskState, TaskStatus, Template};
+use wsw_runtime::{AdoptedState, AdoptedTask, Controller, TaskRequest};
 
 impl Tasks {
     /// Adopts the tasks that a previous daemon process left running, and starts drivers for all

@@ -3,7 +3,7 @@
 use super::fake::{assigned, endpoint, node_id, service_id, task_id, template};
 use super::leader::{Leader, worker_with};
 use super::script::Script;
-use crate::{Handover, Worker};
+use crate::Worker;
 use async_trait::async_trait;
 use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
@@ -15,6 +15,7 @@ use wsw_api::session::{Assignments, ServiceEndpoint, WorkerFrame};
 use wsw_api::shim::HandoverOutcome;
 use wsw_api::spec::{PortConfig, PublishMode};
 use wsw_api::{DesiredState as D, ServiceId, TaskState as S, Template};
+use wsw_ingress::Handover;
 use wsw_test_support::prerequisites::Prerequisite;
 
 /// Returns the listed outcomes, then takes every connection and sends a greeting.

@@ -2,8 +2,7 @@
 
 use super::fake::node_id;
 use super::script::{Script, ScriptHandle};
-use crate::relay::{Relay, Shims};
-use crate::{Config, Handover, Worker};
+use crate::{Config, Worker};
 use async_trait::async_trait;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -16,6 +15,8 @@ use wsw_api::object::NodeDescription;
 use wsw_api::session::{Assignments, MAX_FRAMES, ManagerFrame, WorkerFrame};
 use wsw_api::shim::HandoverOutcome;
 use wsw_api::{ServiceId, SessionId, TaskId, TaskState, TaskStatus};
+use wsw_ingress::Handover;
+use wsw_ingress::relay::{Relay, Shims};
 
 /// Hand-off of a node without tasks.
 pub(crate) struct NoTasks;

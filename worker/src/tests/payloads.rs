@@ -3,11 +3,11 @@
 use super::fake::{CONTENT, assigned, secret, service_id, task_id, template_with_secret};
 use super::leader::{Leader, worker};
 use super::script::Script;
-use crate::seam::TaskRequest;
 use std::path::Path;
 use wsw_api::registry::RegistryAuth;
 use wsw_api::session::Assignments;
 use wsw_api::{DesiredState as D, TaskId, TaskState as S};
+use wsw_runtime::TaskRequest;
 
 const WAITING: &str = "waiting for secret db_password from a manager";
 

@@ -2,9 +2,6 @@
 
 use super::overlay::Recorder;
 use super::scripted_container::{FIRST_OUTPUT, ScriptedContainer};
-use crate::seam::{
-    AdoptedState, AdoptedTask, Controller, Executor, Exit, Interactive, TaskRequest,
-};
 use async_trait::async_trait;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -14,7 +11,10 @@ use tokio::sync::watch;
 use wsw_api::standalone::Owner;
 use wsw_api::usage::Usage;
 use wsw_api::{ServiceId, TaskId, Time};
-use wsw_runtime::{Capabilities, Error, Overlay, ProcessStart, Result};
+use wsw_runtime::{
+    AdoptedState, AdoptedTask, Capabilities, Controller, Error, Executor, Exit, Interactive,
+    Overlay, ProcessStart, Result, TaskRequest,
+};
 
 pub(crate) const PID: u32 = 7;
 const SIGKILL: u32 = 9;

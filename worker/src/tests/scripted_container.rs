@@ -1,6 +1,5 @@
 //! Streams and pauses of a scripted container.
 
-use crate::seam::{Interactive, ProcessStart, RunState, Stop};
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::sync::{Arc, Mutex};
@@ -8,7 +7,10 @@ use tokio::sync::{mpsc, watch};
 use wsw_api::exec::{Command, Size};
 use wsw_api::log::Stream;
 use wsw_api::sandbox::Sandbox;
-use wsw_runtime::{AttachStreams, ContainerFiles, Error, Exec, ReportRestart, Result, Streams};
+use wsw_runtime::{
+    AttachStreams, ContainerFiles, Error, Exec, Interactive, ProcessStart, ReportRestart, Result,
+    RunState, Stop, Streams,
+};
 
 /// Written as soon as the process runs.
 pub(crate) const FIRST_OUTPUT: &str = "first";

@@ -3,7 +3,7 @@
 use super::fake::{assigned, endpoint, node_id, service_id, task_id, template};
 use super::leader::{Leader, worker_with};
 use super::script::Script;
-use crate::{Handover, Worker};
+use crate::Worker;
 use async_trait::async_trait;
 use std::net::{SocketAddr, UdpSocket as Std};
 use std::os::fd::BorrowedFd;
@@ -15,6 +15,7 @@ use wsw_api::session::{Assignments, WorkerFrame};
 use wsw_api::shim::HandoverOutcome;
 use wsw_api::spec::Protocol;
 use wsw_api::{DesiredState as D, ServiceId, TaskState as S};
+use wsw_ingress::Handover;
 
 /// Time limit for a datagram, so that a lost one does not hang the test.
 const TIME_LIMIT: Duration = Duration::from_secs(30);

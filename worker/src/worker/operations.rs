@@ -6,7 +6,6 @@
 use super::Worker;
 use crate::controllers;
 use crate::execs;
-use crate::seam::Stop;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -15,7 +14,7 @@ use wsw_api::exec;
 use wsw_api::sandbox::Sandbox;
 use wsw_api::usage::Usage;
 use wsw_api::{LocalTask, TaskId, TaskStatus};
-use wsw_runtime::{AttachStreams, ContainerFiles, Streams};
+use wsw_runtime::{AttachStreams, ContainerFiles, Stop, Streams};
 
 /// Time for which an operation on a task waits for the adoption after a restart of the daemon. Shims
 /// that do not answer delay it by some seconds.

@@ -1,9 +1,8 @@
 //! Tests of the tunnels between two nodes with real connections and recorded keys.
 
-use super::fake::node_id;
-use super::leader::NoTasks;
+use crate::fixture::{NoTasks, node_id};
 use crate::relay::{Relay, Shims};
-use crate::set::Change;
+use crate::routes::RouteChange;
 use crate::tunnels::{Server, Tunnels};
 use async_trait::async_trait;
 use rcgen::{
@@ -168,7 +167,7 @@ struct Node {
 impl Node {
     fn new(authority: &Authority, number: u8) -> Self {
         let id = node_id(number);
-        let relay = Relay::new(id, 1 << 30, Box::new(Shims(Arc::new(NoTasks))));
+        let relay = Relay::new(id, 1 << 30, Box::new(Shims(Arc::new(NoTasks::default()))));
         let shim = Recorder::new();
         let tunnels = Tunnels::new(relay.clone(), shim.clone());
         let server: Arc<dyn Handler> = Arc::new(Server(Some(tunnels.clone())));
@@ -193,9 +192,9 @@ impl Node {
             addr: member.endpoint.addr().unwrap(),
             role: NodeRole::Worker,
         };
-        self.relay.routes().apply(&Change {
+        self.relay.routes().apply(&RouteChange {
             peers: vec![row],
-            ..Change::default()
+            ..RouteChange::default()
         });
     }
 
@@ -276,9 +275,9 @@ async fn keys_of_a_removed_node_are_deleted() {
     let nodes = pair();
     let [one, two] = &nodes;
     one.shim.until("keys", |keys| !keys.send.is_empty()).await;
-    one.relay.routes().apply(&Change {
+    one.relay.routes().apply(&RouteChange {
         removed_peers: vec![two.id],
-        ..Change::default()
+        ..RouteChange::default()
     });
     let is_forgotten = |keys: &Keys| keys.forgotten == [two.id];
     let before = one.shim.until("the removal", is_forgotten).await;

@@ -65,7 +65,7 @@ fn pick(row: &[(NodeId, u32)], point: u64) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::fake::node_id;
+    use crate::fixture::node_id;
 
     fn firsts(row: &[(NodeId, u32)], count: u64) -> Vec<NodeId> {
         (0..count)

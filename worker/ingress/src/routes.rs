@@ -4,17 +4,36 @@
 //! Owns: the tables as the leader last sent them.
 //! Never: tracks whether a node responds; [`crate::relay`] does.
 
-use crate::set::{Change, Set};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::{Arc, PoisonError, RwLock};
 use tokio::sync::watch;
+use wsw_api::session::tables::EndpointChange;
 use wsw_api::session::{PeerNode, ServiceEndpoint};
 use wsw_api::{NodeId, ServiceId};
 
 /// Nodes of a service with their number of running tasks; zero where tasks are assigned but none
 /// runs yet.
 pub type ServiceNodes = Arc<[(NodeId, u32)]>;
+
+/// Incremental change of the routing tables.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RouteChange {
+    /// New rows, and those that were replaced as a whole.
+    pub endpoints: Vec<ServiceEndpoint>,
+    /// Changes of the nodes in other rows.
+    pub endpoint_changes: Vec<EndpointChange>,
+    pub removed_endpoints: Vec<ServiceId>,
+    pub peers: Vec<PeerNode>,
+    pub removed_peers: Vec<NodeId>,
+}
+
+impl RouteChange {
+    /// Returns true when published ports changed.
+    pub fn touches_endpoints(&self) -> bool {
+        !(self.endpoints.is_empty() && self.removed_endpoints.is_empty())
+    }
+}
 
 #[derive(Debug)]
 struct ServiceRoute {
@@ -33,18 +52,22 @@ pub struct Routes {
 
 impl Routes {
     /// Replaces all tables with those of the assignments read from disk.
-    pub fn restore(&self, set: &Set) {
-        let rows = set.endpoints.values().map(row).collect();
+    pub fn restore(
+        &self,
+        endpoints: &BTreeMap<ServiceId, ServiceEndpoint>,
+        peers: &BTreeMap<NodeId, PeerNode>,
+    ) {
+        let rows = endpoints.values().map(row).collect();
         *self
             .services
             .write()
             .unwrap_or_else(PoisonError::into_inner) = rows;
         self.changes.send_replace(());
-        self.peers.send_replace(set.peers.clone());
+        self.peers.send_replace(peers.clone());
     }
 
     /// Applies an incremental change.
-    pub fn apply(&self, change: &Change) {
+    pub fn apply(&self, change: &RouteChange) {
         if change.touches_endpoints() || !change.endpoint_changes.is_empty() {
             let mut services = self
                 .services
@@ -151,8 +174,7 @@ fn row(endpoint: &ServiceEndpoint) -> (ServiceId, ServiceRoute) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::fake::{endpoint, node_id, service_id};
-    use wsw_api::session::tables::EndpointChange;
+    use crate::fixture::{endpoint, node_id, service_id};
     use wsw_api::spec::NodeRole;
 
     #[test]
@@ -163,13 +185,13 @@ mod tests {
             addr: ([10, 0, 0, number], 2377).into(),
             role: NodeRole::Worker,
         };
-        routes.apply(&Change {
+        routes.apply(&RouteChange {
             peers: vec![peer(1), peer(2), peer(3)],
-            ..Change::default()
+            ..RouteChange::default()
         });
-        routes.apply(&Change {
+        routes.apply(&RouteChange {
             removed_peers: vec![node_id(2), node_id(9)],
-            ..Change::default()
+            ..RouteChange::default()
         });
         let left: Vec<NodeId> = routes.addresses().into_keys().collect();
         assert_eq!(left, [node_id(1), node_id(3)]);
@@ -178,16 +200,16 @@ mod tests {
     #[test]
     fn changes_of_nodes_reach_the_routes() {
         let routes = Routes::default();
-        routes.apply(&Change {
+        routes.apply(&RouteChange {
             endpoints: vec![endpoint(1, 80)],
-            ..Change::default()
+            ..RouteChange::default()
         });
-        routes.apply(&Change {
+        routes.apply(&RouteChange {
             endpoint_changes: vec![EndpointChange {
                 service: service_id(1),
                 nodes: vec![(node_id(1), None), (node_id(2), Some(4))],
             }],
-            ..Change::default()
+            ..RouteChange::default()
         });
         assert_eq!(&*routes.nodes(service_id(1)), [(node_id(2), 4)]);
     }

@@ -177,7 +177,7 @@ fn publish(table: &mut Table, service: ServiceId, name: &str, port: &PortConfig)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::fake::{endpoint, service_id, template};
+    use crate::fixture::{endpoint, service_id, template};
     use wsw_api::spec::TaskSpec;
 
     fn endpoints(

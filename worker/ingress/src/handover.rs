@@ -1,23 +1,17 @@
-//! Interface to the runtime: executor, controllers and the hand-off of connections.
+//! Handover of connections and datagram flows to the tasks of this node.
 //!
-//! Owns: the traits [`Handover`] and [`SwarmNetworks`]; the other traits belong to the runtime. The
-//! rest of this crate uses trait objects, so that tests can provide scripted implementations.
+//! Owns: the trait [`Handover`], which the runtime implements and tests replace.
 
 use async_trait::async_trait;
+use socket2::{Domain, Socket, Type};
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::BorrowedFd;
-use wsw_api::overlay::Attachment;
 use wsw_api::shim::HandoverOutcome;
 use wsw_api::spec::Protocol;
-use wsw_api::standalone::Standalone;
 use wsw_api::usage::ServedCount;
 use wsw_api::{ServiceId, TaskId};
 use wsw_runtime::{OpenPort, PortOwner, Runtime};
-
-pub use wsw_runtime::{
-    AdoptedState, AdoptedTask, Controller, Executor, Exit, Interactive, ProcessStart, RestartStep,
-    RunState, Stop, TaskRequest,
-};
 
 /// Passes accepted connections and datagram flows to tasks of a service on this node.
 #[async_trait]
@@ -74,16 +68,6 @@ pub trait Handover: Send + Sync + 'static {
     }
 }
 
-/// Addresses of standalone containers in networks of the swarm.
-#[async_trait]
-pub trait SwarmNetworks: Send + Sync + 'static {
-    /// Returns the attachments of a container that is about to start, for those of its networks that
-    /// belong to the swarm. One that is attached already keeps its addresses.
-    async fn attach(&self, container: &Standalone) -> wsw_api::Result<Vec<Attachment>>;
-    /// Notes that a container has ended and needs no addresses any more.
-    fn ended(&self);
-}
-
 #[async_trait]
 impl Handover for Runtime {
     async fn handover(
@@ -129,4 +113,18 @@ impl Handover for Runtime {
     fn accepts_flow(&self, service: ServiceId, task: SocketAddr) -> bool {
         Runtime::accepts_flow(self, service, task)
     }
+}
+
+/// Opens the unconnected socket of a flow, for both IP families where the machine has them. The shim
+/// connects it to a task's port on loopback.
+pub fn flow_socket() -> io::Result<Socket> {
+    let socket = match Socket::new(Domain::IPV6, Type::DGRAM, Some(socket2::Protocol::UDP)) {
+        Ok(socket) => {
+            socket.set_only_v6(false)?;
+            socket
+        }
+        Err(_) => Socket::new(Domain::IPV4, Type::DGRAM, Some(socket2::Protocol::UDP))?,
+    };
+    socket.set_nonblocking(true)?;
+    Ok(socket)
 }

@@ -10,10 +10,10 @@
 //! tasks only. No byte is read from a connection before a task has taken it.
 //! Never: chooses among the tasks of one service on one node; the hand-off does.
 
-use crate::ingress::choice;
+use crate::choice;
+use crate::handover::Handover;
 use crate::networks::Networks;
 use crate::relay::{Relay, RelayOutcome, copy_both_ways};
-use crate::seam::Handover;
 use crate::waking::{HeldConnection, Waking};
 use async_trait::async_trait;
 use std::collections::BTreeMap;
@@ -311,9 +311,8 @@ mod tests {
     mod waking;
 
     use super::*;
+    use crate::fixture::{node_id, service_id, task_id};
     use crate::relay::Shims;
-    use crate::tests::fake::{node_id, service_id, task_id};
-    use crate::tests::script::{Script, ScriptHandle};
     use std::net::Ipv4Addr;
     use std::os::fd::AsFd;
     use std::sync::Mutex;
@@ -419,8 +418,7 @@ mod tests {
     }
 
     fn dialer() -> (Dialer, Arc<Port80>) {
-        let executor = Arc::new(ScriptHandle(Script::new()));
-        let networks = Arc::new(Networks::new(node_id(1), executor));
+        let networks = Arc::new(Networks::new(node_id(1), None));
         networks.apply(change());
         let tasks = Arc::<Port80>::default();
         let relay = Relay::new(node_id(1), 1 << 30, Box::new(Shims(tasks.clone())));

@@ -10,13 +10,13 @@
 //! Never: reads from a connection before a task has taken it. A connection taken by a task of this
 //! node, or through the bypass, no longer passes through this process.
 
-use super::choice;
 use super::refusal;
 use super::table::PublishedPort;
-use crate::board::Board;
+use crate::choice;
+use crate::handover::Handover;
 use crate::relay::{Delivery, Relay, RelayedConnection, copy_both_ways};
 use crate::routes::ServiceNodes;
-use crate::seam::Handover;
+use crate::waking::Waking;
 use socket2::{SockRef, Socket, TcpKeepalive};
 use std::io;
 use std::net::SocketAddr;
@@ -27,12 +27,12 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, timeout_at};
-use wsw_api::NodeId;
 use wsw_api::budget::Budget;
 use wsw_api::metrics::Histogram;
 use wsw_api::relay::Opening;
 use wsw_api::shim::HandoverOutcome;
 use wsw_api::spec::Protocol;
+use wsw_api::{NodeId, ServiceId};
 
 /// Maximum number of connections being handed off on the node. Each holds a file descriptor, of
 /// which a daemon typically has some ten thousand.
@@ -62,12 +62,20 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_interval(Duration::from_secs(10))
     .with_retries(3);
 
+/// State of this node's tasks, which decides whether a client waits.
+pub trait LocalTasks: Send + Sync + 'static {
+    /// Returns true when the service has a task on this node that accepts connections, now or soon.
+    fn may_serve(&self, service: ServiceId) -> bool;
+    /// Returns the connections that are notified when a task starts.
+    fn waking(&self) -> &Arc<Waking>;
+}
+
 /// State shared by all published ports of the node.
 pub struct Shared {
-    pub handover: Arc<dyn Handover>,
-    pub board: Arc<Board>,
+    pub(super) handover: Arc<dyn Handover>,
+    pub(super) tasks: Arc<dyn LocalTasks>,
     /// Other nodes; none for ports that lead to containers of this node only.
-    pub relay: Option<Arc<Relay>>,
+    pub(super) relay: Option<Arc<Relay>>,
     pub counters: Arc<Counters>,
     connections: Arc<Semaphore>,
     /// Limits on flows of datagrams and on the bytes queued in them.
@@ -100,7 +108,7 @@ impl Shared {
     /// Creates the state shared by all ports.
     pub fn new(
         handover: Arc<dyn Handover>,
-        board: Arc<Board>,
+        tasks: Arc<dyn LocalTasks>,
         relay: Option<Arc<Relay>>,
         budget: &Budget,
     ) -> Self {
@@ -119,7 +127,7 @@ impl Shared {
         );
         Self {
             handover,
-            board,
+            tasks,
             relay,
             counters: Arc::default(),
             connections,
@@ -278,7 +286,7 @@ impl Port {
                     return None;
                 }
                 OfferOutcome::None if held.is_some() || self.is_waking() => {
-                    let (waking, service) = (&self.shared.board.waking, self.target.service);
+                    let (waking, service) = (self.shared.tasks.waking(), self.target.service);
                     let is_awake = waking.next_offer(&mut held, service, asleep_until).await;
                     // The other limits begin when a task runs.
                     begun = Instant::now();
@@ -320,13 +328,13 @@ impl Port {
 
     /// Returns true when some node has a task that may accept the connection, now or soon.
     fn may_be_served(&self) -> bool {
-        let Shared { board, relay, .. } = &*self.shared;
+        let Shared { tasks, relay, .. } = &*self.shared;
         let service = self.target.service;
         let elsewhere = || {
             let relay = relay.as_ref();
             relay.is_some_and(|relay| relay.routes().may_serve(service, relay.node()))
         };
-        board.may_serve(service) || (!self.target.is_host && elsewhere())
+        tasks.may_serve(service) || (!self.target.is_host && elsewhere())
     }
 
     /// Offers the connection to one node after the other.
@@ -417,12 +425,12 @@ impl Port {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ingress::listener;
+    use crate::fixture::NoTasks;
+    use crate::ports::listener;
     use async_trait::async_trait;
     use std::net::Ipv4Addr;
     use std::os::fd::BorrowedFd;
     use tokio::sync::mpsc;
-    use wsw_api::ServiceId;
 
     /// Takes all connections and reports their ports.
     struct Taker(mpsc::UnboundedSender<u16>);
@@ -454,10 +462,10 @@ mod tests {
     #[tokio::test]
     async fn idle_ports_take_no_share_of_the_limit() {
         let (sender, mut taken) = mpsc::unbounded_channel();
-        let (taker, board) = (Arc::new(Taker(sender)), Arc::new(Board::default()));
+        let (taker, tasks) = (Arc::new(Taker(sender)), Arc::new(NoTasks::default()));
         let shared = Arc::new(Shared {
             connections: Arc::new(Semaphore::new(1)),
-            ..Shared::new(taker, board, None, &crate::memory::budget())
+            ..Shared::new(taker, tasks, None, &Budget::of(1 << 30, usize::BITS))
         });
         let mut addresses = Vec::new();
         for target in [1, 2] {

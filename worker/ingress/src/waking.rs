@@ -11,14 +11,13 @@
 //! waiting clients takes no memory here.
 //! Never: touches a connection.
 
+use crate::routes::RouteChange;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 use wsw_api::ServiceId;
-use wsw_api::session::ServiceEndpoint;
-use wsw_api::session::tables::EndpointChange;
 
 /// Connections held on the node: half of those that may be handed off at a time, so that other
 /// services stay reachable. Each is a descriptor and a few hundred bytes.
@@ -151,20 +150,21 @@ impl Waking {
     }
 
     /// Notes the services that have running tasks by the leader's table.
-    pub fn rows_changed(&self, rows: &[ServiceEndpoint]) {
-        let has_task = |row: &&ServiceEndpoint| row.nodes.iter().any(|(_, running)| *running > 0);
-        let running = rows.iter().filter(has_task);
-        running.for_each(|row| self.has_task(row.service));
-    }
-
-    /// The same for changes of rows.
-    pub fn nodes_changed(&self, changes: &[EndpointChange]) {
-        let has_task = |change: &&EndpointChange| {
-            let mut nodes = change.nodes.iter();
-            nodes.any(|(_, running)| running.is_some_and(|running| running > 0))
-        };
-        let running = changes.iter().filter(has_task);
-        running.for_each(|change| self.has_task(change.service));
+    pub fn routes_changed(&self, change: &RouteChange) {
+        for row in &change.endpoints {
+            if row.nodes.iter().any(|(_, running)| *running > 0) {
+                self.has_task(row.service);
+            }
+        }
+        for row in &change.endpoint_changes {
+            if row
+                .nodes
+                .iter()
+                .any(|(_, running)| matches!(running, Some(1..)))
+            {
+                self.has_task(row.service);
+            }
+        }
     }
 
     /// Notes that a task of the service runs, here or on another node.
@@ -220,7 +220,7 @@ impl Drop for HeldConnection {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::fake::service_id;
+    use crate::fixture::service_id;
     use tokio::task::JoinSet;
 
     #[tokio::test(start_paused = true)]

@@ -1,11 +1,10 @@
 //! Overlay networks of this node: the table that the leader keeps up to date.
 //!
-//! Owns: the table in memory, and its way to the executor.
-//! Invariant: the executor gets each change once, in order. The first one is the complete table of a
+//! Owns: the table in memory, and its way to the runtime.
+//! Invariant: the runtime gets each change once, in order. The first one is the complete table of a
 //! leader: until then the networks of an earlier daemon process stay as they are.
 //! Never: on disk.
 
-use crate::seam::Executor;
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use tokio::sync::watch;
@@ -13,11 +12,12 @@ use wsw_api::network::NetworkAddress;
 use wsw_api::overlay::{Attachment, NetworkRow, Table, TableChange, TaskRow};
 use wsw_api::standalone::Owner;
 use wsw_api::{NetworkId, NodeId, TaskId};
+use wsw_runtime::Overlay;
 
 /// See the module's documentation.
 pub struct Networks {
     node: NodeId,
-    executor: Arc<dyn Executor>,
+    overlay: Option<Arc<dyn Overlay>>,
     table: RwLock<Table>,
     peers: watch::Sender<BTreeSet<NodeId>>,
     /// Number of changes.
@@ -34,10 +34,10 @@ impl std::fmt::Debug for Networks {
 
 impl Networks {
     /// Creates the table of a node, without rows.
-    pub fn new(node: NodeId, executor: Arc<dyn Executor>) -> Self {
+    pub fn new(node: NodeId, overlay: Option<Arc<dyn Overlay>>) -> Self {
         Self {
             node,
-            executor,
+            overlay,
             table: RwLock::default(),
             peers: watch::Sender::default(),
             version: watch::Sender::default(),
@@ -54,7 +54,7 @@ impl Networks {
         let linked = table.linked_nodes();
         let peers: BTreeSet<NodeId> = linked.filter(|node| *node != self.node).collect();
         drop(table);
-        if let Some(overlay) = self.executor.overlay() {
+        if let Some(overlay) = &self.overlay {
             overlay.update(change);
         }
         self.peers.send_if_modified(|current| {

@@ -1,4 +1,4 @@
-//! Ingress: published ports of this node. Each port has a listener, and each accepted connection
+//! Published ports of this node. Each port has a listener, and each accepted connection
 //! goes to a task of the port's service.
 //!
 //! ```text
@@ -16,17 +16,15 @@
 //! Never: reads from a connection that a task of this node takes, chooses a task.
 
 mod accept;
-pub mod choice;
 mod container_ports;
 mod listener;
 mod refusal;
 mod table;
 mod udp;
 
-pub use accept::{Counters, Shared};
+pub use accept::{Counters, LocalTasks, Shared};
 pub use container_ports::ContainerPorts;
 pub use table::{Problem, PublishedPort, Table, host_ports, table};
-pub use udp::flow_socket;
 
 use futures_util::FutureExt;
 use futures_util::future::{OptionFuture, join_all};

@@ -5,12 +5,13 @@
 //! it is gone, the next datagram and all later ones go to another task. A flow without datagrams in
 //! either direction for [`IDLE`] is removed.
 
+use super::super::Shared;
 use super::super::table::PublishedPort;
-use super::super::{Shared, choice};
 use super::socket::{Local, PortSocket};
+use crate::choice;
+use crate::handover::flow_socket;
 use crate::relay::{self, Relay, RelayOutcome};
 use bytes::Bytes;
-use socket2::{Domain, Protocol, Socket, Type};
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
@@ -167,14 +168,14 @@ impl Flow {
                 return task;
             }
             if held.is_some() || relay.is_some_and(|relay| relay.routes().is_waking(service)) {
-                let (waking, until) = (&self.shared.board.waking, begun + MAX_WAIT_ASLEEP);
+                let (waking, until) = (self.shared.tasks.waking(), begun + MAX_WAIT_ASLEEP);
                 if waking.next_offer(&mut held, service, until).await {
                     continue;
                 }
                 break &counters.asleep;
             }
             let elsewhere = |relay: &Arc<Relay>| relay.routes().may_serve(service, relay.node());
-            let may_come = self.shared.board.may_serve(service) || relay.is_some_and(elsewhere);
+            let may_come = self.shared.tasks.may_serve(service) || relay.is_some_and(elsewhere);
             if begun.elapsed() >= MAX_WAIT || !may_come {
                 break &counters.none;
             }
@@ -208,7 +209,7 @@ impl Flow {
     /// Creates a socket connected to a task of this node.
     async fn connect_locally(&self) -> Option<TaskConnection> {
         let target = &self.target;
-        let socket = open()
+        let socket = flow_socket()
             .inspect_err(
                 |error| tracing::warn!(%error, service = %target.name, "cannot open a socket for a UDP flow"),
             )
@@ -276,20 +277,6 @@ impl Flow {
             tracing::debug!(%error, client = %self.key.client, "cannot send reply");
         }
     }
-}
-
-/// Opens an unconnected socket, for both IP families where the machine has them. The shim connects
-/// it to a task's port on loopback.
-pub fn open() -> io::Result<Socket> {
-    let socket = match Socket::new(Domain::IPV6, Type::DGRAM, Some(Protocol::UDP)) {
-        Ok(socket) => {
-            socket.set_only_v6(false)?;
-            socket
-        }
-        Err(_) => Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::UDP))?,
-    };
-    socket.set_nonblocking(true)?;
-    Ok(socket)
 }
 
 /// Sends a datagram. Returns false when the task's port is closed, which loopback reports

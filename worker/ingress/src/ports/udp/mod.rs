@@ -27,7 +27,6 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-pub use flow::open as flow_socket;
 pub(super) use socket::bind;
 
 /// Maximum number of datagrams queued in a flow: the first burst of a client.

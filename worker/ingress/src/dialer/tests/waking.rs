@@ -1,8 +1,8 @@
 //! Datagrams that wait for a service.
 
 use super::*;
-use crate::set::Change;
-use crate::tests::fake::endpoint;
+use crate::fixture::endpoint;
+use crate::routes::RouteChange;
 use wsw_api::session::ServiceEndpoint;
 
 #[tokio::test(start_paused = true)]
@@ -16,9 +16,9 @@ async fn datagrams_wait_only_for_services_that_sleep() {
         is_asleep: true,
         ..endpoint(2, 80)
     };
-    dialer.relay.routes().apply(&Change {
+    dialer.relay.routes().apply(&RouteChange {
         endpoints: vec![asleep],
-        ..Change::default()
+        ..RouteChange::default()
     });
     let start = async {
         dialer.waking.requested.notified().await;

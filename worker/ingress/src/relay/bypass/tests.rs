@@ -1,7 +1,7 @@
 //! Attempts on the bypass, with a scripted net shim and virtual time.
 
 use super::*;
-use crate::tests::fake::{node_id, service_id};
+use crate::fixture::{node_id, service_id};
 use std::collections::VecDeque;
 use std::os::fd::AsFd;
 use wsw_api::spec::Protocol;

@@ -5,8 +5,7 @@
 //! directly.
 //! Invariant: no byte is sent before the outcome is `Taken`.
 
-use crate::ingress::flow_socket;
-use crate::seam::Handover;
+use crate::handover::{Handover, flow_socket};
 use async_trait::async_trait;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
