@@ -8,14 +8,20 @@
 //! never across an await.
 //! Never: performs I/O.
 
+mod controllers;
+pub mod execs;
+mod health;
+pub mod holds;
+pub mod loads;
+
 use crate::clock;
-use crate::controllers::Controllers;
 use crate::events::Ring;
-use crate::execs::Execs;
-use crate::health::HealthResults;
-use crate::load::LoadReports;
-use crate::logs::holds::LogHolds;
 use crate::row::{Row, TaskRecord};
+use controllers::Controllers;
+use execs::Execs;
+use health::HealthResults;
+use holds::LogHolds;
+use loads::LoadReports;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

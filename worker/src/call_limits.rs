@@ -7,6 +7,9 @@ use tokio::sync::Semaphore;
 use wsw_api::TaskId;
 use wsw_runtime::Controller;
 
+/// Time for which an operation on a task waits for the adoption after a restart of the daemon. Shims
+/// that do not answer delay it by some seconds.
+pub const ADOPTION_LIMIT: Duration = Duration::from_secs(30);
 /// Maximum number of preparations in progress, and of starts. The limits are separate, so that a
 /// prepared task is not queued behind 10,000 preparations. 64 keeps every core and the shims'
 /// sockets busy without 10,000 half-written bundles.

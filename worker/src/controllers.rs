@@ -1,7 +1,6 @@
 //! Operations on single tasks of this node that users request, past the cluster's state.
 //!
-//! Owns: the controller of each task that has a driver; signals, pauses, restarts, usage, and waiting
-//! for a task to end.
+//! Owns: signals, pauses, restarts, usage, and waiting for a task to end.
 //! Invariants: a task that is signalled here counts as ended by itself, and the planner decides on a
 //! replacement; one that is paused or restarted stays the same task and keeps running for its
 //! service; a signal is reported before the exit that it causes.
@@ -11,9 +10,7 @@ use crate::board::Board;
 use crate::clock;
 use crate::logs::Readers;
 use crate::row::TaskRecord;
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use tokio::sync::OwnedMutexGuard;
+use std::sync::Arc;
 use tokio::sync::broadcast::error::RecvError;
 use wsw_api::event::What;
 use wsw_api::exec::{NO_PAUSE, NO_RESTART, NO_TERMINAL, Size};
@@ -25,70 +22,6 @@ use wsw_runtime::{
     AttachStreams, ContainerFiles, Controller, Error as Failure, Executor, Interactive,
     RestartStep, Stop,
 };
-
-/// Controller of a task that has a driver.
-struct ControllerEntry {
-    controller: Arc<dyn Controller>,
-    /// Held while a signal is sent and reported.
-    signalling: Arc<tokio::sync::Mutex<()>>,
-}
-
-/// Controllers of the tasks that have a driver.
-#[derive(Default)]
-pub struct Controllers(Mutex<BTreeMap<TaskId, ControllerEntry>>);
-
-impl std::fmt::Debug for Controllers {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_set().entries(self.lock().keys()).finish()
-    }
-}
-
-impl Controllers {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<TaskId, ControllerEntry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Adds a task whose driver starts.
-    pub fn put(&self, task: TaskId, controller: Arc<dyn Controller>) {
-        self.lock().insert(
-            task,
-            ControllerEntry {
-                controller,
-                signalling: Arc::default(),
-            },
-        );
-    }
-
-    /// Removes a task whose driver has finished.
-    pub fn take(&self, task: TaskId) {
-        self.lock().remove(&task);
-    }
-
-    /// Controller of a task that has a driver.
-    pub fn of(&self, task: TaskId) -> Result<Arc<dyn Controller>> {
-        self.lock()
-            .get(&task)
-            .map(|driven| Arc::clone(&driven.controller))
-            .ok_or_else(|| Error::conflict(format!("task {task} is not running")))
-    }
-
-    /// Waits until no signal to the task is in progress; none starts while the guard is held.
-    pub async fn quiet(&self, task: TaskId) -> Option<OwnedMutexGuard<()>> {
-        let signalling = self
-            .lock()
-            .get(&task)
-            .map(|driven| Arc::clone(&driven.signalling))?;
-        Some(signalling.lock_owned().await)
-    }
-
-    /// True while the task's processes are frozen.
-    pub fn is_paused(&self, task: TaskId) -> bool {
-        self.of(task)
-            .ok()
-            .and_then(|controller| Some(controller.interactive().ok()??.run_state()))
-            .is_some_and(|state| state.borrow().paused)
-    }
-}
 
 /// Operations of a container; fails with `refusal` for a Wasm task.
 pub fn container<'a>(

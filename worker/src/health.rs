@@ -1,6 +1,6 @@
 //! Health checks of this node's tasks: schedules probes, runs them and publishes the results.
 //!
-//! Owns: one [`HealthChecker`] per running task with a check, and the results. `wsw_api::health`
+//! Owns: one [`HealthChecker`] per running task with a check. `wsw_api::health`
 //! decides what a result means.
 //! Invariants: one probe per task at a time. A probe that exceeds its timeout is killed, and its
 //! exit is awaited, so that probes do not accumulate. A paused task is not probed; a restarted task
@@ -9,38 +9,18 @@
 
 use crate::board::Board;
 use crate::{clock, execs};
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
+use wsw_api::TaskId;
 use wsw_api::event::What;
 use wsw_api::exec::Command;
-use wsw_api::health::{Check, Health, MAX_OUTPUT, Probe, State};
-use wsw_api::{TaskId, Time};
+use wsw_api::health::{Check, MAX_OUTPUT, Probe, State};
 use wsw_runtime::RunState;
 
 /// Exit code that stands for a probe that could not run or timed out.
 const NO_CODE: i32 = -1;
-
-/// Latest results of the tasks that have a health check.
-#[derive(Debug, Default)]
-pub struct HealthResults(Mutex<BTreeMap<TaskId, Health>>);
-
-impl HealthResults {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<TaskId, Health>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Returns the result of a task; none for a task without a check.
-    pub fn of(&self, task: TaskId) -> Option<Health> {
-        self.lock().get(&task).cloned()
-    }
-
-    pub fn forget(&self, task: TaskId) {
-        self.lock().remove(&task);
-    }
-}
 
 /// Probes one task until it is dropped.
 pub struct HealthChecker {
@@ -51,7 +31,7 @@ pub struct HealthChecker {
 impl HealthChecker {
     /// Starts probing a task. Results from a previous daemon process are not kept.
     pub fn start(board: &Arc<Board>, task: TaskId, check: Check) -> Self {
-        board.health_results.lock().insert(task, Health::default());
+        board.health_results.reset(task);
         let (send, states) = watch::channel(State::Starting);
         let board = Arc::clone(board);
         let probes = tokio::spawn(async move { run_probes(&board, task, &check, &send).await });
@@ -94,7 +74,7 @@ async fn run_probes(
         };
         if now.restarts != restarts {
             (started, restarts) = (clock::now(), now.restarts);
-            board.health_results.lock().insert(task, Health::default());
+            board.health_results.reset(task);
         }
         let pause =
             board
@@ -120,26 +100,12 @@ async fn run_probes(
             code,
             output,
         };
-        let changed = record(board, task, check, started, result);
+        let changed = board.health_results.record(task, check, started, result);
         if let Some(state) = changed {
             board.emit(task, What::Health(state.as_str()));
             states.send_replace(state);
         }
     }
-}
-
-fn record(
-    board: &Board,
-    task: TaskId,
-    check: &Check,
-    started: Time,
-    result: Probe,
-) -> Option<State> {
-    board
-        .health_results
-        .lock()
-        .get_mut(&task)?
-        .take(check, started, result)
 }
 
 /// Runs the check's command once and returns its exit code and output.

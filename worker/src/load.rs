@@ -5,23 +5,21 @@
 //! shims ── Stats (processor time, requests of Wasm tasks) ──┐
 //! net shim ── connections to containers ────────────────────┴─► Meter ──► LoadReports ──► session
 //! ```
-//! Owns: the previous measurement of each task, the report that waits to be sent.
+//! Owns: the previous measurement of each task.
 //! Invariants: a service is reported only with measurements of two moments, so neither a restart of
 //! the daemon nor the start of a task looks like load. Only the requests of a new replica count from
-//! its start: the others have that many fewer. A report that is not sent yet is replaced by a newer one
-//! that covers both periods. Without such services nothing is measured.
+//! its start: the others have that many fewer. Without such services nothing is measured.
 //! Never: decides about replicas.
 
 use crate::board::Board;
+use crate::board::loads::rounded;
 use crate::controllers;
 use futures_util::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use wsw_api::automation::Load;
-use wsw_api::session::MAX_LOADS;
 use wsw_api::time::Nanos;
 use wsw_api::usage::{ServedCount, Usage};
 use wsw_api::{ServiceId, TaskId};
@@ -46,67 +44,6 @@ const MEASUREMENT_LIMIT: Duration = Duration::from_secs(5);
 /// Packets that a container without clients receives at most between two measurements: neighbours are
 /// looked up now and then.
 const QUIET_PACKETS: u64 = 4;
-
-/// Report of the node's load that was not sent yet.
-#[derive(Debug, Default)]
-pub struct LoadReports {
-    next: Mutex<BTreeMap<ServiceId, Load>>,
-    /// Notified when there is a report.
-    pub ready: Notify,
-}
-
-impl LoadReports {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<ServiceId, Load>> {
-        self.next.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Adds measurements to the next report.
-    pub fn add(&self, loads: BTreeMap<ServiceId, Load>) {
-        if loads.is_empty() {
-            return;
-        }
-        let mut next = self.lock();
-        next.retain(|service, _| loads.contains_key(service));
-        for (service, load) in loads {
-            let whole = next
-                .get(&service)
-                .map_or(load, |earlier| merged(earlier, &load));
-            next.insert(service, whole);
-        }
-        drop(next);
-        self.ready.notify_one();
-    }
-
-    /// Reports whether there is something to send.
-    pub fn has_report(&self) -> bool {
-        !self.lock().is_empty()
-    }
-
-    /// Removes and returns the next rows to send.
-    pub fn take(&self) -> Vec<(ServiceId, Load)> {
-        let mut next = self.lock();
-        let count = next.len().min(MAX_LOADS);
-        (0..count).filter_map(|_| next.pop_first()).collect()
-    }
-}
-
-/// Load of two successive periods.
-fn merged(earlier: &Load, later: &Load) -> Load {
-    let elapsed = earlier.elapsed.saturating_add(later.elapsed);
-    let busy = |load: &Load| u128::from(load.in_flight) * u128::from(load.elapsed);
-    Load {
-        in_flight: rounded(busy(earlier) + busy(later), elapsed),
-        begun: earlier.begun.saturating_add(later.begun),
-        cpu: earlier.cpu.saturating_add(later.cpu),
-        elapsed,
-    }
-}
-
-/// Quotient, rounded to the nearest number.
-fn rounded(sum: u128, count: Nanos) -> u32 {
-    let count = u128::from(count.max(1));
-    u32::try_from((sum + count / 2) / count).unwrap_or(u32::MAX)
-}
 
 /// Counters of a service at one moment, or their growth since an earlier one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -282,26 +219,5 @@ mod tests {
         let second = sample(&[(1, 900, 94), (2, 5_000, 6)], None);
         let load = second.since(&first)[&service_id(1)].load(SECOND);
         assert_eq!((load.in_flight, load.begun, load.cpu), (10, 10, 200));
-    }
-
-    #[test]
-    fn unsent_report_covers_both_periods() {
-        let reports = LoadReports::default();
-        let load = |in_flight, seconds| Load {
-            in_flight,
-            begun: 10,
-            cpu: 5,
-            elapsed: seconds * SECOND,
-        };
-        reports.add([(service_id(1), load(8, 1)), (service_id(2), load(1, 1))].into());
-        reports.add([(service_id(1), load(2, 2))].into());
-        let expected = Load {
-            in_flight: 4,
-            begun: 20,
-            cpu: 10,
-            elapsed: 3 * SECOND,
-        };
-        assert_eq!(reports.take(), [(service_id(1), expected)]);
-        assert!(!reports.has_report());
     }
 }

@@ -8,8 +8,6 @@
 
 mod operations;
 
-pub(crate) use operations::ADOPTION_LIMIT;
-
 use crate::agent::{Agent, Command, PendingSession};
 use crate::board::Board;
 use crate::description::describe_node;

@@ -5,7 +5,6 @@
 //! place    location of a task's files                                       files   files of one log, newest first
 //! record   one record's bytes → time, stream, part or end of a line         source  one task's files, read in chunks
 //! tail     position in the files at which a query starts                    reader  all sources of a query, in rounds
-//! holds    logs of forgotten tasks that are still being read
 //! ```
 //! Invariants: no file stays open between rounds, because a service may have 10,000 tasks on a
 //! node. Memory is limited by the size of rounds and chunks. A client that does not read its lines
@@ -13,7 +12,6 @@
 //! Never: writes or deletes a log.
 
 pub mod files;
-pub mod holds;
 pub mod place;
 mod reader;
 mod record;

@@ -8,10 +8,10 @@
 //! Never: waits, sends.
 
 use super::Readers;
-use super::holds::Hold;
 use super::place::log_path;
 use super::record::LogLine;
 use super::source::{Chunk, Source};
+use crate::board::holds::Hold;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::io;

@@ -5,7 +5,7 @@
 
 use super::stop::is_live;
 use super::{Shared, Standalones};
-use crate::worker::ADOPTION_LIMIT;
+use crate::call_limits::ADOPTION_LIMIT;
 use async_trait::async_trait;
 use std::net::IpAddr;
 use std::path::PathBuf;

@@ -4,10 +4,10 @@
 //! adopted.
 
 use super::Worker;
+use crate::call_limits::ADOPTION_LIMIT;
 use crate::controllers;
 use crate::execs;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::time::timeout;
 use wsw_api::event::{CopyStep, What};
 use wsw_api::exec;
@@ -15,10 +15,6 @@ use wsw_api::sandbox::Sandbox;
 use wsw_api::usage::Usage;
 use wsw_api::{LocalTask, TaskId, TaskStatus};
 use wsw_runtime::{AttachStreams, ContainerFiles, Stop, Streams};
-
-/// Time for which an operation on a task waits for the adoption after a restart of the daemon. Shims
-/// that do not answer delay it by some seconds.
-pub(crate) const ADOPTION_LIMIT: Duration = Duration::from_secs(30);
 
 impl Worker {
     /// Waits until the tasks that a previous daemon process left running are adopted. Before that,
