@@ -9,34 +9,19 @@
 //! Never: runs a guest, decides anything about the cluster.
 
 mod address_watch;
-mod attachments;
-mod autolock;
 mod backend;
 mod backoff;
 pub mod blob_sources;
 mod blobs;
-mod build;
-mod buildkit;
 pub mod capacity;
-mod checks;
 pub mod clock;
 mod container_defaults;
-mod cpusets;
 mod data_root;
 mod engine_labels;
-mod events;
-mod execs;
-mod files;
-mod force_new_cluster;
 pub mod host;
-mod image_config;
-mod images;
 mod installation;
 pub mod join;
-mod layers;
-mod leave;
 pub mod link;
-mod local_networks;
 mod logs;
 pub mod member;
 mod metrics;
@@ -46,10 +31,8 @@ mod node;
 pub mod role;
 pub mod seams;
 pub mod sockets;
-mod standalone;
 pub mod transport;
 pub mod trust;
-mod volumes;
 
 pub use backend::DaemonBackend;
 pub use container_defaults::container_defaults;

@@ -6,7 +6,6 @@
 
 use crate::data_root;
 use crate::network::Network;
-use crate::seams::RecordStore;
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 use std::fs;
@@ -91,6 +90,12 @@ impl Membership {
 /// Largest number of manager addresses in the record: more than a cluster has managers, so that a
 /// manager with a new address is still found.
 const MAX_MANAGERS: usize = 16;
+
+/// Storage of the membership record.
+pub trait RecordStore: Send + Sync {
+    /// Writes the record durably.
+    fn write(&self, membership: &Membership) -> Result<()>;
+}
 
 impl RecordStore for Paths {
     fn write(&self, membership: &Membership) -> Result<()> {

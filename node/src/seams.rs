@@ -94,12 +94,6 @@ pub trait LocalWorker: Send + Sync {
     async fn trust(&self, root: String, issuer: Issuer);
 }
 
-/// Storage of the membership record.
-pub trait RecordStore: Send + Sync {
-    /// Writes the record durably.
-    fn write(&self, membership: &Membership) -> Result<()>;
-}
-
 /// Running parts of a member.
 pub struct Parts<RT: AsyncRuntime> {
     pub record: Arc<Record>,

@@ -1,4 +1,4 @@
-//! Metrics and readiness of this node, collected when somebody asks.
+//! Metrics of this node, collected when somebody asks.
 //!
 //! Owns: the value of each family. The counters belong to the code that they count.
 //! Invariants: each family is on the page of every node, without samples where it has no meaning. A
@@ -19,7 +19,6 @@ use std::time::Duration;
 use wsw_api::metrics::{Family, Format, Page};
 use wsw_api::object::NodeState;
 use wsw_api::{TaskState, Time};
-use wsw_dockerapi::backend::SwarmState;
 use wsw_manager::Manager;
 use wsw_worker::Worker;
 
@@ -46,7 +45,7 @@ const OF_LEADER: [&Family; 8] = [
 pub async fn page(node: &Node, started: Time, format: Format) -> String {
     let mut page = Page::new(format);
     page.info(&BUILD, env!("CARGO_PKG_VERSION"));
-    page.value(&READY, u8::from(obstacle(node).is_none()));
+    page.value(&READY, u8::from(node.obstacle().is_none()));
     process(&mut page, started);
     let worker = node.worker();
     tasks(&mut page, node, worker.as_ref());
@@ -61,24 +60,6 @@ pub async fn page(node: &Node, started: Time, format: Format) -> String {
     let leader = manager.filter(Manager::leads);
     swarm(&mut page, leader.as_ref());
     page.finish()
-}
-
-/// Returns the reason why this node cannot do its work in the swarm.
-pub fn obstacle(node: &Node) -> Option<&'static str> {
-    let has_leader = || {
-        node.manager()
-            .is_ok_and(|manager| manager.leader().is_some())
-    };
-    match node.swarm_state() {
-        SwarmState::Inactive => return None,
-        SwarmState::Locked => return Some("the swarm is locked"),
-        SwarmState::Error { .. } => return Some("this node cannot take part in its swarm"),
-        SwarmState::Manager { .. } if !has_leader() => return Some("the swarm has no leader"),
-        SwarmState::Manager { .. } | SwarmState::Worker { .. } => {}
-    }
-    let worker = node.worker();
-    let is_connected = worker.is_some_and(|worker| *worker.connected().borrow());
-    (!is_connected).then_some("this node is not connected to the leader")
 }
 
 /// Writes a family whose value may be unknown.

@@ -7,18 +7,29 @@
 //! Never: changes cluster state itself.
 
 mod addresses;
+pub(crate) mod attachments;
+mod autolock;
+mod build;
+mod buildkit;
+pub(crate) mod checks;
+mod clock_watch;
+mod endpoints;
+mod force_new_cluster;
+mod leave;
+pub(crate) mod local_networks;
 mod parts;
 mod platform;
 mod resume;
 mod swarm;
+mod volume_events;
 
-use crate::attachments::{Attachments, SwarmLink};
-use crate::autolock::Seal;
-use crate::buildkit::BuildClients;
 use crate::host::Host;
 use crate::installation;
 use crate::member::{Control, Member, Membership};
 use anyhow::{Context, Result};
+use attachments::{Attachments, SwarmLink};
+use autolock::Seal;
+use buildkit::BuildClients;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -82,12 +93,12 @@ pub struct Node {
     /// Containers that users run on this node, without a service.
     pub standalones: Standalones,
     /// Places of these containers in networks of the swarm.
-    pub(super) attachments: Arc<Attachments>,
+    attachments: Arc<Attachments>,
     flags: Flags,
     /// Events of images and volumes.
     pub local_events: Ring<Event>,
     /// Server for clients of BuildKit, once one has connected.
-    pub(super) build_clients: tokio::sync::OnceCell<Arc<BuildClients>>,
+    build_clients: tokio::sync::OnceCell<Arc<BuildClients>>,
     member: RwLock<Option<Arc<Member>>>,
     /// Relay of this membership for connections to published ports.
     relay: Mutex<Option<Arc<Relay>>>,
@@ -98,15 +109,15 @@ pub struct Node {
     /// The manager, while this node is one, for subscribers of the cluster's events.
     pub(super) managers: watch::Sender<Option<Manager>>,
     /// Root and issuer that the leader last announced.
-    pub(super) trust: watch::Sender<Option<Trust>>,
+    trust: watch::Sender<Option<Trust>>,
     /// Permit for one init, join, leave or role change at a time.
-    pub(super) transition: tokio::sync::Mutex<()>,
+    transition: tokio::sync::Mutex<()>,
     /// Failed probes of the network.
-    pub(super) probes: super::checks::Probes,
+    probes: checks::Probes,
     /// Seal of its keys on disk.
-    pub(super) seal: Seal,
+    seal: Seal,
     /// Builder of images, once it was used.
-    pub(super) builder: tokio::sync::OnceCell<Arc<wsw_builder::Builder>>,
+    builder: tokio::sync::OnceCell<Arc<wsw_builder::Builder>>,
 }
 
 impl Node {
@@ -125,7 +136,7 @@ impl Node {
             exe: std::env::current_exe().context("cannot find this program's own file")?,
             engine: parts::engine(),
             node: membership.as_ref().map(|record| record.node),
-            shim_capacity: super::capacity::of_shim(&super::capacity::Limits::read()),
+            shim_capacity: crate::capacity::of_shim(&crate::capacity::Limits::read()),
             insecure_registries: flags.insecure_registries.clone(),
             registry_mirrors: flags.registry_mirrors.clone(),
             registry_certs: flags.registry_certs.clone(),
@@ -166,7 +177,7 @@ impl Node {
         let watcher = Arc::downgrade(&node);
         node.runtime.watch_networks(Arc::new(move |joined| {
             if let Some(node) = watcher.upgrade() {
-                let event = super::local_networks::event(&node.installation_id, joined);
+                let event = local_networks::event(&node.installation_id, joined);
                 // An error means that nobody subscribes.
                 let _ = node.local_events.send(event);
             }
@@ -175,7 +186,7 @@ impl Node {
         node.runtime.volumes().watch(Arc::new(move |name, change| {
             if let Some(node) = watcher.upgrade() {
                 // An error means that nobody subscribes.
-                let _ = node.local_events.send(super::volumes::event(name, change));
+                let _ = node.local_events.send(volume_events::event(name, change));
             }
         }));
         match membership {
@@ -186,10 +197,10 @@ impl Node {
                 node.standalones.adopt().await;
             }
         }
-        tokio::spawn(super::checks::retry(Arc::downgrade(&node)));
-        tokio::spawn(super::trust::keep(Arc::downgrade(&node)));
-        tokio::spawn(super::attachments::keep(Arc::downgrade(&node)));
-        tokio::spawn(super::clock::watch(Arc::downgrade(&node)));
+        tokio::spawn(checks::retry(Arc::downgrade(&node)));
+        tokio::spawn(crate::trust::keep(Arc::downgrade(&node)));
+        tokio::spawn(attachments::keep(Arc::downgrade(&node)));
+        tokio::spawn(clock_watch::watch(Arc::downgrade(&node)));
         tokio::spawn(node.clone().clear_builds());
         Ok(node)
     }
@@ -241,6 +252,24 @@ impl Node {
         }
     }
 
+    /// Returns the reason why this node cannot do its work in the swarm.
+    pub fn obstacle(&self) -> Option<&'static str> {
+        let has_leader = || {
+            self.manager()
+                .is_ok_and(|manager| manager.leader().is_some())
+        };
+        match self.swarm_state() {
+            SwarmState::Inactive => return None,
+            SwarmState::Locked => return Some("the swarm is locked"),
+            SwarmState::Error { .. } => return Some("this node cannot take part in its swarm"),
+            SwarmState::Manager { .. } if !has_leader() => return Some("the swarm has no leader"),
+            SwarmState::Manager { .. } | SwarmState::Worker { .. } => {}
+        }
+        let worker = self.worker();
+        let is_connected = worker.is_some_and(|worker| *worker.connected().borrow());
+        (!is_connected).then_some("this node is not connected to the leader")
+    }
+
     /// Returns the manager, or moby's error text when there is none.
     pub fn manager(&self) -> wsw_api::Result<Manager> {
         match self.member().as_deref().map(|member| &member.control) {
@@ -268,7 +297,7 @@ impl Node {
             .worker()
             .map_or_else(alone, |worker| worker.description());
         for problem in &mut description.problems {
-            *problem = super::checks::of_worker(problem);
+            *problem = checks::of_worker(problem);
         }
         description
             .problems

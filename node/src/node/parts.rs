@@ -4,12 +4,12 @@
 //! Owns: how each part is made from the node's stores and the record, and how they are connected.
 //! Never: decides when a membership begins or ends.
 
-use super::Node;
+use super::{Node, autolock, force_new_cluster};
 use crate::blob_sources::PeerImages;
 use crate::link::Link;
 use crate::member::{Control, Member, Membership, Record, Trouble};
 use crate::network::{self, Listen, Network};
-use crate::{autolock, blobs, force_new_cluster, logs, role, trust};
+use crate::{blobs, logs, role, trust};
 use anyhow::{Context, Result};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio_util::task::AbortOnDropHandle;

@@ -2,7 +2,7 @@
 //!
 //! Owns: the implementation of [`Platform`] with this machine's disk, clock and network.
 
-use super::Node;
+use super::{Node, clock_watch};
 use crate::clock::{self, Clock};
 use crate::member::{Control, Membership};
 use crate::seams::{Parts, Platform};
@@ -107,7 +107,7 @@ impl Platform for Node {
     }
 
     async fn compare_clock(&self, identity: &Identity, membership: &Membership) -> Clock {
-        Clock::ask(identity, membership.listen, &membership.other_managers()).await
+        clock_watch::ask(identity, membership.listen, &membership.other_managers()).await
     }
 
     fn now(&self) -> u64 {

@@ -8,10 +8,10 @@
 //! Never: changes more of the record than the addresses that the daemon's flags name: a start
 //! without those flags keeps them.
 
-use super::Node;
+use super::{Node, autolock};
 use crate::member::{Control, Member, Membership, Record};
 use crate::network::Network;
-use crate::{autolock, clock, trust};
+use crate::{clock, trust};
 use anyhow::{Context, Result};
 use std::sync::Arc;
 use tracing::{error, info, warn};

@@ -5,13 +5,13 @@
 //! a node that is no member.
 //! Never: changes cluster state itself.
 
-use super::Node;
 use super::addresses::invalid;
+use super::{Node, attachments, leave};
+use crate::clock;
 use crate::join::{self, Target};
 use crate::member::{Control, Member, Membership, Record};
 use crate::network::Network;
 use crate::transport::UnknownCluster;
-use crate::{attachments, clock, leave};
 use anyhow::Result;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;

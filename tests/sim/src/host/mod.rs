@@ -42,8 +42,7 @@ use wsw_manager::raft::types::RaftId;
 use wsw_manager::{Environment, Leadership, Manager, OwnAddr, Start, Timing};
 use wsw_node::join::Target;
 use wsw_node::link::Link;
-use wsw_node::member::{Membership, Record, Trouble};
-use wsw_node::seams::RecordStore;
+use wsw_node::member::{Membership, Record, RecordStore, Trouble};
 use wsw_node::{role, trust};
 
 /// Small, so that segments end, snapshots are made and the log is cut within seconds.

@@ -3,8 +3,8 @@
 //! Owns: the conversion between the crates' types, and the image that a new container's name means.
 //! The crate `worker` runs the containers.
 
-use super::backend::DaemonBackend;
-use super::{attachments, layers, local_networks};
+use super::{DaemonBackend, layers};
+use crate::node::{attachments, local_networks};
 use async_trait::async_trait;
 use std::time::Duration;
 use wsw_api::cgroup::MissingLimits;

@@ -10,9 +10,9 @@
 //! container starts. A container that runs needs no manager.
 //! Never: makes a link (the runtime does).
 
+use super::Node;
+use super::endpoints::{self, connected};
 use crate::host;
-use crate::local_networks::connected;
-use crate::node::Node;
 use async_trait::async_trait;
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
@@ -88,7 +88,7 @@ fn is_of_swarm(node: &Node, place: &Endpoint) -> bool {
 
 /// Returns the container's networks that are not of this node.
 fn places(node: &Node, settings: &Settings) -> Vec<Endpoint> {
-    let is_same = |one: &str, other: &str| crate::local_networks::is_same(node, one, other);
+    let is_same = |one: &str, other: &str| endpoints::is_same(node, one, other);
     let mut places = settings.places(&is_same);
     places.retain(|place| is_of_swarm(node, place));
     places
@@ -373,7 +373,7 @@ pub async fn connect(node: &Node, task: &LocalTask, endpoint: Endpoint) -> Resul
         ));
     }
     let network = endpoint.network.clone();
-    let is_same = |one: &str, other: &str| crate::local_networks::is_same(node, one, other);
+    let is_same = |one: &str, other: &str| endpoints::is_same(node, one, other);
     let added = endpoint.clone();
     let edit = |name: &str, settings: &mut Settings| settings.connect(name, added, &is_same);
     node.standalones.change_settings(task.id, edit).await?;

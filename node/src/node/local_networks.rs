@@ -1,17 +1,18 @@
 //! Networks of this node for the API: list, create, remove, connect, disconnect, and their events.
-//! Those of the swarm are in [`crate::attachments`].
+//! Those of the swarm are in [`super::attachments`].
 //!
 //! Owns: the order of a change: a container's settings for its next start, then the running container.
 //! The runtime makes the networks.
 
-use super::node::Node;
-use super::{attachments, host};
+use super::endpoints::{connected, is_same};
+use super::{Node, attachments};
+use crate::host;
 use wsw_api::event::{Action, Event, Kind};
 use wsw_api::network::{BRIDGE, NetworkSpec};
 use wsw_api::standalone::{DEFAULT_BRIDGE, Endpoint, LocalNetwork};
-use wsw_api::{Error, LocalTask, NetworkId, Result, TaskId};
+use wsw_api::{Error, LocalTask, NetworkId, Result};
 use wsw_dockerapi::{container_id, default_bridge_id, network_event};
-use wsw_runtime::{ConnectedContainer, NetworkChange};
+use wsw_runtime::NetworkChange;
 
 /// Networks that users created on this node.
 pub fn list(node: &Node) -> Vec<LocalNetwork> {
@@ -144,27 +145,5 @@ pub async fn disconnect(node: &Node, task: &LocalTask, network: &str, force: boo
     match done.await {
         Err(_) if force => Ok(()),
         done => Ok(done?),
-    }
-}
-
-/// Returns true if both texts name the same network of this node.
-pub fn is_same(node: &Node, one: &str, other: &str) -> bool {
-    let id = |text: &str| node.runtime.local_network(text).map(|network| network.id);
-    one == other || id(one).is_some_and(|found| id(other) == Some(found))
-}
-
-/// Describes a running container for the runtime.
-pub fn connected(task: &LocalTask) -> ConnectedContainer {
-    let template = task.template.as_ref();
-    let service = template.map_or("", |template| template.annotations.name.as_str());
-    let spec = template.map(|template| &template.spec.container);
-    let id: TaskId = task.id;
-    ConnectedContainer {
-        task: id,
-        name: match &task.standalone {
-            Some(own) => own.name.clone(),
-            None => format!("{service}.{}.{id}", task.slot),
-        },
-        dns: spec.map_or_else(Default::default, |spec| spec.confinement.dns.clone()),
     }
 }

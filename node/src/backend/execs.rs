@@ -2,7 +2,7 @@
 //!
 //! Owns: the conversion between the crates' types. The crate `worker` runs the commands.
 
-use super::backend::DaemonBackend;
+use super::DaemonBackend;
 use async_trait::async_trait;
 use wsw_api::exec::{Command, Size, Status};
 use wsw_api::{Error, Result, TaskId};

@@ -7,7 +7,7 @@
 //! node joins or leaves a swarm or changes its role.
 //! Never: creates an event.
 
-use super::node::Node;
+use crate::node::Node;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
 use std::collections::VecDeque;
@@ -118,7 +118,7 @@ type Position<T> = (Time, Option<broadcast::Receiver<T>>);
 fn position_after<T>(subscription: Option<Subscription<T>>) -> (Vec<Event>, Position<T>) {
     match subscription {
         Some(Subscription { kept, newest, next }) => (kept, (newest, Some(next))),
-        None => (Vec::new(), (super::host::now(), None)),
+        None => (Vec::new(), (crate::host::now(), None)),
     }
 }
 

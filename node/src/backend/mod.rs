@@ -1,14 +1,25 @@
 //! Implementation of the Engine API's backend: reads from the store, writes through the manager,
-//! tasks of this node. Images are in [`super::images`], standalone containers in
-//! [`super::standalone`].
+//! tasks of this node. Images are in [`images`], standalone containers in
+//! [`standalone`].
 //!
 //! Owns: the conversion between the crates' types, and the choice between a service's task and a
 //! standalone container by its id.
 //! Never: decides anything about the cluster; refuses only what this node cannot do.
 
-use super::host;
-use super::metrics;
-use super::node::Node;
+mod cpusets;
+mod events;
+mod execs;
+mod files;
+mod image_config;
+mod images;
+mod layers;
+mod logs;
+mod standalone;
+mod volumes;
+
+use crate::host;
+use crate::metrics;
+use crate::node::Node;
 use async_trait::async_trait;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
@@ -37,7 +48,7 @@ use wsw_worker::StopRequest;
 
 /// Backend of the Engine API.
 pub struct DaemonBackend {
-    pub(super) node: Arc<Node>,
+    node: Arc<Node>,
     started: Time,
 }
 
@@ -49,7 +60,7 @@ impl DaemonBackend {
         }
     }
 
-    pub(super) fn worker(&self) -> Result<wsw_worker::Worker> {
+    fn worker(&self) -> Result<wsw_worker::Worker> {
         self.node
             .worker()
             .ok_or_else(|| Error::unavailable("This node is not part of a swarm"))
@@ -173,7 +184,7 @@ impl Backend for DaemonBackend {
     }
 
     async fn events(&self, since: Option<Time>) -> BoxStream<'static, Event> {
-        super::events::merged(&self.node, since)
+        events::merged(&self.node, since)
     }
 
     async fn logs(&self, of: LogSelector, query: log::Query) -> Result<LogStream> {
@@ -182,7 +193,7 @@ impl Backend for DaemonBackend {
         {
             return Ok(containers.logs(id, query).boxed());
         }
-        Ok(super::logs::merged(&self.node, self.worker()?, of, query))
+        Ok(logs::merged(&self.node, self.worker()?, of, query))
     }
 
     fn tasks(&self) -> Vec<LocalTask> {
@@ -274,7 +285,7 @@ impl Backend for DaemonBackend {
 
     async fn task_wait(&self, id: TaskId, condition: WaitCondition) -> Option<LocalTask> {
         if let Some(containers) = self.standalone(id) {
-            return super::standalone::wait(containers, id, condition).await;
+            return standalone::wait(containers, id, condition).await;
         }
         let done = |status: &TaskStatus| {
             let runs = matches!(status.state, TaskState::Starting | TaskState::Running);
@@ -308,11 +319,11 @@ impl Backend for DaemonBackend {
     }
 
     async fn warnings(&self, probe: bool) -> Vec<String> {
-        super::checks::warnings(&self.node, probe).await
+        crate::node::checks::warnings(&self.node, probe).await
     }
 
     fn obstacle(&self) -> Option<&'static str> {
-        metrics::obstacle(&self.node)
+        self.node.obstacle()
     }
 
     fn machine_nanos(&self) -> u64 {

@@ -6,8 +6,8 @@
 //! changes nothing; worker and tasks are not affected.
 //! Never: prints a key.
 
+use super::Node;
 use crate::member::{Control, Member};
-use crate::node::Node;
 use anyhow::{Context, Result};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
@@ -94,7 +94,7 @@ async fn keep(node: Weak<Node>, manager: Manager) {
 impl Node {
     /// Seals this manager's keys with the unlock key in the state, or removes the seal when autolock
     /// was switched off.
-    pub(super) async fn seal_as_stated(&self, manager: &Manager) -> Result<()> {
+    pub(crate) async fn seal_as_stated(&self, manager: &Manager) -> Result<()> {
         let due = || {
             let store = manager.store();
             let cluster = store.cluster()?;

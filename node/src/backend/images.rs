@@ -2,9 +2,9 @@
 //!
 //! Owns: the conversion between the crates' types, events of images, and the set of images in use.
 
-use super::backend::DaemonBackend;
-use super::host;
-use super::node::Node;
+use super::DaemonBackend;
+use crate::host;
+use crate::node::Node;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;

@@ -4,8 +4,8 @@
 //! without `--force`.
 //! Never: changes the cluster's state itself (the leader does).
 
+use super::Node;
 use crate::member::{Control, Member};
-use crate::node::Node;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;

@@ -1,6 +1,6 @@
 //! Connections of BuildKit's clients: joins the API, the protocol and the node's builder.
 
-use crate::node::Node;
+use super::Node;
 use futures_util::future::BoxFuture;
 use std::net::IpAddr;
 use std::sync::Arc;

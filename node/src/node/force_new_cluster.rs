@@ -7,8 +7,8 @@
 //! restarts too, and its error text names the way out; its tasks keep running until it leaves.
 //! Never: decides what the new cluster consists of (`wsw_manager`).
 
+use super::Node;
 use crate::member::{Control, Member};
-use crate::node::Node;
 use anyhow::Result;
 use std::sync::Arc;
 use tokio_util::task::AbortOnDropHandle;

@@ -2,7 +2,7 @@
 //!
 //! Owns: the conversion between the crates' types. The runtime opens the files.
 
-use super::backend::DaemonBackend;
+use super::DaemonBackend;
 use async_trait::async_trait;
 use futures_util::StreamExt;
 use std::sync::Arc;

@@ -11,8 +11,8 @@
 mod container;
 mod git;
 
+use super::Node;
 use crate::host;
-use crate::node::Node;
 use async_trait::async_trait;
 use container::Container;
 use std::os::fd::OwnedFd;

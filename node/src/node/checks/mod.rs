@@ -9,7 +9,6 @@ mod probes;
 
 pub(crate) use probes::{Probes, retry};
 
-use crate::metrics;
 use crate::node::Node;
 use std::fmt::Display;
 use wsw_dockerapi::backend::SwarmState;
@@ -43,7 +42,7 @@ pub(crate) async fn warnings(node: &Node, probe: bool) -> Vec<String> {
 }
 
 fn membership(node: &Node) -> Option<String> {
-    let problem = metrics::obstacle(node)?;
+    let problem = node.obstacle()?;
     Some(match node.swarm_state() {
         SwarmState::Locked => warning(problem, "run wsw swarm unlock"),
         SwarmState::Error { message } => warning(

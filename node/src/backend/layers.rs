@@ -5,10 +5,10 @@
 //! for its commit is resumed, also when the client has hung up.
 //! Never: reads or writes a layer; the runtime does.
 
-use super::backend::DaemonBackend;
-use super::host;
+use super::DaemonBackend;
 use super::image_config::{self, Config};
 use super::images::send_event;
+use crate::host;
 use futures_util::StreamExt;
 use serde_json::{Value, json};
 use time::OffsetDateTime;

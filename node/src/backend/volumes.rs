@@ -1,0 +1,37 @@
+//! Volumes of this node, for the API.
+
+use super::DaemonBackend;
+use async_trait::async_trait;
+use wsw_api::{Result, TaskId};
+use wsw_dockerapi::backend::ExecStore;
+use wsw_dockerapi::volume_store::{NewVolume, Volume, VolumeStore};
+use wsw_runtime::volumes;
+
+#[async_trait]
+impl VolumeStore for DaemonBackend {
+    fn volumes(&self) -> Vec<Volume> {
+        self.node.runtime.volumes().list()
+    }
+
+    fn volume(&self, name: &str) -> Option<Volume> {
+        self.node.runtime.volumes().get(name)
+    }
+
+    fn own_volume(&self, task: TaskId, target: &str) -> String {
+        volumes::own_name(task, target)
+    }
+
+    async fn volume_size(&self, name: &str) -> Result<u64> {
+        Ok(self.node.runtime.volumes().size(name).await?)
+    }
+
+    async fn volume_create(&self, new: NewVolume) -> Result<Volume> {
+        Ok(self.node.runtime.volumes().create(new).await?)
+    }
+
+    async fn volume_remove(&self, name: &str, force: bool) -> Result<()> {
+        // Before that, volumes of running containers and tasks seem to be unused.
+        self.execs_adopted().await;
+        Ok(self.node.runtime.volumes().remove(name, force).await?)
+    }
+}
