@@ -1,8 +1,8 @@
 //! Operations on single tasks of this node that users request, past the cluster's state.
 //!
-//! Owns: signals, pauses, restarts, usage, and waiting for a task to end.
+//! Owns: signals, restarts, streams, usage, and waiting for a task to end.
 //! Invariants: a task that is signalled here counts as ended by itself, and the planner decides on a
-//! replacement; one that is paused or restarted stays the same task and keeps running for its
+//! replacement; one that is restarted stays the same task and keeps running for its
 //! service; a signal is reported before the exit that it causes.
 //! Never: changes a desired state.
 
@@ -13,15 +13,10 @@ use crate::row::TaskRecord;
 use std::sync::Arc;
 use tokio::sync::broadcast::error::RecvError;
 use wsw_api::event::What;
-use wsw_api::exec::{NO_PAUSE, NO_RESTART, NO_TERMINAL, Size};
-use wsw_api::files::NO_FILES;
-use wsw_api::sandbox::Sandbox;
+use wsw_api::exec::NO_RESTART;
 use wsw_api::usage::Usage;
 use wsw_api::{Error, Result, TaskId};
-use wsw_runtime::{
-    AttachStreams, ContainerFiles, Controller, Error as Failure, Executor, Interactive,
-    RestartStep, Stop,
-};
+use wsw_runtime::{AttachStreams, Controller, Error as Failure, Interactive, RestartStep, Stop};
 
 /// Operations of a container; fails with `refusal` for a Wasm task.
 pub fn container<'a>(
@@ -33,7 +28,8 @@ pub fn container<'a>(
         .ok_or_else(|| Failure::Unsupported(refusal.into()))
 }
 
-fn refused(error: &Failure) -> Error {
+/// Converts the runtime's refusal of an operation.
+pub fn refused(error: &Failure) -> Error {
     if let Failure::Conflict(text) = error {
         return Error::conflict(text.clone());
     }
@@ -57,16 +53,6 @@ pub async fn signal(board: &Board, task: TaskId, signal: u32) -> Result<()> {
     if was_paused && !board.controllers.is_paused(task) {
         board.emit(task, What::Unpaused);
     }
-    Ok(())
-}
-
-/// Freezes a task's processes, or resumes them.
-pub async fn pause(board: &Board, task: TaskId, paused: bool) -> Result<()> {
-    let controller = board.controllers.of(task)?;
-    container(&*controller, NO_PAUSE)?
-        .set_paused(paused)
-        .await?;
-    board.emit(task, if paused { What::Paused } else { What::Unpaused });
     Ok(())
 }
 
@@ -109,24 +95,6 @@ pub async fn usage(board: &Board, task: TaskId) -> Result<Usage> {
         .map_err(|error| refused(&error))
 }
 
-/// Processes of a task on this node; none for a Wasm task.
-pub async fn pids(board: &Board, task: TaskId) -> Result<Option<Vec<u32>>> {
-    let controller = board.controllers.of(task)?;
-    let container = controller.interactive().map_err(|error| refused(&error))?;
-    let pids = match container {
-        Some(container) => Some(container.pids().await.map_err(|error| refused(&error))?),
-        None => None,
-    };
-    board.emit(task, What::Listed);
-    Ok(pids)
-}
-
-/// Place of a task in the node's network; none when it does not run or has no address.
-pub fn sandbox(board: &Board, task: TaskId) -> Option<Sandbox> {
-    let controller = board.controllers.of(task).ok()?;
-    controller.interactive().ok()??.sandbox()
-}
-
 /// Streams of a running task; none for a Wasm task without input. `ends`: the input of a Wasm task
 /// ends with that of this client.
 pub async fn attach(
@@ -151,33 +119,6 @@ pub async fn attach(
     };
     board.emit(task, What::Attached);
     Ok(Some(streams))
-}
-
-/// Sets the size of a task's terminal.
-pub async fn resize(board: &Board, task: TaskId, size: Size) -> Result<()> {
-    let controller = board.controllers.of(task)?;
-    container(&*controller, NO_TERMINAL)?.resize(size).await?;
-    board.emit(task, What::Resized(size));
-    Ok(())
-}
-
-/// Files of a task that runs, or that has ended and was not removed.
-pub async fn files(
-    board: &Board,
-    executor: &dyn Executor,
-    task: TaskId,
-) -> Result<Arc<ContainerFiles>> {
-    match board.controllers.of(task) {
-        Ok(controller) => Ok(container(&*controller, NO_FILES)?.files().await?),
-        Err(_)
-            if board
-                .get(task)
-                .is_some_and(|row| !row.container_removed && !row.status.state.is_live()) =>
-        {
-            Ok(executor.ended_files(task).await?)
-        }
-        Err(error) => Err(error),
-    }
 }
 
 /// Waits until `done` holds for the task or the task is removed; returns its last known state.

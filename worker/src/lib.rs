@@ -12,6 +12,7 @@
 //!   from the records on disk, and both continue without a session.
 //! - A task's state only moves forward, and its status is kept until the leader has committed it.
 //! - Standalone containers ([`Standalones`]) have drivers of their own and do not depend on a swarm.
+//!   [`Containers`] finds a container of either kind.
 //! - No thread per task; every queue is bounded.
 //!
 //! Never: decides where a task runs or whether it is replaced (the planner does), knows what a shim
@@ -22,6 +23,7 @@ mod agent;
 mod board;
 mod call_limits;
 mod clock;
+mod containers;
 mod controllers;
 mod description;
 mod disk;
@@ -43,6 +45,7 @@ mod tasks;
 mod tests;
 mod worker;
 
+pub use containers::{Container, Containers};
 pub use description::describe_node;
 pub use events::Ring;
 pub use logs::place::log_path;

@@ -1,15 +1,13 @@
-//! Handle of the worker: starts it, connects it to a leader, queries and controls its tasks, stops
-//! it.
+//! Handle of the worker: starts it, connects it to a leader, lists its tasks, stops it.
 //!
 //! Owns: the ends of channels to the agent, nothing else.
 //! Invariant: ports are served and running tasks adopted from the records on disk before a leader
 //! is connected; new tasks wait for the leader.
 //! Never: waits for a leader.
 
-mod operations;
-
 use crate::agent::{Agent, Command, PendingSession};
 use crate::board::Board;
+use crate::call_limits::ADOPTION_LIMIT;
 use crate::description::describe_node;
 use crate::disk::Disk;
 use crate::events::Ring;
@@ -20,10 +18,10 @@ use crate::store::{self, Store};
 use crate::tasks::{NodeContext, Removal, Tasks};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::event::TaskEvent;
 use wsw_api::log::Query;
@@ -72,9 +70,9 @@ pub enum Error {
 /// [`Self::stop`], without waiting: tasks keep running.
 #[derive(Clone)]
 pub struct Worker {
-    executor: Arc<dyn Executor>,
-    readers: Arc<Readers>,
-    board: Arc<Board>,
+    pub(crate) executor: Arc<dyn Executor>,
+    pub(crate) readers: Arc<Readers>,
+    pub(crate) board: Arc<Board>,
     counters: Arc<Counters>,
     relay: Arc<Relay>,
     networks: Arc<Networks>,
@@ -206,6 +204,19 @@ impl Worker {
         self.connected.clone()
     }
 
+    /// Waits until the tasks that a previous daemon process left running are adopted. Before that,
+    /// they run, but nothing controls them.
+    pub(crate) async fn ready(&self) -> wsw_api::Result<()> {
+        let mut adopted = self.adopted.clone();
+        let adoption = adopted.wait_for(|adopted| *adopted);
+        if timeout(ADOPTION_LIMIT, adoption).await.is_err() {
+            return Err(wsw_api::Error::unavailable(
+                "the daemon was restarted and has not found all of its tasks again; try again",
+            ));
+        }
+        Ok(())
+    }
+
     /// Returns the tasks of this node, ordered by id, except removed containers.
     pub fn tasks(&self) -> Vec<LocalTask> {
         let records = self.board.tasks();
@@ -226,7 +237,7 @@ impl Worker {
     }
 
     /// Adds the current health and pause state to a record.
-    fn local_task(&self, record: TaskRecord) -> LocalTask {
+    pub(crate) fn local_task(&self, record: TaskRecord) -> LocalTask {
         LocalTask {
             health: self.board.health_results.of(record.id),
             paused: self.board.controllers.is_paused(record.id),
@@ -242,19 +253,9 @@ impl Worker {
         }
     }
 
-    /// Returns the ids of this node's tasks within a range.
-    pub fn task_ids(&self, range: RangeInclusive<TaskId>) -> Vec<TaskId> {
-        self.board.ids(range)
-    }
-
-    /// Returns the numbers of running, paused and other tasks.
-    pub fn task_counts(&self) -> (u64, u64, u64) {
-        self.board.counts()
-    }
-
     /// Removes an ended container, with `volumes` also the volumes created for it alone. The task
     /// remains in its service's history.
-    pub async fn remove_container(&self, task: TaskId, volumes: bool) {
+    pub(crate) async fn remove_container(&self, task: TaskId, volumes: bool) {
         let (done, over) = oneshot::channel();
         if self
             .commands

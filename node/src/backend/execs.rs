@@ -4,6 +4,7 @@
 
 use super::DaemonBackend;
 use async_trait::async_trait;
+use wsw_api::event::What;
 use wsw_api::exec::{Command, Size, Status};
 use wsw_api::{Error, Result, TaskId};
 use wsw_dockerapi::backend::{ExecStore, ExecStreams};
@@ -14,17 +15,11 @@ const PS_LIMIT: std::time::Duration = std::time::Duration::from_secs(10);
 #[async_trait]
 impl ExecStore for DaemonBackend {
     async fn exec_create(&self, id: TaskId, command: Command) -> Result<String> {
-        match self.standalone(id) {
-            Some(containers) => containers.exec_create(id, command),
-            None => self.worker()?.exec_create(id, command).await,
-        }
+        self.node.container(id)?.exec_create(command).await
     }
 
     async fn exec_start(&self, exec: &str, size: Option<Size>) -> Result<ExecStreams> {
-        let streams = match self.standalone_with(exec) {
-            Some(containers) => containers.exec_start(exec, size).await?,
-            None => self.worker()?.exec_start(exec, size).await?,
-        };
+        let streams = self.node.containers().exec_start(exec, size).await?;
         Ok(ExecStreams {
             input: streams.input,
             output: streams.output,
@@ -32,32 +27,19 @@ impl ExecStore for DaemonBackend {
     }
 
     async fn exec_resize(&self, exec: &str, size: Size) -> Result<()> {
-        match self.standalone_with(exec) {
-            Some(containers) => containers.exec_resize(exec, size).await,
-            None => self.worker()?.exec_resize(exec, size).await,
-        }
+        self.node.containers().exec_resize(exec, size).await
     }
 
     fn exec_status(&self, exec: &str) -> Result<Status> {
-        let status = self.node.standalones.exec_status(exec);
-        match (status, self.node.worker()) {
-            (Err(_), Some(worker)) => worker.exec_status(exec),
-            (status, _) => status,
-        }
+        self.node.containers().exec_status(exec)
     }
 
     async fn execs_adopted(&self) {
-        self.node.standalones.execs_adopted().await;
-        if let Some(worker) = self.node.worker() {
-            worker.execs_adopted().await;
-        }
+        self.node.containers().execs_adopted().await;
     }
 
     async fn pids_of(&self, task: TaskId) -> Result<Option<Vec<u32>>> {
-        match self.standalone(task) {
-            Some(containers) => containers.pids(task).await,
-            None => self.worker()?.pids(task).await,
-        }
+        self.node.container(task)?.pids().await
     }
 
     async fn ps(&self, words: &[String]) -> Result<String> {
@@ -80,20 +62,12 @@ impl ExecStore for DaemonBackend {
     }
 
     fn execs_of(&self, id: TaskId) -> Vec<String> {
-        if let Some(containers) = self.standalone(id) {
-            return containers.execs_of(id);
-        }
-        self.node
-            .worker()
-            .map(|worker| worker.execs_of(id))
-            .unwrap_or_default()
+        let execs = self.node.container(id).map(|container| container.execs());
+        execs.unwrap_or_default()
     }
 
     async fn attach(&self, task: TaskId, input: bool) -> Result<Option<ExecStreams>> {
-        let attached = match self.standalone(task) {
-            Some(containers) => containers.attach(task, input).await?,
-            None => self.worker()?.attach(task, input).await?,
-        };
+        let attached = self.node.container(task)?.attach(input).await?;
         Ok(attached.map(|attached| ExecStreams {
             input: attached.input,
             output: attached.output,
@@ -101,25 +75,14 @@ impl ExecStore for DaemonBackend {
     }
 
     fn detached(&self, task: TaskId) {
-        if let Some(containers) = self.standalone(task) {
-            containers.detached(task);
-        } else if let Some(worker) = self.node.worker() {
-            worker.detached(task);
-        }
+        self.emit(task, What::Detached);
     }
 
     async fn resize(&self, task: TaskId, size: Size) -> Result<()> {
-        match self.standalone(task) {
-            Some(containers) => containers.resize(task, size).await,
-            None => self.worker()?.resize(task, size).await,
-        }
+        self.node.container(task)?.resize(size).await
     }
 
     fn exec_detached(&self, exec: &str) {
-        if let Some(containers) = self.standalone_with(exec) {
-            containers.exec_detached(exec);
-        } else if let Some(worker) = self.node.worker() {
-            worker.exec_detached(exec);
-        }
+        self.node.containers().exec_detached(exec);
     }
 }

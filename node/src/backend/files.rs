@@ -6,38 +6,27 @@ use super::DaemonBackend;
 use async_trait::async_trait;
 use futures_util::StreamExt;
 use std::sync::Arc;
-use wsw_api::event::CopyStep;
+use wsw_api::event::{CopyStep, What};
 use wsw_api::files::{Extract, PathStat};
 use wsw_api::{Result, TaskId};
 use wsw_dockerapi::backend::{ArchiveStream, FileStore};
 use wsw_runtime::ContainerFiles;
 
 impl DaemonBackend {
-    async fn inside(&self, task: TaskId) -> Result<Arc<ContainerFiles>> {
-        match self.standalone(task) {
-            Some(containers) => containers.files(task).await,
-            None => self.worker()?.inside(task).await,
-        }
-    }
-
-    fn copied(&self, task: TaskId, step: CopyStep) {
-        if let Some(containers) = self.standalone(task) {
-            containers.copied(task, step);
-        } else if let Some(worker) = self.node.worker() {
-            worker.copied(task, step);
-        }
+    async fn files(&self, task: TaskId) -> Result<Arc<ContainerFiles>> {
+        self.node.container(task)?.files().await
     }
 }
 
 #[async_trait]
 impl FileStore for DaemonBackend {
     async fn path_stat(&self, task: TaskId, path: &str) -> Result<PathStat> {
-        self.inside(task).await?.stat(path).await
+        self.files(task).await?.stat(path).await
     }
 
     async fn path_archive(&self, task: TaskId, path: &str) -> Result<(PathStat, ArchiveStream)> {
-        let (stat, mut pieces) = self.inside(task).await?.archive(path).await?;
-        self.copied(task, CopyStep::Out);
+        let (stat, mut pieces) = self.files(task).await?.archive(path).await?;
+        self.emit(task, What::Copied(CopyStep::Out));
         Ok((
             stat,
             futures_util::stream::poll_fn(move |context| pieces.poll_recv(context)).boxed(),
@@ -51,11 +40,11 @@ impl FileStore for DaemonBackend {
         how: Extract,
         body: ArchiveStream,
     ) -> Result<()> {
-        self.inside(task)
+        self.files(task)
             .await?
             .extract(path, how, tokio_util::io::StreamReader::new(body))
             .await?;
-        self.copied(task, CopyStep::In);
+        self.emit(task, What::Copied(CopyStep::In));
         Ok(())
     }
 }

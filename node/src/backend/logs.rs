@@ -42,7 +42,7 @@ const MAX_NODES: usize = 256;
 const MAX_REASONS: usize = 16;
 
 /// Streams the lines of all nodes, each node's in order.
-pub fn merged(node: &Arc<Node>, worker: Worker, of: LogSelector, query: Query) -> LogStream {
+pub fn merged(node: &Arc<Node>, worker: &Worker, of: LogSelector, query: Query) -> LogStream {
     let local = worker.logs(of, query.clone());
     let Ok(manager) = node.manager() else {
         return local.boxed();

@@ -2,8 +2,7 @@
 //! tasks of this node. Images are in [`images`], standalone containers in
 //! [`standalone`].
 //!
-//! Owns: the conversion between the crates' types, and the choice between a service's task and a
-//! standalone container by its id.
+//! Owns: the conversion between the crates' types.
 //! Never: decides anything about the cluster; refuses only what this node cannot do.
 
 mod cpusets;
@@ -30,21 +29,20 @@ use std::time::Duration;
 use tokio::sync::watch;
 use wsw_api::control::{Rotation, Write};
 use wsw_api::entry::Outcome;
-use wsw_api::event::{Event, Kind};
+use wsw_api::event::{Event, Kind, What};
 use wsw_api::log_stream::LogSelector;
 use wsw_api::metrics::Format;
 use wsw_api::network::Bridge;
 use wsw_api::overlay::Attachment;
 use wsw_api::sandbox::Sandbox;
 use wsw_api::spec::ClusterSpec;
+use wsw_api::standalone::state::WaitFor;
 use wsw_api::usage::Usage;
-use wsw_api::{Error, LocalTask, NodeId, Result, TaskId, TaskState, TaskStatus, Time, log};
+use wsw_api::{LocalTask, NodeId, Result, TaskId, Time, log};
 use wsw_dockerapi::backend::{
     Backend, Buildkit, InitRequest, JoinSwarm, LocalNode, LogStream, SwarmState, WaitCondition,
 };
 use wsw_planner::Store;
-use wsw_runtime::Stop;
-use wsw_worker::StopRequest;
 
 /// Backend of the Engine API.
 pub struct DaemonBackend {
@@ -60,10 +58,11 @@ impl DaemonBackend {
         }
     }
 
-    fn worker(&self) -> Result<wsw_worker::Worker> {
-        self.node
-            .worker()
-            .ok_or_else(|| Error::unavailable("This node is not part of a swarm"))
+    /// Emits an event of a container, unless it is gone.
+    fn emit(&self, id: TaskId, what: What) {
+        if let Ok(container) = self.node.container(id) {
+            container.emit(what);
+        }
     }
 }
 
@@ -81,9 +80,7 @@ fn missing_features() -> Vec<&'static str> {
 impl Backend for DaemonBackend {
     fn local(&self) -> LocalNode {
         let node = &self.node;
-        let tasks = node.worker().map(|worker| worker.task_counts());
-        let (running, paused, stopped) = tasks.unwrap_or_default();
-        let own = node.standalones.counts();
+        let (running, paused, stopped) = node.containers().counts();
         let swarm = node.swarm_state();
         let advertised = match &swarm {
             SwarmState::Manager { addr, .. } | SwarmState::Worker { addr, .. } => Some(*addr),
@@ -104,9 +101,9 @@ impl Backend for DaemonBackend {
             platform: node.host.platform.clone(),
             cpus: node.host.cpus,
             memory_bytes: node.host.memory_bytes,
-            running: running + own.0,
-            paused: paused + own.1,
-            stopped: stopped + own.2,
+            running,
+            paused,
+            stopped,
             images: node.runtime.images().count(),
             description: node.description(),
             cgroup_version: node.host.cgroup_version,
@@ -188,39 +185,31 @@ impl Backend for DaemonBackend {
     }
 
     async fn logs(&self, of: LogSelector, query: log::Query) -> Result<LogStream> {
+        let containers = self.node.containers();
         if let LogSelector::Task(id) = of
-            && let Some(containers) = self.standalone(id)
+            && let Ok(container) = containers.get(id)
+            && container.is_standalone()
         {
-            return Ok(containers.logs(id, query).boxed());
+            return Ok(container.logs(query).boxed());
         }
-        Ok(logs::merged(&self.node, self.worker()?, of, query))
+        // A service's task may run on another node.
+        Ok(logs::merged(&self.node, containers.worker()?, of, query))
     }
 
     fn tasks(&self) -> Vec<LocalTask> {
-        let tasks = self.node.worker().map(|worker| worker.tasks());
-        let mut all = tasks.unwrap_or_default();
-        all.extend(self.node.standalones.tasks());
-        all
+        self.node.containers().tasks()
     }
 
     fn task(&self, id: TaskId) -> Option<LocalTask> {
-        let own = self.node.standalones.task(id);
-        own.or_else(|| self.node.worker()?.task(id))
+        self.node.containers().task(id)
     }
 
     fn task_ids(&self, range: RangeInclusive<TaskId>) -> Vec<TaskId> {
-        let mut all = self.node.standalones.ids(range.clone());
-        if let Some(worker) = self.node.worker() {
-            all.extend(worker.task_ids(range));
-        }
-        all
+        self.node.containers().ids(range)
     }
 
     fn task_sandbox(&self, id: TaskId) -> Option<Sandbox> {
-        match self.standalone(id) {
-            Some(containers) => containers.sandbox(id),
-            None => self.node.worker()?.sandbox(id),
-        }
+        self.node.container(id).ok()?.sandbox()
     }
 
     fn task_networks(&self, id: TaskId) -> Vec<Attachment> {
@@ -242,64 +231,35 @@ impl Backend for DaemonBackend {
     }
 
     async fn task_kill(&self, id: TaskId, signal: u32) -> Result<()> {
-        match self.standalone(id) {
-            Some(containers) => containers.signal(id, signal).await,
-            None => self.worker()?.signal(id, signal).await,
-        }
+        self.node.container(id)?.signal(signal).await
     }
 
     async fn task_pause(&self, id: TaskId, paused: bool) -> Result<()> {
-        match self.standalone(id) {
-            Some(containers) => containers.pause(id, paused).await,
-            None => self.worker()?.pause(id, paused).await,
-        }
+        self.node.container(id)?.pause(paused).await
     }
 
     async fn task_restart(&self, id: TaskId, signal: u32, grace: Option<Duration>) -> Result<()> {
-        match self.standalone(id) {
-            Some(containers) => {
-                let stop = StopRequest {
-                    signal: Some(signal),
-                    grace: Some(grace.unwrap_or(Duration::MAX)),
-                };
-                containers.restart(id, stop).await
-            }
-            None => self.worker()?.restart(id, Stop { signal, grace }).await,
-        }
+        self.node.container(id)?.restart(signal, grace).await
     }
 
     fn task_stopped(&self, id: TaskId) {
-        if let Some(containers) = self.standalone(id) {
-            containers.stopped(id);
-        } else if let Some(worker) = self.node.worker() {
-            worker.stopped(id);
-        }
+        self.emit(id, What::Stopped);
     }
 
     async fn task_usage(&self, id: TaskId) -> Result<Usage> {
-        match self.standalone(id) {
-            Some(containers) => containers.usage(id).await,
-            None => self.worker()?.usage(id).await,
-        }
+        self.node.container(id)?.usage().await
     }
 
     async fn task_wait(&self, id: TaskId, condition: WaitCondition) -> Option<LocalTask> {
-        if let Some(containers) = self.standalone(id) {
-            return standalone::wait(containers, id, condition).await;
-        }
-        let done = |status: &TaskStatus| {
-            let runs = matches!(status.state, TaskState::Starting | TaskState::Running);
-            condition == WaitCondition::NotRunning && !runs
+        let condition = match condition {
+            WaitCondition::NotRunning => WaitFor::NotRunning,
+            WaitCondition::Removed => WaitFor::Removed,
         };
-        self.node.worker()?.wait(id, done).await
+        self.node.container(id).ok()?.wait(condition).await
     }
 
     async fn task_remove(&self, id: TaskId, volumes: bool) -> Result<()> {
-        if let Some(containers) = self.standalone(id) {
-            return containers.remove(id, false, volumes).await;
-        }
-        self.worker()?.remove_container(id, volumes).await;
-        Ok(())
+        self.node.container(id)?.remove(volumes).await
     }
 
     fn process(&self, pid: u32) -> Option<(u32, u32)> {

@@ -9,13 +9,14 @@ use async_trait::async_trait;
 use std::time::Duration;
 use wsw_api::cgroup::MissingLimits;
 use wsw_api::network::NetworkSpec;
+use wsw_api::standalone::state::WaitFor;
 use wsw_api::standalone::{
     Change, Commit, Endpoint, LocalNetwork, PortBinding, ResourceUpdate, Settings, WaitedExit,
 };
-use wsw_api::{Error, LocalTask, NetworkId, Result, TaskId};
-use wsw_dockerapi::backend::{ArchiveStream, Backend, ContainerStore, WaitCondition};
+use wsw_api::{Error, NetworkId, Result, TaskId};
+use wsw_dockerapi::backend::{ArchiveStream, Backend, ContainerStore};
 use wsw_dockerapi::container_id;
-use wsw_worker::{Standalones, StopRequest};
+use wsw_worker::StopRequest;
 
 impl DaemonBackend {
     /// Returns the limits that a container of this image cannot have. Those of a Wasm task need no
@@ -26,38 +27,10 @@ impl DaemonBackend {
             _ => MissingLimits::default(),
         }
     }
-
-    /// Returns the standalone containers if one of them has this id. Otherwise it belongs to a task
-    /// of a service.
-    pub(super) fn standalone(&self, id: TaskId) -> Option<&Standalones> {
-        let containers = &self.node.standalones;
-        containers.has(id).then_some(containers)
-    }
-
-    /// Returns the standalone containers if this command runs in one of them.
-    pub(super) fn standalone_with(&self, exec: &str) -> Option<&Standalones> {
-        let containers = &self.node.standalones;
-        containers.exec_status(exec).is_ok().then_some(containers)
-    }
 }
 
 fn gone(container: TaskId) -> Error {
     Error::not_found(format!("No such container: {}", container_id(container)))
-}
-
-/// Waits for a condition and returns the last known state of a container.
-pub async fn wait(
-    containers: &Standalones,
-    id: TaskId,
-    condition: WaitCondition,
-) -> Option<LocalTask> {
-    let before = containers.task(id)?;
-    let condition = match condition {
-        WaitCondition::NotRunning => "not-running",
-        WaitCondition::Removed => "removed",
-    };
-    containers.wait(id, condition).await.ok()?;
-    Some(containers.task(id).unwrap_or(before))
 }
 
 #[async_trait]
@@ -139,6 +112,7 @@ impl ContainerStore for DaemonBackend {
     }
 
     async fn container_wait(&self, id: TaskId, condition: &str) -> Result<WaitedExit> {
+        let condition = WaitFor::parse(condition)?;
         self.node.standalones.wait(id, condition).await
     }
 

@@ -416,7 +416,7 @@ fn emit(node: &Node, action: Action, network: &NetworkRow, container: TaskId) {
 /// Returns the network of the swarm that a running container is in and that this text names.
 pub fn network_of(node: &Node, container: TaskId, text: &str) -> Option<Arc<NetworkRow>> {
     // Its links, which it has without a leader, too.
-    let links = node.standalones.sandbox(container)?.networks;
+    let links = node.container(container).ok()?.sandbox()?.networks;
     let is_meant = |link: &Attachment| {
         let id = link.network.id.to_string();
         link.network.is_named(text) && node.runtime.local_network(&id).is_none()

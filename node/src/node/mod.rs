@@ -37,17 +37,17 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use tracing::warn;
-use wsw_api::Error;
 use wsw_api::event::Event;
 use wsw_api::object::NodeDescription;
 use wsw_api::trust::Trust;
+use wsw_api::{Error, TaskId};
 use wsw_dockerapi::backend::{LOCKED, SwarmState};
 use wsw_ingress::relay::Relay;
 use wsw_ingress::tunnels::Tunnels;
 use wsw_manager::Manager;
 use wsw_runtime::Runtime;
 use wsw_settings::Paths;
-use wsw_worker::{Ring, Standalones, Worker};
+use wsw_worker::{Container, Containers, Ring, Standalones, Worker};
 
 /// moby's error texts.
 const NO_MANAGER: &str = "This node is not a swarm manager. Use \"docker swarm init\" or \"docker swarm join\" to connect this node to swarm and try again.";
@@ -339,6 +339,16 @@ impl Node {
     /// The worker part, while the node is part of a swarm.
     pub fn worker(&self) -> Option<Worker> {
         self.member().map(|member| member.worker.clone())
+    }
+
+    /// Tasks of services and standalone containers.
+    pub(crate) fn containers(&self) -> Containers {
+        Containers::new(self.standalones.clone(), self.worker())
+    }
+
+    /// Handle of one task or standalone container.
+    pub(crate) fn container(&self, id: TaskId) -> wsw_api::Result<Container> {
+        self.containers().get(id)
     }
 
     /// Stops the node; tasks keep running, and only shims without tasks end.

@@ -1,30 +1,24 @@
 //! Operations on containers that users request, and their lists.
 //!
 //! Owns: the start, and the answers for the Engine API. Everything that a service's task has as well
-//! (signals, commands, files, usage) uses the same functions as the worker.
+//! (pauses, commands, logs, usage) is in [`crate::Container`].
 
 use super::container::{Container, Ending};
 use super::driver::Cause;
 use super::stop::{self, Request};
 use super::{Shared, Standalones, driver};
+use crate::board::Board;
 use crate::controllers;
 use crate::events::Ring;
-use crate::execs;
-use crate::logs::Logs;
+use crate::logs::Readers;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use wsw_api::event::{CopyStep, TaskEvent, What};
-use wsw_api::exec::{Command, Size, Status};
-use wsw_api::files::NO_FILES;
-use wsw_api::log::Query;
-use wsw_api::log_stream::LogSelector;
-use wsw_api::sandbox::Sandbox;
+use wsw_api::event::{TaskEvent, What};
 use wsw_api::standalone::WaitedExit;
 use wsw_api::standalone::state::{Activity, WaitFor};
-use wsw_api::usage::Usage;
 use wsw_api::{Error, LocalTask, Result, TaskId};
-use wsw_runtime::{AttachStreams, ContainerFiles, Streams};
+use wsw_runtime::{AttachStreams, ContainerFiles};
 
 impl Shared {
     /// Starts a container. Returns false when it runs already.
@@ -124,7 +118,7 @@ impl Standalones {
     }
 
     /// Stops a container, if it runs, and starts it again.
-    pub async fn restart(&self, id: TaskId, stop: Request) -> Result<()> {
+    pub(crate) async fn restart(&self, id: TaskId, stop: Request) -> Result<()> {
         self.0.ready().await;
         let (shared, container) = (Arc::clone(&self.0), self.0.container(id)?);
         Shared::complete(async move { shared.restart(&container, stop).await }).await
@@ -138,21 +132,20 @@ impl Standalones {
     }
 
     /// Waits for an exit or the removal. Observes the container from the first poll on.
-    pub async fn wait(&self, id: TaskId, condition: &str) -> Result<WaitedExit> {
-        let condition = WaitFor::parse(condition)?;
+    pub async fn wait(&self, id: TaskId, condition: WaitFor) -> Result<WaitedExit> {
         let container = self.0.container(id)?;
         Ok(stop::wait(container, condition).await)
     }
 
     /// Sends a signal. One that stops the container also ends its restarts.
-    pub async fn signal(&self, id: TaskId, signal: u32) -> Result<()> {
+    pub(crate) async fn signal(&self, id: TaskId, signal: u32) -> Result<()> {
         let container = self.0.container(id)?;
         self.0.signal(&container, signal).await
     }
 
     /// Connects to the streams of a container, also before its start; none for a Wasm task that runs
     /// without input.
-    pub async fn attach(&self, id: TaskId, input: bool) -> Result<Option<AttachStreams>> {
+    pub(crate) async fn attach(&self, id: TaskId, input: bool) -> Result<Option<AttachStreams>> {
         let container = self.0.container(id)?;
         let input = input && container.record().settings.spec.container.open_stdin;
         match container.clients.add(input)? {
@@ -167,21 +160,10 @@ impl Standalones {
         }
     }
 
-    /// Freezes or resumes the processes of a container.
-    pub async fn pause(&self, id: TaskId, paused: bool) -> Result<()> {
-        controllers::pause(&self.0.board, id, paused).await
-    }
-
-    /// Returns the file system of a container, whether it runs or not.
-    pub async fn files(&self, id: TaskId) -> Result<Arc<ContainerFiles>> {
+    /// Returns the file system of a container that does not run.
+    pub(crate) async fn stored_files(&self, id: TaskId) -> Result<Arc<ContainerFiles>> {
         self.0.container(id)?;
-        match self.0.board.controllers.of(id) {
-            Ok(controller) => {
-                let container = controllers::container(&*controller, NO_FILES)?;
-                Ok(container.files().await?)
-            }
-            Err(_) => Ok(self.0.executor.ended_files(id).await?),
-        }
+        Ok(self.0.executor.ended_files(id).await?)
     }
 
     /// Finds a container by its name.
@@ -193,12 +175,12 @@ impl Standalones {
     }
 
     /// Returns true for a container of this node.
-    pub fn has(&self, id: TaskId) -> bool {
+    pub(crate) fn has(&self, id: TaskId) -> bool {
         self.0.registry().containers.contains_key(&id)
     }
 
     /// Returns all containers.
-    pub fn tasks(&self) -> Vec<LocalTask> {
+    pub(crate) fn tasks(&self) -> Vec<LocalTask> {
         let all: Vec<_> = self.0.registry().containers.values().cloned().collect();
         all.iter()
             .map(|container| self.0.local(container))
@@ -212,7 +194,7 @@ impl Standalones {
     }
 
     /// Returns the ids within a range.
-    pub fn ids(&self, range: RangeInclusive<TaskId>) -> Vec<TaskId> {
+    pub(crate) fn ids(&self, range: RangeInclusive<TaskId>) -> Vec<TaskId> {
         let registry = self.0.registry();
         registry
             .containers
@@ -262,79 +244,11 @@ impl Standalones {
         &self.0.board.events
     }
 
-    /// Reads the log of a container.
-    pub fn logs(&self, id: TaskId, query: Query) -> Logs {
-        self.0.readers.read(LogSelector::Task(id), query)
+    pub(crate) fn board(&self) -> &Arc<Board> {
+        &self.0.board
     }
 
-    /// Returns the current resource usage of a container.
-    pub async fn usage(&self, id: TaskId) -> Result<Usage> {
-        controllers::usage(&self.0.board, id).await
-    }
-
-    /// Returns the process ids of a container; none for a Wasm task.
-    pub async fn pids(&self, id: TaskId) -> Result<Option<Vec<u32>>> {
-        controllers::pids(&self.0.board, id).await
-    }
-
-    /// Returns a container's addresses in the node's network; none when it has none.
-    pub fn sandbox(&self, id: TaskId) -> Option<Sandbox> {
-        controllers::sandbox(&self.0.board, id)
-    }
-
-    /// Sets the terminal size of a container.
-    pub async fn resize(&self, id: TaskId, size: Size) -> Result<()> {
-        controllers::resize(&self.0.board, id, size).await
-    }
-
-    /// Emits the event of a container that ended because a user stopped it with a signal.
-    pub fn stopped(&self, id: TaskId) {
-        self.0.board.emit(id, What::Stopped);
-    }
-
-    /// Emits the event of a client that detached from a container.
-    pub fn detached(&self, id: TaskId) {
-        self.0.board.emit(id, What::Detached);
-    }
-
-    /// Emits the event of files copied from or to a container.
-    pub fn copied(&self, id: TaskId, step: CopyStep) {
-        self.0.board.emit(id, What::Copied(step));
-    }
-
-    /// Creates a command in a container and returns its id.
-    pub fn exec_create(&self, id: TaskId, command: Command) -> Result<String> {
-        execs::create(&self.0.board, id, command)
-    }
-
-    /// Starts a command.
-    pub async fn exec_start(&self, exec: &str, size: Option<Size>) -> Result<Streams> {
-        execs::start(&self.0.board, exec, size).await
-    }
-
-    /// Sets the terminal size of a command.
-    pub async fn exec_resize(&self, exec: &str, size: Size) -> Result<()> {
-        execs::resize(&self.0.board, exec, size).await
-    }
-
-    /// Returns the state of a command.
-    pub fn exec_status(&self, exec: &str) -> Result<Status> {
-        self.0.board.execs.status(exec)
-    }
-
-    /// Waits until the commands that a previous daemon process left running are known.
-    pub async fn execs_adopted(&self) {
-        self.adopted_in_time().await;
-        self.0.board.execs.adopted().await;
-    }
-
-    /// Returns the running commands of a container.
-    pub fn execs_of(&self, id: TaskId) -> Vec<String> {
-        self.0.board.execs.of(id)
-    }
-
-    /// Emits the event of a client that detached from a command.
-    pub fn exec_detached(&self, exec: &str) {
-        execs::detached(&self.0.board, exec);
+    pub(crate) fn readers(&self) -> &Arc<Readers> {
+        &self.0.readers
     }
 }

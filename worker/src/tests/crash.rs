@@ -3,6 +3,7 @@
 use super::fake::{assigned, endpoint, service_id, task_id, template};
 use super::leader::{Leader, worker};
 use super::script::{Script, exit};
+use crate::containers::{Container, Supervisor};
 use wsw_api::session::Assignments;
 use wsw_api::{DesiredState as D, ServiceId, TaskState as S};
 
@@ -77,7 +78,10 @@ async fn signals_wait_for_the_adoption() {
     *script.adoptable.lock().unwrap() = vec![task_id(1)];
     // On this single thread, the agent has not run yet when the signal is sent.
     let second = worker(root.path(), &script).await;
-    second.signal(task_id(1), 9).await.unwrap();
+    Container::new(task_id(1), Supervisor::Worker(second.clone()))
+        .signal(9)
+        .await
+        .unwrap();
     assert!(script.calls_of(task_id(1)).contains(&"kill"));
 }
 

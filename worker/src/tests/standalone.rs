@@ -3,13 +3,13 @@
 use super::script::{Guest, Script, ScriptHandle, exit};
 use super::scripted_container::{FIRST_OUTPUT, ScriptedContainer};
 use crate::standalone::store;
-use crate::{Standalones, StopRequest};
+use crate::{Containers, Standalones, StopRequest};
 use futures_util::FutureExt;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use wsw_api::standalone::state::ContainerState;
+use wsw_api::standalone::state::{ContainerState, WaitFor};
 use wsw_api::standalone::{HostOptions, ImageMount, ResourceUpdate, RestartPolicy, Settings};
 use wsw_api::{Class, LocalTask, ServiceId, TaskId};
 use wsw_runtime::Error;
@@ -63,7 +63,7 @@ async fn runs_again_after_an_exit() {
     let id = create(&containers, "web", Settings::default()).await;
     assert_eq!(state(&containers, id), "created");
     for code in [3, 0] {
-        let mut waiting = Box::pin(containers.wait(id, "next-exit"));
+        let mut waiting = Box::pin(containers.wait(id, WaitFor::NextExit));
         assert!((&mut waiting).now_or_never().is_none());
         assert!(containers.start(id).await.unwrap());
         assert!(!containers.start(id).await.unwrap(), "it runs already");
@@ -197,7 +197,7 @@ async fn a_removal_continues_without_its_client() {
     let removal = containers.remove(id, true, false);
     // The client hangs up before the container has ended.
     assert!(removal.now_or_never().is_none());
-    let removed = containers.wait(id, "removed").await.unwrap();
+    let removed = containers.wait(id, WaitFor::Removed).await.unwrap();
     assert_eq!((removed.code, removed.error.as_str()), (137, ""));
 }
 
@@ -213,7 +213,10 @@ async fn a_user_can_stop_it_before_its_restart() {
     containers.update(id, update).await.unwrap();
     containers.start(id).await.unwrap();
     end(&script, id, 1);
-    assert_eq!(containers.wait(id, "not-running").await.unwrap().code, 1);
+    assert_eq!(
+        containers.wait(id, WaitFor::NotRunning).await.unwrap().code,
+        1
+    );
     assert_eq!(state(&containers, id), "restarting");
     containers.signal(id, 9).await.unwrap();
     // Returns once the driver has ended.
@@ -238,7 +241,7 @@ async fn adopts_what_a_previous_process_left_running() {
     assert!(!second.start(id).await.unwrap());
     assert_eq!(script.calls_of(id), Vec::<&str>::new());
     end(&script, id, 4);
-    assert_eq!(second.wait(id, "not-running").await.unwrap().code, 4);
+    assert_eq!(second.wait(id, WaitFor::NotRunning).await.unwrap().code, 4);
 }
 
 #[tokio::test]
@@ -256,15 +259,16 @@ async fn requests_wait_for_the_adoption() {
     let executor = Arc::new(ScriptHandle(Arc::clone(&script)));
     let opened = Standalones::open(root.path(), "n1".into(), executor).await;
     let second = opened.unwrap();
+    let table = Containers::new(second.clone(), None);
     let mut state_known = Box::pin(second.adopted_in_time());
-    let mut exec_known = Box::pin(second.execs_adopted());
+    let mut exec_known = Box::pin(table.execs_adopted());
     assert!((&mut state_known).now_or_never().is_none());
     assert!((&mut exec_known).now_or_never().is_none());
     second.adopt().await;
     state_known.await;
     assert_eq!(state(&second, id), "running");
     exec_known.await;
-    assert!(second.exec_status("e1").unwrap().running);
+    assert!(table.exec_status("e1").unwrap().running);
 }
 
 #[tokio::test]

@@ -4,13 +4,14 @@ use super::script::Script;
 use super::scripted_container::ScriptedContainer;
 use super::standalone::{create, end, guest, open, state};
 use crate::standalone::store;
-use crate::{Standalones, StopRequest};
+use crate::{Containers, Standalones, StopRequest};
 use futures_util::FutureExt;
 use std::path::Path;
 use std::time::Duration;
 use wsw_api::Class;
 use wsw_api::event::What;
 use wsw_api::standalone::Settings;
+use wsw_api::standalone::state::WaitFor;
 
 /// Clients of the test with many containers, and containers of each.
 const CLIENTS: usize = 8;
@@ -92,7 +93,8 @@ async fn a_paused_container_is_neither_started_nor_removed() {
     let guest = guest(&script, id);
     guest.container.get_or_init(ScriptedContainer::default);
     containers.start(id).await.unwrap();
-    containers.pause(id, true).await.unwrap();
+    let table = Containers::new(containers.clone(), None);
+    table.get(id).unwrap().pause(true).await.unwrap();
     assert_eq!(
         (state(&containers, id), containers.counts()),
         ("paused", (0, 1, 0))
@@ -117,7 +119,7 @@ async fn removes_itself_with_its_exit_code() {
     };
     let id = create(&containers, "job", settings.clone()).await;
     containers.start(id).await.unwrap();
-    let mut removed = Box::pin(containers.wait(id, "removed"));
+    let mut removed = Box::pin(containers.wait(id, WaitFor::Removed));
     assert!((&mut removed).now_or_never().is_none());
     end(&script, id, 5);
     assert_eq!(removed.await.unwrap().code, 5);
@@ -154,7 +156,7 @@ async fn a_restart_completes_an_interrupted_removal() {
     let second = open(root.path(), &script).await;
     assert!(second.start(id).await.is_err(), "its files may be gone");
     // An error means that it is removed already.
-    let _ = second.wait(id, "removed").await;
+    let _ = second.wait(id, WaitFor::Removed).await;
     assert_eq!((second.has(id), records(root.path())), (false, 0));
 }
 
