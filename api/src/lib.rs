@@ -43,6 +43,7 @@ pub mod payload;
 pub mod placeholders;
 pub mod processor;
 pub mod ranges;
+pub mod reference;
 pub mod registry;
 pub mod relay;
 pub mod runtime;

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::event::Action;
+use wsw_api::reference::Reference;
 use wsw_api::registry::RegistryAuth;
 use wsw_api::spec::Platform;
 use wsw_api::{Class, Error, Result, TaskId, Time};
@@ -252,7 +253,7 @@ impl ImageStore for DaemonBackend {
         };
         let node = self.node.clone();
         follow(move |sink| async move {
-            let named = store::Reference::parse(&request.reference).map_err(Error::from)?;
+            let named = Reference::parse(&request.reference).map_err(Error::from)?;
             let pulled = match named.tag.is_none() && named.digest.is_none() {
                 true => node.runtime.images().pull_all(&request, &sink).await?,
                 false if or_copy => {

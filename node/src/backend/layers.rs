@@ -15,11 +15,12 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use tokio_util::io::{ReaderStream, StreamReader};
 use wsw_api::event::{Action, TaskEvent, What};
+use wsw_api::reference::{Reference, familiar};
 use wsw_api::spec::Platform;
 use wsw_api::standalone::{Change, Commit};
 use wsw_api::{Error, LocalTask, Result, TaskId};
 use wsw_dockerapi::backend::{ArchiveStream, Backend, SwarmState};
-use wsw_runtime::images::{self as store, NewImage, Reference, familiar};
+use wsw_runtime::images::{self as store, NewImage};
 
 /// Lists the files in which a container differs from its image.
 pub(super) async fn changes(backend: &DaemonBackend, id: TaskId) -> Result<Vec<Change>> {

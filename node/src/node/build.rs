@@ -22,13 +22,14 @@ use std::sync::{Arc, Weak};
 use wsw_api::Time;
 use wsw_api::event::Action;
 use wsw_api::image::Image;
+use wsw_api::reference::Reference;
 use wsw_builder::git::Repository;
 use wsw_builder::host::{
     BaseImage, DownloadedFile, FinishedImage, Host, Layer, OutputSender, Process, WrittenFiles,
 };
 use wsw_builder::platform::Platform;
 use wsw_builder::{Builder, Client, Error};
-use wsw_runtime::images::{self as store, NewImage, PullRequest, Reference, WrittenFolder};
+use wsw_runtime::images::{self as store, NewImage, PullRequest, WrittenFolder};
 use wsw_runtime::{LayerMount, Runtime};
 
 /// Keys of kept layers begin with this, so that others may keep layers, too.

@@ -9,13 +9,13 @@
 //! verified; the content itself may come from any node.
 
 use super::offers::CodeAnswer;
-use super::reference;
 use super::registry::{BlobSpec, Downloads, Peers};
 use super::staging::StagingArea;
 use super::store::Images;
 use crate::compiler::MAX_ARTIFACT;
 use std::path::Path;
 use wsw_api::code::{CodeOffer, CodeRequest};
+use wsw_api::reference;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::Kind;
 use wsw_archive::files;

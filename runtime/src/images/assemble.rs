@@ -12,7 +12,6 @@ use super::layer::{Layer, LayerBlob, pack, unwritten};
 use super::layout::{
     ArchiveImage, MAX_LAYERS, OCI_CONFIG, OCI_LAYER, OCI_LAYER_GZIP, OCI_MANIFEST, parse,
 };
-use super::reference::Reference;
 use super::staging::{StagedFile, StagingArea};
 use super::store::Images;
 use super::unpack::relative;
@@ -25,6 +24,7 @@ use std::path::{Path, PathBuf};
 use tokio::io::AsyncRead;
 use tokio_util::io::SyncIoBridge;
 use wsw_api::image::Image;
+use wsw_api::reference::Reference;
 use wsw_api::runtime::{Error, Result};
 use wsw_archive::files;
 use wsw_archive::{MAX_LAYER_ENTRIES, TarReader};

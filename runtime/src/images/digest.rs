@@ -1,6 +1,6 @@
 //! Digests of content in the two algorithms that the OCI registers.
 //!
-//! Owns: their format and computation. An image is always identified by SHA-256, whatever algorithm
+//! Owns: their computation. An image is always identified by SHA-256, whatever algorithm
 //! its parts use.
 
 use sha2::{Digest, Sha256, Sha512};
@@ -57,23 +57,10 @@ pub(crate) fn same_kind(wanted: &str, bytes: &[u8]) -> String {
     hash.finish()
 }
 
-/// True for a known algorithm with the right number of hexadecimal digits.
-pub(crate) fn is_digest(text: &str) -> bool {
-    let is = |prefix: &str, length: usize| {
-        text.strip_prefix(prefix)
-            .is_some_and(|hex| hex.len() == length && is_hex(hex))
-    };
-    is("sha256:", 64) || is("sha512:", 128)
-}
-
-pub(crate) fn is_hex(text: &str) -> bool {
-    text.bytes()
-        .all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use wsw_api::reference::is_digest;
 
     #[test]
     fn supports_sha256_and_sha512() {

@@ -11,7 +11,6 @@ mod removal;
 pub(super) use journal::IndexFiles;
 
 use super::held::HeldLayers;
-use super::reference::{self, Reference, familiar};
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +18,7 @@ use std::path::Path;
 use std::sync::Arc;
 use wsw_api::Time;
 use wsw_api::image::Image;
+use wsw_api::reference::{self, Reference, familiar};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::Kind;
 use wsw_archive::files;

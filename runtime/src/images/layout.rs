@@ -5,13 +5,13 @@
 //! the configuration and layers.
 
 use super::choose::{self, MAX_DEPTH};
-use super::reference::{Reference, familiar};
 use super::staging::{StagedFile, StagingArea};
 use oci_spec::image::{Descriptor, ImageIndex, ImageManifest};
 use serde::Deserialize;
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::io::Read;
+use wsw_api::reference::{Reference, familiar};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::Platform;
 

@@ -49,7 +49,6 @@ mod offers;
 mod progress;
 mod prune;
 mod pull_counts;
-mod reference;
 mod registry;
 mod save;
 mod shared;
@@ -72,7 +71,6 @@ pub use names::ImageUser;
 pub use offers::CodeAnswer;
 pub use progress::{MAX_WAITING, Sink};
 pub use pull_counts::PullCounts;
-pub use reference::{Reference, familiar};
 pub use registry::{
     BlobReader, Credentials, Insecure, Mirrors, PeerBlob, PeerName, Peers, PullRequest, PullResult,
     Trust,

@@ -2,10 +2,10 @@
 //!
 //! Never: changes an image.
 
-use super::reference::Reference;
 use super::store::Images;
 use std::collections::BTreeMap;
 use wsw_api::image::ImageRemoval;
+use wsw_api::reference::Reference;
 
 /// Container that needs an image on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -9,7 +9,6 @@
 
 use super::blobs::copy_hashed;
 use super::classify::MAX_MODULE;
-use super::reference;
 use super::staging::StagingArea;
 use super::store::Images;
 use crate::compiler::Compile;
@@ -22,6 +21,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 use wsw_api::NodeId;
 use wsw_api::code::{CodeOffer, CodeRequest};
+use wsw_api::reference;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::Kind;
 use wsw_archive::files;

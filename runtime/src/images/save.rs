@@ -6,7 +6,6 @@
 
 use super::index::Index;
 use super::layout::{MAX_IMAGES, parse};
-use super::reference::{Reference, familiar};
 use super::staging::MAX_JSON;
 use super::store::Images;
 use oci_spec::image::ImageManifest;
@@ -16,6 +15,7 @@ use std::fs::File;
 use std::io::{self, Write};
 use tokio::io::AsyncRead;
 use tokio_util::io::SyncIoBridge;
+use wsw_api::reference::{Reference, familiar};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::Platform;
 use wsw_archive::files;

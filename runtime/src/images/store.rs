@@ -16,7 +16,6 @@ use super::layout::ArchiveImage;
 use super::offers::{CodeAnswer, Offers};
 use super::prune::LastUses;
 use super::pull_counts::PullCounts;
-use super::reference::{self, Reference, familiar};
 use super::registry::{Downloads, Peers, PullResult, RetryPolicy, Transport, Trust};
 use super::shared::Shared;
 use super::snapshots::Snapshots;
@@ -29,6 +28,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use tokio::sync::Semaphore;
 use wsw_api::image::Image;
+use wsw_api::reference::{self, Reference, familiar};
 use wsw_api::runtime::{Error, Result};
 use wsw_archive::files;
 

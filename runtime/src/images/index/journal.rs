@@ -139,9 +139,9 @@ impl IndexFiles {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::images::reference::Reference;
     use std::collections::BTreeSet;
     use wsw_api::image::Image;
+    use wsw_api::reference::Reference;
 
     /// Adds a large image and two small ones, which are in the journal.
     fn filled(directory: &Path) -> (IndexFiles, Index) {

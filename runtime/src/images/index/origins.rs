@@ -1,9 +1,9 @@
 //! What the index remembers about images of other nodes.
 
 use super::{Index, Record};
-use crate::images::reference::Reference;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use wsw_api::reference::Reference;
 use wsw_api::runtime::{Error, Result};
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

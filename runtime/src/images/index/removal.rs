@@ -6,9 +6,9 @@
 
 use super::Index;
 use crate::images::ImageUser;
-use crate::images::reference::{Reference, familiar};
 use std::collections::BTreeMap;
 use wsw_api::image::ImageRemoval;
+use wsw_api::reference::{Reference, familiar};
 use wsw_api::runtime::{Error, Result};
 
 /// Characters of an id in an error text.

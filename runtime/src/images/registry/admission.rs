@@ -11,13 +11,13 @@ use super::pull::PullRequest;
 use crate::images::arrivals::Compilation;
 use crate::images::progress::Sink;
 use crate::images::pull_counts::PullCounts;
-use crate::images::reference::Reference;
 use crate::images::store::Images;
 use oci_spec::image::ImageManifest;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::time::Duration;
 use tokio::time::timeout;
+use wsw_api::reference::Reference;
 use wsw_api::registry::RegistryAuth;
 use wsw_api::runtime::{Error, Result};
 

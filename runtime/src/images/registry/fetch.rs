@@ -10,12 +10,12 @@ use crate::images::arrivals::Compilation;
 use crate::images::layout::{ArchiveImage, MAX_LAYERS, parse};
 use crate::images::limits::{ImageSize, MAX_LAYER};
 use crate::images::progress::{Sink, short};
-use crate::images::reference::Reference;
 use crate::images::staging::{MAX_JSON, StagingArea};
 use crate::images::store::Images;
 use futures_util::{StreamExt, TryStreamExt};
 use oci_spec::image::ImageManifest;
 use std::collections::BTreeSet;
+use wsw_api::reference::Reference;
 use wsw_api::runtime::{Error, Result};
 
 /// docker's default for `max-concurrent-downloads`.
@@ -123,7 +123,7 @@ pub(super) fn wants(manifest: &ImageManifest) -> Result<Vec<BlobSpec>> {
     for (at, descriptor) in std::iter::once(manifest.config()).chain(layers).enumerate() {
         let (digest, size) = (descriptor.digest().to_string(), descriptor.size());
         let limit = if at == 0 { MAX_JSON } else { MAX_LAYER };
-        if !crate::images::reference::is_digest(&digest) {
+        if !wsw_api::reference::is_digest(&digest) {
             return Err(Error::Invalid(format!(
                 "the manifest names {digest:?}; only sha256 and sha512 digests are taken"
             )));

@@ -7,12 +7,13 @@
 use super::session::{MANIFESTS, ManifestResponse};
 use super::{Failure, Session};
 use crate::images::blobs::digest_of;
-use crate::images::digest::{is_digest, same_kind};
+use crate::images::digest::same_kind;
 use crate::images::store::Images;
 use reqwest::Method;
 use reqwest::header::{ACCEPT, HeaderMap, HeaderValue};
 use std::fs;
 use std::path::{Path, PathBuf};
+use wsw_api::reference::is_digest;
 use wsw_api::runtime::Result;
 use wsw_archive::files;
 

@@ -6,10 +6,10 @@
 use super::pull::tag_or_digest;
 use super::session::{DOCKER_IO, ManifestResponse, registry_and_path};
 use super::{Failure, Session};
-use crate::images::reference::Reference;
 use crate::images::store::Images;
 use reqwest::Url;
 use std::slice::Iter;
+use wsw_api::reference::Reference;
 use wsw_api::registry::RegistryAuth;
 use wsw_api::runtime::{Error, Result};
 

@@ -3,8 +3,8 @@
 //! Invariant: a name that a worker has given stays marked on every node that copies it, until a user
 //! or a registry gives it again.
 
-use crate::images::reference::Reference;
 use crate::images::store::Images;
+use wsw_api::reference::Reference;
 
 /// Nodes whose image is taken by its name when the registry fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -16,7 +16,6 @@ use crate::images::choose::{self, MAX_DEPTH};
 use crate::images::digest::same_kind;
 use crate::images::layout::{ArchiveImage, OCI_MANIFEST, parse};
 use crate::images::offers::CodeAnswer;
-use crate::images::reference::Reference;
 use crate::images::staging::{MAX_JSON, StagingArea};
 use crate::images::store::Images;
 use async_trait::async_trait;
@@ -31,6 +30,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use wsw_api::NodeId;
 use wsw_api::code::CodeRequest;
 use wsw_api::image::ImageDescriptor;
+use wsw_api::reference::Reference;
 use wsw_api::runtime::{Error, Result};
 
 /// Consecutive attempts without progress before the registry is asked instead. Each attempt asks

@@ -8,13 +8,13 @@ use super::request::Body;
 use super::upload::Upload;
 use super::{Credentials, Failure, Rights, Session};
 use crate::images::progress::{Sink, short};
-use crate::images::reference::{Reference, familiar};
 use crate::images::store::Images;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt};
 use oci_spec::image::ImageManifest;
 use reqwest::Method;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use wsw_api::reference::{Reference, familiar};
 use wsw_api::registry::RegistryAuth;
 use wsw_api::runtime::{Error, Result};
 

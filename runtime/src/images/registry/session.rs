@@ -14,11 +14,12 @@ use super::redirects::same_origin;
 use super::request::{Body, HttpRequest};
 use super::token;
 use crate::images::blobs::digest_of;
-use crate::images::digest::{is_digest, same_kind};
-use crate::images::reference::Reference;
+use crate::images::digest::same_kind;
 use reqwest::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderValue, RANGE};
 use reqwest::{Method, Response, StatusCode, Url};
 use std::sync::{Arc, PoisonError, RwLock};
+use wsw_api::reference::Reference;
+use wsw_api::reference::is_digest;
 use wsw_api::runtime::{Error, Result};
 
 /// Registry of images without a registry in their name.

@@ -3,9 +3,8 @@
 //! Owns: the grammar (distribution's `reference` package), the defaults (`docker.io/library/`,
 //! `latest`) and the short form.
 
-pub(crate) use super::digest::{is_digest, is_hex};
+use crate::runtime::{Error, Result};
 use std::fmt;
-use wsw_api::runtime::{Error, Result};
 
 const DEFAULT_DOMAIN: &str = "docker.io";
 const OFFICIAL: &str = "library/";
@@ -101,6 +100,21 @@ impl fmt::Display for Reference {
 pub fn familiar(full: &str) -> &str {
     let short = full.strip_prefix("docker.io/").unwrap_or(full);
     short.strip_prefix(OFFICIAL).unwrap_or(short)
+}
+
+/// True for a known algorithm with the right number of hexadecimal digits.
+pub fn is_digest(text: &str) -> bool {
+    let is = |prefix: &str, length: usize| {
+        text.strip_prefix(prefix)
+            .is_some_and(|hex| hex.len() == length && is_hex(hex))
+    };
+    is("sha256:", 64) || is("sha512:", 128)
+}
+
+/// True for lower case hexadecimal digits.
+pub fn is_hex(text: &str) -> bool {
+    text.bytes()
+        .all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b))
 }
 
 fn split_domain(name: &str) -> (&str, &str) {
