@@ -23,9 +23,9 @@ use wsw_api::code::CodeRequest;
 use wsw_api::join::{BlobAnswer, BlobRequest, MAX_BLOB_FRAME};
 use wsw_api::spec::NodeRole;
 use wsw_api::{NodeId, Time};
+use wsw_images::{CodeAnswer, PeerBlob, PeerName, Peers};
 use wsw_ingress::relay::Relay;
 use wsw_net::{Connection, Error, ExpectedPeer, FrameReceiver, FrameSender, Protocol, RecvStream};
-use wsw_runtime::images::{CodeAnswer, PeerBlob, PeerName, Peers};
 
 /// Nodes that are queried at once for a blob.
 const PARALLEL_BLOBS: usize = 8;

@@ -16,8 +16,8 @@ use tokio::task::JoinSet;
 use wsw_api::NodeId;
 use wsw_api::code::CodeRequest;
 use wsw_api::join::{BlobAnswer, BlobRequest, MAX_BLOB_FRAME};
+use wsw_images::{CodeAnswer, Images};
 use wsw_net::{Connection, Error, FrameReceiver, FrameSender, Handler, RecvStream, SendStream};
-use wsw_runtime::images::{CodeAnswer, Images};
 
 /// Longest wait for the request on a new stream.
 const FIRST_FRAME: Duration = Duration::from_secs(5);

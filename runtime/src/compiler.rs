@@ -18,7 +18,6 @@
 
 mod checksums;
 
-use crate::images::Code;
 use async_trait::async_trait;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,9 +31,11 @@ use tokio::io::AsyncReadExt;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use wsw_api::Time;
 use wsw_api::code::{CodeRequest, Engine};
+use wsw_api::image::Code;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{CompileReport, Kind};
 use wsw_archive::files;
+use wsw_images::{Compile, MAX_ARTIFACT};
 use wsw_shim_common::program::Program;
 use wsw_shim_common::users::User;
 
@@ -42,16 +43,13 @@ use wsw_shim_common::users::User;
 const MEMORY_LIMIT: u64 = 2 << 30;
 /// Concurrent compilations, limited by their use of memory.
 const AT_ONCE: usize = 2;
-/// Size limit of compiled code, which is about three times as large as its module (at most 256
-/// MiB).
-pub(crate) const MAX_ARTIFACT: u64 = 1 << 30;
 /// Size limit of the compiler's messages; the report is the last line.
 const MAX_MESSAGES: u64 = 1 << 20;
 /// Length limit of the reason why a module does not compile, in bytes. It contains names from the
 /// module, and becomes part of a task's status.
 const MAX_REASON: usize = 2_000;
 
-/// Size limit of the cache: some hundred programs of the usual 10 MB and more. `images/code.rs`
+/// Size limit of the cache: some hundred programs of the usual 10 MB and more. The image store
 /// removes what exceeds it.
 const MAX_CODE: u64 = 4 << 30;
 
@@ -64,40 +62,6 @@ const MAX_WORD: usize = 1_024;
 
 /// Module with an empty function `_start`. An engine that it compiles for is supported.
 const PROBE: &[u8] = b"\0asm\x01\0\0\0\x01\x04\x01\x60\0\0\x03\x02\x01\0\x07\x0a\x01\x06_start\0\0\x0a\x04\x01\x02\0\x0b";
-
-/// Compiler interface of the image store.
-#[async_trait]
-pub(crate) trait Compile: Send + Sync + 'static {
-    /// Engine of this node.
-    fn engine(&self) -> &Engine;
-    /// True if this node compiles new modules without asking a manager first.
-    fn is_eager(&self) -> bool;
-    /// Determines the kind of a module by its exports. Needs no code generator.
-    async fn describe(&self, module: &Path) -> Result<Kind>;
-    /// Compiles a module for this node; returns its kind.
-    async fn compile(&self, digest: &str, module: &Path) -> Result<Kind>;
-    /// Compiles a module for the engine of another node. The errors mean: `Invalid` that the module
-    /// does not compile, `Unsupported` that this node has no compiler for that engine, `Waiting`
-    /// that all compilers are busy.
-    async fn compile_for(&self, request: &CodeRequest, module: &Path) -> Result<Kind>;
-    /// Path of a module's code for this node, which may not exist.
-    fn artifact(&self, digest: &str) -> PathBuf;
-    /// Path of the requested code, which may not exist.
-    fn artifact_for(&self, request: &CodeRequest) -> PathBuf;
-    /// Returns true if this file of the cache exists and is undamaged. Blocking.
-    fn is_intact(&self, code: &Path) -> bool;
-    /// Moves verified code of another node to its place in the cache. Blocking.
-    fn publish(&self, file: &Path, code: &Path) -> std::io::Result<()>;
-    /// Removes all code of a module.
-    fn forget(&self, digest: &str);
-    /// Records a use of the code in this file of the cache.
-    fn used(&self, code: &Path);
-    /// Lists all modules with code in the cache, without the number of tasks that use it. The size
-    /// is that of the code for all engines, also previous ones.
-    fn kept(&self) -> Vec<Code>;
-    /// Size limit of the cache in bytes.
-    fn limit(&self) -> u64;
-}
 
 /// End of the names of all compiled code.
 const EXTENSION: &str = ".cwasm";

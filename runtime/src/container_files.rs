@@ -5,7 +5,6 @@
 //! Invariants: the process is verified to be the container's before its root is used; a slow client
 //! slows the copy down, and a disconnected one ends it.
 
-use crate::images;
 use crate::oci::RootMount;
 use bytes::Bytes;
 use rustix::fs::{Mode, OFlags};
@@ -138,7 +137,7 @@ impl ContainerFiles {
     ) -> wsw_api::Result<()> {
         let permit = permit()?;
         let path = path::absolute(path);
-        let reader = images::decompressed(body)
+        let reader = wsw_images::decompressed(body)
             .await
             .map_err(|error| wsw_api::Error::invalid(error.to_string()))?;
         let mut reader = SyncIoBridge::new(reader);

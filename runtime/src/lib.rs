@@ -56,7 +56,6 @@ mod task_api;
 mod task_image;
 mod written_files;
 
-pub mod images;
 pub mod volumes;
 mod wasm;
 

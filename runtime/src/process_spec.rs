@@ -4,9 +4,9 @@
 //! the replacement of placeholders. Pure.
 
 use crate::executor::TaskRequest;
-use crate::images::Image;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use wsw_api::image::Image;
 use wsw_api::mount::{NOT_ON_ROOT, is_root};
 use wsw_api::placeholders::Fields;
 use wsw_api::runtime::{Error, Result};
@@ -93,7 +93,7 @@ pub(crate) fn fields(request: &TaskRequest) -> Fields<'_> {
         service_labels: &request.service_labels,
         node: request.node,
         hostname: &request.hostname,
-        architecture: crate::images::machine(),
+        architecture: wsw_images::machine(),
         task: request.task,
         slot: request.slot,
     }

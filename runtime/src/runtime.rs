@@ -10,7 +10,6 @@ use crate::ContainerFiles;
 use crate::Overlay;
 use crate::config::Config;
 use crate::executor::{AdoptedTask, Capabilities, Controller, Executor, TaskRequest};
-use crate::images::{Image, Images, runnable};
 use crate::oci::Containers;
 use crate::payloads::Payloads;
 use crate::standalone::check_wasm;
@@ -27,6 +26,7 @@ use std::sync::{Arc, Weak};
 use wsw_api::exec::NO_SHELL;
 use wsw_api::files::NO_FILES;
 use wsw_api::health::HealthConfig;
+use wsw_api::image::Image;
 use wsw_api::network::Bridge;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{HandoverOutcome, RUNTIME_NAME, canonical_runtime};
@@ -34,6 +34,7 @@ use wsw_api::spec::MountKind;
 use wsw_api::usage::ServedCount;
 use wsw_api::{ServiceId, TaskId, labels};
 use wsw_archive::files;
+use wsw_images::{Images, runnable};
 
 /// The executor of a node, with its stores.
 pub struct Runtime {
@@ -280,10 +281,7 @@ impl Runtime {
             .as_ref()
             .map_err(|why| refused(&format!("this node has no containers: {why}")))?;
         let own = runnable();
-        if !own
-            .iter()
-            .any(|own| crate::images::fits(&image.platform, own))
-        {
+        if !own.iter().any(|own| wsw_images::fits(&image.platform, own)) {
             let names = own
                 .iter()
                 .map(|own| format!("{}/{}", own.os, own.architecture));

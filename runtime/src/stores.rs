@@ -3,9 +3,8 @@
 //! Owns: opening them, the layout below the data root and the exec root, folder modes, and the
 //! users that shims and the compiler run as.
 
-use crate::compiler::{Compile, Compiler};
+use crate::compiler::Compiler;
 use crate::config::Config;
-use crate::images::{Images, Insecure, Mirrors, RetryPolicy, Trust};
 use crate::mounts::Roots;
 use crate::payloads::Payloads;
 use crate::volumes::Volumes;
@@ -16,6 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use wsw_api::runtime::{Error, Result};
 use wsw_archive::files;
+use wsw_images::{Compile, Images, Insecure, Mirrors, RetryPolicy, Trust};
 use wsw_shim_common::program::Program;
 use wsw_shim_common::users::{self, User, Users};
 

@@ -5,8 +5,9 @@
 //! the node. Images that were loaded instead of pulled are used as they are.
 
 use crate::executor::TaskRequest;
-use crate::images::{Image, Images, PullRequest};
+use wsw_api::image::Image;
 use wsw_api::runtime::{Error, Result};
+use wsw_images::{Images, PullRequest};
 
 /// Returns the image on this node, pulling it first when needed. A standalone container keeps the
 /// image that its name meant when it was created.

@@ -6,7 +6,6 @@
 use crate::config::Config;
 use crate::container_files::ContainerFiles;
 use crate::executor::{AdoptedTask, Controller, TaskRequest};
-use crate::images::{Image, WrittenFolder};
 use crate::networks::{ConnectedContainer, JoinWatch, Overlay};
 use crate::published::{OpenPort, PortOwner};
 use crate::stores::Stores;
@@ -15,6 +14,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::os::fd::BorrowedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
+use wsw_api::image::Image;
 use wsw_api::network::{Bridge, NetworkSpec};
 use wsw_api::overlay::Attachment;
 use wsw_api::overlay::shim::Counters;
@@ -24,6 +24,7 @@ use wsw_api::spec::Protocol;
 use wsw_api::standalone::{Endpoint, LocalNetwork};
 use wsw_api::usage::ServedCount;
 use wsw_api::{NetworkId, ServiceId, TaskId, Time};
+use wsw_images::WrittenFolder;
 
 const REASON: &str = "this program was built without containers";
 

@@ -5,17 +5,18 @@
 //! Invariant: works for containers in any state, and never stops or changes one.
 
 use crate::container_files::ArchiveChunks;
-use crate::images::{self, Image, NewLayer, WrittenFolder};
 use crate::runtime::Runtime;
 use bytes::Bytes;
 use std::io;
 use std::path::PathBuf;
 use tokio::sync::{Semaphore, mpsc};
 use wsw_api::TaskId;
+use wsw_api::image::Image;
 use wsw_api::runtime::Result;
 use wsw_api::standalone::Change;
 use wsw_archive::ChunkWriter;
 use wsw_archive::files;
+use wsw_images::{NewLayer, WrittenFolder};
 
 /// Concurrent exports on this node. Each one holds a thread until its client is done.
 const MAX_EXPORTS: usize = 16;
@@ -36,7 +37,7 @@ impl Runtime {
     /// Lists the files in which a container differs from its image.
     pub async fn container_changes(&self, task: TaskId) -> wsw_api::Result<Vec<Change>> {
         let (_, folder, layers) = self.written(task).await?;
-        let changes = files::blocking(move || images::changes(&folder, &layers));
+        let changes = files::blocking(move || wsw_images::changes(&folder, &layers));
         Ok(changes.await??)
     }
 
@@ -48,7 +49,7 @@ impl Runtime {
         let Ok((_, folder)) = containers.written(task).await else {
             return 0;
         };
-        let size = files::blocking(move || images::written_size(&folder.path));
+        let size = files::blocking(move || wsw_images::written_size(&folder.path));
         size.await.unwrap_or_default()
     }
 
@@ -68,7 +69,7 @@ impl Runtime {
                 let sent = send.blocking_send(Ok(Bytes::from(chunk)));
                 sent.map_err(|_| io::ErrorKind::BrokenPipe.into())
             });
-            let packed = images::export(&layers, &mut out)
+            let packed = wsw_images::export(&layers, &mut out)
                 .map_err(io::Error::other)
                 .and_then(|()| io::Write::flush(&mut out));
             if let Err(error) = packed {

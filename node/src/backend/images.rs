@@ -22,7 +22,7 @@ use wsw_api::{Class, Error, Result, TaskId, Time};
 use wsw_dockerapi::image_store::{
     Archive, Code, Image, ImageDescriptor, ImageRemoval, ImageStore, ProgressStream, Prune, Step,
 };
-use wsw_runtime::images::{self as store, ImageUser, Images, Sink};
+use wsw_images::{self as store, ImageUser, Images, Sink};
 
 /// Interval at which unused images are removed; each stays for an hour anyway.
 const SWEEP_EVERY: Duration = Duration::from_secs(600);

@@ -20,7 +20,7 @@ use wsw_api::spec::Platform;
 use wsw_api::standalone::{Change, Commit};
 use wsw_api::{Error, LocalTask, Result, TaskId};
 use wsw_dockerapi::backend::{ArchiveStream, Backend, SwarmState};
-use wsw_runtime::images::{self as store, NewImage};
+use wsw_images::{self as store, NewImage};
 
 /// Lists the files in which a container differs from its image.
 pub(super) async fn changes(backend: &DaemonBackend, id: TaskId) -> Result<Vec<Change>> {

@@ -29,7 +29,7 @@ use wsw_builder::host::{
 };
 use wsw_builder::platform::Platform;
 use wsw_builder::{Builder, Client, Error};
-use wsw_runtime::images::{self as store, NewImage, PullRequest, WrittenFolder};
+use wsw_images::{self as store, NewImage, PullRequest, WrittenFolder};
 use wsw_runtime::{LayerMount, Runtime};
 
 /// Keys of kept layers begin with this, so that others may keep layers, too.

@@ -3,7 +3,6 @@
 //! Owns: the file `<code>.sha256` beside each file of code, and the results of recent checks.
 //! Invariant: code without a matching checksum counts as missing. All calls block.
 
-use crate::images::copy_hashed;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
@@ -12,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 use wsw_archive::files;
+use wsw_images::copy_hashed;
 
 /// What the name of a checksum adds to that of its code.
 pub(super) const SUFFIX: &str = ".sha256";

@@ -6,7 +6,6 @@
 
 use crate::clock::now;
 use crate::executor::{Exit, ProcessStart, RunState, TaskRequest};
-use crate::images::Image;
 use crate::oci::bundle::{self, Record, resources};
 use crate::oci::io::logs::Pump;
 use crate::oci::io::stdin::Reader;
@@ -20,6 +19,7 @@ use bytes::Bytes;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
+use wsw_api::image::Image;
 use wsw_api::log::Stream;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::Standalone;

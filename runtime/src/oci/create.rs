@@ -5,7 +5,6 @@
 //! ([`super::removal`]).
 
 use crate::executor::TaskRequest;
-use crate::images::Image;
 use crate::oci::bundle::spec::{self, BundleInputs};
 use crate::oci::bundle::{self, Record};
 use crate::oci::bundle::{config_file, confine, image_mounts, mounts, rootfs, users};
@@ -26,6 +25,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use wsw_api::health::HealthConfig;
+use wsw_api::image::Image;
 use wsw_api::labels;
 use wsw_api::overlay::shim::OwnDns;
 use wsw_api::runtime::{Error, Result};

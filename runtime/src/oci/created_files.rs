@@ -7,7 +7,6 @@
 //! Never: connects a container to a network.
 
 use crate::executor::TaskRequest;
-use crate::images::Image;
 use crate::mounts::kernel;
 use crate::oci::bundle::{self, entries, image_mounts, mounts, rootfs, users};
 use crate::oci::create::{ImageLayers, group_and_runtime};
@@ -20,6 +19,7 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
+use wsw_api::image::Image;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::Mount;
 

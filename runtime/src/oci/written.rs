@@ -3,11 +3,12 @@
 //! Owns: finding it, whether the container runs or not.
 //! Never: mounts or changes anything.
 
-use crate::images::{Image, WrittenFolder};
 use crate::oci::{Containers, ended_files};
 use wsw_api::TaskId;
+use wsw_api::image::Image;
 use wsw_api::runtime::{Error, Result};
 use wsw_archive::files;
+use wsw_images::WrittenFolder;
 
 impl Containers {
     /// Returns a container's image and the folder with everything that it wrote.

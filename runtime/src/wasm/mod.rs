@@ -25,7 +25,6 @@ mod tests;
 use crate::config::Config;
 use crate::executor::{AdoptedTask, Capabilities, Controller, Executor, TaskRequest};
 use crate::image_uses::ImageUses;
-use crate::images::{Image, Images};
 use crate::mounts::Mounts;
 use crate::networks::ServiceDialer;
 use crate::stores::Stores;
@@ -41,10 +40,12 @@ use std::os::fd::BorrowedFd;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use tokio::sync::Semaphore;
+use wsw_api::image::Image;
 use wsw_api::runtime::Result;
 use wsw_api::shim::HandoverOutcome;
 use wsw_api::spec::{Platform, Protocol};
 use wsw_api::{ServiceId, TaskId};
+use wsw_images::Images;
 
 /// Concurrent preparations: enough to keep the shims and the disk busy, few enough to limit memory
 /// when 10,000 tasks start at once.

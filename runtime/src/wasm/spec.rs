@@ -4,7 +4,6 @@
 //! Never: reads or writes a file.
 
 use crate::executor::TaskRequest;
-use crate::images::Image;
 use crate::mounts::GuestFolder;
 use crate::payloads;
 use crate::process_spec::{args, cwd, fields, hostname, merged};
@@ -12,6 +11,7 @@ use oci_spec::runtime::{Linux, LinuxCpu, LinuxMemory, LinuxResources, Mount, Pro
 use std::collections::HashMap;
 use std::path::Path;
 use wsw_api::generic;
+use wsw_api::image::Image;
 use wsw_api::labels::{self, WasmLabels};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim;

@@ -4,8 +4,6 @@
 use super::services::Services;
 use super::{PREPARING, Wasm};
 use crate::executor::{AdoptedState, Controller, Executor, TaskRequest};
-use crate::images::Images;
-use crate::images::tests::fixture::{Store, artifact, module};
 use crate::mounts::Mounts;
 use crate::payloads::{Payloads, tests as payloads};
 use crate::volumes::Volumes;
@@ -21,6 +19,8 @@ use tokio::sync::Semaphore;
 use wsw_api::shim::HandoverOutcome;
 use wsw_api::spec::{ContainerSpec, TaskSpec};
 use wsw_api::{NodeId, TaskId};
+use wsw_images::Images;
+use wsw_images::fixture::{Store, artifact, module};
 
 struct Node {
     dir: tempfile::TempDir,

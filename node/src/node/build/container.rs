@@ -24,7 +24,7 @@ use wsw_api::{NodeId, PayloadId, TaskId};
 use wsw_builder::Error;
 use wsw_builder::host::{HostMount, Layer, OutputSender, Process, WrittenFiles};
 use wsw_builder::platform::Platform;
-use wsw_runtime::images::{self as store, TemporaryImage, WrittenFolder};
+use wsw_images::{self as store, TemporaryImage, WrittenFolder};
 use wsw_runtime::{Controller, Executor, Runtime, TaskRequest};
 
 /// Parts of the node that a container needs.

@@ -6,7 +6,6 @@
 //! Owns: their mounts, which are removed with the bundle.
 //! Never: changes an image: what a container writes is in its own folder.
 
-use crate::images::Images;
 use crate::mounts::{kernel, source};
 use crate::oci::bundle::entries;
 use crate::oci::bundle::rootfs;
@@ -17,6 +16,7 @@ use std::path::{Path, PathBuf};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::ImageMount;
 use wsw_archive::files;
+use wsw_images::Images;
 
 /// Folder in a bundle, and in the folder of a container's own files.
 const FOLDER: &str = "images";

@@ -4,7 +4,6 @@
 //! standalone containers. Pure: values that depend on the node (user, mounts, folders) are passed in.
 
 use crate::executor::TaskRequest;
-use crate::images::Image;
 use crate::oci::bundle::entries::{self, has_option, mount, non_empty};
 use crate::oci::bundle::resources::{self, KernelLimits};
 use crate::oci::bundle::users::User;
@@ -16,6 +15,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use wsw_api::confine::{MASKED_PATHS, READ_ONLY_PATHS, Ulimit};
 use wsw_api::generic;
+use wsw_api::image::Image;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::Seccomp;
 use wsw_api::standalone::{HostOptions, Namespace};

@@ -2,16 +2,17 @@
 
 use super::{TaskController, streams};
 use crate::executor::TaskRequest;
-use crate::images::{CodeUse, Image};
 use crate::mounts::Mounts;
 use crate::task_api::Refusal;
 use crate::wasm::bundle::Record;
 use crate::wasm::shim::Lease;
 use crate::wasm::{Wasm, keyvalue, requirements, spec};
 use ttrpc::Code;
+use wsw_api::image::Image;
 use wsw_api::mount::is_root;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::Kind;
+use wsw_images::CodeUse;
 
 /// Number of shims that are tried before a task fails for lack of room: a full one, one that dies
 /// meanwhile, and one more.

@@ -1,0 +1,151 @@
+//! Files that a Wasm image has beside its module, as one directory for all of its layers. That needs
+//! neither root nor overlayfs.
+//!
+//! Owns: the content of this directory, which is empty for an image without such files.
+//! Invariants: links are made last, so nothing is written through one. All of them are relative,
+//! because WASI follows no others. Owners and modes are not kept: a guest may read everything.
+
+use super::archive::{self, unreadable};
+use super::blobs::Blobs;
+use super::copy::copy_exactly;
+use super::decompress::decompressed_up_to;
+use super::layout::parse;
+use super::limits::MAX_UNPACKED_LAYER;
+use super::module_search::{
+    Entry, MAX_NAMES, Tree, add_names, entry_point_path, normalize, resolve,
+};
+use super::staging::MAX_JSON;
+use super::store::Images;
+use super::unpack::{failed, times};
+use oci_spec::image::ImageManifest;
+use std::collections::BTreeSet;
+use std::fs::{self, File, Permissions};
+use std::io::Read;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
+use wsw_api::image::Image;
+use wsw_api::runtime::{Error, Result};
+use wsw_archive::files;
+use wsw_archive::{EntryKind, MAX_LAYER_ENTRIES, TarReader};
+
+/// Name of an image's directory among the unpacked layers.
+pub(super) fn name(image: &Image) -> String {
+    image.digest.replace(':', "-")
+}
+
+impl Images {
+    /// Returns the directory with the files of a Wasm image, if it has any beside its module.
+    pub async fn guest_files(&self, image: &Image) -> Result<Option<PathBuf>> {
+        if image
+            .layers
+            .iter()
+            .all(|layer| *layer == image.module_digest)
+        {
+            return Ok(None);
+        }
+        let image = image.clone();
+        self.with_snapshots(move |snapshots, blobs| {
+            let root = snapshots.make_once(&name(&image), |root| unpack(blobs, &image, root))?;
+            let mut entries =
+                fs::read_dir(&root).map_err(|e| Error::io("read the image's files", &e))?;
+            Ok(entries.next().map(|_| root))
+        })
+        .await?
+    }
+}
+
+/// Returns the blobs of the layers that are file systems.
+fn layers(blobs: &Blobs, image: &Image) -> Result<Vec<PathBuf>> {
+    let manifest: ImageManifest = parse(&blobs.read(&image.digest, MAX_JSON)?, "manifest")?;
+    let is_artifact = image.layers.contains(&image.module_digest);
+    let all = manifest.layers().iter().zip(&image.layers);
+    all.filter(|(layer, _)| !is_artifact || layer.media_type().to_string().contains(".tar"))
+        .map(|(_, digest)| blobs.verified(digest))
+        .collect()
+}
+
+fn open(layer: &Path) -> Result<impl Read> {
+    let file = File::open(layer).map_err(|e| Error::io("read the layer", &e))?;
+    decompressed_up_to(file, MAX_UNPACKED_LAYER).map_err(unreadable)
+}
+
+fn unpack(blobs: &Blobs, image: &Image, root: &Path) -> Result<()> {
+    let layers = layers(blobs, image)?;
+    let (mut tree, mut bytes) = (Tree::new(), 0);
+    for (at, layer) in layers.iter().enumerate() {
+        add_names(open(layer)?, at, &mut tree, &mut bytes)?;
+    }
+    if let Some(program) = image.entrypoint.first().or(image.cmd.first())
+        && let Ok(path) = entry_point_path(program, &image.working_dir)
+        && let Ok((module, _)) = resolve(&tree, &path)
+    {
+        tree.remove(&module);
+    }
+    if !tree.values().any(|entry| matches!(entry, Entry::File(_))) {
+        return Ok(());
+    }
+    // As in overlayfs, the parent of an entry is a directory, whatever lower layers have there.
+    let mut directories = BTreeSet::new();
+    for (path, entry) in &tree {
+        let own = usize::from(*entry != Entry::Folder);
+        directories.extend(Path::new(path).ancestors().skip(own));
+        if directories.len() > MAX_NAMES {
+            return Err(Error::Invalid(format!(
+                "more than {MAX_NAMES} directories in the image"
+            )));
+        }
+    }
+    for directory in &directories {
+        files::folder(&root.join(directory), 0o755)?;
+    }
+    tree.retain(|path, _| !root.join(path).is_dir());
+    for (at, layer) in layers.iter().enumerate() {
+        write_files(open(layer)?, root, |path| {
+            tree.get(path) == Some(&Entry::File(at))
+        })?;
+    }
+    for (path, entry) in &tree {
+        if let Entry::Link(target) = entry {
+            symlink(relative(path, target), root.join(path))
+                .map_err(|e| failed(path.as_bytes(), &e))?;
+        }
+    }
+    File::open(root)
+        .and_then(|root| Ok(rustix::fs::syncfs(root)?))
+        .map_err(|e| Error::io("write the image's files to the disk", &e))
+}
+
+fn write_files(layer: impl Read, root: &Path, is_wanted: impl Fn(&str) -> bool) -> Result<()> {
+    let mut entries = TarReader::new(layer, MAX_LAYER_ENTRIES);
+    while let Some(entry) = entries.next_entry()? {
+        let Ok(name) = str::from_utf8(&entry.name) else {
+            continue;
+        };
+        let path = archive::relative(name.trim_start_matches('/'))?;
+        if entry.kind != EntryKind::File || !is_wanted(&path) {
+            continue;
+        }
+        let doing = |error| failed(path.as_bytes(), &error);
+        let mut file = File::create(root.join(&path)).map_err(doing)?;
+        copy_exactly(entry.content, entry.size, &mut file, path.as_bytes())?;
+        file.set_permissions(Permissions::from_mode(0o644))
+            .map_err(doing)?;
+        rustix::fs::futimens(&file, &times(entry.modified)).map_err(|e| doing(e.into()))?;
+    }
+    Ok(())
+}
+
+/// Returns the shortest relative form of the target of the link at `path`. It stays in the image.
+fn relative(path: &str, target: &str) -> PathBuf {
+    let parent = path.rsplit_once('/').map_or("", |(parent, _)| parent);
+    let target = PathBuf::from(normalize(parent, target).unwrap_or_default());
+    let mut way = PathBuf::from(".");
+    for above in Path::new(parent).ancestors() {
+        if let Ok(rest) = target.strip_prefix(above) {
+            way.extend(rest);
+            break;
+        }
+        way.push("..");
+    }
+    way
+}

@@ -1,0 +1,479 @@
+//! Images from other nodes of the swarm: by digest, before the registry is asked; by name, if the
+//! registry does not have them.
+//!
+//! Owns: the steps of such a transfer. The daemon provides the connections ([`Peers`]).
+//! Invariants: peers are not trusted: each blob is verified by its digest, and sizes are checked
+//! against the manifest and the general limits; an interrupted transfer is resumed, possibly from
+//! another peer; a peer that sent wrong content is not asked again for that blob; if no peer has an
+//! image, the registry is asked as usual.
+
+use super::downloads::{BlobSpec, Downloads, PartialBlob, finish};
+use super::fetch::wants;
+use super::origins::{Fallback, PeerName};
+use super::pull::{PullRequest, PullResult, platform_of, shown};
+use crate::blobs::Blobs;
+use crate::choose::{self, MAX_DEPTH};
+use crate::digest::same_kind;
+use crate::layout::{ArchiveImage, OCI_MANIFEST, parse};
+use crate::offers::CodeAnswer;
+use crate::staging::{MAX_JSON, StagingArea};
+use crate::store::Images;
+use async_trait::async_trait;
+use futures_util::future::try_join_all;
+use oci_spec::image::{ImageIndex, ImageManifest};
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncReadExt};
+use wsw_api::NodeId;
+use wsw_api::code::CodeRequest;
+use wsw_api::image::ImageDescriptor;
+use wsw_api::reference::Reference;
+use wsw_api::runtime::{Error, Result};
+
+/// Consecutive attempts without progress before the registry is asked instead. Each attempt asks
+/// all peers.
+const FRUITLESS: u32 = 3;
+/// Pause between attempts. A restarting manager is back within a few of them.
+const PAUSE: Duration = Duration::from_millis(500);
+/// Attempts for one blob, with or without progress.
+const MAX_TRIES: u32 = 100;
+/// Attempts for one blob while all peers that have it are busy. This is ten minutes, in which a
+/// large blob reaches hundreds of nodes.
+const MAX_BUSY: u32 = 1_200;
+/// Failed verifications of one blob before the registry is asked.
+const MAX_DAMAGED: usize = 4;
+/// Bytes read at a time.
+const PIECE: usize = 64 << 10;
+
+/// Content of a blob.
+pub type BlobReader = Box<dyn AsyncRead + Send + Unpin>;
+
+/// A blob offered by a peer.
+pub struct PeerBlob {
+    /// Size of the whole blob.
+    pub size: u64,
+    /// Name of the peer.
+    pub from: String,
+    pub bytes: BlobReader,
+}
+
+/// Other nodes that may have parts of images.
+#[async_trait]
+pub trait Peers: Send + Sync + 'static {
+    /// Opens a blob at an offset, from any peer except those in `avoid`. Returns `None` if no other
+    /// peer has it. The error `ResourceBusy` means that peers have it but are busy.
+    async fn open(
+        &self,
+        digest: &str,
+        offset: u64,
+        avoid: &BTreeSet<String>,
+    ) -> io::Result<Option<PeerBlob>>;
+
+    /// Returns the image that other nodes have under a full name with tag.
+    async fn named(&self, name: &str) -> Option<PeerName>;
+
+    /// Describes a peer for users.
+    fn describe(&self, peer: &str) -> String {
+        peer.to_owned()
+    }
+
+    /// Requests the compiled code of a module from the managers, which are trusted to make it. With
+    /// `look` none of them compiles it for this request.
+    async fn code(&self, request: &CodeRequest, look: bool) -> io::Result<CodeAnswer>;
+
+    /// True while this node is a manager itself.
+    fn is_manager(&self) -> bool;
+
+    /// Returns the same peers, of which this node is always asked.
+    fn preferring(&self, _node: NodeId) -> Option<Arc<dyn Peers>> {
+        None
+    }
+}
+
+impl Images {
+    /// Copies an image from peers by its digest. Returns `None` if that fails; the registry is
+    /// asked then.
+    pub(super) async fn pull_from_peers(&self, request: &PullRequest) -> Option<PullResult> {
+        let peers = self.peers()?;
+        let reference = Reference::parse(&request.reference).ok()?;
+        let top = reference.digest.clone()?;
+        match self
+            .complete_from(&*peers, request, &reference, &top, None)
+            .await
+        {
+            Ok(pulled) => pulled,
+            Err(error) => {
+                tracing::warn!(image = request.reference, %error, "image transfer from other nodes failed; asking the registry");
+                None
+            }
+        }
+    }
+
+    /// Copies an image that only other nodes have, by its name. The image gets the name on this
+    /// node, too.
+    pub(super) async fn pull_from_peers_by_name(
+        &self,
+        request: &PullRequest,
+        fallback: Fallback,
+    ) -> Option<PullResult> {
+        let peers = self.peers().filter(|_| fallback != Fallback::None)?;
+        let reference = Reference::parse(&request.reference)
+            .ok()
+            .filter(|reference| reference.digest.is_none())?;
+        let named = peers.named(&reference.tagged()).await;
+        let named = named.filter(|named| named.is_of_manager || fallback == Fallback::AnyNode)?;
+        let pulled = self
+            .complete_from(&*peers, request, &reference, &named.digest, Some(&named))
+            .await;
+        pulled.unwrap_or_else(|error| {
+            tracing::warn!(image = request.reference, %error, "image transfer from other nodes failed");
+            None
+        })
+    }
+
+    /// Describes an image that only other nodes have, by its name.
+    pub async fn look_at_peers(&self, text: &str) -> Option<ImageDescriptor> {
+        let peers = self.peers()?;
+        let reference = Reference::parse(text)
+            .ok()
+            .filter(|reference| reference.digest.is_none())?;
+        let digest = peers.named(&reference.tagged()).await?.digest;
+        let (bytes, _) = document(&*peers, &digest).await.ok()??;
+        let manifest: ImageManifest = parse(&bytes, "manifest").ok()?;
+        let (config, _) = document(&*peers, manifest.config().digest().as_ref())
+            .await
+            .ok()??;
+        let media_type = manifest
+            .media_type()
+            .as_ref()
+            .map_or(OCI_MANIFEST, |media| media.as_ref())
+            .to_owned();
+        Some(ImageDescriptor {
+            media_type,
+            digest,
+            size: bytes.len() as u64,
+            platforms: vec![platform_of(&manifest, &config)],
+        })
+    }
+
+    /// Copies a blob of unknown size to `target`. Returns false if no peer has one of at most
+    /// `limit` bytes.
+    pub(crate) async fn copy_from_peers(
+        &self,
+        peers: &dyn Peers,
+        digest: &str,
+        limit: u64,
+        target: &Path,
+    ) -> Result<bool> {
+        // Complete since an earlier attempt.
+        if std::fs::hard_link(self.downloads.path(digest), target).is_ok() {
+            return Ok(true);
+        }
+        let mut avoid = BTreeSet::new();
+        while avoid.len() < MAX_DAMAGED {
+            let given = match peers.open(digest, 0, &avoid).await {
+                Ok(Some(given)) => given,
+                Ok(None) => return Ok(false),
+                Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
+                    return Err(Error::Waiting(format!("blob {digest}: {error}")));
+                }
+                Err(error) => return Err(Error::Temporary(format!("blob {digest}: {error}"))),
+            };
+            let want = BlobSpec {
+                digest: digest.to_owned(),
+                size: given.size,
+            };
+            drop(given.bytes);
+            let fits = want.size <= limit;
+            if fits
+                && self
+                    .downloads
+                    .fetch_from(peers, self.blobs(), &want, target)
+                    .await
+                    .unwrap_or(false)
+            {
+                return Ok(true);
+            }
+            // Its size may have been wrong.
+            avoid.insert(given.from);
+        }
+        Ok(false)
+    }
+
+    async fn complete_from(
+        &self,
+        peers: &dyn Peers,
+        request: &PullRequest,
+        reference: &Reference,
+        top: &str,
+        named: Option<&PeerName>,
+    ) -> Result<Option<PullResult>> {
+        let Some((digest, bytes, sender)) = manifest(peers, request, top).await? else {
+            return Ok(None);
+        };
+        let manifest: ImageManifest = parse(&bytes, &format!("manifest {digest}"))?;
+        let mut area = StagingArea::empty(&self.staging())?;
+        let wants = wants(&manifest)?;
+        let paths: Vec<PathBuf> = wants.iter().map(|_| area.next_path()).collect();
+        let brought = wants
+            .iter()
+            .zip(&paths)
+            .map(|(want, path)| self.downloads.fetch_from(peers, self.blobs(), want, path));
+        if try_join_all(brought).await?.contains(&false) {
+            return Ok(None);
+        }
+        for (want, path) in wants.iter().zip(paths) {
+            area.adopt(path, want.digest.clone(), want.size);
+        }
+        let manifest = area.stage_bytes(&bytes)?;
+        let alias = named.is_none().then(|| format!("{}@{top}", reference.name));
+        let image = ArchiveImage {
+            manifest,
+            names: Vec::new(),
+            aliases: alias.into_iter().collect(),
+        };
+        self.publish(area, vec![image]).await?;
+        let from = peers.describe(named.map_or(&sender, |named| &named.from));
+        let name = named.map(|named| (reference.tagged(), named.is_of_manager));
+        let id = digest.clone();
+        self.keep(move |index| index.set_origin(&id, from, name))
+            .await?;
+        self.downloads.forget(wants.iter().map(|want| &want.digest));
+        tracing::info!(image = request.reference, "image copied from another node");
+        Ok(Some(PullResult {
+            image: digest,
+            digest: top.to_owned(),
+            name: shown(reference),
+            newer: true,
+        }))
+    }
+}
+
+/// Returns the verified manifest of one image. Of an index, the entry for the requested platform is
+/// chosen.
+async fn manifest(
+    peers: &dyn Peers,
+    request: &PullRequest,
+    top: &str,
+) -> Result<Option<(String, Vec<u8>, String)>> {
+    let mut digest = top.to_owned();
+    for _ in 0..=MAX_DEPTH {
+        let Some((bytes, sender)) = document(peers, &digest).await? else {
+            return Ok(None);
+        };
+        let document: serde_json::Value = parse(&bytes, &format!("manifest {digest}"))?;
+        let media_type = document.get("mediaType").and_then(|value| value.as_str());
+        let is_index = media_type.map_or(document.get("manifests").is_some(), choose::is_index);
+        if !is_index {
+            return Ok(Some((digest, bytes, sender)));
+        }
+        let index: ImageIndex = parse(&bytes, &format!("index {digest}"))?;
+        let entry = choose::choose(&index, request.platform.as_ref())
+            .map_err(|known| Error::NotThere(format!("no manifest fits here ({known})")))?;
+        digest = entry.digest().to_string();
+    }
+    Err(Error::Invalid(format!(
+        "index {top}: it leads to indexes more than {MAX_DEPTH} levels deep"
+    )))
+}
+
+/// Reads a whole document and verifies it. Returns it with the peer that sent it.
+async fn document(peers: &dyn Peers, digest: &str) -> Result<Option<(Vec<u8>, String)>> {
+    let unreadable = |error: io::Error| Error::Temporary(format!("manifest {digest}: {error}"));
+    let mut avoid = BTreeSet::new();
+    while avoid.len() < MAX_DAMAGED {
+        let Some(PeerBlob {
+            size,
+            from,
+            bytes: reader,
+        }) = peers.open(digest, 0, &avoid).await.map_err(unreadable)?
+        else {
+            return Ok(None);
+        };
+        let mut bytes = Vec::new();
+        let read = reader
+            .take(size.min(MAX_JSON))
+            .read_to_end(&mut bytes)
+            .await;
+        match read.map(|_| same_kind(digest, &bytes)) {
+            Ok(found) if found == digest => return Ok(Some((bytes, from))),
+            Ok(found) => tracing::warn!(
+                peer = from,
+                manifest = digest,
+                found,
+                "peer returned a manifest with the wrong digest"
+            ),
+            Err(error) => {
+                tracing::debug!(peer = from, manifest = digest, %error, "peer interrupted a transfer")
+            }
+        }
+        avoid.insert(from);
+    }
+    Err(Error::Invalid(format!(
+        "manifest {digest}: what came from other nodes is not what its digest says"
+    )))
+}
+
+impl Downloads {
+    /// Copies one blob to `target` from peers. Returns false if no peer has it.
+    pub(crate) async fn fetch_from(
+        &self,
+        peers: &dyn Peers,
+        blobs: &Blobs,
+        want: &BlobSpec,
+        target: &Path,
+    ) -> Result<bool> {
+        self.exclusively(want, self.copy_once(peers, blobs, want, target))
+            .await
+    }
+
+    async fn copy_once(
+        &self,
+        peers: &dyn Peers,
+        blobs: &Blobs,
+        want: &BlobSpec,
+        target: &Path,
+    ) -> Result<bool> {
+        let whole = self.path(&want.digest);
+        let known = [&whole, &blobs.path(&want.digest)]
+            .into_iter()
+            .any(|known| std::fs::hard_link(known, target).is_ok());
+        if known {
+            return Ok(true);
+        }
+        let _slot = self
+            .slots
+            .acquire()
+            .await
+            .map_err(|_| Error::Temporary("the image store is closed".into()))?;
+        self.check_room(want.size)?;
+        let part = whole.with_extension("part");
+        let (mut avoid, mut suspects) = (BTreeSet::new(), BTreeSet::new());
+        let mut last = String::new();
+        for _ in 0..MAX_DAMAGED {
+            // If several peers contributed to damaged content, try each of them without the others.
+            suspects.pop_first();
+            let (mut left_out, mut sources) = (&avoid | &suspects, BTreeSet::new());
+            let came = copy(peers, want, &part, &mut left_out, &mut sources).await;
+            avoid.extend(left_out.difference(&suspects).cloned());
+            match came {
+                Ok(true) => {}
+                Ok(false) | Err(_) if !suspects.is_empty() => continue,
+                none => return none,
+            }
+            let have = PartialBlob::open(part.clone(), want).await?;
+            match finish(have, want, &part, &whole).await {
+                Ok(()) => {
+                    std::fs::hard_link(&whole, target).map_err(|e| Error::io("keep a blob", &e))?;
+                    return Ok(true);
+                }
+                Err(failure) => last = failure.to_string(),
+            }
+            tracing::warn!(blob = want.digest, peers = ?sources, reason = last, "peers returned a damaged blob");
+            let whose = if sources.len() > 1 {
+                &mut suspects
+            } else {
+                &mut avoid
+            };
+            whose.extend(sources);
+        }
+        Err(Error::Temporary(last))
+    }
+}
+
+/// Completes a partial blob while there is progress. Peers with a wrong size are added to `avoid`,
+/// peers that sent data to `sources`.
+async fn copy(
+    peers: &dyn Peers,
+    want: &BlobSpec,
+    part: &Path,
+    avoid: &mut BTreeSet<String>,
+    sources: &mut BTreeSet<String>,
+) -> Result<bool> {
+    let (mut fruitless, mut busy) = (0, 0);
+    let mut last = String::new();
+    let mut tries = 0;
+    while tries < MAX_TRIES && busy < MAX_BUSY {
+        tries += 1;
+        let mut have = PartialBlob::open(part.to_owned(), want).await?;
+        let before = have.size;
+        if before == want.size {
+            return Ok(true);
+        }
+        match peers.open(&want.digest, before, avoid).await {
+            Ok(None) => return Ok(false),
+            Ok(Some(given)) if given.size != want.size => {
+                tracing::warn!(
+                    peer = given.from,
+                    blob = want.digest,
+                    size = given.size,
+                    wanted = want.size,
+                    "peer returned a blob of the wrong size"
+                );
+                avoid.insert(given.from);
+                continue;
+            }
+            Ok(Some(given)) => {
+                sources.insert(given.from);
+                if let Err(error) = append(given.bytes, want, &mut have).await? {
+                    last = error.to_string();
+                }
+            }
+            Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
+                (busy, tries) = (busy + 1, tries - 1);
+                last = error.to_string();
+                tokio::time::sleep(PAUSE).await;
+                continue;
+            }
+            Err(error) => last = error.to_string(),
+        }
+        fruitless = if have.size > before { 0 } else { fruitless + 1 };
+        if fruitless >= FRUITLESS {
+            break;
+        }
+        have.flush().await?;
+        if have.size < want.size {
+            tracing::debug!(
+                blob = want.digest,
+                at = have.size,
+                reason = last,
+                "resuming a transfer from a peer"
+            );
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+    Err(Error::Temporary(format!("blob {}: {last}", want.digest)))
+}
+
+/// Reads from one peer until the end. The outer error is local, the inner one the peer's.
+async fn append(
+    mut reader: BlobReader,
+    want: &BlobSpec,
+    have: &mut PartialBlob,
+) -> Result<io::Result<()>> {
+    let mut buffer = vec![0; PIECE];
+    loop {
+        let room = usize::try_from(want.size - have.size)
+            .unwrap_or(PIECE)
+            .min(PIECE);
+        if room == 0 {
+            return Ok(Ok(()));
+        }
+        match reader
+            .read(buffer.get_mut(..room).unwrap_or_default())
+            .await
+        {
+            Ok(0) => {
+                return Ok(Err(io::Error::new(
+                    io::ErrorKind::UnexpectedEof,
+                    format!("it broke off after {} of {} bytes", have.size, want.size),
+                )));
+            }
+            Ok(read) => have.add(buffer.get(..read).unwrap_or_default()).await?,
+            Err(error) => return Ok(Err(error)),
+        }
+    }
+}

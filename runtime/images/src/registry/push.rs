@@ -1,0 +1,155 @@
+//! Push: uploads the blobs that the registry does not have, then the manifest.
+//!
+//! Owns: that order and docker's progress lines. After an interrupted push, the registry itself
+//! deletes the uploaded blobs.
+
+use super::pull::shown;
+use super::request::Body;
+use super::upload::Upload;
+use super::{Credentials, Failure, Rights, Session};
+use crate::progress::{Sink, short};
+use crate::store::Images;
+use futures_util::future::BoxFuture;
+use futures_util::{StreamExt, TryStreamExt};
+use oci_spec::image::ImageManifest;
+use reqwest::Method;
+use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use wsw_api::reference::{Reference, familiar};
+use wsw_api::registry::RegistryAuth;
+use wsw_api::runtime::{Error, Result};
+
+/// docker's default for `max-concurrent-uploads`.
+const BLOBS_AT_ONCE: usize = 5;
+
+impl Images {
+    /// Pushes the image with this name to the registry in it. A name without a tag selects all its
+    /// tags.
+    pub async fn push(
+        &self,
+        text: &str,
+        auth: Option<&RegistryAuth>,
+        sink: &Sink,
+    ) -> wsw_api::Result<()> {
+        let reference = Reference::parse(text)?;
+        if reference.digest.is_some() {
+            return Err(wsw_api::Error::invalid("cannot push a digest reference"));
+        }
+        let named = self.snapshot().names_of(&reference);
+        if named.is_empty() {
+            return Err(Error::NotThere(format!(
+                "An image does not exist locally with the tag: {}",
+                familiar(&reference.name)
+            ))
+            .into());
+        }
+        sink.message(
+            "",
+            format!("The push refers to repository [{}]", reference.name),
+        )
+        .await;
+        for (name, digest) in named {
+            let reference = Reference::parse(&name)?;
+            let bytes = self.blob(&digest).await?;
+            self.send(&reference, auth, &bytes, sink).await?;
+            let tag = reference.tag.as_deref().unwrap_or("latest");
+            sink.message("", format!("{tag}: digest: {digest} size: {}", bytes.len()))
+                .await;
+        }
+        Ok(())
+    }
+
+    async fn send(
+        &self,
+        reference: &Reference,
+        auth: Option<&RegistryAuth>,
+        bytes: &[u8],
+        sink: &Sink,
+    ) -> Result<()> {
+        let named = |failure: Failure| match failure
+            .of_pull(familiar(&reference.name), &shown(reference))
+        {
+            // docker's error text for a push differs only in this case.
+            Error::NotThere(text) if text.starts_with("pull access denied") => Error::NotThere(
+                "push access denied, ".to_owned()
+                    + text.trim_start_matches("pull access denied for "),
+            ),
+            other => other,
+        };
+        let credentials = Credentials::read(auth)?;
+        let session = Session::open(
+            self.transport.clone(),
+            &self.trust,
+            reference,
+            Rights::Push,
+            credentials,
+        )
+        .await
+        .map_err(named)?;
+        let manifest: ImageManifest = crate::layout::parse(bytes, "manifest")?;
+        let mut wanted = manifest
+            .layers()
+            .iter()
+            .chain([manifest.config()])
+            .map(|blob| (blob.digest().to_string(), blob.size()))
+            .collect::<Vec<_>>();
+        wanted.sort();
+        wanted.dedup();
+        for (digest, _) in &wanted {
+            sink.layer(&short(digest), "Preparing").await;
+        }
+        // Boxed, because the compiler cannot infer the lifetimes of a stream of these futures
+        // otherwise.
+        let uploads = wanted.iter().map(|(digest, size)| {
+            let upload: BoxFuture<'_, _> = Box::pin(self.send_blob(&session, digest, *size, sink));
+            upload
+        });
+        // Buffered in order, so that the progress lines are always the same.
+        let mut done =
+            futures_util::stream::iter(uploads.collect::<Vec<_>>()).buffered(BLOBS_AT_ONCE);
+        while let Some((digest, word)) = done.try_next().await.map_err(named)? {
+            sink.layer(&short(digest), word).await;
+        }
+        let media = manifest
+            .media_type()
+            .as_ref()
+            .map_or(crate::layout::OCI_MANIFEST, |media| media.as_ref());
+        let media = HeaderValue::from_str(media)
+            .map_err(|_| Error::Invalid(format!("manifest type {media:?} is no media type")))?;
+        let url = session
+            .url(&format!(
+                "manifests/{}",
+                reference.tag.as_deref().unwrap_or("latest")
+            ))
+            .map_err(named)?;
+        let sent = session
+            .send_body(
+                Method::PUT,
+                url,
+                HeaderMap::from_iter([(CONTENT_TYPE, media)]),
+                Body::Bytes(bytes.to_vec()),
+            )
+            .await;
+        sent.map(drop).map_err(named)
+    }
+
+    /// Uploads one blob. Returns docker's status text for the result.
+    async fn send_blob<'a>(
+        &self,
+        session: &Session,
+        digest: &'a str,
+        size: u64,
+        sink: &Sink,
+    ) -> Result<(&'a str, &'static str), Failure> {
+        let file = self.blobs().path(digest);
+        let word = Upload {
+            session,
+            digest,
+            size,
+            file: &file,
+            sink,
+        }
+        .run()
+        .await?;
+        Ok((digest, word))
+    }
+}

@@ -1,0 +1,496 @@
+//! The image store as the daemon uses it.
+//!
+//! Owns: the order of steps. Load: unpack to the staging area, classify, compile, move the blobs,
+//! write the index. Remove: write the index, then delete files. After a crash at any moment, all
+//! blobs of the index therefore exist; unreferenced blobs are removed at the next start. The steps of a
+//! build do not wait until the index is on disk: a lost one is carried out again.
+
+use super::arrivals::Compilation;
+use super::blobs::Blobs;
+use super::claims::Claims;
+use super::classify::{self, ClassifiedImage};
+use super::code::Uses;
+use super::compilations::{Failures, Places};
+use super::index::{Index, IndexFiles};
+use super::layout::ArchiveImage;
+use super::offers::{CodeAnswer, Offers};
+use super::prune::LastUses;
+use super::pull_counts::PullCounts;
+use super::registry::{Downloads, Peers, PullResult, RetryPolicy, Transport, Trust};
+use super::shared::Shared;
+use super::snapshots::Snapshots;
+use super::staging::{MAX_JSON, StagingArea};
+use super::temporary::TemporaryImages;
+use crate::compiler::Compile;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::time::UNIX_EPOCH;
+use tokio::sync::Semaphore;
+use wsw_api::Time;
+use wsw_api::image::Image;
+use wsw_api::reference::{self, Reference, familiar};
+use wsw_api::runtime::{Error, Result};
+use wsw_archive::files;
+
+/// Concurrent loads and imports. Each one holds a blocking thread until its client has sent everything.
+const LOADS_AT_ONCE: usize = 4;
+
+/// Returns the time of the wall clock.
+pub(crate) fn now() -> Time {
+    let elapsed = UNIX_EPOCH.elapsed().unwrap_or_default();
+    Time(u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX))
+}
+
+/// The images of this node.
+pub struct Images {
+    inner: Arc<Inner>,
+    pub(super) compiler: Arc<dyn Compile>,
+    pub(super) loads: Semaphore,
+    pub(super) uses: Uses,
+    pub(super) last_uses: LastUses,
+    pub(super) claims: Claims,
+    pub(super) temporary: TemporaryImages,
+    pub(super) transport: Arc<Transport>,
+    pub(super) trust: Trust,
+    pub(super) downloads: Downloads,
+    /// Asked before a registry; `None` if this node is not in a swarm.
+    peers: RwLock<Option<Arc<dyn Peers>>>,
+    /// Pulls that tasks wait for, by image and credentials.
+    pub(super) pulls: Shared<Result<PullResult>>,
+    pub(super) pull_counts: PullCounts,
+    /// Compilations that other nodes wait for, by file.
+    pub(super) compilations: Shared<CodeAnswer>,
+    /// Code that this node's tasks wait for, by module.
+    pub(super) arrivals: Shared<Result<()>>,
+    pub(super) offers: Arc<Offers>,
+    pub(super) places: Places,
+    pub(super) failures: Failures,
+}
+
+/// State that a change needs. A change completes on a blocking thread even if its caller is gone.
+struct Inner {
+    root: PathBuf,
+    blobs: Blobs,
+    snapshots: Snapshots,
+    /// Replaced as a whole, so that readers never wait for the disk.
+    index: RwLock<Arc<Index>>,
+    /// Locked during each change of index and blobs.
+    writing: Mutex<IndexFiles>,
+    /// The index has kept layers, or times of names, that its file does not have yet.
+    is_ahead: AtomicBool,
+}
+
+impl Inner {
+    fn index(&self) -> Arc<Index> {
+        self.index
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    /// Makes a changed index visible.
+    fn show(&self, index: Index) -> Arc<Index> {
+        let index = Arc::new(index);
+        *self.index.write().unwrap_or_else(PoisonError::into_inner) = index.clone();
+        index
+    }
+
+    /// Keeps layers of a build's step without waiting for the disk. [`Self::catch_up`] has to follow.
+    /// After a crash in between, the step is not in the cache and its blobs are removed.
+    fn keep(&self, change: impl FnOnce(&mut Index) -> Result<()>) -> Result<()> {
+        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut index = (*self.index()).clone();
+        change(&mut index)?;
+        self.go_ahead(index);
+        Ok(())
+    }
+
+    /// Makes a changed index visible before it is on disk.
+    fn go_ahead(&self, index: Index) {
+        self.is_ahead.store(true, Ordering::Relaxed);
+        self.show(index);
+    }
+
+    /// Writes the index if its file is older.
+    fn catch_up(&self) {
+        let mut disk = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        if !self.is_ahead.load(Ordering::Relaxed) {
+            return;
+        }
+        match disk.write(&self.index()) {
+            Ok(()) => self.is_ahead.store(false, Ordering::Relaxed),
+            // The next change of the images writes them, or reports the error.
+            Err(error) => {
+                tracing::warn!(%error, "the build cache loses its latest steps when the daemon ends")
+            }
+        }
+    }
+
+    fn publish(
+        &self,
+        area: StagingArea,
+        images: Vec<(ArchiveImage, ClassifiedImage)>,
+    ) -> Result<Vec<String>> {
+        let mut disk = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let before = self.index();
+        let mut index = (*before).clone();
+        // A build whose steps were all in the cache makes the same image again.
+        let is_known = images.iter().all(|(found, classified)| {
+            let image = &classified.image;
+            image.module_digest.is_empty()
+                && before.knows(&image.digest, &found.names, &found.aliases)
+        });
+        let (mut staged, mut answer, mut new) = (Vec::new(), Vec::new(), Vec::new());
+        for (found, mut classified) in images {
+            // An artifact may omit its creation time to be reproducible. Use the current time then.
+            classified.image.created = classified.image.created.or(Some(now()));
+            let names = found
+                .names
+                .iter()
+                .map(|name| familiar(&name.tagged()).to_owned());
+            answer.extend(if found.names.is_empty() {
+                vec![classified.image.digest.clone()]
+            } else {
+                names.collect()
+            });
+            classified.image.tagged_at = Some(now());
+            let blobs = classified
+                .blobs
+                .iter()
+                .map(|blob| blob.digest.clone())
+                .collect();
+            staged.extend(
+                classified
+                    .blobs
+                    .into_iter()
+                    .map(|blob| (blob.digest, blob.path)),
+            );
+            let tags: Vec<String> = found.names.iter().map(Reference::tagged).collect();
+            new.push((classified.image.digest.clone(), tags));
+            index.add(classified.image, blobs, &found.names);
+        }
+        staged.sort();
+        staged.dedup_by(|a, b| a.0 == b.0);
+        // Blobs of the index were synced when they came.
+        let is_stored = |digest: &String| {
+            before.has_blob(digest) || before.held.digests().any(|held| held == digest)
+        };
+        staged.retain(|(digest, _)| !self.blobs.path(digest).exists() || !is_stored(digest));
+        if !staged.is_empty() {
+            let taken = self.blobs.take(&staged);
+            taken.map_err(|e| Error::io("keep the image", &e))?;
+        }
+        drop(area);
+        if is_known {
+            self.go_ahead(index);
+        } else {
+            disk.add(&index, new)?;
+            self.show(index);
+        }
+        Ok(answer)
+    }
+
+    /// Changes the index, then deletes the files that no image needs any more.
+    fn change<T>(
+        &self,
+        compiler: &dyn Compile,
+        change: impl FnOnce(&mut Index) -> Result<T>,
+    ) -> Result<T> {
+        let mut disk = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut index = (*self.index()).clone();
+        let modules = index.modules();
+        let done = change(&mut index)?;
+        disk.write(&index)?;
+        self.is_ahead.store(false, Ordering::Relaxed);
+        let index = self.show(index);
+        self.blobs.sweep(&index.blobs());
+        self.snapshots.sweep(&index);
+        modules
+            .iter()
+            .filter(|module| index.kind_of(module).is_none())
+            .for_each(|module| compiler.forget(module));
+        Ok(done)
+    }
+}
+
+impl Images {
+    /// Opens the store in `root` and removes what interrupted changes have left.
+    pub fn open(
+        root: &Path,
+        compiler: Arc<dyn Compile>,
+        trust: Trust,
+        policy: RetryPolicy,
+    ) -> Result<Self> {
+        let staging = root.join("tmp");
+        let _ = std::fs::remove_dir_all(&staging);
+        files::folder(&staging, 0o700)?;
+        let (blobs, (disk, index)) = (Blobs::open(root)?, IndexFiles::open(root)?);
+        let swept = blobs.sweep(&index.blobs());
+        if swept > 0 {
+            tracing::info!(swept, "removed unreferenced blobs");
+        }
+        files::sweep_temporary(root);
+        // Compiled for an interrupted load.
+        compiler
+            .kept()
+            .iter()
+            .filter(|code| index.kind_of(&code.module).is_none())
+            .for_each(|code| compiler.forget(&code.module));
+        let snapshots = Snapshots::open(root)?;
+        snapshots.sweep(&index);
+        let inner = Inner {
+            root: root.to_owned(),
+            blobs,
+            snapshots,
+            index: RwLock::new(Arc::new(index)),
+            writing: Mutex::new(disk),
+            is_ahead: AtomicBool::new(false),
+        };
+        Ok(Self {
+            inner: Arc::new(inner),
+            compiler,
+            loads: Semaphore::new(LOADS_AT_ONCE),
+            uses: Uses::default(),
+            last_uses: LastUses::default(),
+            claims: Claims::default(),
+            temporary: TemporaryImages::default(),
+            transport: Arc::new(Transport::new(policy)),
+            trust,
+            downloads: Downloads::open(root)?,
+            peers: RwLock::default(),
+            pulls: Shared::default(),
+            pull_counts: PullCounts::default(),
+            compilations: Shared::default(),
+            arrivals: Shared::default(),
+            offers: Arc::default(),
+            places: Places::default(),
+            failures: Failures::default(),
+        })
+    }
+
+    /// Sets the nodes that are asked for parts of images from now on.
+    pub fn set_peers(&self, peers: Option<Arc<dyn Peers>>) {
+        *self.peers.write().unwrap_or_else(PoisonError::into_inner) = peers;
+    }
+
+    pub(super) fn peers(&self) -> Option<Arc<dyn Peers>> {
+        self.peers
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    /// Opens a blob of an image on this node (or a manifest), or compiled code. Returns it with its
+    /// size, or `None` if no image here needs it.
+    pub async fn open_blob(&self, digest: &str) -> wsw_api::Result<Option<(std::fs::File, u64)>> {
+        let index = self.inner.index();
+        if !reference::is_digest(digest) {
+            return Ok(None);
+        }
+        if !index.has_blob(digest) {
+            return Ok(self.open_code(digest).await?);
+        }
+        let path = self.inner.blobs.path(digest);
+        let opened = files::blocking(move || {
+            let file = std::fs::File::open(path)?;
+            let size = file.metadata()?.len();
+            Ok::<_, std::io::Error>((file, size))
+        });
+        match opened.await? {
+            Ok(found) => Ok(Some(found)),
+            // The image was removed after the index was read.
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(Error::io(format_args!("read blob {digest}"), &error).into()),
+        }
+    }
+
+    /// Returns the digest of the image with this full name, and when it was last tagged.
+    pub fn named(&self, name: &str) -> Option<(String, Time)> {
+        self.inner.index().named(&Reference::parse(name).ok()?)
+    }
+
+    /// Lists all images in the order of their digests.
+    pub fn list(&self) -> Vec<Image> {
+        self.inner.index().list()
+    }
+
+    /// Number of images.
+    pub fn count(&self) -> u64 {
+        self.inner.index().count()
+    }
+
+    /// Returns the numbers of pulls.
+    pub fn pull_counts(&self) -> &PullCounts {
+        &self.pull_counts
+    }
+
+    /// Resolves a tag, digest, id or unique id prefix.
+    pub fn resolve(&self, reference: &str) -> wsw_api::Result<Image> {
+        Ok(self.find(reference)?)
+    }
+
+    /// Like [`Self::resolve`], with the error type of the runtime.
+    pub fn find(&self, reference: &str) -> Result<Image> {
+        let index = self.inner.index();
+        let digest = index.resolve(reference)?;
+        index
+            .image(&digest)
+            .ok_or_else(|| Error::NoSuchImage(reference.to_owned()))
+    }
+
+    /// Returns the image of a task's spec. Its digest is sufficient, whatever repository it is in
+    /// now.
+    pub fn of_task(&self, reference: &str) -> Result<Image> {
+        let index = self.inner.index();
+        let digest = index.content(reference)?;
+        index
+            .image(&digest)
+            .ok_or_else(|| Error::NoSuchImage(reference.to_owned()))
+    }
+
+    /// Reads the manifest and verifies it.
+    pub async fn manifest(&self, reference: &str) -> wsw_api::Result<Vec<u8>> {
+        Ok(self.blob(&self.find(reference)?.digest).await?)
+    }
+
+    /// Reads a small blob and verifies it.
+    pub(crate) async fn blob(&self, digest: &str) -> Result<Vec<u8>> {
+        let (inner, digest) = (self.inner.clone(), digest.to_owned());
+        files::blocking(move || inner.blobs.read(&digest, MAX_JSON)).await?
+    }
+
+    /// Returns the unpacked layers of a Linux image, the lowest first. Missing ones are unpacked.
+    pub async fn layers(&self, image: &Image) -> Result<Vec<PathBuf>> {
+        let (inner, image) = (self.inner.clone(), image.clone());
+        files::blocking(move || inner.snapshots.ensure(&inner.blobs, &image)).await?
+    }
+
+    /// Works with the unpacked layers outside the async threads.
+    pub(super) async fn with_snapshots<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Snapshots, &Blobs) -> T + Send + 'static,
+    ) -> Result<T> {
+        let inner = self.inner.clone();
+        files::blocking(move || work(&inner.snapshots, &inner.blobs)).await
+    }
+
+    pub(super) fn blobs(&self) -> &Blobs {
+        &self.inner.blobs
+    }
+
+    pub(super) fn staging(&self) -> PathBuf {
+        self.inner.root.join("tmp")
+    }
+
+    pub(super) fn snapshot(&self) -> Arc<Index> {
+        self.inner.index()
+    }
+
+    pub(super) fn knows(&self, digest: &str, names: &[Reference], aliases: &[String]) -> bool {
+        self.inner.index().knows(digest, names, aliases)
+    }
+
+    /// Changes names or images, then deletes files that no image needs.
+    pub(super) async fn change<T: Send + 'static>(
+        &self,
+        change: impl FnOnce(&mut Index) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let (inner, compiler) = (self.inner.clone(), self.compiler.clone());
+        files::blocking(move || inner.change(compiler.as_ref(), change)).await?
+    }
+
+    /// Keeps layers of a build's step. They are on disk soon afterwards.
+    pub(super) async fn keep(
+        &self,
+        change: impl FnOnce(&mut Index) -> Result<()> + Send + 'static,
+    ) -> Result<()> {
+        let inner = self.inner.clone();
+        files::blocking(move || inner.keep(change)).await??;
+        let inner = self.inner.clone();
+        tokio::task::spawn_blocking(move || inner.catch_up());
+        Ok(())
+    }
+
+    /// Writes what is not on disk yet, before the daemon exits. Blocking.
+    pub fn flush(&self) {
+        // Earlier versions do not read the journal.
+        if self.inner.writing.lock().is_ok_and(|disk| disk.has_journal) {
+            self.inner.is_ahead.store(true, Ordering::Relaxed);
+        }
+        self.inner.catch_up();
+    }
+
+    /// Adds staged images to the store: classifies, compiles and stores them.
+    pub(super) async fn publish(
+        &self,
+        area: StagingArea,
+        found: Vec<ArchiveImage>,
+    ) -> Result<Vec<String>> {
+        self.publish_with(area, found, Compilation::AtOnce).await
+    }
+
+    /// Adds staged images to the store. Their modules may be compiled later.
+    pub(super) async fn publish_with(
+        &self,
+        area: StagingArea,
+        found: Vec<ArchiveImage>,
+        compilation: Compilation,
+    ) -> Result<Vec<String>> {
+        let (area, mut images) =
+            files::blocking(move || classify::classify_all(area, found)).await??;
+        let modules = images
+            .iter()
+            .filter_map(|(_, classified)| classified.module.as_ref())
+            .map(|module| module.digest.clone())
+            .collect::<BTreeSet<_>>();
+        let loaded = match self.compile(&mut images, compilation).await {
+            Ok(()) => {
+                let inner = self.inner.clone();
+                files::blocking(move || inner.publish(area, images)).await?
+            }
+            Err(error) => Err(error),
+        };
+        let inner = self.inner.clone();
+        tokio::task::spawn_blocking(move || inner.catch_up());
+        if loaded.is_err() {
+            let index = self.inner.index();
+            modules
+                .iter()
+                .filter(|module| index.kind_of(module).is_none())
+                .for_each(|module| self.compiler.forget(module));
+        }
+        loaded
+    }
+
+    /// Determines the kind of each module, and gets its code. A module that is already compiled is
+    /// not compiled again.
+    async fn compile(
+        &self,
+        images: &mut [(ArchiveImage, ClassifiedImage)],
+        compilation: Compilation,
+    ) -> Result<()> {
+        for (found, classified) in images {
+            let Some(module) = &classified.module else {
+                continue;
+            };
+            let known = self
+                .inner
+                .index()
+                .kind_of(&module.digest)
+                .filter(|_| self.compiler.artifact(&module.digest).exists());
+            let kind = match known {
+                Some(kind) => Ok(kind),
+                None => self.admit(&module.digest, &module.path, compilation).await,
+            };
+            self.compiler.used(&self.compiler.artifact(&module.digest));
+            self.trim_code();
+            classified.image.wasm_kind = Some(kind.map_err(|error| match error {
+                Error::Invalid(text) => Error::Invalid(format!("image {}: {text}", found.title())),
+                other => other,
+            })?);
+        }
+        Ok(())
+    }
+}
