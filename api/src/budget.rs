@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     const GIB: u64 = 1 << 30;
-    /// `worker/src/logs` allows so many queries, `runtime/images/src/store.rs` so many loads.
+    /// `worker/src/logs` allows so many queries, `runtime/images/src/store/mod.rs` so many loads.
     const LOG_QUERIES: usize = 128;
     const LOADS: usize = 4;
 

@@ -4,7 +4,7 @@
 //! Invariant: every file there is complete and matches its name, because the digest is computed
 //! while the file is staged.
 
-use super::digest::{Hash, same_kind};
+use crate::digest::{Hash, same_kind};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::fs;

@@ -2,10 +2,10 @@
 //!
 //! Owns: the order of preference: the requested platform; else Wasm; else this machine's platform
 //! (on arm64 then 32-bit ARM, if the processor runs it); else an entry without a platform. Of several
-//! variants of one processor, the newest that runs here ([`super::variant`]) is chosen. Attestations
+//! variants of one processor, the newest that runs here ([`crate::variant`]) is chosen. Attestations
 //! (platform "unknown") are never chosen. A requested variant is part of the architecture: `arm/v7`.
 
-use super::variant;
+use crate::variant;
 use oci_spec::image::{Descriptor, ImageIndex};
 use wsw_api::processor::Processor;
 use wsw_api::spec::Platform;

@@ -7,17 +7,18 @@
 //! layers, annotations, and finally the first bytes of the module. Images of other platforms are
 //! stored as they are.
 
-use super::history::timestamp;
-use super::layout::{
+use crate::layout::{
     ArchiveImage, DOCKER_MANIFEST, MAX_LAYERS, OCI_MANIFEST, annotations, check_count, checked,
     head, parse,
 };
-use super::limits::{ImageSize, MAX_LAYER};
-use super::module_search;
-use super::staging::{StagedFile, StagingArea};
+use crate::limits::{ImageSize, MAX_LAYER};
+use crate::module_search;
+use crate::staging::{StagedFile, StagingArea};
 use oci_spec::image::{Descriptor, ImageManifest};
 use serde::Deserialize;
 use std::collections::BTreeMap;
+use time::format_description::well_known::Rfc3339;
+use wsw_api::Time;
 use wsw_api::health::HealthConfig;
 use wsw_api::image::Image;
 use wsw_api::runtime::{Error, Result};
@@ -46,7 +47,7 @@ const COMPAT: [(&str, &[&str]); 2] = [
 /// Entry point of a module without a name.
 const DEFAULT_NAME: &str = "app.wasm";
 /// Largest module. Compiling one of 13 MB takes half a GB of memory.
-pub(super) const MAX_MODULE: u64 = 256 << 20;
+pub(crate) const MAX_MODULE: u64 = 256 << 20;
 
 /// An image with the files it consists of.
 #[derive(Debug)]
@@ -60,7 +61,7 @@ pub(crate) struct ClassifiedImage {
 }
 
 /// Classifies all images of an archive.
-pub(super) fn classify_all(
+pub(crate) fn classify_all(
     mut area: StagingArea,
     found: Vec<ArchiveImage>,
 ) -> Result<(StagingArea, Vec<(ArchiveImage, ClassifiedImage)>)> {
@@ -381,7 +382,7 @@ fn is_wasm(manifest: &ImageManifest, platform: &Platform) -> bool {
 }
 
 /// True if the manifest, or the platform in its configuration, says that the image is Wasm.
-pub(super) fn is_wasm_image(manifest: &ImageManifest, platform: &Platform) -> bool {
+pub(crate) fn is_wasm_image(manifest: &ImageManifest, platform: &Platform) -> bool {
     let config = manifest.config().media_type().to_string();
     config.starts_with(CONFIGS)
         || manifest.layers().iter().any(is_module)
@@ -409,4 +410,11 @@ fn check_module(module: &StagedFile, title: &str) -> Result<()> {
         _ => "is not Wasm (it does not begin with \"\\0asm\")",
     };
     Err(Error::Invalid(format!("image {title}: the module {what}")))
+}
+
+pub(crate) fn timestamp(text: &str) -> Option<Time> {
+    let nanos = time::OffsetDateTime::parse(text, &Rfc3339)
+        .ok()?
+        .unix_timestamp_nanos();
+    u64::try_from(nanos).ok().map(Time)
 }

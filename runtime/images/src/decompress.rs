@@ -2,7 +2,7 @@
 //!
 //! Owns: that limit. There is no limit on the compression ratio, because ordinary files of zeros
 //! compress a thousandfold. Instead, the sizes that an archive announces are checked before its
-//! bytes are read ([`super::staging`], [`super::snapshots`]).
+//! bytes are read ([`crate::staging`], [`crate::snapshots`]).
 
 use std::io::{self, BufRead, Read};
 use std::sync::Arc;
@@ -17,8 +17,8 @@ pub(crate) const MAX_UNPACKED: u64 = 16 << 30;
 /// Bytes read from a decompressor at a time.
 const BUFFER: usize = 256 << 10;
 
-pub(super) const GZIP: [u8; 2] = [0x1f, 0x8b];
-pub(super) const ZSTD: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
+pub(crate) const GZIP: [u8; 2] = [0x1f, 0x8b];
+pub(crate) const ZSTD: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 const BZIP2: &[u8] = b"BZh";
 const XZ: &[u8] = b"\xfd7zXZ\0";
 /// Memory for decompressing xz, in KiB: `xz -9` needs 64 MiB.

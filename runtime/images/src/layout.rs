@@ -4,8 +4,8 @@
 //! with or without the OCI files). Older archives have no manifests; those are generated here from
 //! the configuration and layers.
 
-use super::choose::{self, MAX_DEPTH};
-use super::staging::{StagedFile, StagingArea};
+use crate::choose::{self, MAX_DEPTH};
+use crate::staging::{StagedFile, StagingArea};
 use oci_spec::image::{Descriptor, ImageIndex, ImageManifest};
 use serde::Deserialize;
 use std::collections::{BTreeMap, HashMap};

@@ -22,71 +22,40 @@
 //! Never: runs an image. Only `registry/` connects to registries.
 
 mod archive;
-mod arrivals;
-mod assemble;
-mod attributes;
 mod blobs;
 mod choose;
-mod claims;
 mod classify;
-mod code;
-mod compilations;
 mod compiler;
-mod copy;
 mod decompress;
 mod digest;
-mod export;
 #[cfg(any(test, feature = "fixture"))]
 pub mod fixture;
-mod guest_files;
-mod held;
-mod history;
 mod index;
-mod layer;
+mod layers;
 mod layout;
 mod limits;
-mod load;
 mod module_search;
-mod names;
-mod offers;
 mod progress;
-mod prune;
-mod pull_counts;
 mod registry;
-mod save;
-mod shared;
 mod snapshots;
 mod staging;
 mod store;
-mod temporary;
 #[cfg(test)]
 mod tests;
-mod unpack;
 mod variant;
-mod whiteouts;
-mod written;
 
-pub use assemble::{NewImage, NewLayer};
 pub use blobs::copy_hashed;
-pub use choose::parse_platform;
-pub use choose::{fits, runnable};
-pub use claims::ClaimedImage;
-pub use code::CodeUse;
+pub use choose::{fits, parse_platform, runnable};
 pub use compiler::{Compile, MAX_ARTIFACT};
 pub use decompress::decompressed;
-pub use export::export;
-pub use layer::Layer;
-pub use names::ImageUser;
-pub use offers::CodeAnswer;
+pub use index::ImageUser;
+pub use layers::export::export;
+pub use layers::pack::Layer;
+pub use layers::written::{WrittenFolder, changes, size as written_size};
 pub use progress::{MAX_WAITING, Sink};
-pub use pull_counts::PullCounts;
-pub use registry::RetryPolicy;
-pub use registry::{
-    BlobReader, Credentials, Insecure, Mirrors, PeerBlob, PeerName, Peers, PullRequest, PullResult,
-    Trust,
+pub use registry::{Credentials, Insecure, Mirrors, RetryPolicy, Trust};
+pub use store::{
+    BlobReader, ClaimedImage, CodeAnswer, CodeUse, Images, NewImage, NewLayer, PeerBlob, PeerName,
+    Peers, PullCounts, PullRequest, PullResult, TemporaryImage,
 };
-pub use store::Images;
-pub use temporary::TemporaryImage;
 pub use variant::machine;
-pub use written::WrittenFolder;
-pub use written::{changes, size as written_size};

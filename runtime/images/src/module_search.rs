@@ -4,15 +4,15 @@
 //! the one file is extracted.
 //! Invariant: links are resolved only inside the image. Never: extracts any other file.
 
-use super::archive::{self, ArchiveKind, Kind};
-use super::staging::{StagedFile, StagingArea};
+use crate::archive::{self, ArchiveKind, Kind};
+use crate::staging::{StagedFile, StagingArea};
 use std::collections::BTreeMap;
 use wsw_api::runtime::{Error, Result};
 
 const WHITEOUT: &str = ".wh.";
 const OPAQUE: &str = ".wh..wh..opq";
 /// Names remembered for all layers together. A Wasm image has a handful, a whole system 100,000.
-pub(super) const MAX_NAMES: usize = 200_000;
+pub(crate) const MAX_NAMES: usize = 200_000;
 /// Total length of those names and of link targets.
 const MAX_NAME_BYTES: usize = 64 << 20;
 /// Links followed on the way to one file, as in the kernel.
@@ -22,14 +22,14 @@ const START: &str = "_start";
 
 /// State of a path after the layers read so far.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Entry {
+pub(crate) enum Entry {
     /// Regular file with the index of its layer.
     File(usize),
     Link(String),
     Folder,
 }
 
-pub(super) type Tree = BTreeMap<String, Entry>;
+pub(crate) type Tree = BTreeMap<String, Entry>;
 
 /// Returns the path of the module and its extracted file. `program` is the image's entry point;
 /// without one, the image must have exactly one `.wasm` file.
@@ -85,7 +85,7 @@ fn only_module(tree: &Tree) -> Result<String> {
 
 /// Returns the path of the entry point in the layers. In `path#function`, the function must be the
 /// start of a command.
-pub(super) fn entry_point_path(program: &str, working_dir: &str) -> Result<String> {
+pub(crate) fn entry_point_path(program: &str, working_dir: &str) -> Result<String> {
     let (path, function) = program.split_once('#').unwrap_or((program, START));
     if !function.is_empty() && function != START {
         return Err(Error::Unsupported(format!(
@@ -108,7 +108,7 @@ pub(super) fn entry_point_path(program: &str, working_dir: &str) -> Result<Strin
 
 /// Resolves `path` against `folder` as text. The parent of the root is the root itself, as in a
 /// container.
-pub(super) fn normalize(folder: &str, path: &str) -> Option<String> {
+pub(crate) fn normalize(folder: &str, path: &str) -> Option<String> {
     let mut parts = if path.starts_with('/') {
         Vec::new()
     } else {
@@ -131,7 +131,7 @@ pub(super) fn normalize(folder: &str, path: &str) -> Option<String> {
 }
 
 /// Follows links, including those of parent folders, to a file. Returns its path and layer.
-pub(super) fn resolve(tree: &Tree, path: &str) -> Result<(String, usize)> {
+pub(crate) fn resolve(tree: &Tree, path: &str) -> Result<(String, usize)> {
     let mut path = path.to_owned();
     'links: for _ in 0..MAX_LINKS {
         // Replace the first prefix that is a link by its target, then start again.
@@ -170,7 +170,7 @@ pub(super) fn resolve(tree: &Tree, path: &str) -> Result<(String, usize)> {
 
 /// Adds the names of one layer to the tree. Whiteouts hide files of lower layers, wherever they are
 /// in their own layer's archive.
-pub(super) fn add_names(
+pub(crate) fn add_names(
     layer: impl std::io::Read,
     at: usize,
     tree: &mut Tree,

@@ -7,13 +7,13 @@
 //! need a layer unpack it once. A layer is removed with the last image that needs it, and an
 //! interrupted one at the next start.
 
-use super::archive::unreadable;
-use super::blobs::Blobs;
-use super::decompress::decompressed_up_to;
-use super::digest::Hash;
-use super::index::Index;
-use super::limits::MAX_UNPACKED_LAYER;
-use super::unpack::LayerUnpacker;
+use crate::archive::unreadable;
+use crate::blobs::Blobs;
+use crate::decompress::decompressed_up_to;
+use crate::digest::Hash;
+use crate::index::Index;
+use crate::layers::unpack::LayerUnpacker;
+use crate::limits::MAX_UNPACKED_LAYER;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -71,7 +71,7 @@ impl Snapshots {
     }
 
     /// Returns the folders of these layers, the lowest first. Missing ones are unpacked. Blocking.
-    pub(super) fn ensure_layers(
+    pub(crate) fn ensure_layers(
         &self,
         blobs: &Blobs,
         layers: &[String],
@@ -98,7 +98,7 @@ impl Snapshots {
 
     /// Takes over the writable folder from which the topmost of these layers was made, which needs
     /// no unpacking then. Nothing may be mounted on the folder any more. Blocking.
-    pub(super) fn adopt(&self, diff_ids: &[String], written: &Path) -> io::Result<()> {
+    pub(crate) fn adopt(&self, diff_ids: &[String], written: &Path) -> io::Result<()> {
         let Some(chain) = chains(diff_ids).pop() else {
             return Ok(());
         };
@@ -129,7 +129,7 @@ impl Snapshots {
     }
 
     /// Returns the folder of this name, which `fill` makes if it is missing. Blocking.
-    pub(super) fn make_once(
+    pub(crate) fn make_once(
         &self,
         chain: &str,
         fill: impl FnOnce(&Path) -> Result<()>,
@@ -165,7 +165,7 @@ impl Snapshots {
                 if image.module_digest.is_empty() {
                     chains(&image.diff_ids)
                 } else {
-                    vec![super::guest_files::name(image)]
+                    vec![guest_files_name(image)]
                 }
             })
             .chain(index.held.diff_ids().flat_map(|ids| chains(&ids)))
@@ -254,4 +254,9 @@ impl<R: Read> Read for HashReader<R> {
         self.hash.update(buf.get(..read).unwrap_or_default());
         Ok(read)
     }
+}
+
+/// Name of the directory with a Wasm image's files.
+pub(crate) fn guest_files_name(image: &Image) -> String {
+    image.digest.replace(':', "-")
 }

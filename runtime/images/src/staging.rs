@@ -3,11 +3,11 @@
 //! Owns: that folder, which is removed on drop. Its files are not part of the store until the store
 //! moves them.
 
-use super::archive::{self, ArchiveKind, Kind};
-use super::blobs::copy_hashed;
-use super::decompress::{MAX_UNPACKED, decompressed_file};
-use super::digest::{Hash, same_kind};
-use super::limits::{MAX_LAYER, check_room};
+use crate::archive::{self, ArchiveKind, Kind};
+use crate::blobs::copy_hashed;
+use crate::decompress::{MAX_UNPACKED, decompressed_file};
+use crate::digest::{Hash, same_kind};
+use crate::limits::{MAX_LAYER, check_room};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{BufReader, Read};

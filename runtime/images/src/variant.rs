@@ -23,7 +23,7 @@ fn level(architecture: &str, variant: &str) -> Option<u8> {
 
 /// Ranks code of variant `found` for a processor of variant `wanted`. Lower is better; `None` does
 /// not run there.
-pub(super) fn rank(architecture: &str, found: &str, wanted: &str) -> Option<u8> {
+pub(crate) fn rank(architecture: &str, found: &str, wanted: &str) -> Option<u8> {
     if found == wanted {
         return Some(0);
     }
@@ -37,7 +37,7 @@ pub(super) fn rank(architecture: &str, found: &str, wanted: &str) -> Option<u8> 
 
 /// Variant of this machine for code of an architecture; empty where it has none, and for foreign
 /// architectures.
-pub(super) fn own(architecture: &str) -> &'static str {
+pub(crate) fn own(architecture: &str) -> &'static str {
     match architecture {
         "arm" if cfg!(any(target_arch = "arm", target_arch = "aarch64")) => of_machine(machine()),
         "amd64" => x86(),
@@ -72,7 +72,7 @@ fn current_machine() -> String {
 
 /// True on a 64-bit ARM machine whose processor and kernel run 32-bit programs, too. Many server
 /// processors have no such mode.
-pub(super) fn has_arm32() -> bool {
+pub(crate) fn has_arm32() -> bool {
     static FOUND: OnceLock<bool> = OnceLock::new();
     *FOUND.get_or_init(|| {
         cfg!(target_arch = "aarch64")

@@ -5,7 +5,6 @@
 //! has ended needs its files for the next start.
 
 use super::Index;
-use crate::ImageUser;
 use std::collections::BTreeMap;
 use wsw_api::image::ImageRemoval;
 use wsw_api::reference::{Reference, familiar};
@@ -13,6 +12,15 @@ use wsw_api::runtime::{Error, Result};
 
 /// Characters of an id in an error text.
 const SHORT_ID: usize = 12;
+
+/// Container that needs an image on this node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ImageUser {
+    /// Its id.
+    pub container: String,
+    /// False for one that has ended or was never started: its image may lose its names by force.
+    pub is_running: bool,
+}
 
 /// Shortens the id of an image or container.
 fn short(id: &str) -> String {

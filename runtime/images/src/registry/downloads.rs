@@ -45,10 +45,10 @@ pub(crate) struct BlobSpec {
 
 #[derive(Debug)]
 pub(crate) struct Downloads {
-    pub(super) manifests: super::manifests::ManifestCache,
+    pub(crate) manifests: super::manifests::ManifestCache,
     folder: PathBuf,
     active: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
-    pub(super) slots: Semaphore,
+    pub(crate) slots: Semaphore,
 }
 
 impl Downloads {
@@ -116,7 +116,7 @@ impl Downloads {
         let _ = files::remove(&self.path(digest).with_extension("part"));
     }
 
-    pub(super) fn path(&self, digest: &str) -> PathBuf {
+    pub(crate) fn path(&self, digest: &str) -> PathBuf {
         self.folder.join(digest.trim_start_matches("sha256:"))
     }
 
@@ -134,7 +134,7 @@ impl Downloads {
     }
 
     /// Runs `work` while no other task downloads the same blob.
-    pub(super) async fn exclusively<T>(&self, want: &BlobSpec, work: impl Future<Output = T>) -> T {
+    pub(crate) async fn exclusively<T>(&self, want: &BlobSpec, work: impl Future<Output = T>) -> T {
         let lock = self
             .active
             .lock()
@@ -182,7 +182,7 @@ impl Downloads {
         Ok(())
     }
 
-    pub(super) fn check_room(&self, size: u64) -> Result<()> {
+    pub(crate) fn check_room(&self, size: u64) -> Result<()> {
         check_room(&self.folder, size)
     }
 
@@ -250,16 +250,16 @@ fn is_range_refused(failure: &Failure) -> bool {
 }
 
 /// The downloaded beginning of a blob.
-pub(super) struct PartialBlob {
+pub(crate) struct PartialBlob {
     file: tokio::fs::File,
     hash: Hash,
-    pub(super) size: u64,
+    pub(crate) size: u64,
     /// Expected digest.
     digest: String,
 }
 
 impl PartialBlob {
-    pub(super) async fn open(path: PathBuf, want: &BlobSpec) -> Result<Self> {
+    pub(crate) async fn open(path: PathBuf, want: &BlobSpec) -> Result<Self> {
         let (limit, mut hash) = (want.size, Hash::like(&want.digest));
         let opened = files::blocking(move || {
             let mut file = std::fs::OpenOptions::new()
@@ -307,14 +307,14 @@ impl PartialBlob {
     }
 
     /// Makes the written bytes visible to other readers of the file.
-    pub(super) async fn flush(&mut self) -> Result<()> {
+    pub(crate) async fn flush(&mut self) -> Result<()> {
         self.file
             .flush()
             .await
             .map_err(|e| Error::io("write a download", &e))
     }
 
-    pub(super) async fn add(&mut self, piece: &[u8]) -> Result<()> {
+    pub(crate) async fn add(&mut self, piece: &[u8]) -> Result<()> {
         self.file
             .write_all(piece)
             .await
@@ -391,7 +391,7 @@ fn starts_at(answer: &Response) -> Option<u64> {
 }
 
 /// Verifies a complete download and renames it.
-pub(super) async fn finish(
+pub(crate) async fn finish(
     mut have: PartialBlob,
     want: &BlobSpec,
     part: &Path,

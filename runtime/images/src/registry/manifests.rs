@@ -8,7 +8,6 @@ use super::session::{MANIFESTS, ManifestResponse};
 use super::{Failure, Session};
 use crate::blobs::digest_of;
 use crate::digest::same_kind;
-use crate::store::Images;
 use reqwest::Method;
 use reqwest::header::{ACCEPT, HeaderMap, HeaderValue};
 use std::fs;
@@ -24,7 +23,7 @@ const MAX_CACHED_BYTES: u64 = 64 << 10;
 
 /// Directory of the cache.
 #[derive(Debug)]
-pub(super) struct ManifestCache(PathBuf);
+pub(crate) struct ManifestCache(PathBuf);
 
 impl ManifestCache {
     pub(super) fn open(images: &Path) -> Result<Self> {
@@ -32,17 +31,15 @@ impl ManifestCache {
         files::folder(&directory, 0o700)?;
         Ok(Self(directory))
     }
-}
 
-impl Images {
     /// Gets a manifest by tag or digest, without a download if it is unchanged.
-    pub(super) async fn current_manifest(
+    pub(crate) async fn current(
         &self,
         session: &Session,
         reference: &str,
     ) -> Result<ManifestResponse, Failure> {
         let url = session.url(&format!("manifests/{reference}"))?;
-        let directory = self.downloads.manifests.0.clone();
+        let directory = self.0.clone();
         let file = directory.join(digest_of(url.as_str().as_bytes()).replace(':', "-"));
         if let Ok(bytes) = files::read_bounded(&file, MAX_CACHED_BYTES) {
             let accept = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static(MANIFESTS))]);

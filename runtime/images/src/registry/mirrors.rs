@@ -3,14 +3,11 @@
 //! Invariants: a mirror gets no credentials, no push, and no request for another registry's image;
 //! any failure of a mirror leads to the next source.
 
-use super::pull::tag_or_digest;
-use super::session::{DOCKER_IO, ManifestResponse, registry_and_path};
-use super::{Failure, Session};
-use crate::store::Images;
+use super::Failure;
+use super::session::{DOCKER_IO, registry_and_path};
 use reqwest::Url;
 use std::slice::Iter;
 use wsw_api::reference::Reference;
-use wsw_api::registry::RegistryAuth;
 use wsw_api::runtime::{Error, Result};
 
 /// Mirrors of one daemon. Each one that is down delays a pull.
@@ -47,8 +44,12 @@ impl Mirrors {
         Ok(Self(urls))
     }
 
+    pub(crate) fn urls(&self) -> Vec<String> {
+        self.0.iter().map(Url::to_string).collect()
+    }
+
     /// Returns the mirrors that may have an image.
-    pub(super) fn of(&self, reference: &Reference) -> Iter<'_, Url> {
+    pub(crate) fn of(&self, reference: &Reference) -> Iter<'_, Url> {
         match registry_and_path(reference) {
             (DOCKER_IO, _) => self.0.iter(),
             _ => Iter::default(),
@@ -57,44 +58,8 @@ impl Mirrors {
 }
 
 /// Logs why a mirror was passed over.
-pub(super) fn skip(image: &Reference, failure: &Failure) {
+pub(crate) fn skip(image: &Reference, failure: &Failure) {
     tracing::warn!(%image, %failure, "registry mirror failed; trying the next source");
-}
-
-impl Images {
-    /// Returns the URLs of the mirrors.
-    pub fn mirrors(&self) -> Vec<String> {
-        self.trust.mirrors.0.iter().map(Url::to_string).collect()
-    }
-
-    /// Gets an image's manifest from the next mirror that has it, else from its registry.
-    pub(super) async fn locate(
-        &self,
-        mirrors: &mut Iter<'_, Url>,
-        reference: &Reference,
-        auth: Option<&RegistryAuth>,
-    ) -> Result<(Session, ManifestResponse), Failure> {
-        let (_, path) = registry_and_path(reference);
-        loop {
-            let mirror = mirrors.next();
-            let attempt = Box::pin(async {
-                let session = match mirror {
-                    Some(url) => {
-                        Session::at_mirror(self.transport.clone(), &self.trust, url, path).await?
-                    }
-                    None => self.session(reference, auth).await?,
-                };
-                let manifest = self
-                    .current_manifest(&session, tag_or_digest(reference))
-                    .await?;
-                Ok::<_, Failure>((session, manifest))
-            });
-            match attempt.await {
-                Err(failure) if mirror.is_some() => skip(reference, &failure),
-                done => return done,
-            }
-        }
-    }
 }
 
 #[cfg(test)]

@@ -89,7 +89,7 @@ pub(super) fn describe(request: &HttpRequest<'_>) -> String {
 }
 
 /// Removes the parts of an address that may be secret, such as signed queries of storage.
-pub(super) fn shown(url: &Url) -> String {
+pub(crate) fn shown(url: &Url) -> String {
     let mut url = url.clone();
     url.set_query(None);
     url.set_fragment(None);

@@ -58,7 +58,7 @@ impl RetryPolicy {
 }
 
 /// Date format of HTTP. The obsolete formats are not supported.
-pub(super) const HTTP_DATE: &[BorrowedFormatItem<'_>] = format_description!(
+pub(crate) const HTTP_DATE: &[BorrowedFormatItem<'_>] = format_description!(
     "[weekday repr:short], [day] [month repr:short] [year] [hour]:[minute]:[second] GMT"
 );
 

@@ -24,7 +24,7 @@ const TICK: Duration = Duration::from_millis(100);
 const OCTETS: HeaderValue = HeaderValue::from_static("application/octet-stream");
 
 /// A blob that the registry may not have.
-pub(super) struct Upload<'a> {
+pub(crate) struct Upload<'a> {
     pub session: &'a Session,
     pub digest: &'a str,
     pub size: u64,
@@ -42,7 +42,7 @@ struct Place {
 
 impl Upload<'_> {
     /// Uploads the blob. Returns docker's status text for the result.
-    pub(super) async fn run(&self) -> Result<&'static str, Failure> {
+    pub(crate) async fn run(&self) -> Result<&'static str, Failure> {
         let policy = self.session.transport().policy;
         let (mut place, mut piece, mut fruitless) = (None, u64::MAX, 0);
         for _ in 0..MAX_TRIES {

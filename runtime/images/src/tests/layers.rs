@@ -4,7 +4,7 @@
 //! files, taken over from the writable folder or unpacked from its archive.
 
 use crate::fixture::*;
-use crate::layer::Layer;
+use crate::layers::pack::Layer;
 use crate::{NewImage, WrittenFolder, changes, export};
 use rustix::fs::XattrFlags;
 use rustix::mount::{MountFlags, UnmountFlags};

@@ -1,6 +1,6 @@
 //! Layers with sparse files in all forms of GNU tar, and invalid maps.
 
-use crate::unpack::LayerUnpacker;
+use crate::layers::unpack::LayerUnpacker;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::process::Command;

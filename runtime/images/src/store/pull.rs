@@ -5,18 +5,18 @@
 //! Invariants: the index changes last, when everything is stored; tasks that need the same image
 //! share one pull.
 
-use super::downloads::BlobSpec;
+use super::Images;
+use super::arrivals::Compilation;
 use super::fetch::{names_of, read};
 use super::origins::Fallback;
-use super::session::{ManifestResponse, registry_and_path};
-use super::{Credentials, Failure, Rights, Session};
-use crate::arrivals::Compilation;
+use super::pull_counts::PullCounts;
 use crate::choose::{self, MAX_DEPTH};
 use crate::classify::is_wasm_image;
 use crate::progress::{Sink, short};
-use crate::pull_counts::PullCounts;
+use crate::registry::downloads::BlobSpec;
+use crate::registry::session::{ManifestResponse, registry_and_path};
+use crate::registry::{Credentials, Failure, Rights, Session};
 use crate::staging::{MAX_JSON, StagingArea};
-use crate::store::Images;
 use oci_spec::image::{Descriptor, ImageIndex, ImageManifest};
 use wsw_api::image::ImageDescriptor;
 use wsw_api::reference::{Reference, familiar};
@@ -281,7 +281,9 @@ impl Images {
                 .complete(&session, request, &reference, &top, sink)
                 .await
             {
-                Err(failure) if session.is_mirror => super::mirrors::skip(&reference, &failure),
+                Err(failure) if session.is_mirror => {
+                    crate::registry::mirrors::skip(&reference, &failure)
+                }
                 done => break done.map_err(named)?,
             }
         };
@@ -349,7 +351,9 @@ impl Images {
                 ))
             })?;
             found = self
-                .current_manifest(session, entry.digest().as_ref())
+                .downloads
+                .manifests
+                .current(session, entry.digest().as_ref())
                 .await?;
         }
         Err(Error::Invalid(format!(

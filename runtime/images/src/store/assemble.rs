@@ -6,16 +6,16 @@
 //! like a loaded one, completely or not at all.
 //! Never: decides what a configuration contains.
 
-use super::decompress::{GZIP, ZSTD, buffered, decompressed, inflated};
-use super::held::diff_ids;
-use super::layer::{Layer, LayerBlob, pack, unwritten};
-use super::layout::{
+use super::Images;
+use crate::decompress::{GZIP, ZSTD, buffered, decompressed, inflated};
+use crate::index::held::diff_ids;
+use crate::layers::pack::{Layer, LayerBlob, pack, unwritten};
+use crate::layers::unpack::relative;
+use crate::layers::written::WrittenFolder;
+use crate::layout::{
     ArchiveImage, MAX_LAYERS, OCI_CONFIG, OCI_LAYER, OCI_LAYER_GZIP, OCI_MANIFEST, parse,
 };
-use super::staging::{StagedFile, StagingArea};
-use super::store::Images;
-use super::unpack::relative;
-use super::written::WrittenFolder;
+use crate::staging::{StagedFile, StagingArea};
 use oci_spec::image::ImageManifest;
 use serde_json::{Value, json};
 use std::fs::File;
@@ -191,12 +191,12 @@ impl Images {
         let _slot = slot.map_err(|_| Error::Temporary("the image store is closed".into()))?;
         let reader = decompressed(archive)
             .await
-            .map_err(super::archive::unreadable)?;
+            .map_err(crate::archive::unreadable)?;
         let (bridge, staging) = (SyncIoBridge::new(reader), self.staging());
         let imported = files::blocking(move || {
             let area = StagingArea::empty(&staging)?;
             let path = area.next_path();
-            let archive = inflated(buffered(bridge)).map_err(super::archive::unreadable)?;
+            let archive = inflated(buffered(bridge)).map_err(crate::archive::unreadable)?;
             let layer = import(archive, &path)?;
             Ok::<_, Error>(NewLayer { area, path, layer })
         });
@@ -337,7 +337,7 @@ fn check(archive: &mut impl Read) -> Result<()> {
         ));
     }
     // The layer's digest includes the bytes after the archive's end.
-    io::copy(archive, &mut io::sink()).map_err(super::archive::unreadable)?;
+    io::copy(archive, &mut io::sink()).map_err(crate::archive::unreadable)?;
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! Content of unpacked files: exact sizes, holes, and copies of files of lower layers.
 
-use super::archive::{truncated, unreadable};
 use super::unpack::{FOLDER, failed, shown, times};
+use crate::archive::{truncated, unreadable};
 use rustix::fs::{Gid, Mode, OFlags, ResolveFlags, Uid};
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -28,7 +28,7 @@ pub(super) fn write_pieces(
     to.set_len(map.size).map_err(|error| failed(path, &error))
 }
 
-pub(super) fn copy_exactly(
+pub(crate) fn copy_exactly(
     from: &mut dyn Read,
     size: u64,
     to: &mut File,

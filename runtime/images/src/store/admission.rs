@@ -5,13 +5,13 @@
 //! Invariants: an image that cannot be checked is accepted, and its tasks report the reason; what
 //! was downloaded serves the tasks, too.
 
-use super::Failure;
+use super::Images;
+use super::arrivals::Compilation;
 use super::fetch::{FetchedImage, names_of, read, wants};
 use super::pull::PullRequest;
-use crate::arrivals::Compilation;
+use super::pull_counts::PullCounts;
 use crate::progress::Sink;
-use crate::pull_counts::PullCounts;
-use crate::store::Images;
+use crate::registry::Failure;
 use oci_spec::image::ImageManifest;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;

@@ -8,9 +8,9 @@
 //! every tool can read and repeat the sparse forms of tar.
 
 use super::attributes::{self, handle_path};
-use super::limits::{MAX_LAYER, MAX_UNPACKED_LAYER, check_room};
 use super::unpack::{OPAQUE, WHITEOUT, shown, split};
 use super::written::{Item, Present, Purpose, WrittenFolder, walk};
+use crate::limits::{MAX_LAYER, MAX_UNPACKED_LAYER, check_room};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use rustix::fs::{FileType, Mode, OFlags, Stat};
@@ -44,7 +44,7 @@ pub struct Layer {
 
 /// Writes the layer of a writable folder to a new file. `below` has the folders of the layers below
 /// it, the topmost first. Returns none if the folder changes nothing. Blocking.
-pub(super) fn pack(
+pub(crate) fn pack(
     folder: &WrittenFolder,
     below: &[PathBuf],
     path: &Path,
@@ -61,7 +61,7 @@ pub(super) fn pack(
 }
 
 /// A layer's file while it is written: compresses, and computes both digests.
-pub(super) struct LayerBlob {
+pub(crate) struct LayerBlob {
     diff: Sha256,
     unpacked: u64,
     compressed: GzEncoder<HashedFile>,
@@ -100,7 +100,7 @@ fn invalid(text: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
-pub(super) fn unwritten(error: &io::Error) -> Error {
+pub(crate) fn unwritten(error: &io::Error) -> Error {
     match error.kind() {
         io::ErrorKind::InvalidData => Error::Invalid(format!("new layer: {error}")),
         _ => Error::io("write a new layer", error),
@@ -108,7 +108,7 @@ pub(super) fn unwritten(error: &io::Error) -> Error {
 }
 
 impl LayerBlob {
-    pub(super) fn create(path: &Path) -> Result<Self> {
+    pub(crate) fn create(path: &Path) -> Result<Self> {
         let file = File::create_new(path).map_err(|error| unwritten(&error))?;
         let file = HashedFile {
             file: BufWriter::new(file),
@@ -126,7 +126,7 @@ impl LayerBlob {
         })
     }
 
-    pub(super) fn finish(self) -> Result<Layer> {
+    pub(crate) fn finish(self) -> Result<Layer> {
         let done = self.compressed.finish().and_then(|mut file| {
             file.flush()?;
             Ok(file)

@@ -7,17 +7,17 @@
 //! another peer; a peer that sent wrong content is not asked again for that blob; if no peer has an
 //! image, the registry is asked as usual.
 
-use super::downloads::{BlobSpec, Downloads, PartialBlob, finish};
+use super::Images;
 use super::fetch::wants;
+use super::offers::CodeAnswer;
 use super::origins::{Fallback, PeerName};
 use super::pull::{PullRequest, PullResult, platform_of, shown};
 use crate::blobs::Blobs;
 use crate::choose::{self, MAX_DEPTH};
 use crate::digest::same_kind;
 use crate::layout::{ArchiveImage, OCI_MANIFEST, parse};
-use crate::offers::CodeAnswer;
+use crate::registry::downloads::{BlobSpec, Downloads, PartialBlob, finish};
 use crate::staging::{MAX_JSON, StagingArea};
-use crate::store::Images;
 use async_trait::async_trait;
 use futures_util::future::try_join_all;
 use oci_spec::image::{ImageIndex, ImageManifest};

@@ -4,9 +4,8 @@
 //! Invariants: an image that a task runs is never removed, whatever the filters say. The periodic
 //! removal writes to the disk only if there is something to remove.
 
-use super::index::Index;
-use super::names::ImageUser;
-use super::store::Images;
+use super::Images;
+use crate::index::{ImageUser, Index};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 use wsw_api::Time;

@@ -31,7 +31,7 @@ pub(super) const FOLDER: OFlags = OFlags::RDONLY
 const MAX_FOLDERS: usize = 500_000;
 
 /// A layer that is being unpacked into `root`.
-pub(super) struct LayerUnpacker<'a> {
+pub(crate) struct LayerUnpacker<'a> {
     root: OwnedFd,
     /// Folders of the lower layers, the topmost first.
     below: &'a [PathBuf],
@@ -50,7 +50,7 @@ enum LayerEntry {
 }
 
 impl<'a> LayerUnpacker<'a> {
-    pub(super) fn open(root: &Path, below: &'a [PathBuf]) -> Result<Self> {
+    pub(crate) fn open(root: &Path, below: &'a [PathBuf]) -> Result<Self> {
         let root = rustix::fs::open(root, FOLDER, Mode::empty())
             .map_err(|e| Error::io("open the layer's folder", &e.into()))?;
         Ok(Self {
@@ -63,7 +63,7 @@ impl<'a> LayerUnpacker<'a> {
     }
 
     /// Unpacks one entry.
-    pub(super) fn add(&mut self, entry: &mut Entry<'_>) -> Result<()> {
+    pub(crate) fn add(&mut self, entry: &mut Entry<'_>) -> Result<()> {
         let path = relative(&entry.name)?;
         if path.is_empty() {
             // The root itself.
@@ -355,7 +355,7 @@ impl<'a> LayerUnpacker<'a> {
 
     /// Applies the whiteouts, sets the times of the folders (which each entry in them changed), and
     /// writes everything to disk.
-    pub(super) fn finish(mut self) -> Result<()> {
+    pub(crate) fn finish(mut self) -> Result<()> {
         self.remove_lower()?;
         for (path, modified) in self.folders.iter().rev() {
             // Folders that a later entry replaced are skipped.
@@ -369,7 +369,7 @@ impl<'a> LayerUnpacker<'a> {
 }
 
 /// Classifies an error: an invalid name in the archive, or a failure of the disk.
-pub(super) fn failed(path: &[u8], error: &io::Error) -> Error {
+pub(crate) fn failed(path: &[u8], error: &io::Error) -> Error {
     let names = [
         Errno::NAMETOOLONG,
         Errno::LOOP,
@@ -420,7 +420,7 @@ pub(super) fn split(path: &[u8]) -> (&[u8], &[u8]) {
 }
 
 /// Normalizes a name of an archive. Names that lead out of the layer are refused.
-pub(super) fn relative(name: &[u8]) -> Result<Vec<u8>> {
+pub(crate) fn relative(name: &[u8]) -> Result<Vec<u8>> {
     let parts = name
         .split(|byte| *byte == b'/')
         .filter(|part| !matches!(*part, b"" | b"."))
@@ -471,7 +471,7 @@ fn set_metadata(file: BorrowedFd<'_>, entry: &Entry<'_>) -> io::Result<()> {
     Ok(rustix::fs::futimens(file, &times(entry.modified))?)
 }
 
-pub(super) fn times(seconds: i64) -> Timestamps {
+pub(crate) fn times(seconds: i64) -> Timestamps {
     let at = Timespec {
         tv_sec: seconds,
         tv_nsec: 0,

@@ -7,11 +7,11 @@
 //! time; a module from another node is verified before it is compiled.
 //! Never: decides who may ask, or whether this node compiles for others (the daemon does).
 
-use super::blobs::copy_hashed;
-use super::classify::MAX_MODULE;
-use super::staging::StagingArea;
-use super::store::Images;
+use super::Images;
+use crate::blobs::copy_hashed;
+use crate::classify::MAX_MODULE;
 use crate::compiler::Compile;
+use crate::staging::StagingArea;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;

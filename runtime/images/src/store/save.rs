@@ -4,10 +4,10 @@
 //! Owns: the archive's files and their order. All blobs are opened before the first byte is
 //! written, so an image that is removed meanwhile is still exported completely.
 
-use super::index::Index;
-use super::layout::{MAX_IMAGES, parse};
-use super::staging::MAX_JSON;
-use super::store::Images;
+use super::Images;
+use crate::index::Index;
+use crate::layout::{MAX_IMAGES, parse};
+use crate::staging::MAX_JSON;
 use oci_spec::image::ImageManifest;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -54,7 +54,7 @@ impl Images {
                 let image = index
                     .image(&digest)
                     .ok_or_else(|| Error::NoSuchImage(text.clone()))?;
-                if platform.is_some_and(|asked| !super::choose::fits(&image.platform, asked)) {
+                if platform.is_some_and(|asked| !crate::choose::fits(&image.platform, asked)) {
                     let Platform { os, architecture } = &image.platform;
                     return Err(wsw_api::Error::not_found(format!(
                         "image {text} is for {os}/{architecture} only"
@@ -133,7 +133,7 @@ impl Plan {
         let media = manifest
             .media_type()
             .as_ref()
-            .map_or(super::layout::OCI_MANIFEST, |media| media.as_ref())
+            .map_or(crate::layout::OCI_MANIFEST, |media| media.as_ref())
             .to_owned();
         let descriptor = json!({"mediaType": media, "digest": digest, "size": bytes.len()});
         if names.is_empty() {

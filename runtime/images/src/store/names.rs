@@ -2,19 +2,11 @@
 //!
 //! Never: changes an image.
 
-use super::store::Images;
+use super::{Images, now};
+use crate::index::ImageUser;
 use std::collections::BTreeMap;
 use wsw_api::image::ImageRemoval;
 use wsw_api::reference::Reference;
-
-/// Container that needs an image on this node.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ImageUser {
-    /// Its id.
-    pub container: String,
-    /// False for one that has ended or was never started: its image may lose its names by force.
-    pub is_running: bool,
-}
 
 impl Images {
     /// Removes a name, or an image with all its names. Its files are deleted if no other image
@@ -47,7 +39,7 @@ impl Images {
             ));
         }
         Ok(self
-            .change(move |index| index.tag(&reference, &name, crate::store::now()))
+            .change(move |index| index.tag(&reference, &name, now()))
             .await?)
     }
 }

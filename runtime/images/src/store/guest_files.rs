@@ -5,18 +5,19 @@
 //! Invariants: links are made last, so nothing is written through one. All of them are relative,
 //! because WASI follows no others. Owners and modes are not kept: a guest may read everything.
 
-use super::archive::{self, unreadable};
-use super::blobs::Blobs;
-use super::copy::copy_exactly;
-use super::decompress::decompressed_up_to;
-use super::layout::parse;
-use super::limits::MAX_UNPACKED_LAYER;
-use super::module_search::{
+use super::Images;
+use crate::archive::{self, unreadable};
+use crate::blobs::Blobs;
+use crate::decompress::decompressed_up_to;
+use crate::layers::copy::copy_exactly;
+use crate::layers::unpack::{failed, times};
+use crate::layout::parse;
+use crate::limits::MAX_UNPACKED_LAYER;
+use crate::module_search::{
     Entry, MAX_NAMES, Tree, add_names, entry_point_path, normalize, resolve,
 };
-use super::staging::MAX_JSON;
-use super::store::Images;
-use super::unpack::{failed, times};
+use crate::snapshots::guest_files_name;
+use crate::staging::MAX_JSON;
 use oci_spec::image::ImageManifest;
 use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
@@ -27,11 +28,6 @@ use wsw_api::image::Image;
 use wsw_api::runtime::{Error, Result};
 use wsw_archive::files;
 use wsw_archive::{EntryKind, MAX_LAYER_ENTRIES, TarReader};
-
-/// Name of an image's directory among the unpacked layers.
-pub(super) fn name(image: &Image) -> String {
-    image.digest.replace(':', "-")
-}
 
 impl Images {
     /// Returns the directory with the files of a Wasm image, if it has any beside its module.
@@ -45,7 +41,9 @@ impl Images {
         }
         let image = image.clone();
         self.with_snapshots(move |snapshots, blobs| {
-            let root = snapshots.make_once(&name(&image), |root| unpack(blobs, &image, root))?;
+            let root = snapshots.make_once(&guest_files_name(&image), |root| {
+                unpack(blobs, &image, root)
+            })?;
             let mut entries =
                 fs::read_dir(&root).map_err(|e| Error::io("read the image's files", &e))?;
             Ok(entries.next().map(|_| root))

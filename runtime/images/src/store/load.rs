@@ -1,12 +1,12 @@
 //! Images from archives that clients send (`docker load`).
 //!
-//! Owns: unpacking them to the staging area. [`super::store`] classifies and keeps them.
+//! Owns: unpacking them to the staging area. [`crate::store`] classifies and keeps them.
 //! Never: changes the index.
 
-use super::decompress::{buffered, decompressed};
-use super::layout;
-use super::staging::StagingArea;
-use super::store::Images;
+use super::Images;
+use crate::decompress::{buffered, decompressed};
+use crate::layout;
+use crate::staging::StagingArea;
 use tokio::io::AsyncRead;
 use tokio_util::io::SyncIoBridge;
 use wsw_api::runtime::{Error, Result};
@@ -37,7 +37,7 @@ impl Images {
             .map_err(|_| Error::Temporary("the image store is closed".into()))?;
         let reader = decompressed(archive)
             .await
-            .map_err(super::archive::unreadable)?;
+            .map_err(crate::archive::unreadable)?;
         let (bridge, staging) = (SyncIoBridge::new(reader), self.staging());
         let (area, found) = files::blocking(move || {
             let mut area = StagingArea::read(buffered(bridge), &staging)?;

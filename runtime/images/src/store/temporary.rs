@@ -4,9 +4,9 @@
 //! Invariant: such an image ends with its [`TemporaryImage`], and with the process.
 //! Never: keeps layers; the caller does (`Images::hold_layers`).
 
-use super::held::diff_ids;
-use super::layer::Layer;
-use super::store::Images;
+use super::Images;
+use crate::index::held::diff_ids;
+use crate::layers::pack::Layer;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use wsw_api::image::Image;

@@ -4,7 +4,7 @@
 //! Invariant: no overlay is mounted for it, so a container may run meanwhile. Volumes, which are
 //! mounted over the layers, are not part of the archive.
 
-use super::layer::LayerWriter;
+use super::pack::LayerWriter;
 use super::unpack::shown;
 use super::whiteouts::{LowerLayers, ParentCache, find, names_in};
 use super::written::{HANDLE, MAX_DEPTH, Present};

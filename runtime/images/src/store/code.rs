@@ -5,7 +5,7 @@
 //! is compiled again when a task needs it.
 //! Never: compiles (`crate::compiler`), or copies code (`arrivals`).
 
-use super::store::Images;
+use super::Images;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

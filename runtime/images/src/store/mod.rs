@@ -4,29 +4,73 @@
 //! write the index. Remove: write the index, then delete files. After a crash at any moment, all
 //! blobs of the index therefore exist; unreferenced blobs are removed at the next start. The steps of a
 //! build do not wait until the index is on disk: a lost one is carried out again.
+//!
+//! Each operation of [`Images`] has a module:
+//!
+//! ```text
+//! archives, builds   load  save  assemble  temporary  sources
+//! registries         pull  locate  fetch  push  login  admission
+//! other nodes        peers  origins
+//! Wasm               code  arrivals  offers  compilations  guest_files
+//! names, removal     names  history  claims  prune
+//! ```
 
-use super::arrivals::Compilation;
-use super::blobs::Blobs;
-use super::claims::Claims;
-use super::classify::{self, ClassifiedImage};
-use super::code::Uses;
-use super::compilations::{Failures, Places};
-use super::index::{Index, IndexFiles};
-use super::layout::ArchiveImage;
-use super::offers::{CodeAnswer, Offers};
-use super::prune::LastUses;
-use super::pull_counts::PullCounts;
-use super::registry::{Downloads, Peers, PullResult, RetryPolicy, Transport, Trust};
-use super::shared::Shared;
-use super::snapshots::Snapshots;
-use super::staging::{MAX_JSON, StagingArea};
-use super::temporary::TemporaryImages;
+mod admission;
+mod arrivals;
+mod assemble;
+mod claims;
+mod code;
+mod compilations;
+mod fetch;
+mod guest_files;
+mod history;
+mod load;
+mod locate;
+mod login;
+mod names;
+mod offers;
+mod origins;
+mod peers;
+mod prune;
+mod pull;
+mod pull_counts;
+mod push;
+mod save;
+mod shared;
+mod sources;
+mod temporary;
+
+pub use assemble::{NewImage, NewLayer};
+pub use claims::ClaimedImage;
+pub use code::CodeUse;
+pub use offers::CodeAnswer;
+pub use origins::PeerName;
+pub use peers::{BlobReader, PeerBlob, Peers};
+pub use pull::{PullRequest, PullResult};
+pub use pull_counts::PullCounts;
+pub use temporary::TemporaryImage;
+
+use crate::blobs::Blobs;
+use crate::classify::{self, ClassifiedImage};
 use crate::compiler::Compile;
+use crate::index::{Index, IndexFiles};
+use crate::layout::ArchiveImage;
+use crate::registry::{Downloads, RetryPolicy, Transport, Trust};
+use crate::snapshots::Snapshots;
+use crate::staging::{MAX_JSON, StagingArea};
+use arrivals::Compilation;
+use claims::Claims;
+use code::Uses;
+use compilations::{Failures, Places};
+use offers::Offers;
+use prune::LastUses;
+use shared::Shared;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::UNIX_EPOCH;
+use temporary::TemporaryImages;
 use tokio::sync::Semaphore;
 use wsw_api::Time;
 use wsw_api::image::Image;
@@ -46,27 +90,27 @@ pub(crate) fn now() -> Time {
 /// The images of this node.
 pub struct Images {
     inner: Arc<Inner>,
-    pub(super) compiler: Arc<dyn Compile>,
-    pub(super) loads: Semaphore,
-    pub(super) uses: Uses,
-    pub(super) last_uses: LastUses,
-    pub(super) claims: Claims,
-    pub(super) temporary: TemporaryImages,
-    pub(super) transport: Arc<Transport>,
-    pub(super) trust: Trust,
-    pub(super) downloads: Downloads,
+    compiler: Arc<dyn Compile>,
+    loads: Semaphore,
+    uses: Uses,
+    last_uses: LastUses,
+    claims: Claims,
+    temporary: TemporaryImages,
+    transport: Arc<Transport>,
+    trust: Trust,
+    downloads: Downloads,
     /// Asked before a registry; `None` if this node is not in a swarm.
     peers: RwLock<Option<Arc<dyn Peers>>>,
     /// Pulls that tasks wait for, by image and credentials.
-    pub(super) pulls: Shared<Result<PullResult>>,
-    pub(super) pull_counts: PullCounts,
+    pulls: Shared<Result<PullResult>>,
+    pull_counts: PullCounts,
     /// Compilations that other nodes wait for, by file.
-    pub(super) compilations: Shared<CodeAnswer>,
+    compilations: Shared<CodeAnswer>,
     /// Code that this node's tasks wait for, by module.
-    pub(super) arrivals: Shared<Result<()>>,
-    pub(super) offers: Arc<Offers>,
-    pub(super) places: Places,
-    pub(super) failures: Failures,
+    arrivals: Shared<Result<()>>,
+    offers: Arc<Offers>,
+    places: Places,
+    failures: Failures,
 }
 
 /// State that a change needs. A change completes on a blocking thread even if its caller is gone.
@@ -275,7 +319,7 @@ impl Images {
         *self.peers.write().unwrap_or_else(PoisonError::into_inner) = peers;
     }
 
-    pub(super) fn peers(&self) -> Option<Arc<dyn Peers>> {
+    fn peers(&self) -> Option<Arc<dyn Peers>> {
         self.peers
             .read()
             .unwrap_or_else(PoisonError::into_inner)
@@ -368,7 +412,7 @@ impl Images {
     }
 
     /// Works with the unpacked layers outside the async threads.
-    pub(super) async fn with_snapshots<T: Send + 'static>(
+    async fn with_snapshots<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Snapshots, &Blobs) -> T + Send + 'static,
     ) -> Result<T> {
@@ -376,24 +420,24 @@ impl Images {
         files::blocking(move || work(&inner.snapshots, &inner.blobs)).await
     }
 
-    pub(super) fn blobs(&self) -> &Blobs {
+    pub(crate) fn blobs(&self) -> &Blobs {
         &self.inner.blobs
     }
 
-    pub(super) fn staging(&self) -> PathBuf {
+    fn staging(&self) -> PathBuf {
         self.inner.root.join("tmp")
     }
 
-    pub(super) fn snapshot(&self) -> Arc<Index> {
+    pub(crate) fn snapshot(&self) -> Arc<Index> {
         self.inner.index()
     }
 
-    pub(super) fn knows(&self, digest: &str, names: &[Reference], aliases: &[String]) -> bool {
+    fn knows(&self, digest: &str, names: &[Reference], aliases: &[String]) -> bool {
         self.inner.index().knows(digest, names, aliases)
     }
 
     /// Changes names or images, then deletes files that no image needs.
-    pub(super) async fn change<T: Send + 'static>(
+    async fn change<T: Send + 'static>(
         &self,
         change: impl FnOnce(&mut Index) -> Result<T> + Send + 'static,
     ) -> Result<T> {
@@ -402,7 +446,7 @@ impl Images {
     }
 
     /// Keeps layers of a build's step. They are on disk soon afterwards.
-    pub(super) async fn keep(
+    async fn keep(
         &self,
         change: impl FnOnce(&mut Index) -> Result<()> + Send + 'static,
     ) -> Result<()> {
@@ -423,16 +467,12 @@ impl Images {
     }
 
     /// Adds staged images to the store: classifies, compiles and stores them.
-    pub(super) async fn publish(
-        &self,
-        area: StagingArea,
-        found: Vec<ArchiveImage>,
-    ) -> Result<Vec<String>> {
+    async fn publish(&self, area: StagingArea, found: Vec<ArchiveImage>) -> Result<Vec<String>> {
         self.publish_with(area, found, Compilation::AtOnce).await
     }
 
     /// Adds staged images to the store. Their modules may be compiled later.
-    pub(super) async fn publish_with(
+    async fn publish_with(
         &self,
         area: StagingArea,
         found: Vec<ArchiveImage>,

@@ -3,12 +3,12 @@
 //! Owns: that order and docker's progress lines. After an interrupted push, the registry itself
 //! deletes the uploaded blobs.
 
+use super::Images;
 use super::pull::shown;
-use super::request::Body;
-use super::upload::Upload;
-use super::{Credentials, Failure, Rights, Session};
 use crate::progress::{Sink, short};
-use crate::store::Images;
+use crate::registry::request::Body;
+use crate::registry::upload::Upload;
+use crate::registry::{Credentials, Failure, Rights, Session};
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt};
 use oci_spec::image::ImageManifest;

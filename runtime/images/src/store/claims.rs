@@ -7,9 +7,8 @@
 //! of images in use may be older than the container.
 //! Never: outlasts the process.
 
-use super::index::Index;
-use super::names::ImageUser;
-use super::store::Images;
+use super::Images;
+use crate::index::{ImageUser, Index};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use wsw_api::runtime::{Error, Result};

@@ -3,15 +3,15 @@
 //! Owns: the names that a pulled image gets, and which blobs are downloaded at once.
 //! Invariant: the index changes last, when everything is stored.
 
-use super::downloads::BlobSpec;
-use super::session::ManifestResponse;
-use super::{Failure, Session};
-use crate::arrivals::Compilation;
+use super::Images;
+use super::arrivals::Compilation;
 use crate::layout::{ArchiveImage, MAX_LAYERS, parse};
 use crate::limits::{ImageSize, MAX_LAYER};
 use crate::progress::{Sink, short};
+use crate::registry::downloads::BlobSpec;
+use crate::registry::session::ManifestResponse;
+use crate::registry::{Failure, Session};
 use crate::staging::{MAX_JSON, StagingArea};
-use crate::store::Images;
 use futures_util::{StreamExt, TryStreamExt};
 use oci_spec::image::ImageManifest;
 use std::collections::BTreeSet;

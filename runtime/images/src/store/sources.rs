@@ -2,13 +2,13 @@
 //!
 //! Owns: the limit of a download. Never: unpacks or interprets what it has downloaded.
 
-use super::http::within;
+use super::Images;
 use super::origins::Fallback;
 use super::pull::PullRequest;
-use super::request::{HttpRequest, shown};
-use super::retries::HTTP_DATE;
 use crate::limits::{MAX_LAYER, check_room};
-use crate::store::Images;
+use crate::registry::http::within;
+use crate::registry::request::{HttpRequest, shown};
+use crate::registry::retries::HTTP_DATE;
 use futures_util::StreamExt;
 use reqwest::Url;
 use reqwest::header::LAST_MODIFIED;

@@ -1,11 +1,10 @@
 //! Build history of an image, read from its configuration (`docker history`).
 
-use super::layout::parse;
-use super::store::Images;
+use super::Images;
+use crate::classify::timestamp;
+use crate::layout::parse;
 use oci_spec::image::ImageManifest;
 use serde::Deserialize;
-use time::format_description::well_known::Rfc3339;
-use wsw_api::Time;
 use wsw_api::image::Step;
 use wsw_api::runtime::Result;
 
@@ -78,11 +77,4 @@ impl Images {
         steps.reverse();
         Ok(steps)
     }
-}
-
-pub(super) fn timestamp(text: &str) -> Option<Time> {
-    let nanos = time::OffsetDateTime::parse(text, &Rfc3339)
-        .ok()?
-        .unix_timestamp_nanos();
-    u64::try_from(nanos).ok().map(Time)
 }

@@ -4,13 +4,15 @@
 //! Invariants: every name refers to an image in the list; a file written by a newer version is
 //! refused.
 
+pub(crate) mod held;
 mod journal;
 mod origins;
 mod removal;
 
-pub(super) use journal::IndexFiles;
+pub(crate) use journal::IndexFiles;
+pub use removal::ImageUser;
 
-use super::held::HeldLayers;
+use held::HeldLayers;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,7 +58,7 @@ pub(crate) struct Index {
     names: OrdMap<String, String>,
     images: OrdMap<String, Arc<Record>>,
     #[serde(default, skip_serializing_if = "HeldLayers::is_empty")]
-    pub(super) held: HeldLayers,
+    pub(crate) held: HeldLayers,
 }
 
 impl Default for Index {

@@ -3,7 +3,7 @@
 //! Invariant: a name that a worker has given stays marked on every node that copies it, until a user
 //! or a registry gives it again.
 
-use crate::store::Images;
+use super::Images;
 use wsw_api::reference::Reference;
 
 /// Nodes whose image is taken by its name when the registry fails.
@@ -18,7 +18,7 @@ pub(super) enum Fallback {
 #[derive(Debug, Clone, Default)]
 pub struct PeerName {
     pub digest: String,
-    /// That node, like [`super::PeerBlob::from`].
+    /// That node, like [`super::peers::PeerBlob::from`].
     pub from: String,
     /// False if the name goes back to a worker.
     pub is_of_manager: bool,

@@ -8,11 +8,12 @@
 //! Invariants: only code whose digest a manager named is used, and only after its content was
 //! verified; the content itself may come from any node.
 
+use super::Images;
 use super::offers::CodeAnswer;
-use super::registry::{BlobSpec, Downloads, Peers};
-use super::staging::StagingArea;
-use super::store::Images;
+use super::peers::Peers;
 use crate::compiler::MAX_ARTIFACT;
+use crate::registry::{BlobSpec, Downloads};
+use crate::staging::StagingArea;
 use std::path::Path;
 use wsw_api::code::{CodeOffer, CodeRequest};
 use wsw_api::reference;

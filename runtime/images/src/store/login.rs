@@ -1,8 +1,8 @@
 //! Verification of credentials: `docker login` through the daemon.
 
-use super::session::Session;
-use super::{Credentials, Failure, Rights};
-use crate::store::Images;
+use super::Images;
+use crate::registry::session::Session;
+use crate::registry::{Credentials, Failure, Rights};
 use reqwest::StatusCode;
 use wsw_api::registry::RegistryAuth;
 use wsw_api::{Error, Result};
