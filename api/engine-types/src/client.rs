@@ -1,7 +1,7 @@
 //! Types that exist in docker's client only: what it adds to the server's responses before `info`
 //! and `version` print them with `--format`.
 
-use super::{Unserved, answers, system::VersionInfo};
+use super::{Unserved, answers};
 
 answers! {
     /// Version and plugins of the client, in `docker info`.
@@ -22,11 +22,6 @@ answers! {
     }
     /// Name of the client's product.
     ClientPlatform as "system.platformInfo" { name: String = "Name" }
-    /// Versions of both sides, in `docker version`.
-    Versions as "system.versionInfo" {
-        client: ClientVersion = "Client" [always],
-        server: VersionInfo = "Server" [nullable],
-    }
     /// Version of the client, in `docker version`.
     ClientVersion as "system.clientVersion" {
         platform: ClientPlatform = "Platform",

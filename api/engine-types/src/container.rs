@@ -2,7 +2,7 @@
 //! of this node in `docker ps` and `docker inspect`.
 
 use super::create::{Device, DeviceRequest, ThrottleDevice, WeightDevice};
-use super::image::ManifestDescriptor;
+use super::image::{GraphDriver, ManifestDescriptor};
 use super::mount::Mount;
 use super::task::{HealthConfig, Ulimit};
 use super::{Empty, Map, Nothing, answers, whole};
@@ -85,8 +85,6 @@ whole! {
         #[serde(skip_serializing_if = "Option::is_none")]
         manifest: Option<ManifestDescriptor> = "ImageManifestDescriptor",
     }
-    /// Location of the root file system on the node.
-    GraphDriver { data: Option<Map> = "Data", name: String = "Name" }
     /// State of a container.
     ContainerState {
         status: &'static str = "Status",
@@ -280,4 +278,29 @@ whole! {
 
 fn is_false(flag: &bool) -> bool {
     !flag
+}
+
+impl MountPoint {
+    /// Compares like moby: with the volume's name (the source for a bind mount) or the target.
+    pub fn is_called(&self, name: &str) -> bool {
+        [
+            self.name.as_ref().or(self.source.as_ref()),
+            self.target.as_ref(),
+        ]
+        .into_iter()
+        .flatten()
+        .any(|text| text == name)
+    }
+}
+
+impl WaitResponse {
+    pub fn new(code: u32, error: String) -> Self {
+        let error = Some(error).filter(|text| !text.is_empty());
+        Self {
+            code: Some(code),
+            error: error.map(|text| WaitError {
+                message: Some(text),
+            }),
+        }
+    }
 }

@@ -179,6 +179,8 @@ model! {
     }
     /// Requested addresses.
     EndpointIpam { ipv4: String = "IPv4Address", ipv6: String = "IPv6Address", link_local: Vec<String> = "LinkLocalIPs" }
+    /// `POST /networks/{id}/connect` and `disconnect`.
+    Connection { container: String = "Container", force: bool = "Force", endpoint: EndpointSettings = "EndpointConfig" }
 }
 
 #[cfg(test)]

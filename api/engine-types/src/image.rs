@@ -110,7 +110,7 @@ whole! {
         size: u64 = "Size",
         #[serde(skip_serializing_if = "Option::is_none")]
         virtual_size: Option<u64> = "VirtualSize",
-        graph_driver: super::container::GraphDriver = "GraphDriver",
+        graph_driver: GraphDriver = "GraphDriver",
         root_fs: RootFs = "RootFS",
         metadata: Metadata = "Metadata",
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -138,6 +138,8 @@ whole! {
         volumes: Option<BTreeMap<String, Empty>> = "Volumes",
         working_dir: String = "WorkingDir",
     }
+    /// Location of the root file system on the node.
+    GraphDriver { data: Option<Map> = "Data", name: String = "Name" }
 }
 
 impl ErrorLine {

@@ -119,6 +119,8 @@ model! {
     Version as "swarm.Version" { index: u64 = "Index" }
     /// Operating system and processor architecture.
     Platform as "swarm.Platform" { architecture: String = "Architecture", os: String = "OS" }
+    /// Driver of logs, a volume or a secret, and its options.
+    Driver as "swarm.Driver" { name: String = "Name", options: Map = "Options" }
 }
 answers! {
     /// Response of `POST …/create`.

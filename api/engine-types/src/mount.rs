@@ -1,9 +1,6 @@
 //! Mounts (`mount.Mount`).
 
-use super::{Map, Unserved, model};
-
-/// Driver that creates a volume.
-pub use super::task::LogDriver as Driver;
+use super::{Driver, Map, Unserved, model};
 
 model! {
     /// One mount of a task.

@@ -1,6 +1,5 @@
 //! Networks (`network.Inspect`, `network.CreateRequest`).
 
-use super::create::EndpointSettings;
 use super::{Map, Unserved, Version, answers, model, whole};
 use std::collections::BTreeMap;
 
@@ -30,8 +29,14 @@ model! {
     Pool { subnet: String = "Subnet", range: String = "IPRange", gateway: String = "Gateway", auxiliary: Map = "AuxiliaryAddresses" }
     /// Attachment of a service to a network.
     Attachment as "swarm.NetworkAttachmentConfig" { target: String = "Target", aliases: Vec<String> = "Aliases", options: Map = "DriverOpts" }
-    /// `POST /networks/{id}/connect` and `disconnect`.
-    Connection { container: String = "Container", force: bool = "Force", endpoint: EndpointSettings = "EndpointConfig" }
+    /// One published port.
+    Port as "swarm.PortConfig" {
+        name: String = "Name",
+        protocol: String = "Protocol",
+        target: u32 = "TargetPort",
+        published: u32 = "PublishedPort",
+        mode: String = "PublishMode",
+    }
 }
 answers! {
     /// Response of `POST /networks/create`.
@@ -91,4 +96,12 @@ whole! {
     AttachedTask { name: String = "Name", endpoint_id: String = "EndpointID", ip: String = "EndpointIP", info: Map = "Info" }
     /// Endpoint of a container on a network.
     Endpoint { name: String = "Name", id: String = "EndpointID", mac: String = "MacAddress", ipv4: String = "IPv4Address", ipv6: String = "IPv6Address" }
+}
+
+impl NetworkCreate {
+    /// Returns true if the request names a config-only network.
+    pub fn has_config_from(&self) -> bool {
+        let mut names = self.config_from.iter().flat_map(|from| &from.network);
+        names.any(|name| !name.is_empty())
+    }
 }

@@ -3,6 +3,7 @@
 use super::{
     Map, Platform, Unserved, Version, answers, model,
     schema::{Bytes, Time},
+    task::NodeResources,
 };
 
 model! {
@@ -35,12 +36,6 @@ answers! {
         engine: Engine = "Engine" [always],
         tls: TlsInfo = "TLSInfo" [always],
         csi: Vec<Unserved> = "CSIInfo",
-    }
-    /// Resources of a node; also those that a task reserves.
-    NodeResources as "swarm.Resources" {
-        nano_cpus: u64 = "NanoCPUs",
-        memory_bytes: u64 = "MemoryBytes",
-        generic: Vec<super::task::GenericResource> = "GenericResources",
     }
     /// Software of the node.
     Engine as "swarm.EngineDescription" { version: String = "EngineVersion", labels: Map = "Labels", plugins: Vec<Plugin> = "Plugins" }

@@ -4,9 +4,8 @@
 //! with the types of secrets; docker's client prints a config by [`Config`].
 
 use super::{
-    Map, Version, answers, model,
+    Driver, Map, Version, answers, model,
     schema::{Bytes, Time},
-    task::LogDriver,
 };
 
 model! {
@@ -15,15 +14,15 @@ model! {
         name: String = "Name",
         labels: Map = "Labels" [always],
         data: String = "Data" as Bytes,
-        driver: LogDriver = "Driver",
-        templating: LogDriver = "Templating",
+        driver: Driver = "Driver",
+        templating: Driver = "Templating",
     }
     /// A config as its user described it.
     ConfigSpec as "swarm.ConfigSpec" {
         name: String = "Name",
         labels: Map = "Labels" [always],
         data: String = "Data" as Bytes,
-        templating: LogDriver = "Templating",
+        templating: Driver = "Templating",
     }
 }
 answers! {

@@ -1,8 +1,8 @@
-//! Go's view of the types in this folder: how docker's client decodes and prints them.
+//! Go's view of the types in this crate: how docker's client decodes and prints them.
 //!
 //! docker decodes a response into Go structs and prints the structs. Fields therefore appear in the
 //! order of their declaration, unknown fields vanish, and absent ones show their zero value unless
-//! the Go type omits them. A type of this folder that is declared with a Go name
+//! the Go type omits them. A type of this crate that is declared with a Go name
 //! (`Service as "swarm.Service" { … }`) carries this knowledge in its field list:
 //!
 //! | behind the JSON name | Go field | JSON |
@@ -104,7 +104,6 @@ go_types! {
     u32 => Integer,
     u64 => Integer,
     i64 => Integer,
-    super::service::Ratio => Float,
     BTreeMap<String, String> => TextMap,
     Value => Any,
     Duration => Duration,

@@ -1,15 +1,19 @@
 //! Services and their specs (`swarm.Service`, `swarm.ServiceSpec`).
 
-use super::task::TaskSpec;
 use super::{
     Empty, Map, Version, answers, model,
-    schema::{Duration, Time},
+    schema::{Duration, GoType, Time, Type},
 };
+use super::{network::Port, task::TaskSpec};
 use serde::{Deserialize, Serialize, Serializer};
 
 /// Fraction that is written as Go does: a whole number has no decimal point.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Deserialize)]
 pub struct Ratio(pub f64);
+
+impl GoType for Ratio {
+    const TYPE: &'static Type = &Type::Float;
+}
 
 impl Serialize for Ratio {
     fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
@@ -62,14 +66,6 @@ model! {
     }
     /// Published ports, and how clients reach the tasks.
     EndpointSpec as "swarm.EndpointSpec" { mode: String = "Mode", ports: Vec<Port> = "Ports" }
-    /// One published port.
-    Port as "swarm.PortConfig" {
-        name: String = "Name",
-        protocol: String = "Protocol",
-        target: u32 = "TargetPort",
-        published: u32 = "PublishedPort",
-        mode: String = "PublishMode",
-    }
 }
 
 answers! {

@@ -1,8 +1,6 @@
 //! The cluster (`swarm.Swarm`), and the bodies of init, join, update and unlock.
 
-use super::{
-    Map, Unserved, Version, answers, model, node::TlsInfo, schema::Duration, task::LogDriver,
-};
+use super::{Driver, Map, Unserved, Version, answers, model, node::TlsInfo, schema::Duration};
 
 model! {
     /// Settings of the whole cluster.
@@ -37,7 +35,7 @@ model! {
         force_rotate: u64 = "ForceRotate",
     }
     /// Defaults of tasks whose spec leaves them open.
-    TaskDefaults as "swarm.TaskDefaults" { log_driver: Unserved = "LogDriver" as LogDriver }
+    TaskDefaults as "swarm.TaskDefaults" { log_driver: Unserved = "LogDriver" as Driver }
     /// Encryption of the managers' data.
     Encryption as "swarm.EncryptionConfig" { auto_lock: bool = "AutoLockManagers" [always] }
     /// `POST /swarm/init`.

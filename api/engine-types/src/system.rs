@@ -79,6 +79,11 @@ answers! {
         volumes: Vec<super::volume::Volume> = "Volumes",
         build_cache: Vec<super::image::CacheRecord> = "BuildCache",
     }
+    /// Versions of both sides, in `docker version`.
+    Versions as "system.versionInfo" {
+        client: super::client::ClientVersion = "Client" [always],
+        server: VersionInfo = "Server" [nullable],
+    }
 }
 whole! {
     /// `GET /info`. Docker's client adds the last three fields before it prints the rest.

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use super::{
-    Map, Platform, Unserved, Version, answers, model,
+    Driver, Map, Platform, Unserved, Version, answers, model,
     mount::Mount,
-    node::NodeResources,
     schema::{Bytes, Duration},
 };
 
@@ -19,7 +18,7 @@ model! {
         restart: RestartPolicy = "RestartPolicy",
         placement: Placement = "Placement",
         networks: Vec<super::network::Attachment> = "Networks",
-        log_driver: LogDriver = "LogDriver",
+        log_driver: Driver = "LogDriver",
         force_update: u64 = "ForceUpdate" [always],
         runtime: String = "Runtime",
     }
@@ -122,8 +121,6 @@ model! {
         start_interval: i64 = "StartInterval" as Duration,
         retries: i64 = "Retries",
     }
-    /// Log driver and its options; also the driver of a volume.
-    LogDriver as "swarm.Driver" { name: String = "Name", options: Map = "Options" }
     /// Limits and reservations.
     Resources as "swarm.ResourceRequirements" {
         limits: Amounts = "Limits" as Limits,
@@ -198,5 +195,11 @@ answers! {
     /// Process of the task's container.
     ContainerStatus { id: String = "ContainerID", pid: u32 = "PID", exit_code: u32 = "ExitCode" }
     /// Ports that the task publishes in host mode.
-    PortStatus { ports: Vec<super::service::Port> = "Ports" }
+    PortStatus { ports: Vec<super::network::Port> = "Ports" }
+    /// Resources of a node; also those that a task reserves.
+    NodeResources as "swarm.Resources" {
+        nano_cpus: u64 = "NanoCPUs",
+        memory_bytes: u64 = "MemoryBytes",
+        generic: Vec<GenericResource> = "GenericResources",
+    }
 }

@@ -2,7 +2,7 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use wsw_api::payload::PayloadKind;
-use wsw_engine_types::{payload::SecretSpec, task::LogDriver};
+use wsw_engine_types::{Driver, payload::SecretSpec};
 
 use super::{content, list_path};
 use crate::{
@@ -32,7 +32,7 @@ fn spec(kind: PayloadKind, matches: &Matches) -> Result<SecretSpec, Error> {
     let file = argument(1);
     let driver = |flag: &str| {
         let name = set(matches.text_or(flag, "").to_owned())?;
-        Some(LogDriver {
+        Some(Driver {
             name: Some(name),
             options: None,
         })

@@ -7,14 +7,13 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use wsw_engine_types::{
-    Empty, Map,
-    service::{
-        EndpointSpec, Mode, Port, Ratio, Replicated, ReplicatedJob, ServiceSpec, UpdateConfig,
-    },
+    Driver, Empty, Map,
+    network::Port,
+    service::{EndpointSpec, Mode, Ratio, Replicated, ReplicatedJob, ServiceSpec, UpdateConfig},
     task::{
         Amounts, ContainerSpec, CredentialSpec, DiscreteResource, Dns, GenericResource,
-        HealthConfig, LogDriver, Placement, Preference, Privileges, Resources, RestartPolicy,
-        Spread, TaskSpec, Ulimit,
+        HealthConfig, Placement, Preference, Privileges, Resources, RestartPolicy, Spread,
+        TaskSpec, Ulimit,
     },
 };
 
@@ -433,14 +432,14 @@ pub fn spread(descriptor: String) -> Preference {
     }
 }
 
-pub fn log_driver(matches: &Matches) -> Option<LogDriver> {
+pub fn log_driver(matches: &Matches) -> Option<Driver> {
     let name = matches.text("log-driver").filter(|name| !name.is_empty())?;
     let options: Vec<String> = matches
         .list("log-opt")
         .iter()
         .map(|text| environment::with_caller_value(text))
         .collect();
-    Some(LogDriver {
+    Some(Driver {
         name: Some(name.to_owned()),
         options: set(pairs(&options)),
     })

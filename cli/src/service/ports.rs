@@ -1,7 +1,7 @@
 //! Published ports: `-p 8080:80`, ranges, and the long form
 //! `published=…,target=…,protocol=…,mode=…`.
 
-use wsw_engine_types::service::Port;
+use wsw_engine_types::network::Port;
 
 use crate::{args::values, request::set};
 

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use wsw_engine_types::{
     mount::Mount,
-    service::Port,
+    network::Port,
     task::{GenericResource, Preference, Ulimit},
 };
 

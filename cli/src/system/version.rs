@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ::time::macros::format_description;
 use serde_json::{Value, json};
-use wsw_engine_types::client::Versions;
+use wsw_engine_types::system::Versions;
 
 use crate::{
     Session,

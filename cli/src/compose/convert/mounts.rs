@@ -1,7 +1,10 @@
 //! Converts the volumes of a service to mounts of its tasks.
 
 use serde_json::Value;
-use wsw_engine_types::mount::{BindOptions, Driver, Mount, TmpfsOptions, VolumeOptions};
+use wsw_engine_types::{
+    Driver,
+    mount::{BindOptions, Mount, TmpfsOptions, VolumeOptions},
+};
 
 use super::{Namespace, field};
 use crate::request::set;

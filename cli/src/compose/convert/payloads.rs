@@ -5,7 +5,7 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::Value;
 use wsw_api::payload::PayloadKind;
-use wsw_engine_types::{payload::SecretSpec, task::LogDriver};
+use wsw_engine_types::{Driver, payload::SecretSpec};
 
 use super::{Namespace, field};
 use crate::{errors::Error, payload::content, request::set};
@@ -36,14 +36,14 @@ fn spec(
         labels: Some(namespace.labels(&object["labels"])),
         data: None,
         driver: None,
-        templating: template.map(|name| LogDriver {
+        templating: template.map(|name| Driver {
             name: Some(name),
             options: None,
         }),
     };
     match field::<String>(&object["driver"])? {
         Some(name) if kind == PayloadKind::Secret => {
-            spec.driver = Some(LogDriver {
+            spec.driver = Some(Driver {
                 name: Some(name),
                 options: field(&object["driver_opts"])?,
             });

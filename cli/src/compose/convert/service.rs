@@ -3,12 +3,12 @@
 use serde_json::Value;
 use wsw_api::payload::{DEFAULT_MODE, PayloadKind};
 use wsw_engine_types::{
-    Empty,
-    network::Attachment,
-    service::{EndpointSpec, Mode, Port, Replicated, ReplicatedJob, ServiceSpec, UpdateConfig},
+    Driver, Empty,
+    network::{Attachment, Port},
+    service::{EndpointSpec, Mode, Replicated, ReplicatedJob, ServiceSpec, UpdateConfig},
     task::{
-        Amounts, ContainerSpec, CredentialSpec, Dns, GenericResource, HealthConfig, LogDriver,
-        Placement, Privileges, Resources, RestartPolicy, SecretFile, TaskSpec, Ulimit,
+        Amounts, ContainerSpec, CredentialSpec, Dns, GenericResource, HealthConfig, Placement,
+        Privileges, Resources, RestartPolicy, SecretFile, TaskSpec, Ulimit,
     },
 };
 
@@ -65,11 +65,11 @@ pub fn spec(
     Ok((spec, references))
 }
 
-fn log_driver(logging: &Value) -> Result<Option<LogDriver>, String> {
+fn log_driver(logging: &Value) -> Result<Option<Driver>, String> {
     if !logging.is_object() {
         return Ok(None);
     }
-    Ok(Some(LogDriver {
+    Ok(Some(Driver {
         name: field(&logging["driver"])?,
         options: field(&logging["options"])?,
     }))

@@ -4,8 +4,8 @@ use super::{some_list, some_map, some_text, time};
 use crate::image_store::{Code, Image, ImageDescriptor, ImageRemoval, Step};
 use std::collections::BTreeMap;
 use wsw_api::time::SECOND;
-use wsw_engine_types::container::GraphDriver;
 use wsw_engine_types::human_size::human_size;
+use wsw_engine_types::image::GraphDriver;
 use wsw_engine_types::{Empty, image as api};
 
 /// Name of the storage driver: images and containers are in wsw's own store.

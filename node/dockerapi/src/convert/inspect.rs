@@ -402,7 +402,7 @@ fn texts(list: &[&str]) -> Vec<String> {
 }
 
 /// Returns the folders of the root file system under Docker's names for an overlay.
-fn graph_driver(sandbox: Option<&Sandbox>) -> api::GraphDriver {
+fn graph_driver(sandbox: Option<&Sandbox>) -> wsw_engine_types::image::GraphDriver {
     let folders = |sandbox: &Sandbox| {
         let Sandbox {
             bundle, writable, ..
@@ -415,7 +415,7 @@ fn graph_driver(sandbox: Option<&Sandbox>) -> api::GraphDriver {
         .map(|(key, path)| (key.to_owned(), path))
         .into()
     };
-    api::GraphDriver {
+    wsw_engine_types::image::GraphDriver {
         data: sandbox.map(folders),
         name: STORE.into(),
     }

@@ -105,10 +105,13 @@ fn write_bind(options: &BindOptions) -> api::BindOptions {
 }
 
 fn write_volume(options: &VolumeOptions) -> api::VolumeOptions {
-    let driver = options.driver.as_ref().map(|driver| api::Driver {
-        name: some_text(&driver.name),
-        options: (!driver.options.is_empty()).then(|| driver.options.clone()),
-    });
+    let driver = options
+        .driver
+        .as_ref()
+        .map(|driver| wsw_engine_types::Driver {
+            name: some_text(&driver.name),
+            options: (!driver.options.is_empty()).then(|| driver.options.clone()),
+        });
     api::VolumeOptions {
         no_copy: options.no_copy.then_some(true),
         labels: (!options.labels.is_empty()).then(|| options.labels.clone()),

@@ -96,7 +96,7 @@ fn description(node: &Node) -> api::Description {
     api::Description {
         hostname: some_text(&description.hostname),
         platform: Some(write_platform(&description.platform)),
-        resources: Some(api::NodeResources {
+        resources: Some(model::task::NodeResources {
             nano_cpus: Some(description.resources.nano_cpus),
             memory_bytes: Some(description.resources.memory_bytes),
             generic: super::generic::write_all(&description.generic),

@@ -33,7 +33,7 @@ pub fn read(spec: api::SecretSpec) -> Result<PayloadSpec> {
     })
 }
 
-fn refuse_driver(driver: Option<refs::LogDriver>, has_data: bool) -> Result<()> {
+fn refuse_driver(driver: Option<wsw_engine_types::Driver>, has_data: bool) -> Result<()> {
     if is_empty(&driver.unwrap_or_default()) {
         Ok(())
     } else if has_data {
@@ -47,7 +47,7 @@ fn refuse_driver(driver: Option<refs::LogDriver>, has_data: bool) -> Result<()> 
     }
 }
 
-fn is_empty(driver: &refs::LogDriver) -> bool {
+fn is_empty(driver: &wsw_engine_types::Driver) -> bool {
     let has_name = driver.name.as_ref().is_some_and(|name| !name.is_empty());
     let has_options = driver
         .options
@@ -65,7 +65,7 @@ fn decode(mut text: String) -> Result<Vec<u8>> {
         .map_err(|_| Error::invalid("Data: must be base64, with padding"))
 }
 
-fn read_templating(driver: Option<refs::LogDriver>) -> Result<bool> {
+fn read_templating(driver: Option<wsw_engine_types::Driver>) -> Result<bool> {
     let driver = driver.unwrap_or_default();
     if is_empty(&driver) {
         return Ok(false);
@@ -99,7 +99,7 @@ pub fn write(payload: &Payload) -> api::Secret {
             labels: Some(spec.annotations.labels.clone()),
             data,
             driver: None,
-            templating: spec.templated.then(|| refs::LogDriver {
+            templating: spec.templated.then(|| wsw_engine_types::Driver {
                 name: Some(GOLANG.to_owned()),
                 options: None,
             }),

@@ -143,7 +143,7 @@ fn read_endpoint(spec: api::EndpointSpec) -> Result<EndpointSpec> {
     Ok(EndpointSpec { mode, ports })
 }
 
-fn read_port(port: api::Port) -> Result<PortConfig> {
+fn read_port(port: model::network::Port) -> Result<PortConfig> {
     let protocol = match port.protocol.as_deref() {
         None | Some("" | "tcp") => Protocol::Tcp,
         Some("udp") => Protocol::Udp,
@@ -265,8 +265,8 @@ fn write_endpoint(spec: &EndpointSpec) -> api::EndpointSpec {
 }
 
 /// Converts ports to the API; none when there are none.
-pub fn write_ports(ports: &[PortConfig]) -> Option<Vec<api::Port>> {
-    let write = |port: &PortConfig| api::Port {
+pub fn write_ports(ports: &[PortConfig]) -> Option<Vec<model::network::Port>> {
+    let write = |port: &PortConfig| model::network::Port {
         name: some_text(&port.name),
         protocol: Some(port.protocol.as_str().into()),
         target: Some(port.target.into()),

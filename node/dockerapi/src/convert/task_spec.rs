@@ -44,7 +44,7 @@ pub fn read(spec: api::TaskSpec) -> Result<TaskSpec> {
 }
 
 /// Checks the log driver and keeps its settings as they were sent.
-fn read_log_driver(driver: api::LogDriver) -> Result<LogDriver> {
+fn read_log_driver(driver: model::Driver) -> Result<LogDriver> {
     let driver = LogDriver {
         name: driver.name.unwrap_or_default(),
         options: driver.options.unwrap_or_default(),
@@ -198,7 +198,7 @@ pub fn write(store: &Store, spec: &TaskSpec, defaults: bool) -> api::TaskSpec {
         placement: Some(write_placement(&spec.placement)),
         force_update: Some(spec.force_update),
         networks: super::network::write_attachments(store, spec),
-        log_driver: spec.log_driver.as_ref().map(|driver| api::LogDriver {
+        log_driver: spec.log_driver.as_ref().map(|driver| model::Driver {
             name: some_text(&driver.name),
             options: (!driver.options.is_empty()).then(|| driver.options.clone()),
         }),

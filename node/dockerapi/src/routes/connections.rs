@@ -16,7 +16,7 @@ use axum::response::IntoResponse;
 use http::StatusCode;
 use wsw_api::network::NetworkScope;
 use wsw_api::{Class, Error, LocalTask, TaskId};
-use wsw_engine_types::network::Connection;
+use wsw_engine_types::create::Connection;
 
 /// moby's error texts.
 const PRIVATE: &str = "container cannot be connected to multiple networks with one of the networks in private (none) mode";

@@ -17,23 +17,11 @@ use futures_util::{FutureExt, stream};
 use http::header;
 use std::convert::Infallible;
 use wsw_api::{LocalTask, TaskId, TaskState};
-use wsw_engine_types::container::{WaitError, WaitResponse};
+use wsw_engine_types::container::WaitResponse;
 
 const NOT_RUNNING: &str = "not-running";
 const NEXT_EXIT: &str = "next-exit";
 const REMOVED: &str = "removed";
-
-impl WaitResponse {
-    fn new(code: u32, error: String) -> Self {
-        let error = Some(error).filter(|text| !text.is_empty());
-        Self {
-            code: Some(code),
-            error: error.map(|text| WaitError {
-                message: Some(text),
-            }),
-        }
-    }
-}
 
 /// `POST /containers/{id}/wait`.
 pub async fn wait(call: Call) -> Answer {

@@ -5,19 +5,6 @@ use wsw_api::TaskId;
 use wsw_api::spec::{Mount, MountKind};
 use wsw_engine_types::container as api;
 
-impl api::MountPoint {
-    /// Compares like moby: with the volume's name (the source for a bind mount) or the target.
-    pub(super) fn is_called(&self, name: &str) -> bool {
-        [
-            self.name.as_ref().or(self.source.as_ref()),
-            self.target.as_ref(),
-        ]
-        .into_iter()
-        .flatten()
-        .any(|text| text == name)
-    }
-}
-
 impl Container<'_> {
     /// Returns the mounts of the settings, and the image's volumes that they do not replace.
     pub(in crate::convert) fn mounts(&self) -> Vec<api::MountPoint> {

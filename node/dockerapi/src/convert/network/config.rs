@@ -38,11 +38,3 @@ pub(super) fn check(body: &NetworkCreate) -> Result<()> {
     }
     Ok(())
 }
-
-impl NetworkCreate {
-    /// Returns true if the request names a config-only network.
-    pub(crate) fn has_config_from(&self) -> bool {
-        let mut names = self.config_from.iter().flat_map(|from| &from.network);
-        names.any(|name| !name.is_empty())
-    }
-}
