@@ -64,6 +64,16 @@ pub enum SwarmState {
     },
 }
 
+impl SwarmState {
+    /// Returns the id of the node if it is part of a swarm.
+    pub const fn node_id(&self) -> Option<NodeId> {
+        match self {
+            Self::Manager { node, .. } | Self::Worker { node, .. } => Some(*node),
+            Self::Inactive | Self::Locked | Self::Error { .. } => None,
+        }
+    }
+}
+
 /// Properties of this node for `/info` and `/version`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LocalNode {

@@ -1,10 +1,14 @@
 //! Interface to the server for BuildKit's protocol, which speaks HTTP/2 on upgraded connections:
 //! part of the [`crate::backend::Backend`].
 
-pub use crate::routes::hijack::RawStream;
-
 use futures_util::future::BoxFuture;
+use tokio::io::{AsyncRead, AsyncWrite};
 use wsw_api::Result;
+
+/// Both directions of an upgraded connection.
+pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
+pub type RawStream = Box<dyn Duplex>;
 
 /// BuildKit's protocol, with which the stock `docker build` works.
 pub trait Buildkit: Send + Sync + 'static {

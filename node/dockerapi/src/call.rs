@@ -83,32 +83,12 @@ impl Query {
         if text.is_empty() {
             return Ok(None);
         }
-        moment(text).map(Some).ok_or_else(|| {
+        crate::time::parse_unix(text).map(Some).ok_or_else(|| {
             ApiError::invalid(format!(
                 "invalid value for \"{name}\": {text:?}: use Unix seconds, such as 1700000000.5"
             ))
         })
     }
-}
-
-/// Parses Unix seconds with up to nine decimal places.
-pub fn moment(text: &str) -> Option<Time> {
-    let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let nanos = format!("{:0<9}", fraction.get(..9).unwrap_or(fraction));
-    let digits = !seconds.is_empty()
-        && [seconds, nanos.as_str()]
-            .iter()
-            .all(|part| part.bytes().all(|b| b.is_ascii_digit()));
-    let (seconds, nanos) = seconds
-        .parse::<u64>()
-        .ok()
-        .zip(nanos.parse::<u64>().ok())
-        .filter(|_| digits)?;
-    Some(Time(
-        seconds
-            .saturating_mul(wsw_api::time::SECOND)
-            .saturating_add(nanos),
-    ))
 }
 
 /// Header with which a client accepts a possibly stale state, which this manager can return without

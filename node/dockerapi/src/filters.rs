@@ -4,6 +4,7 @@
 //! key is refused, because ignoring a filter would list (or delete) too much.
 
 use crate::error::ApiError;
+use crate::time;
 use regex::{Regex, RegexBuilder};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -137,10 +138,10 @@ impl Filters {
         if values.next().is_some() {
             return Err(ApiError::invalid("more than one until filter specified"));
         }
-        if let Some(nanos) = crate::convert::time::length(text) {
+        if let Some(nanos) = time::length(text) {
             return Ok(Some(Time(now.0.saturating_sub(nanos))));
         }
-        let moment = crate::call::moment(text).or_else(|| crate::convert::time::parse(text));
+        let moment = time::parse_unix(text).or_else(|| time::parse(text));
         moment.map(Some).ok_or_else(|| self.bad("until", text))
     }
 

@@ -35,6 +35,7 @@ mod server;
 mod signals;
 mod stdcopy;
 mod stream_limit;
+mod time;
 pub mod volume_store;
 
 pub use backend::Backend;

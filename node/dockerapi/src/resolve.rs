@@ -4,7 +4,6 @@
 //! Never: returns a service that is being removed.
 
 use crate::backend::Backend;
-use crate::convert::system::node_id;
 use crate::error::ApiError;
 use std::sync::Arc;
 use wsw_api::network::Network;
@@ -57,7 +56,7 @@ pub fn service(store: &Store, text: &str) -> Result<Arc<Service>, ApiError> {
 /// Finds a node by id, host name, id prefix, or `self`.
 pub fn node(store: &Store, backend: &dyn Backend, text: &str) -> Result<Arc<Node>, ApiError> {
     let own: Option<NodeId> = if text == "self" {
-        node_id(&backend.local().swarm)
+        backend.local().swarm.node_id()
     } else {
         text.parse().ok()
     };

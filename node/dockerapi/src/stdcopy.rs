@@ -3,7 +3,7 @@
 //!
 //! Owns: the frame format and the prefixes of log lines. Never: reads logs.
 
-use crate::convert::time;
+use crate::time;
 use bytes::{BufMut, Bytes, BytesMut};
 use wsw_api::log::{Line, Stream};
 

@@ -1,8 +1,8 @@
 //! Classic builds (`POST /build`): the request's parameters, and the lines that docker's first
 //! builder prints.
 
-use super::time;
 use crate::call::Query;
+use crate::time;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

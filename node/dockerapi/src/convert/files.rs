@@ -1,6 +1,6 @@
 //! Metadata of a path as read by docker's clients: Go's file modes in a header.
 
-use super::time;
+use crate::time;
 use base64::Engine;
 use wsw_api::Time;
 use wsw_api::files::PathStat;

@@ -2,7 +2,8 @@
 //!
 //! Owns: SwarmKit's error messages. Never: runs a check.
 
-use super::{go_nanos, some_list, time};
+use super::{go_nanos, some_list};
+use crate::time;
 use wsw_api::health::{Health, HealthConfig, SHORTEST};
 use wsw_api::{Error, Result};
 use wsw_engine_types::container as results;

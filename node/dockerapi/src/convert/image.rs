@@ -1,7 +1,8 @@
 //! Images of this node.
 
-use super::{some_list, some_map, some_text, time};
+use super::{some_list, some_map, some_text};
 use crate::image_store::{Code, Image, ImageDescriptor, ImageRemoval, Step};
+use crate::time;
 use std::collections::BTreeMap;
 use wsw_api::time::SECOND;
 use wsw_engine_types::human_size::human_size;

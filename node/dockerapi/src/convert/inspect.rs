@@ -8,7 +8,8 @@ mod standalone;
 
 use super::container::Container;
 use super::predefined::{self, BRIDGE, HOST};
-use super::{image::STORE, mount, some_list, time};
+use super::{image::STORE, mount, some_list};
+use crate::time;
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::confine::{self, MASKED_PATHS, READ_ONLY_PATHS, Seccomp};
 use wsw_api::health::HealthConfig;

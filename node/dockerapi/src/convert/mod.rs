@@ -30,7 +30,6 @@ pub mod swarm;
 pub mod system;
 pub mod task;
 pub mod task_spec;
-pub mod time;
 pub mod tls;
 pub mod volume;
 

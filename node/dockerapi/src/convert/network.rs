@@ -5,7 +5,8 @@
 mod config;
 pub mod members;
 
-use super::{predefined, some_list, some_map, some_text, time};
+use super::{predefined, some_list, some_map, some_text};
+use crate::time;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use wsw_api::network::{

@@ -1,6 +1,7 @@
 //! Nodes of the cluster.
 
-use super::{some_text, task_spec::write_platform, time};
+use super::{some_text, task_spec::write_platform};
+use crate::time;
 use std::collections::BTreeSet;
 use wsw_api::spec::{Annotations, Availability, NodeRole, NodeSpec};
 use wsw_api::{Error, Node, NodeId, Result};

@@ -4,7 +4,8 @@
 //! sizes, targets and owners.
 //! Never: writes the content of a secret to a response or an error.
 
-use super::{time, unsupported};
+use super::unsupported;
+use crate::time;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use wsw_api::payload::{

@@ -3,8 +3,8 @@
 //! Owns: their ids and properties. They are not stored: a node's networks are derived from its
 //! installation id, the swarm's from the cluster id.
 
-use super::time;
 use crate::backend::LocalNode;
+use crate::time;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use wsw_api::network::{Bridge, NetworkScope};

@@ -2,7 +2,8 @@
 //!
 //! Owns: mode, update settings and ports. [`super::task_spec`] has the task template.
 
-use super::{go_nanos, network::with_prefix, sent, some_list, some_text, task_spec, time};
+use super::{go_nanos, network::with_prefix, sent, some_list, some_text, task_spec};
+use crate::time;
 use wsw_api::automation::Automation;
 use wsw_api::object::NodeState;
 use wsw_api::spec::{

@@ -3,8 +3,9 @@
 //! Owns: the supported settings of a cluster. Docker's CLI omits settings that its user did not
 //! enter, so a spec is applied on top of an existing one.
 
-use super::{go_nanos, non_negative, refuse_unsupported, time, unsupported};
+use super::{go_nanos, non_negative, refuse_unsupported, unsupported};
 use crate::backend::{InitRequest, JoinSwarm};
+use crate::time;
 use wsw_api::control::{CustomRoot, InitSpec};
 use wsw_api::network::AddressPool;
 use wsw_api::spec::{Annotations, Availability, ClusterSpec};

@@ -3,13 +3,14 @@
 //! Owns: the host properties that wsw reports. Clients before 1.42 print a warning for every
 //! missing kernel feature, so a node without containers reports all limits as present.
 
-use super::{image::STORE, node::role, some_list, swarm, time};
+use super::{image::STORE, node::role, some_list, swarm};
 use crate::backend::{LOCKED, LocalNode, SwarmState};
 use crate::negotiate::{ENGINE, NEWEST, OLDEST};
+use crate::time;
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::object::NodeDescription;
 use wsw_api::spec::NodeRole;
-use wsw_api::{Node, NodeId, shim};
+use wsw_api::{Node, shim};
 use wsw_engine_types::{Map, system as api};
 use wsw_planner::Store;
 
@@ -24,14 +25,6 @@ pub const fn ping_header(state: &SwarmState) -> &'static str {
         SwarmState::Worker { .. } => "active/worker",
         SwarmState::Locked => "locked",
         SwarmState::Error { .. } => "error",
-    }
-}
-
-/// Returns the id of the node if it is part of a swarm.
-pub const fn node_id(state: &SwarmState) -> Option<NodeId> {
-    match state {
-        SwarmState::Manager { node, .. } | SwarmState::Worker { node, .. } => Some(*node),
-        SwarmState::Inactive | SwarmState::Locked | SwarmState::Error { .. } => None,
     }
 }
 
@@ -188,7 +181,9 @@ fn machine(local: &LocalNode) -> &str {
 fn swarm_info(local: &LocalNode, store: Option<&Store>, trouble: Option<&str>) -> api::SwarmInfo {
     let mut out = api::SwarmInfo {
         node_id: Some(
-            node_id(&local.swarm)
+            local
+                .swarm
+                .node_id()
                 .map(|id| id.to_string())
                 .unwrap_or_default(),
         ),

@@ -3,7 +3,8 @@
 //! Owns: the container id: 64 hexadecimal digits derived from the task's id, so that a prefix
 //! always finds the same task.
 
-use super::{service::write_ports, some_text, task_spec, time};
+use super::{service::write_ports, some_text, task_spec};
+use crate::time;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;

@@ -1,8 +1,9 @@
 //! Volumes of this node, and their filters.
 
-use super::{task, time, unsupported};
+use super::{task, unsupported};
 use crate::error::ApiError;
 use crate::filters::Filters;
+use crate::time;
 use crate::volume_store::{NewVolume, Volume};
 use wsw_api::mount::LOCAL_DRIVER;
 use wsw_engine_types::volume as api;

@@ -11,9 +11,10 @@
 
 use super::containers::find;
 use super::control::local_task;
-use super::hijack::{self, RawStream};
+use super::hijack;
 use super::stdio::{self, End, Output, Stdio};
 use super::{logs, websocket};
+use crate::backend::RawStream;
 use crate::backend::{Backend, WaitCondition};
 use crate::call::{self, Call};
 use crate::convert::task::container_id;

@@ -6,6 +6,7 @@
 //! (200), which any HTTP client can read, and there is no input.
 //! Never: interprets the streams.
 
+use crate::backend::RawStream;
 use crate::call::Call;
 use crate::error::{Answer, ApiError};
 use axum::body::Body;
@@ -16,17 +17,12 @@ use http::{Response, StatusCode, header};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use std::io;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, DuplexStream};
+use tokio::io::{AsyncReadExt, DuplexStream};
 use tokio::sync::oneshot;
 use wsw_api::Error;
 
 /// Buffer for a client that reads the response's body.
 const PIECE: usize = 64 << 10;
-
-/// Both directions of an upgraded connection.
-pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
-pub type RawStream = Box<dyn Duplex>;
 
 /// Sends the response's headers and passes the connection to `serve`.
 pub fn take<F>(

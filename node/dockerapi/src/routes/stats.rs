@@ -6,8 +6,8 @@
 use super::containers::find;
 use crate::backend::Backend;
 use crate::call::{self, Call, Query};
-use crate::convert::{task::container_id, time};
 use crate::error::Answer;
+use crate::{convert::task::container_id, time};
 use axum::body::Body;
 use axum::response::IntoResponse;
 use bytes::Bytes;

@@ -6,7 +6,7 @@
 //! `ends_with_input`). A client that disconnects does not stop the command.
 //! Never: knows what runs at the other end.
 
-use super::hijack::RawStream;
+use crate::backend::RawStream;
 use crate::stdcopy::{self, Channel};
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt};

@@ -7,8 +7,8 @@
 use super::containers::find;
 use super::control::local_task;
 use crate::call::{self, Call};
-use crate::convert::{task::container_id, time};
 use crate::error::{Answer, ApiError};
+use crate::{convert::task::container_id, time};
 use wsw_api::Error;
 use wsw_api::time::SECOND;
 use wsw_engine_types::container::Processes;

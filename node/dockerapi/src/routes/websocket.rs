@@ -2,7 +2,8 @@
 //!
 //! Owns: the handshake. Text and binary messages of the client are input; output is binary.
 
-use super::hijack::{self, RawStream};
+use super::hijack;
+use crate::backend::RawStream;
 use crate::call::Call;
 use crate::error::{Answer, ApiError};
 use axum::body::Body;

@@ -9,7 +9,7 @@ mod networks;
 mod ports;
 pub(super) mod standalone;
 
-use super::{system::node_id, task::container_id};
+use super::task::container_id;
 use crate::backend::{Backend, Image, LocalNode};
 use crate::filters::Filters;
 use crate::volume_store::Volume;
@@ -76,7 +76,7 @@ impl<'a> ConversionContext<'a> {
             task,
             image,
             local,
-            node: node_id(&local.swarm),
+            node: local.swarm.node_id(),
             store,
             volumes,
             written: written.get(&task.id).copied().unwrap_or_default(),

@@ -83,6 +83,26 @@ pub fn length(text: &str) -> Option<u64> {
     (!text.is_empty()).then_some(total)
 }
 
+/// Parses Unix seconds with up to nine decimal places.
+pub fn parse_unix(text: &str) -> Option<Time> {
+    let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let nanos = format!("{:0<9}", fraction.get(..9).unwrap_or(fraction));
+    let digits = !seconds.is_empty()
+        && [seconds, nanos.as_str()]
+            .iter()
+            .all(|part| part.bytes().all(|b| b.is_ascii_digit()));
+    let (seconds, nanos) = seconds
+        .parse::<u64>()
+        .ok()
+        .zip(nanos.parse::<u64>().ok())
+        .filter(|_| digits)?;
+    Some(Time(
+        seconds
+            .saturating_mul(wsw_api::time::SECOND)
+            .saturating_add(nanos),
+    ))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
