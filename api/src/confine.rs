@@ -5,6 +5,10 @@
 //! service is created and not later on some node. Pure.
 //! Never: checks what a machine supports (its node does when it prepares a task).
 
+mod paths;
+
+pub use paths::FieldPaths;
+
 use crate::{Error, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -203,17 +207,16 @@ pub fn capability(name: &str) -> Result<String> {
 }
 
 impl Confinement {
-    /// Checks all fields. The error names the field.
-    pub fn check(&self) -> Result<()> {
-        let wrong =
-            |field: &str, why: String| Err(Error::invalid(format!("ContainerSpec.{field}: {why}")));
+    /// Checks all fields. The error names the field by its path in the request.
+    pub fn check(&self, paths: &FieldPaths) -> Result<()> {
+        let wrong = |field: &str, why: String| Err(Error::invalid(format!("{field}: {why}")));
         let lists = [
-            ("Hosts", self.hosts.len()),
-            ("DNSConfig.Nameservers", self.dns.nameservers.len()),
-            ("DNSConfig.Search", self.dns.search.len()),
-            ("DNSConfig.Options", self.dns.options.len()),
-            ("Sysctls", self.sysctls.len()),
-            ("Ulimits", self.ulimits.len()),
+            (paths.hosts, self.hosts.len()),
+            (paths.nameservers, self.dns.nameservers.len()),
+            (paths.dns_search, self.dns.search.len()),
+            (paths.dns_options, self.dns.options.len()),
+            (paths.sysctls, self.sysctls.len()),
+            (paths.ulimits, self.ulimits.len()),
         ];
         if let Some((field, count)) = lists.iter().find(|(_, count)| *count > MAX_ENTRIES) {
             return wrong(
@@ -222,8 +225,8 @@ impl Confinement {
             );
         }
         for (field, names) in [
-            ("CapabilityAdd", &self.capability_add),
-            ("CapabilityDrop", &self.capability_drop),
+            (paths.capability_add, &self.capability_add),
+            (paths.capability_drop, &self.capability_drop),
         ] {
             if let Some(error) = names.iter().find_map(|name| capability(name).err()) {
                 return wrong(field, error.message);
@@ -237,7 +240,7 @@ impl Confinement {
                 || line.contains(['\n', '\r', '#'])
             {
                 return wrong(
-                    "Hosts",
+                    paths.hosts,
                     format!("{line:?}: an entry is an IP address or {HOST_GATEWAY}, then names"),
                 );
             }
@@ -248,14 +251,11 @@ impl Confinement {
             .iter()
             .find(|address| address.parse::<IpAddr>().is_err())
         {
-            return wrong(
-                "DNSConfig.Nameservers",
-                format!("{address} is not an ip address"),
-            );
+            return wrong(paths.nameservers, format!("{address} is not an ip address"));
         }
         for (field, words) in [
-            ("DNSConfig.Search", &self.dns.search),
-            ("DNSConfig.Options", &self.dns.options),
+            (paths.dns_search, &self.dns.search),
+            (paths.dns_options, &self.dns.options),
         ] {
             if let Some(word) = words
                 .iter()
@@ -270,15 +270,18 @@ impl Confinement {
                     .iter()
                     .any(|space| name.starts_with(space) && name.len() > space.len());
             if !known || name.contains(['/', '\0']) || value.contains(['\n', '\0']) {
-                return wrong("Sysctls", format!("sysctl '{name}={value}' is not allowed"));
+                return wrong(
+                    paths.sysctls,
+                    format!("sysctl '{name}={value}' is not allowed"),
+                );
             }
         }
         if let Err(error) = self.ulimits.iter().try_for_each(Ulimit::check) {
-            return wrong("Ulimits", error.message);
+            return wrong(paths.ulimits, error.message);
         }
         if !OOM_SCORE.contains(&self.oom_score_adj) {
             return wrong(
-                "OomScoreAdj",
+                paths.oom_score_adj,
                 format!(
                     "invalid value {}, range for oom score adj is [-1000, 1000]",
                     self.oom_score_adj
@@ -287,7 +290,7 @@ impl Confinement {
         }
         match &self.seccomp {
             Seccomp::Custom(profile) if profile.len() > MAX_PROFILE => wrong(
-                "Privileges.Seccomp.Profile",
+                paths.seccomp_profile,
                 format!("{} bytes; at most {MAX_PROFILE} are taken", profile.len()),
             ),
             _ => Ok(()),
@@ -401,7 +404,9 @@ mod tests {
         let says = |change: &dyn Fn(&mut Confinement)| {
             let mut spec = Confinement::default();
             change(&mut spec);
-            spec.check().map_err(|error| error.message).unwrap_err()
+            spec.check(&FieldPaths::SERVICE)
+                .map_err(|error| error.message)
+                .unwrap_err()
         };
         let ulimit = |name: &str, soft, hard| {
             vec![Ulimit {
@@ -452,7 +457,7 @@ mod tests {
             hosts: vec!["host-gateway web".into(), "::1 x y".into()],
             ..Confinement::default()
         }
-        .check()
+        .check(&FieldPaths::SERVICE)
         .unwrap();
         let mut fine = Confinement {
             ulimits: ulimit("nofile", 5, -1),
@@ -461,7 +466,7 @@ mod tests {
         };
         fine.sysctls
             .insert("net.core.somaxconn".into(), "100".into());
-        fine.check().unwrap();
+        fine.check(&FieldPaths::SERVICE).unwrap();
         assert_eq!(
             fine.for_containers_only(),
             ["Sysctls", "Ulimits", "OomScoreAdj"]

@@ -6,7 +6,7 @@
 use super::{some_list, some_text};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use wsw_api::confine::{Confinement, Dns, Seccomp, Ulimit, capability};
+use wsw_api::confine::{Confinement, Dns, FieldPaths, Seccomp, Ulimit, capability};
 use wsw_api::{Error, Result};
 use wsw_engine_types::task as api;
 
@@ -59,7 +59,7 @@ pub fn read(spec: &mut api::ContainerSpec) -> Result<Confinement> {
         ..Confinement::default()
     };
     privileges(spec.privileges.take().unwrap_or_default(), &mut out)?;
-    out.check()?;
+    out.check(&FieldPaths::SERVICE)?;
     Ok(out)
 }
 

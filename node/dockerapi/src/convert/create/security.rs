@@ -3,24 +3,11 @@
 //! Owns: Docker's text forms of them (`--security-opt`, `--add-host`). [`wsw_api::confine`] checks
 //! the values.
 
-use wsw_api::confine::{Confinement, Dns, Seccomp, Ulimit, capability};
+use wsw_api::confine::{Confinement, Dns, FieldPaths, Seccomp, Ulimit, capability};
 use wsw_api::standalone::{HostOptions, Namespace};
 use wsw_api::{Error, Result};
 use wsw_engine_types::create::{HostConfig, Words};
 use wsw_engine_types::{Map, task as api};
-
-/// Names of the fields in errors of [`Confinement::check`], which are those of a service, and in
-/// this request.
-const FIELDS: [(&str, &str); 8] = [
-    ("ContainerSpec.Hosts", "HostConfig.ExtraHosts"),
-    ("ContainerSpec.DNSConfig.Nameservers", "HostConfig.Dns"),
-    ("ContainerSpec.DNSConfig.Search", "HostConfig.DnsSearch"),
-    ("ContainerSpec.DNSConfig.Options", "HostConfig.DnsOptions"),
-    ("ContainerSpec.Privileges", "HostConfig.SecurityOpt"),
-    ("ContainerSpec.CapabilityAdd", "HostConfig.CapAdd"),
-    ("ContainerSpec.CapabilityDrop", "HostConfig.CapDrop"),
-    ("ContainerSpec.", "HostConfig."),
-];
 
 const DOMAIN: &str = "kernel.domainname";
 /// Booleans as Go parses them. An option without a value is true.
@@ -53,12 +40,7 @@ pub fn read(host: &HostConfig, options: &mut HostOptions) -> Result<Confinement>
             Error::invalid(format!("invalid --security-opt {}: {text:?}", index + 1))
         })?;
     }
-    out.check().map_err(|mut error| {
-        if let Some((old, new)) = FIELDS.iter().find(|(old, _)| error.message.contains(old)) {
-            error.message = error.message.replacen(old, new, 1);
-        }
-        error
-    })?;
+    out.check(&FieldPaths::CONTAINER)?;
     Ok(out)
 }
 
