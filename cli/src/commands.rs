@@ -1,52 +1,16 @@
 //! The command tree: docker's groups and names. Each group's folder has the table of its commands in
 //! `commands.rs`: name, arguments, flags and the function that runs it.
 //!
-//! Owns: the root, the commands that belong to no group, and the flags that several groups share.
+//! Owns: the root, and the commands that belong to no group.
 
 use super::{
-    args::{Arity, Command, Flag, check, help},
+    args::{Arity, Command, Flag, check, common::go},
     completion,
     container::commands as container,
     dashboard,
     example::EXAMPLE,
-    image, login, network, node, payload, service, stack, swarm, system, top, up, volume,
+    image, login, network, node, payload, program, service, stack, swarm, system, top, up, volume,
 };
-
-/// Wraps a command's async function in the type that the tables store.
-macro_rules! go {
-    ($run:path) => {
-        |session, matches| Box::pin($run(session, matches))
-    };
-}
-pub(super) use go;
-
-pub const FORMAT_HELP: &str = "Format output using a custom template:\n'table':            Print output in table format with column headers (default)\n\
-     'table TEMPLATE':   Print output in table format using the given Go template\n'json':             Print in JSON format\n\
-     'TEMPLATE':         Print output using the given Go template.\nRefer to https://docs.docker.com/go/formatting/ for more information about formatting output with templates";
-pub const INSPECT_HELP: &str = "Format output using a custom template:\n'json':             Print in JSON format\n\
-     'TEMPLATE':         Print output using the given Go template.\nRefer to https://docs.docker.com/go/formatting/ for more information about formatting output with templates";
-
-pub const FORMAT: Flag = Flag::string("format", FORMAT_HELP);
-pub const INSPECT_FORMAT: Flag = Flag::string("format", INSPECT_HELP).short('f');
-pub const FILTER: Flag = Flag::custom(
-    "filter",
-    "filter",
-    check::filter,
-    "Filter output based on conditions provided",
-)
-.short('f');
-const QUIET_IDS: Flag = Flag::boolean("quiet", "Only display IDs").short('q');
-const PRETTY: Flag = Flag::boolean("pretty", "Print the information in a human friendly format");
-
-pub const LIST: &[Flag] = &[FILTER, FORMAT, QUIET_IDS];
-pub const INSPECT: &[Flag] = &[INSPECT_FORMAT, PRETTY];
-pub const TASKS: &[Flag] = &[
-    FILTER,
-    Flag::string("format", "Pretty-print tasks using a Go template"),
-    Flag::boolean("no-resolve", "Do not map IDs to Names"),
-    Flag::boolean("no-trunc", "Do not truncate output"),
-    Flag::boolean("quiet", "Only display task IDs").short('q'),
-];
 
 const LOGIN: &[Flag] = &[
     Flag::string("password", "Password or Personal Access Token (PAT)").short('p'),
@@ -93,7 +57,7 @@ pub static ROOT: Command = TREE;
 
 /// The same commands for a program that is called `docker`.
 pub static DOCKER: Command = Command {
-    name: "docker",
+    name: program::DOCKER,
     ..TREE
 };
 
@@ -127,7 +91,7 @@ const GLOBAL: &[Flag] = &[
 ];
 
 const TREE: Command = Command::group(
-    "wsw",
+    program::WSW,
     "A workload orchestrator: containers and WebAssembly side by side",
     &[
         Command::group("builder", "Manage builds", image::commands::BUILDER),
@@ -246,12 +210,3 @@ const TREE: Command = Command::group(
     ],
 )
 .flags(&[GLOBAL]);
-
-/// Help text of a command below the root.
-pub fn help_of(words: &[&str]) -> String {
-    let mut command = &ROOT;
-    for word in words {
-        command = command.find(word).unwrap_or(command);
-    }
-    help::help(command, &format!("{} {}", ROOT.name, words.join(" ")))
-}

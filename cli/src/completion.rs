@@ -15,11 +15,11 @@ use serde_json::Value;
 use super::{
     Session,
     args::{Command, Matches, parse},
-    commands,
     compose::convert::NAMESPACE,
+    connect,
     errors::Error,
-    output,
-    task::text,
+    json::text,
+    output, program,
 };
 
 /// Variable with the name of the calling shell; the script sets it.
@@ -39,13 +39,13 @@ fn script(shell: &str) -> Result<String, Error> {
         .find(|known| known.is(shell))
         .ok_or_else(|| Error::Plain(format!("unknown shell: {shell}")))?;
     let mut script = Vec::new();
-    let name = commands::ROOT.name;
+    let name = program::WSW;
     shell.write_registration(VARIABLE, name, name, name, &mut script)?;
     Ok(String::from_utf8_lossy(&script).into_owned())
 }
 
 /// Completes a word when the shell's script has called; returns false otherwise.
-pub fn answer() -> Result<bool, Error> {
+pub fn answer(root: &'static Command) -> Result<bool, Error> {
     if std::env::var_os(VARIABLE).is_none() {
         return Ok(false);
     }
@@ -55,16 +55,16 @@ pub fn answer() -> Result<bool, Error> {
         .skip(2)
         .map(|word| word.to_string_lossy().into_owned())
         .collect();
-    let asked = CompleteEnv::with_factory(|| tree(&commands::ROOT, &typed))
+    let asked = CompleteEnv::with_factory(|| tree(root, root, &typed))
         .var(VARIABLE)
-        .bin(commands::ROOT.name);
+        .bin(root.name);
     asked
         .try_complete(std::env::args_os(), None)
         .map_err(|error| Error::Plain(error.to_string()))
 }
 
 /// Describes the whole command tree to clap.
-fn tree(command: &Command, typed: &[String]) -> Clap {
+fn tree(root: &'static Command, command: &Command, typed: &[String]) -> Clap {
     let mut tree = parse::clap_flags(command)
         .about(command.about)
         .no_binary_name(false);
@@ -74,7 +74,7 @@ fn tree(command: &Command, typed: &[String]) -> Clap {
         // The root's flags have the names of no objects.
         let kind = Kind::of_flag(flag).filter(|_| command.run.is_some());
         tree = tree.mut_arg(flag, |arg| match kind {
-            Some(kind) => arg.hide(true).add(names(kind, typed)),
+            Some(kind) => arg.hide(true).add(names(root, kind, typed)),
             None => arg.hide(true),
         });
     }
@@ -88,20 +88,20 @@ fn tree(command: &Command, typed: &[String]) -> Clap {
             argument
         };
         tree = tree.arg(match kind {
-            Some(kind) => argument.add(names(kind, typed)),
+            Some(kind) => argument.add(names(root, kind, typed)),
             None => argument,
         });
     }
     for sub in command.subs.iter().filter(|sub| !sub.hidden) {
-        tree = tree.subcommand(self::tree(sub, typed).aliases(sub.aliases));
+        tree = tree.subcommand(self::tree(root, sub, typed).aliases(sub.aliases));
     }
     tree
 }
 
-fn names(kind: Kind, typed: &[String]) -> ArgValueCompleter {
+fn names(root: &'static Command, kind: Kind, typed: &[String]) -> ArgValueCompleter {
     let typed = typed.to_vec();
     ArgValueCompleter::new(move |current: &OsStr| {
-        let found = ask(kind, &typed).unwrap_or_default();
+        let found = ask(root, kind, &typed).unwrap_or_default();
         found
             .into_iter()
             .filter(|name| name.starts_with(&*current.to_string_lossy()))
@@ -221,8 +221,8 @@ impl Kind {
 
 /// Lists the names that the daemon of this command line has; `None` when it does not respond in
 /// time.
-fn ask(kind: Kind, typed: &[String]) -> Option<Vec<String>> {
-    let session = Session::new(&parse::parse_root_flags(&commands::ROOT, typed).ok()?).ok()?;
+fn ask(root: &'static Command, kind: Kind, typed: &[String]) -> Option<Vec<String>> {
+    let session = connect::session(&parse::parse_root_flags(root, typed).ok()?).ok()?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -243,6 +243,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::commands::ROOT;
 
     fn offered(line: &str) -> Vec<String> {
         let typed: Vec<String> = line.split(' ').map(str::to_owned).collect();
@@ -250,7 +251,7 @@ mod tests {
         words.extend(typed.iter().map(Into::into));
         let last = words.len() - 1;
         let found =
-            clap_complete::engine::complete(&mut tree(&commands::ROOT, &[]), words, last, None)
+            clap_complete::engine::complete(&mut tree(&ROOT, &ROOT, &[]), words, last, None)
                 .unwrap();
         found
             .iter()
@@ -274,7 +275,7 @@ mod tests {
         let of = |line: &str| {
             let command = line
                 .split(' ')
-                .try_fold(&commands::ROOT, |command, word| command.find(word))
+                .try_fold(&ROOT, |command, word| command.find(word))
                 .unwrap();
             Kind::of_arguments(command)
         };

@@ -9,7 +9,7 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 use wsw_gojson::field;
 
-use super::{client::TlsFiles, errors::Error, settings, task::text};
+use super::{client::TlsFiles, errors::Error, json::text, settings};
 
 /// Name of the context without files: the environment decides.
 pub const DEFAULT: &str = "default";

@@ -16,7 +16,12 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use wsw_gojson::field;
 
-use super::{errors::Error, output, settings, settings::Settings, task::text};
+use super::{
+    errors::Error,
+    json::text,
+    output,
+    settings::{self, Settings},
+};
 
 /// docker's key for Docker Hub.
 pub const DOCKER_HUB: &str = "https://index.docker.io/v1/";

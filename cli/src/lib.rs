@@ -10,6 +10,7 @@ mod commands;
 mod completion;
 mod compose;
 mod confirm;
+mod connect;
 mod container;
 mod contexts;
 mod credentials;
@@ -19,6 +20,7 @@ mod errors;
 mod example;
 mod format;
 mod image;
+mod json;
 mod log_stream;
 mod login;
 pub mod manual;
@@ -28,6 +30,7 @@ mod output;
 mod pack;
 mod payload;
 mod platform;
+mod program;
 mod prune;
 mod registry;
 mod request;
@@ -55,25 +58,15 @@ pub use session::Session;
 /// Version of docker's client whose commands and flags this one has.
 const DOCKER_VERSION: &str = "28.2.2";
 
-/// Returns the name that messages call the program by: `docker` if it is started by this name, so
-/// that tools and `docker -H ssh://` find one.
-fn program() -> &'static str {
-    let called = std::env::args_os().next().unwrap_or_default();
-    match std::path::Path::new(&called).file_stem() {
-        Some(name) if name == commands::DOCKER.name => commands::DOCKER.name,
-        _ => commands::ROOT.name,
-    }
-}
-
 /// Runs the command line (without the program's name).
 pub fn run(words: &[String]) -> ExitCode {
     format::time::local_now();
-    match completion::answer() {
+    match completion::answer(&commands::ROOT) {
         Ok(false) => {}
         Ok(true) => return ExitCode::SUCCESS,
         Err(error) => return failed(&error),
     }
-    let root = if program() == commands::DOCKER.name {
+    let root = if program::name() == commands::DOCKER.name {
         &commands::DOCKER
     } else {
         &commands::ROOT
@@ -107,7 +100,7 @@ fn execute(
 ) -> Result<(), errors::Error> {
     let Some(run) = command.run else {
         let version = env!("CARGO_PKG_VERSION");
-        return output::line(&match program() {
+        return output::line(&match program::name() {
             // Tools read the version from this line.
             "docker" => format!("Docker version {DOCKER_VERSION}, build wsw-{version}"),
             _ => format!("wsw version {version}"),
@@ -116,7 +109,7 @@ fn execute(
     if let Some(folder) = root.text("config").filter(|folder| !folder.is_empty()) {
         settings::use_folder(folder);
     }
-    let session = Session::new(root)?;
+    let session = connect::session(root)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;

@@ -6,8 +6,8 @@ use std::io::{BufRead, IsTerminal, Read, Write};
 use serde_json::json;
 
 use super::{
-    Session, args::Matches, credentials, errors::Error, output, platform, settings::Settings,
-    task::text, text_file,
+    Session, args::Matches, credentials, errors::Error, json::text, output, platform,
+    settings::Settings, text_file,
 };
 
 /// docker's text, including its prefix.

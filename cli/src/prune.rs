@@ -4,7 +4,7 @@
 
 use serde_json::Value;
 
-use super::{confirm, errors::Error, format::units, output, task::text};
+use super::{confirm, errors::Error, format::units, json::text, output};
 
 /// Result of a prune: lines to print, and the number of bytes freed.
 pub struct Report {

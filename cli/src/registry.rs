@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::{
-    args::Matches, client::escape, credentials, errors::Error, format::reference, output,
-    session::Session, task::text,
+    args::Matches, client::escape, credentials, errors::Error, format::reference, json::text,
+    output, session::Session,
 };
 
 /// Replaces the names of networks with their IDs, and sorts them as docker does.

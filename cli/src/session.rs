@@ -1,127 +1,12 @@
 //! Context of every command: the client and the daemon's address.
 
-use std::{env, path::PathBuf, rc::Rc};
+use std::rc::Rc;
 
-use super::{
-    args::Matches,
-    client::{Client, TlsFiles},
-    contexts,
-    errors::Error,
-    program, settings, up,
-};
+use crate::client::Client;
 
 #[derive(Clone)]
 pub struct Session {
     pub client: Rc<Client>,
     /// Address of the daemon with its scheme.
     pub host: String,
-}
-
-impl Session {
-    /// Selects the daemon: `-H` or `--context`, then `WSW_HOST`, `DOCKER_HOST`, `DOCKER_CONTEXT`,
-    /// and the default socket.
-    pub fn new(root: &Matches) -> Result<Session, Error> {
-        if root.list("host").len() > 1 {
-            return Err(Error::plain("specify only one -H"));
-        }
-        if root.changed("host") && root.changed("context") {
-            return Err(Error::plain(
-                "conflicting options: cannot specify both --host and --context",
-            ));
-        }
-        let (host, tls) = match context(root) {
-            Some(name) => {
-                let found = contexts::find(&name)?;
-                (found.host, found.tls)
-            }
-            None => {
-                let host = host(root)?;
-                let is_local = ["unix://", "ssh://", "/"]
-                    .iter()
-                    .any(|start| host.starts_with(start));
-                let tls = if is_local { None } else { tls(root)? };
-                (host, tls)
-            }
-        };
-        let host = if host.contains("://") {
-            host
-        } else if host.starts_with('/') {
-            format!("unix://{host}")
-        } else {
-            format!("tcp://{host}")
-        };
-        Ok(Session {
-            client: Rc::new(Client::new(host.clone(), tls.as_ref())?),
-            host,
-        })
-    }
-}
-
-fn variable(name: &str) -> Option<String> {
-    env::var(name).ok().filter(|value| !value.is_empty())
-}
-
-fn host(root: &Matches) -> Result<String, Error> {
-    let given = root
-        .text("host")
-        .map(str::to_owned)
-        .or_else(|| variable("WSW_HOST"))
-        .or_else(|| variable("DOCKER_HOST"));
-    match given {
-        Some(host) => Ok(host),
-        None => Ok(format!("unix://{}", up::default_socket()?.display())),
-    }
-}
-
-/// Returns the name of the context to use, if any. Docker's current context belongs to docker, so
-/// only a client that is called by this name follows it.
-fn context(root: &Matches) -> Option<String> {
-    let current = || {
-        let name = settings::text("currentContext");
-        (program() == "docker" && !name.is_empty()).then_some(name)
-    };
-    let name = match root.text("context").filter(|name| !name.is_empty()) {
-        Some(name) => Some(name.to_owned()),
-        None if root.changed("host") => None,
-        None if variable("WSW_HOST")
-            .or_else(|| variable("DOCKER_HOST"))
-            .is_some() =>
-        {
-            None
-        }
-        None => variable("DOCKER_CONTEXT").or_else(current),
-    };
-    name.filter(|name| name != contexts::DEFAULT)
-}
-
-/// Returns the files for TLS; none without `--tls`, `--tlsverify` and their variables.
-fn tls(root: &Matches) -> Result<Option<TlsFiles>, Error> {
-    let verifies = match root.changed("tlsverify") {
-        true => root.on("tlsverify"),
-        false => variable("DOCKER_TLS_VERIFY").is_some(),
-    };
-    let is_on =
-        verifies || root.changed("tlsverify") || root.on("tls") || variable("DOCKER_TLS").is_some();
-    if !is_on {
-        return Ok(None);
-    }
-    let folder = variable("DOCKER_CERT_PATH")
-        .map(PathBuf::from)
-        .or_else(|| Some(settings::path()?.parent()?.to_owned()))
-        .unwrap_or_default();
-    let file = |flag: &str, name: &str| match root.text(flag) {
-        Some(path) => Some(PathBuf::from(path)),
-        None => Some(folder.join(name)).filter(|path| path.exists()),
-    };
-    let ca = file("tlscacert", "ca.pem");
-    if verifies && ca.is_none() {
-        return Err(Error::Plain(format!(
-            "could not read CA certificate: there is no {}; name one with --tlscacert",
-            folder.join("ca.pem").display()
-        )));
-    }
-    Ok(Some(TlsFiles {
-        ca: ca.filter(|_| verifies),
-        identity: file("tlscert", "cert.pem").zip(file("tlskey", "key.pem")),
-    }))
 }

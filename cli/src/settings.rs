@@ -22,6 +22,7 @@ use serde_json::{
 use wsw_gojson::{field, is_field, normalize};
 
 use super::{
+    args::Matches,
     errors::Error,
     output,
     template::indent_raw,
@@ -255,6 +256,16 @@ impl<'de> Deserialize<'de> for Members {
         }
 
         deserializer.deserialize_map(Object)
+    }
+}
+
+/// Returns a list's `--format`, or else this setting (such as `psFormat`) unless only IDs are printed.
+pub fn list_format(matches: &Matches, key: &str) -> Option<String> {
+    let given = matches.text("format").filter(|given| !given.is_empty());
+    match given {
+        Some(given) => Some(given.to_owned()),
+        None if matches.on("quiet") => None,
+        None => Some(text(key)).filter(|format| !format.is_empty()),
     }
 }
 

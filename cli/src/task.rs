@@ -12,6 +12,7 @@ use super::{
     client::Client,
     errors::Error,
     format::{self, natural, reference, table, time, units},
+    json::text,
     output,
     template::Val,
 };
@@ -124,10 +125,6 @@ fn listed(list: &Value, pick: Pick) -> Vec<(String, String)> {
         .filter(|(id, name)| !id.is_empty() && !name.is_empty())
         .map(|(id, name)| (id.to_owned(), name.to_owned()))
         .collect()
-}
-
-pub fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
 }
 
 pub struct View<'a> {

@@ -124,3 +124,8 @@ pub fn extra_host(value: &str) -> Result<(), String> {
 pub fn network_cidr(value: &str) -> Result<(), String> {
     values::parse_cidrs(value).map(drop)
 }
+
+/// Checks a size, or -1 for no limit.
+pub fn swap(value: &str) -> Result<(), String> {
+    values::parse_swap(value).map(drop)
+}

@@ -1,6 +1,6 @@
 //! Values of a parsed command line, by flag and argument.
 
-use super::values;
+use super::{moment, values};
 use std::collections::BTreeMap;
 
 /// Flags and arguments of one command, already validated.
@@ -81,5 +81,29 @@ impl Matches {
     pub fn words(&self, flag: &str) -> Option<Vec<String>> {
         self.text(flag)
             .and_then(|value| values::split_words(value).ok())
+    }
+
+    /// Value of `--memory-swap`; zero without one.
+    pub fn swap(&self) -> i64 {
+        let given = self.text("memory-swap");
+        given.map_or(0, |text| values::parse_swap(text).unwrap_or(0))
+    }
+
+    /// Splits `--filter name=value` flags. Times are in the client's zone.
+    pub fn filters(&self) -> Vec<(String, String)> {
+        let pairs = self
+            .list("filter")
+            .iter()
+            .filter_map(|flag| flag.split_once('='));
+        pairs
+            .map(|(name, value)| (name.trim().to_lowercase(), value.trim()))
+            .map(|(name, value)| {
+                if name == "until" {
+                    (name, moment::in_filter(value))
+                } else {
+                    (name, value.to_owned())
+                }
+            })
+            .collect()
     }
 }

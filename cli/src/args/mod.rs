@@ -5,11 +5,13 @@
 //! a daemon or prints.
 
 pub mod check;
+pub mod common;
 pub mod flag;
 pub mod help;
 mod matches;
 pub mod moment;
 pub mod parse;
+pub mod ulimit;
 mod unknown;
 pub mod values;
 

@@ -218,7 +218,7 @@ pub fn clap_flags(command: &Command) -> clap::Command {
     leaf
 }
 
-fn parse_flags(command: &Command, path: &str, words: &[String]) -> Result<Matches, Error> {
+pub fn parse_flags(command: &Command, path: &str, words: &[String]) -> Result<Matches, Error> {
     let found = clap_leaf(command)
         .try_get_matches_from(words)
         .map_err(|error| translate(command, path, words, &error))?;

@@ -5,6 +5,8 @@
 
 use std::net::IpAddr;
 
+use wsw_engine_types::Map;
+
 const NANOS: [(&str, i64); 8] = [
     ("ns", 1),
     ("us", 1_000),
@@ -346,6 +348,22 @@ fn parse_cidr(text: &str) -> Result<String, String> {
         }
         _ => Err(invalid()),
     }
+}
+
+/// Splits `key=value` arguments; one without `=` has an empty value.
+pub fn pairs(list: &[String]) -> Map {
+    list.iter()
+        .map(|text| text.split_once('=').unwrap_or((text, "")))
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
+        .collect()
+}
+
+/// Parses `--memory-swap`.
+pub fn parse_swap(value: &str) -> Result<i64, String> {
+    if value == "-1" {
+        return Ok(-1);
+    }
+    parse_bytes(value)
 }
 
 #[cfg(test)]

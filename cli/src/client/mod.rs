@@ -25,7 +25,7 @@ use serde_json::Value;
 use tokio::sync::Mutex;
 
 pub use host::Host;
-pub use query::{escape, filter_query, filters, given_filters};
+pub use query::{escape, filter_query, filters};
 pub use tls::TlsFiles;
 
 use connection::{Connection, Dialer};

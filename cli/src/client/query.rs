@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::{args::moment, errors::Error};
+use crate::errors::Error;
 
 /// Percent-encodes one component of a query or path.
 pub fn escape(text: &str) -> String {
@@ -58,21 +58,6 @@ pub fn filter_query(pairs: &[(String, String)]) -> Vec<(&'static str, String)> {
     } else {
         vec![("filters", text)]
     }
-}
-
-/// Splits `--filter name=value` flags. Times are in the client's zone.
-pub fn given_filters(flags: &[String]) -> Vec<(String, String)> {
-    let pairs = flags.iter().filter_map(|flag| flag.split_once('='));
-    pairs
-        .map(|(name, value)| (name.trim().to_lowercase(), value.trim()))
-        .map(|(name, value)| {
-            if name == "until" {
-                (name, moment::in_filter(value))
-            } else {
-                (name, value.to_owned())
-            }
-        })
-        .collect()
 }
 
 #[cfg(test)]

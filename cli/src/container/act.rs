@@ -9,9 +9,9 @@ use crate::{
     client::{Query, escape},
     errors::Error,
     format::table,
+    json::text,
     output,
     stream::Reader,
-    task::text,
 };
 
 pub async fn kill(session: Session, matches: Matches) -> Result<(), Error> {

@@ -9,8 +9,8 @@ use crate::{
     args::Matches,
     client::escape,
     errors::Error,
+    json::text,
     platform::{RawMode, forwarded_signals},
-    task::text,
     terminal::{self, End, StdioCopy},
 };
 

@@ -1,9 +1,9 @@
 //! The commands of `wsw container`; most are also top-level commands.
 
 use super::{create, flags};
-use crate::{
-    args::{Arity, Command, Flag},
-    commands::{FILTER, FORMAT, INSPECT_FORMAT, go},
+use crate::args::{
+    Arity, Command, Flag,
+    common::{FILTER, FORMAT, INSPECT_FORMAT, go},
 };
 
 const LS_ALIASES: &[&str] = &["container ls", "container list", "container ps", "ps"];

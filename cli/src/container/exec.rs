@@ -7,10 +7,10 @@ use crate::{
     args::Matches,
     client::escape,
     errors::Error,
+    json::text,
     platform::RawMode,
     request::{part, set},
     service::environment,
-    task::text,
     terminal::{self, End, StdioCopy},
 };
 

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::{
     Session, args::Matches, client::escape, download::Target, errors::Error, format::reference,
-    output, task::text,
+    json::text, output,
 };
 
 pub async fn commit(session: Session, matches: Matches) -> Result<(), Error> {

@@ -13,7 +13,7 @@ pub const STOP: &[Flag] = &[
 ];
 pub const STATS: &[Flag] = &[
     Flag::boolean("all", "Show all containers (default shows just running)").short('a'),
-    Flag::string("format", crate::commands::FORMAT_HELP),
+    Flag::string("format", crate::args::common::FORMAT_HELP),
     Flag::boolean(
         "no-stream",
         "Disable streaming stats and only pull the first result",

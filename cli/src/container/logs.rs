@@ -1,6 +1,6 @@
 //! `container logs`: copies the logs of one task of this node to standard output and error.
 
-use crate::{Session, args::Matches, client::escape, errors::Error, log_stream, task::text};
+use crate::{Session, args::Matches, client::escape, errors::Error, json::text, log_stream};
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let found = session

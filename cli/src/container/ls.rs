@@ -7,11 +7,11 @@ use serde_json::Value;
 use crate::{
     Session,
     args::Matches,
-    client::{filter_query, given_filters},
+    client::filter_query,
     errors::Error,
     format::{self, reference, table, time, units},
-    output,
-    task::text,
+    json::text,
+    output, settings,
     template::{Kind, PLATFORM, Template, Val},
 };
 
@@ -43,7 +43,7 @@ pub const COLUMNS: table::Columns = table::Columns {
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let quiet = matches.on("quiet");
-    let given = format::config::format(&matches, "psFormat").unwrap_or_default();
+    let given = settings::list_format(&matches, "psFormat").unwrap_or_default();
     let given = given.as_str();
     if !given.is_empty() && quiet {
         output::warn("WARNING: Ignoring custom format, because both --format and --quiet are set.");
@@ -71,7 +71,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     if size {
         query.push(("size", "1".to_owned()));
     }
-    query.extend(filter_query(&given_filters(matches.list("filter"))));
+    query.extend(filter_query(&matches.filters()));
     let containers = session.client.get("/containers/json", &query).await?;
     let rows: Vec<Val> = containers
         .as_array()

@@ -6,8 +6,8 @@ use crate::{
     client::escape,
     errors::Error,
     format::natural,
+    json::text,
     output,
-    task::text,
 };
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {

@@ -3,7 +3,7 @@
 use crate::{
     Session,
     args::Matches,
-    client::{filter_query, given_filters},
+    client::filter_query,
     errors::Error,
     prune::{self, Report},
 };
@@ -13,7 +13,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         matches.on("force"),
         "WARNING! This will remove all stopped containers.",
     )?;
-    let query = filter_query(&given_filters(matches.list("filter")));
+    let query = filter_query(&matches.filters());
     let report = session
         .client
         .post("/containers/prune", &query, None)

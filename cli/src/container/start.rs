@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::attached::{self, AttachedClient};
-use crate::{Session, args::Matches, client::escape, errors::Error, output, task::text, terminal};
+use crate::{Session, args::Matches, client::escape, errors::Error, json::text, output, terminal};
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     if matches.on("attach") || matches.on("interactive") {

@@ -14,10 +14,10 @@ use crate::{
     args::Matches,
     client::{escape, filters},
     errors::Error,
-    format::{config, short_id, table, units},
-    output,
+    format::{short_id, table, units},
+    json::text,
+    output, settings,
     stream::Reader,
-    task::text,
     template::Val,
 };
 
@@ -52,7 +52,7 @@ type Readings = FuturesUnordered<LocalBoxFuture<'static, Reading>>;
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let format = table::choose(
-        config::format(&matches, "statsFormat").as_deref(),
+        settings::list_format(&matches, "statsFormat").as_deref(),
         false,
         &COLUMNS,
     );

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::create::{Fields, host};
-use crate::{Session, args::Matches, client::escape, errors::Error, output, task::text};
+use crate::{Session, args::Matches, client::escape, errors::Error, json::text, output};
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     if matches.changed_flags().next().is_none() {

@@ -6,8 +6,7 @@ use std::io::{self, IsTerminal};
 
 use crate::{
     Session,
-    args::{Arity, Command, Matches},
-    commands::go,
+    args::{Arity, Command, Matches, common::go},
     errors::Error,
     output,
 };

@@ -1,6 +1,5 @@
 //! Formatting: tables, units, times, image names, inspected objects. Never: sends a request.
 
-pub mod config;
 pub mod inspect;
 pub mod natural;
 pub mod reference;

@@ -1,8 +1,8 @@
 //! The commands of `wsw image`; most are also top-level commands (`wsw pull`).
 
-use crate::{
-    args::{Arity, Command, Flag, check},
-    commands::{FILTER, FORMAT, FORMAT_HELP, INSPECT_FORMAT, go},
+use crate::args::{
+    Arity, Command, Flag, check,
+    common::{FILTER, FORMAT, FORMAT_HELP, INSPECT_FORMAT, go},
 };
 
 const LS_FLAGS: &[Flag] = &[

@@ -7,9 +7,9 @@ use crate::{
     args::Matches,
     errors::Error,
     format::{self, table, time, units},
+    json::text,
     output,
     registry::escape_path,
-    task::text,
     template::Val,
 };
 

@@ -9,9 +9,9 @@ use crate::{
     Session,
     args::Matches,
     errors::{Error, os_text},
+    json::text,
     output,
     stream::Reader,
-    task::text,
     upload::{self, TAR},
 };
 

@@ -7,11 +7,11 @@ use serde_json::Value;
 use crate::{
     Session,
     args::Matches,
-    client::{filter_query, given_filters},
+    client::filter_query,
     errors::Error,
     format::{self, reference, table, time, units},
-    output,
-    task::text,
+    json::text,
+    output, settings,
     template::Val,
 };
 
@@ -46,7 +46,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     if matches.on("tree") {
         return Err(Error::plain("--tree is not supported"));
     }
-    let mut filters = given_filters(matches.list("filter"));
+    let mut filters = matches.filters();
     let name = matches.args.first();
     filters.extend(name.map(|name| ("reference".to_owned(), name.clone())));
     let mut query = filter_query(&filters);
@@ -55,7 +55,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     }
     let images = session.client.get("/images/json", &query).await?;
     let images = images.as_array().map_or(&[] as &[Value], Vec::as_slice);
-    let given = crate::format::config::format(&matches, "imagesFormat");
+    let given = settings::list_format(&matches, "imagesFormat");
     let mut format = table::choose(given.as_deref(), quiet, &COLUMNS);
     if digests && given.as_deref().unwrap_or("table") == "table" && !quiet {
         format = WITH_DIGEST.into();

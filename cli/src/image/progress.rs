@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use hyper::body::Incoming;
 use serde_json::Value;
 
-use crate::{errors::Error, format::units, output, platform, stream::Reader, task::text};
+use crate::{errors::Error, format::units, json::text, output, platform, stream::Reader};
 
 /// Minimum width of a terminal for progress bars.
 const BAR_NEEDS: u16 = 110;

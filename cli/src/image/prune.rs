@@ -3,7 +3,7 @@
 use crate::{
     Session,
     args::Matches,
-    client::{filter_query, given_filters},
+    client::filter_query,
     errors::Error,
     prune::{self, Report},
 };
@@ -15,7 +15,7 @@ const ALL: &str =
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let all = matches.on("all");
     prune::ask(matches.on("force"), if all { ALL } else { DANGLING })?;
-    let mut filters = given_filters(matches.list("filter"));
+    let mut filters = matches.filters();
     filters.push(("dangling".into(), (!all).to_string()));
     let done = session
         .client
@@ -29,7 +29,7 @@ pub async fn cache(session: Session, matches: Matches) -> Result<(), Error> {
     let kind = if all { "all" } else { "all dangling" };
     let warning = format!("WARNING! This will remove {kind} build cache.");
     prune::ask(matches.on("force"), &warning)?;
-    let mut query = filter_query(&given_filters(matches.list("filter")));
+    let mut query = filter_query(&matches.filters());
     if all {
         query.push(("all", "1".to_owned()));
     }

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::{Session, args::Matches, errors::Error, output, registry::escape_path, task::text};
+use crate::{Session, args::Matches, errors::Error, json::text, output, registry::escape_path};
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let force = matches.on("force");

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::{
     Session,
     args::Matches,
-    client::{escape, filter_query, given_filters},
+    client::{escape, filter_query},
     container::create::networks::{self, Network},
     errors::Error,
     format::inspect::{Inspection, Inspector},
@@ -63,11 +63,7 @@ pub async fn prune(session: Session, matches: Matches) -> Result<(), Error> {
     )?;
     let report = session
         .client
-        .post(
-            "/networks/prune",
-            &filter_query(&given_filters(matches.list("filter"))),
-            None,
-        )
+        .post("/networks/prune", &filter_query(&matches.filters()), None)
         .await?;
     Report::networks(&report).print().map(drop)
 }

@@ -1,9 +1,9 @@
 //! The commands of `wsw network`.
 
 use super::flags;
-use crate::{
-    args::{Arity, Command, Flag, check},
-    commands::{FORMAT, INSPECT_FORMAT, go},
+use crate::args::{
+    Arity, Command, Flag, check,
+    common::{FORMAT, INSPECT_FORMAT, go},
 };
 
 const LS_FLAGS: &[Flag] = &[

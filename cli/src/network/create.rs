@@ -3,8 +3,12 @@
 use wsw_engine_types::network::{ConfigFrom, Ipam, NetworkCreate, Pool};
 
 use crate::{
-    Session, args::Matches, errors::Error, output, request::part, service::options::pairs,
-    task::text,
+    Session,
+    args::{Matches, values::pairs},
+    errors::Error,
+    json::text,
+    output,
+    request::part,
 };
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {

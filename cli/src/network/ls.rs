@@ -7,11 +7,11 @@ use serde_json::Value;
 use crate::{
     Session,
     args::Matches,
-    client::{filter_query, given_filters},
+    client::filter_query,
     errors::Error,
-    format::{config, natural, short_id, table, time},
-    output,
-    task::text,
+    format::{natural, short_id, table, time},
+    json::text,
+    output, settings,
     template::{Kind, Val},
 };
 
@@ -35,10 +35,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let quiet = matches.on("quiet");
     let answer = session
         .client
-        .get(
-            "/networks",
-            &filter_query(&given_filters(matches.list("filter"))),
-        )
+        .get("/networks", &filter_query(&matches.filters()))
         .await?;
     let mut networks: Vec<&Value> = answer.as_array().into_iter().flatten().collect();
     networks.sort_by(|a, b| natural::compare(text(&a["Name"]), text(&b["Name"])));
@@ -46,7 +43,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         .into_iter()
         .map(|network| row(network, !matches.on("no-trunc")))
         .collect();
-    let given = config::format(&matches, "networksFormat");
+    let given = settings::list_format(&matches, "networksFormat");
     let format = match table::choose(given.as_deref(), quiet, &COLUMNS) {
         raw if given.as_deref() == Some("raw") && quiet => raw.lines().take(1).collect(),
         format => format,

@@ -1,8 +1,8 @@
 //! The commands of `wsw node`.
 
-use crate::{
-    args::{Arity, Command, Flag},
-    commands::{INSPECT, LIST, TASKS, go},
+use crate::args::{
+    Arity, Command, Flag,
+    common::{INSPECT, LIST, TASKS, go},
 };
 
 const UPDATE_FLAGS: &[Flag] = &[

@@ -15,8 +15,8 @@ use crate::{
         inspect::{Inspection, Inspector},
         pretty, shape, time, units,
     },
+    json::text,
     output,
-    task::text,
     template::Val,
 };
 

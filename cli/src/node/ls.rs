@@ -5,11 +5,11 @@ use serde_json::Value;
 use crate::{
     Session,
     args::Matches,
-    client::{filter_query, given_filters},
+    client::filter_query,
     errors::Error,
     format::{natural, pretty, table},
-    output,
-    task::text,
+    json::text,
+    output, settings,
     template::Val,
 };
 
@@ -32,10 +32,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let quiet = matches.on("quiet");
     let nodes = session
         .client
-        .get(
-            "/nodes",
-            &filter_query(&given_filters(matches.list("filter"))),
-        )
+        .get("/nodes", &filter_query(&matches.filters()))
         .await?;
     let mut nodes: Vec<&Value> = nodes.as_array().into_iter().flatten().collect();
     let info = if nodes.is_empty() || quiet {
@@ -54,7 +51,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         .map(|node| row(node, &info["Swarm"]))
         .collect();
     let format = table::choose(
-        crate::format::config::format(&matches, "nodesFormat").as_deref(),
+        settings::list_format(&matches, "nodesFormat").as_deref(),
         quiet,
         &COLUMNS,
     );

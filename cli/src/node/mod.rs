@@ -13,7 +13,7 @@ pub use ps::run as ps;
 pub use rm::run as rm;
 pub use update::{demote, promote, run as update};
 
-use super::{client::Client, errors::Error, task::text};
+use super::{client::Client, errors::Error, json::text};
 
 /// Returns the node's name or ID; `self` is the daemon's own node.
 pub async fn reference(client: &Client, node: &str) -> Result<String, Error> {

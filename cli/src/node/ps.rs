@@ -6,9 +6,11 @@ use super::reference;
 use crate::{
     Session,
     args::Matches,
-    client::{Client, escape, filters, given_filters},
+    client::{Client, escape, filters},
     errors::Error,
-    task::{self, Names, text},
+    json::text,
+    settings,
+    task::{self, Names},
 };
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
@@ -19,7 +21,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         matches.args.as_slice()
     };
     let (mut tasks, mut errors) = (Vec::new(), Vec::new());
-    let given = given_filters(matches.list("filter"));
+    let given = matches.filters();
     for node in nodes {
         match of_node(&session.client, node, &given).await {
             Ok(found) => tasks.extend(found),
@@ -28,7 +30,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     }
     if errors.is_empty() || !tasks.is_empty() {
         let names = Names::new(session.client.clone(), !matches.on("no-resolve"));
-        let format = crate::format::config::format(&matches, "tasksFormat");
+        let format = settings::list_format(&matches, "tasksFormat");
         let view = task::View {
             format: format.as_deref(),
             quiet: matches.on("quiet"),

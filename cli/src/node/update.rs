@@ -4,8 +4,12 @@
 use serde_json::{Value, json};
 
 use crate::{
-    Session, args::Matches, client::escape, errors::Error, output, service::options::pairs,
-    task::text,
+    Session,
+    args::{Matches, values::pairs},
+    client::escape,
+    errors::Error,
+    json::text,
+    output,
 };
 
 /// Attempts to write a change. The version of a node also rises with its own reports, so one that

@@ -3,9 +3,9 @@
 use wsw_api::payload::PayloadKind;
 
 use super::{create, inspect, ls, rm, update};
-use crate::{
-    args::{Arity, Command, Flag, check},
-    commands::{INSPECT, LIST},
+use crate::args::{
+    Arity, Command, Flag, check,
+    common::{INSPECT, LIST},
 };
 
 const TEMPLATE_DRIVER: Flag = Flag::string("template-driver", "Template driver");

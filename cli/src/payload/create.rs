@@ -7,12 +7,11 @@ use wsw_engine_types::{Driver, payload::SecretSpec};
 use super::{content, list_path};
 use crate::{
     Session,
-    args::Matches,
+    args::{Matches, values::pairs},
     errors::Error,
+    json::text,
     output,
     request::{body, set},
-    service::options::pairs,
-    task::text,
 };
 
 pub async fn run(session: Session, matches: Matches, kind: PayloadKind) -> Result<(), Error> {

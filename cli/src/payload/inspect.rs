@@ -16,8 +16,8 @@ use crate::{
         inspect::{Inspection, Inspector},
         pretty, shape, time,
     },
+    json::text,
     output,
-    task::text,
     template::Val,
 };
 

@@ -7,11 +7,11 @@ use super::list_path;
 use crate::{
     Session,
     args::Matches,
-    client::{filter_query, given_filters},
+    client::filter_query,
     errors::Error,
-    format::{config, natural, table, time, units},
-    output,
-    task::text,
+    format::{natural, table, time, units},
+    json::text,
+    output, settings,
     template::{Kind, Val},
 };
 
@@ -40,13 +40,13 @@ const CONFIGS: table::Columns = table::Columns {
 };
 
 pub async fn run(session: Session, matches: Matches, kind: PayloadKind) -> Result<(), Error> {
-    let query = filter_query(&given_filters(matches.list("filter")));
+    let query = filter_query(&matches.filters());
     let answer = session.client.get(&list_path(kind), &query).await?;
     let (columns, setting) = match kind {
         PayloadKind::Secret => (&SECRETS, "secretFormat"),
         PayloadKind::Config => (&CONFIGS, "configFormat"),
     };
-    let format = config::format(&matches, setting);
+    let format = settings::list_format(&matches, setting);
     let format = table::choose(format.as_deref(), matches.on("quiet"), columns);
     output::print(&table::render(&format, columns, &rows(kind, &answer))?)
 }

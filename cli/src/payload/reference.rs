@@ -8,7 +8,7 @@ use wsw_api::payload::{DEFAULT_MODE, PayloadKind};
 use wsw_engine_types::task::{ConfigFile, ConfigReference, SecretFile, SecretReference};
 
 use super::list_path;
-use crate::{Session, args::values, client::filters, errors::Error, request::part, task::text};
+use crate::{Session, args::values, client::filters, errors::Error, json::text, request::part};
 
 /// Reference by name, as long as the ID is unknown.
 #[derive(Debug, Clone, PartialEq)]

@@ -1,9 +1,9 @@
 //! The commands of `wsw service`.
 
 use super::flags;
-use crate::{
-    args::{Arity, Command, Flag},
-    commands::{INSPECT, LIST, TASKS, go},
+use crate::args::{
+    Arity, Command, Flag,
+    common::{INSPECT, LIST, TASKS, go},
 };
 
 const DETACH: Flag = Flag::boolean(

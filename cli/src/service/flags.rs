@@ -2,7 +2,7 @@
 
 use super::{mounts, ports};
 use crate::{
-    args::{Flag, check},
+    args::{Flag, check, ulimit},
     payload::reference,
 };
 
@@ -161,7 +161,7 @@ pub const CREATE: &[Flag] = &[
     )
     .default("10s"),
     Flag::list("sysctl", "Sysctl options"),
-    Flag::custom("ulimit", "ulimit", mounts::check_ulimit, "Ulimit options").default("[]"),
+    Flag::custom("ulimit", "ulimit", ulimit::check, "Ulimit options").default("[]"),
     Flag::duration("update-delay", "Delay between updates (ns|us|ms|s|m|h)").default("0s"),
     Flag::string(
         "update-failure-action",
@@ -320,7 +320,7 @@ pub const UPDATE: &[Flag] = &[
     Flag::custom(
         "ulimit-add",
         "ulimit",
-        mounts::check_ulimit,
+        ulimit::check,
         "Add or update a ulimit option",
     )
     .default("[]"),

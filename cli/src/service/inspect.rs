@@ -15,8 +15,8 @@ use crate::{
         inspect::{Inspection, Inspector},
         shape,
     },
+    json::text,
     output,
-    task::text,
     template::Val,
 };
 

@@ -5,13 +5,8 @@ use std::{cell::RefCell, collections::BTreeMap};
 use serde_json::Value;
 
 use crate::{
-    Session,
-    args::Matches,
-    client::escape,
-    errors::Error,
-    format::short_id,
-    log_stream,
-    task::{Names, text},
+    Session, args::Matches, client::escape, errors::Error, format::short_id, json::text,
+    log_stream, task::Names,
 };
 
 const NODE: &str = "com.docker.swarm.node.id";

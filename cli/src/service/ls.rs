@@ -5,11 +5,11 @@ use serde_json::Value;
 use crate::{
     Session,
     args::Matches,
-    client::{filter_query, given_filters},
+    client::filter_query,
     errors::Error,
     format::{self, natural, reference, table},
-    output,
-    task::text,
+    json::text,
+    output, settings,
     template::Val,
 };
 
@@ -28,7 +28,7 @@ const COLUMNS: table::Columns = table::Columns {
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let quiet = matches.on("quiet");
-    let mut query = filter_query(&given_filters(matches.list("filter")));
+    let mut query = filter_query(&matches.filters());
     if !quiet {
         query.push(("status", "true".into()));
     }
@@ -42,7 +42,7 @@ pub fn print(services: &[Value], matches: &Matches) -> Result<(), Error> {
     services.sort_by(|a, b| natural::compare(text(&a["Spec"]["Name"]), text(&b["Spec"]["Name"])));
     let rows: Vec<Val> = services.into_iter().map(row).collect();
     let format = table::choose(
-        crate::format::config::format(matches, "servicesFormat").as_deref(),
+        settings::list_format(matches, "servicesFormat").as_deref(),
         matches.on("quiet"),
         &COLUMNS,
     );

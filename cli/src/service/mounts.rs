@@ -1,12 +1,10 @@
-//! Parses `--mount`, `--network` and `--ulimit` (comma-separated `key=value` lists) into parts of a
+//! Parses `--mount` and `--network` (comma-separated `key=value` lists) into parts of a
 //! service's spec.
 
-use wsw_api::confine::ULIMITS;
 use wsw_engine_types::{
     Map,
     mount::{BindOptions, ImageOptions, Mount, VolumeOptions},
     network::Attachment,
-    task::Ulimit,
 };
 
 use super::ports::is_long;
@@ -21,10 +19,6 @@ pub fn check(value: &str) -> Result<(), String> {
 
 pub fn check_network(value: &str) -> Result<(), String> {
     network(value).map(drop)
-}
-
-pub fn check_ulimit(value: &str) -> Result<(), String> {
-    ulimit(value).map(drop)
 }
 
 fn boolean(key: &str, value: Option<&str>) -> Result<bool, String> {
@@ -240,45 +234,6 @@ pub fn network(text: &str) -> Result<Attachment, String> {
     })
 }
 
-/// Parses one `--ulimit name=soft[:hard]`.
-pub fn ulimit(text: &str) -> Result<Ulimit, String> {
-    let (name, limits) = text
-        .split_once('=')
-        .ok_or_else(|| format!("invalid ulimit argument: {text}"))?;
-    if !ULIMITS.contains(&name) {
-        return Err(format!("invalid ulimit type: {name}"));
-    }
-    let parts: Vec<&str> = limits.split(':').collect();
-    if parts.len() > 2 {
-        return Err(format!(
-            "too many limit value arguments - {limits}, can only have up to two, `soft[:hard]`"
-        ));
-    }
-    let soft = values::parse_int(parts[0])?;
-    let hard = parts
-        .get(1)
-        .map_or(Ok(soft), |hard| values::parse_int(hard))?;
-    if hard != -1 && (soft == -1 || soft > hard) {
-        let shown = |limit: i64| {
-            if limit == -1 {
-                "-1".to_owned()
-            } else {
-                limit.to_string()
-            }
-        };
-        return Err(format!(
-            "ulimit soft limit must be less than or equal to hard limit: {} > {}",
-            shown(soft),
-            shown(hard)
-        ));
-    }
-    Ok(Ulimit {
-        name: Some(name.to_owned()),
-        hard: Some(hard),
-        soft: Some(soft),
-    })
-}
-
 #[cfg(test)]
 mod unit {
     use serde_json::json;
@@ -307,15 +262,10 @@ mod unit {
     }
 
     #[test]
-    fn parses_networks_and_ulimits() {
+    fn parses_networks() {
         assert_eq!(
             part(&network("name=n,alias=a").unwrap()),
             json!({"Target": "n", "Aliases": ["a"]})
         );
-        assert_eq!(
-            part(&ulimit("nofile=1:2").unwrap()),
-            json!({"Name": "nofile", "Soft": 1, "Hard": 2})
-        );
-        assert_eq!(ulimit("foo=1").unwrap_err(), "invalid ulimit type: foo");
     }
 }

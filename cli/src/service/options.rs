@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use wsw_engine_types::{
-    Driver, Empty, Map,
+    Driver, Empty,
     network::Port,
     service::{EndpointSpec, Mode, Ratio, Replicated, ReplicatedJob, ServiceSpec, UpdateConfig},
     task::{
@@ -19,7 +19,10 @@ use wsw_engine_types::{
 
 use super::{capabilities, environment, mounts, ports};
 use crate::{
-    args::{Matches, values},
+    args::{
+        Matches, ulimit,
+        values::{self, pairs},
+    },
     errors::Error,
     request::{body, part, set},
 };
@@ -116,14 +119,6 @@ pub fn published(list: &[String]) -> Result<Vec<Port>, Error> {
     Ok(all)
 }
 
-/// Splits `key=value` arguments; one without `=` has an empty value.
-pub fn pairs(list: &[String]) -> Map {
-    list.iter()
-        .map(|text| text.split_once('=').unwrap_or((text, "")))
-        .map(|(key, value)| (key.to_owned(), value.to_owned()))
-        .collect()
-}
-
 fn container(
     matches: &Matches,
     image: &str,
@@ -189,7 +184,7 @@ pub fn hosts(list: &[String]) -> Vec<String> {
 
 /// Parses `--ulimit` values; the last one of a name counts.
 fn ulimits(list: &[String]) -> Vec<Ulimit> {
-    let limits = list.iter().filter_map(|text| mounts::ulimit(text).ok());
+    let limits = list.iter().filter_map(|text| ulimit::parse(text).ok());
     let by_name: BTreeMap<Option<String>, Ulimit> =
         limits.map(|limit| (limit.name.clone(), limit)).collect();
     by_name.into_values().collect()

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::{
     format::{time, units},
-    task::text,
+    json::text,
 };
 
 const NANO: f64 = 1e9;

@@ -5,15 +5,16 @@ use serde_json::Value;
 use crate::{
     Session,
     args::Matches,
-    client::{Client, filters, given_filters},
+    client::{Client, filters},
     errors::Error,
-    node,
-    task::{self, Names, text},
+    json::text,
+    node, settings,
+    task::{self, Names},
 };
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let client = &session.client;
-    let mut filter = given_filters(matches.list("filter"));
+    let mut filter = matches.filters();
     let missing = add_services(client, &matches.args, &mut filter).await?;
     for (name, value) in &mut filter {
         if name == "node" {
@@ -27,7 +28,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     );
     let tasks = client.get("/tasks", &[("filters", text)]).await?;
     let names = Names::new(session.client.clone(), !matches.on("no-resolve"));
-    let format = crate::format::config::format(&matches, "tasksFormat");
+    let format = settings::list_format(&matches, "tasksFormat");
     let view = task::View {
         format: format.as_deref(),
         quiet: matches.on("quiet"),

@@ -7,8 +7,8 @@ use crate::{
     Session,
     args::{Matches, values},
     errors::Error,
+    json::text,
     output, registry,
-    task::text,
 };
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {

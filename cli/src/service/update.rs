@@ -9,11 +9,11 @@ use crate::{
     args::Matches,
     client::escape,
     errors::Error,
+    json::text,
     output, pack,
     payload::reference::{self, Reference},
     registry,
     request::{body, part},
-    task::text,
 };
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {

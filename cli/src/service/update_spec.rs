@@ -14,10 +14,10 @@ use wsw_engine_types::{
 
 use super::{capabilities, environment, mounts, options};
 use crate::{
-    args::Matches,
+    args::{Matches, ulimit, values},
     errors::Error,
+    json::text,
     request::{part, read},
-    task::text,
 };
 
 /// Applies all flags except those whose names must be resolved (networks, secrets, configs, image).
@@ -109,7 +109,7 @@ fn map(value: &mut Value, path: &[&str], matches: &Matches, name: &str) {
     for key in removed {
         slot.remove(key.split('=').next().unwrap_or_default());
     }
-    let added = options::pairs(added).into_iter();
+    let added = values::pairs(added).into_iter();
     slot.extend(added.map(|(key, value)| (key, Value::from(value))));
 }
 
@@ -242,7 +242,7 @@ fn ulimits(container: &mut Value, matches: &Matches) -> Result<(), Error> {
     let added = matches
         .list("ulimit-add")
         .iter()
-        .filter_map(|limit| mounts::ulimit(limit).ok());
+        .filter_map(|limit| ulimit::parse(limit).ok());
     let removed: BTreeSet<&str> = matches
         .list("ulimit-rm")
         .iter()

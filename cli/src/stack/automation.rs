@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 use wsw_api::automation::{AFTER, Automation};
 
-use crate::task::text;
+use crate::json::text;
 
 /// Checks the specs of a stack's services.
 pub fn check<'a>(specs: impl Iterator<Item = &'a Value>) -> Result<(), String> {

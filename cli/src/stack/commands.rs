@@ -1,9 +1,9 @@
 //! The table of `wsw stack`'s commands.
 
 use super::flags;
-use crate::{
-    args::{Arity, Command, Flag},
-    commands::{FILTER, FORMAT, LIST, go},
+use crate::args::{
+    Arity, Command, Flag,
+    common::{FILTER, FORMAT, LIST, go},
 };
 
 const STACK_TASKS: &[Flag] = &[

@@ -10,14 +10,17 @@ use crate::{
     Session,
     args::Matches,
     client::escape,
-    compose::{self, convert, convert::Namespace},
+    compose::{
+        self,
+        convert::{self, Namespace},
+    },
     credentials,
     errors::Error,
+    json::text,
     output,
     payload::reference,
     registry,
     service::progress::{self, WaitUntil},
-    task::text,
 };
 
 const BACKGROUND: &str = "Since --detach=false was not specified, tasks will be created in the background.\n\

@@ -8,12 +8,13 @@ use super::{check_name, of_stack};
 use crate::{
     Session,
     args::Matches,
-    client::{filter_query, given_filters},
+    client::filter_query,
     compose::convert::NAMESPACE,
     errors::Error,
-    format::{config, natural, table},
-    output, service,
-    task::{self, Names, text},
+    format::{natural, table},
+    json::text,
+    output, service, settings,
+    task::{self, Names},
     template::Val,
 };
 
@@ -50,7 +51,7 @@ pub async fn ls(session: Session, matches: Matches) -> Result<(), Error> {
 
 /// Adds the stack's label to the filters of the command line.
 fn filters_of(matches: &Matches, stack: &str) -> Vec<(String, String)> {
-    let mut given = given_filters(matches.list("filter"));
+    let mut given = matches.filters();
     given.push(("label".into(), format!("{NAMESPACE}={stack}")));
     given
 }
@@ -84,7 +85,7 @@ pub async fn ps(session: Session, matches: Matches) -> Result<(), Error> {
         return Err(Error::Plain(format!("nothing found in stack: {stack}")));
     }
     let names = Names::new(session.client.clone(), !matches.on("no-resolve"));
-    let format = config::format(&matches, "tasksFormat");
+    let format = settings::list_format(&matches, "tasksFormat");
     let view = task::View {
         format: format.as_deref(),
         quiet: matches.on("quiet"),

@@ -13,9 +13,9 @@ use crate::{
     client::{escape, filters},
     compose::convert::{self, Namespace},
     errors::Error,
+    json::text,
     output, payload,
     request::{body, part},
-    task::text,
 };
 
 /// Driver of a network whose definition names none.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::{check_name, list::owned_services, of_stack, of_stack_if_known};
-use crate::{Session, args::Matches, client::escape, errors::Error, output, task::text};
+use crate::{Session, args::Matches, client::escape, errors::Error, json::text, output};
 
 /// Final states of a task.
 const ENDED: [&str; 6] = [

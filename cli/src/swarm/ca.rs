@@ -8,9 +8,9 @@ use crate::{
     Session,
     args::Matches,
     errors::Error,
+    json::text,
     output,
     service::progress::{Display, Line},
-    task::text,
 };
 
 /// Polling interval during a rotation.

@@ -1,10 +1,7 @@
 //! The commands of `wsw swarm`.
 
 use super::flags;
-use crate::{
-    args::{Arity, Command},
-    commands::go,
-};
+use crate::args::{Arity, Command, common::go};
 
 pub const SWARM: &[Command] = &[
     Command::leaf(
@@ -15,14 +12,7 @@ pub const SWARM: &[Command] = &[
         go!(super::ca),
     )
     .flags(&[flags::CA, flags::CA_SPEC]),
-    Command::leaf(
-        "init",
-        "[OPTIONS]",
-        "Initialize a swarm",
-        Arity::None,
-        go!(super::init),
-    )
-    .flags(&[flags::INIT, flags::SPEC, flags::CA_SPEC]),
+    INIT,
     Command::leaf(
         "join",
         "[OPTIONS] HOST:PORT",
@@ -62,12 +52,23 @@ pub const SWARM: &[Command] = &[
         go!(super::unlock_key),
     )
     .flags(&[flags::UNLOCK_KEY]),
-    Command::leaf(
-        "update",
-        "[OPTIONS]",
-        "Update the swarm",
-        Arity::None,
-        go!(super::update),
-    )
-    .flags(&[flags::UPDATE, flags::SPEC, flags::CA_SPEC]),
+    UPDATE,
 ];
+
+pub const INIT: Command = Command::leaf(
+    "init",
+    "[OPTIONS]",
+    "Initialize a swarm",
+    Arity::None,
+    go!(super::init),
+)
+.flags(&[flags::INIT, flags::SPEC, flags::CA_SPEC]);
+
+pub const UPDATE: Command = Command::leaf(
+    "update",
+    "[OPTIONS]",
+    "Update the swarm",
+    Arity::None,
+    go!(super::update),
+)
+.flags(&[flags::UPDATE, flags::SPEC, flags::CA_SPEC]);

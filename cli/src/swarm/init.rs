@@ -8,9 +8,9 @@ use crate::{
     Session,
     args::{Matches, values},
     errors::Error,
+    json::text,
     output,
     request::{body, part},
-    task::text,
 };
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {

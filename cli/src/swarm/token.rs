@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use super::update;
-use crate::{Session, args::Matches, client::escape, errors::Error, output, task::text};
+use crate::{Session, args::Matches, client::escape, errors::Error, json::text, output};
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let role = matches.args[0].as_str();

@@ -6,7 +6,7 @@ use serde_json::Value;
 use wsw_engine_types::swarm::UnlockRequest;
 
 use super::update::{self, Rotate};
-use crate::{Session, args::Matches, errors::Error, output, platform, request::part, task::text};
+use crate::{Session, args::Matches, errors::Error, json::text, output, platform, request::part};
 
 pub async fn run(session: Session, _: Matches) -> Result<(), Error> {
     // Check the state before asking for a key.

@@ -2,8 +2,14 @@
 
 use serde_json::Value;
 
-use super::{flags, unlock};
-use crate::{Session, args::Matches, errors::Error, output, task::text};
+use super::{commands::UPDATE, flags, unlock};
+use crate::{
+    Session,
+    args::{Matches, help::help},
+    errors::Error,
+    json::text,
+    output,
+};
 
 /// Secrets that an update replaces.
 #[derive(Default)]
@@ -15,7 +21,7 @@ pub struct Rotate {
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     if matches.changed_flags().next().is_none() {
-        return output::print(&crate::commands::help_of(&["swarm", "update"]));
+        return output::print(&help(&UPDATE, "wsw swarm update"));
     }
     let mut swarm = session.client.get("/swarm", &[]).await?;
     let locks =

@@ -1,8 +1,8 @@
 //! The commands of `wsw system`, and `wsw inspect` and `wsw version`.
 
-use crate::{
-    args::{Arity, Command, Flag, check},
-    commands::{FILTER, FORMAT, INSPECT_FORMAT, INSPECT_HELP, go},
+use crate::args::{
+    Arity, Command, Flag, check,
+    common::{FILTER, FORMAT, INSPECT_FORMAT, INSPECT_HELP, go},
 };
 
 const EVENTS_FLAGS: &[Flag] = &[

@@ -8,8 +8,9 @@ use crate::{
     container,
     errors::Error,
     format::{table, time, units},
-    image, output,
-    task::text,
+    image,
+    json::text,
+    output,
     template::Val,
 };
 

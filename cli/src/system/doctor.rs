@@ -1,6 +1,6 @@
 //! `doctor`: lets the daemon probe its network, and prints the warnings of `info` with their fixes.
 
-use crate::{Session, args::Matches, errors::Error, output, task::text};
+use crate::{Session, args::Matches, errors::Error, json::text, output};
 
 pub const DETAILS: &str = "\
 Checks the kernel, cgroups, the container runtime, the firewall, the clock, the disks, the UDP port

@@ -9,12 +9,12 @@ use wsw_engine_types::system::Event;
 use crate::{
     Session,
     args::{Matches, moment},
-    client::{filter_query, given_filters},
+    client::filter_query,
     errors::Error,
     format::{shape, time},
+    json::text,
     output,
     stream::Reader,
-    task::text,
     template::{Template, Val},
 };
 
@@ -42,7 +42,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
             query.push((name, moment::timestamp(given).map_err(Error::Plain)?));
         }
     }
-    query.extend(filter_query(&given_filters(matches.list("filter"))));
+    query.extend(filter_query(&matches.filters()));
     let answer = session
         .client
         .stream(Method::GET, "/events", &query, None)

@@ -9,8 +9,8 @@ use crate::{
     args::Matches,
     errors::Error,
     format::{shape, units},
+    json::text,
     output,
-    task::text,
     template::{Template, Val},
 };
 

@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::{
     Session,
     args::Matches,
-    client::{filter_query, given_filters},
+    client::filter_query,
     errors::Error,
     prune::{self, Report},
 };
@@ -20,7 +20,7 @@ struct Kind {
 }
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
-    let filters = given_filters(matches.list("filter"));
+    let filters = matches.filters();
     let (all, volumes) = (matches.on("all"), matches.on("volumes"));
     if volumes && filters.iter().any(|(key, _)| key == "until") {
         return Err(Error::plain(

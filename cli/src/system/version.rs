@@ -12,8 +12,8 @@ use crate::{
     client::{API_VERSION, at_least},
     errors::Error,
     format::{shape, table, time},
+    json::text,
     output,
-    task::text,
     template::{Template, Val},
 };
 

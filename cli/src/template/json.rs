@@ -3,8 +3,9 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 
+use wsw_api::template::numbers::shortest;
+
 use super::{Kind, Val};
-use crate::format::units;
 
 /// Indentation of docker's `inspect`.
 pub const INDENT: &str = "    ";
@@ -29,7 +30,7 @@ fn write(value: &Val, escape_html: bool, out: &mut String) {
         Val::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
         Val::Int(value) | Val::Duration(value) => out.push_str(&value.to_string()),
         Val::Uint(value) => out.push_str(&value.to_string()),
-        Val::Float(value) => out.push_str(&units::shortest(*value)),
+        Val::Float(value) => out.push_str(&shortest(*value)),
         Val::Text(text) | Val::Time(text, _) => write_text(text, escape_html, out),
         Val::Bytes(bytes) if bytes.is_empty() => out.push_str("null"),
         Val::Bytes(bytes) => write_text(&STANDARD.encode(bytes), escape_html, out),

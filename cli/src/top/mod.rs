@@ -17,8 +17,7 @@ mod view;
 
 use crate::{
     Session,
-    args::{Arity, Command, Matches},
-    commands::go,
+    args::{Arity, Command, Matches, common::go},
     container,
     errors::Error,
 };

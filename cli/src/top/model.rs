@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::{
     format::{natural, time},
-    task::text,
+    json::text,
 };
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -22,8 +22,8 @@ use super::{
 use crate::{
     client::{Client, filters},
     errors::Error,
+    json::text,
     stream::Reader,
-    task::text,
 };
 
 /// Least time between two refreshes: a burst of events causes one.

@@ -16,15 +16,15 @@ use rustix::{
 use serde_json::Value;
 use wsw_settings::Paths;
 
-use super::{default_socket, running::Listener, settings::Settings};
+use super::{running::Listener, settings::Settings};
 use crate::{
     Session,
-    args::{Matches, Outcome, parse},
+    args::{Matches, parse::parse_flags},
     client::Host,
-    commands,
+    connect::default_socket,
     errors::Error,
+    json::text,
     output, platform, swarm,
-    task::text,
 };
 
 /// Label of containers that belong to a service.
@@ -156,19 +156,9 @@ async fn make_swarm(session: &Session, settings: &Settings) -> Result<String, Er
         match text(&info["Swarm"]["LocalNodeState"]) {
             "inactive" => {
                 let (listen, advertise) = settings.addresses();
-                let words: Vec<String> = [
-                    "swarm",
-                    "init",
-                    "--listen-addr",
-                    &listen,
-                    "--advertise-addr",
-                    &advertise,
-                ]
-                .map(str::to_owned)
-                .into();
-                let Outcome::Run { leaf, .. } = parse(&commands::ROOT, &words)? else {
-                    return Err(Error::plain("swarm init is not a command"));
-                };
+                let flags =
+                    ["--listen-addr", &listen, "--advertise-addr", &advertise].map(str::to_owned);
+                let leaf = parse_flags(&swarm::commands::INIT, "wsw swarm init", &flags)?;
                 return swarm::create(session, &swarm::init_request(&leaf)?).await;
             }
             "pending" if Instant::now() < deadline => tokio::time::sleep(PACE).await,

@@ -11,11 +11,6 @@ mod running;
 #[cfg(target_os = "linux")]
 mod settings;
 
-use std::path::PathBuf;
-
-#[cfg(unix)]
-use wsw_settings::Paths;
-
 #[cfg(target_os = "linux")]
 pub use background::{down, up};
 
@@ -98,24 +93,6 @@ Examples:
 pub async fn misplaced_daemon(_: Session, _: Matches) -> Result<(), Error> {
     Err(Error::plain(
         "the daemon takes its flags behind the word: wsw daemon -H unix:///path/to.sock",
-    ))
-}
-
-/// Returns the default socket of client and daemon.
-#[cfg(unix)]
-pub fn default_socket() -> Result<PathBuf, Error> {
-    // The socket does not depend on the data root; setting one avoids an error when HOME is
-    // missing.
-    Paths::resolve(None, Some("/".into()), None, None)
-        .map(|paths| paths.socket)
-        .map_err(|error| Error::Plain(format!("{error:#}")))
-}
-
-/// Reports that this system has no default socket.
-#[cfg(not(unix))]
-pub fn default_socket() -> Result<PathBuf, Error> {
-    Err(Error::plain(
-        "there is no default socket on this operating system: name the daemon with -H tcp://HOST:PORT",
     ))
 }
 

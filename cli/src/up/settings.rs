@@ -14,8 +14,8 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::{UP, default_socket};
-use crate::{args::Matches, errors::Error};
+use super::UP;
+use crate::{args::Matches, connect::default_socket, errors::Error};
 use wsw_settings::{DEFAULT_PORT, Paths, default_data_root};
 
 /// Flags with paths, stored as absolute ones: the next `up` may run in another folder.

@@ -4,8 +4,12 @@ use wsw_engine_types::{Empty, volume::NewVolume};
 
 use super::flags::CLUSTER;
 use crate::{
-    Session, args::Matches, errors::Error, output, request::part, service::options::pairs,
-    task::text,
+    Session,
+    args::{Matches, values::pairs},
+    errors::Error,
+    json::text,
+    output,
+    request::part,
 };
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {

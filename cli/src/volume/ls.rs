@@ -3,11 +3,11 @@
 use crate::{
     Session,
     args::Matches,
-    client::{filter_query, given_filters},
+    client::filter_query,
     errors::Error,
     format::{natural, table},
+    json::text,
     output,
-    task::text,
     template::Val,
 };
 use serde_json::Value;
@@ -31,7 +31,7 @@ const COLUMNS: table::Columns = table::Columns {
 const CLUSTER: &str = "table {{.Name}}\t{{.Group}}\t{{.Driver}}\t{{.Availability}}\t{{.Status}}";
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
-    let query = filter_query(&given_filters(matches.list("filter")));
+    let query = filter_query(&matches.filters());
     let answer = session.client.get("/volumes", &query).await?;
     let mut volumes: Vec<&Value> = answer["Volumes"].as_array().into_iter().flatten().collect();
     volumes.sort_by(|a, b| natural::compare(text(&a["Name"]), text(&b["Name"])));

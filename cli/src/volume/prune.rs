@@ -3,7 +3,7 @@
 use crate::{
     Session,
     args::Matches,
-    client::{filter_query, given_filters},
+    client::filter_query,
     errors::Error,
     prune::{self, Report},
 };
@@ -13,7 +13,7 @@ const ANONYMOUS: &str =
 const ALL: &str = "WARNING! This will remove all local volumes not used by at least one container.";
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
-    let mut filters = given_filters(matches.list("filter"));
+    let mut filters = matches.filters();
     let all = matches.on("all");
     if all {
         if filters.iter().any(|(key, _)| key == "all") {

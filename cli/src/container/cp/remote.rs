@@ -9,9 +9,9 @@ use crate::{
     Session,
     client::escape,
     errors::Error,
+    json::text,
     output,
     stream::Reader,
-    task::text,
     upload::{Body, TAR},
 };
 

@@ -17,19 +17,6 @@ pub fn uint16(value: &str) -> Result<(), String> {
     values::parse_uint(value, 16).map(drop)
 }
 
-/// Checks a size, or -1 for no limit.
-pub fn swap(value: &str) -> Result<(), String> {
-    swap_bytes(value).map(drop)
-}
-
-/// Parses `--memory-swap`.
-pub fn swap_bytes(value: &str) -> Result<i64, String> {
-    if value == "-1" {
-        return Ok(-1);
-    }
-    values::parse_bytes(value)
-}
-
 pub fn windows(_: &str) -> Result<(), String> {
     Err("only supported on a Docker daemon running on windows".into())
 }

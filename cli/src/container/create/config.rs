@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 
 use super::{fields::Fields, ports::Ports, volumes::Volumes};
 use crate::{
-    args::Matches,
+    args::{Matches, values::pairs},
     errors::Error,
-    service::{environment, options::pairs},
+    service::environment,
     settings,
     text_file::{self, Unreadable},
 };

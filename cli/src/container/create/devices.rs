@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::{
-    args::{Matches, values},
-    service::options::pairs,
+use crate::args::{
+    Matches,
+    values::{self, pairs},
 };
 
 /// Access to a device without a mode of its own: read, write, make its file.

@@ -2,7 +2,7 @@
 
 use super::checks;
 use crate::{
-    args::{Flag, check},
+    args::{Flag, check, ulimit},
     service::mounts,
 };
 
@@ -74,7 +74,7 @@ pub const COMMON: &[Flag] = &[
     Flag::string("mac-address", "Container MAC address (e.g., 92:d0:c6:0a:29:33)"),
     Flag::custom("memory", "bytes", check::bytes, "Memory limit").short('m'),
     Flag::custom("memory-reservation", "bytes", check::bytes, "Memory soft limit"),
-    Flag::custom("memory-swap", "bytes", checks::swap, "Swap limit equal to memory plus swap: '-1' to enable unlimited swap"),
+    Flag::custom("memory-swap", "bytes", check::swap, "Swap limit equal to memory plus swap: '-1' to enable unlimited swap"),
     Flag::int("memory-swappiness", "Tune container memory swappiness (0 to 100)").default("-1"),
     Flag::custom("mount", "mount", mounts::check, "Attach a filesystem mount to the container"),
     Flag::string("name", "Assign a name to the container"),
@@ -102,7 +102,7 @@ pub const COMMON: &[Flag] = &[
     Flag::custom("sysctl", "map", checks::sysctl, "Sysctl options").default("map[]"),
     Flag::list("tmpfs", "Mount a tmpfs directory"),
     Flag::boolean("tty", "Allocate a pseudo-TTY").short('t'),
-    Flag::custom("ulimit", "ulimit", mounts::check_ulimit, "Ulimit options").default("[]"),
+    Flag::custom("ulimit", "ulimit", ulimit::check, "Ulimit options").default("[]"),
     Flag::boolean("use-api-socket", "Bind mount Docker API socket and required auth"),
     Flag::string("user", "Username or UID (format: <name|uid>[:<group|gid>])").short('u'),
     Flag::string("userns", "User namespace to use"),
@@ -185,7 +185,7 @@ pub const UPDATE: &[Flag] = &[
     Flag::custom(
         "memory-swap",
         "bytes",
-        checks::swap,
+        check::swap,
         "Swap limit equal to memory plus swap: -1 to enable unlimited swap",
     ),
     Flag::int(

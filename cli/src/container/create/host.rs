@@ -3,15 +3,15 @@
 use serde_json::{Value, json};
 
 use super::{
-    checks, devices,
+    devices,
     fields::Fields,
     security,
     volumes::{self, Volumes},
 };
 use crate::{
-    args::Matches,
+    args::{Matches, ulimit, values::pairs},
     request::part,
-    service::{capabilities, mounts, options::pairs},
+    service::{capabilities, mounts},
     terminal,
 };
 
@@ -125,7 +125,7 @@ fn limits(host: &mut Fields, matches: &Matches) -> Result<(), String> {
     host.set("PidsLimit", matches.int("pids-limit").unwrap_or(0));
     let mut ulimits = Vec::new();
     for text in matches.list("ulimit") {
-        ulimits.push(part(&mounts::ulimit(text)?));
+        ulimits.push(part(&ulimit::parse(text)?));
     }
     host.set("Ulimits", ulimits);
     for (name, flag, key) in [
@@ -158,14 +158,8 @@ pub fn resources(host: &mut Fields, matches: &Matches) {
     ] {
         host.set(name, matches.bytes(flag).unwrap_or(0));
     }
-    host.set("MemorySwap", swap(matches));
+    host.set("MemorySwap", matches.swap());
     host.set("NanoCpus", matches.cpus("cpus").unwrap_or(0));
-}
-
-/// Value of `--memory-swap`; zero without one.
-pub fn swap(matches: &Matches) -> i64 {
-    let given = matches.text("memory-swap");
-    given.map_or(0, |text| checks::swap_bytes(text).unwrap_or(0))
 }
 
 fn mode(given: &str, flag: &str, title: &str, allowed: &[&str]) -> Result<String, String> {

@@ -72,7 +72,7 @@ impl Request {
 
 /// Adds docker's hint on `--help` to an error, and an exit code.
 pub fn with_help(code: u8, why: &impl std::fmt::Display, command: &str) -> Error {
-    let program = program();
+    let program = program::name();
     Error::Status {
         code,
         text: format!("{program}: {why}\n\nRun '{program} {command} --help' for more information"),

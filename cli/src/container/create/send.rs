@@ -5,8 +5,8 @@ use serde_json::Value;
 
 use super::{Request, id_file::IdFile};
 use crate::{
-    Session, args::Matches, errors::Error, format::reference, image, output, pack, registry,
-    task::text,
+    Session, args::Matches, errors::Error, format::reference, image, json::text, output, pack,
+    registry,
 };
 
 /// Value of `--pull` by default: only an image that the node does not have.

@@ -1,10 +1,6 @@
 //! Flags of `wsw build`, with docker's texts.
 
-use crate::{
-    args::{Flag, check},
-    container::create::checks,
-    service::mounts,
-};
+use crate::args::{Flag, check, ulimit};
 
 pub const BUILD: &[Flag] = &[
     Flag::list("add-host", "Add a custom host-to-IP mapping (\"host:ip\")")
@@ -46,7 +42,7 @@ pub const BUILD: &[Flag] = &[
     Flag::custom(
         "memory-swap",
         "bytes",
-        checks::swap,
+        check::swap,
         "Swap limit equal to memory plus swap: -1 to enable unlimited swap",
     ),
     Flag::string(
@@ -81,5 +77,5 @@ pub const BUILD: &[Flag] = &[
     )
     .short('t'),
     Flag::string("target", "Set the target build stage to build."),
-    Flag::custom("ulimit", "ulimit", mounts::check_ulimit, "Ulimit options").default("[]"),
+    Flag::custom("ulimit", "ulimit", ulimit::check, "Ulimit options").default("[]"),
 ];

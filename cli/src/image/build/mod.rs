@@ -14,14 +14,12 @@ use self::context::Context;
 use super::progress::{self, Place};
 use crate::{
     Session,
-    args::Matches,
-    container::create::host,
+    args::{Matches, ulimit},
     credentials,
     errors::{Error, os_text},
+    json::text,
     output,
     request::part,
-    service::mounts,
-    task::text,
     upload::{self, Body, TAR},
 };
 
@@ -160,7 +158,7 @@ fn query(matches: &Matches) -> Result<Vec<(&'static str, String)>, Error> {
     }
     let sizes = [
         ("memory", matches.bytes("memory")),
-        ("memswap", Some(host::swap(matches))),
+        ("memswap", Some(matches.swap())),
         ("shmsize", matches.bytes("shm-size")),
         ("cpuperiod", matches.int("cpu-period")),
         ("cpuquota", matches.int("cpu-quota")),
@@ -172,7 +170,7 @@ fn query(matches: &Matches) -> Result<Vec<(&'static str, String)>, Error> {
     query.extend(set.map(|(name, value)| (name, value.unwrap_or_default().to_string())));
     let mut ulimits = Vec::new();
     for limit in matches.list("ulimit") {
-        ulimits.push(part(&mounts::ulimit(limit).map_err(Error::Plain)?));
+        ulimits.push(part(&ulimit::parse(limit).map_err(Error::Plain)?));
     }
     let separated = |flag: &str| -> Vec<String> {
         let values = matches.list(flag).iter().flat_map(|value| value.split(','));

@@ -23,7 +23,7 @@ use rollout::Rollout;
 use crate::{
     client::{Client, filters},
     errors::Error,
-    task::text,
+    json::text,
 };
 
 /// Pauses between the first polls, short to notice a fast start; then docker's interval.

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::display::{Display, Line};
-use crate::{errors::Error, task::text};
+use crate::{errors::Error, json::text};
 
 /// State of the update, from the status that was read last.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::display::{Display, Line};
-use crate::{errors::Error, format::short_id, task::text};
+use crate::{errors::Error, format::short_id, json::text};
 
 /// Task states in the order in which a task passes them.
 const STATES: [&str; 13] = [
