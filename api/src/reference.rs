@@ -1,17 +1,91 @@
 //! Image references as Docker parses and prints them: `[domain/]path[:tag][@digest]`.
 //!
 //! Owns: the grammar (distribution's `reference` package), the defaults (`docker.io/library/`,
-//! `latest`) and the short form.
+//! `latest`) and the short form. [`Parts`] splits any text; a [`Reference`] is valid and complete.
 
 use crate::runtime::{Error, Result};
 use std::fmt;
+use std::net::Ipv6Addr;
 
-const DEFAULT_DOMAIN: &str = "docker.io";
+/// Registry of names without one: Docker Hub.
+pub const DEFAULT_DOMAIN: &str = "docker.io";
 const OFFICIAL: &str = "library/";
-const DEFAULT_TAG: &str = "latest";
+/// Tag of references without tag and digest.
+pub const DEFAULT_TAG: &str = "latest";
 /// Longest repository name and longest tag of the grammar.
 const MAX_NAME: usize = 255;
 const MAX_TAG: usize = 128;
+/// Fewest hexadecimal digits in a digest of any algorithm.
+const MIN_DIGEST: usize = 32;
+
+/// A reference as it was written, which may be invalid.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Parts<'a> {
+    /// `[domain/]path`
+    pub repository: &'a str,
+    pub tag: Option<&'a str>,
+    pub digest: Option<&'a str>,
+}
+
+impl<'a> Parts<'a> {
+    /// Splits a reference. A colon before the last slash precedes a port, not a tag.
+    pub fn split(text: &'a str) -> Self {
+        let (rest, digest) = match text.split_once('@') {
+            Some((rest, digest)) => (rest, Some(digest)),
+            None => (text, None),
+        };
+        let (repository, tag) = match rest.rsplit_once(':') {
+            Some((repository, tag)) if !tag.contains('/') => (repository, Some(tag)),
+            _ => (rest, None),
+        };
+        Self {
+            repository,
+            tag,
+            digest,
+        }
+    }
+
+    /// Returns the registry, and the repository's path in it as it was written.
+    pub fn domain_and_path(&self) -> (&'a str, &'a str) {
+        split_domain(self.repository)
+    }
+
+    /// Completes the repository: `app` becomes `docker.io/library/app`.
+    pub fn full_name(&self) -> String {
+        match self.domain_and_path() {
+            (DEFAULT_DOMAIN, path) if !path.contains('/') => {
+                format!("{DEFAULT_DOMAIN}/{OFFICIAL}{path}")
+            }
+            (domain, path) => format!("{domain}/{path}"),
+        }
+    }
+
+    /// True if the repository could be mistaken for the ID of an image.
+    pub fn is_id(&self) -> bool {
+        self.repository.len() == 64 && is_hex(self.repository)
+    }
+
+    /// True if a registry could serve this image. Names that stay on one node may also have any port
+    /// number, and dashes beside underscores.
+    pub fn is_pullable(&self) -> bool {
+        let (domain, path) = self.domain_and_path();
+        let (_, port) = split_port(domain);
+        self.is_well_formed()
+            && !self.is_id()
+            && port.is_none_or(|port| port.parse::<u16>().is_ok())
+            && !path.contains("-_")
+            && !path.contains("_-")
+    }
+
+    fn is_well_formed(&self) -> bool {
+        let (domain, path) = self.domain_and_path();
+        self.repository.len() <= MAX_NAME
+            && is_domain(domain)
+            && path.split('/').all(is_component)
+            && self.tag.is_none_or(is_tag)
+            && self.digest.is_none_or(is_any_digest)
+    }
+}
 
 /// A reference with its domain. Its `Display` form is the full name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,39 +101,27 @@ impl Reference {
     /// Parses a reference. Errors have Docker's text.
     pub fn parse(text: &str) -> Result<Self> {
         let bad = || Error::Invalid(format!("invalid reference format: {text:?}"));
-        let (rest, digest) = match text.split_once('@') {
-            Some((rest, digest)) => (rest, Some(digest.to_owned())),
-            None => (text, None),
-        };
-        if digest.as_deref().is_some_and(|digest| !is_digest(digest)) {
+        let parts = Parts::split(text);
+        if !parts.digest.is_none_or(is_digest) || !parts.tag.is_none_or(is_tag) {
             return Err(bad());
         }
-        let colon = rest.rfind(':').filter(|at| !rest[*at..].contains('/'));
-        let (name, tag) = match colon {
-            Some(at) => (&rest[..at], Some(rest[at + 1..].to_owned())),
-            None => (rest, None),
-        };
-        if tag.as_deref().is_some_and(|tag| !is_tag(tag)) {
-            return Err(bad());
-        }
-        let (domain, path) = split_domain(name);
+        let (domain, path) = parts.domain_and_path();
         if path.bytes().any(|b| b.is_ascii_uppercase()) {
             return Err(Error::Invalid(format!(
-                "invalid reference format: repository name ({name}) must be lowercase"
+                "invalid reference format: repository name ({}) must be lowercase",
+                parts.repository
             )));
         }
-        let name = format!(
-            "{domain}/{}{path}",
-            if domain == DEFAULT_DOMAIN && !path.contains('/') {
-                OFFICIAL
-            } else {
-                ""
-            }
-        );
-        if !is_domain(domain) || !path.split('/').all(is_component) || name.len() > MAX_NAME {
+        let name = parts.full_name();
+        let is_ipv6 = domain.starts_with('[');
+        if !parts.is_well_formed() || name.len() > MAX_NAME || is_ipv6 {
             return Err(bad());
         }
-        Ok(Self { name, tag, digest })
+        Ok(Self {
+            name,
+            tag: parts.tag.map(str::to_owned),
+            digest: parts.digest.map(str::to_owned),
+        })
     }
 
     /// Parses a name that an image is about to get. It must not look like an image ID.
@@ -74,6 +136,11 @@ impl Reference {
             ))),
             _ => Ok(reference),
         }
+    }
+
+    /// Returns the registry, and the repository's path in it.
+    pub fn domain_and_path(&self) -> (&str, &str) {
+        split_domain(&self.name)
     }
 
     /// Full name with its tag, as in the index. The default tag is `latest`.
@@ -98,8 +165,25 @@ impl fmt::Display for Reference {
 
 /// Shortens a full name: `docker.io/library/app:latest` becomes `app:latest`.
 pub fn familiar(full: &str) -> &str {
-    let short = full.strip_prefix("docker.io/").unwrap_or(full);
+    let short = match split_domain(full) {
+        (DEFAULT_DOMAIN, path) => path,
+        _ => full,
+    };
     short.strip_prefix(OFFICIAL).unwrap_or(short)
+}
+
+/// Returns a reference without its tag and digest.
+pub fn repository(text: &str) -> &str {
+    Parts::split(text).repository
+}
+
+/// Adds the default tag to a reference that has neither tag nor digest.
+pub fn with_tag(text: &str) -> String {
+    if repository(text) == text {
+        format!("{text}:{DEFAULT_TAG}")
+    } else {
+        text.to_owned()
+    }
 }
 
 /// True for a known algorithm with the right number of hexadecimal digits.
@@ -115,6 +199,22 @@ pub fn is_digest(text: &str) -> bool {
 pub fn is_hex(text: &str) -> bool {
     text.bytes()
         .all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b))
+}
+
+fn is_any_digest(digest: &str) -> bool {
+    let Some((algorithm, hex)) = digest.split_once(':') else {
+        return false;
+    };
+    let named = algorithm
+        .bytes()
+        .next()
+        .is_some_and(|b| b.is_ascii_alphabetic());
+    named
+        && algorithm
+            .bytes()
+            .all(|b| b.is_ascii_alphanumeric() || b"+.-_".contains(&b))
+        && hex.len() >= MIN_DIGEST
+        && hex.bytes().all(|b| b.is_ascii_hexdigit())
 }
 
 fn split_domain(name: &str) -> (&str, &str) {
@@ -137,10 +237,15 @@ fn split_domain(name: &str) -> (&str, &str) {
     }
 }
 
+fn split_port(domain: &str) -> (&str, Option<&str>) {
+    match domain.rsplit_once(':') {
+        Some((host, port)) if !port.contains(']') => (host, Some(port)),
+        _ => (domain, None),
+    }
+}
+
 fn is_domain(text: &str) -> bool {
-    let (host, port) = text
-        .rsplit_once(':')
-        .map_or((text, None), |(host, port)| (host, Some(port)));
+    let (host, port) = split_port(text);
     let label = |label: &str| {
         !label.is_empty()
             && !label.starts_with('-')
@@ -149,7 +254,11 @@ fn is_domain(text: &str) -> bool {
                 .bytes()
                 .all(|b| b.is_ascii_alphanumeric() || b == b'-')
     };
-    host.split('.').all(label)
+    let address = host
+        .strip_prefix('[')
+        .and_then(|rest| rest.strip_suffix(']'));
+    let is_ipv6 = address.is_some_and(|address| address.parse::<Ipv6Addr>().is_ok());
+    (is_ipv6 || host.split('.').all(label))
         && port.is_none_or(|port| !port.is_empty() && port.bytes().all(|b| b.is_ascii_digit()))
 }
 
@@ -208,6 +317,63 @@ mod tests {
             pinned.to_string(),
             format!("docker.io/library/app:latest@{digest}")
         );
+    }
+
+    #[test]
+    fn recognizes_pullable_references() {
+        let is_pullable = |text: &str| Parts::split(text).is_pullable();
+        let digest = "a".repeat(64);
+        for good in [
+            "alpine",
+            "app:latest",
+            "my_app",
+            "a--b",
+            "localhost/app",
+            "localhost:5000/x/y:1.0",
+            "Registry.example/x",
+            "[::1]:5000/app",
+            "library/alpine:3",
+        ] {
+            assert!(is_pullable(good), "{good}");
+        }
+        assert!(is_pullable(&format!("app:latest@sha256:{digest}")));
+        assert!(is_pullable(&format!("app@sha256:{digest}")));
+        for bad in [
+            "",
+            "UPPER",
+            "a//b",
+            "a b",
+            "-a",
+            "a-",
+            "a___b",
+            "a_-b",
+            "app:",
+            "app:.x",
+            "app@sha256:12",
+            "app@",
+            ":tag",
+            "http://x",
+            "x:99999999/y",
+            "ünï",
+        ] {
+            assert!(!is_pullable(bad), "{bad}");
+        }
+        assert!(!is_pullable(&digest), "an id is not a name");
+    }
+
+    #[test]
+    fn distinguishes_tags_from_ports() {
+        assert_eq!(repository("reg.example:5000/app"), "reg.example:5000/app");
+        assert_eq!(
+            repository("reg.example:5000/app:v1"),
+            "reg.example:5000/app"
+        );
+        assert_eq!(with_tag("app"), "app:latest");
+        assert_eq!(
+            with_tag("reg.example:5000/app"),
+            "reg.example:5000/app:latest"
+        );
+        assert_eq!(with_tag("app@sha256:00"), "app@sha256:00");
     }
 
     #[test]

@@ -14,6 +14,7 @@ use std::sync::Once;
 use base64::{Engine, engine::general_purpose::STANDARD, engine::general_purpose::URL_SAFE};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
+use wsw_api::reference::{DEFAULT_DOMAIN, Parts};
 use wsw_gojson::field;
 
 use super::{
@@ -30,12 +31,9 @@ const VARIABLE: &str = "DOCKER_AUTH_CONFIG";
 
 /// Returns the registry of an image as `config.json` names it.
 pub fn server_of(image: &str) -> String {
-    match image.split_once('/') {
-        Some((host, _)) if host.contains(['.', ':']) || host == "localhost" => match host {
-            "docker.io" | "index.docker.io" => DOCKER_HUB.to_owned(),
-            host => host.to_owned(),
-        },
-        _ => DOCKER_HUB.to_owned(),
+    match Parts::split(image).domain_and_path() {
+        (DEFAULT_DOMAIN, _) => DOCKER_HUB.to_owned(),
+        (domain, _) => domain.to_owned(),
     }
 }
 

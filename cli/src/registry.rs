@@ -3,8 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{
-    args::Matches, client::escape, credentials, errors::Error, format::reference, json::text,
-    output, session::Session,
+    args::Matches, client::escape, credentials, errors::Error, json::text, output, session::Session,
 };
 
 /// Replaces the names of networks with their IDs, and sorts them as docker does.
@@ -28,28 +27,6 @@ pub async fn network_id(session: &Session, name: &str) -> Result<String, Error> 
         )
         .await?;
     Ok(text(&network["Id"]).to_owned())
-}
-
-/// Normalizes an image name as docker does: without the parts that docker.io names omit, and with a
-/// tag unless it has a tag or digest.
-pub fn with_tag(image: &str) -> String {
-    let Some(reference::Reference {
-        familiar,
-        tag,
-        digest,
-    }) = reference::parse(image)
-    else {
-        return image.to_owned();
-    };
-    let tag = tag.or(if digest.is_none() {
-        Some("latest")
-    } else {
-        None
-    });
-    let part = |mark: &str, text: Option<&str>| {
-        text.map(|text| format!("{mark}{text}")).unwrap_or_default()
-    };
-    format!("{familiar}{}{}", part(":", tag), part("@", digest))
 }
 
 /// Pins the image to its digest and records its platforms. Returns a warning if the daemon cannot

@@ -230,7 +230,7 @@ impl Files {
             if image.is_empty() {
                 return refused("no image specified");
             }
-            if let Some(why) = reference::fault(image) {
+            if let Err(why) = reference::validate(image) {
                 return refused(&why);
             }
         }

@@ -11,16 +11,13 @@ use crate::{
 pub async fn commit(session: Session, matches: Matches) -> Result<(), Error> {
     let mut query = vec![("container", matches.args[0].clone())];
     if let Some(name) = matches.args.get(1).filter(|name| !name.is_empty()) {
-        if let Some(why) = reference::fault(name) {
-            return Err(Error::Plain(why));
-        }
-        let parsed = reference::parse(name).unwrap_or_default();
+        let parsed = reference::validate(name).map_err(Error::Plain)?;
         if parsed.digest.is_some() {
             return Err(Error::plain(
                 "refusing to create a tag with a digest reference",
             ));
         }
-        query.push(("repo", reference::full(parsed.familiar)));
+        query.push(("repo", parsed.full_name()));
         query.push(("tag", parsed.tag.unwrap_or("latest").to_owned()));
     }
     for (name, flag) in [("comment", "message"), ("author", "author")] {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use wsw_api::reference::Parts;
 
 use crate::{
     Session,
@@ -202,14 +203,14 @@ fn image(container: &Value, truncate: bool) -> String {
     if !short.is_empty() && short == format::short_id(image) {
         return short.to_owned();
     }
-    match reference::parse(image) {
-        Some(reference::Reference {
-            familiar,
+    match reference::validate(image) {
+        Ok(Parts {
+            repository,
             tag: Some(tag),
             ..
-        }) => format!("{familiar}:{tag}"),
-        Some(reference::Reference { familiar, .. }) => familiar.to_owned(),
-        None => image.to_owned(),
+        }) => format!("{repository}:{tag}"),
+        Ok(Parts { repository, .. }) => repository.to_owned(),
+        Err(_) => image.to_owned(),
     }
 }
 

@@ -25,8 +25,8 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
             opened.map_err(|error| Error::Plain(format!("open {source}: {}", os_text(&error))))?,
         )
     };
-    if let Some(why) = reference::fault(name).filter(|_| !name.is_empty()) {
-        return Err(Error::Plain(why));
+    if !name.is_empty() {
+        reference::validate(name).map_err(Error::Plain)?;
     }
     let from = if is_url { source } else { "-" };
     let mut query = vec![("fromSrc", from.to_owned())];

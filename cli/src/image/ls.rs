@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use wsw_api::reference::Parts;
 
 use crate::{
     Session,
@@ -98,23 +99,23 @@ pub fn rows(image: &Value, truncate: bool, wants_digest: bool, shows_digest: boo
     }
     let mut by_name: BTreeMap<&str, (Vec<&str>, Vec<&str>)> = BTreeMap::new();
     for text in &tags {
-        if let Some(reference::Reference {
-            familiar,
+        if let Ok(Parts {
+            repository,
             tag: Some(tag),
             ..
-        }) = reference::parse(text)
+        }) = reference::validate(text)
         {
-            by_name.entry(familiar).or_default().0.push(tag);
+            by_name.entry(repository).or_default().0.push(tag);
         }
     }
     for text in &digests {
-        if let Some(reference::Reference {
-            familiar,
+        if let Ok(Parts {
+            repository,
             digest: Some(digest),
             ..
-        }) = reference::parse(text)
+        }) = reference::validate(text)
         {
-            by_name.entry(familiar).or_default().1.push(digest);
+            by_name.entry(repository).or_default().1.push(digest);
         }
     }
     let mut rows = Vec::new();

@@ -1,34 +1,20 @@
 //! `pull` and `push`.
 
 use http::Method;
+use wsw_api::reference::Parts;
 
 use super::progress;
 use crate::{
     Session, args::Matches, credentials, errors::Error, format::reference, output, registry,
 };
 
-/// Returns docker's error for an invalid image name.
-fn bad(image: &str) -> Error {
-    let name = image.split('@').next().unwrap_or(image);
-    let path = name
-        .split_once('/')
-        .filter(|(host, _)| host.contains(['.', ':']) || *host == "localhost")
-        .map_or(name, |(_, path)| path);
-    if path.chars().any(|c| c.is_ascii_uppercase()) {
-        return Error::Plain(format!(
-            "invalid reference format: repository name ({path}) must be lowercase"
-        ));
-    }
-    Error::plain("invalid reference format")
-}
-
 /// Splits an image name; prints a notice when the tag defaults to `latest`.
 fn named<'a>(given: &'a str, matches: &Matches) -> Result<(&'a str, Option<String>), Error> {
-    let reference::Reference {
-        familiar,
+    let Parts {
+        repository,
         tag,
         digest,
-    } = reference::parse(given).ok_or_else(|| bad(given))?;
+    } = reference::validate(given).map_err(Error::Plain)?;
     let (all, quiet) = (matches.on("all-tags"), matches.on("quiet"));
     if all && (tag.is_some() || digest.is_some()) {
         return Err(Error::plain("tag can't be used with --all-tags/-a"));
@@ -44,14 +30,14 @@ fn named<'a>(given: &'a str, matches: &Matches) -> Result<(&'a str, Option<Strin
             Some("latest".to_owned())
         }
     };
-    Ok((familiar, tag))
+    Ok((repository, tag))
 }
 
 pub async fn pull(session: Session, matches: Matches) -> Result<(), Error> {
     let given = matches.args.first().map(String::as_str).unwrap_or_default();
     let quiet = matches.on("quiet");
-    let (familiar, tag) = named(given, &matches)?;
-    let mut query = vec![("fromImage", familiar.to_owned())];
+    let (repository, tag) = named(given, &matches)?;
+    let mut query = vec![("fromImage", repository.to_owned())];
     query.extend(tag.clone().map(|tag| ("tag", tag)));
     if let Some(platform) = matches
         .text("platform")
@@ -59,7 +45,7 @@ pub async fn pull(session: Session, matches: Matches) -> Result<(), Error> {
     {
         query.push(("platform", platform.to_lowercase()));
     }
-    let headers = [credentials::header(familiar)];
+    let headers = [credentials::header(repository)];
     let answer = session
         .client
         .stream_with(Method::POST, "/images/create", &query, &headers, None)
@@ -70,10 +56,9 @@ pub async fn pull(session: Session, matches: Matches) -> Result<(), Error> {
     } else {
         ":"
     };
-    output::line(&reference::full(&tag.map_or_else(
-        || familiar.to_owned(),
-        |tag| format!("{familiar}{mark}{tag}"),
-    )))
+    let name = Parts::split(repository).full_name();
+    let tag = tag.map(|tag| format!("{mark}{tag}"));
+    output::line(&(name + &tag.unwrap_or_default()))
 }
 
 /// Pulls the image of a container that is about to be created. Shows the progress on standard
@@ -85,10 +70,10 @@ pub async fn fetch(
     quiet: bool,
     or_copy: bool,
 ) -> Result<(), Error> {
-    let parsed = reference::parse(image).ok_or_else(|| bad(image))?;
+    let parsed = reference::validate(image).map_err(Error::Plain)?;
     let tag = parsed.digest.or(parsed.tag).unwrap_or("latest");
     let mut query = vec![
-        ("fromImage", parsed.familiar.to_owned()),
+        ("fromImage", parsed.repository.to_owned()),
         ("tag", tag.to_owned()),
     ];
     if !platform.is_empty() {
@@ -97,7 +82,7 @@ pub async fn fetch(
     if or_copy {
         query.push(("wsw-nodes", "1".to_owned()));
     }
-    let headers = [credentials::header(parsed.familiar)];
+    let headers = [credentials::header(parsed.repository)];
     let answer = session
         .client
         .stream_with(Method::POST, "/images/create", &query, &headers, None)
@@ -108,20 +93,19 @@ pub async fn fetch(
 pub async fn push(session: Session, matches: Matches) -> Result<(), Error> {
     let given = matches.args.first().map(String::as_str).unwrap_or_default();
     let quiet = matches.on("quiet");
-    let (familiar, tag) = named(given, &matches)?;
+    let (repository, tag) = named(given, &matches)?;
     let query: Vec<_> = tag.clone().map(|tag| ("tag", tag)).into_iter().collect();
-    let headers = [credentials::header(familiar)];
-    let path = format!("/images/{}/push", registry::escape_path(familiar));
+    let headers = [credentials::header(repository)];
+    let path = format!("/images/{}/push", registry::escape_path(repository));
     let answer = session
         .client
         .stream_with(Method::POST, &path, &query, &headers, None)
         .await?;
     progress::show(answer, quiet).await?;
     if quiet {
-        output::line(&reference::full(&tag.map_or_else(
-            || familiar.to_owned(),
-            |tag| format!("{familiar}:{tag}"),
-        )))?;
+        let name = Parts::split(repository).full_name();
+        let tag = tag.map(|tag| format!(":{tag}"));
+        output::line(&(name + &tag.unwrap_or_default()))?;
     }
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! `save` and `tag`.
 
 use http::Method;
+use wsw_api::reference::Parts;
 
 use crate::{
     Session, args::Matches, download::Target, errors::Error, format::reference,
@@ -35,9 +36,11 @@ pub async fn tag(session: Session, matches: Matches) -> Result<(), Error> {
         part.starts_with(|c: char| c.is_ascii_alphanumeric())
             && part.ends_with(|c: char| c.is_ascii_alphanumeric())
     };
-    let found = reference::parse(target).filter(|found| found.familiar.split('/').all(ends));
-    let Some(reference::Reference {
-        familiar,
+    let found = reference::validate(target)
+        .ok()
+        .filter(|found| found.repository.split('/').all(ends));
+    let Some(Parts {
+        repository,
         tag,
         digest: None,
     }) = found
@@ -47,7 +50,7 @@ pub async fn tag(session: Session, matches: Matches) -> Result<(), Error> {
         )));
     };
     let query = [
-        ("repo", familiar.to_owned()),
+        ("repo", repository.to_owned()),
         ("tag", tag.unwrap_or("latest").to_owned()),
     ];
     session

@@ -11,6 +11,7 @@ use crate::{
     Session,
     args::Matches,
     errors::Error,
+    format::reference::normalize,
     output, pack,
     payload::reference::{self, Reference},
     registry,
@@ -97,7 +98,7 @@ async fn build(
     let image = if pack::is_path(image) {
         pack::load(session, image).await?
     } else {
-        registry::with_tag(image)
+        normalize(image)
     };
     spec["TaskTemplate"]["ContainerSpec"]["Image"] = json!(image);
     Ok(spec)

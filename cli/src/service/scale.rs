@@ -7,8 +7,9 @@ use crate::{
     Session,
     args::{Matches, values},
     errors::Error,
+    format::reference::normalize,
     json::text,
-    output, registry,
+    output,
 };
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
@@ -119,7 +120,7 @@ async fn write(
     query.extend_from_slice(extra);
     let mut spec = service["Spec"].clone();
     if let Some(image) = spec["TaskTemplate"]["ContainerSpec"].get_mut("Image") {
-        *image = json!(registry::with_tag(text(image)));
+        *image = json!(normalize(text(image)));
     }
     let path = format!("/services/{}/update", text(&service["ID"]));
     session

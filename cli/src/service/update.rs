@@ -9,6 +9,7 @@ use crate::{
     args::Matches,
     client::escape,
     errors::Error,
+    format::reference::normalize,
     json::text,
     output, pack,
     payload::reference::{self, Reference},
@@ -54,7 +55,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
             let image = if pack::is_path(image) {
                 pack::load(&session, image).await?
             } else {
-                registry::with_tag(image)
+                normalize(image)
             };
             service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] = json!(image);
             if !matches.on("no-resolve-image") {

@@ -16,6 +16,7 @@ use crate::{
     },
     credentials,
     errors::Error,
+    format::reference::normalize,
     json::text,
     output,
     payload::reference,
@@ -277,7 +278,7 @@ impl Deployment<'_> {
         spec: &mut Value,
         headers: &[(&'static str, String)],
     ) -> Result<Option<String>, Error> {
-        let image = registry::with_tag(text(&spec["TaskTemplate"]["ContainerSpec"]["Image"]));
+        let image = normalize(text(&spec["TaskTemplate"]["ContainerSpec"]["Image"]));
         spec["TaskTemplate"]["ContainerSpec"]["Image"] = image.into();
         registry::pin_image(self.session, &mut spec["TaskTemplate"], headers).await
     }

@@ -198,7 +198,7 @@ impl Host for BuildHost {
             Some(image) => image,
             None => {
                 let reference = Reference::parse(name).map_err(|error| failed(error.into()))?;
-                let registry = reference.name.split('/').next().unwrap_or_default();
+                let (registry, _) = reference.domain_and_path();
                 let request = PullRequest {
                     reference: name.to_owned(),
                     platform: store::parse_platform(&platform.to_string())

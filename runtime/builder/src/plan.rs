@@ -9,6 +9,7 @@ use crate::platform::{self, Platform};
 use crate::{Error, NamedContext, Options};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use wsw_api::reference::familiar;
 
 /// Arguments that every `RUN` may use without `ARG`. They are in no image's history.
 const PROXIES: [&str; 5] = [
@@ -60,8 +61,7 @@ pub(crate) fn is_proxy(name: &str) -> bool {
 
 /// Finds the further context that replaces an image or a stage.
 fn named_context(name: &str, options: &Options) -> Option<Base> {
-    let short = name.strip_prefix("docker.io/").unwrap_or(name);
-    let short = short.strip_prefix("library/").unwrap_or(short);
+    let short = familiar(name);
     let short = short.strip_suffix(":latest").unwrap_or(short);
     let contexts = &options.contexts;
     Some(match contexts.get(name).or_else(|| contexts.get(short))? {

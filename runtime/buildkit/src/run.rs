@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 use tokio::sync::mpsc;
+use wsw_api::reference::with_tag;
 use wsw_builder::{Build, BuiltImage, Error, Progress};
 
 /// Exporter that stores the image on this node.
@@ -97,16 +98,6 @@ pub fn check(request: &SolveRequest) -> Result<Order, Status> {
         order.names.extend(given.map(with_tag));
     }
     Ok(order)
-}
-
-/// Adds the default tag to a name without one.
-fn with_tag(name: &str) -> String {
-    let last = name.rsplit('/').next().unwrap_or_default();
-    if last.contains(':') {
-        name.to_owned()
-    } else {
-        format!("{name}:latest")
-    }
 }
 
 /// Refuses builds that consist of BuildKit's own steps.

@@ -6,7 +6,6 @@ use serde_json::Value;
 use super::{Request, id_file::IdFile};
 use crate::{
     Session, args::Matches, errors::Error, format::reference, image, json::text, output, pack,
-    registry,
 };
 
 /// Value of `--pull` by default: only an image that the node does not have.
@@ -31,7 +30,7 @@ pub async fn send(session: &Session, matches: &Matches, request: Request) -> Res
     let image = if is_file {
         let loaded = pack::load(session, given).await?;
         reference::without_digest(&loaded)
-    } else if let Some(why) = reference::fault(given) {
+    } else if let Err(why) = reference::validate(given) {
         return Err(Error::Plain(why));
     } else {
         given.to_owned()
@@ -55,7 +54,7 @@ pub async fn send(session: &Session, matches: &Matches, request: Request) -> Res
     let created = match create().await {
         Err(error) if error.is_not_found() && pull == MISSING && !is_file => {
             if !quiet {
-                let name = registry::with_tag(&image);
+                let name = reference::normalize(&image);
                 output::warn(&format!("Unable to find image '{name}' locally"));
             }
             image::fetch(session, &image, platform, quiet, true).await?;

@@ -7,7 +7,6 @@
 mod automation;
 mod cluster;
 mod container;
-mod image;
 mod mounts;
 mod network;
 mod node;

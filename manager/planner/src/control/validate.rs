@@ -2,7 +2,7 @@
 //!
 //! Owns: the checks of SwarmKit's `controlapi/service.go`, with its messages, and wsw's own limits.
 
-use super::{image, invalid, mounts, references};
+use super::{invalid, mounts, references};
 use crate::constraint::{Attribute, Constraint};
 use std::collections::BTreeSet;
 use wsw_api::entry::MAX_ENTRY_BYTES;
@@ -10,6 +10,7 @@ use wsw_api::error::Result;
 use wsw_api::generic::{self, GenericReservation};
 use wsw_api::labels;
 use wsw_api::placeholders::{Fields, check_hostname};
+use wsw_api::reference::Parts;
 use wsw_api::spec::{
     Annotations, EndpointMode, EndpointSpec, MAX_REPLICAS, PublishMode, Resources, ServiceMode,
     ServiceSpec, TaskSpec, UpdateConfig,
@@ -81,7 +82,7 @@ fn task(task: &TaskSpec, service: &Annotations) -> Result<()> {
     if container.image.is_empty() {
         return Err(invalid("ContainerSpec: image reference must be provided"));
     }
-    if !image::is_reference(&container.image) {
+    if !Parts::split(&container.image).is_pullable() {
         return Err(invalid(format!(
             "ContainerSpec: {:?} is not a valid repository/tag",
             container.image

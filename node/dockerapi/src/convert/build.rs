@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use wsw_api::confine::{HOST_GATEWAY, Ulimit};
 use wsw_api::log::Stream;
+use wsw_api::reference::{Reference, with_tag};
 use wsw_api::spec::Resources;
 use wsw_api::{Error, Result};
 use wsw_builder::{BuiltImage, Options, Progress, Record};
@@ -44,7 +45,7 @@ pub fn options(query: &Query) -> Result<Options> {
     };
     Ok(Options {
         names: names
-            .map(|(_, name)| full_name(name))
+            .map(|(_, name)| checked_tag(name))
             .collect::<Result<_>>()?,
         arguments: parsed(query, "buildargs")?,
         labels: parsed(query, "labels")?,
@@ -118,36 +119,14 @@ fn host_line(text: &str) -> Result<String> {
 }
 
 /// Adds the default tag to a name, and refuses one that no image can have, before the work begins.
-fn full_name(name: &str) -> Result<String> {
+fn checked_tag(name: &str) -> Result<String> {
     if name.contains('@') {
         return Err(Error::invalid(
             "refusing to create a tag with a digest reference",
         ));
     }
-    let (repository, tag) = match name.rsplit_once(':') {
-        Some((repository, tag)) if !tag.contains('/') => (repository, tag),
-        _ => (name, "latest"),
-    };
-    let is_word = |text: &str, more: &str| {
-        !text.is_empty()
-            && text
-                .chars()
-                .all(|x| x.is_ascii_alphanumeric() || more.contains(x))
-    };
-    if !is_word(tag, "_.-") || !repository.split('/').all(|part| is_word(part, "_.-:")) {
-        return Err(Error::invalid(format!(
-            "invalid reference format: {name:?}"
-        )));
-    }
-    let path = repository
-        .split_once('/')
-        .map_or(repository, |(_, path)| path);
-    if path.contains(|letter: char| letter.is_ascii_uppercase()) {
-        return Err(Error::invalid(format!(
-            "invalid reference format: repository name ({repository}) must be lowercase"
-        )));
-    }
-    Ok(format!("{repository}:{tag}"))
+    Reference::parse(name)?;
+    Ok(with_tag(name))
 }
 
 /// Converts the events of a build to docker's lines.

@@ -4,6 +4,7 @@ use super::{some_list, some_map, some_text};
 use crate::image_store::{Code, Image, ImageDescriptor, ImageRemoval, Step};
 use crate::time;
 use std::collections::BTreeMap;
+use wsw_api::reference::repository;
 use wsw_api::time::SECOND;
 use wsw_engine_types::human_size::human_size;
 use wsw_engine_types::image::GraphDriver;
@@ -23,7 +24,7 @@ pub fn digests(image: &Image) -> Vec<String> {
         image
             .repo_digests
             .iter()
-            .any(|digest| digest.split('@').next() == Some(name))
+            .any(|digest| repository(digest) == name)
     };
     let mut names: Vec<&str> = image.tags.iter().map(|tag| repository(tag)).collect();
     names.dedup();
@@ -32,15 +33,6 @@ pub fn digests(image: &Image) -> Vec<String> {
         .filter(|name| !known(name))
         .map(|name| format!("{name}@{}", image.digest));
     image.repo_digests.iter().cloned().chain(own).collect()
-}
-
-/// Returns the name without tag and digest. A colon before the last slash precedes a port.
-pub fn repository(tag: &str) -> &str {
-    let tag = tag.split('@').next().unwrap_or_default();
-    match tag.rsplit_once(':') {
-        Some((name, version)) if !version.contains('/') => name,
-        _ => tag,
-    }
 }
 
 fn descriptor(image: &Image) -> api::Descriptor {
@@ -296,15 +288,6 @@ pub fn removed(done: &[ImageRemoval]) -> Vec<api::RemovalLine> {
     done.iter().map(line).collect()
 }
 
-/// Returns the name with a tag, as docker prints it in "No such image".
-pub fn with_tag(name: &str) -> String {
-    if name.contains('@') || name.starts_with("sha256:") || repository(name) != name {
-        name.to_owned()
-    } else {
-        format!("{name}:latest")
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -334,20 +317,5 @@ mod tests {
             shown.contains(r#""Architecture":"arm","Variant":"v7","Os":"linux""#),
             "{shown}"
         );
-    }
-
-    #[test]
-    fn distinguishes_tags_from_ports() {
-        assert_eq!(repository("reg.example:5000/app"), "reg.example:5000/app");
-        assert_eq!(
-            repository("reg.example:5000/app:v1"),
-            "reg.example:5000/app"
-        );
-        assert_eq!(with_tag("app"), "app:latest");
-        assert_eq!(
-            with_tag("reg.example:5000/app"),
-            "reg.example:5000/app:latest"
-        );
-        assert_eq!(with_tag("app@sha256:00"), "app@sha256:00");
     }
 }

@@ -1,10 +1,10 @@
 //! Changed files of a container, the names of images that are made of it, and the layers that images
 //! share.
 
-use super::image::repository;
 use crate::error::ApiError;
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::image::Image;
+use wsw_api::reference::repository;
 use wsw_api::standalone::Change;
 use wsw_engine_types::image as api;
 

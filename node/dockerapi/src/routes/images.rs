@@ -11,6 +11,7 @@ use axum::response::IntoResponse;
 use http::StatusCode;
 use regex::Regex;
 use std::collections::BTreeMap;
+use wsw_api::reference::{repository, with_tag};
 use wsw_api::time::SECOND;
 use wsw_api::{Class, Time};
 use wsw_engine_types::image::ManifestSummary;
@@ -142,7 +143,7 @@ impl References {
     }
 
     fn matches(&self, name: &str) -> bool {
-        self.0.is_match(name) || self.0.is_match(image::repository(name))
+        self.0.is_match(name) || self.0.is_match(repository(name))
     }
 }
 
@@ -163,7 +164,7 @@ async fn find(call: &Call) -> Result<Image, ApiError> {
 
 pub(super) fn found(name: &str, image: wsw_api::Result<Image>) -> Result<Image, ApiError> {
     image.map_err(|error| match error.class {
-        Class::NotFound => ApiError::not_found(format!("No such image: {}", image::with_tag(name))),
+        Class::NotFound => ApiError::not_found(format!("No such image: {}", with_tag(name))),
         _ => error.into(),
     })
 }

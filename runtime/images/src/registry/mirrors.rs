@@ -4,10 +4,9 @@
 //! any failure of a mirror leads to the next source.
 
 use super::Failure;
-use super::session::{DOCKER_IO, registry_and_path};
 use reqwest::Url;
 use std::slice::Iter;
-use wsw_api::reference::Reference;
+use wsw_api::reference::{DEFAULT_DOMAIN, Reference};
 use wsw_api::runtime::{Error, Result};
 
 /// Mirrors of one daemon. Each one that is down delays a pull.
@@ -50,8 +49,8 @@ impl Mirrors {
 
     /// Returns the mirrors that may have an image.
     pub(crate) fn of(&self, reference: &Reference) -> Iter<'_, Url> {
-        match registry_and_path(reference) {
-            (DOCKER_IO, _) => self.0.iter(),
+        match reference.domain_and_path() {
+            (DEFAULT_DOMAIN, _) => self.0.iter(),
             _ => Iter::default(),
         }
     }

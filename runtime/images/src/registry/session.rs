@@ -18,12 +18,10 @@ use crate::digest::same_kind;
 use reqwest::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderValue, RANGE};
 use reqwest::{Method, Response, StatusCode, Url};
 use std::sync::{Arc, PoisonError, RwLock};
-use wsw_api::reference::Reference;
 use wsw_api::reference::is_digest;
+use wsw_api::reference::{DEFAULT_DOMAIN, Reference};
 use wsw_api::runtime::{Error, Result};
 
-/// Registry of images without a registry in their name.
-pub(super) const DOCKER_IO: &str = "docker.io";
 /// Subdomain where Docker Hub serves its registry.
 const DOCKER_IO_NODE: &str = "registry-1";
 /// Size of a manifest. The specification asks registries to accept at least 4 MiB.
@@ -59,14 +57,6 @@ pub(crate) struct Session {
     authorization: RwLock<Option<HeaderValue>>,
 }
 
-/// Splits `docker.io/library/app` into registry and path.
-pub(crate) fn registry_and_path(reference: &Reference) -> (&str, &str) {
-    reference
-        .name
-        .split_once('/')
-        .unwrap_or((DOCKER_IO, &reference.name))
-}
-
 impl Session {
     pub(crate) async fn open(
         transport: Arc<Transport>,
@@ -75,7 +65,7 @@ impl Session {
         rights: Rights,
         credentials: Credentials,
     ) -> Result<Self, Failure> {
-        let (registry, path) = registry_and_path(reference);
+        let (registry, path) = reference.domain_and_path();
         Self::at(transport, trust, registry, path, rights, credentials).await
     }
 
@@ -87,8 +77,8 @@ impl Session {
         rights: Rights,
         credentials: Credentials,
     ) -> Result<Self, Failure> {
-        let host = if registry == DOCKER_IO {
-            format!("{DOCKER_IO_NODE}.{DOCKER_IO}")
+        let host = if registry == DEFAULT_DOMAIN {
+            format!("{DOCKER_IO_NODE}.{DEFAULT_DOMAIN}")
         } else {
             registry.to_owned()
         };

@@ -3,7 +3,7 @@
 use super::Images;
 use super::pull::tag_or_digest;
 use crate::registry::mirrors::skip;
-use crate::registry::session::{ManifestResponse, registry_and_path};
+use crate::registry::session::ManifestResponse;
 use crate::registry::{Failure, Session};
 use reqwest::Url;
 use std::slice::Iter;
@@ -23,7 +23,7 @@ impl Images {
         reference: &Reference,
         auth: Option<&RegistryAuth>,
     ) -> Result<(Session, ManifestResponse), Failure> {
-        let (_, path) = registry_and_path(reference);
+        let (_, path) = reference.domain_and_path();
         loop {
             let mirror = mirrors.next();
             let attempt = Box::pin(async {

@@ -14,7 +14,7 @@ use crate::choose::{self, MAX_DEPTH};
 use crate::classify::is_wasm_image;
 use crate::progress::{Sink, short};
 use crate::registry::downloads::BlobSpec;
-use crate::registry::session::{ManifestResponse, registry_and_path};
+use crate::registry::session::ManifestResponse;
 use crate::registry::{Credentials, Failure, Rights, Session};
 use crate::staging::{MAX_JSON, StagingArea};
 use oci_spec::image::{Descriptor, ImageIndex, ImageManifest};
@@ -268,7 +268,7 @@ impl Images {
         let reference = Reference::parse(&request.reference)?;
         let named =
             |failure: Failure| failure.of_pull(familiar(&reference.name), &shown(&reference));
-        let (_, path) = registry_and_path(&reference);
+        let (_, path) = reference.domain_and_path();
         let mut mirrors = self.trust.mirrors.of(&reference);
         let pulled = loop {
             let (session, top) = self

@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use wsw_api::health::State;
 use wsw_api::placeholders::Fields;
+use wsw_api::reference::with_tag;
 use wsw_api::spec::{Annotations, ContainerSpec};
 use wsw_api::standalone::Standalone;
 use wsw_api::standalone::state::ContainerState;
@@ -88,7 +89,7 @@ impl<'a> ConversionContext<'a> {
 /// Finds an image by the pinned digest, else by name.
 fn find_image<'a>(images: &'a [Image], reference: &str) -> Option<&'a Image> {
     let (name, digest) = reference.split_once('@').unwrap_or((reference, ""));
-    let name = super::image::with_tag(name);
+    let name = with_tag(name);
     images
         .iter()
         .find(|image| image.digest == digest)
@@ -322,10 +323,9 @@ impl Container<'_> {
     pub fn matches(&self, filters: &Filters) -> bool {
         let image = self.image_name();
         let bare = image.split('@').next().unwrap_or_default();
-        let full = super::image::with_tag(bare);
-        let ancestor = |value: &str| {
-            image == value || full == super::image::with_tag(value) || self.image_id() == value
-        };
+        let full = with_tag(bare);
+        let ancestor =
+            |value: &str| image == value || full == with_tag(value) || self.image_id() == value;
         filters.prefix("id", &self.id())
             && (filters.matches_name(&self.name())
                 || filters.matches_name(&format!("/{}", self.name())))

@@ -2,11 +2,11 @@
 //! attributes.
 
 use crate::convert::container::swarm_labels;
-use crate::convert::image::{repository, with_tag};
 use crate::convert::task::container_id;
 use std::collections::BTreeMap;
 use wsw_api::event::{Action, CopyStep, Event, ExecStep, Kind, TaskEvent, What};
 use wsw_api::mount::LOCAL_DRIVER;
+use wsw_api::reference::{repository, with_tag};
 use wsw_api::standalone::Owner;
 use wsw_api::time::SECOND;
 use wsw_api::{TaskId, Time};

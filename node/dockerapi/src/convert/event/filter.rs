@@ -1,9 +1,9 @@
 //! Filters of `docker events`.
 
 use super::json::{action, action_text, kind, scope};
-use crate::convert::image::repository;
 use crate::filters::Filters;
 use wsw_api::event::{Event, Kind};
+use wsw_api::reference::repository;
 
 /// Supported keys of `docker events --filter`.
 pub const FILTERS: &[&str] = &[
