@@ -6,24 +6,19 @@
 //! Never: overwrites a file.
 
 use crate::mounts::kernel;
-use rustix::fs::{
-    AtFlags, Dir, FileType, Gid, Mode, OFlags, Stat, Timespec, Timestamps, Uid, XattrFlags,
-};
+use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat};
 use rustix::io::Errno;
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
+use wsw_archive::{Child, FOLDER, Metadata, Root, proc_path};
 
-const FOLDER: OFlags = OFlags::RDONLY
-    .union(OFlags::DIRECTORY)
-    .union(OFlags::NOFOLLOW)
-    .union(OFlags::CLOEXEC);
 /// Depth limit: each level holds two descriptors.
 const MAX_DEPTH: usize = 256;
 /// The kernel's limit for the names, and for the value, of extended attributes.
@@ -60,14 +55,14 @@ pub(crate) fn fill(root: &Path, target: &Path, volume: BorrowedFd<'_>) -> io::Re
 /// Copies the contents of `from` into `to`, and owner, mode and attributes of `from` to `to`.
 fn tree(from: OwnedFd, to: OwnedFd, most: usize) -> io::Result<()> {
     let mut copy = Copier {
-        top: &to,
+        top: Root::untrusted(to.try_clone()?).without_symlinks(),
         left: most,
         linked: BTreeMap::new(),
         made: Vec::new(),
     };
     let copied = copy.directory(&from, &to, Path::new("."));
     if copied.is_err() {
-        let top = PathBuf::from(format!("/proc/self/fd/{}", to.as_raw_fd()));
+        let top = PathBuf::from(proc_path(to.as_fd()));
         for path in copy.made.iter().map(|name| top.join(name)) {
             // The error of the copy says more.
             let _ = std::fs::remove_file(&path).or_else(|_| std::fs::remove_dir_all(&path));
@@ -77,17 +72,17 @@ fn tree(from: OwnedFd, to: OwnedFd, most: usize) -> io::Result<()> {
 }
 
 /// State of one copy.
-struct Copier<'a> {
-    top: &'a OwnedFd,
+struct Copier {
+    top: Root,
     /// Entries that may still be copied.
     left: usize,
-    /// Directory and name of the first copy of each file with hard links, by device and inode.
-    linked: BTreeMap<(u64, u64), (PathBuf, OsString)>,
+    /// Path of the first copy of each file with hard links, by device and inode.
+    linked: BTreeMap<(u64, u64), PathBuf>,
     /// Entries that were made in the top directory.
     made: Vec<OsString>,
 }
 
-impl Copier<'_> {
+impl Copier {
     /// `path` leads from the top directory to `to`.
     fn directory(&mut self, from: &OwnedFd, to: &OwnedFd, path: &Path) -> io::Result<()> {
         let depth = path.iter().count();
@@ -114,52 +109,41 @@ impl Copier<'_> {
             }
             copied?;
         }
-        dress(to, from, &rustix::fs::fstat(from)?)
+        copy_metadata(to, from, &rustix::fs::fstat(from)?)
     }
 
     fn entry(&mut self, from: &OwnedFd, to: &OwnedFd, path: &Path, name: &OsStr) -> io::Result<()> {
         let status = rustix::fs::statat(from, name, AtFlags::SYMLINK_NOFOLLOW)?;
-        let private = Mode::RUSR | Mode::WUSR;
-        let open = |directory: &OwnedFd, flags: OFlags| {
+        let new = Child::new(to, name.as_bytes())?;
+        let open = |flags: OFlags| {
             let flags = flags | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-            rustix::fs::openat(directory, name, flags, private)
+            rustix::fs::openat(from, name, flags, Mode::empty())
         };
         match FileType::from_raw_mode(status.st_mode) {
             FileType::Directory => {
-                rustix::fs::mkdirat(to, name, Mode::RWXU)?;
-                self.directory(&open(from, FOLDER)?, &open(to, FOLDER)?, &path.join(name))
+                let target = new.create_folder(0o700)?;
+                self.directory(&open(FOLDER)?, &target, &path.join(name))
             }
             FileType::RegularFile => {
-                let mut source = File::from(open(from, OFlags::RDONLY)?);
+                let mut source = File::from(open(OFlags::RDONLY)?);
                 if status.st_nlink > 1 {
                     let file = source.metadata().map(|meta| (meta.dev(), meta.ino()))?;
-                    if let Some((directory, first)) = self.linked.get(&file) {
-                        let directory = kernel::open_below(self.top.as_fd(), directory)?;
-                        return Ok(rustix::fs::linkat(
-                            directory,
-                            first,
-                            to,
-                            name,
-                            AtFlags::empty(),
-                        )?);
+                    if let Some(first) = self.linked.get(&file) {
+                        return Ok(self.top.hard_link(first.as_os_str().as_bytes(), &new)?);
                     }
-                    self.linked.insert(file, (path.to_owned(), name.to_owned()));
+                    self.linked.insert(file, path.join(name));
                 }
-                let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL;
-                let mut target = File::from(open(to, flags)?);
+                let mut target = new.create_file()?;
                 io::copy(&mut source, &mut target)?;
-                dress(&target.into(), &source.into(), &status)
+                copy_metadata(&target.into(), &source.into(), &status)
             }
             FileType::Symlink => {
-                rustix::fs::symlinkat(rustix::fs::readlinkat(from, name, Vec::new())?, to, name)?;
-                let (uid, gid) = owner(&status);
-                Ok(rustix::fs::chownat(
-                    to,
-                    name,
-                    uid,
-                    gid,
-                    AtFlags::SYMLINK_NOFOLLOW,
-                )?)
+                let target = rustix::fs::readlinkat(from, name, Vec::new())?;
+                let metadata = Metadata {
+                    modified: None,
+                    ..Metadata::of_status(&status)
+                };
+                Ok(new.create_symlink(target.as_bytes(), &metadata)?)
             }
             // Sockets, FIFOs and devices are created by programs, not copied.
             _ => Ok(()),
@@ -167,38 +151,22 @@ impl Copier<'_> {
     }
 }
 
-fn owner(status: &Stat) -> (Option<Uid>, Option<Gid>) {
-    (
-        Some(Uid::from_raw(status.st_uid)),
-        Some(Gid::from_raw(status.st_gid)),
-    )
-}
-
-/// Gives a file the metadata of its original. The owner is first, because a change of owner clears
-/// set-user-id bits and capabilities.
-fn dress(file: &OwnedFd, original: &OwnedFd, status: &Stat) -> io::Result<()> {
-    let (uid, gid) = owner(status);
-    rustix::fs::fchown(file, uid, gid)?;
-    rustix::fs::fchmod(file, Mode::from_raw_mode(status.st_mode & 0o7777))?;
-    copy_attributes(original, file)?;
-    let at = Timespec {
-        tv_sec: status.st_mtime as _,
-        tv_nsec: status.st_mtime_nsec as _,
+fn copy_metadata(file: &OwnedFd, original: &OwnedFd, status: &Stat) -> io::Result<()> {
+    let metadata = Metadata {
+        attributes: attributes(original)?,
+        // Some belong to the node alone (`security.selinux`).
+        ignored_attribute_errors: &[Errno::PERM, Errno::ACCESS],
+        ..Metadata::of_status(status)
     };
-    Ok(rustix::fs::futimens(
-        file,
-        &Timestamps {
-            last_access: at,
-            last_modification: at,
-        },
-    )?)
+    Ok(metadata.apply(file)?)
 }
 
-/// Copies extended attributes: capabilities of programs, access control lists, a user's own.
-fn copy_attributes(from: &OwnedFd, to: &OwnedFd) -> io::Result<()> {
+/// Reads all extended attributes: capabilities of programs, access control lists, a user's own.
+fn attributes(from: &OwnedFd) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
+    let mut attributes = Vec::new();
     // Most files have none.
     let length = match rustix::fs::flistxattr_query(from) {
-        Ok(0) | Err(Errno::OPNOTSUPP) => return Ok(()),
+        Ok(0) | Err(Errno::OPNOTSUPP) => return Ok(attributes),
         length => length?,
     };
     let mut names = vec![0_u8; length.min(MAX_ATTRIBUTES)];
@@ -214,19 +182,15 @@ fn copy_attributes(from: &OwnedFd, to: &OwnedFd) -> io::Result<()> {
             length => length?,
         };
         let value = value.get(..length).unwrap_or_default();
-        match rustix::fs::fsetxattr(to, name, value, XattrFlags::empty()) {
-            // The volume's file system does not have them, or they belong to the node alone
-            // (`security.selinux`).
-            Ok(()) | Err(Errno::OPNOTSUPP | Errno::PERM | Errno::ACCESS) => {}
-            Err(error) => return Err(error.into()),
-        }
+        attributes.push((name.to_vec(), value.to_vec()));
     }
-    Ok(())
+    Ok(attributes)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use rustix::fs::XattrFlags;
     use std::os::unix::fs::PermissionsExt;
     use wsw_test_support::prerequisites::Prerequisite;
 

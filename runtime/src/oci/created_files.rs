@@ -14,14 +14,15 @@ use crate::oci::{Containers, ended_files, removal};
 use crate::process_spec::cwd;
 use oci_spec::runtime::Mount as SpecMount;
 use rustix::fs::Mode;
-use rustix::io::Errno;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use wsw_api::image::Image;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::Mount;
+use wsw_archive::Root;
 
 /// Permissions of new folders.
 pub(super) const FOLDER_MODE: u32 = 0o755;
@@ -172,21 +173,15 @@ pub(super) fn make_folders(root: BorrowedFd<'_>, path: &Path, mode: u32) -> io::
             _ => {}
         }
     }
+    let root = Root::untrusted(root.try_clone_to_owned()?);
     let mut place = PathBuf::from("/");
     let last = names.len().saturating_sub(1);
     for (position, name) in names.into_iter().enumerate() {
-        let parent = kernel::open_in_root(root, &place)?;
         let mode = if position == last { mode } else { FOLDER_MODE };
-        let mode = Mode::from_raw_mode(mode);
-        match rustix::fs::mkdirat(&parent, name, mode) {
-            Ok(()) => {
-                // The umask has reduced the mode.
-                place.push(name);
-                let made = kernel::open_in_root(root, &place)?;
-                rustix::fs::fchmod(&made, mode)?;
-            }
-            Err(Errno::EXIST) => place.push(name),
-            Err(error) => return Err(error.into()),
+        place.push(name);
+        if let Some(new) = root.create_folder(place.as_os_str().as_bytes(), mode)? {
+            // The umask has reduced the mode.
+            rustix::fs::fchmod(new, Mode::from_raw_mode(mode))?;
         }
     }
     Ok(())

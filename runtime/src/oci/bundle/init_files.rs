@@ -3,9 +3,10 @@
 //! Invariants: files of the image stay as they are, and no symbolic link is followed. `diff`, `commit`
 //! and builds leave the added files out (`images/written.rs`).
 
-use rustix::fs::{Mode, OFlags};
-use rustix::io::{Errno, Result};
+use rustix::io::Errno;
+use std::io;
 use std::path::Path;
+use wsw_archive::{Child, Metadata, Root};
 
 /// Adds the missing files to a mounted root. A container also runs without them. Blocking.
 pub(crate) fn add(root: &Path) {
@@ -14,24 +15,24 @@ pub(crate) fn add(root: &Path) {
     }
 }
 
-fn try_add(root: &Path) -> Result<()> {
-    let is_new = |result: Result<()>| match result {
-        Err(Errno::EXIST) => Ok(false),
-        other => other.map(|()| true),
+fn try_add(root: &Path) -> io::Result<()> {
+    let root = Root::open(root)?;
+    let public = Metadata {
+        mode: Some(0o755),
+        ..Metadata::default()
     };
-    let mode = Mode::from_raw_mode(0o755);
-    let directory = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let root = rustix::fs::open(root, directory, Mode::empty())?;
-    let new_file = OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-    let marker = rustix::fs::openat(&root, ".dockerenv", new_file, mode);
-    // The modes must not depend on the daemon's umask.
-    is_new(marker.and_then(|file| rustix::fs::fchmod(file, mode)))?;
-    let is_etc_new = is_new(rustix::fs::mkdirat(&root, "etc", mode))?;
-    let etc = rustix::fs::openat(&root, "etc", directory, Mode::empty())?;
-    if is_etc_new {
-        rustix::fs::fchmod(&etc, mode)?;
+    match Child::new(&root, b".dockerenv")?.create_file() {
+        Err(Errno::EXIST) => {}
+        marker => public.apply(marker?)?,
     }
-    is_new(rustix::fs::symlinkat("/proc/mounts", &etc, "mtab")).map(drop)
+    let (etc, is_new) = Child::new(&root, b"etc")?.open_or_create_folder()?;
+    if is_new {
+        public.apply(&etc)?;
+    }
+    match Child::new(etc, b"mtab")?.create_symlink(b"/proc/mounts", &Metadata::default()) {
+        Err(error) if error.cause.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        created => Ok(created?),
+    }
 }
 
 #[cfg(test)]
