@@ -6,6 +6,7 @@ use std::io::{IsTerminal, Write};
 use std::path::Path;
 
 use hyper::body::Incoming;
+use wsw_archive::{AtomicFile, Durability};
 
 use super::{
     args::Matches,
@@ -44,22 +45,14 @@ impl<'a> Target<'a> {
             return Ok(out.flush()?);
         };
         let temp = format!("{path}.{:08x}.part", rand::random::<u32>());
-        let written = write(&mut reader, &temp, path).await;
-        if written.is_err() {
-            let _ = std::fs::remove_file(&temp);
+        let failed = |error| Error::Plain(format!("open {path}: {}", os_text(&error)));
+        let new = AtomicFile::create_new(temp.into(), 0o600).map_err(failed)?;
+        while let Some(piece) = reader.chunk().await? {
+            new.file().write_all(&piece)?;
         }
-        written
+        let committed = new.commit(Path::new(path), Durability::Content);
+        committed.map(drop).map_err(failed)
     }
-}
-
-async fn write(reader: &mut Reader, temp: &str, path: &str) -> Result<(), Error> {
-    let failed = |error: std::io::Error| Error::Plain(format!("open {path}: {}", os_text(&error)));
-    let mut file = platform::create_private_file(Path::new(temp)).map_err(failed)?;
-    while let Some(piece) = reader.chunk().await? {
-        file.write_all(&piece)?;
-    }
-    file.sync_all()?;
-    std::fs::rename(temp, path).map_err(failed)
 }
 
 /// Checks the output path like docker. The archive replaces an existing file, so that must be a

@@ -8,6 +8,7 @@ use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
+use wsw_archive::{AtomicFile, Durability};
 
 use super::{errors::os_text, platform};
 
@@ -112,19 +113,12 @@ pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
         name.to_string_lossy(),
         rand::random::<u32>()
     ));
-    let mut file = platform::create_private_file(&temp)?;
-    let written = file
-        .write_all(content)
-        .and_then(|()| match fs::metadata(&target) {
-            Ok(before) => platform::keep_access(&before, &file),
-            Err(_) => Ok(()),
-        })
-        .and_then(|()| file.sync_all())
-        .and_then(|()| fs::rename(&temp, &target));
-    if written.is_err() {
-        let _ = fs::remove_file(&temp);
+    let new = AtomicFile::create_new(temp, 0o600)?;
+    new.file().write_all(content)?;
+    if let Ok(before) = fs::metadata(&target) {
+        platform::keep_access(&before, new.file())?;
     }
-    written
+    new.commit(&target, Durability::Content).map(drop)
 }
 
 /// Resolves a chain of links; the target may be missing.

@@ -4,9 +4,11 @@
 //! Invariant: a file with its final name is complete. Never: knows the content of a file.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
+use std::io;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use wsw_archive::files::sync_folder;
+use wsw_archive::{AtomicFile, Durability};
 
 /// Suffix of an incomplete file. One found at start was left by a crash and is removed.
 pub const TEMPORARY: &str = ".tmp";
@@ -17,11 +19,7 @@ const MAX_REMOVED: u32 = 1_000;
 
 /// Writes or replaces a file in one step, readable by this user only.
 pub fn write_private(path: &Path, content: &[u8]) -> io::Result<()> {
-    let temporary = temporary(path);
-    let mut file = create_private(&temporary)?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    publish(&temporary, path)
+    AtomicFile::create(temporary(path), 0o600)?.write_to(path, content, Durability::Full)
 }
 
 /// Creates an empty file that only this user may read.
@@ -42,18 +40,9 @@ pub fn temporary(path: &Path) -> PathBuf {
     name.into()
 }
 
-/// Renames a synced file to its final name, durably.
-pub fn publish(temporary: &Path, path: &Path) -> io::Result<()> {
-    fs::rename(temporary, path)?;
-    sync_parent(path)
-}
-
 /// Syncs the folder that contains `path`, which makes its file names durable.
 pub fn sync_parent(path: &Path) -> io::Result<()> {
-    match path.parent() {
-        Some(folder) => File::open(folder)?.sync_all(),
-        None => Ok(()),
-    }
+    path.parent().map_or(Ok(()), sync_folder)
 }
 
 /// Creates a folder that only this user may enter. An existing folder is not changed.

@@ -11,6 +11,7 @@ use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{ErrorKind, Read, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use wsw_archive::{AtomicFile, Durability};
 use wsw_settings::Paths;
 
 /// Version of the folder's layout that this build writes and the newest that it reads. It is
@@ -126,16 +127,9 @@ fn check_format(root: &Path) -> Result<()> {
 
 /// Temporary name, sync, rename: a file is there whole or not at all.
 pub fn write_synced(path: &Path, bytes: &[u8]) -> Result<()> {
-    let temporary = path.with_extension("tmp");
-    let write = || -> std::io::Result<()> {
-        let mut file = create_private(&temporary)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        fs::rename(&temporary, path)?;
-        path.parent()
-            .map_or(Ok(()), |dir| File::open(dir)?.sync_all())
-    };
-    write().with_context(|| format!("cannot write {}", path.display()))
+    AtomicFile::create(path.with_extension("tmp"), 0o600)
+        .and_then(|new| new.write_to(path, bytes, Durability::Full))
+        .with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// The pid file; removed when the daemon ends by itself. The lock, not this file, keeps a second

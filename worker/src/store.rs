@@ -22,6 +22,7 @@ use std::sync::Arc;
 use wsw_api::session::tables::EndpointChange;
 use wsw_api::session::{AssignedTask, PeerNode, ServiceEndpoint};
 use wsw_api::{NodeId, ServiceId, TaskId, TaskStatus, Template, Time};
+use wsw_archive::{AtomicFile, Durability};
 
 const MAGIC: &[u8; 8] = b"wswtasks";
 /// Format version; raised when an older build could misread the file. Newer versions are refused.
@@ -321,16 +322,12 @@ fn number(bytes: &[u8]) -> u32 {
 }
 
 fn write_new(path: &Path, frames: &[u8]) -> io::Result<File> {
-    let temporary = path.with_extension("new");
-    let mut file = File::create(&temporary)?;
+    let new = AtomicFile::create(path.with_extension("new"), 0o666)?;
+    let mut file = new.file();
     file.write_all(MAGIC)?;
     file.write_all(&VERSION.to_le_bytes())?;
     file.write_all(frames)?;
-    file.sync_all()?;
-    fs::rename(&temporary, path)?;
-    if let Some(folder) = path.parent() {
-        File::open(folder)?.sync_all()?;
-    }
+    let file = new.commit(path, Durability::Full)?;
     // The file was opened for writing at its current position; from now on it must only append.
     rustix::fs::fcntl_setfl(&file, rustix::fs::fcntl_getfl(&file)? | OFlags::APPEND)?;
     Ok(file)

@@ -1,6 +1,6 @@
 //! The same functions for systems that are no Unix: unsupported ones return an error or nothing.
 
-use std::fs::{DirBuilder, File, FileType, Metadata, OpenOptions};
+use std::fs::{DirBuilder, File, FileType, Metadata};
 use std::future::pending;
 use std::io;
 use std::path::Path;
@@ -81,10 +81,6 @@ pub fn without_echo<T>(_: bool, _: impl FnOnce() -> T) -> io::Result<T> {
 
 pub fn create_private_folder(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).create(path)
-}
-
-pub fn create_private_file(path: &Path) -> io::Result<File> {
-    OpenOptions::new().write(true).create_new(true).open(path)
 }
 
 pub fn keep_access(before: &Metadata, file: &File) -> io::Result<()> {

@@ -1,9 +1,9 @@
 //! Terminals, signals, sockets and file access of Unix systems.
 
-use std::fs::{DirBuilder, File, FileType, Metadata, OpenOptions};
+use std::fs::{DirBuilder, File, FileType, Metadata};
 use std::io;
 use std::os::fd::AsFd;
-use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt, OpenOptionsExt, fchown};
+use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt, fchown};
 use std::path::Path;
 
 use rustix::process::{Signal as ProcessSignal, kill_current_process_group};
@@ -142,15 +142,6 @@ pub fn without_echo<T>(discard: bool, read: impl FnOnce() -> T) -> io::Result<T>
 /// Creates a folder and its parents, accessible to their owner only.
 pub fn create_private_folder(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)
-}
-
-/// Creates a new file, accessible to its owner only.
-pub fn create_private_file(path: &Path) -> io::Result<File> {
-    OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path)
 }
 
 /// Copies owner and mode of a file that `file` is going to replace.

@@ -6,11 +6,12 @@
 use std::{
     collections::BTreeMap,
     fs::{DirBuilder, OpenOptions},
-    io::{ErrorKind, Read, Write},
+    io::{ErrorKind, Read},
     net::{Ipv4Addr, SocketAddr},
     os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
 };
+use wsw_archive::{AtomicFile, Durability};
 
 use serde::{Deserialize, Serialize};
 
@@ -102,14 +103,8 @@ impl Settings {
                     .create(folder)?;
             }
             let temporary = path.with_extension(format!("{}.tmp", std::process::id()));
-            let mut file = OpenOptions::new()
-                .write(true)
-                .create_new(true)
-                .mode(0o600)
-                .open(&temporary)?;
-            file.write_all(&serde_json::to_vec_pretty(self)?)?;
-            file.sync_all()?;
-            std::fs::rename(&temporary, &path)
+            let json = serde_json::to_vec_pretty(self)?;
+            AtomicFile::create_new(temporary, 0o600)?.write_to(&path, &json, Durability::Content)
         };
         write().map_err(|error| {
             Error::Plain(format!(

@@ -191,12 +191,7 @@ fn restrict_socket(path: &Path) -> Result<()> {
 
 fn group_id(name: &str) -> Option<u32> {
     let groups = std::fs::read_to_string("/etc/group").ok()?;
-    groups.lines().find_map(|line| {
-        let mut fields = line.split(':');
-        (fields.next() == Some(name))
-            .then(|| fields.nth(1)?.parse().ok())
-            .flatten()
-    })
+    wsw_archive::accounts::find(&groups, name)?.id
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use wsw_api::runtime::{Error, Result};
-use wsw_archive::files;
+use wsw_archive::{accounts, files};
 
 /// First id of a range that distributions do not use, below `nobody` (65,534).
 const FIRST: u32 = 64_000;
@@ -143,24 +143,14 @@ impl Accounts {
     }
 
     fn new(passwd: String, group: &str) -> Self {
-        let number = |line: &str| line.split(':').nth(2).and_then(|field| field.parse().ok());
-        let numbers = passwd
-            .lines()
-            .chain(group.lines())
-            .filter_map(number)
-            .collect();
+        let all = accounts::parse(&passwd).chain(accounts::parse(group));
+        let numbers = all.filter_map(|account| account.id).collect();
         Self { passwd, numbers }
     }
 
     fn named(&self, name: &str) -> Option<User> {
-        let mut fields = self
-            .passwd
-            .lines()
-            .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?
-            .split(':')
-            .skip(1);
-        let uid = fields.next()?.parse().ok()?;
-        let gid = fields.next()?.parse().ok()?;
+        let account = accounts::find(&self.passwd, name)?;
+        let (uid, gid) = (account.id?, account.primary_group()?);
         Some(User { uid, gid }).filter(|user| user.uid != 0)
     }
 }

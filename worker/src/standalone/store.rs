@@ -12,12 +12,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
-use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use wsw_api::TaskId;
 use wsw_api::standalone::Standalone;
+use wsw_archive::files::sync_folder;
+use wsw_archive::{AtomicFile, Durability};
 
 /// Folder in the data root.
 pub const FOLDER: &str = "standalone";
@@ -153,9 +155,9 @@ pub fn sync_first(folder: &Path, record: &Standalone) -> io::Result<()> {
         return Ok(());
     }
     let own = place(folder, record.id);
-    sync(&own.join(RECORD))?;
-    sync(&own)?;
-    sync(folder)
+    sync_folder(&own.join(RECORD))?;
+    sync_folder(&own)?;
+    sync_folder(folder)
 }
 
 /// Replaces the record of a container; fails when the container was removed.
@@ -164,22 +166,14 @@ pub fn save(folder: &Path, record: &Standalone) -> io::Result<()> {
 }
 
 fn write(own: &Path, record: &Standalone, is_synced: bool) -> io::Result<()> {
-    let temporary = own.join(TEMPORARY);
     let bytes = serde_json::to_vec(record)?;
+    let durability = if is_synced {
+        Durability::Full
+    } else {
+        Durability::None
+    };
     // The environment may contain passwords.
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&temporary)?;
-    file.write_all(&bytes)?;
-    if !is_synced {
-        return fs::rename(&temporary, own.join(RECORD));
-    }
-    file.sync_all()?;
-    fs::rename(&temporary, own.join(RECORD))?;
-    sync(own)
+    AtomicFile::create(own.join(TEMPORARY), 0o600)?.write_to(&own.join(RECORD), &bytes, durability)
 }
 
 /// Returns true if a container has to outlast a failure of the machine.
@@ -217,10 +211,6 @@ pub fn owns_log(logs: &Path, name: &OsStr) -> bool {
 
 fn place(folder: &Path, id: TaskId) -> PathBuf {
     folder.join(id.to_string())
-}
-
-fn sync(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
 }
 
 fn ignore_missing(result: io::Result<()>) -> io::Result<()> {

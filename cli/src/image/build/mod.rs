@@ -35,13 +35,6 @@ const REMOTE: [&str; 6] = [
 /// First bytes of a tar archive's type, and where they are.
 const USTAR: &[u8] = b"ustar";
 const USTAR_AT: usize = 257;
-/// First bytes of compressed archives: gzip, bzip2, xz, zstd.
-const COMPRESSED: [&[u8]; 4] = [
-    &[0x1f, 0x8b],
-    b"BZh",
-    &[0xfd, b'7', b'z', b'X', b'Z'],
-    &[0x28, 0xb5, 0x2f, 0xfd],
-];
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let given = matches.args.first().map(String::as_str).unwrap_or_default();
@@ -108,8 +101,8 @@ fn from_stdin(query: &mut Vec<(&'static str, String)>, file: &str) -> Result<Bod
     std::io::stdin()
         .take((USTAR_AT + USTAR.len()) as u64)
         .read_to_end(&mut start)?;
-    let is_archive = start.get(USTAR_AT..) == Some(USTAR)
-        || COMPRESSED.iter().any(|magic| start.starts_with(magic));
+    let is_archive =
+        start.get(USTAR_AT..) == Some(USTAR) || wsw_archive::Compression::detect(&start).is_some();
     if is_archive {
         query.push(("dockerfile", file.to_owned()));
         let whole = tokio::io::AsyncReadExt::chain(std::io::Cursor::new(start), tokio::io::stdin());

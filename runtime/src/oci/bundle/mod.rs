@@ -262,12 +262,10 @@ pub(crate) fn first(bundle: &Path) -> Result<(String, i64)> {
 }
 
 pub(crate) fn write(bundle: &Path, name: &str, value: &impl Serialize) -> Result<()> {
-    let temp = files::temporary(bundle);
     let path = bundle.join(name);
     let bytes =
         serde_json::to_vec(value).map_err(|error| Error::Invalid(format!("{name}: {error}")))?;
-    fs::write(&temp, bytes)
-        .and_then(|()| fs::rename(&temp, &path))
+    files::write_unsynced(&path, &bytes)
         .map_err(|e| Error::io(format_args!("write {}", path.display()), &e))
 }
 

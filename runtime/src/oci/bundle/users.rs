@@ -4,13 +4,12 @@
 //! container's root and limited in size.
 //! Never: reads accounts of the machine.
 
-use rustix::fs::{Mode, OFlags, ResolveFlags};
+use rustix::fs::FileType;
 use rustix::io::Errno;
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::Read;
 use std::path::Path;
 use wsw_api::runtime::{Error, Result};
+use wsw_archive::{Root, accounts};
 
 /// Size limit of a file of accounts, which has some KiB.
 const MAX_FILE: u64 = 4 << 20;
@@ -40,22 +39,15 @@ pub(crate) fn find(root: &Path, user: &str, groups: &[String]) -> Result<User> {
 
 /// Reads a file of the image, following links within its root; empty if it is missing.
 pub(crate) fn read(root: &Path, path: &str) -> Result<String> {
-    let failed = |e: Errno| Error::io(format_args!("read /{path} of the image"), &e.into());
-    let root = rustix::fs::open(root, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())
-        .map_err(failed)?;
-    let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
-    let file = match wsw_archive::open_resolved(&root, path, flags, resolve) {
-        Ok(file) => File::from(file),
+    let failed = |e: std::io::Error| Error::io(format_args!("read /{path} of the image"), &e);
+    let bytes = match Root::open(root).map_err(failed)?.find(path) {
+        Ok(node) if node.kind() == FileType::RegularFile => {
+            node.read_up_to(MAX_FILE).map_err(failed)?
+        }
         // Only what is wrong with the image counts as an empty file.
-        Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::NXIO) => return Ok(String::new()),
-        Err(error) => return Err(failed(error)),
+        Ok(_) | Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => Vec::new(),
+        Err(error) => return Err(failed(error.into())),
     };
-    if !file.metadata().is_ok_and(|meta| meta.is_file()) {
-        return Ok(String::new());
-    }
-    let mut bytes = Vec::new();
-    let _ = file.take(MAX_FILE).read_to_end(&mut bytes);
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
@@ -66,38 +58,29 @@ fn look_up(passwd: &str, group: &str, text: &str, extra: &[String]) -> Result<Us
     let name = if name.is_empty() { "0" } else { name };
     let uid = number(name)?;
     // Digits are always an id, even if an account has them as its name.
-    let row = passwd.lines().find(|line| match uid {
-        Some(uid) => id_at(line, 2) == Some(uid),
-        None => field(line, 0) == Some(name),
-    });
-    let known = row.and_then(|line| id_at(line, 2)).or(uid);
+    let account = match uid {
+        Some(_) => accounts::parse(passwd).find(|account| account.id == uid),
+        None => accounts::find(passwd, name),
+    };
+    let known = account.and_then(|account| in_range(account.id)).or(uid);
     let uid = known.ok_or_else(|| {
         Error::Invalid(format!(
             "unable to find user {name}: no matching entries in passwd file"
         ))
     })?;
     let gid = match group_name {
-        "" => row.and_then(|line| id_at(line, 3)).unwrap_or(0),
+        "" => account
+            .and_then(|account| in_range(account.primary_group()))
+            .unwrap_or(0),
         name => group_id(group, name)?,
     };
     // Its own group is also a supplementary one: otherwise a program could drop it, and with it the
     // restrictions that apply to the group.
     let mut groups = vec![gid];
     // A named group replaces those that the image assigns.
-    if let Some(own) = row
-        .and_then(|line| field(line, 0))
-        .filter(|own| group_name.is_empty() && !own.is_empty())
-    {
-        let member = |line: &&str| {
-            field(line, 3).is_some_and(|members| members.split(',').any(|member| member == own))
-        };
-        groups.extend(
-            group
-                .lines()
-                .filter(member)
-                .filter_map(|line| id_at(line, 2))
-                .take(MAX_GROUPS),
-        );
+    if let Some(account) = account.filter(|_| group_name.is_empty()) {
+        let own = accounts::parse(group).filter(|group| group.has_member(account.name));
+        groups.extend(own.filter_map(|group| in_range(group.id)).take(MAX_GROUPS));
     }
     for wanted in extra {
         groups.push(group_id(group, wanted)?);
@@ -112,10 +95,7 @@ fn group_id(group: &str, wanted: &str) -> Result<u32> {
     if let Some(gid) = number(wanted)? {
         return Ok(gid);
     }
-    let found = group
-        .lines()
-        .find(|line| field(line, 0) == Some(wanted))
-        .and_then(|line| id_at(line, 2));
+    let found = accounts::find(group, wanted).and_then(|group| in_range(group.id));
     found.ok_or_else(|| {
         Error::Invalid(format!(
             "unable to find group {wanted}: no matching entries in group file"
@@ -123,12 +103,8 @@ fn group_id(group: &str, wanted: &str) -> Result<u32> {
     })
 }
 
-fn field(line: &str, at: usize) -> Option<&str> {
-    line.trim().split(':').nth(at)
-}
-
-fn id_at(line: &str, at: usize) -> Option<u32> {
-    field(line, at)?.parse().ok().filter(|id| *id <= MAX_ID)
+fn in_range(id: Option<u32>) -> Option<u32> {
+    id.filter(|id| *id <= MAX_ID)
 }
 
 /// Parses an id; none for a name, moby's error for a number out of range.
@@ -137,7 +113,7 @@ fn number(text: &str) -> Result<Option<u32>> {
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return Ok(None);
     }
-    let id = text.parse().ok().filter(|id| *id <= MAX_ID);
+    let id = in_range(text.parse().ok());
     id.map(Some).ok_or_else(|| {
         Error::Invalid(format!(
             "user or group {text}: uids and gids must be in range 0-{MAX_ID}"

@@ -199,11 +199,9 @@ impl Group {
     }
 
     fn write_record(&self, record: &ShimRecord) -> Result<()> {
-        let temp = files::temporary(&self.folder);
         let json = serde_json::json!(record).to_string();
-        let written = std::fs::write(&temp, json)
-            .and_then(|()| std::fs::rename(&temp, self.folder.join(RECORD)));
-        written.map_err(|e| Error::io("write the shim's address", &e))
+        files::write_unsynced(&self.folder.join(RECORD), json.as_bytes())
+            .map_err(|e| Error::io("write the shim's address", &e))
     }
 
     fn make_folder(&self) -> Result<AbortOnDropHandle<()>> {

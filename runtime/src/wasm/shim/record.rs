@@ -36,11 +36,9 @@ fn path(folder: &Path, number: u32) -> PathBuf {
 impl Record {
     pub(crate) fn write(&self, folder: &Path) -> Result<()> {
         let target = path(folder, self.number);
-        let temp = files::temporary(folder);
         let bytes = serde_json::to_vec(self)
             .map_err(|error| Error::Invalid(format!("shim record: {error}")))?;
-        fs::write(&temp, bytes)
-            .and_then(|()| fs::rename(&temp, &target))
+        files::write_unsynced(&target, &bytes)
             .map_err(|e| Error::io(format_args!("write {}", target.display()), &e))
     }
 }
