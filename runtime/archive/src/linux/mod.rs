@@ -24,6 +24,6 @@ pub use metadata::{Metadata, WriteError};
 pub use node::{FOLDER, HANDLE, Node, proc_path};
 pub use open::open_resolved;
 pub use pack::Packer;
-pub use remove::{empty_folder, remove_tree};
+pub use remove::remove_tree;
 pub use root::Root;
 pub use unpack::{Owner, UnpackOptions, unpack};

@@ -33,7 +33,7 @@ pub fn remove_tree(path: &Path) -> io::Result<()> {
 
 /// Removes the content of a folder, by the rules of [`remove_tree`]. Folders that are too deep for
 /// one descent are moved up and removed by the next one.
-pub fn empty_folder(folder: &OwnedFd) -> io::Result<()> {
+pub(super) fn empty_folder(folder: &OwnedFd) -> io::Result<()> {
     while empty_level(folder, folder, MAX_DEPTH)? {}
     Ok(())
 }

@@ -1,14 +1,13 @@
 //! Content of unpacked files: exact sizes, holes, and copies of files of lower layers.
 
-use super::unpack::{FOLDER, failed, shown, times};
+use super::unpack::{failed, shown};
 use crate::archive::{truncated, unreadable};
-use rustix::fs::{Gid, Mode, OFlags, ResolveFlags, Uid};
+use rustix::fs::FileType;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
-use std::os::fd::OwnedFd;
-use std::path::Path;
+use std::path::PathBuf;
 use wsw_api::runtime::{Error, Result};
-use wsw_archive::SparseMap;
+use wsw_archive::{Child, Metadata, Root, SparseMap};
 
 /// Shortest run of zeros that becomes a hole: a block of common file systems.
 const MIN_HOLE: usize = 4 << 10;
@@ -71,37 +70,20 @@ fn copy(from: &mut dyn Read, to: &mut File, path: &[u8]) -> Result<u64> {
     Ok(copied)
 }
 
-/// Returns the status of a path in a layer. Links are resolved inside the layer.
-pub(super) fn status_in(layer: &Path, path: &[u8]) -> Option<rustix::fs::Stat> {
-    let root = rustix::fs::open(layer, FOLDER, Mode::empty()).ok()?;
-    let found = wsw_archive::open_resolved(
-        &root,
-        path,
-        OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC,
-        ResolveFlags::IN_ROOT,
-    )
-    .ok()?;
-    rustix::fs::fstat(&found).ok()
-}
-
-pub(super) fn copy_up(layer: &Path, path: &[u8], parent: &OwnedFd, name: &[u8]) -> io::Result<()> {
-    let root = rustix::fs::open(layer, FOLDER, Mode::empty())?;
-    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    let from = wsw_archive::open_resolved(&root, path, flags, ResolveFlags::IN_ROOT)?;
-    let status = rustix::fs::fstat(&from)?;
-    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let mut to = File::from(rustix::fs::openat(
-        parent,
-        name,
-        flags,
-        Mode::RUSR | Mode::WUSR,
-    )?);
-    io::copy(&mut File::from(from), &mut to)?;
-    rustix::fs::fchown(
-        &to,
-        Some(Uid::from_raw(status.st_uid)),
-        Some(Gid::from_raw(status.st_gid)),
-    )?;
-    rustix::fs::fchmod(&to, Mode::from_raw_mode(status.st_mode & 0o7777))?;
-    Ok(rustix::fs::futimens(&to, &times(status.st_mtime as i64))?)
+/// Copies a regular file from the topmost layer that has its path. Links are resolved inside each
+/// layer.
+pub(super) fn copy_up(layers: &[PathBuf], path: &[u8], new: Child<'_>) -> io::Result<()> {
+    let original = layers
+        .iter()
+        .find_map(|layer| Root::open(layer).ok()?.find_link(path).ok())
+        .filter(|node| node.kind() == FileType::RegularFile)
+        .ok_or(io::ErrorKind::NotFound)?;
+    let (mut from, mut to) = (original.read()?, new.create_file()?);
+    io::copy(&mut from, &mut to)?;
+    let mut metadata = Metadata::of_status(&original.status);
+    // An archive has whole seconds.
+    if let Some(time) = &mut metadata.modified {
+        time.tv_nsec = 0;
+    }
+    Ok(metadata.apply(to)?)
 }

@@ -7,12 +7,13 @@
 use super::pack::LayerWriter;
 use super::unpack::shown;
 use super::whiteouts::{LowerLayers, ParentCache, find, names_in};
-use super::written::{HANDLE, MAX_DEPTH, Present};
+use super::written::{MAX_DEPTH, Present};
 use rustix::fs::{FileType, Mode};
 use rustix::io::Errno;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use wsw_api::runtime::{Error, Result};
+use wsw_archive::HANDLE;
 
 struct Export<'a, W> {
     layers: LowerLayers<'a>,

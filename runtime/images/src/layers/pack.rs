@@ -8,7 +8,7 @@
 //! every tool can read and repeat the sparse forms of tar.
 
 use super::attributes::{self, handle_path};
-use super::unpack::{OPAQUE, WHITEOUT, shown, split};
+use super::unpack::{OPAQUE, WHITEOUT, shown};
 use super::written::{Item, Present, Purpose, WrittenFolder, walk};
 use crate::limits::{MAX_LAYER, MAX_UNPACKED_LAYER, check_room};
 use flate2::Compression;
@@ -22,6 +22,7 @@ use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 use tar::EntryType;
 use wsw_api::runtime::{Error, Result};
+use wsw_archive::path::split_bytes;
 use wsw_archive::{BLOCK, EntryHeader, write_padding};
 
 /// Total length of the names remembered for files with several hard links. Beyond it, such a file is
@@ -178,7 +179,7 @@ impl<W: Write> LayerWriter<W> {
 
     /// Writes one difference as an entry.
     pub(super) fn add(&mut self, path: &[u8], item: Item<'_>) -> Result<()> {
-        let (folder, name) = split(path);
+        let (folder, name) = split_bytes(path);
         if name.starts_with(WHITEOUT) {
             return Err(Error::Invalid(format!(
                 "file {:?}: it cannot be in an image, because names that begin with \".wh.\" stand for removed files",

@@ -2,37 +2,33 @@
 //! attributes. Whiteouts are applied last ([`super::whiteouts`]). Names are bytes in any encoding.
 //!
 //! Invariants: nothing outside the layer's folder is created, changed or linked, whatever names and
-//! links the archive has (the kernel opens each parent below the folder with `RESOLVE_IN_ROOT`, and
-//! last components are never followed); `trusted.*` attributes of an archive are never set;
-//! entries, names, extension records and bytes are limited.
+//! links the archive has (all of it is written through a [`Root`]); `trusted.*` attributes of
+//! an archive are never set; entries, names, extension records and bytes are limited.
 //! Never: gives a folder its final name.
 
-use super::copy::{copy_exactly, copy_up, status_in, write_pieces};
+use super::copy::{copy_exactly, copy_up, write_pieces};
 use super::whiteouts::{LowerLayers, ParentCache, Removal, Whiteouts, hide, make_opaque};
-use rustix::fs::{
-    AtFlags, FileType, Gid, Mode, OFlags, ResolveFlags, Timespec, Timestamps, Uid, XattrFlags,
-};
+use rustix::fs::{FileType, Mode};
 use rustix::io::Errno;
-use std::fs::File;
 use std::io;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use wsw_api::runtime::{Error, Result};
-use wsw_archive::{Entry, EntryKind};
+use wsw_archive::path::{prefixes, split_bytes};
+use wsw_archive::{Child, Entry, EntryKind, FOLDER, Metadata, Root};
 
 pub(super) const WHITEOUT: &[u8] = b".wh.";
 pub(super) const OPAQUE: &[u8] = b".wh..wh..opq";
 /// Internal files of aufs, which some old images contain.
 const AUFS: &[u8] = b".wh..wh.";
-pub(super) const FOLDER: OFlags = OFlags::RDONLY
-    .union(OFlags::DIRECTORY)
-    .union(OFlags::CLOEXEC);
 /// Folders of a layer. They are remembered until the end, when their times are set.
 const MAX_FOLDERS: usize = 500_000;
 
 /// A layer that is being unpacked into `root`.
 pub(crate) struct LayerUnpacker<'a> {
-    root: OwnedFd,
+    root: Root,
+    /// The same tree as overlayfs merges it: no symbolic link is followed.
+    literal: Root,
     /// Folders of the lower layers, the topmost first.
     below: &'a [PathBuf],
     /// Parent of the previous entry, by name. Most entries have the same parent.
@@ -41,20 +37,16 @@ pub(crate) struct LayerUnpacker<'a> {
     whiteouts: Whiteouts,
 }
 
-/// Entry of this layer at a path.
-enum LayerEntry {
-    Folder(OwnedFd),
-    /// A file or link at the path or at one of its parents. It hides all lower layers.
-    Other,
-    Missing,
-}
-
 impl<'a> LayerUnpacker<'a> {
     pub(crate) fn open(root: &Path, below: &'a [PathBuf]) -> Result<Self> {
-        let root = rustix::fs::open(root, FOLDER, Mode::empty())
-            .map_err(|e| Error::io("open the layer's folder", &e.into()))?;
+        let open = || {
+            rustix::fs::open(root, FOLDER, Mode::empty())
+                .map(Root::untrusted)
+                .map_err(|e| Error::io("open the layer's folder", &e.into()))
+        };
         Ok(Self {
-            root,
+            root: open()?.without_mounts(),
+            literal: open()?.without_symlinks(),
             below,
             last: None,
             folders: Vec::new(),
@@ -67,11 +59,12 @@ impl<'a> LayerUnpacker<'a> {
         let path = relative(&entry.name)?;
         if path.is_empty() {
             // The root itself.
-            return self
-                .finish_folder(b".", entry)
+            let top = self.root.folder("").map_err(io::Error::from);
+            return top
+                .and_then(|top| self.finish_folder(&top, &path, entry))
                 .map_err(|error| failed(&path, &error));
         }
-        let (folder, name) = split(&path);
+        let (folder, name) = split_bytes(&path);
         if name == OPAQUE {
             return self.whiteouts.add(folder.to_vec(), Removal::Content);
         }
@@ -93,71 +86,36 @@ impl<'a> LayerUnpacker<'a> {
             return self.whiteouts.add(hidden, Removal::Whole);
         }
         let parent = self.parent(folder).map_err(|error| failed(&path, &error))?;
-        self.create(&parent, name, &path, entry)
+        let child = cleared(&self.root, &parent, name, &entry.kind);
+        self.create(child.map_err(|error| failed(&path, &error))?, &path, entry)
     }
 
-    fn create(
-        &mut self,
-        parent: &OwnedFd,
-        name: &[u8],
-        path: &[u8],
-        entry: &mut Entry<'_>,
-    ) -> Result<()> {
+    fn create(&mut self, child: Child<'_>, path: &[u8], entry: &mut Entry<'_>) -> Result<()> {
         let doing = |error: io::Error| failed(path, &error);
-        clear(parent, name, entry.kind == EntryKind::Folder).map_err(doing)?;
-        let mode = Mode::from_raw_mode(entry.mode & 0o7777);
-        match &entry.kind {
+        let metadata = Metadata::of_entry(entry);
+        let created = match &entry.kind {
             EntryKind::File => {
-                let flags = OFlags::WRONLY
-                    | OFlags::CREATE
-                    | OFlags::EXCL
-                    | OFlags::NOFOLLOW
-                    | OFlags::CLOEXEC;
-                let file = rustix::fs::openat(parent, name, flags, Mode::RUSR | Mode::WUSR)
-                    .map_err(|e| doing(e.into()))?;
-                let mut file = File::from(file);
+                let mut file = child.create_file().map_err(|e| doing(e.into()))?;
                 match &entry.sparse {
                     None => copy_exactly(&mut *entry.content, entry.size, &mut file, path)?,
                     Some(map) => write_pieces(&mut *entry.content, map, &mut file, path)?,
                 }
-                set_metadata(file.as_fd(), entry).map_err(doing)
+                metadata.apply(file)
             }
             EntryKind::Folder => {
-                match rustix::fs::mkdirat(parent, name, Mode::RWXU) {
-                    Ok(()) | Err(Errno::EXIST) => {}
-                    Err(error) => return Err(doing(error.into())),
-                }
-                self.finish_folder(path, entry).map_err(doing)
+                let (folder, _) = child.open_or_create_folder().map_err(|e| doing(e.into()))?;
+                return self.finish_folder(&folder, path, entry).map_err(doing);
             }
-            EntryKind::Symlink(to) => {
-                rustix::fs::symlinkat(to, parent, name).map_err(|e| doing(e.into()))?;
-                self.set_metadata_by_name(parent, name, entry, None)
-                    .map_err(doing)
-            }
-            EntryKind::HardLink(to) => self.create_hard_link(parent, name, path, to),
+            EntryKind::HardLink(to) => return self.create_hard_link(child, path, to),
+            EntryKind::Symlink(to) => child.create_symlink(to, &metadata),
             EntryKind::Device {
                 block,
                 major,
                 minor,
-            } => {
-                let kind = if *block {
-                    FileType::BlockDevice
-                } else {
-                    FileType::CharacterDevice
-                };
-                let device = rustix::fs::makedev(*major, *minor);
-                rustix::fs::mknodat(parent, name, kind, Mode::RUSR | Mode::WUSR, device)
-                    .map_err(|e| doing(e.into()))?;
-                self.set_metadata_by_name(parent, name, entry, Some(mode))
-                    .map_err(doing)
-            }
-            EntryKind::Fifo => {
-                rustix::fs::mknodat(parent, name, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0)
-                    .map_err(|e| doing(e.into()))?;
-                self.set_metadata_by_name(parent, name, entry, Some(mode))
-                    .map_err(doing)
-            }
-        }
+            } => child.create_device(*block, (*major, *minor), &metadata),
+            EntryKind::Fifo => child.create_special(FileType::Fifo, 0, &metadata),
+        };
+        created.map_err(|error| doing(error.cause))
     }
 
     /// Opens a folder of the layer. Folders without an entry of their own are created with owner
@@ -168,23 +126,16 @@ impl<'a> LayerUnpacker<'a> {
         {
             return fd.try_clone();
         }
-        let fd = match self.open_below(folder) {
+        let fd = match self.root.folder(folder) {
             Ok(fd) => fd,
             Err(Errno::NOENT) => {
-                let mut made = Vec::new();
-                for part in folder.split(|byte| *byte == b'/') {
-                    let above = self.open_below(&made).map_err(leads_nowhere)?;
-                    if !made.is_empty() {
-                        made.push(b'/');
-                    }
-                    made.extend(part);
-                    match rustix::fs::mkdirat(&above, part, Mode::RWXU) {
-                        Ok(()) => self.inherit(&above, part, &made)?,
-                        Err(Errno::EXIST) => {}
-                        Err(error) => return Err(error.into()),
+                for path in prefixes(folder) {
+                    let new = self.root.create_folder(path, 0o700);
+                    if let Some(new) = new.map_err(leads_nowhere)? {
+                        self.inherit(&new, path)?;
                     }
                 }
-                self.open_below(folder).map_err(leads_nowhere)?
+                self.root.folder(folder).map_err(leads_nowhere)?
             }
             Err(error) => return Err(error.into()),
         };
@@ -192,44 +143,19 @@ impl<'a> LayerUnpacker<'a> {
         Ok(fd)
     }
 
-    fn open_below(&self, folder: &[u8]) -> rustix::io::Result<OwnedFd> {
-        let folder = if folder.is_empty() { b"." } else { folder };
-        wsw_archive::open_resolved(
-            &self.root,
-            folder,
-            FOLDER,
-            ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS | ResolveFlags::NO_XDEV,
-        )
-    }
-
     /// Copies owner and mode of a folder from the lower layers.
-    fn inherit(&self, above: &OwnedFd, name: &[u8], path: &[u8]) -> io::Result<()> {
-        let folder = rustix::fs::openat(above, name, FOLDER | OFlags::NOFOLLOW, Mode::empty())?;
+    fn inherit(&self, folder: &OwnedFd, path: &[u8]) -> io::Result<()> {
         let (mut owner, mut mode) = ((0, 0), 0o755);
         if let Some(found) = LowerLayers::new(self.below).folders(path)?.first() {
             let status = rustix::fs::fstat(found)?;
             (owner, mode) = ((status.st_uid, status.st_gid), status.st_mode & 0o7777);
         }
-        rustix::fs::fchown(
-            &folder,
-            Some(Uid::from_raw(owner.0)),
-            Some(Gid::from_raw(owner.1)),
-        )?;
-        Ok(rustix::fs::fchmod(&folder, Mode::from_raw_mode(mode))?)
-    }
-
-    fn entry_at(&self, path: &[u8]) -> io::Result<LayerEntry> {
-        match wsw_archive::open_resolved(
-            &self.root,
-            path,
-            FOLDER | OFlags::NOFOLLOW,
-            ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS,
-        ) {
-            Ok(folder) => Ok(LayerEntry::Folder(folder)),
-            Err(Errno::NOENT) => Ok(LayerEntry::Missing),
-            Err(Errno::NOTDIR | Errno::LOOP) => Ok(LayerEntry::Other),
-            Err(error) => Err(error.into()),
-        }
+        let metadata = Metadata {
+            owner: Some(owner),
+            mode: Some(mode),
+            ..Metadata::default()
+        };
+        Ok(metadata.apply(folder)?)
     }
 
     /// Applies the layer's whiteouts after all of its entries are unpacked.
@@ -253,34 +179,30 @@ impl<'a> LayerUnpacker<'a> {
         path: &[u8],
         mark: Removal,
     ) -> io::Result<()> {
-        match self.entry_at(path)? {
-            LayerEntry::Folder(folder) => make_opaque(&folder),
-            LayerEntry::Other => Ok(()),
-            LayerEntry::Missing => {
+        match self.literal.folder(path) {
+            Ok(folder) => make_opaque(&folder),
+            // A file or link at the path or at one of its parents hides all lower layers.
+            Err(Errno::NOTDIR | Errno::LOOP) => Ok(()),
+            Err(Errno::NOENT) => {
                 let Some(lower) = parent.shown(below, path)? else {
                     return Ok(());
                 };
                 let is_folder = FileType::from_raw_mode(lower.st_mode) == FileType::Directory;
                 match mark {
                     Removal::Whole => {
-                        let (folder, name) = split(path);
+                        let (folder, name) = split_bytes(path);
                         hide(&self.parent(folder)?, name)
                     }
                     Removal::Content if is_folder => make_opaque(&self.parent(path)?),
                     Removal::Content => Ok(()),
                 }
             }
+            Err(error) => Err(error.into()),
         }
     }
 
     /// Links to an earlier entry. A file of a lower layer is copied instead.
-    fn create_hard_link(
-        &mut self,
-        parent: &OwnedFd,
-        name: &[u8],
-        path: &[u8],
-        to: &[u8],
-    ) -> Result<()> {
+    fn create_hard_link(&self, child: Child<'_>, path: &[u8], to: &[u8]) -> Result<()> {
         let to = relative(to)?;
         let doing = |error: io::Error| match error.kind() {
             io::ErrorKind::NotFound => Error::Invalid(format!(
@@ -293,31 +215,20 @@ impl<'a> LayerUnpacker<'a> {
                 &error,
             ),
         };
-        let (folder, file) = split(&to);
-        match self
-            .open_below(folder)
-            .and_then(|holder| rustix::fs::linkat(&holder, file, parent, name, AtFlags::empty()))
-        {
-            Ok(()) => return Ok(()),
-            Err(Errno::NOENT) => {}
-            Err(error) => return Err(doing(error.into())),
+        match self.root.hard_link(&to, &child) {
+            Err(Errno::NOENT) => copy_up(self.below, &to, child).map_err(doing),
+            linked => linked.map_err(|error| doing(error.into())),
         }
-        for layer in self.below {
-            match status_in(layer, &to).map(|status| FileType::from_raw_mode(status.st_mode)) {
-                Some(FileType::RegularFile) => {
-                    return copy_up(layer, &to, parent, name).map_err(doing);
-                }
-                Some(_) => break,
-                None => {}
-            }
-        }
-        Err(doing(io::ErrorKind::NotFound.into()))
     }
 
     /// Sets owner, mode and attributes of a folder now, and its time at the end.
-    fn finish_folder(&mut self, path: &[u8], entry: &Entry<'_>) -> io::Result<()> {
-        let folder = self.open_below(path)?;
-        set_metadata(folder.as_fd(), entry)?;
+    fn finish_folder(
+        &mut self,
+        folder: &OwnedFd,
+        path: &[u8],
+        entry: &Entry<'_>,
+    ) -> io::Result<()> {
+        Metadata::of_entry(entry).apply(folder)?;
         if self.folders.len() >= MAX_FOLDERS {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
@@ -328,39 +239,14 @@ impl<'a> LayerUnpacker<'a> {
         Ok(())
     }
 
-    fn set_metadata_by_name(
-        &self,
-        parent: &OwnedFd,
-        name: &[u8],
-        entry: &Entry<'_>,
-        mode: Option<Mode>,
-    ) -> io::Result<()> {
-        rustix::fs::chownat(
-            parent,
-            name,
-            Some(Uid::from_raw(entry.uid)),
-            Some(Gid::from_raw(entry.gid)),
-            AtFlags::SYMLINK_NOFOLLOW,
-        )?;
-        if let Some(mode) = mode {
-            rustix::fs::chmodat(parent, name, mode, AtFlags::empty())?;
-        }
-        Ok(rustix::fs::utimensat(
-            parent,
-            name,
-            &times(entry.modified),
-            AtFlags::SYMLINK_NOFOLLOW,
-        )?)
-    }
-
     /// Applies the whiteouts, sets the times of the folders (which each entry in them changed), and
     /// writes everything to disk.
     pub(crate) fn finish(mut self) -> Result<()> {
         self.remove_lower()?;
         for (path, modified) in self.folders.iter().rev() {
             // Folders that a later entry replaced are skipped.
-            if let Ok(folder) = self.open_below(path) {
-                let _ = rustix::fs::futimens(&folder, &times(*modified));
+            if let Ok(folder) = self.root.folder(path) {
+                let _ = Metadata::modified_at(*modified).apply(folder);
             }
         }
         rustix::fs::syncfs(&self.root)
@@ -408,17 +294,6 @@ pub(super) fn shown(path: &[u8]) -> String {
     String::from_utf8_lossy(path).chars().take(100).collect()
 }
 
-/// Splits a path into folder and last part.
-pub(super) fn split(path: &[u8]) -> (&[u8], &[u8]) {
-    match path.iter().rposition(|byte| *byte == b'/') {
-        Some(at) => (
-            path.get(..at).unwrap_or_default(),
-            path.get(at + 1..).unwrap_or_default(),
-        ),
-        None => (&[], path),
-    }
-}
-
 /// Normalizes a name of an archive. Names that lead out of the layer are refused.
 pub(crate) fn relative(name: &[u8]) -> Result<Vec<u8>> {
     let parts = name
@@ -435,49 +310,16 @@ pub(crate) fn relative(name: &[u8]) -> Result<Vec<u8>> {
 }
 
 /// Removes an earlier entry of the same name. A folder is kept if the new entry is a folder, too.
-fn clear(parent: &OwnedFd, name: &[u8], is_folder: bool) -> io::Result<()> {
-    let status = match rustix::fs::statat(parent, name, AtFlags::SYMLINK_NOFOLLOW) {
-        Ok(status) => status,
-        Err(Errno::NOENT) => return Ok(()),
-        Err(error) => return Err(error.into()),
-    };
-    if FileType::from_raw_mode(status.st_mode) != FileType::Directory {
-        return Ok(rustix::fs::unlinkat(parent, name, AtFlags::empty())?);
+fn cleared<'a>(
+    root: &Root,
+    parent: &'a OwnedFd,
+    name: &'a [u8],
+    new: &EntryKind,
+) -> io::Result<Child<'a>> {
+    let child = Child::new(parent.as_fd(), name)?;
+    match (child.existing()?, new) {
+        (None, _) | (Some(FileType::Directory), EntryKind::Folder) => {}
+        (Some(earlier), _) => root.remove(&child, earlier)?,
     }
-    if is_folder {
-        return Ok(());
-    }
-    let folder = rustix::fs::openat(parent, name, FOLDER | OFlags::NOFOLLOW, Mode::empty())?;
-    wsw_archive::empty_folder(&folder)?;
-    Ok(rustix::fs::unlinkat(parent, name, AtFlags::REMOVEDIR)?)
-}
-
-/// Sets owner, mode, attributes and time. The owner is first, because a change of owner clears
-/// set-user-id bits and capabilities.
-fn set_metadata(file: BorrowedFd<'_>, entry: &Entry<'_>) -> io::Result<()> {
-    rustix::fs::fchown(
-        file,
-        Some(Uid::from_raw(entry.uid)),
-        Some(Gid::from_raw(entry.gid)),
-    )?;
-    rustix::fs::fchmod(file, Mode::from_raw_mode(entry.mode & 0o7777))?;
-    for (name, value) in &entry.attributes {
-        match rustix::fs::fsetxattr(file, name.as_str(), value, XattrFlags::empty()) {
-            // The file system has no attributes. docker ignores this, too.
-            Ok(()) | Err(Errno::OPNOTSUPP) => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
-    Ok(rustix::fs::futimens(file, &times(entry.modified))?)
-}
-
-pub(crate) fn times(seconds: i64) -> Timestamps {
-    let at = Timespec {
-        tv_sec: seconds,
-        tv_nsec: 0,
-    };
-    Timestamps {
-        last_access: at,
-        last_modification: at,
-    }
+    Ok(child)
 }

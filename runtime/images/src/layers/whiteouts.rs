@@ -6,7 +6,6 @@
 //! Invariant: a whiteout is created only where lower layers have something to hide. In a folder
 //! that is not merged, overlayfs would show the whiteout itself.
 
-use super::unpack::{FOLDER, split};
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat};
 use rustix::io::Errno;
 use std::collections::BTreeSet;
@@ -14,6 +13,8 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use wsw_api::runtime::{Error, Result};
+use wsw_archive::FOLDER;
+use wsw_archive::path::split_bytes;
 
 const OPAQUE_ATTRIBUTE: &str = "trusted.overlay.opaque";
 /// Total length of the removed names. 100,000 files have some ten MiB.
@@ -233,7 +234,7 @@ impl ParentCache {
         below: &LowerLayers<'_>,
         path: &[u8],
     ) -> io::Result<Option<Stat>> {
-        let (folder, name) = split(path);
+        let (folder, name) = split_bytes(path);
         let found = find(self.merged(below, folder)?, name)?;
         Ok(found.map(|(_, status)| status))
     }

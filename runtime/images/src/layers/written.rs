@@ -8,9 +8,9 @@
 //! Never: changes a file.
 
 use super::attributes::{self, CAPABILITY};
-use super::unpack::{FOLDER, shown, split};
+use super::unpack::shown;
 use super::whiteouts::{self, LowerLayers, ParentCache};
-use rustix::fs::{Dir, FileType, Mode, OFlags, Stat};
+use rustix::fs::{Dir, FileType, Mode, Stat};
 use rustix::io::Errno;
 use std::collections::BTreeSet;
 use std::io;
@@ -18,10 +18,9 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::{Change, ChangeKind};
-use wsw_archive::MAX_LAYER_ENTRIES;
+use wsw_archive::path::split_bytes;
+use wsw_archive::{FOLDER, HANDLE, MAX_LAYER_ENTRIES};
 
-/// Flags for a handle on a file of any kind.
-pub(super) const HANDLE: OFlags = OFlags::PATH.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 /// Nested folders. Each one holds two descriptors during the walk.
 pub(super) const MAX_DEPTH: u32 = 256;
 /// Total length of the names that are sorted at a time. A folder with 100,000 files has some MiB.
@@ -356,7 +355,7 @@ impl Walk<'_> {
 
     /// Compares the capabilities of a file in `folder` with those that it has in the layers below.
     fn has_same_capability(&mut self, folder: &OwnedFd, name: &[u8]) -> bool {
-        let (parent, _) = split(&self.path);
+        let (parent, _) = split_bytes(&self.path);
         let merged = self.parents.merged(&self.below, parent);
         let old = merged.and_then(|merged| whiteouts::find(merged, name));
         let old = old.ok().flatten();

@@ -2,7 +2,7 @@
 //! neither root nor overlayfs.
 //!
 //! Owns: the content of this directory, which is empty for an image without such files.
-//! Invariants: links are made last, so nothing is written through one. All of them are relative,
+//! Invariants: nothing is written through a symbolic link. All of them are relative,
 //! because WASI follows no others. Owners and modes are not kept: a guest may read everything.
 
 use super::Images;
@@ -10,7 +10,7 @@ use crate::archive::{self, unreadable};
 use crate::blobs::Blobs;
 use crate::decompress::decompressed_up_to;
 use crate::layers::copy::copy_exactly;
-use crate::layers::unpack::{failed, times};
+use crate::layers::unpack::failed;
 use crate::layout::parse;
 use crate::limits::MAX_UNPACKED_LAYER;
 use crate::module_search::{
@@ -20,14 +20,17 @@ use crate::snapshots::guest_files_name;
 use crate::staging::MAX_JSON;
 use oci_spec::image::ImageManifest;
 use std::collections::BTreeSet;
-use std::fs::{self, File, Permissions};
-use std::io::Read;
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use wsw_api::image::Image;
 use wsw_api::runtime::{Error, Result};
 use wsw_archive::files;
-use wsw_archive::{EntryKind, MAX_LAYER_ENTRIES, TarReader};
+use wsw_archive::{EntryKind, MAX_LAYER_ENTRIES, Metadata, Root, TarReader};
+
+const FOLDER_MODE: u32 = 0o755;
+const FILE_MODE: u32 = 0o644;
 
 impl Images {
     /// Returns the directory with the files of a Wasm image, if it has any beside its module.
@@ -93,18 +96,25 @@ fn unpack(blobs: &Blobs, image: &Image, root: &Path) -> Result<()> {
             )));
         }
     }
-    for directory in &directories {
-        files::folder(&root.join(directory), 0o755)?;
+    files::folder(root, FOLDER_MODE)?;
+    let confined = Root::open(root).map_err(|e| Error::io("open the layer's folder", &e))?;
+    let confined = confined.without_symlinks();
+    directories.remove(Path::new(""));
+    for directory in directories {
+        create_folder(&confined, directory).map_err(|e| {
+            let path = root.join(directory);
+            Error::io(format_args!("make folder {}", path.display()), &e)
+        })?;
     }
-    tree.retain(|path, _| !root.join(path).is_dir());
+    tree.retain(|path, _| !confined.find(path).is_ok_and(|node| node.is_folder()));
     for (at, layer) in layers.iter().enumerate() {
-        write_files(open(layer)?, root, |path| {
+        write_files(open(layer)?, &confined, |path| {
             tree.get(path) == Some(&Entry::File(at))
         })?;
     }
     for (path, entry) in &tree {
         if let Entry::Link(target) = entry {
-            symlink(relative(path, target), root.join(path))
+            create_symlink(&confined, path, &relative(path, target))
                 .map_err(|e| failed(path.as_bytes(), &e))?;
         }
     }
@@ -113,7 +123,30 @@ fn unpack(blobs: &Blobs, image: &Image, root: &Path) -> Result<()> {
         .map_err(|e| Error::io("write the image's files to the disk", &e))
 }
 
-fn write_files(layer: impl Read, root: &Path, is_wanted: impl Fn(&str) -> bool) -> Result<()> {
+fn create_folder(root: &Root, path: &Path) -> io::Result<()> {
+    let child = root.child(path.as_os_str().as_bytes())?;
+    let metadata = Metadata {
+        mode: Some(FOLDER_MODE),
+        ..Metadata::default()
+    };
+    Ok(metadata.apply(child.open_or_create_folder()?.0)?)
+}
+
+fn create_symlink(root: &Root, path: &str, target: &Path) -> io::Result<()> {
+    let child = root.child(path.as_bytes())?;
+    Ok(child.create_symlink(target.as_os_str().as_bytes(), &Metadata::default())?)
+}
+
+/// Creates an empty file. A layer may have its name twice.
+fn replace_file(root: &Root, path: &str) -> io::Result<File> {
+    let child = root.child(path.as_bytes())?;
+    if child.existing()?.is_some() {
+        child.remove_file()?;
+    }
+    Ok(child.create_file()?)
+}
+
+fn write_files(layer: impl Read, root: &Root, is_wanted: impl Fn(&str) -> bool) -> Result<()> {
     let mut entries = TarReader::new(layer, MAX_LAYER_ENTRIES);
     while let Some(entry) = entries.next_entry()? {
         let Ok(name) = str::from_utf8(&entry.name) else {
@@ -124,11 +157,13 @@ fn write_files(layer: impl Read, root: &Path, is_wanted: impl Fn(&str) -> bool) 
             continue;
         }
         let doing = |error| failed(path.as_bytes(), &error);
-        let mut file = File::create(root.join(&path)).map_err(doing)?;
+        let mut file = replace_file(root, &path).map_err(doing)?;
         copy_exactly(entry.content, entry.size, &mut file, path.as_bytes())?;
-        file.set_permissions(Permissions::from_mode(0o644))
-            .map_err(doing)?;
-        rustix::fs::futimens(&file, &times(entry.modified)).map_err(|e| doing(e.into()))?;
+        let metadata = Metadata {
+            mode: Some(FILE_MODE),
+            ..Metadata::modified_at(entry.modified)
+        };
+        metadata.apply(file).map_err(|error| doing(error.cause))?;
     }
     Ok(())
 }
