@@ -17,7 +17,7 @@ use tokio_util::io::SyncIoBridge;
 use wsw_api::files::{Extract, PathStat};
 use wsw_api::runtime::{Error, Result};
 use wsw_archive::{
-    ChunkWriter, CopyError, Owner, Packer, Renames, Root, UnpackOptions, path, unpack,
+    ChunkWriter, CopyError, Decompressor, Owner, Packer, Renames, Root, UnpackOptions, path, unpack,
 };
 
 /// Concurrent copies on this node. Each one holds a thread until its client is done.
@@ -137,12 +137,11 @@ impl ContainerFiles {
     ) -> wsw_api::Result<()> {
         let permit = permit()?;
         let path = path::absolute(path);
-        let reader = wsw_images::decompressed(body)
-            .await
-            .map_err(|error| wsw_api::Error::invalid(error.to_string()))?;
-        let mut reader = SyncIoBridge::new(reader);
+        let body = SyncIoBridge::new(body);
         blocking(move || {
             let _permit = permit;
+            let reader = Decompressor::Oci.open(body);
+            let mut reader = reader.map_err(|error| CopyError::Invalid(error.to_string()))?;
             let owner = match self.user {
                 Some((uid, gid)) if options.for_user => Owner::Fixed(uid, gid),
                 _ => Owner::Archive,

@@ -47,7 +47,6 @@ mod variant;
 pub use blobs::copy_hashed;
 pub use choose::{fits, parse_platform, runnable};
 pub use compiler::{Compile, MAX_ARTIFACT};
-pub use decompress::decompressed;
 pub use index::ImageUser;
 pub use layers::export::export;
 pub use layers::pack::Layer;

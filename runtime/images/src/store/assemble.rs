@@ -7,7 +7,7 @@
 //! Never: decides what a configuration contains.
 
 use super::Images;
-use crate::decompress::{GZIP, ZSTD, buffered, decompressed, inflated};
+use crate::decompress::buffered;
 use crate::index::held::diff_ids;
 use crate::layers::pack::{Layer, LayerBlob, pack, unwritten};
 use crate::layers::unpack::relative;
@@ -27,9 +27,13 @@ use wsw_api::image::Image;
 use wsw_api::reference::Reference;
 use wsw_api::runtime::{Error, Result};
 use wsw_archive::files;
-use wsw_archive::{MAX_LAYER_ENTRIES, TarReader};
+use wsw_archive::{Compression, Decompressor, MAX_LAYER_ENTRIES, TarReader};
 
 const OCI_LAYER_ZSTD: &str = "application/vnd.oci.image.layer.v1.tar+zstd";
+/// Archives of whole systems are also published with bzip2 and xz.
+const IMPORTS: Decompressor = Decompressor::All {
+    xz_memory_kib: 128 << 10,
+};
 
 /// Image to be made.
 #[derive(Debug, Clone, Default)]
@@ -189,15 +193,12 @@ impl Images {
     ) -> wsw_api::Result<NewLayer> {
         let slot = self.loads.acquire().await;
         let _slot = slot.map_err(|_| Error::Temporary("the image store is closed".into()))?;
-        let reader = decompressed(archive)
-            .await
-            .map_err(crate::archive::unreadable)?;
-        let (bridge, staging) = (SyncIoBridge::new(reader), self.staging());
+        let (bridge, staging) = (SyncIoBridge::new(archive), self.staging());
         let imported = files::blocking(move || {
             let area = StagingArea::empty(&staging)?;
             let path = area.next_path();
-            let archive = inflated(buffered(bridge)).map_err(crate::archive::unreadable)?;
-            let layer = import(archive, &path)?;
+            let archive = IMPORTS.open(bridge).map_err(crate::archive::unreadable)?;
+            let layer = import(buffered(archive), &path)?;
             Ok::<_, Error>(NewLayer { area, path, layer })
         });
         Ok(imported.await??)
@@ -298,13 +299,13 @@ fn documents(area: &mut StagingArea, mut config: Value, layers: &[Layer]) -> Res
 /// mean the same.
 fn media_type(path: &Path) -> io::Result<&'static str> {
     let mut head = Vec::new();
-    File::open(path)?.take(4).read_to_end(&mut head)?;
-    Ok(if head.starts_with(&GZIP) {
-        OCI_LAYER_GZIP
-    } else if head == ZSTD {
-        OCI_LAYER_ZSTD
-    } else {
-        OCI_LAYER
+    File::open(path)?
+        .take(Compression::MAGIC_BYTES)
+        .read_to_end(&mut head)?;
+    Ok(match Compression::detect(&head) {
+        Some(Compression::Gzip) => OCI_LAYER_GZIP,
+        Some(Compression::Zstd) => OCI_LAYER_ZSTD,
+        _ => OCI_LAYER,
     })
 }
 

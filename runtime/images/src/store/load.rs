@@ -4,14 +4,15 @@
 //! Never: changes the index.
 
 use super::Images;
-use crate::decompress::{buffered, decompressed};
+use crate::archive::unreadable;
+use crate::decompress::buffered;
 use crate::layout;
 use crate::staging::StagingArea;
 use tokio::io::AsyncRead;
 use tokio_util::io::SyncIoBridge;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::Platform;
-use wsw_archive::files;
+use wsw_archive::{Decompressor, files};
 
 impl Images {
     /// Loads an OCI layout or a `docker save` archive (plain, gzip or zstd). Returns the names of
@@ -35,12 +36,10 @@ impl Images {
             .acquire()
             .await
             .map_err(|_| Error::Temporary("the image store is closed".into()))?;
-        let reader = decompressed(archive)
-            .await
-            .map_err(crate::archive::unreadable)?;
-        let (bridge, staging) = (SyncIoBridge::new(reader), self.staging());
+        let (bridge, staging) = (SyncIoBridge::new(archive), self.staging());
         let (area, found) = files::blocking(move || {
-            let mut area = StagingArea::read(buffered(bridge), &staging)?;
+            let archive = Decompressor::Oci.open(bridge).map_err(unreadable)?;
+            let mut area = StagingArea::read(buffered(archive), &staging)?;
             let found = layout::find_images(&mut area, platform.as_ref())?;
             Ok::<_, Error>((area, found))
         })
