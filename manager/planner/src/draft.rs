@@ -5,8 +5,9 @@
 //! Invariants: an entry is at most [`MAX_ENTRY_BYTES`]; a guard that becomes true only through
 //! earlier changes of this draft is left out; a refused write leaves no trace.
 
+use crate::Mint;
 use crate::agenda::Agenda;
-use crate::control::{self, Mint};
+use crate::control;
 use crate::plan::{Piece, Plan, plan};
 use crate::store::{ChangeSet, Store};
 use wsw_api::control::Request;

@@ -30,16 +30,21 @@ mod fixture;
 #[cfg(test)]
 mod garbage;
 pub mod membership;
+mod mint;
 pub mod plan;
 #[cfg(test)]
 mod properties;
+mod refusal;
+mod revision;
 mod size;
 pub mod store;
+mod subnets;
 pub mod trust;
 
 pub use agenda::Agenda;
 pub use autoscale::Autoscale;
 pub use dispatcher::{Heartbeat, Sessions};
 pub use draft::Draft;
+pub use mint::Mint;
 pub use plan::{Dirty, Plan, plan};
 pub use store::{ChangeSet, Store};

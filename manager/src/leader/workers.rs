@@ -22,8 +22,8 @@ use wsw_api::id::{NodeId, SessionId};
 use wsw_api::session::{Assignments, ManagerFrame, Managers, WorkerFrame};
 use wsw_api::spec::NodeRole;
 use wsw_api::time::{Nanos, SECOND, Time};
+use wsw_planner::Mint;
 use wsw_planner::autoscale::Autoscale;
-use wsw_planner::control::Mint;
 use wsw_planner::dispatcher::{Heartbeat, REPLACED, Sessions};
 use wsw_planner::{ChangeSet, Store};
 

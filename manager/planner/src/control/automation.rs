@@ -3,8 +3,8 @@
 //!
 //! Owns: the warnings about labels without effect. Names and values are `wsw_api::automation`'s.
 
-use super::invalid;
 use crate::Store;
+use crate::refusal::invalid;
 use std::collections::{BTreeMap, VecDeque};
 use wsw_api::automation::{
     AFTER, Automation, CRON, LABELS, REBALANCE, SCALE_MAX, SCALE_MIN, SCALE_TARGET, ScaleRule,

@@ -3,8 +3,9 @@
 //! Owns: the changes that `swarm update` may make. The manager that received the request generates
 //! new tokens and roots.
 
-use super::{Decision, invalid, out_of_sequence};
+use super::Decision;
 use crate::Store;
+use crate::refusal::{invalid, out_of_sequence};
 use wsw_api::entry::{Change, Guard, Outcome};
 use wsw_api::error::{Error, Result};
 use wsw_api::network::AddressPool;

@@ -4,9 +4,10 @@
 //! address management, with their messages.
 //! Invariant: a container that is attached again keeps its address unless it asks for another one.
 
-use super::{Code, Decision, invalid, refuse};
+use super::Decision;
 use crate::Store;
 use crate::plan::no_address;
+use crate::refusal::{Code, invalid, refuse};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use wsw_api::entry::{Change, Guard, Outcome};

@@ -11,31 +11,23 @@ mod mounts;
 mod network;
 mod node;
 mod payload;
-mod ports;
 mod references;
 mod registry;
 mod scale;
 mod service;
-mod subnets;
 mod validate;
 
 #[cfg(test)]
 mod tests;
 
-use crate::Store;
-use std::fmt;
+use crate::{Mint, Store};
 use wsw_api::control::Write;
 use wsw_api::entry::{Change, Guard, Outcome};
-use wsw_api::error::{Error, Result};
+use wsw_api::error::Result;
 use wsw_api::time::Time;
 
 pub use cluster::check as check_cluster;
 pub use node::check_demotion;
-pub(crate) use service::{automatic_rollback, next_version, template};
-pub(crate) use subnets::allocate;
-
-/// Source of 16 random bytes.
-pub type Mint<'a> = dyn FnMut() -> [u8; 16] + 'a;
 
 /// Guards and changes for the log, and the answer for the caller once they are applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -109,37 +101,4 @@ pub fn handle(view: &Store, write: &Write, now: Time, mint: &mut Mint<'_>) -> Re
         Write::AttachContainer { node, wanted } => container::attach(view, node, wanted),
         Write::DetachContainers { node, rows } => container::detach(view, node, rows),
     }
-}
-
-/// gRPC codes that clients of Swarm see in front of every refusal.
-#[derive(Debug, Clone, Copy)]
-enum Code {
-    InvalidArgument,
-    FailedPrecondition,
-    AlreadyExists,
-    PermissionDenied,
-    ResourceExhausted,
-    Unimplemented,
-    Unknown,
-}
-
-/// Formats a refusal as moby does: `rpc error: code = … desc = …`.
-fn refuse(code: Code, text: impl fmt::Display) -> Error {
-    let message = format!("rpc error: code = {code:?} desc = {text}");
-    match code {
-        Code::InvalidArgument | Code::FailedPrecondition => Error::invalid(message),
-        Code::AlreadyExists | Code::Unknown => Error::conflict(message),
-        Code::PermissionDenied | Code::ResourceExhausted => Error::forbidden(message),
-        Code::Unimplemented => Error::unimplemented(message),
-    }
-}
-
-fn invalid(text: impl fmt::Display) -> Error {
-    refuse(Code::InvalidArgument, text)
-}
-
-/// Refuses a write because the object changed since its caller read it. Clients look for this
-/// message and retry.
-fn out_of_sequence() -> Error {
-    refuse(Code::Unknown, "update out of sequence")
 }

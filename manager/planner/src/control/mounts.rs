@@ -5,7 +5,7 @@
 //! Moby runs the latter on the node only, where the task would be rejected again and again.
 //! Never: accesses a file system.
 
-use super::invalid;
+use crate::refusal::invalid;
 use std::collections::BTreeSet;
 use wsw_api::error::Result;
 use wsw_api::mount::volume_name;

@@ -1,26 +1,24 @@
-//! Writes to networks: create and remove; also validates the networks that a service names.
+//! Writes to networks: create and remove.
 //!
 //! Owns: the checks of SwarmKit's `controlapi/network.go`, with its messages.
 //! `subnets.rs` chooses their addresses.
 
-use super::{Code, Decision, Mint, invalid, refuse, subnets, validate};
-use crate::Store;
+use super::{Decision, validate};
+use crate::refusal::{Code, invalid, refuse};
 use crate::store::mtu;
+use crate::{Mint, Store, subnets};
 use wsw_api::entry::{Change, Guard, Outcome};
 use wsw_api::error::{Error, Result};
 use wsw_api::feature::Feature;
 use wsw_api::id::NetworkId;
-use wsw_api::network::{Network, NetworkAttachment, NetworkScope, NetworkSpec};
+use wsw_api::network::{Network, NetworkSpec};
 use wsw_api::object::Meta;
 use wsw_api::overlay::PLAIN_OPTION;
-use wsw_api::overlay::shim::{MAX_ALIAS_BYTES, alias_bytes};
 use wsw_api::ranges;
 use wsw_api::subnet::Subnet;
 
 /// Maximum address ranges of one network: limits what one request can add to the state.
 const MAX_POOLS: usize = 16;
-/// Maximum networks of one service.
-const MAX_ATTACHMENTS: usize = 64;
 
 pub(super) fn create(view: &Store, spec: &NetworkSpec, mint: &mut Mint<'_>) -> Result<Decision> {
     validate::annotations(&spec.annotations)?;
@@ -46,7 +44,9 @@ pub(super) fn create(view: &Store, spec: &NetworkSpec, mint: &mut Mint<'_>) -> R
     let others = view
         .networks()
         .filter(|other| other.spec.scope == spec.scope);
-    let taken: Vec<Subnet> = others.flat_map(|other| ranges(other)).collect();
+    let taken: Vec<Subnet> = others
+        .flat_map(|other| subnets::of_network(other))
+        .collect();
     if named.iter().enumerate().any(|(at, subnet)| {
         taken
             .iter()
@@ -102,61 +102,6 @@ pub(super) fn remove(view: &Store, id: &NetworkId) -> Result<Decision> {
     })
 }
 
-/// Returns the guards of a service's attachments, or the reason why one is refused.
-pub(super) fn attachments(view: &Store, attachments: &[NetworkAttachment]) -> Result<Vec<Guard>> {
-    if attachments.len() > MAX_ATTACHMENTS {
-        return Err(invalid(format!(
-            "Networks: {} are too many; use at most {MAX_ATTACHMENTS}",
-            attachments.len()
-        )));
-    }
-    for (at, attachment) in attachments.iter().enumerate() {
-        let network = view
-            .network(&attachment.network)
-            .ok_or_else(|| Error::not_found(format!("network {} not found", attachment.network)))?;
-        if network.spec.scope != NetworkScope::Swarm {
-            let name = network.name();
-            return Err(Error::forbidden(format!(
-                "The network {name} cannot be used with services. Only networks scoped to the swarm can be used, such as those created with the overlay driver."
-            )));
-        }
-        if attachments
-            .iter()
-            .take(at)
-            .any(|other| other.network == attachment.network)
-        {
-            return Err(invalid(format!(
-                "Networks: {} is named twice",
-                network.name()
-            )));
-        }
-        let aliases = attachment.aliases.iter();
-        let bytes: usize = aliases.map(|alias| alias_bytes(alias)).sum();
-        if bytes > MAX_ALIAS_BYTES {
-            return Err(invalid(format!(
-                "Networks.Aliases: {bytes} bytes are too many in network {}; use at most {MAX_ALIAS_BYTES}",
-                network.name()
-            )));
-        }
-    }
-    Ok(attachments
-        .iter()
-        .map(|attachment| Guard::NetworkExists(attachment.network))
-        .collect())
-}
-
-/// Subnets of a network: those that its user named, and the allocated ones.
-pub(super) fn ranges(network: &Network) -> impl Iterator<Item = Subnet> + '_ {
-    let named = network.spec.ipam.pools.iter();
-    let named = named.filter_map(|pool| pool.subnet.parse().ok());
-    let allocation = network.allocation.as_deref();
-    let allocated = allocation.into_iter().flat_map(|allocation| {
-        let pools = allocation.pools.iter().map(|pool| pool.subnet);
-        pools.chain(allocation.ipv6)
-    });
-    named.chain(allocated)
-}
-
 /// Checks the settings that the nodes' links depend on.
 fn check_links(spec: &NetworkSpec) -> Result<()> {
     if !spec.ipv4 {
@@ -184,6 +129,7 @@ mod tests {
     use wsw_api::Time;
     use wsw_api::control::{Rollback, Write};
     use wsw_api::entry::Entry;
+    use wsw_api::network::NetworkScope;
 
     fn network(name: &str, scope: NetworkScope, subnet: &str) -> NetworkSpec {
         let subnets = [subnet].into_iter().filter(|subnet| !subnet.is_empty());

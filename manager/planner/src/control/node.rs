@@ -3,10 +3,11 @@
 //! Owns: the conditions for adding, promoting, demoting and removing a node. The planner handles
 //! its tasks afterwards.
 
-use super::{Code, Decision, invalid, out_of_sequence, refuse};
+use super::Decision;
 use crate::Store;
 use crate::feature_level::check_manager;
 use crate::membership::{RaftMembers, can_lose};
+use crate::refusal::{Code, invalid, out_of_sequence, refuse};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use wsw_api::control::Write;

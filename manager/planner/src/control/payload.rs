@@ -6,8 +6,9 @@
 //! content.
 //! Never: puts content into an error text.
 
-use super::{Code, Decision, Mint, invalid, out_of_sequence, refuse};
-use crate::Store;
+use super::Decision;
+use crate::refusal::{Code, invalid, out_of_sequence, refuse};
+use crate::{Mint, Store};
 use std::sync::Arc;
 use wsw_api::entry::{Change, Guard, Outcome};
 use wsw_api::error::{Error, Result};

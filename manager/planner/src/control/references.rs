@@ -1,19 +1,13 @@
 //! References to secrets and configs in a service's spec.
 //!
-//! Owns: the checks of SwarmKit (`validateSecretRefsSpec`, `checkSecretExistence` and those of
+//! Owns: the checks of SwarmKit (`validateSecretRefsSpec` and its counterpart for
 //! configs), with their messages, and the checks that Docker leaves to the node, where the task
 //! would be rejected again and again.
 
-use super::invalid;
 use super::mounts::{MAX_MODE, MAX_PATH, clean};
-use crate::Store;
-use std::collections::BTreeSet;
-use wsw_api::entry::Guard;
+use crate::refusal::invalid;
 use wsw_api::error::{Error, Result};
-use wsw_api::feature::Feature;
-use wsw_api::id::PayloadId;
 use wsw_api::payload::{PayloadKind, PayloadRef};
-use wsw_api::spec::TaskSpec;
 
 /// Maximum secrets and configs of one service: limits what one request makes a node keep in memory.
 const MAX_REFERENCES: usize = 256;
@@ -42,42 +36,6 @@ pub(super) fn check(references: &[PayloadRef]) -> Result<()> {
         files.push((path, reference));
     }
     Ok(())
-}
-
-/// Returns guards for the references of a spec, or the error for those that name nothing.
-pub(super) fn guards(view: &Store, task: &TaskSpec) -> Result<Vec<Guard>> {
-    let references = &task.container.payloads;
-    if references.is_empty() {
-        return Ok(Vec::new());
-    }
-    view.require(Feature::Payloads)?;
-    for kind in [PayloadKind::Secret, PayloadKind::Config] {
-        let missing: Vec<&str> = references
-            .iter()
-            .filter(|reference| reference.kind == kind && !exists(view, reference))
-            .map(|reference| reference.name.as_str())
-            .collect();
-        if !missing.is_empty() {
-            let plural = if missing.len() == 1 { "" } else { "s" };
-            return Err(invalid(format!(
-                "{}{plural} not found: {}",
-                kind.as_str(),
-                missing.join(", ")
-            )));
-        }
-    }
-    let ids: BTreeSet<PayloadId> = references.iter().map(|reference| reference.id).collect();
-    Ok(ids.into_iter().map(Guard::PayloadExists).collect())
-}
-
-/// True if the payload exists and has, or had before a newer version replaced it, the name in the
-/// reference: clients send the references of a service back as they were made.
-fn exists(view: &Store, reference: &PayloadRef) -> bool {
-    view.payload(&reference.id).is_some_and(|payload| {
-        let rest = payload.name().strip_prefix(reference.name.as_str());
-        payload.kind == reference.kind
-            && rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(".v"))
-    })
 }
 
 /// Components of the file's absolute path: equal paths have equal components.

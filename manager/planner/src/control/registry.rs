@@ -3,8 +3,9 @@
 //! Owns: the credentials of a service after a write.
 //! Invariant: they are in no spec and no template; a new password replaces no task.
 
-use super::{Decision, Mint, handle, invalid};
-use crate::Store;
+use super::{Decision, handle};
+use crate::refusal::invalid;
+use crate::{Mint, Store};
 use std::sync::Arc;
 use wsw_api::control::Write;
 use wsw_api::entry::{Change, Outcome};

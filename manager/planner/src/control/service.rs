@@ -1,15 +1,12 @@
 //! Writes to services: create, update, roll back, remove.
 //!
-//! Owns: the versions of templates, the iterations of jobs, and the previous spec.
-//! Invariant: a template is immutable; equal content (task spec and endpoint with its numbers) is
-//! the same version.
+//! Owns: the checks of these writes, and the previous spec.
 
-use super::{
-    Code, Decision, Mint, invalid, network, out_of_sequence, ports, references, refuse, scale,
-    validate,
-};
-use crate::Store;
+use super::{Decision, scale, validate};
 use crate::plan::write_job;
+use crate::refusal::{Code, invalid, out_of_sequence, refuse};
+use crate::revision::{self, next_version, ports, rollback_status, template};
+use crate::{Mint, Store};
 use std::mem::discriminant;
 use std::sync::Arc;
 use wsw_api::control::Rollback;
@@ -17,9 +14,8 @@ use wsw_api::entry::{Change, Guard, Outcome};
 use wsw_api::error::{Error, Result};
 use wsw_api::feature::Feature;
 use wsw_api::id::ServiceId;
-use wsw_api::object::{Meta, Service, Template, UpdateState, UpdateStatus};
-use wsw_api::registry::AuthFrom;
-use wsw_api::spec::{EndpointSpec, PortConfig, PublishMode, ServiceSpec};
+use wsw_api::object::{Meta, Service, UpdateState, UpdateStatus};
+use wsw_api::spec::{PublishMode, ServiceSpec};
 use wsw_api::time::Time;
 
 pub(super) fn create(
@@ -44,10 +40,6 @@ pub(super) fn create(
     let id = ServiceId::from_bytes(mint());
     let ports = ports::allocate(view, &spec.endpoint, &[])?;
     let version = next_version(view, &id);
-    let mut guards = vec![Guard::ServiceNameAbsent(name)];
-    guards.extend(network::attachments(view, &spec.task.networks)?);
-    guards.extend(references::guards(view, &spec.task)?);
-    guards.extend(port_guards(id, &ports));
     let mut service = Service {
         id,
         meta: Meta::default(),
@@ -55,12 +47,14 @@ pub(super) fn create(
         previous_spec: None,
         template: version,
         previous_template: None,
-        ports: ports.clone(),
+        ports,
         update_status: None,
         pending_delete: false,
         job: None,
         vips: Vec::new(),
     };
+    let mut guards = vec![Guard::ServiceNameAbsent(name)];
+    guards.extend(revision::guards(view, &service)?);
     write_job(view, None, &mut service, now);
     let changes = vec![
         Change::PutTemplate(template(&service, version)),
@@ -177,7 +171,7 @@ pub(super) fn update(
     write_job(view, Some(old), &mut service, now);
     let rescale = scale::after_update(view, old, &service.spec, intent, now);
     let keeps_other_number = rescale.is_none() && scale::keeps_other_number(view, &service);
-    let (guards, mut changes) = replace(view, old, service)?;
+    let (guards, mut changes) = revision::replace(view, old, service)?;
     if keeps_other_number
         && let Some(Change::PutService(service)) = changes.last_mut()
         && service.template == old.template
@@ -193,47 +187,6 @@ pub(super) fn update(
     })
 }
 
-/// Returns the service to its previous spec because an update failed. There is one level: the failed
-/// spec is not kept. `None` if there is no previous spec, or one with the same tasks: after a change
-/// of the replicas during the update.
-pub(crate) fn automatic_rollback(
-    view: &Store,
-    old: &Arc<Service>,
-    now: Time,
-    message: &str,
-) -> Result<Option<(Vec<Guard>, Vec<Change>)>> {
-    let Some(previous) = old.previous_spec.clone() else {
-        return Ok(None);
-    };
-    if previous.task == old.spec.task && previous.endpoint == old.spec.endpoint {
-        return Ok(None);
-    }
-    let service = Service {
-        spec: previous,
-        previous_spec: None,
-        update_status: Some(rollback_status(now, message)),
-        ..(**old).clone()
-    };
-    let (guards, mut changes) = replace(view, old, service)?;
-    if let Some(auth) = view.registry_auth(&old.id) {
-        changes.push(Change::RegistryAuth {
-            service: old.id,
-            auth: Arc::new(auth.next(None, AuthFrom::PreviousSpec)),
-        });
-    }
-    Ok(Some((guards, changes)))
-}
-
-fn rollback_status(now: Time, message: &str) -> UpdateStatus {
-    UpdateStatus {
-        state: UpdateState::RollbackStarted,
-        started_at: now,
-        completed_at: None,
-        message: message.to_owned(),
-        progress: None,
-    }
-}
-
 /// Status of an update that has no task to replace.
 fn completed_status(now: Time) -> UpdateStatus {
     UpdateStatus {
@@ -243,44 +196,6 @@ fn completed_status(now: Time) -> UpdateStatus {
         message: "update completed".to_owned(),
         progress: None,
     }
-}
-
-/// Replaces a service with one of another spec: allocates its ports and finds or creates its
-/// template.
-fn replace(
-    view: &Store,
-    old: &Arc<Service>,
-    mut service: Service,
-) -> Result<(Vec<Guard>, Vec<Change>)> {
-    let id = old.id;
-    if service.spec.endpoint != old.spec.endpoint {
-        ports::check(view, &service.spec.endpoint, Some(&id))?;
-    }
-    service.ports = ports::allocate(view, &service.spec.endpoint, &old.ports)?;
-    service.previous_template = service.previous_spec.as_ref().map(|_| old.template);
-    let mut changes = Vec::new();
-    service.template = match same_template(view, old, &service) {
-        Some(known) => known,
-        None => {
-            let version = next_version(view, &id);
-            changes.push(Change::PutTemplate(template(&service, version)));
-            version
-        }
-    };
-    if service.template == old.template && service.update_status.is_none() {
-        // The write changes no task: an update in progress continues.
-        let status = old.update_status.clone();
-        service.update_status = status.filter(|status| status.state.is_in_progress());
-    }
-    let mut guards = vec![
-        Guard::ServiceExists(id),
-        Guard::ServiceVersion(id, old.meta.version),
-    ];
-    guards.extend(network::attachments(view, &service.spec.task.networks)?);
-    guards.extend(references::guards(view, &service.spec.task)?);
-    guards.extend(port_guards(id, &service.ports));
-    changes.push(Change::PutService(Box::new(service)));
-    Ok((guards, changes))
 }
 
 pub(super) fn remove(view: &Store, id: &ServiceId) -> Result<Decision> {
@@ -301,45 +216,4 @@ fn find<'a>(view: &'a Store, id: &ServiceId) -> Result<&'a Arc<Service>> {
     view.service(id)
         .filter(|service| !service.pending_delete)
         .ok_or_else(|| Error::not_found(format!("service {id} not found")))
-}
-
-fn port_guards(id: ServiceId, ports: &[PortConfig]) -> impl Iterator<Item = Guard> + '_ {
-    ports
-        .iter()
-        .filter(|port| port.mode == PublishMode::Ingress)
-        .map(move |port| Guard::PortFree(id, port.protocol, port.published))
-}
-
-/// Returns a version above any that the service ever had: a worker may still have a template that
-/// was deleted here.
-pub(crate) fn next_version(view: &Store, id: &ServiceId) -> u64 {
-    view.last_template(id).max(view.index()) + 1
-}
-
-pub(crate) fn template(service: &Service, version: u64) -> Arc<Template> {
-    Arc::new(Template {
-        service: service.id,
-        version,
-        annotations: service.spec.annotations.clone(),
-        spec: Arc::new(service.spec.task.clone()),
-        endpoint: EndpointSpec {
-            mode: service.spec.endpoint.mode,
-            ports: service.ports.clone(),
-        },
-    })
-}
-
-/// Version of the current or previous template if its content equals the new one: a manual rollback
-/// replaces no task that still has the old template.
-fn same_template(view: &Store, old: &Service, new: &Service) -> Option<u64> {
-    [Some(old.template), old.previous_template]
-        .into_iter()
-        .flatten()
-        .find(|version| {
-            view.template(&old.id, *version).is_some_and(|known| {
-                *known.spec == new.spec.task
-                    && known.endpoint.mode == new.spec.endpoint.mode
-                    && known.endpoint.ports == new.ports
-            })
-        })
 }

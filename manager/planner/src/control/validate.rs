@@ -2,8 +2,9 @@
 //!
 //! Owns: the checks of SwarmKit's `controlapi/service.go`, with its messages, and wsw's own limits.
 
-use super::{invalid, mounts, references};
+use super::{mounts, references};
 use crate::constraint::{Attribute, Constraint};
+use crate::refusal::invalid;
 use std::collections::BTreeSet;
 use wsw_api::entry::MAX_ENTRY_BYTES;
 use wsw_api::error::Result;

@@ -31,7 +31,7 @@ mod tests;
 
 pub use heartbeat::Heartbeat;
 
-use crate::control::Mint;
+use crate::Mint;
 use crate::store::Store;
 use assignments::AssignmentSet;
 use deadlines::{Deadlines, Reason};

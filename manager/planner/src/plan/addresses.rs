@@ -6,8 +6,8 @@
 
 use super::work::Work;
 use crate::Store;
-use crate::control::allocate;
 use crate::store::{has_its_vips, vip_networks};
+use crate::subnets::allocate;
 use std::collections::BTreeMap;
 use std::iter::Peekable;
 use std::net::Ipv4Addr;

@@ -5,7 +5,7 @@
 
 use super::generic::Claim;
 use super::work::{Create, Op, Work};
-use crate::control::Mint;
+use crate::Mint;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;

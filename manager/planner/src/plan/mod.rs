@@ -70,8 +70,7 @@ pub(crate) use cron::write as write_job;
 pub use emit::Piece;
 pub use stale::is_current;
 
-use crate::Store;
-use crate::control::Mint;
+use crate::{Mint, Store};
 use addresses::Addresses;
 use std::collections::{BTreeMap, BTreeSet};
 use work::Work;

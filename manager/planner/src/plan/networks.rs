@@ -5,7 +5,7 @@
 
 use super::Piece;
 use crate::Store;
-use crate::control::allocate;
+use crate::subnets::allocate;
 use std::sync::Arc;
 use wsw_api::entry::{Change, Entry, Guard};
 use wsw_api::feature::Feature;

@@ -8,7 +8,7 @@
 
 use super::Piece;
 use crate::Store;
-use crate::control::{next_version, template};
+use crate::revision::{next_version, template};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::entry::{Change, Guard};

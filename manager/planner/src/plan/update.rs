@@ -16,7 +16,7 @@ use super::nodes::{Verdict, takes_tasks};
 use super::overlap::Room;
 use super::restart::Cause;
 use super::work::Work;
-use crate::control;
+use crate::revision;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use wsw_api::entry::Change;
@@ -405,7 +405,7 @@ impl Rollout {
         // A rollback that fails pauses: there is no older spec to go back to.
         if action == FailureAction::Rollback && !self.is_rollback {
             let reason = format!("update rolled back {cause}");
-            match control::automatic_rollback(work.view, work.service, work.now, &reason) {
+            match revision::automatic_rollback(work.view, work.service, work.now, &reason) {
                 Ok(Some((guards, changes))) => {
                     work.guards.extend(guards);
                     work.tail.extend(changes);

@@ -198,7 +198,7 @@ fn payload_in_use_is_not_removed() {
     world.store.assert_consistent();
     world.write(remove).unwrap();
     let service = world.store.service(&web).unwrap().clone();
-    let rollback = crate::control::automatic_rollback(&world.store, &service, world.now, "");
+    let rollback = crate::revision::automatic_rollback(&world.store, &service, world.now, "");
     assert!(
         rollback
             .unwrap_err()

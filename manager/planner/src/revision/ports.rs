@@ -3,8 +3,8 @@
 //! Owns: the dynamic range. An ingress port belongs to one service in the whole cluster; services
 //! may share a host port, since the scheduler checks it per node.
 
-use super::{Code, invalid, refuse};
 use crate::Store;
+use crate::refusal::{Code, invalid, refuse};
 use std::collections::BTreeSet;
 use wsw_api::error::Result;
 use wsw_api::id::ServiceId;
@@ -15,7 +15,7 @@ use wsw_api::spec::{EndpointSpec, PortConfig, Protocol, PublishMode};
 const DYNAMIC: std::ops::RangeInclusive<u16> = 30_000..=32_767;
 
 /// Refuses ports that belong to another service.
-pub(super) fn check(view: &Store, endpoint: &EndpointSpec, own: Option<&ServiceId>) -> Result<()> {
+pub(crate) fn check(view: &Store, endpoint: &EndpointSpec, own: Option<&ServiceId>) -> Result<()> {
     let wanted: Vec<&PortConfig> = endpoint
         .ports
         .iter()
@@ -56,7 +56,7 @@ fn taken_by(service: &Service, port: &PortConfig) -> wsw_api::Error {
 
 /// Assigns numbers to the endpoint's open ingress ports. A port keeps the number that the service
 /// had for the same target.
-pub(super) fn allocate(
+pub(crate) fn allocate(
     view: &Store,
     endpoint: &EndpointSpec,
     old: &[PortConfig],

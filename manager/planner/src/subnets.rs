@@ -4,14 +4,14 @@
 //! Invariants: two networks never share an address. A subnet that the user names is taken as given;
 //! a chosen one avoids the routes of all nodes, unless that leaves none.
 
-use super::invalid;
 use crate::Store;
+use crate::refusal::invalid;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use wsw_api::error::{Error, Result};
 use wsw_api::id::NetworkId;
 use wsw_api::network::{
-    AddressPool, AllocatedPool, Allocation, FIRST_NUMBER, NetworkScope, NetworkSpec,
+    AddressPool, AllocatedPool, Allocation, FIRST_NUMBER, Network, NetworkScope, NetworkSpec,
 };
 use wsw_api::object::{MAX_ROUTES, ROUTES_LABEL};
 use wsw_api::ranges;
@@ -103,7 +103,7 @@ fn taken(view: &Store, pool: &AddressPool) -> Vec<Bounds> {
     let subnets = view
         .networks()
         .filter(|network| network.spec.scope == NetworkScope::Swarm)
-        .flat_map(|network| super::network::ranges(network));
+        .flat_map(|network| of_network(network));
     // The first subnet of the pool is that of Docker's ingress network: users' networks start behind
     // it.
     let ingress = pool
@@ -154,6 +154,18 @@ fn first_free_in(range: &Subnet, prefix: u8, taken: &[Bounds]) -> Option<Subnet>
     let is_inside = next + size <= u64::from(last) + 1;
     let base = u32::try_from(next).ok().filter(|_| is_inside)?;
     Subnet::new(Ipv4Addr::from(base).into(), prefix)
+}
+
+/// Subnets of a network: those that its user named, and the allocated ones.
+pub(crate) fn of_network(network: &Network) -> impl Iterator<Item = Subnet> + '_ {
+    let named = network.spec.ipam.pools.iter();
+    let named = named.filter_map(|pool| pool.subnet.parse().ok());
+    let allocation = network.allocation.as_deref();
+    let allocated = allocation.into_iter().flat_map(|allocation| {
+        let pools = allocation.pools.iter().map(|pool| pool.subnet);
+        pools.chain(allocation.ipv6)
+    });
+    named.chain(allocated)
 }
 
 #[cfg(test)]
