@@ -95,8 +95,6 @@ pub struct Leader<'a, RT: AsyncRuntime> {
     swept: Instant,
     /// Time before which only a write begins the next round.
     rests_until: Instant,
-    /// Something has arrived from a worker since the last round.
-    has_heard: bool,
 }
 
 impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
@@ -136,7 +134,6 @@ impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
             trust_checked: None,
             swept: Instant::now(),
             rests_until: Instant::now(),
-            has_heard: false,
         }
     }
 
@@ -260,7 +257,6 @@ impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
     }
 
     fn arrive(&mut self, arrival: inbox::Arrival) {
-        self.has_heard = true;
         let changes =
             self.workers
                 .arrive(arrival, &self.view.store(), self.clock.now(), &mut || {

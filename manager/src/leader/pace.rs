@@ -17,9 +17,6 @@ const REST_OF_PLAN: u32 = 2;
 const MIN_REST: Duration = Duration::from_millis(1);
 const MAX_REST: Duration = Duration::from_millis(100);
 
-/// Sessions from which several heartbeats arrive within one rest.
-const MANY_SESSIONS: usize = 200;
-
 /// Time for which a byte of a frame counts: 100 MB in a second, as on a link of 1 Gbit/s.
 const BYTE: Nanos = 10;
 /// Time for which each frame counts besides its bytes: about what it costs to send.
@@ -32,12 +29,6 @@ pub fn rest(sessions: usize, planning: Duration) -> Option<Duration> {
     let sessions = u32::try_from(sessions).unwrap_or(u32::MAX);
     let rest = REST_OF_SESSION.saturating_mul(sessions) + planning.saturating_mul(REST_OF_PLAN);
     (rest >= MIN_REST).then(|| rest.min(MAX_REST))
-}
-
-/// Returns the time for which frames gather after some that changed nothing. Waking the loop for a
-/// heartbeat costs more than reading it.
-pub fn rest_after_heartbeats(sessions: usize) -> Option<Duration> {
-    rest(sessions, Duration::ZERO).filter(|_| sessions >= MANY_SESSIONS)
 }
 
 /// Limit of the rate at which frames of assignments are created.
@@ -75,13 +66,6 @@ mod tests {
         assert_eq!(rest(10, micros(100)), None);
         assert_eq!(rest(1_000, micros(500)), Some(micros(26_000)));
         assert_eq!(rest(10, Duration::from_secs(5)), Some(MAX_REST));
-    }
-
-    #[test]
-    fn only_heartbeats_of_many_sessions_gather() {
-        let rests = [1, 199, 200, 1_000].map(rest_after_heartbeats);
-        let millis = |millis| Some(Duration::from_millis(millis));
-        assert_eq!(rests, [None, None, millis(5), millis(25)]);
     }
 
     /// Sends as many copies of the frame as the limit permits now.

@@ -39,11 +39,7 @@ impl<RT: AsyncRuntime> Leader<'_, RT> {
             return Ok(());
         }
         let now = self.clock.now();
-        let has_heard = std::mem::take(&mut self.has_heard);
         if self.writes.is_empty() && self.changes.is_empty() && !self.agenda.is_due(now) {
-            if has_heard && let Some(rest) = pace::rest_after_heartbeats(self.workers.sessions()) {
-                self.rests_until = Instant::now() + rest;
-            }
             return Ok(());
         }
         let begun = Instant::now();
