@@ -1,6 +1,6 @@
 //! Entries of the Raft log: guards and changes, in columns where there are many rows.
 //!
-//! Owns: the shapes. `planner::store` applies them. Stored as MessagePack arrays, so an addition
+//! Owns: the shapes. `planner::store` applies them. The log refuses unknown parts, so an addition
 //! needs a higher [feature level](crate::feature).
 //! Invariants: a refused entry changes nothing; ids and times are part of the entry; at most
 //! [`MAX_ENTRY_BYTES`] encoded.

@@ -33,11 +33,9 @@
 //! 3. Always accept it when reading: an entry of the new level may arrive before the own state shows
 //!    that the level was raised.
 //!
-//! Entries and stored objects are arrays without names. A new *field* goes last in its struct, with
-//! `#[serde(default, skip_serializing_if = "…")]`: as long as it has its default, the object is
-//! written in the old form, which every version reads. Only another value needs the level. A struct
-//! can have one such field: with two, the second one would be read as the first one whenever that is
-//! left out. Data that needs a second one is stored in a table of its own.
+//! A new *field* of a stored object goes last in its struct, since its position is its number, and
+//! has `#[serde(default, skip_serializing_if = "…")]`: with its default it is left out, and every
+//! version reads the object. Only another value needs the level.
 //!
 //! A new field of a frame between nodes needs no level: receivers ignore unknown fields. A new
 //! *variant* of such a frame does, and for a frame to a worker the level of that worker counts
@@ -48,7 +46,7 @@ use crate::object::NodeDescription;
 /// Level of the first release.
 pub const FIRST_LEVEL: u32 = 1;
 /// Highest level that this version reads and writes.
-pub const LATEST_LEVEL: u32 = 5;
+pub const LATEST_LEVEL: u32 = 6;
 
 /// Engine label that announces a node's level.
 const LABEL: &str = "wsw.feature-level";
@@ -77,6 +75,8 @@ pub enum Feature {
     NodeNetworks,
     /// Bind mounts of services with another propagation than `rprivate`.
     BindPropagation,
+    /// Entries and snapshots with numbered fields, any of which can be left out.
+    FieldNumbers,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -93,6 +93,7 @@ impl Feature {
             | Self::PayloadRotation
             | Self::NodeNetworks
             | Self::BindPropagation => 5,
+            Self::FieldNumbers => 6,
             Self::Test => 1_000,
         }
     }
@@ -131,40 +132,6 @@ pub(crate) fn is_first_level(level: &u32) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde::{Deserialize, Serialize};
-
-    #[derive(Debug, PartialEq, Serialize, Deserialize)]
-    struct Old {
-        name: String,
-        ports: Vec<u16>,
-    }
-
-    #[derive(Debug, PartialEq, Serialize, Deserialize)]
-    struct New {
-        name: String,
-        ports: Vec<u16>,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        added: Option<u64>,
-    }
-
-    #[test]
-    fn unused_new_field_keeps_the_old_form() {
-        let (name, ports) = ("web".to_owned(), vec![80]);
-        let old = rmp_serde::to_vec(&Old {
-            name: name.clone(),
-            ports: ports.clone(),
-        })
-        .unwrap();
-        let mut new = New {
-            name,
-            ports,
-            added: None,
-        };
-        assert_eq!(rmp_serde::to_vec(&new).unwrap(), old);
-        assert_eq!(rmp_serde::from_slice::<New>(&old).unwrap(), new);
-        new.added = Some(7);
-        assert!(rmp_serde::from_slice::<Old>(&rmp_serde::to_vec(&new).unwrap()).is_err());
-    }
 
     #[test]
     fn announcement_is_read_back() {

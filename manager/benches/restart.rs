@@ -31,6 +31,7 @@ use wsw_manager::raft::network;
 use wsw_manager::raft::node;
 use wsw_manager::raft::types::Command;
 use wsw_manager::{Config, Manager};
+use wsw_planner::Encoding;
 
 /// Length of the log for the restart.
 const LOG_BYTES: u64 = 256 * 1024 * 1024;
@@ -273,7 +274,7 @@ async fn lengthen(root: &Path, tasks: &[TaskId]) {
                 ..Entry::default()
             };
             raft.raft
-                .client_write(Command(Arc::new(entry)))
+                .client_write(Command::new(entry, Encoding::Numbered))
                 .await
                 .expect("written");
         }

@@ -27,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 use wsw_api::Error;
 use wsw_api::entry::Entry;
+use wsw_planner::Store;
 
 /// Threads of Raft's runtime. With two, applying a large entry does not delay votes and heartbeats.
 const RAFT_THREADS: usize = 2;
@@ -335,8 +336,11 @@ async fn begin<RT: AsyncRuntime>(node: &Node<RT>, start: &Start) -> io::Result<S
     }
     node.lead().await?;
     if let Start::New { entry, .. } = start {
+        // The first entry itself sets the feature level.
+        let mut first = Store::default();
+        first.apply(0, entry);
         node.raft
-            .client_write(Command(Arc::new((**entry).clone())))
+            .client_write(Command::new((**entry).clone(), first.encoding()))
             .await
             .map_err(io::Error::other)?;
     }

@@ -3,7 +3,9 @@
 //! Debug builds announce the level in `WSW_FEATURE_LEVEL`, so that one binary plays several
 //! versions.
 
-use crate::harness::{Cluster, Managers, Node, Setup, WAN, until};
+use crate::harness::raft_log::{SWITCHED, encodings};
+use crate::harness::{Cluster, Managers, Node, Setup, WAN, until, until_value};
+use wsw_planner::Encoding;
 
 const LEVEL: &str = "WSW_FEATURE_LEVEL";
 const OLD: &str = "1";
@@ -20,6 +22,10 @@ fn node(level: &str) -> Node {
 
 fn set_level(node: &mut Node, level: &str) {
     node.terminate();
+    start_at(node, level);
+}
+
+fn start_at(node: &mut Node, level: &str) {
     node.set_env(LEVEL, level);
     node.restart();
 }
@@ -46,7 +52,9 @@ fn level_rises_with_the_last_upgraded_manager() {
     managers.wait_settled(1, 3);
     assert!(!is_raised(&managers));
 
-    set_level(&mut managers.nodes[0], NEW);
+    managers.nodes[0].terminate();
+    assert_eq!(encodings(&managers.nodes[0]), [Encoding::Positional]);
+    start_at(&mut managers.nodes[0], NEW);
     until("the feature level to rise", || {
         if is_raised(&managers) {
             Ok(())
@@ -87,6 +95,12 @@ fn level_rises_with_the_last_upgraded_manager() {
         }
     });
     managers.wait_settled(0, 4);
+
+    // A manager that came later has each entry in the encoding of its proposer.
+    let read = || worker.line("node ls").code;
+    until_value("the new manager to catch up", read, |code| *code == 0);
+    worker.terminate();
+    assert_eq!(encodings(&worker), SWITCHED);
 }
 
 #[test]
@@ -95,7 +109,9 @@ fn downgraded_manager_refuses_to_start() {
     only.wsw(&["swarm", "init"]).ok();
     only.wsw(&["node", "update", "--label-add", "kept=yes", &only.id()])
         .ok();
-    set_level(&mut only, OLD);
+    only.terminate();
+    assert_eq!(encodings(&only), [Encoding::Numbered]);
+    start_at(&mut only, OLD);
     let swarm = only.json("/info")["Swarm"].clone();
     let error = swarm["Error"].as_str().unwrap_or_default();
     assert!(error.contains(TOO_OLD), "{swarm}");

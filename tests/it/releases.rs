@@ -1,7 +1,10 @@
 //! Data roots of the released versions, opened with the program under test: every object that a
 //! release printed before it was stopped is there and unchanged.
 
-use crate::harness::{Net, Node, Release, Version, WSW, for_each_release, run_with_input, until};
+use crate::harness::raft_log::{SWITCHED, encodings};
+use crate::harness::{
+    Net, Node, Release, Version, WSW, for_each_release, run_with_input, until, until_value,
+};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -383,7 +386,18 @@ impl Opened {
 
 fn one_manager_keeps_all_objects(version: Version) {
     let (opened, net) = (Opened::unpack(version, "one-manager"), Net::of(1));
-    let node = opened.release.start(&net, 1, None);
+    let mut node = opened.release.start(&net, 1, None);
+    opened.same_swarm(&node);
+    // The upgraded manager has continued the release's log with field numbers, and reads both.
+    until_value(
+        "the feature level to rise",
+        || node.log(),
+        |log| log.contains("raising the feature level"),
+    );
+    node.line("swarm join-token --rotate worker").ok();
+    node.terminate();
+    assert_eq!(encodings(&node), SWITCHED);
+    node.restart();
     opened.same_swarm(&node);
     opened.same_rest(&[&node]);
 }

@@ -5,6 +5,7 @@
 //! requests that these carry. The test therefore accepts a failure of requests in flight at that
 //! moment, and none when a later version stops.
 
+use crate::harness::raft_log::{SWITCHED, encodings};
 use crate::harness::{
     Failure, Load, Net, Node, Recorder, Release, Setup, Version, for_each_release, until,
     until_value,
@@ -12,6 +13,7 @@ use crate::harness::{
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Instant;
+use wsw_planner::Encoding;
 
 for_each_release!(a_rolling_upgrade_loses_nothing);
 
@@ -161,6 +163,7 @@ fn a_rolling_upgrade_loses_nothing(version: Version) {
     scale(&new, &old, 4);
     recorder.goes_on();
     old_stops.push(Stop::of(&mut old));
+    assert_eq!(encodings(&old), [Encoding::Positional]);
     old.restart_upgraded();
     wait_ready(&running, 4);
     wait_versions(&running, [(&worker, NEW), (&old, NEW), (&new, NEW)]);
@@ -168,8 +171,11 @@ fn a_rolling_upgrade_loses_nothing(version: Version) {
     wait_answers();
 
     // All nodes run the new version now: stopping one loses no request.
-    for node in [&mut worker, &mut new] {
+    for (node, is_manager) in [(&mut worker, false), (&mut new, true)] {
         node.terminate();
+        if is_manager {
+            assert_eq!(encodings(node), SWITCHED);
+        }
         node.restart();
         wait_ready(&running, 4);
         wait_answers();

@@ -115,7 +115,7 @@ impl Draft {
         let mut part = Vec::new();
         let mut bytes = 0;
         for row in rows {
-            let size = crate::size::encoded(&row);
+            let size = crate::encoding::size(&row);
             if bytes + size > MAX_ENTRY_BYTES / 2 {
                 let rows = std::mem::take(&mut part);
                 self.stage(
@@ -153,9 +153,9 @@ impl Draft {
         changes: Vec<Change>,
     ) {
         self.room_for(
-            crate::size::encoded(&guards)
-                + crate::size::encoded(&changes)
-                + crate::size::encoded(&request),
+            crate::encoding::size(&guards)
+                + crate::encoding::size(&changes)
+                + crate::encoding::size(&request),
         );
         self.guard(&guards);
         let entry = Entry {
@@ -174,7 +174,7 @@ impl Draft {
 
     /// Adds a piece of the plan. The copy stays unchanged, since nothing is decided after the plan.
     fn piece(&mut self, piece: &Piece) {
-        self.room_for(crate::size::encoded(&piece.guards) + crate::size::encoded(&piece.changes));
+        self.room_for(crate::encoding::size(&piece.guards) + crate::encoding::size(&piece.changes));
         self.guard(&piece.guards);
         self.open.changes.extend(piece.changes.iter().cloned());
     }
@@ -318,7 +318,7 @@ mod tests {
         let entries = draft.finish();
         assert!(entries.len() > 1);
         for entry in &entries {
-            assert!(crate::size::encoded(entry) <= MAX_ENTRY_BYTES);
+            assert!(crate::encoding::size(entry) <= MAX_ENTRY_BYTES);
             assert_eq!(world.commit(entry), ApplyResult::Done);
         }
         assert!(

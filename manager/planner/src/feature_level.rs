@@ -6,7 +6,7 @@
 //! Invariants: the level is at most what each manager has announced, the leader included; it never
 //! falls.
 
-use crate::Store;
+use crate::{Encoding, Store};
 use wsw_api::error::{Error, Result};
 use wsw_api::feature::{FIRST_LEVEL, Feature, announced};
 use wsw_api::object::Cluster;
@@ -21,6 +21,15 @@ impl Store {
     /// True when every manager can read the feature: only then may it be written.
     pub fn knows(&self, feature: Feature) -> bool {
         feature.level() <= self.feature_level()
+    }
+
+    /// Encoding for entries and snapshots that every manager can read.
+    pub fn encoding(&self) -> Encoding {
+        if self.knows(Feature::FieldNumbers) {
+            Encoding::Numbered
+        } else {
+            Encoding::Positional
+        }
     }
 
     /// Returns an error for users that names the managers to upgrade, unless every manager can read
@@ -154,6 +163,15 @@ mod tests {
         assert_eq!(raise_now(&mut world), NEW);
         assert!(world.store.knows(Feature::Test));
         assert_eq!(world.store.require(Feature::Test), Ok(()));
+    }
+
+    #[test]
+    fn fields_are_numbered_from_level_six() {
+        for (level, encoding) in [(5, Encoding::Positional), (6, Encoding::Numbered)] {
+            let mut world = swarm(&[NEW, level]);
+            raise_now(&mut world);
+            assert_eq!(world.store.encoding(), encoding);
+        }
     }
 
     #[test]

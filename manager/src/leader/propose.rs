@@ -14,7 +14,6 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::error::{ClientWriteError, ForwardReason, RaftError};
 use openraft::type_config::async_runtime::AsyncRuntime;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -22,7 +21,7 @@ use wsw_api::Error;
 use wsw_api::entry::{ApplyResult, Change, Entry, Outcome};
 use wsw_api::id::RequestId;
 use wsw_planner::control::check_demotion;
-use wsw_planner::{Draft, feature_level};
+use wsw_planner::{Draft, Encoding, feature_level};
 
 /// Pause between attempts to propose while the answers to heartbeats are late.
 const LEASE_RETRY: Duration = Duration::from_millis(20);
@@ -66,13 +65,15 @@ impl<RT: AsyncRuntime> Leader<'_, RT> {
             draft.change(vec![Change::PutCluster(cluster)]);
         }
         draft.plan(&mut self.agenda, &mut || self.ids.mint());
+        // The plan may already use the features of a level that this draft raises.
+        let encoding = draft.view().encoding();
         let entries = draft.finish();
         let planning = begun.elapsed();
         self.view.work.plans.observe(planning);
         if let Some(rest) = pace::rest(self.workers.sessions(), planning) {
             self.rests_until = Instant::now() + rest;
         }
-        self.propose_all(entries, waiting).await
+        self.propose_all(entries, encoding, waiting).await
     }
 
     fn write(&mut self, draft: &mut Draft, queued: &QueuedWrite) -> wsw_api::Result<Outcome> {
@@ -87,13 +88,14 @@ impl<RT: AsyncRuntime> Leader<'_, RT> {
     async fn propose_all(
         &mut self,
         entries: Vec<Entry>,
+        encoding: Encoding,
         mut waiting: QueuedWrites,
     ) -> Result<(), Exit> {
         for entry in entries {
             let requests: Vec<_> = entry.requests.clone();
             let begun = Instant::now();
-            let (entry, before) = (Arc::new(entry), self.view.store());
-            let write = Box::pin(propose(&self.node.raft, &entry));
+            let (command, before) = (Command::new(entry, encoding), self.view.store());
+            let write = Box::pin(propose(&self.node.raft, &command));
             let proposed = tokio::select! {
                 biased;
                 proposed = write => proposed,
@@ -107,7 +109,7 @@ impl<RT: AsyncRuntime> Leader<'_, RT> {
             match proposed {
                 Ok(ApplyResult::Done) => {
                     self.view.work.commits.observe(begun.elapsed());
-                    decisions::log(&entry, &before, &self.view.store());
+                    decisions::log(&command.entry, &before, &self.view.store());
                     for (id, outcome) in requests {
                         for queued in waiting.remove(&id).into_iter().flatten() {
                             let _gone =
@@ -195,12 +197,12 @@ impl<RT: AsyncRuntime> Leader<'_, RT> {
 /// expired. A few late heartbeats cause that, and are no reason to end the sessions of all workers.
 async fn propose<RT: AsyncRuntime>(
     raft: &RaftOf<RT>,
-    entry: &Arc<Entry>,
+    command: &Command,
 ) -> Result<ApplyResult, ProposeError<RT>> {
     let metrics = raft.metrics();
     let term = metrics.borrow_watched().current_term;
     loop {
-        let err = match raft.client_write(Command(entry.clone())).await {
+        let err = match raft.client_write(command.clone()).await {
             Ok(response) => return Ok(response.data),
             Err(err) => err,
         };

@@ -84,7 +84,7 @@ fn read(folder: &Folder) -> io::Result<LogContents> {
         for entry in entries {
             last = Some(StoredId::of(&entry.log_id));
             if let Payload::Normal(command) = entry.payload {
-                store.apply(entry.log_id.index, &command.0);
+                store.apply(entry.log_id.index, &command.entry);
             }
         }
     };
@@ -126,7 +126,7 @@ fn write(
         last_log_id: Some(last.log_id()),
         last_membership: StoredMembership::new(Some(last.log_id()), membership),
     };
-    let snapshot = snapshot::write(folder, &meta, &store.to_snapshot())?;
+    let snapshot = snapshot::write(folder, &meta, &store.to_snapshot(), store.encoding())?;
     Newest::default().publish(folder, &meta, snapshot)?;
     let state = State {
         vote: Some(StoredVote(term + 1, id, true)),

@@ -225,12 +225,12 @@ impl<RT: AsyncRuntime> Machine<RT> {
                 ApplyResult::Done
             }
             Payload::Normal(command) => {
-                let prior = PriorObjects::before(&self.state.store, &command.0);
+                let prior = PriorObjects::before(&self.state.store, &command.entry);
                 let mut touched = ChangeSet::default();
-                let applied = self
-                    .state
-                    .store
-                    .apply_touching(id.index, &command.0, &mut touched);
+                let applied =
+                    self.state
+                        .store
+                        .apply_touching(id.index, &command.entry, &mut touched);
                 if let Some(kept) = self
                     .view
                     .touched
@@ -241,12 +241,12 @@ impl<RT: AsyncRuntime> Machine<RT> {
                     kept.merge(touched);
                 }
                 if let Some(observer) = &self.view.observer {
-                    observer.applied(id.index, &command.0, &applied, &self.state.store);
+                    observer.applied(id.index, &command.entry, &applied, &self.state.store);
                 }
                 if applied == ApplyResult::Done {
                     self.view
                         .events
-                        .add(id.index, prior.events(&self.state.store, &command.0));
+                        .add(id.index, prior.events(&self.state.store, &command.entry));
                 }
                 applied
             }
@@ -372,7 +372,8 @@ impl<RT: AsyncRuntime> RaftSnapshotBuilder<Types<RT>> for Builder<RT> {
         };
         let (folder, written, store) =
             (self.folder.clone(), meta.clone(), self.state.store.clone());
-        let write = move || snapshot::write(&folder, &written, &store.to_snapshot());
+        let write =
+            move || snapshot::write(&folder, &written, &store.to_snapshot(), store.encoding());
         let snapshot = Types::<RT>::spawn_blocking(write).await??;
         info!(
             bytes = snapshot.bytes,

@@ -20,6 +20,7 @@ use serde::Serialize;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError, RwLock};
+use wsw_planner::Encoding;
 
 /// File extension of snapshots.
 const EXTENSION: &str = "snapshot";
@@ -105,9 +106,10 @@ pub fn write<T: Serialize>(
     folder: &Folder,
     meta: &SnapshotMeta,
     state: &T,
+    encoding: Encoding,
 ) -> io::Result<SnapshotFile> {
     let mut incoming = Incoming::begin(folder, meta)?;
-    rmp_serde::encode::write(&mut incoming.chunks, state).map_err(io_error)?;
+    encoding.write(&mut incoming.chunks, state)?;
     incoming.end()
 }
 
@@ -177,14 +179,6 @@ impl Incoming {
     }
 }
 
-/// Restores the I/O error that `rmp_serde` has wrapped: a full disk must be recognizable.
-fn io_error(err: rmp_serde::encode::Error) -> io::Error {
-    match err {
-        rmp_serde::encode::Error::InvalidValueWrite(rmp_serde_write) => rmp_serde_write.into(),
-        other => io::Error::other(other),
-    }
-}
-
 /// Finds the newest snapshot of a folder.
 pub fn newest(folder: &Folder) -> io::Result<Option<SnapshotFile>> {
     let newest = folder.with_extension(EXTENSION)?.pop();
@@ -226,8 +220,8 @@ mod tests {
             ..SnapshotMeta::default()
         };
         let newest = Newest::default();
-        let own = write(&at, &meta(50), &"own").unwrap();
-        let received = write(&at, &meta(900), &"received").unwrap();
+        let own = write(&at, &meta(50), &"own", Encoding::Numbered).unwrap();
+        let received = write(&at, &meta(900), &"received", Encoding::Numbered).unwrap();
         newest.publish(&at, &meta(900), received).unwrap();
         let (kept, file) = newest.publish(&at, &meta(50), own).unwrap();
         assert_eq!(
@@ -249,7 +243,7 @@ mod tests {
             "the older one is gone"
         );
 
-        let next = write(&at, &meta(901), &"next").unwrap();
+        let next = write(&at, &meta(901), &"next", Encoding::Numbered).unwrap();
         newest.publish(&at, &meta(901), next).unwrap();
         drop(Incoming::begin(&at, &meta(1_000)).unwrap());
         assert_eq!(
@@ -273,7 +267,7 @@ mod tests {
         let state: Vec<String> = (0..100_000)
             .map(|n| format!("a line of the state, number {n}"))
             .collect();
-        let file = write(&at, &meta, &state).unwrap();
+        let file = write(&at, &meta, &state, Encoding::Numbered).unwrap();
         assert!(file.bytes > 2 * CHUNK_BYTES as u64);
         let reader = Reader::open(&at, &file.path).unwrap();
         assert_eq!(reader.meta, meta);

@@ -1,8 +1,8 @@
 //! Stored form of openraft's types: our own, so that a change in openraft does not change the
 //! files.
 //!
-//! Owns: the conversion in both directions. Values are stored as MessagePack arrays. An unknown
-//! form is refused with the index of the entry.
+//! Owns: the conversion in both directions. Raft's own records are always positional; a command
+//! has the encoding that its proposer chose. An unknown form is refused with the index of the entry.
 
 use super::types::{
     Command, Leader, LogId, Membership, Payload, RaftEntry, RaftId, StoredMembership, Vote,
@@ -11,6 +11,9 @@ use openraft::impls::BasicNode;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use wsw_api::entry::Entry;
+use wsw_planner::Encoding::{Numbered, Positional};
+use wsw_planner::encoding;
 
 /// Entry id: term, proposer, index. Ordered like Raft orders entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -117,7 +120,9 @@ struct EntryRef<'a>(u64, RaftId, PayloadRef<'a>);
 #[derive(Serialize)]
 enum PayloadRef<'a> {
     Blank,
-    Normal(&'a Command),
+    Normal(&'a Entry),
+    /// A variant of its own, so that earlier versions refuse it: they would ignore unknown fields.
+    Numbered(&'a Entry),
     Membership(Members),
 }
 
@@ -128,25 +133,23 @@ struct EntryOwned(u64, RaftId, PayloadOwned);
 #[derive(Deserialize)]
 enum PayloadOwned {
     Blank,
-    Normal(Command),
+    Normal(Entry),
+    Numbered(Entry),
     Membership(Members),
 }
 
 /// Appends the stored form of an entry to `out`. Its index is in the record's header.
 pub fn write_entry(out: &mut Vec<u8>, entry: &RaftEntry) -> io::Result<()> {
-    let payload = match &entry.payload {
-        Payload::Blank => PayloadRef::Blank,
-        Payload::Normal(command) => PayloadRef::Normal(command),
-        Payload::Membership(membership) => PayloadRef::Membership(Members::of(membership)),
+    let (payload, encoding) = match &entry.payload {
+        Payload::Blank => (PayloadRef::Blank, Positional),
+        Payload::Membership(members) => (PayloadRef::Membership(Members::of(members)), Positional),
+        Payload::Normal(command) => match command.encoding {
+            Positional => (PayloadRef::Normal(&command.entry), Positional),
+            Numbered => (PayloadRef::Numbered(&command.entry), Numbered),
+        },
     };
-    write(
-        out,
-        &EntryRef(
-            entry.log_id.leader_id.term,
-            entry.log_id.leader_id.node_id,
-            payload,
-        ),
-    )
+    let Leader { term, node_id } = entry.log_id.leader_id;
+    encoding.write(out, &EntryRef(term, node_id, payload))
 }
 
 /// Decodes the stored form of an entry.
@@ -155,7 +158,8 @@ pub fn read_entry(index: u64, bytes: &[u8]) -> io::Result<RaftEntry> {
         .map_err(|err| io::Error::new(err.kind(), format!("log entry {index}: {err}")))?;
     let payload = match payload {
         PayloadOwned::Blank => Payload::Blank,
-        PayloadOwned::Normal(command) => Payload::Normal(command),
+        PayloadOwned::Normal(entry) => Payload::Normal(Command::new(entry, Positional)),
+        PayloadOwned::Numbered(entry) => Payload::Normal(Command::new(entry, Numbered)),
         PayloadOwned::Membership(members) => Payload::Membership(members.membership()?),
     };
     Ok(RaftEntry {
@@ -169,13 +173,12 @@ pub fn read_entry(index: u64, bytes: &[u8]) -> io::Result<RaftEntry> {
 
 /// Appends the stored form of a value to `out`.
 pub fn write<T: Serialize>(out: &mut Vec<u8>, value: &T) -> io::Result<()> {
-    rmp_serde::encode::write(out, value)
-        .map_err(|err| io::Error::new(io::ErrorKind::InvalidInput, err))
+    Positional.write(out, value)
 }
 
 /// Decodes the stored form of a value.
 pub fn read<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> io::Result<T> {
-    rmp_serde::from_slice(bytes).map_err(|err| {
+    encoding::from_slice(bytes).map_err(|err| {
         io::Error::new(
             io::ErrorKind::InvalidData,
             format!("not a form that this version knows: {err}"),
@@ -186,9 +189,7 @@ pub fn read<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> io::Result<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::Arc;
     use wsw_api::Time;
-    use wsw_api::entry::Entry;
 
     #[test]
     fn entries_round_trip() {
@@ -205,13 +206,14 @@ mod tests {
                 })
                 .collect::<BTreeMap<_, _>>(),
         );
-        let command = Command(Arc::new(Entry {
+        let entry = Entry {
             time: Time(5),
             ..Entry::default()
-        }));
+        };
         for payload in [
             Payload::Blank,
-            Payload::Normal(command),
+            Payload::Normal(Command::new(entry.clone(), Positional)),
+            Payload::Normal(Command::new(entry, Numbered)),
             Payload::Membership(members.unwrap()),
         ] {
             let entry = RaftEntry {

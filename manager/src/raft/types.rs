@@ -9,6 +9,7 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use wsw_api::entry::{ApplyResult, Entry};
+use wsw_planner::Encoding;
 
 /// Id of a Raft member, created with its `raft/` folder and never reused: an id that returns with
 /// an empty log can split the cluster.
@@ -36,16 +37,27 @@ pub struct Types<RT>(PhantomData<fn() -> RT>);
 
 /// One proposal. Cheap to clone: log, cache and state machine share the entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Command(pub Arc<Entry>);
+pub struct Command {
+    pub entry: Arc<Entry>,
+    /// Chosen by the proposer, and kept by every manager that stores or sends the entry.
+    pub encoding: Encoding,
+}
+
+impl Command {
+    pub fn new(entry: Entry, encoding: Encoding) -> Self {
+        let entry = Arc::new(entry);
+        Self { entry, encoding }
+    }
+}
 
 impl fmt::Display for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
             "{} requests, {} guards, {} changes",
-            self.0.requests.len(),
-            self.0.guards.len(),
-            self.0.changes.len()
+            self.entry.requests.len(),
+            self.entry.guards.len(),
+            self.entry.changes.len()
         )
     }
 }

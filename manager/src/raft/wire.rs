@@ -292,6 +292,7 @@ mod tests {
     use wsw_api::id::{PayloadId, RequestId};
     use wsw_api::object::Meta;
     use wsw_api::payload::{self as api, PayloadData, PayloadKind, PayloadSpec};
+    use wsw_planner::Encoding;
 
     fn entry(index: u64, bytes: usize) -> RaftEntry {
         let reason: Arc<str> = "x".repeat(bytes).into();
@@ -304,7 +305,7 @@ mod tests {
         };
         RaftEntry {
             log_id: StoredId(3, 9, index).log_id(),
-            payload: Payload::Normal(Command(Arc::new(entry))),
+            payload: Payload::Normal(Command::new(entry, Encoding::Numbered)),
         }
     }
 
@@ -377,10 +378,13 @@ mod tests {
         };
         let stored = RaftEntry {
             log_id: StoredId(3, 9, 5).log_id(),
-            payload: Payload::Normal(Command(Arc::new(Entry {
-                changes: vec![Change::PutPayload(Arc::new(payload))],
-                ..Entry::default()
-            }))),
+            payload: Payload::Normal(Command::new(
+                Entry {
+                    changes: vec![Change::PutPayload(Arc::new(payload))],
+                    ..Entry::default()
+                },
+                Encoding::Numbered,
+            )),
         };
         let mut bytes = Vec::new();
         stored::write_entry(&mut bytes, &stored).unwrap();

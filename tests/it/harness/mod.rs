@@ -30,6 +30,7 @@ pub mod overlay;
 mod ports;
 pub mod programs;
 mod proxy;
+pub mod raft_log;
 mod recorder;
 mod registry;
 mod release;

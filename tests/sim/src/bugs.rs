@@ -9,7 +9,7 @@ use crate::runtime::Simulated;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use wsw_manager::raft::stored::{StoredId, StoredVote};
-use wsw_manager::raft::types::{Command, Payload, RaftEntry};
+use wsw_manager::raft::types::{Payload, RaftEntry};
 use wsw_manager::raft::wire::{Append, AppendReply, PeerRequest, Reply};
 
 /// An injected bug.
@@ -122,8 +122,8 @@ fn corrupted(append: Append) -> Append {
 }
 
 fn later(entry: &mut RaftEntry) {
-    if let Payload::Normal(Command(command)) = &mut entry.payload {
-        Arc::make_mut(command).time.0 += 1;
+    if let Payload::Normal(command) = &mut entry.payload {
+        Arc::make_mut(&mut command.entry).time.0 += 1;
     }
 }
 

@@ -6,12 +6,12 @@
 //! that is not fully known is an error that names the unknown part.
 
 use serde::Serialize;
-use std::sync::Arc;
 use wsw_api::entry::Entry;
 use wsw_api::id::{NodeId, SessionId};
 use wsw_api::session::{Assignments, ManagerFrame, WorkerFrame};
 use wsw_manager::raft::stored::{self, StoredId};
 use wsw_manager::raft::types::{Command, Payload, RaftEntry};
+use wsw_planner::Encoding;
 
 #[derive(Serialize)]
 struct Described {
@@ -87,7 +87,7 @@ fn sessions_pass_over_fields_of_other_versions() {
 fn refuses_partly_unknown_entries_by_name() {
     let entry = RaftEntry {
         log_id: StoredId(7, 9, 41).log_id(),
-        payload: Payload::Normal(Command(Arc::new(Entry::default()))),
+        payload: Payload::Normal(Command::new(Entry::default(), Encoding::Numbered)),
     };
     let mut bytes = Vec::new();
     stored::write_entry(&mut bytes, &entry).unwrap();

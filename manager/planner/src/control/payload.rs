@@ -232,7 +232,7 @@ fn check_annotations(annotations: &Annotations) -> Result<()> {
 }
 
 fn check_labels(annotations: &Annotations) -> Result<()> {
-    let bytes = crate::size::encoded(&annotations.labels);
+    let bytes = crate::encoding::size(&annotations.labels);
     if bytes > MAX_LABEL_BYTES {
         return Err(invalid(format!(
             "Labels: {bytes} bytes are too many; use at most {MAX_LABEL_BYTES}"

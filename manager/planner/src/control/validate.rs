@@ -236,7 +236,7 @@ fn endpoint(endpoint: &EndpointSpec) -> Result<()> {
 }
 
 pub(super) fn size(what: &str, spec: &impl serde::Serialize) -> Result<()> {
-    let bytes = crate::size::encoded(spec);
+    let bytes = crate::encoding::size(spec);
     if bytes > MAX_SPEC_BYTES {
         return Err(invalid(format!(
             "{what} spec: {bytes} bytes are too many; use at most {MAX_SPEC_BYTES}"

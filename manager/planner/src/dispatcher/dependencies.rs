@@ -44,7 +44,7 @@ impl Dependencies {
             && let Some(template) = view.template(&key.0, key.1)
         {
             sent.payloads = referenced(template);
-            let bytes = crate::size::encoded(&**template);
+            let bytes = crate::encoding::size(&**template);
             let frame = frames.for_dependency(bytes);
             frame.templates.push(template.clone());
         }

@@ -267,7 +267,7 @@ fn many_tasks_fit_into_entries() {
     draft.write(&request, &mut mint).unwrap();
     draft.plan(&mut world.agenda, &mut mint);
     for entry in draft.finish() {
-        assert!(crate::size::encoded(&entry) < MAX_ENTRY_BYTES);
+        assert!(crate::encoding::size(&entry) < MAX_ENTRY_BYTES);
         assert_eq!(world.commit(&entry), ApplyResult::Done);
         let mut tasks = world.store.tasks();
         assert!(tasks.all(|task| world.store.addresses(&task.id).len() == 1));

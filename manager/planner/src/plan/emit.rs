@@ -173,7 +173,7 @@ impl Cutter {
     /// Adds the changes of the service itself. A rollback contains whole specs, so it may need a
     /// piece of its own.
     fn tail(&mut self, guards: Vec<Guard>, tail: Vec<Change>) {
-        let bytes = tail.iter().map(crate::size::encoded).sum::<usize>();
+        let bytes = tail.iter().map(crate::encoding::size).sum::<usize>();
         if self.bytes + bytes > PIECE_BYTES {
             self.cut();
         }
@@ -223,7 +223,7 @@ struct Columns {
 
 /// Maximum size of a step.
 fn upper_bound(work: &Work<'_>, op: &Op) -> usize {
-    let claim = |claim: &Claim| crate::size::encoded(claim) + ROW_BYTES;
+    let claim = |claim: &Claim| crate::encoding::size(claim) + ROW_BYTES;
     match op {
         Op::Create(at) => {
             let create = work.creates.get(*at as usize);
@@ -248,7 +248,7 @@ impl Columns {
         if known {
             0
         } else {
-            crate::size::encoded(claim)
+            crate::encoding::size(claim)
         }
     }
 

@@ -162,7 +162,7 @@ fn claims_are_grouped_and_split_into_entries() {
         1
     );
     for entry in draft.finish() {
-        assert!(rmp_serde::to_vec(&entry).unwrap().len() <= wsw_api::entry::MAX_ENTRY_BYTES);
+        assert!(crate::encoding::size(&entry) <= wsw_api::entry::MAX_ENTRY_BYTES);
         world.commit(&entry);
     }
     assert!(world.store.tasks().all(|task| task.claims.is_some()));

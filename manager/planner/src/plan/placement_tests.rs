@@ -273,7 +273,7 @@ fn splits_a_large_plan_at_slots() {
     assert!(plan.pieces.len() >= 2);
     let mut copy = store.clone();
     for entry in draft.finish() {
-        assert!(rmp_serde::to_vec(&entry).unwrap().len() <= MAX_ENTRY_BYTES);
+        assert!(crate::encoding::size(&entry) <= MAX_ENTRY_BYTES);
         assert_eq!(copy.apply(copy.index() + 1, &entry), ApplyResult::Done);
         let mut runnable = std::collections::BTreeMap::new();
         copy.tasks_of_service(&id)

@@ -155,7 +155,7 @@ mod tests {
                 changes: piece.changes,
                 ..Entry::default()
             };
-            assert!(crate::size::encoded(&entry) < MAX_ENTRY_BYTES);
+            assert!(crate::encoding::size(&entry) < MAX_ENTRY_BYTES);
             assert_eq!(world.commit(&entry), ApplyResult::Done);
         }
         assert!(!is_due(&world.store) && pieces(&world.store).is_empty());

@@ -41,9 +41,9 @@ pub struct Snapshot {
     pub auths: Vec<(ServiceId, Arc<ServiceAuth>)>,
     #[serde(default)]
     pub failures: Vec<(ServiceId, Failures)>,
-    /// None without payloads: managers that do not know them refuse a longer snapshot. This field and
-    /// the following ones are there whenever a later one is, which would be read in their place
-    /// otherwise.
+    /// None without payloads: managers that do not know them refuse a longer snapshot. The positional
+    /// encoding allows no gap, so the fields from here to `scales` are there whenever a later one
+    /// of them is. Tables from the sixth feature level on need no such care.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub payloads: Option<Vec<Arc<Payload>>>,
     /// Addresses of tasks, from the third feature level on.

@@ -5,8 +5,8 @@ use super::{append, drop_log, id, key};
 use crate::raft::force_new_cluster::make;
 use crate::raft::node::{mint, read_id};
 use crate::raft::types::{Command, Payload, RaftEntry};
-use std::sync::Arc;
 use wsw_api::entry::ApplyResult;
+use wsw_planner::Encoding;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn uncommitted_entries_are_kept_by_force_new_cluster() {
@@ -23,7 +23,7 @@ async fn uncommitted_entries_are_kept_by_force_new_cluster() {
     let (mut log, writer) = super::open(&folder);
     let sent = (0..3_u8).map(|n| RaftEntry {
         log_id: id(40, last + 1 + u64::from(n)),
-        payload: Payload::Normal(Command(Arc::new(put(20 + n, 10)))),
+        payload: Payload::Normal(Command::new(put(20 + n, 10), Encoding::Numbered)),
     });
     append(&mut log, sent).await.unwrap();
     drop_log(log, writer).await;

@@ -18,6 +18,7 @@ use openraft_rt_tokio::TokioRuntime;
 use std::path::Path;
 use std::sync::Arc;
 use wsw_api::entry::{Change, Entry};
+use wsw_planner::Encoding;
 
 type Log = LogStore<TokioRuntime>;
 type WriterThread = WriterHandle<TokioRuntime>;
@@ -42,14 +43,17 @@ fn id(term: u64, index: u64) -> LogId {
 /// Creates a unique entry of about `16 × size` bytes.
 fn entry(term: u64, index: u64, size: usize) -> RaftEntry {
     let reason = format!("{index} {}", "x".repeat(16 * size)).into();
-    let command = Command(Arc::new(Entry {
-        time: wsw_api::Time(index),
-        changes: vec![Change::Explain {
-            reason,
-            tasks: Vec::new(),
-        }],
-        ..Entry::default()
-    }));
+    let command = Command::new(
+        Entry {
+            time: wsw_api::Time(index),
+            changes: vec![Change::Explain {
+                reason,
+                tasks: Vec::new(),
+            }],
+            ..Entry::default()
+        },
+        Encoding::Numbered,
+    );
     RaftEntry {
         log_id: id(term, index),
         payload: Payload::Normal(command),

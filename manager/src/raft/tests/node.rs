@@ -16,6 +16,7 @@ use wsw_api::entry::{ApplyResult, Change, Entry, Guard, Outcome};
 use wsw_api::id::{NodeId, RequestId};
 use wsw_api::object::{Meta, Node as NodeRecord, NodeDescription, NodeState, NodeStatus};
 use wsw_api::spec::{Annotations, Availability, NodeRole, NodeSpec};
+use wsw_planner::Encoding;
 
 /// Longest wait for an answer before a request is repeated.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
@@ -107,7 +108,7 @@ async fn snapshot(node: &TokioNode, last: u64) {
 
 pub(super) async fn write(node: &TokioNode, entry: Entry) -> ApplyResult {
     node.raft
-        .client_write(Command(Arc::new(entry)))
+        .client_write(Command::new(entry, Encoding::Numbered))
         .await
         .unwrap()
         .data

@@ -19,6 +19,7 @@ use wsw_manager::raft::snapshot::{self, Newest, Reader};
 use wsw_manager::raft::space::Space;
 use wsw_manager::raft::stored::{StoredId, StoredVote};
 use wsw_manager::raft::types::{RaftEntry, Types};
+use wsw_planner::Encoding::Positional;
 use wsw_planner::store::Snapshot;
 
 type Log = LogStore<Simulated>;
@@ -37,8 +38,8 @@ fn folder(disk: SimDisk) -> Folder {
 }
 
 /// Entries of the log, from index 1.
-fn numbered() -> Vec<RaftEntry> {
-    entries()
+fn log_entries() -> Vec<RaftEntry> {
+    entries(Positional)
         .into_iter()
         .enumerate()
         .map(|(place, (_, entry))| RaftEntry {
@@ -52,7 +53,7 @@ fn numbered() -> Vec<RaftEntry> {
 async fn write(folder: &Folder) {
     let (mut log, writing) = Log::open(folder, Arc::new(Space::open(folder))).unwrap();
     log.save_vote(&StoredVote(3, 9, true).vote()).await.unwrap();
-    for entry in numbered() {
+    for entry in log_entries() {
         let (done, written) = Types::<Simulated>::oneshot();
         log.append([entry], IOFlushed::signal(done)).await.unwrap();
         written.await.unwrap().unwrap();
@@ -63,7 +64,8 @@ async fn write(folder: &Folder) {
     log.close().await.unwrap();
     drop(log);
     writing.end().await.unwrap();
-    let snapshot = snapshot::write(folder, &snapshot_meta(), &store().to_snapshot()).unwrap();
+    let snapshot =
+        snapshot::write(folder, &snapshot_meta(), &store().to_snapshot(), Positional).unwrap();
     Newest::default()
         .publish(folder, &snapshot_meta(), snapshot)
         .unwrap();
@@ -108,7 +110,7 @@ fn files_of_an_earlier_build_are_opened() {
         );
         assert_eq!(
             log.try_get_log_entries(..).await.unwrap(),
-            numbered()[..=20]
+            log_entries()[..=20]
         );
         drop(log);
         writing.end().await.unwrap();

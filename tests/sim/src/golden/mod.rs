@@ -10,6 +10,7 @@
 //! adds the missing ones.
 
 mod containers;
+mod fifth_level;
 mod files;
 mod frames;
 mod managers;
@@ -25,6 +26,7 @@ use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::path::PathBuf;
+use wsw_planner::{Encoding, encoding};
 
 /// Decodes bytes of a form; returns the value as `Debug` shows it.
 type Read = Box<dyn Fn(&[u8]) -> Result<String, String>>;
@@ -43,8 +45,8 @@ pub struct Form {
 pub enum How {
     /// MessagePack with named fields: sessions and all other frames between nodes.
     Named,
-    /// MessagePack arrays: the log and snapshots.
-    Stored,
+    /// The log and snapshots.
+    Stored(Encoding),
     /// JSON: reports of shims and of the compiler.
     Json,
 }
@@ -53,14 +55,21 @@ pub enum How {
 pub fn form<T: Serialize + DeserializeOwned + Debug>(how: How, name: &str, value: &T) -> Form {
     let bytes = match how {
         How::Named => rmp_serde::to_vec_named(value).unwrap(),
-        How::Stored => rmp_serde::to_vec(value).unwrap(),
+        How::Stored(encoding) => {
+            let mut bytes = Vec::new();
+            encoding.write(&mut bytes, value).unwrap();
+            bytes
+        }
         How::Json => serde_json::to_vec(value).unwrap(),
     };
     let read = move |bytes: &[u8]| match how {
         How::Json => serde_json::from_slice::<T>(bytes)
             .map(|value| format!("{value:?}"))
             .map_err(|error| error.to_string()),
-        How::Named | How::Stored => rmp_serde::from_slice::<T>(bytes)
+        How::Stored(_) => encoding::from_slice::<T>(bytes)
+            .map(|value| format!("{value:?}"))
+            .map_err(|error| error.to_string()),
+        How::Named => rmp_serde::from_slice::<T>(bytes)
             .map(|value| format!("{value:?}"))
             .map_err(|error| error.to_string()),
     };
@@ -145,7 +154,7 @@ fn the_log_is_written_as_it_was() {
     let golden = golden(&forms);
     for form in forms
         .iter()
-        .filter(|form| form.how == How::Stored && form.name.starts_with("log."))
+        .filter(|form| matches!(form.how, How::Stored(_)))
     {
         assert_eq!(hex(&form.bytes), hex(&golden[&form.name]), "{}", form.name);
     }
@@ -217,10 +226,7 @@ fn missing_frame_fields_have_defaults_or_are_named() {
 /// An entry of a later feature level, or with an unknown part, is refused as a whole.
 #[test]
 fn stored_entries_with_more_in_them_are_refused() {
-    for form in all()
-        .iter()
-        .filter(|form| form.how == How::Stored && form.name.starts_with("log."))
-    {
+    for form in all().iter().filter(|form| form.name.starts_with("log.")) {
         for (place, longer) in walk::longer_arrays(&form.bytes) {
             if let Ok(read) = (form.read)(&longer) {
                 panic!(
@@ -230,4 +236,22 @@ fn stored_entries_with_more_in_them_are_refused() {
             }
         }
     }
+}
+
+/// The same for an unknown field number in any struct of an entry or a snapshot.
+#[test]
+fn unknown_field_numbers_are_refused() {
+    let mut tried = 0;
+    for form in all() {
+        if form.how != How::Stored(Encoding::Numbered) {
+            continue;
+        }
+        for longer in walk::with_field_number(&form.bytes, 99) {
+            let error = (form.read)(&longer).expect_err(&form.name);
+            let names_it = error.contains("unknown field") && error.ends_with("99");
+            assert!(names_it, "{}: {error}", form.name);
+            tried += 1;
+        }
+    }
+    assert!(tried > 0);
 }

@@ -4,7 +4,7 @@ use super::objects::{
     annotations, cluster, description, generic, network, network_id, node, node_id, node_status,
     payload, payload_id, payload_ref, service, service_id, status, task, task_id, template,
 };
-use super::{Form, How, containers, form, networks, scale};
+use super::{Form, How, containers, fifth_level, form, networks, scale};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use wsw_api::Error;
@@ -21,8 +21,8 @@ use wsw_manager::raft::stored::{self, State, StoredId, StoredVote};
 use wsw_manager::raft::types::{
     Command, Membership, Payload, RaftEntry, SnapshotMeta, StoredMembership,
 };
-use wsw_planner::Store;
 use wsw_planner::store::Snapshot;
+use wsw_planner::{Encoding, Store};
 
 fn request() -> RequestId {
     RequestId::from_bytes([0x9e; 16])
@@ -274,12 +274,12 @@ fn outcomes() -> Vec<(RequestId, Outcome)> {
 }
 
 /// Entries as the log stores them.
-pub fn entries() -> Vec<(String, RaftEntry)> {
+pub fn entries(encoding: Encoding) -> Vec<(String, RaftEntry)> {
     let entry = |payload| RaftEntry {
         log_id: StoredId(3, 9, 41).log_id(),
         payload,
     };
-    let normal = |written: Entry| entry(Payload::Normal(Command(Arc::new(written))));
+    let normal = |written: Entry| entry(Payload::Normal(Command::new(written, encoding)));
     let mut entries = vec![
         ("log.blank".to_owned(), entry(Payload::Blank)),
         (
@@ -306,6 +306,7 @@ pub fn entries() -> Vec<(String, RaftEntry)> {
         )
     }));
     let later = second_level().into_iter().chain(networks::entries());
+    let later = later.chain(fifth_level::entries());
     entries.extend(later.map(|(name, written)| (name.to_owned(), normal(written))));
     let attached = Entry {
         requests: vec![(request(), containers::outcome())],
@@ -415,7 +416,7 @@ pub fn store() -> Store {
     store
 }
 
-fn entry_form(name: &str, entry: &RaftEntry) -> Form {
+fn entry_form(how: How, name: &str, entry: &RaftEntry) -> Form {
     let mut bytes = Vec::new();
     stored::write_entry(&mut bytes, entry).unwrap();
     let read = |bytes: &[u8]| {
@@ -428,8 +429,26 @@ fn entry_form(name: &str, entry: &RaftEntry) -> Form {
         bytes,
         shown: format!("{entry:?}"),
         read: Box::new(read),
-        how: How::Stored,
+        how,
     }
+}
+
+/// Entries and snapshots in one encoding.
+fn encoded(encoding: Encoding) -> Vec<Form> {
+    let how = How::Stored(encoding);
+    let snapshots = [
+        ("snapshot.state", store().to_snapshot()),
+        ("snapshot.payloads", second_level_snapshot()),
+        ("snapshot.addresses", third_level_snapshot()),
+        ("snapshot.retired-network", retired_network_snapshot()),
+        ("snapshot.containers", fourth_level_snapshot()),
+        ("snapshot.scales", scaled_snapshot()),
+    ];
+    entries(encoding)
+        .iter()
+        .map(|(name, entry)| entry_form(how, name, entry))
+        .chain(snapshots.map(|(name, snapshot)| form(how, name, &snapshot)))
+        .collect()
 }
 
 pub fn all() -> Vec<Form> {
@@ -438,28 +457,17 @@ pub fn all() -> Vec<Form> {
         committed: Some(StoredId(3, 9, 41)),
         purged: Some(StoredId(2, 1, 7)),
     };
-    let others = [
-        form(How::Stored, "log.state", &state),
-        form(How::Stored, "snapshot.meta", &Meta::of(&snapshot_meta())),
-        form(How::Stored, "snapshot.state", &store().to_snapshot()),
-        form(How::Stored, "snapshot.payloads", &second_level_snapshot()),
-        form(How::Stored, "snapshot.addresses", &third_level_snapshot()),
-        form(
-            How::Stored,
-            "snapshot.retired-network",
-            &retired_network_snapshot(),
-        ),
-        form(How::Stored, "snapshot.containers", &fourth_level_snapshot()),
-        form(How::Stored, "snapshot.scales", &scaled_snapshot()),
-        form(
-            How::Stored,
-            "answer.refused",
-            &wsw_api::entry::ApplyResult::Refused(Error::conflict("service exists")),
-        ),
+    let refused = wsw_api::entry::ApplyResult::Refused(Error::conflict("service exists"));
+    let how = How::Stored(Encoding::Positional);
+    let mut forms = vec![
+        form(how, "log.state", &state),
+        form(how, "snapshot.meta", &Meta::of(&snapshot_meta())),
+        form(how, "answer.refused", &refused),
     ];
-    entries()
-        .iter()
-        .map(|(name, entry)| entry_form(name, entry))
-        .chain(others)
-        .collect()
+    forms.extend(encoded(Encoding::Positional));
+    for mut form in encoded(Encoding::Numbered) {
+        form.name += ".numbered";
+        forms.push(form);
+    }
+    forms
 }

@@ -25,6 +25,8 @@ pub struct Field {
 #[derive(Default)]
 struct Findings {
     structs: Vec<Struct>,
+    /// Structs with field numbers: maps whose first key is 0.
+    numbered: Vec<Struct>,
     arrays: Vec<(usize, usize, usize)>,
 }
 
@@ -91,6 +93,8 @@ fn map(bytes: &[u8], head: usize, body: usize, length: usize, found: &mut Findin
     }) && !fields.is_empty()
     {
         found.structs.insert(place, Struct { head, body, fields });
+    } else if length > 0 && bytes[body] == 0 {
+        found.numbered.push(Struct { head, body, fields });
     }
     at
 }
@@ -107,10 +111,22 @@ fn map_head(length: usize) -> Vec<u8> {
 pub fn with_field(bytes: &[u8], place: &Struct) -> Vec<u8> {
     let more = rmp_serde::to_vec_named(&("of a later version", vec![(1, "x")])).unwrap();
     // The new pair is a key and a value; the head of the array around them is left out.
+    with_pair(bytes, place, &more[1..])
+}
+
+/// Returns a copy for each numbered struct, in which that struct also has this field.
+pub fn with_field_number(bytes: &[u8], number: u8) -> Vec<Vec<u8>> {
+    let mut found = Findings::default();
+    value(bytes, 0, &mut found);
+    let longer = |place| with_pair(bytes, place, &[number, 1]);
+    found.numbered.iter().map(longer).collect()
+}
+
+fn with_pair(bytes: &[u8], place: &Struct, pair: &[u8]) -> Vec<u8> {
     [
         &bytes[..place.head],
         &map_head(place.fields.len() + 1),
-        &more[1..],
+        pair,
         &bytes[place.body..],
     ]
     .concat()

@@ -248,7 +248,7 @@ fn largest_config_fits_into_an_entry() {
         let mut draft = Draft::new(&world.store, world.now);
         draft.write(&request, &mut mint).unwrap();
         for entry in draft.finish() {
-            let bytes = crate::size::encoded(&entry);
+            let bytes = crate::encoding::size(&entry);
             assert!(bytes <= MAX_ENTRY_BYTES, "{bytes}");
             assert_eq!(world.commit(&entry), ApplyResult::Done);
         }

@@ -209,7 +209,7 @@ fn checks_requirements_of_tasks() {
     // The limit applies to the whole spec, so that the number grows with every field.
     let mut large = spec("web", 1);
     large.task.container.env = vec!["x".repeat(300_000)];
-    let bytes = crate::size::encoded(&large);
+    let bytes = crate::encoding::size(&large);
     let (class, message) = refused(
         &mut World::new(1),
         Write::CreateService {

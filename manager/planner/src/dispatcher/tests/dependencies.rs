@@ -163,7 +163,7 @@ fn large_payloads_are_split_over_frames() {
         .collect();
     assert_eq!(shapes, [(1, 0, true), (1, 0, true), (1, 1, false)]);
     for frame in &frames {
-        assert!(crate::size::encoded(frame) < MAX_MANAGER_FRAME);
+        assert!(crate::encoding::size(frame) < MAX_MANAGER_FRAME);
     }
 }
 

@@ -383,7 +383,7 @@ fn large_networks_are_split_over_frames() {
     let frames = desk.sent(1);
     assert_eq!(frames.len(), 2);
     for frame in &frames {
-        assert!(crate::size::encoded(frame) < MAX_MANAGER_FRAME / 16);
+        assert!(crate::encoding::size(frame) < MAX_MANAGER_FRAME / 16);
     }
     let mut table = Table::default();
     for mut frame in frames {
