@@ -11,7 +11,7 @@ use crate::errors::internal;
 use crate::leader::clock;
 use crate::manager::{Inner, Manager};
 use crate::managers::peers;
-use crate::raft::link::Lane;
+use crate::raft::transport::Lane;
 use crate::raft::wire::{PeerRequest, Reply, WriteReply};
 use openraft::type_config::async_runtime::AsyncRuntime;
 use std::net::SocketAddr;

@@ -8,9 +8,10 @@
 use crate::forward::Leadership;
 use crate::manager::{Inner, Manager};
 use crate::managers::manager_name;
-use crate::raft::link::{Lane, Links};
+use crate::raft::link::Links;
 use crate::raft::runtime::AdaptiveRuntime;
 use crate::raft::timing::{self, Source};
+use crate::raft::transport::Lane;
 use crate::raft::wire::{PeerRequest, Reply};
 use std::sync::{PoisonError, Weak};
 use std::time::Duration;

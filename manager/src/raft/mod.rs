@@ -6,7 +6,7 @@
 //! | `node` | one running Raft |
 //! | `log`, `index`, `segment`, `record`, `writer`, `synced` | the log on disk |
 //! | `snapshot`, `machine` | snapshots, applied state |
-//! | `network`, `link`, `wire` | messages to the other managers |
+//! | `network`, `transport`, `link`, `wire` | messages to the other managers |
 //! | `compact`, `space` | snapshots and purges by size, reserved disk space |
 //! | `timing`, `runtime` | time-outs that follow the measured delays |
 //! | `ordered` | values whose waiters are woken in order |
@@ -37,6 +37,7 @@ pub mod space;
 pub mod stored;
 mod synced;
 pub mod timing;
+pub mod transport;
 pub mod types;
 pub mod wire;
 mod writer;

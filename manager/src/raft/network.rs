@@ -3,11 +3,12 @@
 //! Owns: the lane and the timeout of each call. A manager without a connection is reported as
 //! unreachable; openraft retries, and never counts that as a vote.
 
-use super::link::{Failure, Lane, Links, Transport};
+use super::link::Links;
 use super::machine::View;
 use super::snapshot::{Meta, Reader, SnapshotFile};
 use super::stored::StoredVote;
 use super::timing;
+use super::transport::{Failure, Lane, Transport};
 use super::types::{Leader, RaftId, Types, Vote};
 use super::wire::{Append, Ballot, PeerRequest, Reply};
 use crate::raft::disk::Folder;
