@@ -130,7 +130,8 @@ fn later(entry: &mut RaftEntry) {
 mod tests {
     use super::Bug;
     use crate::cluster::{PANICKED, run_with_bug};
-    use crate::links;
+    use crate::small_cluster::play;
+    use crate::{links, scenarios};
 
     /// Largest number of seeds that are tried.
     const SEEDS: u64 = 50;
@@ -143,7 +144,6 @@ mod tests {
             Bug::AcknowledgesEarly => 2,
             Bug::HearsOldLeader | Bug::LosesNames => 4,
             Bug::RestoredUnheard | Bug::VotesUnsynced => 5,
-            Bug::OlderSnapshotWins => 107,
             _ => 1,
         }
     }
@@ -253,10 +253,9 @@ mod tests {
 
     #[test]
     fn finds_older_snapshot_that_replaces_a_newer_one() {
-        assert_found(
-            Bug::OlderSnapshotWins,
-            &["not settled", "another entry", "another state"],
-        );
+        let scenario = scenarios::overtake_a_snapshot(Some(Bug::OlderSnapshotWins));
+        let report = play(scenario).unwrap_err();
+        assert!(report.contains("not settled"), "{report}");
     }
 
     #[test]

@@ -127,11 +127,7 @@ pub fn run(seed: u64, shape: Option<Shape>, loud: bool) -> Result<Report, String
 /// Plays a seed with an injected bug; the error is what the checks have found.
 pub fn run_with_bug(seed: u64, bug: Bug) -> Result<Report, String> {
     chance::begin(seed);
-    let mut shape = Shape::chosen();
-    if bug == Bug::OlderSnapshotWins {
-        // Two snapshots have to meet, and one is due only after some hundred writes.
-        shape.faults *= 4;
-    }
+    let shape = Shape::chosen();
     with_panics(|| block_on(play(shape, false, Some(bug))))
 }
 
@@ -171,11 +167,7 @@ pub fn left_by(seed: u64) -> Vec<(String, Vec<u8>)> {
 }
 
 async fn play(shape: Shape, loud: bool, bug: Option<Bug>) -> Result<Report, String> {
-    one_is_slow_in(if bug == Some(Bug::OlderSnapshotWins) {
-        4
-    } else {
-        12
-    });
+    one_is_slow_in(12);
     let mut world = World::new(shape.timing, loud, bug);
     let common = world.common.clone();
     event!(common.trace, "{shape:?}");

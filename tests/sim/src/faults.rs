@@ -166,11 +166,7 @@ fn chosen(world: &World, calm: bool) -> Fault {
             chance::next() % 4,
         );
     }
-    if matches!(
-        world.common.bug,
-        Some(Bug::HearsOldLeader | Bug::OlderSnapshotWins)
-    ) && chance::below(2) == 0
-    {
+    if world.common.bug == Some(Bug::HearsOldLeader) && chance::below(2) == 0 {
         return Fault::Isolate(manager);
     }
     match chance::below(100) {

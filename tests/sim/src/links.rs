@@ -1,29 +1,23 @@
-//! Unreliable links: a node that is offline for an hour, a hundred nodes that lose the leader
-//! together and return together, and a leader that is demoted while it is cut off.
+//! Unreliable links: a node that is offline for an hour, and a hundred nodes that lose the leader
+//! together and return together.
 //!
 //! Owns: these scenarios, which have no other faults.
 
 use crate::bugs::Bug;
-use crate::chance;
 use crate::client::ask;
-use crate::cluster::{World, with_panics};
+use crate::cluster::World;
 use crate::history::Fate;
-use crate::operator;
-use crate::runtime::{Machine, block_on, one_is_slow_in};
 use crate::settle::settle;
-use std::sync::Arc;
+use crate::small_cluster::{SmallCluster, play};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use wsw_api::control::Write;
 use wsw_api::entry::Change;
 use wsw_api::id::TaskId;
-use wsw_api::spec::{
-    Annotations, ContainerSpec, EndpointSpec, NodeRole, ServiceMode, ServiceSpec, TaskSpec,
-};
+use wsw_api::spec::ServiceMode;
 use wsw_api::task::{TaskState, TaskStatus};
 use wsw_api::time::SECOND;
 use wsw_api::trust::RootChange;
-use wsw_manager::Timing;
 
 /// Workers that return together.
 const WORKERS: usize = 100;
@@ -37,95 +31,6 @@ const MAX_ATTEMPTS: usize = 50;
 const MAX_ENTRIES: usize = 2 * WORKERS;
 /// Words of the report about too many attempts at a time.
 pub const STORM: &str = "attempts within";
-
-/// A cluster with one manager.
-struct SmallCluster {
-    world: World,
-    outside: Arc<Machine>,
-}
-
-impl Drop for SmallCluster {
-    fn drop(&mut self) {
-        self.outside.kill();
-        self.world.end();
-    }
-}
-
-impl SmallCluster {
-    /// Makes a cluster whose nodes have running tasks of a service.
-    async fn new(workers: usize, mode: ServiceMode, bug: Option<Bug>) -> Result<Self, String> {
-        one_is_slow_in(usize::MAX);
-        let mut small = Self {
-            world: World::new(Timing::Lan, false, bug),
-            outside: Arc::default(),
-        };
-        let Self { world, outside } = &mut small;
-        world.begin(outside);
-        for number in 1..=workers {
-            world.add_host(outside);
-            operator::join(world, number, NodeRole::Worker).await?;
-        }
-        for host in &world.hosts {
-            host.tasks.lock().unwrap().flaky = 0;
-        }
-        // Nodes get tasks once their sessions are open.
-        settle(world).await?;
-        let spec = Box::new(service(mode));
-        match ask(&world.common, Write::CreateService { spec }).await {
-            Fate::Done(_) => settle(world).await?,
-            fate => return Err(format!("the service is not created: {fate:?}")),
-        }
-        Ok(small)
-    }
-
-    /// Cuts a worker off from the manager, or restores its link.
-    fn cut(&self, worker: usize, cut: bool) {
-        for (from, to) in [(0, worker), (worker, 0)] {
-            self.world.common.net.cut(from, to, cut);
-        }
-    }
-
-    /// Index of the last entry that was applied.
-    fn index(&self) -> u64 {
-        let newest = self.world.common.checks.newest();
-        newest.map_or(0, |store| store.index())
-    }
-
-    /// Tasks of a worker that are running now.
-    fn running(&self, worker: usize) -> Vec<TaskId> {
-        let tasks = self.world.hosts[worker].tasks.lock().unwrap();
-        let running = tasks
-            .here
-            .iter()
-            .filter(|(_, task)| task.state == TaskState::Running);
-        running.map(|(id, _)| *id).collect()
-    }
-
-    fn fail(&self, worker: usize, task: TaskId) {
-        self.world.hosts[worker].tasks.lock().unwrap().fail(task);
-    }
-}
-
-fn service(mode: ServiceMode) -> ServiceSpec {
-    ServiceSpec {
-        annotations: Annotations {
-            name: "web".into(),
-            ..Annotations::default()
-        },
-        task: TaskSpec {
-            container: ContainerSpec {
-                image: "app:1".into(),
-                ..ContainerSpec::default()
-            },
-            ..TaskSpec::default()
-        },
-        mode,
-        update: None,
-        rollback: None,
-        endpoint: EndpointSpec::default(),
-        sent: None,
-    }
-}
 
 /// Sets the cluster's heartbeat period.
 async fn set_heartbeat(world: &World, period: Duration) -> Result<(), String> {
@@ -234,56 +139,19 @@ fn most_within(moments: &[Instant], interval: Duration) -> usize {
 
 /// Plays the return of a hundred workers; the error names what exceeded its limit.
 pub fn return_together(bug: Option<Bug>) -> Result<(), String> {
-    chance::begin(1);
-    with_panics(|| block_on(return_of_all(bug)))
-}
-
-/// Demotes the leader while it is cut off. The other managers refuse its heartbeats from then on.
-async fn demote_an_absent_leader() -> Result<(), String> {
-    let mut small = SmallCluster::new(0, ServiceMode::Global, None).await?;
-    for number in 1..=2 {
-        small.world.add_host(&small.outside);
-        operator::join(&small.world, number, NodeRole::Manager).await?;
-        small.world.hosts[number].tasks.lock().unwrap().flaky = 0;
-    }
-    settle(&mut small.world).await?;
-    (1..=2).for_each(|other| small.cut(other, true));
-    sleep(Duration::from_secs(10)).await;
-    let id = small.world.hosts[0].node;
-    let store = small.world.common.checks.newest();
-    let store = store.ok_or("there is no state")?;
-    let node = store.node(&id).ok_or("the node is unknown")?;
-    let mut spec = Box::new(node.spec.clone());
-    spec.role = NodeRole::Worker;
-    let version = node.meta.version;
-    match ask(&small.world.common, Write::UpdateNode { id, version, spec }).await {
-        Fate::Done(_) => sleep(Duration::from_secs(10)).await,
-        fate => return Err(format!("it is not demoted: {fate:?}")),
-    }
-    (1..=2).for_each(|other| small.cut(other, false));
-    settle(&mut small.world).await?;
-    assert!(!small.world.hosts[0].is_managing());
-    Ok(())
-}
-
-#[test]
-fn leader_that_was_demoted_while_cut_off_becomes_a_worker() {
-    chance::begin(1);
-    with_panics(|| block_on(demote_an_absent_leader())).unwrap();
+    play(return_of_all(bug))
 }
 
 #[test]
 fn worker_returns_after_an_hour_offline() {
-    chance::begin(1);
     let heartbeat = Duration::from_secs(1);
-    with_panics(|| block_on(return_after_an_hour(heartbeat))).unwrap();
+    play(return_after_an_hour(heartbeat)).unwrap();
 }
 
 #[test]
 fn long_heartbeat_keeps_tasks_in_place() {
-    chance::begin(1);
     let heartbeat = Duration::from_secs(1_800);
-    with_panics(|| block_on(return_after_an_hour(heartbeat))).unwrap();
+    play(return_after_an_hour(heartbeat)).unwrap();
 }
 
 #[test]

@@ -30,6 +30,8 @@ tokio::task_local! {
 pub struct Machine {
     dead: AtomicBool,
     tasks: Mutex<Vec<AbortHandle>>,
+    /// Duration of its next blocking work, if a scenario has set one.
+    delay: Mutex<Option<Duration>>,
 }
 
 impl Machine {
@@ -58,6 +60,16 @@ impl Machine {
             .unwrap()
             .drain(..)
             .for_each(|task| task.abort());
+    }
+
+    /// Lets its next blocking work take this long.
+    pub fn delay_next_blocking(&self, delay: Duration) {
+        *self.delay.lock().unwrap() = Some(delay);
+    }
+
+    /// True until the delayed work has begun.
+    pub fn has_delay(&self) -> bool {
+        self.delay.lock().unwrap().is_some()
     }
 
     /// True once it was killed.
@@ -164,7 +176,9 @@ pub fn one_is_slow_in(pieces: usize) {
 /// Duration of blocking work: mostly that of a sync, sometimes that of a large snapshot on a busy
 /// disk, during which elections are won and lost.
 fn blocking_time() -> Duration {
-    if chance::below(SLOW.get()) == 0 {
+    if let Ok(Some(delay)) = MACHINE.try_with(|machine| machine.delay.lock().unwrap().take()) {
+        delay
+    } else if chance::below(SLOW.get()) == 0 {
         chance::millis(200, 4_000)
     } else {
         chance::millis(0, 15)

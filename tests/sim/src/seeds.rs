@@ -1,4 +1,4 @@
-//! Seeds that the tests play: those that have failed once, and a range.
+//! Runs with random faults, one for each seed.
 //!
 //! `WSW_SIM_SEED=7 cargo test -p wsw-sim -- --nocapture replay` plays one and prints its events.
 //! `WSW_SIM_SEEDS=1000 WSW_SIM_FIRST=1 cargo test -p wsw-sim -- many_seeds` plays a range.
@@ -7,9 +7,6 @@ use crate::cluster::{Shape, run};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Seeds that once failed. A change of the simulation changes the history of every seed, so they no
-/// longer stand for particular bugs.
-const FOUND: &[u64] = &[4, 452, 1_798_321_412, 1_798_321_637];
 /// Number of seeds unless `WSW_SIM_SEEDS` is set.
 const SEEDS: u64 = 60;
 /// Number of runs at once.
@@ -61,11 +58,6 @@ fn repeats_the_history_of_a_seed() {
             "seed {seed}"
         );
     }
-}
-
-#[test]
-fn seeds_that_failed_once() {
-    play(FOUND);
 }
 
 #[test]
