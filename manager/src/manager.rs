@@ -132,24 +132,6 @@ impl<RT: AsyncRuntime> Manager<RT> {
         .map(drop)
     }
 
-    /// Replaces join tokens (`swarm join-token --rotate`).
-    pub async fn rotate_tokens(&self, worker: bool, manager: bool) -> Result<()> {
-        let store = self.read().await?;
-        let cluster = store
-            .cluster()
-            .ok_or_else(|| Error::unavailable("this node is not part of a swarm"))?;
-        self.update_cluster(
-            cluster.meta.version,
-            cluster.spec.clone(),
-            Rotation {
-                worker_token: worker,
-                manager_token: manager,
-                ..Rotation::default()
-            },
-        )
-        .await
-    }
-
     /// Returns the kept events since a time, and a receiver for all that follow.
     pub fn events(&self, since: Option<Time>) -> (Vec<Event>, broadcast::Receiver<Event>) {
         self.0.view.events.subscribe(since)

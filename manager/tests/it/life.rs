@@ -181,7 +181,7 @@ async fn join_tokens_are_rotated_separately() {
     let manager = init(root.path()).await;
     let tokens = |manager: &Manager| manager.store().cluster().unwrap().join_tokens.clone();
     let old = tokens(&manager);
-    manager.rotate_tokens(true, false).await.unwrap();
+    rotate_worker_token(&manager).await;
     let new = tokens(&manager);
     assert_ne!(new.worker, old.worker);
     assert_eq!(new.manager, old.manager);

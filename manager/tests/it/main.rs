@@ -12,7 +12,7 @@ mod sessions;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
-use wsw_api::control::{InitSpec, Rollback, Write};
+use wsw_api::control::{InitSpec, Rollback, Rotation, Write};
 use wsw_api::entry::Outcome;
 use wsw_api::id::ServiceId;
 use wsw_api::object::NodeDescription;
@@ -118,4 +118,17 @@ async fn scale(manager: &Manager, id: ServiceId, replicas: u64) {
         is_scaling: false,
     };
     manager.write(write).await.unwrap();
+}
+
+async fn rotate_worker_token(manager: &Manager) {
+    let store = manager.read().await.unwrap();
+    let cluster = store.cluster().unwrap();
+    let rotation = Rotation {
+        worker_token: true,
+        ..Rotation::default()
+    };
+    manager
+        .update_cluster(cluster.meta.version, cluster.spec.clone(), rotation)
+        .await
+        .unwrap();
 }

@@ -161,7 +161,7 @@ async fn joining_needs_a_valid_token() {
         ),
         (Availability::Drain, "there", "127.0.0.1")
     );
-    served.manager.rotate_tokens(true, false).await.unwrap();
+    rotate_worker_token(&served.manager).await;
     assert!(
         served.ask(&tokens.worker, &csr).await.is_err(),
         "a token that was rotated is worth nothing"
