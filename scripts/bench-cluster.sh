@@ -96,7 +96,7 @@ measure_failover() {
     heal "$old"
     until settled "$other" 3 3; do sleep 0.05; done
   done
-  row "the leader is cut off → another manager has accepted a write" "0.8 s, worst 1.5 s" "$(spread "${times[@]}") (the client's start and end included)"
+  row "the leader is cut off → another manager has accepted a write" "$(spread "${times[@]}") (the client's start and exit included)"
   end_swarm
 }
 
@@ -128,7 +128,7 @@ measure_overload() {
   for n in $processes; do [ -d "/proc/$n" ] || killed=$((killed + 1)); done
   replaced=$(at 1 service ps -q --filter desired-state=running box t | sort | comm -13 - <(echo "$tasks") | wc -l)
   elections=$(($(cat "$base"/*/log | grep -c 'leadership lost' || true) - elections))
-  row "containers killed and tasks replaced in $duration s with 20 busy processes per CPU, three managers" "0 and 0" \
+  row "containers killed and tasks replaced in $duration s with 20 busy processes per CPU, three managers" \
     "$killed and $replaced of $(wc -w <<<"$processes") ($elections lost leaderships, $refused of $writes writes failed)"
   end_boxes
 }
@@ -151,7 +151,7 @@ measure_lost() {
     heal 2
     until settled 1 1 3; do sleep 0.05; done
   done
-  row "a worker is cut off → its 8 tasks run elsewhere, default settings" "4 s" "$(spread "${times[@]}")"
+  row "a worker is cut off → its 8 tasks run elsewhere, default settings" "$(spread "${times[@]}")"
   end_swarm
 }
 
@@ -174,7 +174,7 @@ measure_leave() {
     until at 2 swarm join --token "$(at 1 swarm join-token -q worker)" 10.78.0.1:23770 >/dev/null 2>&1; do sleep 0.05; done
     until [ "$(at 1 node ls --format '{{.Status}}' | grep -c Ready)" = 3 ]; do sleep 0.05; done
   done
-  row "a worker leaves → its 8 tasks run elsewhere" "1 s" "$(spread "${times[@]}")"
+  row "a worker leaves → its 8 tasks run elsewhere" "$(spread "${times[@]}")"
   end_swarm
 }
 
@@ -193,7 +193,7 @@ measure_back() {
     sleep 4
   done
   after=$(processes)
-  row "a worker's daemon dies (\`kill -9\`) and is started again after 1.5 s, ${ROUNDS:-5} times: of 8 tasks replaced or restarted" "0" \
+  row "a worker's daemon dies (\`kill -9\`) and is started again after 1.5 s, ${ROUNDS:-5} times: of 8 tasks replaced or restarted" \
     "$(comm -3 <(echo "$before") <(echo "$after") | wc -l)"
   end_swarm
 }
@@ -209,7 +209,7 @@ measure_join() {
     until [ "$(at 1 node ls --format '{{.Status}}' | grep -c Ready)" = 2 ]; do sleep 0.005; done
     times+=($(($(now) - begin)))
   done
-  row "a worker joins → it is ready" "0.5 s" "$(spread "${times[@]}") (two clients' starts included)"
+  row "a worker joins → it is ready" "$(spread "${times[@]}") (two clients' starts included)"
   end_swarm
 }
 
@@ -238,8 +238,8 @@ measure_writes() {
   sync=$(dd if=/dev/zero of="$base/sync" bs=512 count=300 oflag=dsync 2>&1 | awk '/copied/ { for (i = 1; i <= NF; i++) if ($i == "s,") print $(i - 1) * 1000 / 300 }')
   at_leader=$(small "$lead" a)
   at_follower=$(small "$follow" b)
-  row "3 managers: a small write, through the leader" "2 ms + 2 fsync" "median $at_leader ms of $count; an fsync of 512 bytes takes $(printf %.2f "$sync") ms"
-  row "3 managers: a small write, through a follower" "1 ms more" "median $at_follower ms"
+  row "3 managers: a small write, through the leader" "median $at_leader ms of $count; an fsync of 512 bytes takes $(printf %.2f "$sync") ms"
+  row "3 managers: a small write, through a follower" "median $at_follower ms"
   end_swarm
 }
 
@@ -257,8 +257,8 @@ measure_relayed() {
   busy=$(asked "$follow" GET "/nodes/$id?x=1" $count | percentile 0.99)
   wait $!
   rate=$(awk '/Requests\/sec/ { print int($2) }' "$base/wrk")
-  row "p99 of a question on the connection of heartbeats and votes, from a node that relays $rate requests/s" "100 ms" "$busy ms ($quiet ms when nothing is relayed; the API's part included)"
-  row "elections meanwhile" "0" "$(cat "$base"/*/log | grep -c 'leadership lost' || true)"
+  row "p99 of a request on the connection for heartbeats and votes, from a node that relays $rate requests/s" "$busy ms ($quiet ms when nothing is relayed; the API's part included)"
+  row "elections meanwhile" "$(cat "$base"/*/log | grep -c 'leadership lost' || true)"
   end_swarm
 }
 
@@ -280,8 +280,8 @@ measure_blobs() {
   until [ "$(at 1 service ps all --format '{{.CurrentState}}' | grep -c '^Running')" = 9 ]; do sleep 0.2; done
   took=$(($(now) - begin))
   for n in $(seq 2 9); do all="$all $(sent "$n")"; done
-  row "an image of 200 MB that one node has, to 8 others, all running" "the first gives less than 8 × 200 MB" \
-    "$(awk -v t=$took -v g=$(($(sent 1) - before)) -v o="$all" 'BEGIN { k = split(o, v, " "); for (i = 1; i <= k; i++) s += v[i]; printf "%.1f s; the first gave %.0f MB, the others %.0f MB", t / 1e9, g / 1e6, s / 1e6 }')"
+  row "an image of 200 MB that one node has, to 8 others, all running" \
+    "$(awk -v t=$took -v g=$(($(sent 1) - before)) -v o="$all" 'BEGIN { k = split(o, v, " "); for (i = 1; i <= k; i++) s += v[i]; printf "%.1f s; the first sent %.0f MB, the others %.0f MB", t / 1e9, g / 1e6, s / 1e6 }')"
   at 1 service rm all >/dev/null
   for n in $(seq 9); do until [ -z "$(ls "$execs/$n/oci/b" 2>/dev/null)" ]; do sleep 0.1; done; done
   end_swarm

@@ -136,7 +136,7 @@ measure_exec() {
   fi
   stop_docker
   rm -f "$image"
-  row "\`exec true\` in a running container" "100 ms" "$mine ($theirs)"
+  row "\`exec true\` in a running container" "$mine ($theirs)"
 }
 
 measure_containers() {
@@ -163,9 +163,9 @@ measure_containers() {
   rm -f "$image"
   figure() { awk -v w="$1" '$1 == w { print $2 }' <<<"$2" | median; }
   beside() { if [ -n "$theirs" ]; then echo "Docker 20.10: $(figure "$1" "$theirs") s"; else echo "no Docker beside it"; fi; }
-  row "service create → 1/1 container running" "0.2 s" "$(figure create "$mine") s ($(beside create))"
-  row "scale 1 → 50 containers with network, all running" "2.0 s, 0.15 of Docker's" "$(figure up "$mine") s ($(beside up))"
-  row "32 containers at once, the slowest running" "1.2 s" "$(figure burst "$mine") s ($(beside burst))"
-  row "scale 50 → 1 containers, all gone and cleaned up" "1.5 s" "$(figure down "$mine") s ($(beside down), processes gone)"
-  row "memory of a container beyond its own processes" "1 MB" "$(figure memory "$mine") KiB (daemon's growth and shims, of 50; ${theirs:+Docker 20.10: $(figure memory "$theirs") KiB})"
+  row "service create → 1/1 container running" "$(figure create "$mine") s ($(beside create))"
+  row "scale 1 → 50 containers with network, all running" "$(figure up "$mine") s ($(beside up))"
+  row "32 containers at once, the slowest running" "$(figure burst "$mine") s ($(beside burst))"
+  row "scale 50 → 1 containers, all gone and cleaned up" "$(figure down "$mine") s ($(beside down), processes gone)"
+  row "memory of a container beyond its own processes" "$(figure memory "$mine") KiB (daemon's growth and shims, of 50; ${theirs:+Docker 20.10: $(figure memory "$theirs") KiB})"
 }

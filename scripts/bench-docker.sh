@@ -116,13 +116,13 @@ alternately() {
     done
   done
 }
-# compare WHAT LIMIT UNIT ROUNDS COMMAND [ARGUMENT…]: adds a row with the medians and their ratio.
+# compare WHAT UNIT ROUNDS COMMAND [ARGUMENT…]: adds a row with the medians and their ratio.
 compare() {
-  local what=$1 limit=$2 unit=$3 values
-  shift 3
+  local what=$1 unit=$2 values
+  shift 2
   values=$(alternately "$@") || return 0
   median_of() { awk -v e="$1" '$1 == e { print $2 }' <<<"$values" | median; }
-  row "$what" "$limit" "$(awk -v o="$(median_of wsw)" -v t="$(median_of docker)" -v u="$unit" 'BEGIN { printf "%s %s, %.2f of Docker'\''s (%s %s)", o, u, o / t, t, u }')"
+  row "$what" "$(awk -v o="$(median_of wsw)" -v t="$(median_of docker)" -v u="$unit" 'BEGIN { printf "%s %s, %.2f of Docker'\''s (%s %s)", o, u, o / t, t, u }')"
 }
 
 run_time() {
@@ -189,13 +189,13 @@ measure_docker() {
   printf 'FROM busybox\nENTRYPOINT ["tail", "-f", "/dev/null"]\n' >"$engines/one-step"
   { echo 'FROM busybox' && for n in $(seq 20); do echo 'RUN true'; done; } >"$engines/twenty-steps"
 
-  compare "\`docker run --rm busybox true\`" "0.5 of Docker's" s "$runs" run_time
-  compare "\`docker compose up -d\` of five services with a network, all running" "0.5 of Docker's" s "$few" compose_time
-  compare "\`docker build\` of \`FROM\` and \`ENTRYPOINT\`, nothing cached" "Docker's" s "$runs" build_time one-step --no-cache
-  compare "the same, all cached" "0.1 s" s "$runs" build_time one-step
-  compare "the client's own part of a build (\`docker buildx version\`)" "none" s "$runs" client_time
-  compare "\`docker build\` with 20 steps \`RUN true\`, nothing cached" "0.5 of Docker's" s "$few" build_time twenty-steps --no-cache
-  compare "memory of a running container beyond its own processes, of 20" "1 MB" KiB "$few" container_memory
-  compare "the same with a published port" "none" KiB "$few" container_memory -p 127.0.0.1::80
+  compare "\`docker run --rm busybox true\`" s "$runs" run_time
+  compare "\`docker compose up -d\` of five services with a network, all running" s "$few" compose_time
+  compare "\`docker build\` of \`FROM\` and \`ENTRYPOINT\`, nothing cached" s "$runs" build_time one-step --no-cache
+  compare "the same, all cached" s "$runs" build_time one-step
+  compare "the client's own part of a build (\`docker buildx version\`)" s "$runs" client_time
+  compare "\`docker build\` with 20 steps \`RUN true\`, nothing cached" s "$few" build_time twenty-steps --no-cache
+  compare "memory of a running container beyond its own processes, of 20" KiB "$few" container_memory
+  compare "the same with a published port" KiB "$few" container_memory -p 127.0.0.1::80
   stop_engines
 }

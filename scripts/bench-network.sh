@@ -87,7 +87,7 @@ start_bridge() {
 # Clock ticks (10 ms) that the whole machine has worked, the kernel's network included.
 busy() { awk '$1 == "cpu" { print $2 + $3 + $4 + $7 + $8 }' /proc/stat; }
 # transfer SERVER COMMAND…: runs iperf3 with this prefix and prints Mbit/s, and Mbit for each second
-# of processor time of both sides.
+# of CPU time of both sides.
 transfer() {
   local server=$1 before report
   shift
@@ -118,12 +118,12 @@ measure_overlay() {
     ours+=("$(transfer "$there" within box 1)")
     theirs+=("$(transfer 10.79.0.2 inside 1)")
   done
-  row "TCP between containers on two nodes, for each second of processor time" "1.3 × boringtun" \
+  row "TCP between containers on two nodes, for each second of CPU time, wsw : boringtun" \
     "$(awk -v o="$(column 2 "${ours[@]}")" -v t="$(column 2 "${theirs[@]}")" 'BEGIN { printf "%.2f (%d : %d Mbit)", o / t, o, t }'); $(column 1 "${ours[@]}") : $(column 1 "${theirs[@]}") Mbit/s"
 
   at 1 service create -q --name far --network bench --constraint "node.id==$(node_id 2)" --stop-grace-period 0s eon01/infinite >/dev/null
   for pause in 0.0002 0.01; do
-    row "round trip through a VIP to another node, a ping every $pause s" "0.15 ms" \
+    row "round trip through a VIP to another node, a ping every $pause s" \
       "$(round_trip "$pause" "$(vip far)" within box 1) ms; boringtun $(round_trip "$pause" 10.79.0.2 inside 1) ms"
   done
   stop_servers
@@ -145,8 +145,8 @@ measure_plain() {
     ours+=("$(transfer "$there" within box 1)")
     theirs+=("$(transfer 10.80.0.2 inside 1-box)")
   done
-  row "TCP between containers on two nodes, without encryption" "0.95 × the kernel's VXLAN bridge" \
-    "$(awk -v o="$(column 1 "${ours[@]}")" -v t="$(column 1 "${theirs[@]}")" 'BEGIN { printf "%.2f (%d : %d Mbit/s)", o / t, o, t }'); $(column 2 "${ours[@]}") : $(column 2 "${theirs[@]}") Mbit for each second of processor time"
+  row "TCP between containers on two nodes, without encryption, wsw : the kernel's VXLAN bridge" \
+    "$(awk -v o="$(column 1 "${ours[@]}")" -v t="$(column 1 "${theirs[@]}")" 'BEGIN { printf "%.2f (%d : %d Mbit/s)", o / t, o, t }'); $(column 2 "${ours[@]}") : $(column 2 "${theirs[@]}") Mbit for each second of CPU time"
   stop_servers
   end_boxes
 }
@@ -174,9 +174,9 @@ measure_published() {
     wsw=$BEFORE published_transfer
     earlier+=("${transferred[-1]}")
   done
-  shown="$(column 1 "${ours[@]}") Mbit/s, $(column 2 "${ours[@]}") Mbit for each second of processor time"
+  shown="$(column 1 "${ours[@]}") Mbit/s, $(column 2 "${ours[@]}") Mbit for each second of CPU time"
   [ -z "${BEFORE:-}" ] || shown+="; before: $(column 1 "${earlier[@]}") and $(column 2 "${earlier[@]}")"
-  row "TCP through a published port to a container on another node" none "$shown"
+  row "TCP through a published port to a container on another node" "$shown"
 }
 
 # Number of tasks that a container's name service knows for the service `web`.
@@ -226,8 +226,8 @@ measure_names() {
     at 1 service rm web >/dev/null
     for n in $(seq "$members"); do until [ "$(known "$n")" = 0 ]; do sleep 0.05; done; done
   done
-  row "a task ends → its virtual IP entry is gone on all of $members nodes" "0.2 s" "$(spread "${vips[@]}")"
-  row "→ its name is gone, too" "0.2 s" "$(spread "${names[@]}")"
+  row "a task exits → its virtual IP entry is gone on all of $members nodes" "$(spread "${vips[@]}")"
+  row "→ its DNS record is gone, too" "$(spread "${names[@]}")"
   end_boxes
 }
 
@@ -237,6 +237,6 @@ measure_netshim() {
   boxes
   at 1 service create -q --name many --replicas 99 --network bench --stop-grace-period 0s eon01/infinite >/dev/null
   pid=$(grep -lsF "$execs/1/net" /proc/[0-9]*/cmdline | cut -d / -f 3 | while read -r n; do ! tr '\0' '\n' <"/proc/$n/cmdline" | grep -qx net-shim || echo "$n"; done | sed -n 1p)
-  row "net shim with 100 containers, resident" "12 MB" "$(resident "$pid") MB ($(pss "$pid") KiB with its part of shared pages)"
+  row "net shim with 100 containers, resident" "$(resident "$pid") MB ($(pss "$pid") KiB with its part of shared pages)"
   end_boxes
 }

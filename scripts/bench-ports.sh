@@ -36,7 +36,7 @@ measure_ports() {
   echo 'daemon off; pid /var/lib/nginx/pid; events {} http { access_log off; server { listen 80; return 200 hello; } }' >"$engines/nginx/conf"
   serve_ports wsw
   serve_ports docker
-  compare "iperf3 through a published port" "0.95 of Docker's" Mbit/s "$runs" port_throughput
-  compare "connections through a published port" "0.95 of Docker's" /s "$runs" port_connections
+  compare "iperf3 through a published port" Mbit/s "$runs" port_throughput
+  compare "connections through a published port" /s "$runs" port_connections
   stop_engines
 }

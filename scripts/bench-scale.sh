@@ -26,15 +26,15 @@ measure_wake() {
   start_node
   # Compiles the guest, and leaves a process for shared tasks.
   "$wsw" service create --name warm "$server" >/dev/null
-  row "first request to a sleeping Wasm service" "20 ms" "$(first_requests / "$server") (median of $runs services, connecting included)"
-  row "the same, with a process of its own" "none" "$(first_requests / --container-label wsw.wasm.group=own "$server")"
+  row "first request to a sleeping Wasm service" "$(first_requests / "$server") (median of $runs services, connecting included)"
+  row "the same, with a process of its own" "$(first_requests / --container-label wsw.wasm.group=own "$server")"
   if [ "$(id -u)" = 0 ]; then
     image=$(mktemp "${TMPDIR:-/tmp}/wXXXXX")
     make_image "$image"
     "$wsw" load -i "$image" >/dev/null
     rm -f "$image"
     "$wsw" service create --name unpacked eon01/infinite >/dev/null
-    row "first request to a sleeping container service" "0.4 s" "$(first_requests /passwd --entrypoint busybox eon01/infinite httpd -f -p 80 -h /etc) (median of $runs services)"
+    row "first request to a sleeping container service" "$(first_requests /passwd --entrypoint busybox eon01/infinite httpd -f -p 80 -h /etc) (median of $runs services)"
   else
     say "containers need root"
   fi
@@ -62,7 +62,7 @@ measure_grow() {
     wait "$quiet" "$busy" 2>/dev/null || true
     stop_node
   done
-  row "requests in flight × 10 at once → replicas at the new target" "3 s" "$([ ${#times[@]} = 0 ] || printf '%s\n' "${times[@]}" | median) s (median of ${#times[@]})"
+  row "requests in flight × 10 at once → replicas at the new target" "$([ ${#times[@]} = 0 ] || printf '%s\n' "${times[@]}" | median) s (median of ${#times[@]})"
 }
 
 measure_asleep() {
@@ -75,7 +75,7 @@ measure_asleep() {
   done
   sleep 35
   after=$(memory)
-  row "memory of $count sleeping services with a published port" "20 MB beyond an idle node" "$(awk -v a="$after" -v b="$before" 'BEGIN { printf "%.1f MB", (a - b) / 1024 }')"
+  row "memory of $count sleeping services with a published port" "$(awk -v a="$after" -v b="$before" 'BEGIN { printf "%.1f MB", (a - b) / 1024 }')"
   stop_node
 }
 
@@ -99,7 +99,7 @@ measure_hello() {
   "$wsw" service create --name h -p 18080:80 "$guests/hello_async.wasm" >/dev/null
   start_peer "$guests/hello_async.wasm"
   for connections in 1 16 128; do
-    against "requests/s of a WASI 0.3 component, $connections keep-alive connections" "1.5 of \`wasmtime serve $peer_flags\`" "$connections" 'Accept: */*'
+    against "requests/s of a WASI 0.3 component, $connections keep-alive connections" "$connections" 'Accept: */*'
   done
   stop_peer
   stop_node
@@ -108,6 +108,6 @@ measure_hello() {
     rate_of "$BEFORE" && earlier+=("$rate")
     rate_of "$wsw" && current+=("$rate")
   done
-  row "requests/s of the same server for WASI 0.2, 16 connections, this version : an earlier one" "1" \
+  row "requests/s of the same server for WASI 0.2, 16 connections, this version : an earlier one" \
     "$(awk -v c="$(printf '%s\n' "${current[@]}" | median)" -v e="$(printf '%s\n' "${earlier[@]}" | median)" 'BEGIN { printf "%.2f (%d : %d)", c / e, c, e }') (medians of 5)"
 }

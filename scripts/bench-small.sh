@@ -22,11 +22,11 @@ measure_armhf() {
   local program=${ARMHF:-} times=() number begin
   [ -n "$program" ] || program=$(TARGET=armv7-unknown-linux-gnueabihf "$root/scripts/release")
   "$root/scripts/setup-emulation"
-  row "the stripped armhf binary, without a compiler" "16 MB" "$(stat -c %s "$program" | awk '{ printf "%.1f MB", $1 / 1e6 }')"
+  row "the stripped armhf binary, without a compiler" "$(stat -c %s "$program" | awk '{ printf "%.1f MB", $1 / 1e6 }')"
   start_node
   start_worker env "QEMU_GUEST_BASE=$guest_base" "$program"
   sleep 35 # by then the daemon has released the memory for its start
-  row "idle armhf worker, resident" "20 MB" "$(guest_resident "$worker") MB, and $(resident "$worker") MB with qemu"
+  row "idle armhf worker, resident" "$(guest_resident "$worker") MB, and $(resident "$worker") MB with qemu"
   create() { "$wsw" service create -q --name "t$1" --constraint node.role==worker "$guests/tick.wasm" >/dev/null; } # returns when the task runs
   create 0 # the manager compiles
   for number in $(seq "$runs"); do
@@ -34,7 +34,7 @@ measure_armhf() {
     create "$number"
     times+=($(($(now) - begin)))
   done
-  row "\`service create\` → running on the emulated armhf worker, whose code exists" "0.3 s" "$(spread "${times[@]}")"
+  row "\`service create\` → running on the emulated armhf worker, whose code exists" "$(spread "${times[@]}")"
   stop_worker
   stop_node
 }
@@ -61,6 +61,6 @@ measure_pulley() {
   rm -rf "$code"
   # shellcheck disable=SC2086
   ratio() { awk -v a="$(printf '%s\n' $1 | median)" -v b="$(printf '%s\n' $2 | median)" -v unit="$3" 'BEGIN { printf "%.2f (%d : %d%s)", a / b, a, b, unit }'; }
-  row "Pulley : native code, requests/s of \`hello-http\` with 16 connections" none "$(ratio "${rates[pulley64]}" "${rates[native]}" "")"
-  row "Pulley : native code, time of \`compute\`" none "$(ratio "${durations[pulley64]}" "${durations[native]}" " µs")"
+  row "Pulley : native code, requests/s of \`hello-http\` with 16 connections" "$(ratio "${rates[pulley64]}" "${rates[native]}" "")"
+  row "Pulley : native code, time of \`compute\`" "$(ratio "${durations[pulley64]}" "${durations[native]}" " µs")"
 }
