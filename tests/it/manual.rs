@@ -103,3 +103,13 @@ fn commands_in_sentences_exist() {
     }
     none("commands that do not exist", &offences);
 }
+
+#[test]
+fn help_begins_with_the_readme_commands() {
+    let home = Home::new();
+    let help = run(client(home.path(), Path::new(*WSW)).arg("--help")).ok();
+    let first = help.split("Commands:").nth(1).expect("it lists commands");
+    for name in ["up", "example", "run", "service", "top", "doctor", "down"] {
+        assert!(first.contains(&format!("\n  {name} ")), "{name}: {help}");
+    }
+}

@@ -16,6 +16,20 @@ const NAME_WIDTH: usize = 11;
 const SLOP: usize = 5;
 /// Minimum width beside the flags; narrower text starts on a line of its own.
 const NARROWEST: usize = 24;
+/// Commands that the root's help lists first, in the order in which a new user needs them.
+const COMMON: [&str; 11] = [
+    "up",
+    "example",
+    "run",
+    "ps",
+    "logs",
+    "build",
+    "service",
+    "top",
+    "dashboard",
+    "doctor",
+    "down",
+];
 
 /// Formats the usage line without "Usage:".
 pub fn usage_line(command: &Command, path: &str) -> String {
@@ -68,14 +82,13 @@ pub fn help(command: &Command, path: &str) -> String {
 }
 
 fn command_lists(command: &Command, is_root: bool) -> String {
-    let (groups, leaves): (Vec<_>, Vec<_>) = command
-        .subs
-        .iter()
-        .filter(|sub| !sub.hidden)
-        .partition(|sub| sub.run.is_none());
+    let rank = |sub: &Command| COMMON.iter().position(|name| is_root && *name == sub.name);
+    let shown = command.subs.iter().filter(|sub| !sub.hidden);
+    let (common, others): (Vec<&Command>, Vec<_>) = shown.partition(|sub| rank(sub).is_some());
+    let (groups, leaves): (Vec<_>, Vec<_>) = others.into_iter().partition(|sub| sub.run.is_none());
     let list = |title: &str, subs: &[&Command]| -> String {
         let mut sorted = subs.to_vec();
-        sorted.sort_by_key(|sub| sub.name);
+        sorted.sort_by_key(|sub| (rank(sub), sub.name));
         let lines: String = sorted
             .iter()
             .map(|sub| format!("  {:<NAME_WIDTH$} {}\n", sub.name, sub.about))
@@ -92,7 +105,8 @@ fn command_lists(command: &Command, is_root: bool) -> String {
     let (swarm, management): (Vec<_>, Vec<_>) = groups
         .into_iter()
         .partition(|sub| sub.about.contains("Swarm"));
-    list("Management Commands", &management)
+    list("Common Commands", &common)
+        + &list("Management Commands", &management)
         + &list("Swarm Commands", &swarm)
         + &list("Commands", &leaves)
 }
