@@ -230,3 +230,13 @@ target_environment() { # TRIPLE
   [[ $1 != armv7-* ]] || rust_flags+=(-Ctarget-feature=+thumb-mode -Awarnings)
   export "CARGO_TARGET_${name^^}_RUSTFLAGS=${rust_flags[*]}"
 }
+
+# The same for a WebAssembly target, to which compiler flags for the machine's own code do not apply.
+guest_environment() { # TRIPLE
+  local tools
+  # The linker for components is part of the default toolchain only.
+  tools=$(rustc --print sysroot)/lib/rustlib/$(host_target)/bin
+  target_environment "$1"
+  [ -z "$(cat "$(toolchain_file "$1")")" ] || export PATH=$tools:$tools/gcc-ld:$PATH
+  unset RUSTFLAGS CARGO_ENCODED_RUSTFLAGS CARGO_BUILD_TARGET
+}

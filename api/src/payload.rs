@@ -25,6 +25,11 @@ pub enum PayloadKind {
     Config,
 }
 
+/// SwarmKit's limit of a secret.
+const MAX_SECRET_BYTES: usize = 500 * 1024;
+/// SwarmKit's limit of a config.
+const MAX_CONFIG_BYTES: usize = 1_000 * 1024;
+
 impl PayloadKind {
     /// Name in Docker's API and messages.
     pub const fn as_str(self) -> &'static str {
@@ -34,11 +39,11 @@ impl PayloadKind {
         }
     }
 
-    /// Size that the content must stay below (SwarmKit: 500 and 1,000 KiB).
+    /// Size that the content must stay below.
     pub const fn max_bytes(self) -> usize {
         match self {
-            Self::Secret => 500 * 1024,
-            Self::Config => 1_000 * 1024,
+            Self::Secret => MAX_SECRET_BYTES,
+            Self::Config => MAX_CONFIG_BYTES,
         }
     }
 }

@@ -8,8 +8,9 @@
 type Topic = (&'static str, &'static str, &'static str);
 
 const AUTOMATION: &str = include_str!("../../docs/automation.md");
+const BACKUP: &str = include_str!("../../docs/backup.md");
 const COMMAND_LINE: &str = include_str!("../../docs/command-line.md");
-const OPERATIONS: &str = include_str!("../../docs/operations.md");
+const DAEMON: &str = include_str!("../../docs/daemon.md");
 const WASM: &str = include_str!("../../docs/wasm.md");
 
 pub const TOPICS: &[Topic] = &[
@@ -19,8 +20,8 @@ pub const TOPICS: &[Topic] = &[
         "Service labels: scaling, schedules, order of start",
         AUTOMATION,
     ),
-    ("files", "Where a node keeps what", OPERATIONS),
-    ("backup", "How to back up and restore a manager", OPERATIONS),
+    ("files", "Where a node keeps what", DAEMON),
+    ("backup", "How to back up and restore a manager", BACKUP),
     (
         "environment",
         "Variables that client, daemon and guests know",

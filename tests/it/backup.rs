@@ -5,7 +5,7 @@ use crate::harness::{Cluster, Managers, Node, Recorder, Setup, WSW, guest, run, 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Files that `docs/operations.md` lists for a backup, without the volumes.
+/// Files that `docs/backup.md` lists for a backup, without the volumes.
 const KEPT: [&str; 4] = ["identity", "raft", "swarm.json", "format"];
 
 /// Copies parts of a data root into a new folder.

@@ -1,13 +1,16 @@
-//! `docs/docker-compatibility.md` lists every command of docker and every route, and says truly
-//! whether they work.
+//! `docs/docker-compatibility.md` lists every command of docker, `docs/engine-api.md` every route,
+//! and both say truly whether they work.
 
 use crate::harness::{Home, WSW, newest_docker, run};
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 use wsw_tidy::none;
 
-const PAGE: &str = include_str!("../../docs/docker-compatibility.md");
-const ROUTER: &str = include_str!("../../dockerapi/src/router.rs");
+const PAGE: &str = concat!(
+    include_str!("../../docs/docker-compatibility.md"),
+    include_str!("../../docs/engine-api.md")
+);
+const ROUTER: &str = include_str!("../../node/dockerapi/src/router.rs");
 
 /// Rows of the table below a heading: its cells.
 fn rows(heading: &str) -> Vec<Vec<&'static str>> {

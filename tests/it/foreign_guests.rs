@@ -101,3 +101,21 @@ fn runs_a_server_in_javascript() {
     require!(foreign("javascript"));
     serves("javascript", "hello from JavaScript");
 }
+
+#[test]
+fn runs_a_server_in_rust() {
+    require!(foreign("rust"));
+    serves("rust", "hello from Rust");
+}
+
+#[test]
+fn runs_a_job_in_go() {
+    require!(foreign("go"));
+    multiply_limits(SLOWER);
+    let node = Node::swarm();
+    let job = foreign_guest("go").to_string_lossy().into_owned();
+    let create = "service create --name report --mode replicated-job";
+    node.line_with(create, &[&[&job]]).ok();
+    let log = node.line("service logs --raw report").ok();
+    assert_eq!(log, "hello from Go: report\n");
+}

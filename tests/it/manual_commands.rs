@@ -5,8 +5,9 @@
 
 use crate::harness::containers::{config, docker_save, system};
 use crate::harness::{
-    Home, Node, WSW, docker_compose, free_tcp_port, free_udp_port, give_to_ordinary_user, guest,
-    image_tar, is_root, link_plugins, newest_docker, ordinary_user, processes_below, run, until,
+    Home, Node, Prerequisite, WSW, docker_compose, free_tcp_port, free_udp_port,
+    give_to_ordinary_user, guest, image_tar, is_root, link_plugins, newest_docker, ordinary_user,
+    processes_below, require, run, until,
 };
 use crate::manual::search_path;
 use serde_json::json;
@@ -62,7 +63,15 @@ const PORTS: [&str; 4] = ["8080", "8081", "8082", "9000"];
 const IMAGES: [&str; 2] = ["nginx:alpine", "postgres:17"];
 
 /// Files that a reader has and no page shows.
-const TEXTS: [&str; 4] = ["web.conf", "password.txt", "new-password.txt", "new.txt"];
+const TEXTS: [&str; 2] = ["web.conf", "new-password.txt"];
+
+/// Pages with a test of their own: one starts and stops a daemon, the other waits for updates.
+const README: &str = "README.md";
+const TUTORIAL: &str = "docs/tutorial.md";
+
+fn page(name: &str) -> String {
+    std::fs::read_to_string(wsw_tidy::root().join(name)).expect("the page exists")
+}
 
 fn with_free_ports(text: &str, ports: &[(&str, String)]) -> String {
     // `-p 8080:80`, `"8081:80"` and `http://127.0.0.1:8080/`, but not the target in `-p 9000:8080`.
@@ -86,6 +95,7 @@ fn prepare(node: &Node) -> PathBuf {
         ("echo-tcp.wasm", "echo-tcp"),
         ("web.wasm", "hello_http"),
         ("api.wasm", "hello_http"),
+        ("report.wasm", "sum"),
     ] {
         std::fs::copy(guest(program), folder.join(name)).expect("the folder is writable");
     }
@@ -147,8 +157,10 @@ fn commands_of_all_pages_work_in_order() {
     let path = search_path(&[Path::new(*WSW), &docker]);
     let ports = PORTS.map(|typed| (typed, free_tcp_port().to_string()));
     let (mut of_docker, mut unused) = (0, PARSED_ONLY.to_vec());
-    // The README's commands start and end a daemon: see below.
-    for (_, text) in pages().iter().filter(|(name, _)| name != "README.md") {
+    for (_, text) in pages()
+        .iter()
+        .filter(|(name, _)| name != README && name != TUTORIAL)
+    {
         for (name, content) in shown_files(text) {
             let content = with_free_ports(&content, &ports);
             std::fs::write(folder.join(name), content).expect("the folder is writable");
@@ -185,6 +197,32 @@ fn commands_of_all_pages_work_in_order() {
     assert!(unused.is_empty(), "no command has these parts: {unused:?}");
 }
 
+#[test]
+fn tutorial_prints_what_it_shows() {
+    require!(Prerequisite::Root);
+    let node = Node::swarm();
+    let directory = prepare(&node);
+    node.wsw(&["tag", "alpine", "busybox"]).ok();
+    let text = with_free_ports(&page(TUTORIAL), &[("8080", free_tcp_port().to_string())]);
+    for (name, content) in shown_files(&text) {
+        std::fs::write(directory.join(name), content).expect("the directory is writable");
+    }
+    let mut compared = 0;
+    for line in text.lines().filter_map(|line| line.strip_prefix("    ")) {
+        let mut shell = node.client(Path::new("bash"), &["-c", line]);
+        shell
+            .current_dir(&directory)
+            .env("PATH", search_path(&[Path::new(*WSW)]))
+            .env("no_proxy", "*");
+        let output = run(&mut shell).ok();
+        if let Some((_, expected)) = line.split_once("# prints: ") {
+            assert_eq!(output.trim_end(), expected, "{line}");
+            compared += 1;
+        }
+    }
+    assert!(compared > 0, "the page shows no output");
+}
+
 /// Command line in an ordinary user's session, with `wsw` on the search path.
 fn shell(home: &Path, line: &str) -> Command {
     let (binary, user) = ordinary_user(home);
@@ -210,9 +248,7 @@ fn first_commands_work_in_an_empty_folder() {
         std::fs::create_dir(home.path().join(name)).expect("the folder is writable");
     }
     give_to_ordinary_user(home.path());
-    let pages = pages();
-    let readme = pages.iter().find(|(name, _)| name == "README.md");
-    let (_, text) = readme.expect("the page exists");
+    let text = page(README);
     let (_, section) = text.split_once("## Try it\n").expect("the heading exists");
     let section = section.split("\n## ").next().unwrap_or_default();
     let ports = ["8080", "8081"].map(|typed| (typed, free_tcp_port().to_string()));

@@ -1,46 +1,60 @@
-//! Consistency of `docs/limits.md` with the source: each row names a constant and its value, and
-//! each limit named in an error message has a row.
+//! Consistency of `docs/limits.md` with the source: each row has the value of the constant that its
+//! comment names, and each limit in an error message has a row or is listed as internal.
 
-use crate::root;
+use crate::{files, none, root};
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
 
-/// Row of the table: limit as text, source file and constant.
+/// Limits in error messages that guard parsers and protocols, far beyond ordinary use.
+const INTERNAL: &[&str] = &[
+    "MAX_ADDRESS",
+    "MAX_BLOBS",
+    "MAX_BODY_BYTES",
+    "MAX_BUILD_CONNECTIONS",
+    "MAX_CHAIN",
+    "MAX_CONNECTIONS",
+    "MAX_KEYS",
+    "MAX_NAMES",
+    "MAX_PIECES",
+    "MAX_REGISTRY_AUTH",
+    "MAX_RELEASED",
+    "MAX_REMOTES",
+    "MAX_SESSIONS",
+    "MAX_STEPS",
+    "MAX_TRIES",
+    "MAX_WORD",
+];
+
+/// Row of a table, whose last cell is `LIMIT <!-- module::NAME -->`.
 struct Row {
     limit: String,
-    file: String,
+    module: String,
     name: String,
 }
 
-fn read(file: &str) -> String {
-    std::fs::read_to_string(root().join(file))
-        .unwrap_or_else(|error| panic!("{file}, named in docs/limits.md: {error}"))
-}
-
-/// Rows whose last cell has the form `file` `CONSTANT`.
 fn rows() -> Vec<Row> {
     let row = |line: &str| {
-        let cells = line
-            .trim()
-            .trim_matches('|')
-            .split('|')
-            .map(str::trim)
-            .collect::<Vec<_>>();
-        let [_, limit, constant] = cells.as_slice() else {
-            return None;
-        };
-        let mut parts = constant.split('`').filter(|part| !part.trim().is_empty());
+        let (_, cell) = line.strip_suffix(" --> |")?.rsplit_once(" | ")?;
+        let (limit, constant) = cell.split_once(" <!-- ")?;
+        let (module, name) = constant.rsplit_once("::")?;
         Some(Row {
-            limit: (*limit).to_owned(),
-            file: parts.next()?.to_owned(),
-            name: parts.next()?.to_owned(),
+            limit: limit.to_owned(),
+            module: module.replace("::", "/"),
+            name: name.to_owned(),
         })
     };
-    read("docs/limits.md")
-        .lines()
-        .filter(|line| line.starts_with("| "))
-        .filter_map(row)
+    let page = std::fs::read_to_string(root().join("docs/limits.md")).expect("the page exists");
+    page.lines()
+        .filter(|line| line.starts_with("| ") && *line != "| what | limit |")
+        .map(|line| row(line).unwrap_or_else(|| panic!("no constant is named: {line}")))
         .collect()
+}
+
+/// Source files of the daemon, without tests, by their path.
+fn sources() -> Vec<(String, String)> {
+    let mut sources = files(|name| name.ends_with(".rs"));
+    let others = ["tests", "guest-examples/", "cli/"];
+    sources.retain(|(path, _)| !others.iter().any(|other| path.contains(other)));
+    sources
 }
 
 /// Numeric value of `64 GiB`, `1,000` or `15 s`.
@@ -97,61 +111,37 @@ fn value(source: &str, name: &str, others: &BTreeMap<String, u128>) -> Option<u1
 
 #[test]
 fn the_table_matches_the_constants() {
-    let (rows, mut known) = (rows(), BTreeMap::new());
-    assert!(
-        rows.len() > 40,
-        "the table is read wrongly: {} rows",
-        rows.len()
-    );
-    for Row { limit, file, name } in &rows {
-        let found = value(&read(file), name, &known).unwrap_or_else(|| {
-            panic!("docs/limits.md: {file} has no constant {name} that can be read")
-        });
-        assert_eq!(
-            written(limit),
-            Some(found),
-            "docs/limits.md says {limit:?} for {name} in {file}"
-        );
-        known.insert(name.clone(), found);
-    }
-}
-
-/// Source files of the program, without tests.
-fn sources(folder: &Path, found: &mut Vec<PathBuf>) {
-    for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
-        let path = entry.path();
-        if path.is_dir() && !path.ends_with("tests") {
-            sources(&path, found);
-        } else if path.extension().is_some_and(|end| end == "rs") {
-            found.push(path);
+    let (rows, sources) = (rows(), sources());
+    assert!(rows.len() > 40, "only {} rows were found", rows.len());
+    let (mut known, mut offences) = (BTreeMap::new(), Vec::new());
+    for Row {
+        limit,
+        module,
+        name,
+    } in rows
+    {
+        let paths = [format!("/{module}.rs"), format!("/{module}/mod.rs")];
+        let found: Vec<u128> = sources
+            .iter()
+            .filter(|(path, _)| paths.iter().any(|end| path.ends_with(end)))
+            .filter_map(|(_, source)| value(source, &name, &known))
+            .collect();
+        if let [found] = found[..]
+            && written(&limit) == Some(found)
+        {
+            known.insert(name, found);
+        } else {
+            offences.push(format!("{module}::{name}: {limit}, but found {found:?}"));
         }
     }
+    none("rows of docs/limits.md that differ", &offences);
 }
 
 #[test]
 fn every_limit_in_an_error_is_documented() {
     let listed: BTreeSet<String> = rows().into_iter().map(|row| row.name).collect();
-    let mut files = Vec::new();
-    for part in [
-        "api",
-        "archive",
-        "builder",
-        "buildkit",
-        "planner",
-        "manager",
-        "worker",
-        "worker/ingress",
-        "runtime",
-        "dockerapi",
-        "net",
-        "wasm-shim",
-        ".",
-    ] {
-        sources(&root().join(part).join("src"), &mut files);
-    }
-    let mut missing = BTreeSet::new();
-    for file in files {
-        let text = std::fs::read_to_string(&file).expect("it is a source file");
+    let mut offences = Vec::new();
+    for (path, text) in sources() {
         let text = text.split("#[cfg(test)]").next().unwrap_or_default();
         for piece in text.split("{MAX_").skip(1) {
             // `{MAX_…}` alone is a limit in a message; in a list of imports a comma follows.
@@ -161,16 +151,10 @@ fn every_limit_in_an_error_is_documented() {
                     .unwrap_or(piece.len()),
             );
             let name = format!("MAX_{rest}");
-            if next.starts_with('}') && !listed.contains(&name) {
-                missing.insert(format!(
-                    "{name} ({})",
-                    file.strip_prefix(root()).unwrap_or(&file).display()
-                ));
+            if next.starts_with('}') && !listed.contains(&name) && !INTERNAL.contains(&&*name) {
+                offences.push(format!("{name} ({path})"));
             }
         }
     }
-    assert!(
-        missing.is_empty(),
-        "docs/limits.md lacks rows for {missing:#?}"
-    );
+    none("limits without a row in docs/limits.md", &offences);
 }

@@ -33,7 +33,8 @@ fn paths_and_links_exist() {
             } else {
                 folder.join(file)
             };
-            let found = std::fs::read_to_string(target).is_ok_and(|text| {
+            let found = std::fs::read(target).is_ok_and(|bytes| {
+                let text = String::from_utf8_lossy(&bytes);
                 let mut headings = text.lines().filter(|line| line.starts_with('#'));
                 anchor.is_empty() || headings.any(|line| anchor_of(line) == anchor)
             });
