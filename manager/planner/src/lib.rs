@@ -1,4 +1,4 @@
-//! All decisions of wsw: takes state and time, returns a plan and its reasons.
+//! All decisions of wsw: takes state and time, returns a plan.
 //!
 //! Owns: the store (tables, indexes, `apply`), API writes, orchestrators, scheduler, dispatcher
 //! sessions.

@@ -117,15 +117,6 @@ impl Dirty {
     }
 }
 
-/// Explanation of tasks that cannot be placed, with Swarm's messages.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Reason {
-    pub service: ServiceId,
-    /// Number of tasks that it applies to.
-    pub tasks: u32,
-    pub text: String,
-}
-
 /// Result of [`plan`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Plan {
@@ -138,7 +129,6 @@ pub struct Plan {
     pub partial: BTreeSet<ServiceId>,
     /// Services whose tasks wait for another service, and that one; none if it does not exist.
     pub held: BTreeMap<ServiceId, Option<ServiceId>>,
-    pub reasons: Vec<Reason>,
 }
 
 impl Plan {
@@ -194,7 +184,7 @@ pub fn plan(view: &Store, dirty: &Dirty, now: Time, mint: &mut Mint<'_>) -> Plan
     works
         .iter_mut()
         .for_each(|work| addresses.assign_vips(work));
-    let reasons = schedule::place(view, &mut works, &mut addresses);
+    schedule::place(view, &mut works, &mut addresses);
     let wakes = works
         .iter()
         .map(|work| (work.service.id, work.wake))
@@ -213,7 +203,6 @@ pub fn plan(view: &Store, dirty: &Dirty, now: Time, mint: &mut Mint<'_>) -> Plan
         wakes,
         partial,
         held,
-        reasons,
     }
 }
 

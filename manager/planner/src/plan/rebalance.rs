@@ -11,7 +11,6 @@
 //! service failed recently gets none. Updates and tasks that do not run yet come first.
 
 use super::addresses::Addresses;
-use super::filter::Failures;
 use super::nodes::{Table, Verdict, takes_tasks};
 use super::restart;
 use super::schedule::{Batch, label};
@@ -152,7 +151,7 @@ pub(super) fn begin<'a>(
         let Some(at) = moves.tasks.iter().position(on_node) else {
             return;
         };
-        let Ok(spot) = batch.fit(to, table, addresses, &mut Failures::default()) else {
+        let Ok(spot) = batch.fit(to, table, addresses) else {
             return;
         };
         let (group, task) = moves.tasks.remove(at);

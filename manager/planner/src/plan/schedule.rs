@@ -5,7 +5,6 @@
 //! Invariant: a task is only placed on a node that passes all filters, including the effects of
 //! earlier placements of this plan, and with an address in each of its networks.
 
-use super::Reason;
 use super::addresses::Addresses;
 use super::filter::{self, Failures, Filter, Pipeline};
 use super::generic::Claim;
@@ -19,18 +18,19 @@ use crate::store::is_container;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use wsw_api::id::{NodeId, ServiceId};
+use wsw_api::id::NodeId;
 use wsw_api::network::NetworkAddress;
 use wsw_api::object::{Node, Template};
 use wsw_api::task::Task;
 
-/// Finds nodes for all tasks without one; returns the reasons for those that cannot be placed.
-pub(super) fn place<'a>(
-    view: &'a Store,
-    works: &mut [Work<'a>],
-    addresses: &mut Addresses<'a>,
-) -> Vec<Reason> {
-    let mut reasons: Vec<Reason> = works.iter_mut().filter_map(hold_back).collect();
+/// Finds nodes for all tasks without one; those that cannot be placed get the reason.
+pub(super) fn place<'a>(view: &'a Store, works: &mut [Work<'a>], addresses: &mut Addresses<'a>) {
+    let mut waiting = BTreeSet::new();
+    for work in works.iter_mut() {
+        if hold_back(work) {
+            waiting.insert(work.service.id);
+        }
+    }
     let has_tasks = |work: &Work<'_>| {
         work.hold.is_none() && !(work.creates.is_empty() && work.waiting.is_empty())
     };
@@ -38,7 +38,7 @@ pub(super) fn place<'a>(
         .iter()
         .any(|work| has_tasks(work) || work.moves.free > 0)
     {
-        return reasons;
+        return;
     }
     let mut table = Table::new(view);
     for work in works.iter() {
@@ -48,13 +48,14 @@ pub(super) fn place<'a>(
         }
     }
     for work in works.iter_mut().filter(|work| has_tasks(work)) {
-        reasons.extend(place_service(view, work, &mut table, addresses));
+        if place_service(view, work, &mut table, addresses) {
+            waiting.insert(work.service.id);
+        }
     }
     // Tasks without a node come first.
     for work in works.iter_mut().filter(|work| work.moves.free > 0) {
         rebalance::begin(view, work, &mut table, addresses);
     }
-    let waiting: BTreeSet<ServiceId> = reasons.iter().map(|reason| reason.service).collect();
     for work in works {
         let networks = &work.service.spec.task.networks;
         if waiting.contains(&work.service.id) && addresses.ran_out(networks) {
@@ -62,12 +63,12 @@ pub(super) fn place<'a>(
             work.wake_at(work.now);
         }
     }
-    reasons
 }
 
-/// Leaves all new tasks of a service pending while it waits for another one.
-fn hold_back(work: &mut Work<'_>) -> Option<Reason> {
-    let text = work.hold.as_ref()?.text.clone();
+/// Leaves all new tasks of a service pending while it waits for another one. True if it has any.
+fn hold_back(work: &mut Work<'_>) -> bool {
+    let Some(hold) = &work.hold else { return false };
+    let text = hold.text.clone();
     let waiting = std::mem::take(&mut work.waiting);
     let tasks = waiting.len() + work.creates.len();
     for create in &mut work.creates {
@@ -78,20 +79,19 @@ fn hold_back(work: &mut Work<'_>) -> Option<Reason> {
             work.ops.push((group, Op::Explain(task.id, text.clone())));
         }
     }
-    (tasks > 0).then(|| Reason {
-        service: work.service.id,
-        tasks: u32::try_from(tasks).unwrap_or(u32::MAX),
-        text: text.to_string(),
-    })
+    tasks > 0
 }
 
+/// Places the tasks of one service. True if some stay pending.
 fn place_service<'a>(
     view: &'a Store,
     work: &mut Work<'a>,
     table: &mut Table<'a>,
     addresses: &mut Addresses<'a>,
-) -> Option<Reason> {
-    let template = work.template?;
+) -> bool {
+    let Some(template) = work.template else {
+        return false;
+    };
     if !template.spec.resources.generic.is_empty() {
         table.count_generic(view);
     }
@@ -128,11 +128,7 @@ fn place_service<'a>(
             work.ops.push((group, Op::Explain(task.id, text.clone())));
         }
     }
-    Some(Reason {
-        service: work.service.id,
-        tasks: u32::try_from(tasks).unwrap_or(u32::MAX),
-        text: text.to_string(),
-    })
+    true
 }
 
 /// Place of a task: its node, and what is assigned to it there.
@@ -224,21 +220,21 @@ impl<'t> Batch<'t> {
     }
 
     /// Places tasks of global services on the node that they already have, or records why they do
-    /// not fit there yet.
+    /// not fit there yet. True if some stay pending.
     fn bound(
         &mut self,
         work: &mut Work<'_>,
         waiting: &[(u32, &Arc<Task>)],
         table: &mut Table<'_>,
         addresses: &mut Addresses<'_>,
-    ) -> Option<Reason> {
-        let (mut failures, mut tasks) = (Failures::default(), 0);
+    ) -> bool {
+        let mut has_pending = false;
         for (group, task) in waiting {
             let Some(node) = task.node else { continue };
-            match self.fit(node, table, addresses, &mut failures) {
+            match self.fit(node, table, addresses) {
                 Ok(spot) => spot.assign(work, *group, task),
                 Err(text) => {
-                    tasks += 1;
+                    has_pending = true;
                     if task.status.err != text {
                         work.ops.push((*group, Op::Explain(task.id, text)));
                     }
@@ -247,25 +243,15 @@ impl<'t> Batch<'t> {
         }
         for create in &mut work.creates {
             let Some(node) = create.node else { continue };
-            match self.fit(node, table, addresses, &mut failures) {
+            match self.fit(node, table, addresses) {
                 Ok(spot) => spot.fill(create),
                 Err(text) => {
-                    tasks += 1;
+                    has_pending = true;
                     create.reason = Some(text);
                 }
             }
         }
-        (tasks > 0).then(|| {
-            let shortage = addresses.shortage(&self.template.spec.networks);
-            Reason {
-                service: work.service.id,
-                tasks,
-                text: shortage.map_or_else(
-                    || filter::explain(&failures, self.cause(table)),
-                    |text| text.to_string(),
-                ),
-            }
-        })
+        has_pending
     }
 
     /// Finds nodes for existing tasks; returns those that remain without one.
@@ -307,14 +293,12 @@ impl<'t> Batch<'t> {
         }
     }
 
-    /// Places a task on its node, or returns the reason against it. `failures` counts the filters
-    /// that refuse a node.
+    /// Places a task on its node, or returns the reason against it.
     pub(super) fn fit(
         &mut self,
         node: NodeId,
         table: &mut Table<'_>,
         addresses: &mut Addresses<'_>,
-        failures: &mut Failures,
     ) -> Result<Spot, Arc<str>> {
         let networks = &self.template.spec.networks;
         if let Some(shortage) = addresses.shortage(networks) {
@@ -326,10 +310,7 @@ impl<'t> Batch<'t> {
                 claim,
                 addresses: addresses.take(networks),
             }),
-            Err(filter) => {
-                failures[filter as usize] += 1;
-                Err(filter.explain(1, self.cause_on(node, table)).into())
-            }
+            Err(filter) => Err(filter.explain(1, self.cause_on(node, table)).into()),
         }
     }
 
