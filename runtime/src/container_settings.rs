@@ -3,13 +3,13 @@
 //! Owns: their defaults, and `--add-runtime`. Programs without containers check the flags, too, so
 //! that the same configuration works on every node.
 
-use crate::pools::Pool;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use wsw_api::confine::Ulimit;
 use wsw_api::shim::{CONTAINER_RUNTIME, RUNTIME_NAME};
 use wsw_api::{Error, Result, labels};
+use wsw_container_net::Pool;
 
 /// Short name of [`CONTAINER_RUNTIME`].
 pub(crate) const RUNC: &str = "runc";

@@ -6,7 +6,6 @@
 //! called again; a step that succeeded before returns the same result again.
 
 use crate::ContainerFiles;
-use crate::networks::{Overlay, ServiceDialer};
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,6 +27,7 @@ use wsw_api::spec::{Platform, PortConfig, TaskSpec};
 use wsw_api::standalone::{HostOptions, NetworkMode, Owner, Standalone};
 use wsw_api::usage::Usage;
 use wsw_api::{NodeId, ServiceId, TaskId, Time};
+use wsw_container_net::{Overlay, ServiceDialer};
 
 /// Default stop signal.
 const SIGTERM: u32 = 15;

@@ -5,7 +5,6 @@
 //! worker ── Runtime (Executor, Controller) ─┬─ images, volumes   the node's stores
 //!                                           ├─ wasm              Wasm tasks: compiler, bundles, shims (Task API v3, hand-off of connections)
 //!                                           └─ oci               containers: bundles, network, containerd's shims (Task API v2 and v3)
-//!                                              └─ net_shim       the process that carries the containers' connections
 //! ```
 //!
 //! Invariants:
@@ -18,8 +17,7 @@
 //!
 //! Never: decides whether a task should run (the worker), reads cluster state, speaks HTTP.
 //!
-//! Without the feature `containers` the modules `oci`, `overlay` and `net_shim` are left out, and
-//! `without_containers` takes the place of `oci`.
+//! Without the feature `containers` the module `without_containers` takes the place of `oci`.
 
 #![cfg_attr(
     not(feature = "containers"),
@@ -44,9 +42,7 @@ mod layer_mount;
 mod local_networks;
 mod metrics;
 mod mounts;
-mod networks;
 mod payloads;
-mod pools;
 mod process_spec;
 mod published;
 mod runtime;
@@ -60,14 +56,10 @@ pub mod volumes;
 mod wasm;
 
 #[cfg(feature = "containers")]
-mod net_shim;
-#[cfg(feature = "containers")]
 mod oci;
 #[cfg(not(feature = "containers"))]
 #[path = "without_containers.rs"]
 mod oci;
-#[cfg(feature = "containers")]
-mod overlay;
 
 pub use config::Config;
 pub use container_files::{ArchiveChunks, ContainerFiles};
@@ -78,13 +70,12 @@ pub use executor::{
 };
 pub use layer_mount::LayerMount;
 pub use metrics::ShimCounts;
-pub use networks::{
-    AdoptedTunnels, ConnectedContainer, JoinWatch, NetworkChange, Overlay, ServiceDialer,
-};
 #[cfg(feature = "containers")]
 pub use oci::host::runtime_probe;
-pub use pools::parse as address_pools;
-pub use published::{OpenPort, PortOwner};
 pub use runtime::Runtime;
 pub use wsw_api::runtime::{Error, Result};
 pub use wsw_api::shim::HandoverOutcome;
+pub use wsw_container_net::{
+    AdoptedTunnels, ConnectedContainer, JoinWatch, NetworkChange, OpenPort, Overlay, PortOwner,
+    ServiceDialer, address_pools,
+};

@@ -4,7 +4,6 @@
 //! Owns: the reason on nodes without containers.
 //! Never: changes the settings of a container, from which its next start takes its networks.
 
-use crate::networks::{ConnectedContainer, JoinWatch};
 use crate::oci::Containers;
 use crate::runtime::Runtime;
 use std::collections::BTreeMap;
@@ -14,6 +13,7 @@ use wsw_api::overlay::Attachment;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::{Endpoint, LocalNetwork};
 use wsw_api::{NetworkId, TaskId, Time};
+use wsw_container_net::{ConnectedContainer, JoinWatch};
 
 impl Runtime {
     /// Network that will have a container's default route, and so its published ports; none for the

@@ -6,8 +6,6 @@
 use crate::config::Config;
 use crate::container_files::ContainerFiles;
 use crate::executor::{AdoptedTask, Controller, TaskRequest};
-use crate::networks::{ConnectedContainer, JoinWatch, Overlay};
-use crate::published::{OpenPort, PortOwner};
 use crate::stores::Stores;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -20,10 +18,10 @@ use wsw_api::overlay::Attachment;
 use wsw_api::overlay::shim::Counters;
 use wsw_api::runtime::Result;
 use wsw_api::shim::HandoverOutcome;
-use wsw_api::spec::Protocol;
 use wsw_api::standalone::{Endpoint, LocalNetwork};
 use wsw_api::usage::ServedCount;
 use wsw_api::{NetworkId, ServiceId, TaskId, Time};
+use wsw_container_net::{ConnectedContainer, JoinWatch, Overlay};
 use wsw_images::WrittenFolder;
 
 const REASON: &str = "this program was built without containers";
@@ -120,15 +118,7 @@ impl Containers {
         match *self {}
     }
 
-    pub(crate) fn set_ports(&self, _: PortOwner, _: Vec<OpenPort>) {
-        match *self {}
-    }
-
-    pub(crate) fn forwards(&self, _: ServiceId, _: (Protocol, u16), _: IpAddr) -> bool {
-        match *self {}
-    }
-
-    pub(crate) fn forwarded(&self) -> u64 {
+    pub(crate) fn ports(&self) -> &wsw_container_net::Ports {
         match *self {}
     }
 

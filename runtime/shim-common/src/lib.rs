@@ -16,6 +16,7 @@ pub mod liveness;
 pub mod log;
 pub mod program;
 pub mod reactor;
+pub mod search_path;
 pub mod seqpacket;
 pub mod shim_process;
 pub mod users;

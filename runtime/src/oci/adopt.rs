@@ -175,7 +175,12 @@ async fn one(oci: &Arc<Containers>, record: Record, end: Option<Exit>) -> Option
             oci.image_uses.begin(record.task, &image);
         }
         if record.check.is_none() || record.is_standalone() {
-            oci.services.put(record.service, record.task, &record);
+            oci.services.put(
+                record.service,
+                record.task,
+                record.reachable_at(),
+                record.proxy_protocol,
+            );
         }
     }
     let controller = Arc::new(Container::of(

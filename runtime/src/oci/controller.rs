@@ -19,10 +19,8 @@ use crate::oci::bundle;
 use crate::oci::container::{Container, SIGKILL};
 use crate::oci::exec::{self, ContainerExec};
 use crate::oci::io::stdin::{self, Reader};
-use crate::oci::network::traffic;
 use crate::oci::shim::groups::is_gone;
 use crate::oci::{create, ended_files, removal};
-use crate::overlay;
 use async_trait::async_trait;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,6 +33,7 @@ use wsw_api::sandbox::Sandbox;
 use wsw_api::standalone::Standalone;
 use wsw_api::usage::Usage;
 use wsw_archive::files;
+use wsw_container_net::overlay;
 
 /// Part of the grace period that a drain may take. The rest is left to the container, which writes
 /// its data after the stop signal.
@@ -85,7 +84,12 @@ impl Controller for Container {
                     .as_ref()
                     .filter(|record| record.check.is_none())
                 {
-                    oci.services.put(self.service, self.task, record);
+                    oci.services.put(
+                        self.service,
+                        self.task,
+                        record.reachable_at(),
+                        record.proxy_protocol,
+                    );
                 }
                 Ok(started)
             }
@@ -104,7 +108,12 @@ impl Controller for Container {
             return;
         };
         if let Ok(oci) = self.oci() {
-            oci.services.put(self.service, self.task, &record);
+            oci.services.put(
+                self.service,
+                self.task,
+                record.reachable_at(),
+                record.proxy_protocol,
+            );
         }
     }
 
@@ -185,7 +194,7 @@ impl Controller for Container {
         let is_shared = record.address.is_some_and(|address| address.is_loopback());
         let pid = self.pid().filter(|_| !is_shared);
         Ok(Usage {
-            traffic: pid.and_then(traffic::of),
+            traffic: pid.and_then(wsw_container_net::traffic_of),
             ..usage
         })
     }

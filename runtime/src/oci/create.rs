@@ -15,7 +15,6 @@ use crate::oci::network::standalone;
 use crate::oci::removal::undo;
 use crate::oci::shim::groups::STANDALONE;
 use crate::oci::{Containers, cgroup, devices, ended_files, joined};
-use crate::overlay::Attachments;
 use crate::payloads::Readers;
 use containerd_shim_protos::api::CreateTaskRequest;
 use containerd_shim_protos::protobuf::MessageField;
@@ -31,6 +30,7 @@ use wsw_api::overlay::shim::OwnDns;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::{NetworkMode, Standalone};
 use wsw_archive::files;
+use wsw_container_net::overlay::Attachments;
 
 const SIGTERM: u32 = 15;
 

@@ -39,8 +39,6 @@ use crate::container_settings::ContainerDefaults;
 use crate::executor::{AdoptedTask, Controller, TaskRequest};
 use crate::image_uses::ImageUses;
 use crate::mounts::Roots;
-use crate::net_shim::NetShim;
-use crate::overlay::{self, Router};
 use crate::payloads::Payloads;
 use crate::stores::Stores;
 use crate::volumes::Volumes;
@@ -51,11 +49,7 @@ use ended_files::EndedRoots;
 use host::tools::{self, Tools};
 use host::{apparmor, runtime_probe, runtime_select};
 use io::logs::Pump;
-use network::Network;
-use network::local::LocalNetworks;
-use network::ports::Ports;
 use network::removals::Removals;
-use network::services::Services;
 use shim::events;
 use shim::group;
 use shim::groups::{Groups, IDLE_TIME, Place};
@@ -76,7 +70,10 @@ use wsw_api::shim::HandoverOutcome;
 use wsw_api::usage::ServedCount;
 use wsw_api::{ServiceId, TaskId};
 use wsw_archive::files;
+use wsw_container_net::overlay::{self, Router};
+use wsw_container_net::{LocalNetworks, NetShim, Network, Ports, Services};
 use wsw_images::Images;
+use wsw_shim_common::search_path;
 
 pub(crate) use ended_files::RootMount;
 pub(crate) use host::tools::RUNTIME;
@@ -216,7 +213,7 @@ impl Containers {
             .tools
             .added
             .iter()
-            .filter(|(_, file)| tools::is_program(file))
+            .filter(|(_, file)| search_path::is_program(file))
             .map(|(name, _)| name.clone());
         std::iter::once(RUNTIME.to_owned()).chain(added).collect()
     }
@@ -262,6 +259,10 @@ impl Containers {
     /// Address ranges that the node has routes to.
     pub(crate) fn routes(&self) -> String {
         overlay::routes()
+    }
+
+    pub(crate) fn ports(&self) -> &Ports {
+        &self.ports
     }
 
     pub(crate) fn bridge(&self) -> Option<Bridge> {
@@ -443,7 +444,7 @@ impl Containers {
 /// Finds the programs and kernel features that containers need; the error says what is missing.
 async fn find_tools(config: &Config, folder: &Path, id: &str) -> Result<Tools, String> {
     let writable = config.data_root.join("containers");
-    let path = tools::path();
+    let path = search_path::current();
     let search = path.clone();
     let shim = files::blocking(move || tools::probe(&writable, &search))
         .await

@@ -9,13 +9,13 @@
 use crate::oci::Containers;
 use crate::oci::bundle::rootfs;
 use crate::oci::container::Container;
-use crate::oci::network::removals::EndedLinks;
 use crate::volumes::Volumes;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use wsw_api::TaskId;
 use wsw_api::runtime::{Error, Result};
 use wsw_archive::files;
+use wsw_container_net::EndedLinks;
 
 /// Removes everything that an ended task has except its volumes, which it keeps until it is removed
 /// from the node.

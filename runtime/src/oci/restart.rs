@@ -102,7 +102,12 @@ impl Container {
                 self.lock().started = Some(started);
                 self.run_state
                     .send_modify(|run_state| run_state.restarts += 1);
-                oci.services.put(self.service, self.task, &record);
+                oci.services.put(
+                    self.service,
+                    self.task,
+                    record.reachable_at(),
+                    record.proxy_protocol,
+                );
                 Ok(started)
             }
             Err(error) => {

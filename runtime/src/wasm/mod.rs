@@ -26,7 +26,6 @@ use crate::config::Config;
 use crate::executor::{AdoptedTask, Capabilities, Controller, Executor, TaskRequest};
 use crate::image_uses::ImageUses;
 use crate::mounts::Mounts;
-use crate::networks::ServiceDialer;
 use crate::stores::Stores;
 use crate::volumes::Volumes;
 use async_trait::async_trait;
@@ -45,6 +44,7 @@ use wsw_api::runtime::Result;
 use wsw_api::shim::HandoverOutcome;
 use wsw_api::spec::{Platform, Protocol};
 use wsw_api::{ServiceId, TaskId};
+use wsw_container_net::ServiceDialer;
 use wsw_images::Images;
 
 /// Concurrent preparations: enough to keep the shims and the disk busy, few enough to limit memory

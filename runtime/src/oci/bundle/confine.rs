@@ -4,7 +4,6 @@
 //! programs. Pure except for reading this process's capabilities and finding programs on the node.
 
 use crate::oci::bundle::entries::{constant, invalid};
-use crate::oci::host::tools;
 use oci_spec::runtime::{
     Capabilities, LinuxCapabilities, PosixRlimit, PosixRlimitBuilder, PosixRlimitType,
 };
@@ -12,6 +11,7 @@ use std::collections::HashMap;
 use std::path::PathBuf;
 use wsw_api::confine::{ALL, CAPABILITIES, Confinement, Ulimit};
 use wsw_api::runtime::{Error, Result};
+use wsw_shim_common::search_path;
 
 /// Docker's default capabilities.
 pub(crate) const DEFAULT: [&str; 14] = [
@@ -134,7 +134,7 @@ pub(crate) fn sysctls(asked: &Confinement, has_own_network: bool) -> HashMap<Str
 
 /// Finds the node's program for `--init`.
 pub(crate) fn init(path: &str) -> Result<PathBuf> {
-    INITS.iter().find_map(|name| tools::find(path, name)).ok_or_else(|| {
+    INITS.iter().find_map(|name| search_path::find(path, name)).ok_or_else(|| {
         Error::Unsupported(format!("ContainerSpec.Init: none of {} is on this node (Debian: package tini); install one, or leave out --init", INITS.join(", ")))
     })
 }

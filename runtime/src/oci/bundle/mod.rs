@@ -13,7 +13,6 @@
 pub(crate) mod config_file;
 pub(crate) mod confine;
 pub(crate) mod entries;
-pub(crate) mod etc_files;
 pub(crate) mod image_mounts;
 pub(crate) mod init_files;
 pub(crate) mod mounts;
@@ -25,7 +24,6 @@ pub(crate) mod users;
 
 use crate::clock::now;
 use crate::executor::{Exit, ProcessStart};
-use crate::overlay::Attachments;
 use confine::INIT;
 use rustix::fs::{FileType, Mode};
 use serde::{Deserialize, Serialize};
@@ -37,6 +35,7 @@ use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::Owner;
 use wsw_api::{ServiceId, TaskId, Time};
 use wsw_archive::files;
+use wsw_container_net::overlay::Attachments;
 
 const RECORD: &str = "record.json";
 const END: &str = "end.json";

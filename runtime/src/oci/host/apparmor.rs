@@ -7,10 +7,10 @@
 //! with Docker.
 //! Never: changes another profile.
 
-use crate::oci::host::tools;
 use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use wsw_shim_common::search_path;
 
 /// Name of the profile. All daemons of a machine load the same text.
 const PROFILE: &str = "wsw-default";
@@ -72,7 +72,7 @@ pub(crate) fn load(sys: &Path, path: &str) -> Result<Option<String>, String> {
 }
 
 fn feed(path: &str) -> Result<(), String> {
-    let parser = tools::find(path, "apparmor_parser")
+    let parser = search_path::find(path, "apparmor_parser")
         .ok_or("apparmor_parser is not installed (Debian: package apparmor)")?;
     let mut command = Command::new(parser);
     // The cache only works for files; the profile of a previous daemon process is replaced.

@@ -9,7 +9,6 @@
 //! Never: runs a container itself.
 
 use crate::oci::host::runtime_probe::ProbeError;
-use crate::oci::host::tools;
 use serde::{Deserialize, Serialize};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -17,6 +16,7 @@ use std::process::Command;
 use std::sync::OnceLock;
 use std::time::Duration;
 use wsw_archive::files;
+use wsw_shim_common::search_path;
 
 /// Candidates. The shim's default comes last: of two equally fast ones the first is taken.
 const PROGRAMS: [&str; 2] = ["crun", "runc"];
@@ -77,7 +77,7 @@ pub(crate) async fn choose(
 ) -> Result<OciRuntime, String> {
     let found = PROGRAMS
         .iter()
-        .filter_map(|name| tools::find(path, name).map(|program| (*name, program)))
+        .filter_map(|name| search_path::find(path, name).map(|program| (*name, program)))
         .collect::<Vec<_>>();
     if found.is_empty() {
         return Err("runc is not installed (Debian: package runc)".into());

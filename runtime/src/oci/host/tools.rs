@@ -9,11 +9,10 @@ use crate::oci::host::runtime_select::OciRuntime;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use wsw_api::runtime::{Error, Result};
+use wsw_shim_common::search_path::{find, is_program};
 
 /// Name of the runtime for Linux containers.
 pub(crate) use wsw_api::shim::CONTAINER_RUNTIME as RUNTIME;
-/// Default search path, which is used even if the daemon was started without it.
-const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// Settings for starting shims.
 #[derive(Debug, Clone)]
@@ -64,28 +63,6 @@ impl Tools {
             None
         }
     }
-}
-
-/// Search path for programs.
-pub(crate) fn path() -> String {
-    match std::env::var("PATH") {
-        Ok(own) if !own.is_empty() => format!("{own}:{PATH}"),
-        _ => PATH.to_owned(),
-    }
-}
-
-/// Finds a program by its name.
-pub(crate) fn find(path: &str, name: &str) -> Option<PathBuf> {
-    path.split(':')
-        .filter(|folder| folder.starts_with('/'))
-        .map(|folder| Path::new(folder).join(name))
-        .find(|file| is_program(file))
-}
-
-pub(crate) fn is_program(file: &Path) -> bool {
-    use std::os::unix::fs::PermissionsExt;
-    file.metadata()
-        .is_ok_and(|meta| meta.is_file() && meta.permissions().mode() & 0o111 != 0)
 }
 
 /// Finds the shim of a runtime: `io.containerd.runc.v2` is `containerd-shim-runc-v2`; `runc` is

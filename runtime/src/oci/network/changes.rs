@@ -3,9 +3,7 @@
 //! Owns: the steps after a change that concern more than the networks: published connections and the
 //! name service.
 
-use super::local::ContainerRecord;
-use super::{namespace, standalone};
-use crate::networks::{ConnectedContainer, JoinWatch};
+use super::standalone;
 use crate::oci::Containers;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -16,6 +14,8 @@ use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::{Endpoint, LocalNetwork, service_of};
 use wsw_api::{NetworkId, TaskId, Time};
 use wsw_archive::files;
+use wsw_container_net::ContainerRecord;
+use wsw_container_net::{ConnectedContainer, JoinWatch};
 
 /// Size of a container's file with its host name, to which it can write.
 const MAX_HOSTNAME: u64 = 4_096;
@@ -78,7 +78,7 @@ impl Containers {
                 "a WebAssembly program is in no network of its node: it has no links".into(),
             ));
         }
-        if !namespace::exists(&path) {
+        if !wsw_container_net::is_namespace(&path) {
             return Err(Error::Invalid(
                 "container sharing network namespace with another container or host cannot be connected to any other network".into(),
             ));
@@ -210,7 +210,7 @@ impl Containers {
             ));
         }
         let path = self.network.namespace(task);
-        if namespace::exists(&path) {
+        if wsw_container_net::is_namespace(&path) {
             return Ok(path);
         }
         Err(Error::Invalid(

@@ -6,25 +6,22 @@
 //! Owns: the removals in progress.
 //! Invariants: a container has at most one; its address is free once it is done; the bundle stays until
 //! the shim has deleted the process; what a killed daemon leaves is removed at the next start
-//! ([`super::Network::sweep`], [`crate::oci::adopt`]).
+//! ([`crate::oci::adopt`]).
 //! Never: changes a network, or a container that runs.
 
-use super::netlink::Socket;
-use super::{Network, failed};
 use crate::oci::Containers;
 use crate::oci::bundle::Record;
 use crate::oci::container::Container;
 use crate::oci::shim::client::Shim;
 use crate::oci::shim::groups::Place;
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use wsw_api::TaskId;
-use wsw_api::runtime::Result;
 use wsw_archive::files;
+use wsw_container_net::EndedLinks;
 
 /// Maximum number of removals in progress. Each one holds a thread. Beyond them a container that ends
 /// waits for others.
@@ -47,16 +44,6 @@ impl Default for Removals {
             running: Mutex::default(),
         }
     }
-}
-
-/// Parts of an ended container's network.
-#[derive(Debug, Clone)]
-pub(crate) struct EndedLinks {
-    pub task: TaskId,
-    /// Address on the default bridge.
-    pub address: Option<Ipv4Addr>,
-    /// Links to the node's own networks.
-    pub links: Vec<String>,
 }
 
 /// Process of an ended container that its shim still knows.
@@ -157,23 +144,6 @@ impl Containers {
         if let Err(error) = removed.and_then(|removed| removed) {
             tracing::warn!(%task, %error, "the bundle of an ended container stays until its next run");
         }
-    }
-}
-
-impl Network {
-    fn has_traces(&self, ended: &EndedLinks) -> bool {
-        let has_links = ended.address.is_some() || !ended.links.is_empty();
-        has_links || self.namespace(ended.task).exists() || self.address_of(ended.task).is_some()
-    }
-
-    fn remove_ended(&self, ended: &EndedLinks) -> Result<()> {
-        if !ended.links.is_empty() {
-            let host = Socket::open().map_err(|e| failed("open a netlink socket", &e))?;
-            for link in &ended.links {
-                host.remove(link).map_err(|e| failed("remove a link", &e))?;
-            }
-        }
-        self.detach(ended.task, ended.address)
     }
 }
 

@@ -6,12 +6,9 @@
 //! standalone containers in networks of the swarm; the node's own networks come on top there.
 //! Invariant: a failed start leaves nothing that [`crate::oci::create`] does not remove.
 
-use super::link_inside;
-use super::local::{BridgeMember, ContainerRecord};
 use crate::executor::TaskRequest;
 use crate::oci::Containers;
-use crate::oci::bundle::{Record, etc_files};
-use crate::overlay::Attachments;
+use crate::oci::bundle::Record;
 use crate::process_spec::hostname;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
@@ -20,6 +17,9 @@ use wsw_api::TaskId;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::TaskSpec;
 use wsw_api::standalone::{Endpoint, NetworkMode, Settings, Standalone};
+use wsw_container_net::overlay::Attachments;
+use wsw_container_net::{BridgeMember, ContainerRecord};
+use wsw_container_net::{etc_files, link_inside};
 
 /// moby's prefix of errors about a container's networks.
 const SETTING_UP: &str = "failed to set up container networking";

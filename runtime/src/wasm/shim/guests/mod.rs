@@ -7,7 +7,6 @@
 
 mod channel;
 
-use crate::networks::ServiceDialer;
 use channel::Channel;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -19,6 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use wsw_api::TaskId;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{GuestCall, GuestRequest, GuestResult, HandoverOutcome, MAX_ADDRESSES};
+use wsw_container_net::ServiceDialer;
 
 /// Maximum number of running requests per shim. Each may hold a connection's descriptor.
 const MAX_REQUESTS: usize = 512;

@@ -16,7 +16,6 @@ use super::cgroup::{Budget, Cgroups};
 use super::client::Shim;
 use super::guests::SharedDialer;
 use super::process::{FolderAccess, HOMES, Place, SOCKETS};
-use crate::networks::ServiceDialer;
 pub(crate) use lease::Lease;
 use lease::Reservation;
 use requests::RequestTotals;
@@ -29,6 +28,7 @@ use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{Confinement, Network};
 use wsw_api::{ServiceId, TaskId};
 use wsw_archive::files;
+use wsw_container_net::ServiceDialer;
 use wsw_shim_common::program::Program;
 use wsw_shim_common::users::User;
 

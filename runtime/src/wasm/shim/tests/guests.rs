@@ -1,7 +1,6 @@
 //! Tests of requests that a shim sends for its guests.
 
 use super::super::guests::{Guests, SharedDialer};
-use crate::networks::ServiceDialer;
 use async_trait::async_trait;
 use rustix::net::{AddressFamily, RecvFlags, SocketAddrUnix, SocketType};
 use std::io::{Read, Write};
@@ -14,6 +13,7 @@ use wsw_api::runtime::Result;
 use wsw_api::shim::{
     GuestCall, GuestFrame, GuestRequest, GuestResult, HandoverOutcome, MAX_HANDOVER,
 };
+use wsw_container_net::ServiceDialer;
 use wsw_shim_common::seqpacket;
 
 const DB: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 2);

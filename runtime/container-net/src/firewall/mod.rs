@@ -1,0 +1,379 @@
+//! Firewall of the node's network namespace: NAT, isolation of bridges, and tables of other modules.
+//!
+//! ```text
+//! rules       what is forwarded and translated; the table for nft
+//! iptables    the same rules on a node without nft
+//! forwarding  the sysctls                routing   isolation while the rules are missing
+//! foreign     exemptions from the host's own firewall, as `listing` reads it
+//! watch       notices changes by other programs
+//! ```
+//! Owns: the nftables tables `wsw_<id>…`, the chains `wsw-<id>…` in other tables, IP forwarding.
+//! Invariants: a table is replaced as a whole, in one transaction, and again after another program
+//! has changed it; forwarding is enabled only after the rules that filter it are in place.
+//! Never: removes or changes a rule of another program.
+
+mod foreign;
+mod forwarding;
+mod iptables;
+mod listing;
+mod routing;
+mod rules;
+mod watch;
+
+pub(crate) use forwarding::prepare_bridge;
+
+use crate::kernel::program::run;
+use foreign::Foreign;
+use forwarding::Forwarding;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use wsw_api::network_options::BridgeOptions;
+use wsw_api::standalone::ContainerPort;
+use wsw_api::subnet::Subnet;
+use wsw_shim_common::search_path;
+
+/// Bridge of containers.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Bridge {
+    pub link: String,
+    /// At most one of each address family.
+    pub subnets: Vec<Subnet>,
+    /// Its containers reach nothing else.
+    pub internal: bool,
+    pub options: BridgeOptions,
+    /// Published ports of its containers, if the options open them at the containers' addresses.
+    pub ports: Vec<(IpAddr, ContainerPort)>,
+}
+
+/// Module that a set of bridges belongs to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Owner {
+    DefaultBridge,
+    LocalNetworks,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Family {
+    V4,
+    V6,
+}
+
+impl Family {
+    const ALL: [Self; 2] = [Self::V4, Self::V6];
+
+    fn of(address: IpAddr) -> Self {
+        if address.is_ipv4() {
+            Self::V4
+        } else {
+            Self::V6
+        }
+    }
+
+    fn choose<T>(self, v4: T, v6: T) -> T {
+        if self == Self::V4 { v4 } else { v6 }
+    }
+
+    fn subnet(self, bridge: &Bridge) -> Option<Subnet> {
+        bridge
+            .subnets
+            .iter()
+            .copied()
+            .find(|subnet| Self::of(subnet.base()) == self)
+    }
+}
+
+/// See the module's documentation.
+#[derive(Debug)]
+pub struct Firewall {
+    id: String,
+    forwarding: Forwarding,
+    /// Held while the own tables are written.
+    state: Mutex<State>,
+    /// Held while other firewalls are asked, which can be slow. Taken before `state`.
+    foreign: Mutex<Foreign>,
+    problems: Mutex<Problems>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    wanted: BTreeMap<Owner, Vec<Bridge>>,
+    /// Bridges for which rules were written last.
+    written: Vec<Bridge>,
+    /// The rules of the bridges have to be written again.
+    is_stale: bool,
+    uses_iptables: bool,
+    /// Scripts of other modules' tables, by name.
+    kept: BTreeMap<String, String>,
+    /// Those that have to be run again.
+    stale: BTreeSet<String>,
+    is_watched: bool,
+}
+
+#[derive(Debug, Default)]
+struct Problems {
+    rules: Option<String>,
+    foreign: Option<String>,
+    /// Families for which disabled forwarding is a problem.
+    forwarded: Vec<Family>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn is_installed(program: &str) -> bool {
+    search_path::find(&search_path::current(), program).is_some()
+}
+
+/// Stores a problem, and logs it unless it is known.
+fn report(known: &mut Option<String>, problem: Option<String>) {
+    if let Some(problem) = problem.as_ref().filter(|_| *known != problem) {
+        tracing::warn!(problem, "containers cannot reach other machines");
+    }
+    *known = problem;
+}
+
+/// The first line of a program's error: nft goes on to quote its input.
+fn first_line(error: &str) -> &str {
+    error.lines().next().unwrap_or_default()
+}
+
+fn has_tables(names: impl IntoIterator<Item = String>) -> bool {
+    let tables = watch::tables().unwrap_or_default();
+    names
+        .into_iter()
+        .all(|name| tables.keys().any(|(_, found)| *found == name))
+}
+
+impl Firewall {
+    /// Changes nothing yet. `directory` lasts until the machine boots.
+    pub(crate) fn new(id: &str, directory: &Path) -> Arc<Self> {
+        Arc::new(Self {
+            id: id.to_owned(),
+            forwarding: Forwarding::new(directory),
+            state: Mutex::default(),
+            foreign: Mutex::new(Foreign::new(id)),
+            problems: Mutex::default(),
+        })
+    }
+
+    fn main_table(&self) -> String {
+        format!("wsw_{}", self.id)
+    }
+
+    /// Name for another module's table.
+    pub(crate) fn table(&self, name: &str) -> String {
+        format!("{}_{name}", self.main_table())
+    }
+
+    /// Runs a script that replaces the table [`Self::table`] as a whole, unless it ran last, and
+    /// again whenever another program changes the table. Blocking.
+    pub(crate) fn keep(self: &Arc<Self>, name: &str, script: String) -> Result<(), String> {
+        let mut state = lock(&self.state);
+        self.watch(&mut state);
+        if state.kept.get(name) == Some(&script) && !state.stale.contains(name) {
+            return Ok(());
+        }
+        let written = self.nft(&script);
+        state.kept.insert(name.to_owned(), script);
+        if written.is_ok() {
+            state.stale.remove(name);
+        } else {
+            state.stale.insert(name.to_owned());
+        }
+        written
+    }
+
+    /// Replaces the bridges of a module. Their rules follow with [`Self::apply`].
+    pub(crate) fn declare(&self, owner: Owner, bridges: Vec<Bridge>) {
+        lock(&self.state).wanted.insert(owner, bridges);
+    }
+
+    /// Writes the rules of all bridges unless they are in place. An error says why the bridges are
+    /// not isolated. Blocking.
+    pub(crate) fn apply(self: &Arc<Self>) -> Result<(), String> {
+        {
+            let mut state = lock(&self.state);
+            let is_changed = state.wanted.values().flatten().ne(&state.written);
+            if is_changed || state.is_stale || self.not_forwarded().is_some() {
+                self.watch(&mut state);
+                self.write(&mut state)?;
+            }
+        }
+        self.exempt(false);
+        Ok(())
+    }
+
+    /// Removes all rules, once no container is left. Blocking.
+    pub(crate) fn close(self: &Arc<Self>) {
+        let mut state = lock(&self.state);
+        state.wanted.clear();
+        state.kept.clear();
+        state.stale.clear();
+        drop(state);
+        let _ = self.apply();
+        let tables = watch::tables().unwrap_or_default().into_keys();
+        let own = tables.filter(|(_, name)| name.starts_with(&self.main_table()));
+        let script: String = own
+            .map(|(family, name)| rules::delete(family, &name))
+            .collect();
+        if !script.is_empty() {
+            let _ = self.nft(&script);
+        }
+    }
+
+    /// Reason why containers cannot reach other machines, with its fix. Never waits for a program.
+    pub fn problem(&self) -> Option<String> {
+        if !is_installed("nft") && !is_installed("iptables") {
+            return Some("neither nft nor iptables is installed. Fix: install nftables".into());
+        }
+        let disabled = self.not_forwarded().map(|family| {
+            let name = forwarding::sysctl(family).replace('/', ".");
+            format!("IP forwarding is disabled. Fix: sysctl -w {name}=1")
+        });
+        let problems = lock(&self.problems);
+        problems
+            .rules
+            .clone()
+            .or(disabled)
+            .or_else(|| problems.foreign.clone())
+    }
+
+    fn not_forwarded(&self) -> Option<Family> {
+        let problems = lock(&self.problems);
+        problems
+            .forwarded
+            .iter()
+            .copied()
+            .find(|family| !forwarding::is_enabled(*family))
+    }
+
+    fn watch(self: &Arc<Self>, state: &mut State) {
+        if !state.is_watched {
+            match watch::start(self) {
+                Ok(()) => state.is_watched = true,
+                Err(error) => tracing::warn!(%error, "cannot watch the firewall rules"),
+            }
+        }
+    }
+
+    /// Runs a script as a transaction that [`watch`] recognizes as this daemon's.
+    fn nft(&self, script: &str) -> Result<(), String> {
+        let signature = rules::delete("inet", &self.table(watch::SIGNATURE));
+        run("nft", &["-f", "-"], Some(&(signature + script))).map(drop)
+    }
+
+    fn write(&self, state: &mut State) -> Result<(), String> {
+        let written = self.write_bridges(state);
+        state.is_stale = written.is_err();
+        let problem = written.as_ref().err().map(|error| {
+            format!("cannot write firewall rules: {error}. Fix: install nftables, and reboot if the kernel was upgraded")
+        });
+        report(&mut lock(&self.problems).rules, problem);
+        written
+    }
+
+    fn write_bridges(&self, state: &mut State) -> Result<(), String> {
+        let bridges: Vec<Bridge> = state.wanted.values().flatten().cloned().collect();
+        let mut forwarded = Family::ALL.to_vec();
+        forwarded.retain(|family| {
+            bridges
+                .iter()
+                .any(|bridge| !bridge.internal && family.subnet(bridge).is_some())
+        });
+        let guards = self
+            .forwarding
+            .guards(&forwarded)
+            .map_err(|error| error.to_string())?;
+        match self.nft(&rules::script(&self.main_table(), &bridges, &guards)) {
+            Ok(()) => {
+                if std::mem::take(&mut state.uses_iptables) {
+                    let _ = iptables::replace(&self.id, &[], &[]);
+                }
+            }
+            // iptables could not override the table that an earlier run of nft has left.
+            Err(error) if has_tables([self.main_table()]) => return Err(first_line(&error).into()),
+            Err(first) => {
+                iptables::replace(&self.id, &bridges, &guards)
+                    .map_err(|second| format!("{}; {}", first_line(&first), first_line(&second)))?;
+                state.uses_iptables = true;
+            }
+        }
+        let mut marked: Vec<&Bridge> = bridges.iter().collect();
+        marked.retain(|bridge| prepare_bridge(&bridge.link) && !state.uses_iptables);
+        if let Err(error) = routing::replace(&state.written, &marked) {
+            tracing::warn!(%error, "no policy routing: networks are not isolated while the firewall is reloaded");
+        }
+        forwarded.iter().copied().for_each(forwarding::enable);
+        if bridges.is_empty() {
+            self.forwarding.release(&guards, &state.written);
+        }
+        lock(&self.problems).forwarded = forwarded;
+        state.written = bridges;
+        Ok(())
+    }
+
+    /// Returns true if none of the own tables is missing.
+    fn is_complete(&self) -> bool {
+        let state = lock(&self.state);
+        let has_main = !state.written.is_empty() && !state.uses_iptables;
+        let kept = state
+            .kept
+            .iter()
+            .filter(|(_, script)| script.contains("chain"));
+        let kept = kept.map(|(name, _)| self.table(name));
+        has_tables(kept.chain(has_main.then(|| self.main_table())))
+    }
+
+    /// Writes all own tables again.
+    fn restore(&self) {
+        let mut state = lock(&self.state);
+        state.is_stale |= !state.written.is_empty();
+        state.stale = state.kept.keys().cloned().collect();
+        self.repair(&mut state);
+        tracing::info!(
+            "another program changed the firewall rules of containers: wrote them again"
+        );
+    }
+
+    fn repair(&self, state: &mut State) {
+        if state.is_stale {
+            let _ = self.write(state);
+        }
+        let State { kept, stale, .. } = state;
+        stale.retain(|name| {
+            kept.get(name)
+                .is_some_and(|script| self.nft(script).is_err())
+        });
+    }
+
+    /// Repeats what has failed, and checks what reports no changes. Returns true if there is such a
+    /// firewall, which has to be polled.
+    fn check(&self, has_changed: bool) -> bool {
+        let mut state = lock(&self.state);
+        let uses_iptables = state.uses_iptables && !state.written.is_empty();
+        state.is_stale |= uses_iptables && !iptables::is_in_place(&self.id, &state.written);
+        self.repair(&mut state);
+        drop(state);
+        let is_polled = uses_iptables || Family::ALL.into_iter().any(foreign::has_legacy);
+        let has_failed = lock(&self.problems).foreign.is_some();
+        self.exempt(has_changed || is_polled || has_failed);
+        is_polled
+    }
+
+    /// Exempts the bridges from other firewalls, if these may have changed or the bridges have.
+    fn exempt(&self, has_changed: bool) {
+        let mut foreign = lock(&self.foreign);
+        let links: Vec<String> = lock(&self.state)
+            .written
+            .iter()
+            .map(|bridge| bridge.link.clone())
+            .collect();
+        if foreign.links() != links || (has_changed && !links.is_empty()) {
+            let problem = foreign.exempt(links).err();
+            report(&mut lock(&self.problems).foreign, problem);
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Contents of a container's `hosts` and `resolv.conf`, as far as its networks and links decide them.
+//!
+//! Invariant: a container's record has the lines that were written last, so that lines of other
+//! writers stay.
+
+use super::container::{self, ContainerRecord, Member};
+use super::{LocalNetworks, Place, State};
+use crate::etc_files;
+use wsw_api::TaskId;
+use wsw_api::runtime::Result;
+
+impl LocalNetworks {
+    /// Brings the container's `hosts` up to date, and the neighbour caches of its peers. Called once its
+    /// files exist; later changes do it themselves. Blocking.
+    pub fn refresh(&self, task: TaskId) -> Result<()> {
+        // Another container that joins or leaves now changes the same file.
+        let _changing = self.change();
+        self.write_hosts(task)?;
+        // Not with the new interface: its bridge needs a moment before it forwards.
+        if let Ok(place) = self.place(task) {
+            for member in place.joined.members.iter().filter(|own| own.ipv6.is_some()) {
+                if let Err(error) = super::links::advertise(&place.namespace, member.position) {
+                    tracing::debug!(%task, %error, "cannot advertise an IPv6 address");
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Changes the files of a running container after its places have changed.
+    pub fn refresh_running(&self, task: TaskId) -> Result<()> {
+        self.refresh(task)?;
+        let place = self.place(task)?;
+        let has_links = self.router.has_links(task);
+        // Containers that were started in overlay networks ask the name service anyway.
+        if place.joined.has_overlay && has_links {
+            return Ok(());
+        }
+        let has_names = has_links || !place.joined.members.is_empty();
+        let settings = etc_files::resolver_settings(&place.joined.dns, has_names);
+        container::replace_resolver(&place.bundle, &settings)
+    }
+
+    pub(super) fn write_hosts(&self, task: TaskId) -> Result<()> {
+        let overlay = self.router.attachments(task);
+        let (bundle, old, new) = {
+            let state = self.lock();
+            let Some(place) = state.containers.get(&task) else {
+                return Ok(());
+            };
+            let mut lines = place.joined.own_lines();
+            // A container that was started in overlay networks has their lines already.
+            let joined_later = overlay.iter().filter(|_| place.joined.is_standalone);
+            lines.extend(joined_later.map(|own| place.joined.own_line(own.address)));
+            lines.extend(link_lines(&state, &place.joined));
+            (place.bundle.clone(), place.joined.lines.clone(), lines)
+        };
+        container::replace_lines(&bundle, &old, &new)?;
+        let joined = {
+            let mut state = self.lock();
+            let Some(place) = state.containers.get_mut(&task) else {
+                return Ok(());
+            };
+            place.joined.lines = new;
+            place.joined.clone()
+        };
+        joined.write(&bundle)
+    }
+
+    /// Updates the `hosts` of all containers with links: addresses may have changed.
+    pub(super) fn relink(&self) {
+        let linked: Vec<TaskId> = {
+            let state = self.lock();
+            let all = state.containers.iter();
+            // Without lines its files do not exist yet.
+            let has_files = |place: &Place| !place.joined.lines.is_empty();
+            all.filter(|(_, place)| !place.joined.links.is_empty() && has_files(place))
+                .map(|(task, _)| *task)
+                .collect()
+        };
+        for task in linked {
+            if let Err(error) = self.write_hosts(task) {
+                tracing::warn!(%task, %error, "cannot update the links of a container");
+            }
+        }
+    }
+}
+
+/// Lines of `hosts` for the running containers that this one has links to, by the addresses that it
+/// reaches.
+fn link_lines(state: &State, joined: &ContainerRecord) -> Vec<String> {
+    let line = |(target, alias): &(String, String)| {
+        let mut others = state.containers.iter();
+        let (_, other) = others.find(|(task, other)| other.joined.is(**task, target))?;
+        let other = &other.joined;
+        let is_common = |member: &&Member| {
+            let mut own = joined.members.iter();
+            own.any(|own| own.network == member.network)
+        };
+        let bridge = other.bridge.filter(|_| joined.bridge.is_some());
+        let address = other
+            .members
+            .iter()
+            .find(is_common)
+            .map(|member| member.address)
+            .filter(|address| !address.is_unspecified());
+        let address = address.or(bridge.map(|member| member.address))?;
+        Some(container::link_line(address, alias, other))
+    };
+    let mut lines = Vec::new();
+    for text in joined.links.iter().filter_map(line) {
+        // Compose repeats the links of a container in each of its networks.
+        if !lines.contains(&text) {
+            lines.push(text);
+        }
+    }
+    lines
+}

@@ -1,0 +1,202 @@
+//! Bridges of the node's own networks, and the links of containers to them.
+//!
+//! Owns: the bridge of each network (`br-<digits>`), a pair of links for each place of a container,
+//! and the container's default route.
+//! Invariant: making a bridge again changes nothing, so it is done before each use.
+//! Never: chooses an address.
+
+use super::container::Member;
+use super::macvlan;
+use crate::firewall;
+use crate::kernel::netlink::{Pair, Socket};
+use crate::kernel::{link_inside, namespace};
+use std::fs::File;
+use std::io;
+use std::net::IpAddr;
+use std::os::fd::AsFd;
+use std::path::Path;
+use std::sync::Arc;
+use wsw_api::TaskId;
+use wsw_api::network::{CONFIG_ONLY, MACVLAN};
+use wsw_api::standalone::LocalNetwork;
+
+/// Makes the bridge or the parent of a network, or completes it.
+pub(super) fn make_bridge(network: &LocalNetwork) -> io::Result<()> {
+    match network.spec.driver.as_str() {
+        CONFIG_ONLY => return Ok(()),
+        MACVLAN => return macvlan::parent(network).map(drop),
+        _ => {}
+    }
+    let host = Socket::open()?;
+    if host.index(&network.link)?.is_none() {
+        host.add_bridge(&network.link, Some(network.gateway))?;
+        firewall::prepare_bridge(&network.link);
+    }
+    let index = host.index(&network.link)?.ok_or_else(|| gone(network))?;
+    let is_there = |error: &io::Error| error.kind() == io::ErrorKind::AlreadyExists;
+    let options = network.options();
+    if options.has_address(false)
+        && network.has_ipv4()
+        && let Err(error) = host.add_address(index, network.gateway, network.subnet.prefix())
+        && !is_there(&error)
+    {
+        return Err(error);
+    }
+    if let Some(range) = network.ipv6.filter(|_| options.has_address(true))
+        && let Some(gateway) = network.ipv6_gateway()
+    {
+        host.add_address6(index, gateway, range.prefix())?;
+    }
+    host.set_mtu(index, network.row().mtu.into())?;
+    host.up(index)
+}
+
+/// Keeps the hardware addresses of the networks' bridges from changing with their ports, and
+/// isolates the ports that an earlier version has added.
+pub(super) fn pin_bridges(networks: &[Arc<LocalNetwork>]) -> io::Result<()> {
+    let host = Socket::open()?;
+    let links = host.links()?;
+    for network in networks.iter().filter(|network| network.is_bridge()) {
+        let Some(bridge) = links.iter().find(|link| link.name == network.link) else {
+            continue;
+        };
+        host.pin_mac(bridge)?;
+        if network.options().no_icc {
+            let mut ports = links
+                .iter()
+                .filter(|link| link.master == bridge.index && link.name.starts_with("wl"));
+            ports.try_for_each(|port| host.isolate_port(&port.name))?;
+        }
+    }
+    Ok(())
+}
+
+/// Removes the bridge of a network.
+pub(super) fn remove_bridge(network: &LocalNetwork) -> io::Result<()> {
+    if network.link.is_empty() {
+        return Ok(());
+    }
+    Socket::open()?.remove(&network.link)
+}
+
+/// Returns true if the node has a link of this name.
+pub(super) fn exists(link: &str) -> io::Result<bool> {
+    Ok(Socket::open()?.index(link)?.is_some())
+}
+
+fn gone(network: &LocalNetwork) -> io::Error {
+    io::Error::other(format!("the bridge {} is gone", network.link))
+}
+
+/// Name of the link on the node: 15 characters at most, the kernel's limit.
+pub(super) fn link_name(task: TaskId, position: u32) -> String {
+    // Eight digits of base 36 are 41 bits.
+    let digits: String = task.to_string().chars().rev().take(8).collect();
+    format!("veth{digits}{position:03}")
+}
+
+/// Names that the link can have: versions up to 0.2.0 used the second one.
+pub(super) fn link_names(task: TaskId, position: u32) -> [String; 2] {
+    let digits = hex::encode(task.as_bytes());
+    [
+        link_name(task, position),
+        format!("wl{digits:.10}{position:03}"),
+    ]
+}
+
+/// Returns the lowest number of a link (`eth0`, …) that a container does not have yet.
+pub(super) fn free_position(container: &Path) -> io::Result<u32> {
+    let links = namespace::enter(container, || Socket::open()?.links())?;
+    let is_free = |position: &u32| {
+        let name = link_inside(*position as usize);
+        links.iter().all(|link| link.name != name)
+    };
+    (0..=999)
+        .find(is_free)
+        .ok_or_else(|| io::Error::other("the container has too many links"))
+}
+
+/// Gives a container an interface on the bridge of a network, without addresses.
+fn add_pair(
+    network: &LocalNetwork,
+    task: TaskId,
+    member: &Member,
+    container: &Path,
+) -> io::Result<()> {
+    make_bridge(network)?;
+    let host = Socket::open()?;
+    let bridge = host.index(&network.link)?.ok_or_else(|| gone(network))?;
+    let name = link_inside(member.position as usize);
+    let namespace = File::open(container)?;
+    host.add_pair(&Pair {
+        name: &link_name(task, member.position),
+        bridge: Some(bridge),
+        inside: &name,
+        namespace: namespace.as_fd(),
+        mac: member.mac,
+        mtu: Some(network.row().mtu),
+    })?;
+    if network.options().no_icc {
+        host.isolate_port(&link_name(task, member.position))?;
+    }
+    Ok(())
+}
+
+/// Connects a container to a network.
+pub(super) fn connect(
+    network: &LocalNetwork,
+    task: TaskId,
+    member: &Member,
+    container: &Path,
+) -> io::Result<()> {
+    if network.is_bridge() {
+        add_pair(network, task, member, container)?;
+    } else {
+        macvlan::add(network, task, member, container)?;
+    }
+    let name = link_inside(member.position as usize);
+    let inside = namespace::enter(container, Socket::open)?;
+    let index = inside
+        .index(&name)?
+        .ok_or_else(|| io::Error::other("the link did not arrive"))?;
+    if network.has_ipv4() {
+        inside.add_address(index, member.address, network.subnet.prefix())?;
+    }
+    if let Some(six) = network.ipv6_link(member.ipv6) {
+        inside.add_address6(index, six.address, six.prefix)?;
+    }
+    inside.up(index)
+}
+
+/// Sends an unsolicited neighbour advertisement from a container's interface. Otherwise its peers use
+/// the MAC address of the IPv6 address's previous owner for half a minute.
+pub(super) fn advertise(container: &Path, position: u32) -> io::Result<()> {
+    let name = link_inside(position as usize);
+    namespace::enter(container, move || {
+        std::fs::write(format!("/proc/sys/net/ipv6/conf/{name}/ndisc_notify"), "1")?;
+        // With that setting the kernel sends one whenever the MAC address is set.
+        let inside = Socket::open()?;
+        let own = inside.links()?.into_iter().find(|link| link.name == name);
+        own.map_or(Ok(()), |link| inside.pin_mac(&link))
+    })
+}
+
+/// Removes the link of a container to a network.
+pub(super) fn disconnect(task: TaskId, member: &Member, container: &Path) -> io::Result<()> {
+    if member.is_macvlan {
+        return macvlan::remove(member, container);
+    }
+    let host = Socket::open()?;
+    link_names(task, member.position)
+        .iter()
+        .try_for_each(|name| host.remove(name))
+}
+
+/// Leads a container's packets for other machines to a gateway. The route ends with its link.
+pub(super) fn set_way_out(container: &Path, position: u32, gateway: IpAddr) -> io::Result<()> {
+    let inside = namespace::enter(container, Socket::open)?;
+    let Some(link) = inside.index(&link_inside(position as usize))? else {
+        return Ok(());
+    };
+    inside.put_default_route(link, gateway)
+}

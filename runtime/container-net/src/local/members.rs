@@ -1,0 +1,370 @@
+//! Containers in the node's own networks: connecting, disconnecting and renaming.
+//!
+//! Owns: the container's addresses, the targets of its `--link` options, and the
+//! order of the steps that follow from a change.
+//! Invariant: a container's record is written after its links are made, and a later daemon process
+//! finds all of them in it.
+
+use super::container::{self, BridgeMember, ContainerRecord, Member};
+use super::{LocalNetworks, Place, failed, links, refused, variables};
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use wsw_api::network::{CONFIG_ONLY, Ipv6Link, ipv6_of, mac_of};
+use wsw_api::overlay::Attachment;
+use wsw_api::runtime::{Error, Result};
+use wsw_api::standalone::{Endpoint, LocalNetwork};
+use wsw_api::{NetworkId, TaskId};
+
+impl LocalNetworks {
+    /// Registers a container before its first place. `bundle` is the folder of its files, `namespace`
+    /// that of its network.
+    pub fn begin(
+        &self,
+        task: TaskId,
+        joined: ContainerRecord,
+        bundle: PathBuf,
+        namespace: PathBuf,
+    ) {
+        let place = Place {
+            joined,
+            bundle,
+            namespace,
+        };
+        self.lock().containers.insert(task, place);
+    }
+
+    /// Returns true for a registered container.
+    pub fn knows(&self, task: TaskId) -> bool {
+        self.lock().containers.contains_key(&task)
+    }
+
+    /// Returns true for a container that asks the name service because of these networks.
+    pub fn has_names(&self, task: TaskId) -> bool {
+        let state = self.lock();
+        let place = state.containers.get(&task);
+        place.is_some_and(|place| !place.joined.members.is_empty())
+    }
+
+    /// Returns true for a standalone container that has places of its own.
+    pub fn is_standalone(&self, task: TaskId) -> bool {
+        let state = self.lock();
+        let place = state.containers.get(&task);
+        place.is_some_and(|place| place.joined.is_standalone)
+    }
+
+    /// Registers a container of an earlier daemon process; none if it has no place here.
+    pub fn adopt(
+        &self,
+        task: TaskId,
+        bundle: PathBuf,
+        namespace: PathBuf,
+    ) -> Option<ContainerRecord> {
+        let mut joined = ContainerRecord::read(&bundle)?;
+        {
+            let networks = &mut self.lock().networks;
+            networks.extend(
+                joined
+                    .of_swarm
+                    .iter()
+                    .map(|own| (own.id, Arc::new(own.clone()))),
+            );
+            for member in &mut joined.members {
+                let derived = || ipv6_of(&networks.get(&member.network)?.ipv6?, member.address);
+                member.ipv6 = member.ipv6.or_else(derived);
+            }
+        }
+        self.begin(task, joined.clone(), bundle, namespace);
+        if let Some(container) = self.resolver(task) {
+            self.router.adopt_local(task, container);
+        }
+        self.publish(joined.members.iter().map(|member| member.network));
+        let _changing = self.change();
+        self.follow_ports();
+        Some(joined)
+    }
+
+    /// Connects a registered container to a network. Its files follow with [`Self::refresh`].
+    /// Blocking.
+    pub fn connect(&self, task: TaskId, endpoint: &Endpoint) -> Result<()> {
+        endpoint.check().map_err(refused)?;
+        let _changing = self.change();
+        let network = self.find(&endpoint.network);
+        let network = network
+            .ok_or_else(|| Error::NotThere(format!("network {} not found", endpoint.network)))?;
+        self.connect_to(task, &network, endpoint)
+    }
+
+    /// The caller holds the lock of changes.
+    pub(super) fn connect_to(
+        &self,
+        task: TaskId,
+        network: &LocalNetwork,
+        endpoint: &Endpoint,
+    ) -> Result<()> {
+        if network.spec.driver == CONFIG_ONLY {
+            // Docker's text.
+            return Err(Error::Forbidden(
+                "cannot create endpoint on configuration-only network".into(),
+            ));
+        }
+        if network.is_bridge() {
+            self.check_isolation(network)?;
+        }
+        let namespace = self.place(task)?.namespace;
+        let position = self.free_position(task)?;
+        let member = self.add(task, network, endpoint, position)?;
+        if let Err(error) = links::connect(network, task, &member, &namespace) {
+            let _ = links::disconnect(task, &member, &namespace);
+            self.take_member(task, network.id);
+            return Err(failed("connect a container", &error));
+        }
+        self.report(task, Some(network.id), true);
+        self.joined(task, [network.id])
+    }
+
+    /// Disconnects a running container from a network. Blocking.
+    pub fn disconnect(&self, task: TaskId, network: NetworkId) -> Result<()> {
+        let _changing = self.change();
+        let member = self.take_member(task, network).ok_or_else(|| {
+            let container = container::short_id(task);
+            Error::NotThere(format!(
+                "container {container} is not connected to the network {network}"
+            ))
+        })?;
+        links::disconnect(task, &member, &self.place(task)?.namespace)
+            .map_err(|e| failed("disconnect a container", &e))?;
+        self.report(task, Some(network), false);
+        self.joined(task, [network])
+    }
+
+    /// Notes the container's link to the default bridge, or its end, and its links to other
+    /// containers there.
+    pub fn set_bridge(
+        &self,
+        task: TaskId,
+        bridge: Option<BridgeMember>,
+        links: &[(String, String)],
+    ) -> Result<()> {
+        let _changing = self.change();
+        if let Some(place) = self.lock().containers.get_mut(&task) {
+            place.joined.bridge = bridge;
+            place.joined.links.extend_from_slice(links);
+        }
+        self.report(task, None, bridge.is_some());
+        self.joined(task, [])
+    }
+
+    /// Frees the places of a container that has ended. Returns the names of its links, which the caller
+    /// removes: that takes long. Blocking.
+    pub fn leave(&self, task: TaskId) -> Vec<String> {
+        if !self.knows(task) {
+            return Vec::new();
+        }
+        let _changing = self.change();
+        let Some(place) = self.lock().containers.remove(&task) else {
+            return Vec::new();
+        };
+        for member in &place.joined.members {
+            if member.is_macvlan {
+                // After a failure it goes with the namespace, a little later.
+                let _ = links::disconnect(task, member, &place.namespace);
+            }
+            self.report(task, Some(member.network), false);
+        }
+        if place.joined.bridge.is_some() {
+            self.report(task, None, false);
+        }
+        self.follow_ports();
+        self.router.serve_local(task, None);
+        let members = place.joined.members.iter();
+        self.publish(members.map(|member| member.network));
+        self.release(&place.joined.of_swarm);
+        self.relink();
+        let members = place.joined.members.iter();
+        let names = members.flat_map(|member| links::link_names(task, member.position));
+        names.collect()
+    }
+
+    /// Changes a container's name in its networks.
+    pub fn rename(&self, task: TaskId, name: &str) -> Result<()> {
+        let _changing = self.change();
+        let networks: Vec<NetworkId> = {
+            let mut state = self.lock();
+            let Some(place) = state.containers.get_mut(&task) else {
+                return Ok(());
+            };
+            name.clone_into(&mut place.joined.name);
+            let members = place.joined.members.iter();
+            members.map(|member| member.network).collect()
+        };
+        self.joined(task, networks)
+    }
+
+    /// Removes a container's links with this alias.
+    pub fn unlink(&self, task: TaskId, alias: &str) -> Result<()> {
+        let _changing = self.change();
+        if let Some(place) = self.lock().containers.get_mut(&task) {
+            place.joined.links.retain(|(_, own)| own != alias);
+        }
+        self.router.serve_local(task, self.resolver(task));
+        self.write_hosts(task)
+    }
+
+    /// Networks of a container with its addresses, in the order of its links.
+    pub fn attachments(&self, task: TaskId) -> Vec<Attachment> {
+        let state = self.lock();
+        let Some(place) = state.containers.get(&task) else {
+            return Vec::new();
+        };
+        let mut members: Vec<&Member> = place.joined.members.iter().collect();
+        members.sort_by_key(|member| member.position);
+        let found = members.into_iter().filter_map(|member| {
+            Some(Attachment {
+                network: Arc::new(state.networks.get(&member.network)?.row()),
+                address: member.address,
+            })
+        });
+        found.collect()
+    }
+
+    /// IPv6 addresses of a container, by network.
+    pub fn ipv6_links(&self, task: TaskId) -> BTreeMap<Option<NetworkId>, Ipv6Link> {
+        let state = self.lock();
+        let place = state.containers.get(&task).into_iter();
+        let links = place
+            .flat_map(|place| &place.joined.members)
+            .filter_map(|member| {
+                let link = state
+                    .networks
+                    .get(&member.network)?
+                    .ipv6_link(member.ipv6)?;
+                Some((Some(member.network), link))
+            });
+        links.collect()
+    }
+
+    /// Address at which the node reaches the published ports of a standalone container; none if it
+    /// is in internal networks only.
+    pub fn published_address(&self, task: TaskId) -> Option<Ipv4Addr> {
+        Some(self.way_out(task)?.address)
+    }
+
+    /// Address of the node for a standalone container; none without a way to other machines.
+    pub fn gateway(&self, task: TaskId) -> Option<Ipv4Addr> {
+        Some(self.way_out(task)?.gateway)
+    }
+
+    /// Lowest number of a link that a running container does not have yet. Blocking.
+    pub fn free_position(&self, task: TaskId) -> Result<u32> {
+        links::free_position(&self.place(task)?.namespace)
+            .map_err(|e| failed("list the links of a container", &e))
+    }
+
+    /// Returns the environment that the container's links on the default bridge imply. As in Docker,
+    /// their targets have to run.
+    pub fn link_variables(&self, task: TaskId, links: &[(String, String)]) -> Result<Vec<String>> {
+        let state = self.lock();
+        let place = state.containers.get(&task);
+        let Some(Place { joined, .. }) = place.filter(|place| place.joined.bridge.is_some()) else {
+            return Ok(Vec::new());
+        };
+        let mut all = Vec::new();
+        for (target, alias) in links {
+            let mut others = state.containers.iter();
+            let found = others.find(|(task, other)| other.joined.is(**task, target));
+            let linked = found.and_then(|(_, other)| Some((other, other.joined.bridge?.address)));
+            let Some((other, address)) = linked else {
+                return Err(Error::Invalid(format!(
+                    "Cannot link to a non running container: /{target} AS /{}/{alias}",
+                    joined.name
+                )));
+            };
+            let ContainerRecord { exposed, env, .. } = &other.joined;
+            all.extend(variables::of_link(
+                &joined.name,
+                alias,
+                address,
+                exposed,
+                env,
+            ));
+        }
+        Ok(all)
+    }
+
+    pub(super) fn place(&self, task: TaskId) -> Result<Place> {
+        let place = self.lock().containers.get(&task).cloned();
+        place.ok_or_else(|| Error::Conflict("the container is not running".into()))
+    }
+
+    /// Assigns an address and notes the place.
+    fn add(
+        &self,
+        task: TaskId,
+        network: &LocalNetwork,
+        endpoint: &Endpoint,
+        position: u32,
+    ) -> Result<Member> {
+        let mut state = self.lock();
+        let taken = state.members(network.id).map(|own| own.address).collect();
+        let taken6 = state
+            .members(network.id)
+            .filter_map(|own| own.ipv6)
+            .collect();
+        let last = state.last.get(&network.id).copied();
+        let place = state.containers.get_mut(&task);
+        let place = place.ok_or_else(|| Error::Conflict("the container is not running".into()))?;
+        let mut members = place.joined.members.iter();
+        if members.any(|member| member.network == network.id) {
+            return Err(Error::Forbidden(format!(
+                "endpoint with name {} already exists in network {}",
+                place.joined.name,
+                network.name()
+            )));
+        }
+        let address = network
+            .choose(endpoint.ipv4, &taken, last)
+            .map_err(refused)?;
+        let ipv6 = network
+            .choose_ipv6(endpoint.ipv6, address, &taken6)
+            .map_err(refused)?;
+        let member = Member {
+            network: network.id,
+            position,
+            address,
+            ipv6,
+            is_macvlan: !network.is_bridge(),
+            mac: endpoint.mac.unwrap_or_else(|| mac_of(address, ipv6)),
+            aliases: endpoint.aliases.clone(),
+            gateway_priority: endpoint.gateway_priority,
+        };
+        place.joined.members.push(member.clone());
+        place.joined.links.extend_from_slice(&endpoint.links);
+        if endpoint.ipv4.is_none() {
+            state.last.insert(network.id, address);
+        }
+        Ok(member)
+    }
+
+    fn take_member(&self, task: TaskId, network: NetworkId) -> Option<Member> {
+        let mut state = self.lock();
+        let members = &mut state.containers.get_mut(&task)?.joined.members;
+        let at = members
+            .iter()
+            .position(|member| member.network == network)?;
+        Some(members.remove(at))
+    }
+
+    /// Completes a change of a container's places.
+    fn joined(&self, task: TaskId, networks: impl IntoIterator<Item = NetworkId>) -> Result<()> {
+        let place = self.place(task)?;
+        place.joined.write(&place.bundle)?;
+        self.set_routes(task, &place.namespace, place.joined.is_standalone)?;
+        self.follow_ports();
+        self.publish(networks);
+        self.router.serve_local(task, self.resolver(task));
+        self.relink();
+        Ok(())
+    }
+}

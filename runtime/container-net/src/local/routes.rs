@@ -1,0 +1,88 @@
+//! Ways of a container to other machines, and its default routes.
+
+use super::{LocalNetworks, failed, links};
+use std::cmp::Reverse;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::path::Path;
+use wsw_api::TaskId;
+use wsw_api::runtime::Result;
+use wsw_api::standalone::DEFAULT_BRIDGE;
+
+/// Link that leads a container's packets to other machines.
+pub(super) struct WayOut {
+    position: u32,
+    /// Address and gateway are unspecified without IPv4.
+    pub address: Ipv4Addr,
+    pub gateway: Ipv4Addr,
+    gateway6: Option<Ipv6Addr>,
+    /// The node is the gateway.
+    is_bridge: bool,
+}
+
+impl LocalNetworks {
+    /// Lists the links to other machines in Docker's order: by priority, then by the network's name.
+    pub(super) fn ways_out(&self, task: TaskId) -> Vec<WayOut> {
+        let state = self.lock();
+        let Some(place) = state.containers.get(&task) else {
+            return Vec::new();
+        };
+        let members = place.joined.members.iter().filter_map(|member| {
+            let network = state.networks.get(&member.network)?;
+            let way = WayOut {
+                position: member.position,
+                address: member.address,
+                gateway: network.gateway,
+                gateway6: network.ipv6_gateway(),
+                is_bridge: network.is_bridge(),
+            };
+            let order = (Reverse(member.gateway_priority), network.name());
+            (!network.spec.internal).then_some((order, way))
+        });
+        let bridge = place.joined.bridge.map(|member| {
+            let way = WayOut {
+                position: member.position,
+                address: member.address,
+                gateway: member.gateway,
+                gateway6: member.ipv6.map(|six| six.gateway),
+                is_bridge: true,
+            };
+            ((Reverse(member.gateway_priority), DEFAULT_BRIDGE), way)
+        });
+        let mut all: Vec<_> = members.chain(bridge).collect();
+        all.sort_by_key(|(order, _)| *order);
+        all.into_iter().map(|(_, way)| way).collect()
+    }
+
+    /// Returns the first link on which the node and the container reach each other over IPv4.
+    pub(super) fn way_out(&self, task: TaskId) -> Option<WayOut> {
+        let mut ways = self.ways_out(task).into_iter();
+        ways.find(|way| way.is_bridge && !way.address.is_unspecified())
+    }
+
+    /// Returns true if the node reaches the container, but only over IPv6.
+    pub fn is_ipv6_only(&self, task: TaskId) -> bool {
+        self.way_out(task).is_none() && self.ways_out(task).iter().any(|way| way.is_bridge)
+    }
+
+    /// Sets the default route for IPv6 and, `with_ipv4`, that for IPv4. Blocking.
+    pub(super) fn set_routes(&self, task: TaskId, namespace: &Path, with_ipv4: bool) -> Result<()> {
+        let ways = self.ways_out(task);
+        if let Some(way) = ways
+            .iter()
+            .find(|way| with_ipv4 && !way.gateway.is_unspecified())
+        {
+            links::set_way_out(namespace, way.position, way.gateway.into())
+                .map_err(|e| failed("set the default route of a container", &e))?;
+        }
+        let six = ways
+            .iter()
+            .find_map(|way| Some((way.position, way.gateway6?)));
+        if let Some((position, gateway)) = six
+            && let Err(error) = links::set_way_out(namespace, position, IpAddr::V6(gateway))
+        {
+            // A running container may have turned IPv6 off.
+            tracing::warn!(%task, %error, "cannot set the IPv6 default route of a container");
+        }
+        Ok(())
+    }
+}

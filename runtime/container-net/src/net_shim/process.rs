@@ -1,0 +1,126 @@
+//! Starts the net shim's process.
+//!
+//! Owns: its folder, its arguments, and the wait until it listens.
+
+use super::client::Control;
+use crate::kernel::namespace;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use wsw_api::overlay::shim::{SOCKET, SUBCOMMAND};
+use wsw_api::runtime::{Error, Result};
+use wsw_api::shim::HANDOVER_SUFFIX;
+use wsw_archive::files;
+use wsw_shim_common::program::Program;
+use wsw_shim_common::shim_process::{Process, log_tail, open_log};
+use wsw_shim_common::users::User;
+
+/// Time limit for a new process to listen.
+const START_LIMIT: Duration = Duration::from_secs(10);
+/// First and last pause between two attempts to connect; the pause doubles.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
+
+/// Files of the net shim.
+#[derive(Debug, Clone)]
+pub(super) struct Place {
+    /// `<exec root>/net`
+    pub folder: PathBuf,
+}
+
+impl Place {
+    pub(super) fn socket(&self) -> PathBuf {
+        self.folder.join(SOCKET)
+    }
+
+    pub(super) fn handover(&self) -> PathBuf {
+        self.folder.join(format!("{SOCKET}{HANDOVER_SUFFIX}"))
+    }
+
+    fn log(&self) -> PathBuf {
+        self.folder.join("shim.log")
+    }
+
+    /// Last lines of the log, for an error text.
+    pub(super) fn log_tail(&self) -> String {
+        log_tail(&self.log())
+    }
+
+    /// Path of the router namespace.
+    fn router(&self) -> PathBuf {
+        self.folder.join("router")
+    }
+
+    pub(super) fn remove_sockets(&self) {
+        for path in [self.socket(), self.handover()] {
+            let _ = files::remove(&path);
+        }
+    }
+}
+
+/// Starts the process as root, whose rights it drops itself, and connects to it. If it ends before, the
+/// error says how and quotes its log.
+pub(super) async fn start(
+    program: &Program,
+    user: Option<User>,
+    place: &Place,
+) -> Result<(Control, Process)> {
+    let own = place.clone();
+    files::blocking(move || -> Result<()> {
+        files::folder(&own.folder, 0o700)?;
+        own.remove_sockets();
+        let _ = files::remove(&own.log());
+        namespace::ensure(&own.router())
+            .map_err(|e| Error::io("make the network between containers", &e))
+    })
+    .await??;
+    let mut process = spawn(program, user, place)?;
+    let socket = place.socket();
+    let connected = tokio::select! {
+        connected = tokio::time::timeout(START_LIMIT, connect_soon(&socket)) => {
+            connected.map_err(|_| format!("it did not listen within {} s", START_LIMIT.as_secs()))
+        }
+        how = process.ended() => Err(how),
+    };
+    match connected {
+        Ok(control) => Ok((control, process)),
+        Err(how) => {
+            process.terminate().await;
+            place.remove_sockets();
+            let tail = place.log_tail();
+            let colon = if tail.is_empty() { "" } else { ": " };
+            Err(Error::Temporary(format!(
+                "the net shim did not start: {how}{colon}{tail}"
+            )))
+        }
+    }
+}
+
+fn spawn(program: &Program, user: Option<User>, place: &Place) -> Result<Process> {
+    let path = place.log();
+    let log = open_log(&path, true)
+        .map_err(|e| Error::io(format_args!("write {}", path.display()), &e))?;
+    let mut command = program.command(SUBCOMMAND, None, None);
+    command
+        .arg("--folder")
+        .arg(&place.folder)
+        .arg("--router")
+        .arg(place.router());
+    if let Some(User { uid, gid }) = user {
+        command.arg("--user").arg(format!("{uid}:{gid}"));
+    }
+    command.stderr(log);
+    let child = tokio::process::Command::from(command)
+        .spawn()
+        .map_err(|e| Error::io("start the net shim", &e))?;
+    Ok(Process::Child(Box::new(child)))
+}
+
+async fn connect_soon(path: &Path) -> Control {
+    let mut pause = PAUSES.0;
+    loop {
+        if let Ok(control) = Control::connect(path) {
+            return control;
+        }
+        tokio::time::sleep(pause).await;
+        pause = (pause * 2).min(PAUSES.1);
+    }
+}

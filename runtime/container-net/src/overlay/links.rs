@@ -1,0 +1,239 @@
+//! Links of containers to their overlay networks.
+//!
+//! Owns: the pair of links for each network, its addresses and routes on both ends.
+//! Invariants: the router's end has a route to the container's address only, so a false IPv4 source
+//! address is dropped (for IPv6, [`super::rules`] do that); it has the gateway's address, from which
+//! hairpin connections come.
+
+use super::attachments::{Attachments, NetworkLink};
+use super::namespace::{TUN, set};
+use crate::kernel::netlink::{Pair, Route, Socket, Way};
+use crate::kernel::{link_inside, namespace};
+use std::fs::File;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::os::fd::AsFd;
+use std::path::Path;
+use wsw_api::TaskId;
+use wsw_api::network::{ipv6_of, mac};
+use wsw_api::overlay::{NetworkRow, PoolRow};
+
+/// Address of the router on each link.
+const ROUTER: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
+
+/// Name of a container's link in the router namespace: 15 characters at most, the kernel's limit. A
+/// service has less than 100 networks.
+pub(super) fn link_name(task: TaskId, position: usize) -> String {
+    format!("{}{position}", prefix(task))
+}
+
+fn prefix(task: TaskId) -> String {
+    let digits = hex::encode(task.as_bytes().get(..6).unwrap_or_default());
+    format!("{digits}-")
+}
+
+/// Connects a container's namespace to its networks, as `eth0` and following. `inside` is a socket in
+/// it.
+pub(super) fn connect(
+    router: &Path,
+    task: TaskId,
+    networks: &Attachments,
+    inside: &Socket,
+    container: &Path,
+) -> io::Result<()> {
+    for (number, link) in networks.numbered() {
+        let names = (link_name(task, number), link_inside(number));
+        connect_one(router, names, link, inside, container)?;
+    }
+    Ok(())
+}
+
+/// Connects a running container to one more network, as its next free `eth` link.
+pub(super) fn join(
+    router: &Path,
+    name: String,
+    link: &NetworkLink,
+    inside: &Socket,
+    container: &Path,
+) -> io::Result<()> {
+    let links = inside.links()?;
+    let mut inner = (0..=links.len()).map(link_inside);
+    let inner = inner.find(|inner| links.iter().all(|link| link.name != *inner));
+    let inner = inner.ok_or_else(|| io::Error::other("the container has too many links"))?;
+    connect_one(router, (name, inner), link, inside, container)
+}
+
+/// Makes the link to a network, with these names in the router and in the container.
+fn connect_one(
+    router: &Path,
+    (name, inner): (String, String),
+    link: &NetworkLink,
+    inside: &Socket,
+    container: &Path,
+) -> io::Result<()> {
+    let pool = link.network.pool_of(link.address).ok_or_else(|| {
+        let name = &link.network.name;
+        let why = format!("address {} is not in network {name}", link.address);
+        io::Error::new(io::ErrorKind::InvalidInput, why)
+    })?;
+    let end = RouterEnd {
+        name,
+        inside: inner.clone(),
+        gateway: pool.gateway,
+        link: link.clone(),
+        container: File::open(container)?,
+    };
+    namespace::enter(router, move || end.make())?;
+    let index = inside
+        .index(&inner)?
+        .ok_or_else(|| io::Error::other("the link did not arrive"))?;
+    configure(inside, index, link, pool)
+}
+
+/// Configures the container's end.
+fn configure(inside: &Socket, index: u32, link: &NetworkLink, pool: &PoolRow) -> io::Result<()> {
+    inside.add_address(index, link.address, pool.subnet.prefix())?;
+    inside.up(index)?;
+    for other in &link.network.pools {
+        if other != pool {
+            inside.put_route(&Route {
+                destination: other.subnet.base(),
+                prefix: other.subnet.prefix(),
+                link: index,
+                way: Way::Gateway(pool.gateway.into()),
+            })?;
+        }
+    }
+    if let Some((range, address)) = ipv6(link) {
+        inside.add_address6(index, address, 128)?;
+        inside.put_route(&Route {
+            destination: range.base(),
+            prefix: range.prefix(),
+            link: index,
+            way: Way::Gateway(ROUTER.into()),
+        })?;
+    }
+    Ok(())
+}
+
+fn ipv6(link: &NetworkLink) -> Option<(wsw_api::subnet::Subnet, Ipv6Addr)> {
+    let range = link.network.ipv6?;
+    Some((range, ipv6_of(&range, link.address)?))
+}
+
+/// The router's end of a link.
+struct RouterEnd {
+    name: String,
+    inside: String,
+    gateway: Ipv4Addr,
+    link: NetworkLink,
+    container: File,
+}
+
+impl RouterEnd {
+    /// Makes the pair of links. Runs in the router namespace.
+    fn make(self) -> io::Result<()> {
+        let socket = Socket::open()?;
+        put_network(&socket, &self.link.network)?;
+        socket.add_pair(&Pair {
+            name: &self.name,
+            bridge: None,
+            inside: &self.inside,
+            namespace: self.container.as_fd(),
+            mac: mac(self.link.address),
+            mtu: Some(self.link.network.mtu),
+        })?;
+        // The kernel would wait for up to a second before it answers for another machine.
+        set(&format!("ipv4/neigh/{}/proxy_delay", self.name), "0")?;
+        let index = socket
+            .index(&self.name)?
+            .ok_or_else(|| io::Error::other("the new link is gone"))?;
+        socket.add_address(index, self.gateway, 32)?;
+        socket.put_route(&to_host(self.link.address.into(), index, Way::Link))?;
+        if let Some((range, address)) = ipv6(&self.link) {
+            socket.add_address6(index, ROUTER, 64)?;
+            // Connections from this namespace need a source address that all tasks can answer.
+            if let Some(gateway) = ipv6_of(&range, self.gateway) {
+                socket.add_address6(index, gateway, 128)?;
+            }
+            socket.put_route(&to_host(address.into(), index, Way::Link))?;
+        }
+        Ok(())
+    }
+}
+
+/// Route to one address.
+pub(super) fn to_host(address: IpAddr, link: u32, way: Way) -> Route {
+    Route {
+        destination: address,
+        prefix: if address.is_ipv4() { 32 } else { 128 },
+        link,
+        way,
+    }
+}
+
+/// Leads a network's addresses to the TUN device, unless a container has a more specific route.
+pub(super) fn put_network(socket: &Socket, network: &NetworkRow) -> io::Result<()> {
+    network_routes(socket, network)?
+        .iter()
+        .try_for_each(|route| socket.put_route(route))
+}
+
+/// Removes the routes of a network that no task here is attached to any more.
+pub(super) fn remove_network(socket: &Socket, network: &NetworkRow) -> io::Result<()> {
+    network_routes(socket, network)?
+        .iter()
+        .try_for_each(|route| socket.remove_route(route))
+}
+
+fn network_routes(socket: &Socket, network: &NetworkRow) -> io::Result<Vec<Route>> {
+    let Some(tun) = socket.index(TUN)? else {
+        return Ok(Vec::new());
+    };
+    let subnets = network.pools.iter().map(|pool| pool.subnet);
+    let routes = subnets.chain(network.ipv6).map(|subnet| Route {
+        destination: subnet.base(),
+        prefix: subnet.prefix(),
+        link: tun,
+        way: Way::Sized(network.mtu),
+    });
+    Ok(routes.collect())
+}
+
+/// Removes one link of a container. Runs in the router namespace.
+pub(super) fn part(name: &str) -> io::Result<()> {
+    Socket::open()?.remove(name)
+}
+
+/// Removes the links of a connected container, without a list of all links of the node. Runs in the
+/// router namespace.
+pub(super) fn disconnect(task: TaskId, networks: &Attachments) -> io::Result<()> {
+    let socket = Socket::open()?;
+    let mut links = networks.numbered();
+    links.try_for_each(|(number, _)| socket.remove(&link_name(task, number)))
+}
+
+/// Removes the links of a container that may not be connected to all its networks. Runs in the router
+/// namespace.
+pub(super) fn remove(task: TaskId) -> io::Result<()> {
+    remove_all(|name| name.starts_with(&prefix(task)))
+}
+
+/// Removes the links of all containers but these. Runs in the router namespace.
+pub(super) fn sweep(kept: impl Iterator<Item = TaskId>) -> io::Result<()> {
+    let kept: std::collections::BTreeSet<String> = kept.map(prefix).collect();
+    remove_all(|name| {
+        name.split_inclusive('-')
+            .next()
+            .is_some_and(|digits| digits.ends_with('-') && !kept.contains(digits))
+    })
+}
+
+fn remove_all(is_gone: impl Fn(&str) -> bool) -> io::Result<()> {
+    let socket = Socket::open()?;
+    let links = socket.links()?;
+    links
+        .iter()
+        .filter(|link| is_gone(&link.name))
+        .try_for_each(|link| socket.remove(&link.name))
+}

@@ -1,0 +1,87 @@
+//! Requirements of overlay networks on a node, and the address ranges that they should avoid.
+
+use std::fs;
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::Path;
+use wsw_api::subnet::Subnet;
+use wsw_shim_common::search_path;
+
+/// Reported routes: the planner chooses subnets that none of them leads to.
+const MAX_ROUTES: usize = 64;
+/// Some VPN clients set two routes to half of all addresses each instead of a default route.
+const SHORTEST_PREFIX: u8 = 2;
+
+/// Reason why this node has no overlay networks: a missing program or device.
+pub(super) fn missing() -> Option<String> {
+    let path = search_path::current();
+    if search_path::find(&path, "nft").is_none() {
+        return Some("nft is not installed".to_owned());
+    }
+    let has_device = Path::new("/dev/net/tun").exists();
+    (!has_device).then(|| "/dev/net/tun is missing".to_owned())
+}
+
+/// Names of links to containers and virtual machines of this node begin with these. Their routes
+/// come and go, and lead to nothing that a container would need.
+const LOCAL_LINKS: [&str; 6] = ["wsw", "docker", "br-", "veth", "cni", "virbr"];
+
+/// Returns the node's routes, separated by commas, without default routes and those to containers.
+pub fn routes() -> String {
+    let table = fs::read_to_string("/proc/net/route").unwrap_or_default();
+    parse(&table)
+}
+
+fn parse(table: &str) -> String {
+    let mut routes: Vec<Subnet> = table.lines().skip(1).filter_map(route).collect();
+    routes.sort_unstable();
+    routes.dedup();
+    let texts: Vec<String> = routes
+        .iter()
+        .take(MAX_ROUTES)
+        .map(ToString::to_string)
+        .collect();
+    texts.join(",")
+}
+
+fn route(line: &str) -> Option<Subnet> {
+    let hex = |text: Option<&str>| u32::from_str_radix(text?, 16).ok();
+    let mut fields = line.split_whitespace();
+    let link = fields.next()?;
+    if LOCAL_LINKS.iter().any(|local| link.starts_with(local)) {
+        return None;
+    }
+    // The numbers are in network byte order, printed by a machine with its own.
+    let base = Ipv4Addr::from(hex(fields.next())?.to_ne_bytes());
+    let mask = u32::from_be_bytes(hex(fields.nth(5))?.to_ne_bytes());
+    let prefix = u8::try_from(mask.leading_ones()).ok()?;
+    Subnet::new(IpAddr::V4(base), prefix).filter(|_| prefix >= SHORTEST_PREFIX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lists_routes_without_default_and_bridge() {
+        let line = |link: &str, subnet: &str| {
+            let subnet: Subnet = subnet.parse().unwrap();
+            let IpAddr::V4(base) = subnet.base() else {
+                unreachable!()
+            };
+            let mask = u32::MAX.checked_shl(32 - u32::from(subnet.prefix()));
+            let number = |value: u32| u32::from_ne_bytes(value.to_be_bytes());
+            let (base, mask) = (number(base.into()), number(mask.unwrap_or(0)));
+            format!("{link}\t{base:08X}\t00000000\t0001\t0\t0\t0\t{mask:08X}\t0\t0\t0\n")
+        };
+        let table =
+            "Iface\tDestination\tGateway\tFlags\tRefCnt\tUse\tMetric\tMask\tMTU\tWindow\tIRTT\n"
+                .to_owned()
+                + &line("eth0", "0.0.0.0/0")
+                + &line("eth0", "192.168.1.0/24")
+                + &line("eth0", "10.20.0.0/16")
+                + &line("vpn", "10.20.0.0/16")
+                + &line("vpn", "128.0.0.0/1")
+                + &line("wsw1", "172.17.0.0/22");
+        assert_eq!(parse(&table), "10.20.0.0/16,192.168.1.0/24");
+    }
+}

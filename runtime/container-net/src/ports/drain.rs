@@ -1,0 +1,86 @@
+//! Waits until the connections that the kernel has forwarded to a container have ended.
+//!
+//! The kernel does not report the end of a connection to others, so its table is read repeatedly.
+
+use super::{Ports, queue};
+use crate::kernel::tables::{self, CLOSE_WAIT, ESTABLISHED, SYN_RECEIVED};
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Duration;
+use wsw_api::overlay::shim::Target;
+use wsw_api::spec::Protocol;
+use wsw_api::{ServiceId, TaskId};
+use wsw_archive::files;
+
+/// Pause between two looks at the table. Most connections end within the first one.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Connections of outside clients to the published ports of one container.
+#[derive(Debug, Clone)]
+pub(super) struct Inbound {
+    namespace: PathBuf,
+    target: Target,
+    ports: BTreeSet<u16>,
+}
+
+impl Inbound {
+    /// Counts those on which the container may still answer. Blocking.
+    pub(super) fn count(&self) -> usize {
+        let table = tables::of_namespace(&self.namespace, &["tcp", "tcp6"]);
+        tables::sockets(&table)
+            .filter(|socket| [SYN_RECEIVED, ESTABLISHED, CLOSE_WAIT].contains(&socket.state))
+            .filter(|socket| self.ports.contains(&socket.local.port()))
+            .filter(|socket| self.target.answers_through_node(socket.peer.ip()))
+            .count()
+    }
+
+    async fn ended(&self) {
+        loop {
+            let this = self.clone();
+            if files::blocking(move || this.count()).await.unwrap_or(0) == 0 {
+                return;
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// Tells HTTP clients to close their connections, until the future is dropped.
+    async fn announce_end(&self) {
+        tokio::time::sleep(PAUSE * 2).await;
+        let Err(error) = queue::serve(&self.namespace, &self.ports).await;
+        tracing::warn!(task = %self.target.task, %error, "cannot ask HTTP clients to reconnect");
+        std::future::pending().await
+    }
+}
+
+impl Ports {
+    /// None for a container without a TCP port that the kernel may forward.
+    pub(super) fn inbound(&self, service: ServiceId, task: TaskId) -> Option<Inbound> {
+        let state = self.lock();
+        let target = state.backends.get(&service)?.get(&task)?.target.clone();
+        let ports: BTreeSet<u16> = state
+            .ports()
+            .filter(|port| (port.service, port.protocol) == (service, Protocol::Tcp))
+            .map(|port| port.target)
+            .collect();
+        (!ports.is_empty()).then(|| Inbound {
+            namespace: self.namespace(task),
+            target,
+            ports,
+        })
+    }
+
+    /// Stops new connections to a container, and waits until the open ones have ended, or until the
+    /// limit.
+    pub(crate) async fn drain(&self, service: ServiceId, task: TaskId, limit: Duration) {
+        let inbound = self.inbound(service, task);
+        self.remove(service, task);
+        self.apply().await;
+        let Some(inbound) = inbound else { return };
+        tokio::select! {
+            () = inbound.ended() => {}
+            () = inbound.announce_end() => {}
+            () = tokio::time::sleep(limit) => {}
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! The nftables scripts of published ports. Pure functions.
+//!
+//! Invariant: a script changes all rules in one transaction, and keeps the values of the counters.
+
+use super::plan::Forward;
+use std::collections::BTreeSet;
+use wsw_api::ServiceId;
+use wsw_api::overlay::client_address::OPTION_START;
+use wsw_api::standalone::Owner;
+
+/// Counter of the connections to all services.
+pub(super) const TOTAL: &str = "services";
+
+/// Counter of the connections to one service.
+pub(super) fn counter(service: ServiceId) -> String {
+    format!("service_{service}")
+}
+
+/// Script that gives connections of root and `user` the client address in their IP option.
+pub(super) fn clients(table: &str, user: u32) -> String {
+    let start = u32::from_be_bytes(OPTION_START);
+    let rule =
+        |user| format!("ip hdrlength 7 @nh,160,32 {start:#x} meta skuid {user} snat to @nh,192,32");
+    format!(
+        "add table ip {table}
+        delete table ip {table}
+        table ip {table} {{
+            chain postrouting {{
+                type nat hook postrouting priority 99
+                {}
+                {}
+            }}
+        }}\n",
+        rule(0),
+        rule(user)
+    )
+}
+
+/// Script that forwards these ports. `existing` are the counters that the table has now.
+pub(super) fn ports(table: &str, forwards: &[Forward], existing: &BTreeSet<String>) -> String {
+    let counted: BTreeSet<String> = forwards.iter().flat_map(counters).collect();
+    let counted = &counted | &BTreeSet::from([TOTAL.to_owned()]);
+    let add = |name| format!("add counter ip {table} {name}\n");
+    let delete = |name| format!("delete counter ip {table} {name}\n");
+    let added: String = counted.union(existing).map(add).collect();
+    let deleted: String = existing.difference(&counted).map(delete).collect();
+    let (ipv4, ipv6): (Vec<_>, Vec<_>) =
+        forwards.iter().partition(|forward| family(forward) == "ip");
+    let mut script = format!("add table ip {table}\nflush table ip {table}\n{added}{deleted}");
+    script += &chains("ip", table, "127.0.0.0/8", &ipv4);
+    if crate::kernel::has_ipv6() {
+        script += &format!("add table ip6 {table}\ndelete table ip6 {table}\n");
+    }
+    if !ipv6.is_empty() {
+        script += &chains("ip6", table, "::1", &ipv6);
+    }
+    script
+}
+
+fn family(forward: &Forward) -> &'static str {
+    let is_ipv6 = forward
+        .targets
+        .iter()
+        .any(|target| target.address.is_ipv6());
+    if is_ipv6 { "ip6" } else { "ip" }
+}
+
+fn chains(family: &str, table: &str, loopback: &str, forwards: &[&Forward]) -> String {
+    let remote: String = forwards.iter().copied().filter_map(remote_share).collect();
+    let local: String = forwards.iter().copied().map(translation).collect();
+    // Without a listener the daemon is down, and the containers of this node get everything.
+    let if_listening = if remote.is_empty() {
+        ""
+    } else {
+        "socket transparent 0 jump remote"
+    };
+    format!(
+        "table {family} {table} {{
+            chain other {{
+                fib daddr type != local accept
+                {family} daddr {loopback} accept
+                {family} saddr {loopback} accept
+            }}
+            chain remote {{
+                {remote}
+            }}
+            chain containers {{
+                {local}
+            }}
+            chain prerouting {{
+                type nat hook prerouting priority -100
+                jump other
+                {if_listening}
+                jump containers
+            }}
+            chain output {{
+                type nat hook output priority -100
+                jump other
+                jump remote
+                jump containers
+            }}
+        }}\n"
+    )
+}
+
+fn counters(forward: &Forward) -> Vec<String> {
+    let mut targets = forward.targets.iter();
+    if targets.any(|target| target.owner() == Owner::Standalone) {
+        return Vec::new();
+    }
+    vec![TOTAL.to_owned(), counter(forward.port.service)]
+}
+
+fn matches(forward: &Forward) -> String {
+    let (port, family) = (&forward.port, family(forward));
+    let address = port.address.filter(|address| !address.is_unspecified());
+    let address = address.map(|address| format!(" {family} daddr {address}"));
+    let (protocol, address) = (port.protocol.as_str(), address.unwrap_or_default());
+    format!("{protocol} dport {}{address}", port.port)
+}
+
+/// Rule that leaves the share of other nodes to the listener.
+fn remote_share(forward: &Forward) -> Option<String> {
+    let (port, local) = (matches(forward), forward.targets.len());
+    let all = local + forward.port.remote_tasks as usize;
+    (all > local).then(|| format!("{port} numgen inc mod {all} >= {local} accept\n"))
+}
+
+/// Rule that gives connections to the containers in turn. It skips clients in the containers' own
+/// subnets, who would get the answers past the node.
+fn translation(forward: &Forward) -> String {
+    let targets = forward.targets.iter();
+    let subnets = targets.flat_map(|target| target.subnets.iter().flatten());
+    let mut words = vec![matches(forward)];
+    for subnet in subnets.collect::<BTreeSet<_>>() {
+        words.push(format!("{} saddr != {subnet}", family(forward)));
+    }
+    for name in counters(forward) {
+        words.push(format!("counter name {name}"));
+    }
+    let address = match forward.targets.as_slice() {
+        [only] if only.address.is_ipv6() => format!("[{}]", only.address),
+        [only] => only.address.to_string(),
+        several => {
+            let rows = several.iter().enumerate();
+            let rows = rows.map(|(number, target)| format!("{number} : {}", target.address));
+            let rows = rows.collect::<Vec<_>>().join(", ");
+            format!("numgen inc mod {} map {{ {rows} }}", several.len())
+        }
+    };
+    let (conditions, port) = (words.join(" "), forward.port.target);
+    format!("{conditions} dnat to {address} : {port}\n")
+}
