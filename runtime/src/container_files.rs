@@ -5,11 +5,12 @@
 //! Invariants: the process is verified to be the container's before its root is used; a slow client
 //! slows the copy down, and a disconnected one ends it.
 
-use crate::oci::RootMount;
+use crate::kernel;
 use bytes::Bytes;
 use rustix::fs::{Mode, OFlags};
 use std::io::{self, Read};
 use std::os::fd::OwnedFd;
+use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::io::AsyncRead;
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
@@ -39,6 +40,21 @@ pub struct ContainerFiles {
     user: Option<(u32, u32)>,
     /// Keeps the root of an exited container mounted.
     _mounted: Option<RootMount>,
+}
+
+/// Mounted root; unmounted when dropped.
+#[derive(Debug)]
+pub(crate) struct RootMount(pub PathBuf);
+
+impl Drop for RootMount {
+    fn drop(&mut self) {
+        for point in kernel::mounted_below(&self.0) {
+            if let Err(error) = kernel::detach(&point) {
+                tracing::warn!(path = %point.display(), %error, "cannot unmount root of ended container");
+            }
+        }
+        let _ = std::fs::remove_dir(&self.0);
+    }
 }
 
 impl ContainerFiles {

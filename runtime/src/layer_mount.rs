@@ -7,7 +7,7 @@
 //! removed. What was written is synced when it becomes a layer. Without layers nothing is mounted, so
 //! that images with one layer can also be built by nodes without containers.
 
-use crate::mounts::kernel;
+use crate::kernel;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use wsw_api::runtime::{Error, Result};

@@ -38,6 +38,7 @@ mod executor;
 mod fifo;
 pub mod heap;
 mod image_uses;
+mod kernel;
 mod layer_mount;
 mod local_networks;
 mod metrics;

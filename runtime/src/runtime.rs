@@ -5,6 +5,7 @@
 //! Never: knows how either kind runs.
 
 mod deferred;
+mod volumes_from;
 
 use crate::ContainerFiles;
 use crate::Overlay;
@@ -53,7 +54,8 @@ impl Runtime {
     /// Opens the stores and both executors.
     pub async fn open(config: Config) -> wsw_api::Result<Arc<Self>> {
         let settings = config.clone();
-        let stores = files::blocking(move || Stores::open(&settings)).await??;
+        let stores =
+            files::blocking(move || Stores::open(&settings, crate::wasm::shim::engines)).await??;
         let wasm = Wasm::open(&config, &stores).await?;
         let containers = Containers::open(&config, &stores, wasm.cgroup_folders()).await;
         if let Err(why) = &containers {

@@ -8,8 +8,8 @@ use crate::config::Config;
 use crate::mounts::Roots;
 use crate::payloads::Payloads;
 use crate::volumes::Volumes;
-use crate::wasm::shim;
 use sha2::{Digest, Sha256};
+use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -43,8 +43,12 @@ pub(crate) struct Stores {
 }
 
 impl Stores {
-    /// Makes missing folders and opens the stores. Blocking.
-    pub(crate) fn open(config: &Config) -> Result<Self> {
+    /// Makes missing folders and opens the stores. `engines_in_use` lists the engines of the shims in a
+    /// directory, whose compiled code stays. Blocking.
+    pub(crate) fn open(
+        config: &Config,
+        engines_in_use: fn(&Path) -> BTreeSet<String>,
+    ) -> Result<Self> {
         check_socket_room(&config.exec_root)?;
         let trust = Trust {
             insecure: Insecure::parse(&config.insecure_registries)?,
@@ -80,7 +84,7 @@ impl Stores {
             users.compiler,
             code.clone(),
             config.engine.clone(),
-            &shim::engines(&wasm),
+            &engines_in_use(&wasm),
         )?);
         let volumes = Volumes::open(data_root.join("volumes"), 0o700)?;
         let images = Images::open(&images, compiler, trust, RetryPolicy::default())?;

@@ -26,10 +26,6 @@ use wsw_images::WrittenFolder;
 
 const REASON: &str = "this program was built without containers";
 
-/// Mounted root of an ended container.
-#[derive(Debug)]
-pub(crate) enum RootMount {}
-
 /// Shared state of all containers of a node.
 pub(crate) enum Containers {}
 

@@ -12,7 +12,6 @@
 //! Never: removes what a source contains.
 
 mod image;
-pub(crate) mod kernel;
 mod owners;
 mod place;
 pub(crate) mod source;
@@ -21,9 +20,9 @@ mod tests;
 mod trees;
 
 use crate::executor::TaskRequest;
+use crate::kernel;
 use crate::payloads::{PayloadFolder, Payloads, Readers};
 use crate::volumes::{Kind, NewVolume, Volumes};
-use crate::wasm::shim::FolderAccess;
 use owners::Owners;
 pub(crate) use place::GuestFolder;
 use source::Source;
@@ -40,6 +39,13 @@ use wsw_shim_common::users::User;
 
 /// Folder of a bundle that contains its task's mounts.
 pub(crate) const FOLDER: &str = "m";
+
+/// Folder outside its own that a shim may open.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct FolderAccess {
+    pub path: PathBuf,
+    pub read_only: bool,
+}
 
 /// Mount whose source was found.
 pub(crate) struct ResolvedMount {

@@ -3,7 +3,8 @@
 //! Owns: the folders `m/<i>`. A file is mounted in a folder of its own, because a guest only
 //! receives folders; files with the same parent share it.
 
-use super::{MountSource, ResolvedMount, kernel};
+use super::{MountSource, ResolvedMount};
+use crate::kernel;
 use std::fs;
 use std::io;
 use std::os::fd::AsFd;

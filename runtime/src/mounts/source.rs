@@ -3,7 +3,7 @@
 //! Owns: the permitted kinds of sources (a folder; with root also a regular file), Docker's error
 //! texts, and the check of access rights.
 
-use super::kernel;
+use crate::kernel;
 use rustix::fs::{FileType, Stat};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};

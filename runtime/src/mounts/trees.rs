@@ -4,7 +4,7 @@
 //! Invariant: they contain no mounts of tasks. A directory cannot be removed while a copy of its
 //! mount exists in the same namespace, and copies of copies double the mount table with each task.
 
-use super::kernel;
+use crate::kernel;
 use rustix::mount::MountPropagationFlags;
 use rustix::thread::UnshareFlags;
 use std::io;

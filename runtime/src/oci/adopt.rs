@@ -8,7 +8,7 @@
 //! Invariant: a standalone container keeps its files and volumes in each case.
 
 use crate::executor::{AdoptedState, AdoptedTask, Exit};
-use crate::mounts::kernel;
+use crate::kernel;
 use crate::oci::bundle::Record;
 use crate::oci::bundle::rootfs;
 use crate::oci::container::{Container, State, lost};

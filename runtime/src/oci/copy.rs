@@ -5,7 +5,7 @@
 //! entries is limited. A copy that fails is undone, so that the volume still counts as new.
 //! Never: overwrites a file.
 
-use crate::mounts::kernel;
+use crate::kernel;
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat};
 use rustix::io::Errno;
 use std::collections::BTreeMap;

@@ -7,7 +7,7 @@
 //! Never: connects a container to a network.
 
 use crate::executor::TaskRequest;
-use crate::mounts::kernel;
+use crate::kernel;
 use crate::oci::bundle::{self, entries, image_mounts, mounts, rootfs, users};
 use crate::oci::create::{ImageLayers, group_and_runtime};
 use crate::oci::{Containers, ended_files, removal};

@@ -10,9 +10,10 @@
 //! run of a standalone container share.
 //! Never: keeps the image.
 
-use crate::ContainerFiles;
+use crate::container_files::{ContainerFiles, RootMount};
 use crate::executor::TaskRequest;
-use crate::mounts::{Roots, kernel};
+use crate::kernel;
+use crate::mounts::Roots;
 use crate::oci::bundle::entries;
 use crate::oci::bundle::rootfs;
 use crate::oci::created_files::{FOLDER_MODE, make_folders};
@@ -97,21 +98,6 @@ impl EndedRoots {
         let roots = self.roots.lock().unwrap_or_else(PoisonError::into_inner);
         let (place, files) = roots.get(&task)?;
         Some((place.clone(), files.upgrade()?))
-    }
-}
-
-/// Mounted root; unmounted when dropped.
-#[derive(Debug)]
-pub(crate) struct RootMount(PathBuf);
-
-impl Drop for RootMount {
-    fn drop(&mut self) {
-        for point in kernel::mounted_below(&self.0) {
-            if let Err(error) = kernel::detach(&point) {
-                tracing::warn!(path = %point.display(), %error, "cannot unmount root of ended container");
-            }
-        }
-        let _ = std::fs::remove_dir(&self.0);
     }
 }
 

@@ -11,7 +11,7 @@
 
 use crate::ContainerFiles;
 use crate::executor::TaskRequest;
-use crate::mounts::kernel;
+use crate::kernel;
 use crate::oci::Containers;
 use crate::oci::bundle::entries;
 use crate::oci::bundle::rootfs;

@@ -75,7 +75,6 @@ use wsw_container_net::{LocalNetworks, NetShim, Network, Ports, Services};
 use wsw_images::Images;
 use wsw_shim_common::search_path;
 
-pub(crate) use ended_files::RootMount;
 pub(crate) use host::tools::RUNTIME;
 
 /// Concurrent starts: each runs two processes of runc, and more of them only wait for each other.

@@ -11,7 +11,7 @@
 
 use crate::clock::now;
 use crate::executor::{Exit, ProcessStart, ReportRestart, RestartStep, Stop};
-use crate::mounts::kernel;
+use crate::kernel;
 use crate::oci::container::{Container, KILL_LIMIT, SIGKILL};
 use crate::oci::io::stdin::Reader;
 use crate::oci::shim::client::Shim;

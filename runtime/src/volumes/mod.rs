@@ -11,7 +11,6 @@
 //! Never: mounts a volume into a task (`mounts`).
 
 mod disk;
-mod inherit;
 mod options;
 mod users;
 mod watch;
@@ -19,7 +18,7 @@ mod watch;
 pub use options::Kind;
 pub use watch::{Change, Watch};
 
-use crate::mounts::kernel;
+use crate::kernel;
 use disk::Meta;
 use rustix::fs::Mode;
 use sha2::{Digest, Sha256};

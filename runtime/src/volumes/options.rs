@@ -3,7 +3,7 @@
 //!
 //! Owns: parsing them. Errors name the unsupported option. Pure.
 
-use crate::mounts::kernel::tmpfs_files;
+use crate::kernel::tmpfs_files;
 use rustix::mount::MountFlags;
 use std::collections::BTreeMap;
 use std::num::NonZeroU8;

@@ -6,7 +6,8 @@
 //! Owns: their mounts, which are removed with the bundle.
 //! Never: changes an image: what a container writes is in its own folder.
 
-use crate::mounts::{kernel, source};
+use crate::kernel;
+use crate::mounts::source;
 use crate::oci::bundle::entries;
 use crate::oci::bundle::rootfs;
 use oci_spec::runtime::Mount;

@@ -8,8 +8,9 @@
 //! Never: removes what a source contains.
 
 use crate::executor::TaskRequest;
+use crate::kernel;
 use crate::mounts::source::{self, Source};
-use crate::mounts::{FOLDER, Roots, kernel};
+use crate::mounts::{FOLDER, Roots};
 use crate::oci::bundle::entries;
 use crate::oci::{bundle, copy};
 use crate::payloads::PayloadFolder;

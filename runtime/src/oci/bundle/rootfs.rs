@@ -5,7 +5,7 @@
 //! are removed with the task; a mount is removed before its folders.
 //! Never: changes a layer.
 
-use crate::mounts::kernel;
+use crate::kernel;
 use crate::oci::ended_files;
 use rustix::mount::MountFlags;
 use std::ffi::CString;

@@ -25,5 +25,5 @@ pub(crate) use check::check;
 pub(crate) use client::Shim;
 pub(crate) use guests::SharedDialer;
 pub(crate) use pool::{Group, Lease, Pool, Requirements, Settings};
-pub(crate) use process::{FolderAccess, HOMES};
+pub(crate) use process::HOMES;
 pub(crate) use record::engines;

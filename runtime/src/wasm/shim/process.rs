@@ -3,6 +3,7 @@
 //! Owns: sockets, folders and arguments of a shim.
 
 use super::cgroup::Cgroup;
+use crate::mounts::FolderAccess;
 use std::path::{Path, PathBuf};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{HANDOVER_SUFFIX, Network};
@@ -89,13 +90,6 @@ pub(crate) struct ShimArgs<'a> {
     pub network: Network,
     pub capacity: u32,
     pub folders: &'a [FolderAccess],
-}
-
-/// Folder outside its own that a shim may open.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct FolderAccess {
-    pub path: PathBuf,
-    pub read_only: bool,
 }
 
 /// Starts a shim that will listen on `place`.

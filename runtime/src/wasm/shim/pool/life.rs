@@ -3,9 +3,10 @@
 
 use super::table::Entry;
 use super::{Group, Pool, Settings};
+use crate::mounts::FolderAccess;
 use crate::wasm::shim::cgroup::Budget;
 use crate::wasm::shim::client::Shim;
-use crate::wasm::shim::process::{self, FolderAccess, HOMES, ShimArgs};
+use crate::wasm::shim::process::{self, HOMES, ShimArgs};
 use crate::wasm::shim::record::{self, Record};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 //!
 //! Invariant: they are copied into its settings, so that they outlive the other containers.
 
-use crate::Runtime;
+use super::Runtime;
 use std::path::Path;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::{Mount, MountKind};

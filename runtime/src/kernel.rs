@@ -103,7 +103,7 @@ pub(crate) fn has_recursive_read_only() -> bool {
 
 /// Maps the owners of a detached tree by a user namespace. Fails for file systems that do not
 /// support it.
-pub(super) fn map_owners(tree: BorrowedFd<'_>, namespace: BorrowedFd<'_>) -> io::Result<()> {
+pub(crate) fn map_owners(tree: BorrowedFd<'_>, namespace: BorrowedFd<'_>) -> io::Result<()> {
     let userns_fd = u64::try_from(namespace.as_raw_fd()).unwrap_or_default();
     set_attributes(
         tree,
@@ -269,7 +269,7 @@ fn peers_in(table: &[u8], path: &Path) -> Peers {
 
 /// Mount points of the calling thread's namespace with the types of their file systems, the
 /// outermost first.
-pub(super) fn table() -> io::Result<Vec<(PathBuf, String)>> {
+pub(crate) fn table() -> io::Result<Vec<(PathBuf, String)>> {
     let table = std::fs::read("/proc/thread-self/mountinfo")?;
     let lines = table.split(|byte| *byte == b'\n');
     let mounts = lines.filter_map(|line| {
@@ -361,7 +361,7 @@ pub(crate) fn open_place(root: BorrowedFd<'_>, path: &Path) -> io::Result<OwnedF
 }
 
 /// Status of a descriptor of [`open_source`].
-pub(super) fn status(source: BorrowedFd<'_>) -> io::Result<rustix::fs::Stat> {
+pub(crate) fn status(source: BorrowedFd<'_>) -> io::Result<rustix::fs::Stat> {
     Ok(rustix::fs::statat(source, c"", AtFlags::EMPTY_PATH)?)
 }
 
