@@ -8,21 +8,15 @@
 //! whether the daemon runs or not. Senders get no error, so they try again.
 
 use super::Bridge;
-use crate::kernel::netlink::{ACK, Message, Socket};
+use crate::kernel::netlink::{ACK, Message, Socket, encode, family};
+use netlink_packet_route::route::RouteProtocol;
+use netlink_packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
 use std::collections::BTreeSet;
 use std::io;
-use std::net::IpAddr;
 use wsw_api::subnet::Subnet;
 
 /// Shortly before the main table (32766), so that the host's own rules come first.
 const PRIORITY: u32 = 32_700;
-const FRA_DST: u16 = 1;
-const FRA_IIFNAME: u16 = 3;
-const FRA_PRIORITY: u16 = 6;
-const FRA_FWMASK: u16 = 16;
-const FRA_PROTOCOL: u16 = 21;
-const FR_ACT_TO_TBL: u8 = 1;
-const FR_ACT_BLACKHOLE: u8 = 6;
 
 /// Adds the rules of the new bridges, and removes those that only the old ones had.
 pub(super) fn replace(old: &[Bridge], new: &[&Bridge]) -> io::Result<()> {
@@ -48,34 +42,24 @@ pub(super) fn replace(old: &[Bridge], new: &[&Bridge]) -> io::Result<()> {
 }
 
 fn messages(kind: u16, flags: u16, subnet: &Subnet) -> [Message; 2] {
-    let (family, address) = match subnet.base() {
-        IpAddr::V4(base) => (libc::AF_INET, base.octets().to_vec()),
-        IpAddr::V6(base) => (libc::AF_INET6, base.octets().to_vec()),
-    };
-    let rule = |priority: u32, table, action| {
-        // `struct fib_rule_hdr`
-        let body = [
-            family as u8,
-            subnet.prefix(),
-            0,
-            0,
-            table,
-            0,
-            0,
-            action,
-            0,
-            0,
-            0,
-            0,
-        ];
-        Message::new(kind, flags, &body)
-            .attribute(FRA_DST, &address)
-            .attribute(FRA_PRIORITY, &priority.to_ne_bytes())
+    let rule = |priority, table, action, condition| {
+        let mut body = RuleMessage::default();
+        body.header.family = family(subnet.base());
+        body.header.dst_len = subnet.prefix();
+        (body.header.table, body.header.action) = (table, action);
+        body.attributes = vec![
+            RuleAttribute::Destination(subnet.base()),
+            RuleAttribute::Priority(priority),
             // systemd-networkd removes rules of any other origin.
-            .attribute(FRA_PROTOCOL, &[libc::RTPROT_KERNEL])
+            RuleAttribute::Protocol(RouteProtocol::Kernel),
+            condition,
+        ];
+        Message::new(kind, flags, &encode(&body))
     };
+    let own = RuleAttribute::Iifname("lo".into());
+    let unmarked = RuleAttribute::FwMask(u32::MAX);
     [
-        rule(PRIORITY, libc::RT_TABLE_MAIN, FR_ACT_TO_TBL).attribute(FRA_IIFNAME, b"lo\0"),
-        rule(PRIORITY + 1, 0, FR_ACT_BLACKHOLE).attribute(FRA_FWMASK, &u32::MAX.to_ne_bytes()),
+        rule(PRIORITY, libc::RT_TABLE_MAIN, RuleAction::ToTable, own),
+        rule(PRIORITY + 1, 0, RuleAction::Blackhole, unmarked),
     ]
 }

@@ -1,29 +1,19 @@
-//! Links: bridges, pairs, and the list of all of them.
+//! Interfaces: bridges, veth pairs, macvlan, VLAN and VXLAN, and the list of all of them.
 
-use super::{
-    ACK, CREATE, DUMP, EXCL, HEADER, Message, NESTED, Socket, attribute, attributes, number, push,
+use super::{ACK, DUMP, HEADER, Message, Socket, attributes, encode};
+use netlink_packet_core::{Emitable, NLM_F_CREATE, NLM_F_EXCL};
+use netlink_packet_route::link::LinkAttribute::{self, Address, Controller, IfName, Mtu, NetNsFd};
+use netlink_packet_route::link::{
+    InfoBridgePort, InfoData, InfoKind, InfoMacVlan, InfoPortData, InfoVeth, InfoVlan, InfoVxlan,
+    LinkFlags, LinkHeader, LinkInfo, LinkMessage,
 };
 use rustix::io::Errno;
 use std::io;
 use std::net::Ipv4Addr;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use wsw_api::network::mac;
+use wsw_api::standalone::MacvlanMode;
 
-pub(super) const NEWLINK: u16 = 16;
-const DELLINK: u16 = 17;
-const GETLINK: u16 = 18;
-pub(super) const IFLA_ADDRESS: u16 = 1;
-const IFLA_IFNAME: u16 = 3;
-const IFLA_MTU: u16 = 4;
-const IFLA_MASTER: u16 = 10;
-pub(super) const IFLA_LINKINFO: u16 = 18;
-pub(super) const IFLA_NET_NS_FD: u16 = 28;
-pub(super) const INFO_KIND: u16 = 1;
-pub(super) const INFO_DATA: u16 = 2;
-const INFO_SLAVE_DATA: u16 = 5;
-const BRPORT_ISOLATED: u16 = 33;
-const VETH_PEER: u16 = 1;
-const IFF_UP: u32 = 1;
 /// Maximum number of listed links: the kernel's limit for one bridge is 1,024.
 const MAX_LINKS: usize = 65_536;
 
@@ -54,34 +44,50 @@ pub(crate) struct Pair<'a> {
     pub mtu: Option<u16>,
 }
 
-impl Message {
-    pub(super) fn name(self, name: &str) -> Self {
-        self.attribute(IFLA_IFNAME, &[name.as_bytes(), &[0]].concat())
-    }
+fn named(name: &str, more: impl IntoIterator<Item = LinkAttribute>) -> LinkMessage {
+    let mut link = LinkMessage::default();
+    link.attributes.push(IfName(name.into()));
+    link.attributes.extend(more);
+    link
 }
 
-/// Encodes `struct ifinfomsg`.
-pub(super) fn link_body(index: u32, flags: u32) -> Vec<u8> {
-    let mut body = vec![0, 0, 0, 0];
-    body.extend_from_slice(&index.to_ne_bytes());
-    body.extend_from_slice(&flags.to_ne_bytes());
-    body.extend_from_slice(&flags.to_ne_bytes());
-    body
+fn indexed(index: u32, attributes: impl IntoIterator<Item = LinkAttribute>) -> LinkMessage {
+    let mut link = LinkMessage::default();
+    link.header.index = index;
+    link.attributes.extend(attributes);
+    link
+}
+
+fn up(mut link: LinkMessage) -> LinkMessage {
+    (link.header.flags, link.header.change_mask) = (LinkFlags::Up, LinkFlags::Up);
+    link
 }
 
 impl Socket {
+    fn create(
+        &self,
+        mut link: LinkMessage,
+        kind: InfoKind,
+        data: Option<InfoData>,
+    ) -> io::Result<()> {
+        let mut info = vec![LinkInfo::Kind(kind)];
+        info.extend(data.map(LinkInfo::Data));
+        link.attributes.push(LinkAttribute::LinkInfo(info));
+        let flags = ACK | NLM_F_CREATE | NLM_F_EXCL;
+        self.ask(Message::new(libc::RTM_NEWLINK, flags, &encode(&link)))
+    }
+
+    fn change(&self, link: &LinkMessage) -> io::Result<()> {
+        self.ask(Message::new(libc::RTM_NEWLINK, ACK, &encode(link)))
+    }
+
     /// Creates a bridge, with a fixed hardware address derived from `gateway` if there is one.
     ///
     /// Without a fixed address, a bridge takes the lowest address of its ports. When that changes,
     /// containers send to the old address until their ARP entry expires, and their connections stall.
     pub(crate) fn add_bridge(&self, name: &str, gateway: Option<Ipv4Addr>) -> io::Result<()> {
-        let info = attribute(INFO_KIND, b"bridge");
-        let mut message =
-            Message::new(NEWLINK, ACK | CREATE | EXCL, &link_body(0, IFF_UP)).name(name);
-        if let Some(gateway) = gateway {
-            message = message.attribute(IFLA_ADDRESS, &mac(gateway));
-        }
-        self.ask(message.attribute(IFLA_LINKINFO | NESTED, &info))
+        let address = gateway.map(|gateway| Address(mac(gateway).into()));
+        self.create(up(named(name, address)), InfoKind::Bridge, None)
     }
 
     /// Keeps the current hardware address of a bridge from changing. Earlier versions created bridges
@@ -90,71 +96,106 @@ impl Socket {
         let Some(mac) = bridge.mac else {
             return Ok(());
         };
-        let message = Message::new(NEWLINK, ACK, &link_body(bridge.index, 0));
-        self.ask(message.attribute(IFLA_ADDRESS, &mac))
+        self.change(&indexed(bridge.index, [Address(mac.into())]))
     }
 
     /// Creates a pair of links. The one in this namespace is up.
     pub(crate) fn add_pair(&self, pair: &Pair<'_>) -> io::Result<()> {
-        let mtu = pair.mtu.map(|mtu| u32::from(mtu).to_ne_bytes());
-        let namespace = pair.namespace.as_raw_fd().to_ne_bytes();
-        let mut peer = link_body(0, 0);
-        push(
-            &mut peer,
-            IFLA_IFNAME,
-            &[pair.inside.as_bytes(), &[0]].concat(),
+        let mtu = pair.mtu.map(|mtu| Mtu(mtu.into()));
+        let inside = [
+            Address(pair.mac.into()),
+            NetNsFd(pair.namespace.as_raw_fd()),
+        ];
+        let peer = named(pair.inside, inside.into_iter().chain(mtu.clone()));
+        let near = named(
+            pair.name,
+            pair.bridge.map(Controller).into_iter().chain(mtu),
         );
-        push(&mut peer, IFLA_ADDRESS, &pair.mac);
-        push(&mut peer, IFLA_NET_NS_FD, &namespace);
-        if let Some(mtu) = &mtu {
-            push(&mut peer, IFLA_MTU, mtu);
-        }
-        let data = attribute(VETH_PEER | NESTED, &peer);
-        let info = [
-            attribute(INFO_KIND, b"veth"),
-            attribute(INFO_DATA | NESTED, &data),
-        ]
-        .concat();
-        let mut message =
-            Message::new(NEWLINK, ACK | CREATE | EXCL, &link_body(0, IFF_UP)).name(pair.name);
-        if let Some(bridge) = pair.bridge {
-            message = message.attribute(IFLA_MASTER, &bridge.to_ne_bytes());
-        }
-        if let Some(mtu) = &mtu {
-            message = message.attribute(IFLA_MTU, mtu);
-        }
-        self.ask(message.attribute(IFLA_LINKINFO | NESTED, &info))
+        let data = InfoData::Veth(InfoVeth::Peer(peer));
+        self.create(up(near), InfoKind::Veth, Some(data))
+    }
+
+    /// Creates a macvlan interface in another namespace. Older kernels need the name to be free in
+    /// both namespaces.
+    pub(crate) fn add_macvlan(
+        &self,
+        name: &str,
+        parent: u32,
+        mode: MacvlanMode,
+        mac: [u8; 6],
+        namespace: BorrowedFd<'_>,
+    ) -> io::Result<()> {
+        let attributes = [
+            LinkAttribute::Link(parent),
+            Address(mac.into()),
+            NetNsFd(namespace.as_raw_fd()),
+        ];
+        let data = InfoData::MacVlan(vec![InfoMacVlan::Mode((mode as u32).into())]);
+        self.create(named(name, attributes), InfoKind::MacVlan, Some(data))
+    }
+
+    /// Creates an 802.1Q interface.
+    pub(crate) fn add_vlan(&self, name: &str, parent: u32, id: u16) -> io::Result<()> {
+        let link = named(name, [LinkAttribute::Link(parent)]);
+        let data = InfoData::Vlan(vec![InfoVlan::Id(id)]);
+        self.create(link, InfoKind::Vlan, Some(data))
+    }
+
+    /// Creates a VXLAN-GPE interface (IP in UDP, without Ethernet headers) in another namespace, whose
+    /// routes say where packets go. Its UDP port is one of this socket's namespace.
+    pub(crate) fn add_vxlan(
+        &self,
+        name: &str,
+        port: u16,
+        namespace: BorrowedFd<'_>,
+    ) -> io::Result<()> {
+        let data = InfoData::Vxlan(vec![
+            InfoVxlan::Learning(false),
+            InfoVxlan::Port(port),
+            // The kernel sends none: the inner packets have checksums of their own.
+            InfoVxlan::UDPZeroCsumRX(true),
+            InfoVxlan::CollectMetadata(true),
+            InfoVxlan::Gpe,
+        ]);
+        let link = named(name, [NetNsFd(namespace.as_raw_fd())]);
+        self.create(link, InfoKind::Vxlan, Some(data))
+    }
+
+    /// Renames an interface that is down.
+    pub(crate) fn rename(&self, index: u32, name: &str) -> io::Result<()> {
+        self.change(&indexed(index, [IfName(name.into())]))
     }
 
     /// Removes a link, if it exists.
     pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
-        match self.ask(Message::new(DELLINK, ACK, &link_body(0, 0)).name(name)) {
+        let link = encode(&named(name, []));
+        match self.ask(Message::new(libc::RTM_DELLINK, ACK, &link)) {
             Err(error) if error.raw_os_error() == Some(libc::ENODEV) => Ok(()),
             other => other,
         }
     }
 
     pub(crate) fn up(&self, index: u32) -> io::Result<()> {
-        self.ask(Message::new(NEWLINK, ACK, &link_body(index, IFF_UP)))
+        self.change(&up(indexed(index, [])))
     }
 
     /// Keeps a port of a bridge from exchanging frames with its other isolated ports.
     pub(crate) fn isolate_port(&self, name: &str) -> io::Result<()> {
-        let info = attribute(INFO_SLAVE_DATA | NESTED, &attribute(BRPORT_ISOLATED, &[1]));
-        let message = Message::new(NEWLINK, ACK, &link_body(0, 0)).name(name);
-        self.ask(message.attribute(IFLA_LINKINFO | NESTED, &info))
+        let port = InfoPortData::BridgePort(vec![InfoBridgePort::Isolated(true)]);
+        let info = LinkAttribute::LinkInfo(vec![LinkInfo::PortData(port)]);
+        self.change(&named(name, [info]))
     }
 
     /// Sets the packet size of a link.
     pub(crate) fn set_mtu(&self, index: u32, mtu: u32) -> io::Result<()> {
-        let message = Message::new(NEWLINK, ACK, &link_body(index, 0));
-        self.ask(message.attribute(IFLA_MTU, &mtu.to_ne_bytes()))
+        self.change(&indexed(index, [Mtu(mtu)]))
     }
 
     /// Lists all links of the namespace.
     pub(crate) fn links(&self) -> io::Result<Vec<Link>> {
         let mut links = Vec::new();
-        self.dump(Message::new(GETLINK, DUMP, &link_body(0, 0)), |message| {
+        let all = encode(&LinkHeader::default());
+        self.dump(Message::new(libc::RTM_GETLINK, DUMP, &all), |message| {
             if links.len() < MAX_LINKS {
                 links.extend(link(message));
             }
@@ -173,25 +214,26 @@ impl Socket {
 }
 
 fn link(message: &[u8]) -> Option<Link> {
+    let header = LinkHeader::parse(message.get(HEADER..)?).ok()?;
     let mut found = Link {
-        index: u32::from_ne_bytes(number(message, HEADER + 4)?),
+        index: header.index,
         name: String::new(),
         master: 0,
         mac: None,
         is_bridge: false,
     };
-    for (kind, value) in attributes(message.get(HEADER + 16..)?) {
+    for (kind, value) in attributes(message.get(HEADER + header.buffer_len()..)?) {
         match kind {
-            IFLA_IFNAME => {
+            libc::IFLA_IFNAME => {
                 found.name =
                     String::from_utf8_lossy(value.strip_suffix(&[0]).unwrap_or(value)).into_owned()
             }
-            IFLA_LINKINFO => {
-                found.is_bridge =
-                    attributes(value).any(|(kind, name)| kind == INFO_KIND && name == b"bridge\0")
+            libc::IFLA_LINKINFO => {
+                found.is_bridge = attributes(value)
+                    .any(|(kind, name)| kind == libc::IFLA_INFO_KIND && name == b"bridge\0")
             }
-            IFLA_ADDRESS => found.mac = value.try_into().ok(),
-            IFLA_MASTER => found.master = u32::from_ne_bytes(value.try_into().ok()?),
+            libc::IFLA_ADDRESS => found.mac = value.try_into().ok(),
+            libc::IFLA_MASTER => found.master = u32::from_ne_bytes(value.try_into().ok()?),
             _ => {}
         }
     }
