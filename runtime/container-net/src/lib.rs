@@ -1,27 +1,38 @@
 //! Networks of a node's containers: bridges, overlay networks, the firewall and published ports.
+//!
+//! ```text
+//! services, ports   published connections: through the net shim, or by DNAT
+//! network           the network namespace of each container
+//! local             networks of this node: the default bridge, other bridges, macvlan
+//! overlay           networks of the swarm, and DNS for all networks
+//! net_shim          the process that carries packets and connections
+//! firewall          the rules of the host's namespace
+//! kernel            namespaces, netlink, conntrack
+//! ```
+//! Invariant: interfaces, rules and the net shim outlive the daemon, and the next one adopts them.
+//! Never: starts or stops a container.
 
-mod bridge;
 pub mod etc_files;
 mod firewall;
 mod interface;
 mod kernel;
 mod local;
 mod net_shim;
+mod network;
 pub mod overlay;
 mod pools;
 mod ports;
 mod services;
 
-pub use bridge::{EndedLinks, Network};
 pub use interface::{
     AdoptedTunnels, ConnectedContainer, JoinWatch, NetworkChange, OpenPort, Overlay, PortOwner,
     ServiceDialer,
 };
-pub use kernel::link_inside;
 pub use kernel::namespace::exists as is_namespace;
 pub use kernel::traffic::of as traffic_of;
-pub use local::{BridgeMember, ContainerRecord, LocalNetworks};
+pub use local::{BridgeMember, ContainerRecord, DefaultBridge, LocalNetworks};
 pub use net_shim::NetShim;
+pub use network::{EndedLinks, Network};
 pub use pools::{Pool, parse as address_pools};
 pub use ports::Ports;
 pub use services::Services;

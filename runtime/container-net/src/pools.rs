@@ -56,6 +56,10 @@ impl Subnet {
         Some(Self { base, prefix }).filter(|subnet| base & !subnet.mask() == 0)
     }
 
+    pub(crate) fn gateway(self) -> Ipv4Addr {
+        Ipv4Addr::from(self.base + 1)
+    }
+
     fn mask(self) -> u32 {
         u32::MAX << (32 - self.prefix)
     }
@@ -67,6 +71,12 @@ impl Subnet {
     fn overlaps(self, other: Self) -> bool {
         let mask = self.mask() & other.mask();
         self.base & mask == other.base & mask
+    }
+}
+
+impl From<Subnet> for wsw_api::subnet::Subnet {
+    fn from(own: Subnet) -> Self {
+        Self::new(Ipv4Addr::from(own.base).into(), own.prefix).unwrap_or(Self::UNSPECIFIED)
     }
 }
 

@@ -41,7 +41,7 @@ pub(super) async fn adopt(oci: &Arc<Containers>, ended: &BTreeSet<TaskId>) -> Ve
         // A container on the network of the node has the loopback address.
         let own = record.address.filter(|address| !address.is_loopback());
         if let Some(address) = own.filter(|_| !is_standalone) {
-            oci.network.adopt(record.task, address);
+            oci.network.bridge.adopt(record.task, address);
         }
         let namespace = oci.network.namespace(record.task);
         if record.boot == oci.boot {

@@ -327,7 +327,7 @@ impl Interactive for Container {
     fn sandbox(&self) -> Option<Sandbox> {
         self.running().ok()?;
         let oci = self.oci().ok()?;
-        let bridge = oci.network.place(self.task);
+        let bridge = oci.network.bridge.endpoint(self.task);
         let bridge = bridge.map(|(address, prefix, gateway)| BridgeLink {
             address,
             prefix,
@@ -336,7 +336,12 @@ impl Interactive for Container {
         let mut networks = oci.router.attachments(self.task);
         networks.extend(oci.local.attachments(self.task));
         let mut ipv6 = oci.local.ipv6_links(self.task);
-        ipv6.extend(oci.network.ipv6_of(self.task).map(|link| (None, link)));
+        ipv6.extend(
+            oci.network
+                .bridge
+                .ipv6_of(self.task)
+                .map(|link| (None, link)),
+        );
         Some(Sandbox {
             ipv6,
             bridge,

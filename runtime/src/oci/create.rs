@@ -79,7 +79,13 @@ pub(super) async fn prepare(
     let task = request.task;
     let is_standalone = request.standalone.is_some();
     // Leftovers of an interrupted attempt.
-    undo(oci, task, oci.network.address_of(task), is_standalone).await?;
+    undo(
+        oci,
+        task,
+        oci.network.bridge.address_of(task),
+        is_standalone,
+    )
+    .await?;
     oci.image_uses.begin(task, &image.digest);
     oci.removals.ended(task).await;
     if request.standalone.as_deref().is_some_and(has_fixed_place) {
@@ -112,7 +118,7 @@ pub(super) async fn prepare(
     match made {
         Ok(record) => Ok(record),
         Err(error) => {
-            let address = oci.network.address_of(task);
+            let address = oci.network.bridge.address_of(task);
             if let Err(other) = undo(oci, task, address, is_standalone).await {
                 tracing::warn!(%task, error = %other, "cannot remove preparations of container");
             }

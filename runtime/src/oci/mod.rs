@@ -141,8 +141,12 @@ impl Containers {
         let tools = Arc::new(tools);
         let bundles = Bundles::open(folder.join("b"))?;
         let groups = Groups::open(folder.join("g"), tools.clone())?;
-        let network = Network::open(folder, &stores.id, config.containers.pools.clone())?;
-        let network = network.with(&config.containers.network);
+        let network = Network::open(
+            folder,
+            &stores.id,
+            config.containers.pools.clone(),
+            &config.containers.network,
+        )?;
         let net_shim = NetShim::new(
             stores.program.clone(),
             stores.users.net,
@@ -176,7 +180,7 @@ impl Containers {
         )?);
         let restored = local.clone();
         files::blocking(move || restored.restore()).await?;
-        local.avoid(network.reserve());
+        local.avoid(network.bridge.reserve());
         Ok(Arc::new_cyclic(|me| Self {
             images: stores.images.clone(),
             image_uses: ImageUses::default(),
@@ -265,7 +269,7 @@ impl Containers {
     }
 
     pub(crate) fn bridge(&self) -> Option<Bridge> {
-        self.network.bridge()
+        self.network.bridge.describe()
     }
 
     pub(crate) fn controller(&self, request: TaskRequest, image: Image) -> Arc<dyn Controller> {

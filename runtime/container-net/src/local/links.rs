@@ -117,19 +117,18 @@ pub(super) fn free_position(container: &Path) -> io::Result<u32> {
 }
 
 /// Gives a container an interface on the bridge of a network, without addresses.
-fn add_pair(
+pub(super) fn add_pair(
     network: &LocalNetwork,
-    task: TaskId,
+    veth: &str,
     member: &Member,
     container: &Path,
 ) -> io::Result<()> {
-    make_bridge(network)?;
     let host = Socket::open()?;
     let bridge = host.index(&network.link)?.ok_or_else(|| gone(network))?;
     let name = link_inside(member.position as usize);
     let namespace = File::open(container)?;
     host.add_pair(&Pair {
-        name: &link_name(task, member.position),
+        name: veth,
         bridge: Some(bridge),
         inside: &name,
         namespace: namespace.as_fd(),
@@ -137,7 +136,7 @@ fn add_pair(
         mtu: Some(network.row().mtu),
     })?;
     if network.options().no_icc {
-        host.isolate_port(&link_name(task, member.position))?;
+        host.isolate_port(veth)?;
     }
     Ok(())
 }
@@ -150,12 +149,26 @@ pub(super) fn connect(
     container: &Path,
 ) -> io::Result<()> {
     if network.is_bridge() {
-        add_pair(network, task, member, container)?;
+        make_bridge(network)?;
+        add_pair(
+            network,
+            &link_name(task, member.position),
+            member,
+            container,
+        )?;
     } else {
         macvlan::add(network, task, member, container)?;
     }
+    configure(network, member, &namespace::enter(container, Socket::open)?).map(drop)
+}
+
+/// Gives a container's interface its addresses and sets it up. Returns its index.
+pub(super) fn configure(
+    network: &LocalNetwork,
+    member: &Member,
+    inside: &Socket,
+) -> io::Result<u32> {
     let name = link_inside(member.position as usize);
-    let inside = namespace::enter(container, Socket::open)?;
     let index = inside
         .index(&name)?
         .ok_or_else(|| io::Error::other("the link did not arrive"))?;
@@ -165,7 +178,8 @@ pub(super) fn connect(
     if let Some(six) = network.ipv6_link(member.ipv6) {
         inside.add_address6(index, six.address, six.prefix)?;
     }
-    inside.up(index)
+    inside.up(index)?;
+    Ok(index)
 }
 
 /// Sends an unsolicited neighbour advertisement from a container's interface. Otherwise its peers use

@@ -1,4 +1,5 @@
-//! The node's own networks, which users create with the drivers `bridge` and `macvlan`.
+//! The node's own networks: the [`DefaultBridge`], and those that users create with the drivers
+//! `bridge` and `macvlan`.
 //!
 //! ```text
 //! store       <data root>/networks/<id>.json
@@ -17,6 +18,7 @@
 //! Never: answers a name (the net shim does, see [`crate::overlay`]).
 
 mod container;
+mod default_bridge;
 mod files;
 mod links;
 mod macvlan;
@@ -30,6 +32,7 @@ mod swarm;
 mod variables;
 
 pub use container::{BridgeMember, ContainerRecord};
+pub use default_bridge::DefaultBridge;
 
 use crate::firewall::Firewall;
 use crate::interface::JoinWatch;
@@ -87,7 +90,7 @@ impl State {
     }
 }
 
-fn failed(doing: impl std::fmt::Display, error: &std::io::Error) -> Error {
+pub(crate) fn failed(doing: impl std::fmt::Display, error: &std::io::Error) -> Error {
     Error::Temporary(format!("network: cannot {doing}: {error}"))
 }
 

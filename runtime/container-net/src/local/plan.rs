@@ -4,9 +4,9 @@
 //! Never: changes the kernel or the disk.
 
 use super::{LocalNetworks, failed, links, macvlan, refused};
-use crate::bridge;
+use crate::etc_files;
 use crate::pools;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use wsw_api::network::{CONFIG_ONLY, MACVLAN, NetworkSpec};
 use wsw_api::runtime::{Error, Result};
@@ -99,14 +99,33 @@ impl LocalNetworks {
 
     /// Chooses a free subnet of the node's pools, and its gateway.
     fn choose_subnet(&self, others: &[Arc<LocalNetwork>]) -> Result<(Subnet, Ipv4Addr)> {
-        let mut used = bridge::used();
+        let mut used = used();
         let others = others.iter().map(|other| other.subnet);
         let taken = others.chain(self.router.subnets());
         used.add(taken.filter_map(|subnet| pools::Subnet::parse(&subnet.to_string())));
         used.add(self.lock().reserved.into_iter());
-        let chosen = pools::choose(&self.pools, &used, bridge::seed(&self.id), None)?;
-        let subnet = Subnet::new(IpAddr::V4(chosen.base.into()), chosen.prefix);
-        let subnet = subnet.ok_or_else(|| Error::Invalid(format!("{chosen} is no subnet")))?;
-        Ok((subnet, Ipv4Addr::from(chosen.base + 1)))
+        let chosen = pools::choose(&self.pools, &used, seed(&self.id), None)?;
+        Ok((chosen.into(), chosen.gateway()))
     }
+}
+
+/// Networks that the node uses now.
+pub(super) fn used() -> pools::UsedNetworks {
+    let routes = std::fs::read_to_string("/proc/net/route").unwrap_or_default();
+    pools::UsedNetworks::read(&routes, servers())
+}
+
+/// Start of the search for a free network, from the digits of the data root.
+pub(super) fn seed(id: &str) -> u32 {
+    let digits = id.chars().take(8).filter_map(|digit| digit.to_digit(16));
+    digits.fold(0, |sum, digit| (sum << 4) | digit)
+}
+
+/// Addresses of the node's name servers: a network that contains them would hide them.
+fn servers() -> impl Iterator<Item = Ipv4Addr> {
+    let text = etc_files::node_settings();
+    etc_files::servers(&text)
+        .filter_map(|server| server.parse().ok())
+        .collect::<Vec<_>>()
+        .into_iter()
 }

@@ -18,7 +18,9 @@ impl LocalNetworks {
             .networks
             .values()
             .filter(|network| network.is_bridge());
-        let bridges = networks.map(|network| bridge(&state, network)).collect();
+        let bridges = networks
+            .map(|network| bridge(network, || ports(&state, network)))
+            .collect();
         drop(state);
         self.firewall.declare(Owner::LocalNetworks, bridges);
         self.firewall.apply()
@@ -46,7 +48,10 @@ impl LocalNetworks {
     }
 }
 
-fn bridge(state: &State, network: &LocalNetwork) -> Bridge {
+pub(super) fn bridge(
+    network: &LocalNetwork,
+    ports: impl FnOnce() -> Vec<(IpAddr, ContainerPort)>,
+) -> Bridge {
     let options = network.options();
     let ipv4 = network.has_ipv4().then_some(network.subnet);
     Bridge {
@@ -54,7 +59,7 @@ fn bridge(state: &State, network: &LocalNetwork) -> Bridge {
         subnets: ipv4.into_iter().chain(network.ipv6).collect(),
         internal: network.spec.internal,
         ports: if options.has_direct_ports() {
-            ports(state, network)
+            ports()
         } else {
             Vec::new()
         },

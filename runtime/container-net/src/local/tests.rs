@@ -1,9 +1,9 @@
 //! Tests with real bridges. Each runs in a network namespace of its own, which stands for the node.
 
 use super::*;
-use crate::bridge::tests::{add_lowest_port, ip, mac_of};
 use crate::kernel::namespace;
 use crate::net_shim::tests::Shim;
+use crate::network::tests::{add_lowest_port, ip, mac_of};
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;

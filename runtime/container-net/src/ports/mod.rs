@@ -86,7 +86,7 @@ impl Drop for Ports {
 impl Ports {
     /// `adopted` are the containers that the previous daemon process knew.
     pub fn new(
-        network: &crate::bridge::Network,
+        network: &crate::network::Network,
         shim_user: u32,
         no_dnat: bool,
         adopted: &[Target],

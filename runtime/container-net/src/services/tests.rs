@@ -1,8 +1,8 @@
 //! Tests of the commands that the net shim gets, and of their order.
 
 use super::{Ports, Services};
-use crate::bridge::Network;
 use crate::net_shim::tests::{SERVICE, Shim, target, task};
+use crate::network::Network;
 use std::net::{SocketAddr, TcpListener};
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ async fn adopted(shim: &Shim) -> Arc<Services> {
     let client = shim.client();
     let state = client.adopt().await.unwrap();
     let folder = tempfile::tempdir().unwrap();
-    let network = Network::open(folder.path(), "test", Vec::new()).unwrap();
+    let network = Network::open(folder.path(), "test", Vec::new(), &Default::default()).unwrap();
     Services::new(client, Ports::new(&network, 0, false, &[]), &state.targets)
 }
 

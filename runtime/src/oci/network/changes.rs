@@ -85,10 +85,10 @@ impl Containers {
         }
         let is_known = self.local.knows(task);
         if endpoint.is_default_bridge() {
-            if self.keeps_bridge(task) && self.network.address_of(task).is_some() {
+            if self.keeps_bridge(task) && self.network.bridge.address_of(task).is_some() {
                 return Ok(());
             }
-            if !is_known || self.network.address_of(task).is_some() {
+            if !is_known || self.network.bridge.address_of(task).is_some() {
                 return Err(Error::Forbidden(format!(
                     "endpoint with name {} already exists in network {}",
                     container.name, endpoint.network
@@ -122,12 +122,12 @@ impl Containers {
                     "a container of a service stays in the node's own network, over which its published ports are reached".into(),
                 ));
             }
-            if self.network.address_of(task).is_none() {
+            if self.network.bridge.address_of(task).is_none() {
                 return Err(Error::NotThere(format!(
                     "container is not connected to the network {network}"
                 )));
             }
-            self.network.part(task)?;
+            self.network.bridge.disconnect(task)?;
             self.local.set_bridge(task, None, &[])?;
         } else {
             let found = self.local.find(network);

@@ -17,9 +17,9 @@ use wsw_api::TaskId;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::TaskSpec;
 use wsw_api::standalone::{Endpoint, NetworkMode, Settings, Standalone};
+use wsw_container_net::ContainerRecord;
+use wsw_container_net::etc_files;
 use wsw_container_net::overlay::Attachments;
-use wsw_container_net::{BridgeMember, ContainerRecord};
-use wsw_container_net::{etc_files, link_inside};
 
 /// moby's prefix of errors about a container's networks.
 const SETTING_UP: &str = "failed to set up container networking";
@@ -199,17 +199,7 @@ pub(super) fn join_bridge(
     endpoint
         .check()
         .map_err(|error| Error::Invalid(error.message))?;
-    let name = link_inside(position as usize);
-    let address = oci.network.join(task, &name, endpoint.mac)?;
-    let place = oci.network.place(task);
-    let (_, _, gateway) = place.unwrap_or((address, 0, address));
-    let member = BridgeMember {
-        position,
-        address,
-        gateway,
-        ipv6: oci.network.ipv6_of(task),
-        gateway_priority: endpoint.gateway_priority,
-    };
+    let member = oci.network.join(task, position, endpoint)?;
     oci.local.set_bridge(task, Some(member), &endpoint.links)
 }
 
@@ -223,12 +213,12 @@ pub(crate) fn write_files(
     overlay: &Attachments,
 ) -> Result<()> {
     let container = &request.spec.container;
-    let place = oci.network.place(request.task);
+    let place = oci.network.bridge.endpoint(request.task);
     let own = oci.local.gateway(request.task);
     let own = own.or(place.map(|(_, _, gateway)| gateway)).map(IpAddr::V4);
     let shared = request.spec.host_network;
     let own = own.or_else(|| shared.then_some(Ipv4Addr::LOCALHOST.into()));
-    let own = own.or_else(|| Some(oci.network.bridge()?.gateway.into()));
+    let own = own.or_else(|| Some(oci.network.bridge.describe()?.gateway.into()));
     let addresses: Vec<Ipv4Addr> = if oci.local.is_standalone(request.task) {
         // They follow with its networks.
         Vec::new()
@@ -308,7 +298,7 @@ pub(crate) fn adopt(oci: &Containers, record: &mut Record) -> bool {
         return false;
     };
     if let Some(member) = joined.bridge {
-        oci.network.adopt(task, member.address);
+        oci.network.bridge.adopt(task, member.address);
     }
     record.address = oci.local.published_address(task);
     true

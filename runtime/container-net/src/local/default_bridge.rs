@@ -1,0 +1,383 @@
+//! The default bridge: a local network whose settings are the daemon's flags.
+//!
+//! Owns: the bridge `wsw<8 digits>`, its subnet, its addresses, and the veths `veth<11 digits>`.
+//! Invariants: unlike other networks it is created with its first container, and containers join it
+//! concurrently; the subnet stays while a container uses it; a container has the same offset in the
+//! IPv6 subnet as in the IPv4 subnet.
+
+use super::container::{BridgeMember, Member};
+use super::{failed, links, plan, rules};
+use crate::firewall::{self, Firewall, Owner};
+use crate::kernel::netlink::Socket;
+use crate::pools::{self, PREFIX, Pool};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::watch;
+use wsw_api::network::{
+    BRIDGE, Bridge, Ipam, Ipv6Link, NetworkDefaults, NetworkScope, NetworkSpec, mac,
+};
+use wsw_api::overlay::MTU_OPTION;
+use wsw_api::runtime::{Error, Result};
+use wsw_api::spec::Annotations;
+use wsw_api::standalone::{Endpoint, LocalNetwork};
+use wsw_api::subnet::Subnet;
+use wsw_api::{NetworkId, TaskId, Time, ranges};
+
+/// See the module's documentation.
+#[derive(Debug)]
+pub struct DefaultBridge {
+    /// The network without its IPv4 subnet.
+    template: LocalNetwork,
+    mtu: Option<u16>,
+    pools: Vec<Pool>,
+    seed: u32,
+    /// File with the chosen subnet.
+    file: PathBuf,
+    /// Outside of the state, for readers that must not wait.
+    subnet: watch::Sender<Option<pools::Subnet>>,
+    firewall: Arc<Firewall>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    is_up: bool,
+    taken: BTreeMap<TaskId, Ipv4Addr>,
+    /// Address that was assigned last, so that a released one is not reused at once.
+    last: Option<Ipv4Addr>,
+}
+
+fn template(id: &str, defaults: &NetworkDefaults) -> LocalNetwork {
+    let network = NetworkId::from_bytes((u128::from(plan::seed(id)) << 24).to_be_bytes());
+    let ipv6 = defaults.subnet6.or(ranges::unique_local(&network));
+    let ipv6 = ipv6.filter(|_| defaults.has_ipv6);
+    let mtu = defaults.mtu.map(|mtu| (MTU_OPTION.into(), mtu.to_string()));
+    LocalNetwork {
+        id: network,
+        created: Time::default(),
+        spec: NetworkSpec {
+            annotations: Annotations::default(),
+            driver: BRIDGE.into(),
+            scope: NetworkScope::Local,
+            internal: false,
+            attachable: false,
+            ipv4: true,
+            ipv6: ipv6.is_some(),
+            options: mtu.into_iter().collect(),
+            ipam: Ipam::default(),
+            config_from: String::new(),
+        },
+        subnet: Subnet::UNSPECIFIED,
+        gateway: Ipv4Addr::UNSPECIFIED,
+        ipv6,
+        gateway6: ipv6.and_then(|subnet| subnet.nth_v6(1)),
+        link: format!("wsw{id:.8}"),
+    }
+}
+
+impl DefaultBridge {
+    pub(crate) fn open(
+        directory: &Path,
+        id: &str,
+        pools: Vec<Pool>,
+        defaults: &NetworkDefaults,
+        firewall: Arc<Firewall>,
+    ) -> Self {
+        let file = directory.join("network");
+        let subnet = pools::Subnet::parse(&std::fs::read_to_string(&file).unwrap_or_default());
+        let this = Self {
+            template: template(id, defaults),
+            mtu: defaults.mtu,
+            pools,
+            seed: plan::seed(id),
+            file,
+            subnet: watch::Sender::new(subnet),
+            firewall,
+            state: Mutex::default(),
+        };
+        // The first rules of this process must include the bridge of running containers.
+        if let Ok(true) = links::exists(this.link()) {
+            this.declare(subnet);
+        }
+        this
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Name of the bridge.
+    pub(crate) fn link(&self) -> &str {
+        &self.template.link
+    }
+
+    fn subnet(&self) -> Option<pools::Subnet> {
+        *self.subnet.borrow()
+    }
+
+    fn network(&self, subnet: pools::Subnet) -> LocalNetwork {
+        LocalNetwork {
+            subnet: subnet.into(),
+            gateway: subnet.gateway(),
+            ..self.template.clone()
+        }
+    }
+
+    /// Passes the subnet to the firewall; none without the bridge.
+    fn declare(&self, subnet: Option<pools::Subnet>) {
+        let bridge = subnet.map(|subnet| rules::bridge(&self.network(subnet), Vec::new));
+        self.firewall
+            .declare(Owner::DefaultBridge, Vec::from_iter(bridge));
+    }
+
+    /// Describes the bridge, once its subnet is chosen. Never waits while it is being set up.
+    pub fn describe(&self) -> Option<Bridge> {
+        let subnet = self.subnet()?;
+        Some(Bridge {
+            name: self.link().to_owned(),
+            subnet: subnet.to_string(),
+            gateway: subnet.gateway(),
+            ipv6: self.template.ipv6,
+            mtu: self.mtu,
+        })
+    }
+
+    /// Chooses the subnet, because scripts read it before they start a container. The bridge gets
+    /// another one only if the node has a route to it by then.
+    pub fn reserve(&self) -> Option<pools::Subnet> {
+        if let Ok(false) = links::exists(self.link()) {
+            // The first container reports the error.
+            let _ = self.choose_subnet();
+        }
+        self.subnet()
+    }
+
+    /// IPv4 address of a container.
+    pub fn address_of(&self, task: TaskId) -> Option<Ipv4Addr> {
+        self.lock().taken.get(&task).copied()
+    }
+
+    /// Address, prefix length and gateway of a container.
+    pub fn endpoint(&self, task: TaskId) -> Option<(Ipv4Addr, u8, Ipv4Addr)> {
+        let (address, subnet) = (self.address_of(task)?, self.subnet()?);
+        Some((address, subnet.prefix, subnet.gateway()))
+    }
+
+    /// IPv6 address of a container.
+    pub fn ipv6_of(&self, task: TaskId) -> Option<Ipv6Link> {
+        let range = self.template.ipv6?;
+        let offset = u32::from(self.address_of(task)?).checked_sub(self.subnet()?.base)?;
+        self.template.ipv6_link(range.nth_v6(offset))
+    }
+
+    /// Marks the address of an adopted container as taken.
+    pub fn adopt(&self, task: TaskId, address: Ipv4Addr) {
+        self.lock().taken.insert(task, address);
+    }
+
+    /// Gives a container the interface `eth<position>` with its default routes. `inside` is a socket
+    /// in its namespace. Blocking.
+    pub(crate) fn connect(
+        &self,
+        task: TaskId,
+        inside: &Socket,
+        namespace: &Path,
+        position: u32,
+        endpoint: &Endpoint,
+    ) -> Result<BridgeMember> {
+        let subnet = self.bring_up()?;
+        let address = self.take_address(subnet, task)?;
+        // Without rules the container still reaches the node, and `info` has a warning.
+        let _ = self.firewall.apply();
+        let (network, ipv6) = (self.network(subnet), self.ipv6_of(task));
+        let member = Member {
+            network: network.id,
+            position,
+            address,
+            ipv6: ipv6.map(|six| six.address),
+            mac: endpoint.mac.unwrap_or_else(|| mac(address)),
+            is_macvlan: false,
+            aliases: Vec::new(),
+            gateway_priority: endpoint.gateway_priority,
+        };
+        let connect = || {
+            links::add_pair(&network, &link_name(task), &member, namespace)?;
+            let index = links::configure(&network, &member, inside)?;
+            if let Some(six) = ipv6 {
+                inside.put_default_route(index, six.gateway)?;
+            }
+            inside.put_default_route(index, network.gateway)
+        };
+        connect().map_err(|e| failed("connect a container", &e))?;
+        Ok(BridgeMember {
+            position,
+            address,
+            gateway: network.gateway,
+            ipv6,
+            gateway_priority: member.gateway_priority,
+        })
+    }
+
+    /// Removes a container's veth and releases its address. Blocking.
+    pub fn disconnect(&self, task: TaskId) -> Result<()> {
+        Socket::open()
+            .and_then(|host| remove_link(&host, task))
+            .map_err(|e| failed("remove a link", &e))?;
+        self.lock().taken.remove(&task);
+        Ok(())
+    }
+
+    fn bring_up(&self) -> Result<pools::Subnet> {
+        let mut state = self.lock();
+        let mut exists = links::exists(self.link()).map_err(|e| failed("list links", &e))?;
+        if let Some(subnet) = self.subnet().filter(|_| exists && state.is_up) {
+            return Ok(subnet);
+        }
+        // Left by a crash and unused: its subnet may no longer be free.
+        if exists && state.taken.is_empty() {
+            links::remove_bridge(&self.template).map_err(|e| failed("remove a bridge", &e))?;
+            exists = false;
+        }
+        let kept = self.subnet().filter(|_| exists);
+        let subnet = kept.map_or_else(|| self.choose_subnet(), Ok)?;
+        links::make_bridge(&self.network(subnet)).map_err(|e| failed("make a bridge", &e))?;
+        if exists {
+            firewall::prepare_bridge(self.link());
+        }
+        self.declare(Some(subnet));
+        state.is_up = true;
+        Ok(subnet)
+    }
+
+    fn choose_subnet(&self) -> Result<pools::Subnet> {
+        let subnet = pools::choose(&self.pools, &plan::used(), self.seed, self.subnet())?;
+        // Earlier versions only know networks of the default size, by their first address.
+        let text = if subnet.prefix == PREFIX {
+            Ipv4Addr::from(subnet.base).to_string()
+        } else {
+            subnet.to_string()
+        };
+        std::fs::write(&self.file, text).map_err(|e| failed("remember the network", &e))?;
+        self.subnet.send_replace(Some(subnet));
+        Ok(subnet)
+    }
+
+    fn take_address(&self, mut subnet: pools::Subnet, task: TaskId) -> Result<Ipv4Addr> {
+        let mut state = self.lock();
+        if let Some(address) = state.taken.get(&task) {
+            return Ok(*address);
+        }
+        // A bridge has no ports for more addresses.
+        subnet.prefix = subnet.prefix.max(PREFIX);
+        let taken = state.taken.values().copied().collect();
+        let free = self.network(subnet).choose(None, &taken, state.last);
+        let address = free.map_err(|_| {
+            // Without the network's own address, the gateway and the broadcast address.
+            let count = subnet.addresses() - 3;
+            Error::Temporary(format!(
+                "network: all {count} addresses of this node are taken"
+            ))
+        })?;
+        state.last = Some(address);
+        state.taken.insert(task, address);
+        Ok(address)
+    }
+
+    /// Adopts the bridge of a previous daemon process, and removes the veths of all other containers.
+    pub(crate) fn sweep(&self, keeps: &BTreeSet<TaskId>) {
+        let links = keeps
+            .iter()
+            .flat_map(|task| link_names(*task))
+            .collect::<BTreeSet<_>>();
+        let Ok(host) = Socket::open() else { return };
+        let all = host.links().unwrap_or_default();
+        let Some(bridge) = all.iter().find(|link| link.name == self.template.link) else {
+            return;
+        };
+        if let Err(error) = host.pin_mac(bridge) {
+            tracing::warn!(%error, "cannot pin the hardware address of the bridge");
+        }
+        for link in all
+            .iter()
+            .filter(|link| link.master == bridge.index && !links.contains(&link.name))
+        {
+            let _ = host.remove(&link.name);
+        }
+    }
+
+    /// Removes the bridge. Returns false if a container uses it.
+    pub(crate) fn remove_if_unused(&self) -> bool {
+        let mut state = self.lock();
+        if !state.taken.is_empty() {
+            return false;
+        }
+        let _ = links::remove_bridge(&self.template);
+        state.is_up = false;
+        self.declare(None);
+        true
+    }
+}
+
+/// Name of a task's link: 15 characters, the maximum.
+fn link_name(task: TaskId) -> String {
+    format!("veth{:.11}", hex::encode(task.as_bytes()))
+}
+
+/// Names that a task's link can have: versions up to 0.2.0 used the second one.
+fn link_names(task: TaskId) -> [String; 2] {
+    [
+        link_name(task),
+        format!("wsw{:.12}", hex::encode(task.as_bytes())),
+    ]
+}
+
+fn remove_link(host: &Socket, task: TaskId) -> io::Result<()> {
+    link_names(task)
+        .iter()
+        .try_for_each(|name| host.remove(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn does_not_reuse_a_released_address_at_once() {
+        let task = |number: u128| TaskId::from_bytes(number.to_le_bytes());
+        let directory = tempfile::tempdir().unwrap();
+        let (path, defaults) = (directory.path(), NetworkDefaults::default());
+        let bridge =
+            DefaultBridge::open(path, "0", Vec::new(), &defaults, Firewall::new("0", path));
+        let base = pools::Subnet::parse("10.128.0.0/22").unwrap();
+        let first = bridge.take_address(base, task(0)).unwrap();
+        assert_eq!(
+            (first, bridge.take_address(base, task(0)).unwrap()),
+            (Ipv4Addr::new(10, 128, 0, 2), first)
+        );
+        bridge.lock().taken.clear();
+        assert_eq!(
+            bridge.take_address(base, task(1)).unwrap(),
+            Ipv4Addr::new(10, 128, 0, 3)
+        );
+        let all = (1..1_022)
+            .filter(|n| bridge.take_address(base, task(*n)).is_ok())
+            .count();
+        assert_eq!(
+            (
+                all,
+                bridge.lock().taken.values().collect::<BTreeSet<_>>().len()
+            ),
+            (1_021, 1_021)
+        );
+        assert!(
+            bridge
+                .take_address(base, task(2_000))
+                .unwrap_err()
+                .to_string()
+                .contains("all 1021 addresses")
+        );
+    }
+}
