@@ -11,6 +11,10 @@ use clap_complete::{
     env::{CompleteEnv, Shells},
 };
 use serde_json::Value;
+use wsw_engine_types::{
+    Decode, container::ContainerSummary, image::ImageSummary, network::Network, node::Node,
+    payload::Secret, service::Service, volume::Volumes,
+};
 
 use super::{
     Session,
@@ -18,7 +22,6 @@ use super::{
     compose::convert::NAMESPACE,
     connect,
     errors::Error,
-    json::text,
     output, program,
 };
 
@@ -180,39 +183,40 @@ impl Kind {
     }
 
     /// Extracts the names from such a list.
-    fn names(self, list: &Value) -> Vec<String> {
-        let objects = if self == Kind::Volume {
-            &list["Volumes"]
-        } else {
-            list
+    fn names(self, list: Value) -> Vec<String> {
+        fn each<T: Decode>(list: Value, name: impl Fn(T) -> String) -> Vec<String> {
+            Vec::decode(list).into_iter().map(name).collect()
+        }
+        let container = |container: ContainerSummary| {
+            let name = container.names().first().map_or("", String::as_str);
+            name.trim_start_matches('/').to_owned()
         };
-        let name = |object: &Value| match self {
-            Kind::Container => vec![text(&object["Names"][0]).trim_start_matches('/').to_owned()],
-            Kind::ContainerPath => vec![format!(
-                "{}:",
-                text(&object["Names"][0]).trim_start_matches('/')
-            )],
-            Kind::Image => object["RepoTags"]
-                .as_array()
-                .into_iter()
-                .flatten()
-                .map(|tag| text(tag).to_owned())
-                .collect(),
-            Kind::Network | Kind::Volume => vec![text(&object["Name"]).to_owned()],
-            Kind::Node => vec![text(&object["Description"]["Hostname"]).to_owned()],
-            Kind::Service | Kind::Secret | Kind::Config => {
-                vec![text(&object["Spec"]["Name"]).to_owned()]
+        let mut names = match self {
+            Kind::Container => each(list, container),
+            Kind::ContainerPath => each(list, |found| container(found) + ":"),
+            Kind::Image => {
+                let images = Vec::<ImageSummary>::decode(list);
+                images
+                    .iter()
+                    .flat_map(ImageSummary::tags)
+                    .cloned()
+                    .collect()
             }
-            Kind::ServiceScale => vec![format!("{}=", text(&object["Spec"]["Name"]))],
-            Kind::Stack => vec![text(&object["Spec"]["Labels"][NAMESPACE]).to_owned()],
+            Kind::Network => each(list, |network: Network| network.name().into()),
+            Kind::Volume => {
+                let volumes = Volumes::decode(list).volumes.into_iter();
+                volumes.filter_map(|volume| volume.name).collect()
+            }
+            Kind::Node => each(list, |node: Node| node.description().hostname().into()),
+            Kind::Secret | Kind::Config => each(list, |secret: Secret| secret.spec().name().into()),
+            Kind::Service => each(list, |service: Service| service.spec().name().into()),
+            Kind::ServiceScale => each(list, |found: Service| format!("{}=", found.spec().name())),
+            Kind::Stack => each(list, |service: Service| {
+                let labels = service.spec().labels();
+                labels.get(NAMESPACE).cloned().unwrap_or_default()
+            }),
         };
-        let mut names: Vec<String> = objects
-            .as_array()
-            .into_iter()
-            .flatten()
-            .flat_map(name)
-            .filter(|name| !name.is_empty())
-            .collect();
+        names.retain(|name| !name.is_empty());
         names.sort();
         names.dedup();
         names
@@ -235,7 +239,7 @@ fn ask(root: &'static Command, kind: Kind, typed: &[String]) -> Option<Vec<Strin
     };
     let asked =
         async { tokio::time::timeout(PATIENCE, session.client.get(kind.path(), query)).await };
-    Some(kind.names(&runtime.block_on(asked).ok()?.ok()?))
+    Some(kind.names(runtime.block_on(asked).ok()?.ok()?))
 }
 
 #[cfg(test)]
@@ -309,29 +313,32 @@ mod tests {
     #[test]
     fn extracts_names_from_the_daemons_lists() {
         let services = json!([{"Spec": {"Name": "s_web", "Labels": {NAMESPACE: "s"}}}, {"Spec": {"Name": "alone"}}, {"Spec": {"Name": "s_db", "Labels": {NAMESPACE: "s"}}}]);
-        assert_eq!(Kind::Service.names(&services), ["alone", "s_db", "s_web"]);
         assert_eq!(
-            Kind::ServiceScale.names(&services),
+            Kind::Service.names(services.clone()),
+            ["alone", "s_db", "s_web"]
+        );
+        assert_eq!(
+            Kind::ServiceScale.names(services.clone()),
             ["alone=", "s_db=", "s_web="]
         );
-        assert_eq!(Kind::Stack.names(&services), ["s"]);
+        assert_eq!(Kind::Stack.names(services), ["s"]);
         assert_eq!(
-            Kind::Container.names(&json!([{"Names": ["/web.1.x"]}])),
+            Kind::Container.names(json!([{"Names": ["/web.1.x"]}])),
             ["web.1.x"]
         );
         assert_eq!(
-            Kind::Image.names(&json!([{"RepoTags": ["a:1", "a:2"]}, {"RepoTags": null}])),
+            Kind::Image.names(json!([{"RepoTags": ["a:1", "a:2"]}, {"RepoTags": null}])),
             ["a:1", "a:2"]
         );
         assert_eq!(
-            Kind::Volume.names(&json!({"Volumes": [{"Name": "v"}]})),
+            Kind::Volume.names(json!({"Volumes": [{"Name": "v"}]})),
             ["v"]
         );
         assert_eq!(
-            Kind::Secret.names(&json!([{"Spec": {"Name": "db"}}])),
+            Kind::Secret.names(json!([{"Spec": {"Name": "db"}}])),
             ["db"]
         );
-        assert_eq!(Kind::Node.names(&Value::Null), Vec::<String>::new());
+        assert_eq!(Kind::Node.names(Value::Null), Vec::<String>::new());
     }
 
     #[test]

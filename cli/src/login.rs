@@ -4,6 +4,7 @@
 use std::io::{BufRead, IsTerminal, Read, Write};
 
 use serde_json::json;
+use wsw_engine_types::{Decode, system::LoginAnswer};
 
 use super::{
     Session, args::Matches, credentials, errors::Error, json::text, output, platform,
@@ -104,8 +105,12 @@ async fn try_out(
     password: &str,
 ) -> Result<String, Error> {
     let body = json!({"username": user, "password": password, "serveraddress": server});
-    let answer = session.client.post("/auth", &[], Some(&body)).await?;
-    Ok(text(&answer["Status"]).to_owned())
+    let answer = session
+        .client
+        .post("/auth", &[], Some(&body))
+        .await
+        .map(LoginAnswer::decode)?;
+    Ok(answer.status().to_owned())
 }
 
 pub async fn logout(_: Session, matches: Matches) -> Result<(), Error> {

@@ -9,8 +9,6 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use serde_json::Value;
-
 use super::errors::Error;
 
 /// Prints `text` unchanged and flushes.
@@ -44,23 +42,12 @@ pub fn print_error(text: &str) {
 }
 
 /// Prints the warnings of a response. Several responses may repeat a warning, which is shown once.
-pub fn warnings(answer: &Value) {
+pub fn warnings(warnings: &[String]) {
     static SHOWN: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-    let listed = answer["Warnings"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .map(|text| ("", text));
-    // A response with a single warning needs docker's prefix.
-    for (prefix, text) in listed.chain(answer.get("Warning").map(|text| ("WARNING: ", text))) {
-        let text = text.as_str().unwrap_or_default();
-        if !text.is_empty()
-            && SHOWN
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .insert(text.to_owned())
-        {
-            warn(&format!("{prefix}{text}"));
+    let mut shown = SHOWN.lock().unwrap_or_else(PoisonError::into_inner);
+    for text in warnings {
+        if !text.is_empty() && shown.insert(text.clone()) {
+            warn(text);
         }
     }
 }

@@ -3,8 +3,15 @@
 //! Owns: their texts. The daemon decides what is unused.
 
 use serde_json::Value;
+use wsw_engine_types::{
+    Decode,
+    container::PruneResponse,
+    image::{CachePruneReport, PruneReport, RemovalLine},
+    network::NetworksPruned,
+    volume::Pruned,
+};
 
-use super::{confirm, errors::Error, format::units, json::text, output};
+use super::{confirm, errors::Error, format::units, output};
 
 /// Result of a prune: lines to print, and the number of bytes freed.
 pub struct Report {
@@ -14,52 +21,47 @@ pub struct Report {
 
 impl Report {
     /// Lists names below a title.
-    pub fn listed(report: &Value, key: &str, title: &str) -> Report {
-        let names: Vec<&str> = report[key]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .map(text)
-            .collect();
+    fn listed(title: &str, names: &[String], bytes: u64) -> Report {
         let lines = if names.is_empty() {
             String::new()
         } else {
             format!("{title}\n{}\n", names.join("\n"))
         };
-        Report {
-            lines,
-            bytes: bytes(report),
-        }
+        Report { lines, bytes }
     }
 
-    pub fn containers(report: &Value) -> Report {
-        Report::listed(report, "ContainersDeleted", "Deleted Containers:")
+    pub fn containers(report: Value) -> Report {
+        let report = PruneResponse::decode(report);
+        Report::listed("Deleted Containers:", report.deleted(), report.reclaimed())
     }
 
-    pub fn networks(report: &Value) -> Report {
-        Report::listed(report, "NetworksDeleted", "Deleted Networks:")
+    pub fn networks(report: Value) -> Report {
+        let report = NetworksPruned::decode(report);
+        Report::listed("Deleted Networks:", report.deleted(), 0)
     }
 
-    pub fn volumes(report: &Value) -> Report {
-        Report::listed(report, "VolumesDeleted", "Deleted Volumes:")
+    pub fn volumes(report: Value) -> Report {
+        let report = Pruned::decode(report);
+        Report::listed("Deleted Volumes:", report.deleted(), report.reclaimed())
     }
 
-    pub fn cache(report: &Value) -> Report {
-        Report::listed(report, "CachesDeleted", "Deleted build cache objects:")
+    pub fn cache(report: Value) -> Report {
+        let report = CachePruneReport::decode(report);
+        Report::listed(
+            "Deleted build cache objects:",
+            report.deleted(),
+            report.reclaimed(),
+        )
     }
 
     /// Lists one line per removed tag and per removed image.
-    pub fn images(report: &Value) -> Report {
-        let line = |gone: &Value| match text(&gone["Untagged"]) {
-            "" => format!("deleted: {}\n", text(&gone["Deleted"])),
+    pub fn images(report: Value) -> Report {
+        let report = PruneReport::decode(report);
+        let line = |gone: &RemovalLine| match gone.untagged() {
+            "" => format!("deleted: {}\n", gone.deleted()),
             untagged => format!("untagged: {untagged}\n"),
         };
-        let lines: String = report["ImagesDeleted"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .map(line)
-            .collect();
+        let lines: String = report.deleted().iter().map(line).collect();
         let lines = if lines.is_empty() {
             lines
         } else {
@@ -67,7 +69,7 @@ impl Report {
         };
         Report {
             lines,
-            bytes: bytes(report),
+            bytes: report.freed(),
         }
     }
 
@@ -78,10 +80,6 @@ impl Report {
         }
         Ok(self.bytes)
     }
-}
-
-fn bytes(report: &Value) -> u64 {
-    report["SpaceReclaimed"].as_u64().unwrap_or(0)
 }
 
 /// Asks for confirmation unless `--force` is set.

@@ -1,76 +1,71 @@
 //! Resolves names in a spec before it is sent: networks to their IDs, the image to its digest.
 
-use serde_json::{Value, json};
+use wsw_engine_types::{
+    Platform,
+    image::{Distribution, OciPlatform},
+    network::{Attachment, Network},
+    task::TaskSpec,
+};
 
 use super::{
-    args::Matches, client::escape, credentials, errors::Error, json::text, output, session::Session,
+    args::Matches, client::escape, credentials, errors::Error, output, request::set,
+    session::Session,
 };
 
 /// Replaces the names of networks with their IDs, and sorts them as docker does.
-pub async fn resolve_networks(session: &Session, networks: &mut Value) -> Result<(), Error> {
-    let Some(list) = networks.as_array_mut() else {
-        return Ok(());
-    };
-    for network in list.iter_mut() {
-        network["Target"] = json!(network_id(session, text(&network["Target"])).await?);
+pub async fn resolve_networks(session: &Session, networks: &mut [Attachment]) -> Result<(), Error> {
+    for network in networks.iter_mut() {
+        network.target = Some(network_id(session, network.target()).await?);
     }
-    list.sort_by(|a, b| text(&a["Target"]).cmp(text(&b["Target"])));
+    networks.sort_by(|a, b| a.target().cmp(b.target()));
     Ok(())
 }
 
 pub async fn network_id(session: &Session, name: &str) -> Result<String, Error> {
-    let network = session
+    let network: Network = session
         .client
         .get(
             &format!("/networks/{}", escape(name)),
             &[("scope", "swarm".into())],
         )
         .await?;
-    Ok(text(&network["Id"]).to_owned())
+    Ok(network.id().to_owned())
 }
 
 /// Pins the image to its digest and records its platforms. Returns a warning if the daemon cannot
 /// find the image.
 pub async fn pin_image(
     session: &Session,
-    task: &mut Value,
+    task: &mut TaskSpec,
     headers: &[(&'static str, String)],
 ) -> Result<Option<String>, Error> {
-    let image = text(&task["ContainerSpec"]["Image"]).to_owned();
+    let image = task.container().image().to_owned();
     let path = format!("/distribution/{}/json", escape_path(&image));
-    let found = match session.client.get_with(&path, &[], headers).await {
+    let found: Distribution = match session.client.get_with(&path, &[], headers).await {
         Ok(found) => found,
         Err(error @ (Error::Connect(_) | Error::Silent(_))) => return Err(error),
         Err(_) => return Ok(Some(not_accessible(&image))),
     };
-    let digest = text(&found["Descriptor"]["digest"]);
+    let digest = found.descriptor().digest();
     if !image.contains('@') && !digest.is_empty() {
-        task["ContainerSpec"]["Image"] = json!(format!("{image}@{digest}"));
+        task.container.get_or_insert_default().image = Some(format!("{image}@{digest}"));
     }
-    let platforms: Vec<Value> = found["Platforms"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(platform)
-        .collect();
+    let platforms: Vec<Platform> = found.platforms().iter().filter_map(platform).collect();
     if !platforms.is_empty() {
-        task["Placement"]["Platforms"] = json!(platforms);
+        task.placement.get_or_insert_default().platforms = Some(platforms);
     }
     Ok(None)
 }
 
-fn platform(platform: &Value) -> Option<Value> {
-    let (os, architecture) = (text(&platform["os"]), text(&platform["architecture"]));
+fn platform(platform: &OciPlatform) -> Option<Platform> {
+    let (os, architecture) = (platform.os(), platform.architecture());
     if os == "unknown" || architecture == "unknown" {
         return None;
     }
-    let mut shown = serde_json::Map::new();
-    for (key, value) in [("Architecture", architecture), ("OS", os)] {
-        if !value.is_empty() {
-            shown.insert(key.into(), json!(value));
-        }
-    }
-    Some(Value::Object(shown))
+    Some(Platform {
+        architecture: set(architecture.to_owned()),
+        os: set(os.to_owned()),
+    })
 }
 
 fn not_accessible(image: &str) -> String {

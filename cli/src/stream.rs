@@ -7,6 +7,7 @@ use hyper::{body::Incoming, upgrade::Upgraded};
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncReadExt, ReadHalf};
+use wsw_engine_types::Decode;
 
 use super::errors::Error;
 
@@ -120,6 +121,11 @@ impl Reader {
         }
         self.buffer.advance(HEADER);
         Ok(Some((channel, self.buffer.split_to(length).freeze())))
+    }
+
+    /// Returns the next message of a JSON stream.
+    pub async fn message<T: Decode>(&mut self) -> Result<Option<T>, Error> {
+        Ok(self.json().await?.map(T::decode))
     }
 
     /// Returns the next JSON value.

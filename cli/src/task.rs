@@ -6,13 +6,12 @@ use std::{
     rc::Rc,
 };
 
-use serde_json::Value;
+use wsw_engine_types::{Decode, node::Node, service::Service, task::Task};
 
 use super::{
     client::Client,
     errors::Error,
     format::{self, natural, reference, table, time, units},
-    json::text,
     output,
     template::Val,
 };
@@ -37,8 +36,29 @@ pub const COLUMNS: table::Columns = table::Columns {
     raw: "id: {{.ID}}\nname: {{.Name}}\nimage: {{.Image}}\nnode: {{.Node}}\ndesired_state: {{.DesiredState}}\ncurrent_state: {{.CurrentState}}\nerror: {{.Error}}\nports: {{.Ports}}\n",
 };
 
-/// Reads the name from a node or a service.
-type Pick = fn(&Value) -> &str;
+/// Object that a task refers to by its ID.
+trait Named: Decode {
+    /// Route of the list of these objects.
+    const PATH: &str;
+    fn id_and_name(&self) -> (&str, &str);
+}
+
+impl Named for Node {
+    const PATH: &str = "/nodes";
+    fn id_and_name(&self) -> (&str, &str) {
+        match self.spec().name() {
+            "" => (self.id(), self.description().hostname()),
+            name => (self.id(), name),
+        }
+    }
+}
+
+impl Named for Service {
+    const PATH: &str = "/services";
+    fn id_and_name(&self) -> (&str, &str) {
+        (self.id(), self.spec().name())
+    }
+}
 
 /// Names of nodes and services by ID; each is requested once. With `--no-resolve`, the ID is used.
 pub struct Names {
@@ -57,31 +77,24 @@ impl Names {
     }
 
     pub async fn node(&self, id: &str) -> String {
-        self.name(id, "nodes", node_name).await
+        self.name::<Node>(id).await
     }
 
     pub async fn service(&self, id: &str) -> String {
-        self.name(id, "services", service_name).await
+        self.name::<Service>(id).await
     }
 
     /// Requests the names in a list of tasks at once, if there are many.
-    async fn prepare(&self, tasks: &[Value]) {
-        let kinds: [(&str, &str, Pick); 2] = [
-            ("NodeID", "/nodes", node_name),
-            ("ServiceID", "/services", service_name),
-        ];
-        for (field, path, pick) in kinds {
-            let ids: BTreeSet<&str> = tasks.iter().map(|task| text(&task[field])).collect();
-            if !self.resolves || ids.len() < MANY {
-                continue;
-            }
+    async fn prepare<T: Named>(&self, tasks: &[Task], id: fn(&Task) -> &str) {
+        let ids: BTreeSet<&str> = tasks.iter().map(id).collect();
+        if self.resolves && ids.len() >= MANY {
             // A name that is not found here is requested by itself.
-            let list = self.client.get(path, &[]).await.unwrap_or_default();
-            self.known.borrow_mut().extend(listed(&list, pick));
+            let list: Vec<T> = self.client.get(T::PATH, &[]).await.unwrap_or_default();
+            self.known.borrow_mut().extend(listed(&list));
         }
     }
 
-    async fn name(&self, id: &str, kind: &str, pick: Pick) -> String {
+    async fn name<T: Named>(&self, id: &str) -> String {
         if !self.resolves || id.is_empty() {
             return id.to_owned();
         }
@@ -90,12 +103,12 @@ impl Names {
             return name;
         }
         // Fall back to the ID when the request fails.
-        let object = self
+        let object: T = self
             .client
-            .get(&format!("/{kind}/{id}"), &[])
+            .get(&format!("{}/{id}", T::PATH), &[])
             .await
             .unwrap_or_default();
-        let name = Some(pick(&object))
+        let name = Some(object.id_and_name().1)
             .filter(|name| !name.is_empty())
             .unwrap_or(id)
             .to_owned();
@@ -104,24 +117,10 @@ impl Names {
     }
 }
 
-fn node_name(node: &Value) -> &str {
-    let name = text(&node["Spec"]["Name"]);
-    if name.is_empty() {
-        text(&node["Description"]["Hostname"])
-    } else {
-        name
-    }
-}
-
-fn service_name(service: &Value) -> &str {
-    text(&service["Spec"]["Name"])
-}
-
 /// IDs and names in a list of objects.
-fn listed(list: &Value, pick: Pick) -> Vec<(String, String)> {
-    let objects = list.as_array().into_iter().flatten();
-    let names = objects.map(|object| (text(&object["ID"]), pick(object)));
-    names
+fn listed(list: &[impl Named]) -> Vec<(String, String)> {
+    list.iter()
+        .map(Named::id_and_name)
         .filter(|(id, name)| !id.is_empty() && !name.is_empty())
         .map(|(id, name)| (id.to_owned(), name.to_owned()))
         .collect()
@@ -135,14 +134,15 @@ pub struct View<'a> {
 
 /// Prints tasks by name. The newest task of a slot comes first, with its predecessors indented
 /// below.
-pub async fn print(tasks: &[Value], names: &Names, view: View<'_>) -> Result<(), Error> {
-    names.prepare(tasks).await;
+pub async fn print(tasks: &[Task], names: &Names, view: View<'_>) -> Result<(), Error> {
+    names.prepare::<Node>(tasks, Task::node).await;
+    names.prepare::<Service>(tasks, Task::service).await;
     let mut named = Vec::with_capacity(tasks.len());
     for task in tasks {
-        let service = names.service(text(&task["ServiceID"])).await;
-        let name = match task["Slot"].as_u64() {
+        let service = names.service(task.service()).await;
+        let name = match task.slot {
             Some(slot) if slot > 0 => format!("{service}.{slot}"),
-            _ => format!("{service}.{}", text(&task["NodeID"])),
+            _ => format!("{service}.{}", task.node()),
         };
         named.push((name, task));
     }
@@ -166,38 +166,38 @@ pub async fn print(tasks: &[Value], names: &Names, view: View<'_>) -> Result<(),
         rows.push(row(
             task,
             shown,
-            names.node(text(&task["NodeID"])).await,
+            names.node(task.node()).await,
             view.truncate,
         ));
     }
     output::print(&table::render(&format, &COLUMNS, &rows)?)
 }
 
-fn created(task: &Value) -> Option<::time::OffsetDateTime> {
-    time::parse(text(&task["CreatedAt"]))
+fn created(task: &Task) -> Option<::time::OffsetDateTime> {
+    time::parse(task.created_at())
 }
 
-fn row(task: &Value, name: String, node: String, truncate: bool) -> Val {
-    let id = text(&task["ID"]);
-    let image = text(&task["Spec"]["ContainerSpec"]["Image"]);
-    let status = &task["Status"];
-    let ago = units::human_duration(time::since(text(&status["Timestamp"]))).to_lowercase();
-    let error = text(&status["Err"]);
+fn row(task: &Task, name: String, node: String, truncate: bool) -> Val {
+    let id = task.id();
+    let image = task.spec().container().image();
+    let status = task.status();
+    let ago = units::human_duration(time::since(status.timestamp())).to_lowercase();
+    let error = status.err();
     let error = if truncate {
         format::ellipsis(error, ERROR_WIDTH)
     } else {
         error.to_owned()
     };
-    let ports: Vec<_> = status["PortStatus"]["Ports"]
-        .as_array()
-        .into_iter()
-        .flatten()
+    let ports: Vec<_> = status
+        .ports()
+        .ports()
+        .iter()
         .map(|port| {
             format!(
                 "*:{}->{}/{}",
-                port["PublishedPort"].as_u64().unwrap_or(0),
-                port["TargetPort"].as_u64().unwrap_or(0),
-                text(&port["Protocol"])
+                port.published(),
+                port.target(),
+                port.protocol()
             )
         })
         .collect();
@@ -218,16 +218,10 @@ fn row(task: &Value, name: String, node: String, truncate: bool) -> Val {
                 }),
             ),
             ("Node", Val::from(node)),
-            (
-                "DesiredState",
-                Val::from(format::pretty(text(&task["DesiredState"]))),
-            ),
+            ("DesiredState", Val::from(format::pretty(task.desired()))),
             (
                 "CurrentState",
-                Val::from(format!(
-                    "{} {ago} ago",
-                    format::pretty(text(&status["State"]))
-                )),
+                Val::from(format!("{} {ago} ago", format::pretty(status.state()))),
             ),
             (
                 "Error",
@@ -245,6 +239,7 @@ fn row(task: &Value, name: String, node: String, truncate: bool) -> Val {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use wsw_engine_types::Decode;
 
     use super::*;
 
@@ -257,7 +252,7 @@ mod tests {
         ]);
         let names = [("a", "first"), ("b", "h2")];
         let names = names.map(|(id, name)| (id.to_owned(), name.to_owned()));
-        assert_eq!(listed(&nodes, node_name), names);
-        assert!(listed(&Value::Null, service_name).is_empty());
+        assert_eq!(listed(&Vec::<Node>::decode(nodes)), names);
+        assert!(listed(&[Service::default()]).is_empty());
     }
 }

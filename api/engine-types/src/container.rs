@@ -18,10 +18,10 @@ answers! {
         command: String = "Command",
         created: u64 = "Created",
         ports: Vec<PortSummary> = "Ports",
-        size_rw: u64 = "SizeRw",
+        size_rw: i64 = "SizeRw",
         size_root: u64 = "SizeRootFs",
         labels: Map = "Labels",
-        state: &'static str = "State",
+        state: String = "State",
         status: String = "Status",
         host_config: NetworkMode = "HostConfig",
         network: Networks = "NetworkSettings",
@@ -30,7 +30,7 @@ answers! {
     }
     /// A mounted file or folder of the node.
     MountPoint {
-        kind: &'static str = "Type",
+        kind: String = "Type",
         name: String = "Name",
         source: String = "Source",
         target: String = "Destination",
@@ -40,7 +40,7 @@ answers! {
         propagation: String = "Propagation",
     }
     /// One port of a container.
-    PortSummary { ip: String = "IP", private: u16 = "PrivatePort", public: u16 = "PublicPort", kind: &'static str = "Type" }
+    PortSummary { ip: String = "IP", private: u16 = "PrivatePort", public: u16 = "PublicPort", kind: String = "Type" }
     /// The part of `HostConfig` that lists have.
     NetworkMode { mode: String = "NetworkMode", annotations: Map = "Annotations" }
     /// Endpoints by the names of their networks.
@@ -87,7 +87,7 @@ whole! {
     }
     /// State of a container.
     ContainerState {
-        status: &'static str = "Status",
+        status: String = "Status",
         running: bool = "Running",
         paused: bool = "Paused",
         restarting: bool = "Restarting",
@@ -102,7 +102,7 @@ whole! {
         health: Option<Health> = "Health",
     }
     /// Results of the health check.
-    Health { status: &'static str = "Status", failing: u32 = "FailingStreak", log: Vec<HealthResult> = "Log" }
+    Health { status: String = "Status", failing: u32 = "FailingStreak", log: Vec<HealthResult> = "Log" }
     /// Result of one probe.
     HealthResult { start: String = "Start", end: String = "End", code: i32 = "ExitCode", output: String = "Output" }
     /// Settings that depend on the node.
@@ -146,7 +146,7 @@ whole! {
         #[serde(skip_serializing_if = "Map::is_empty")]
         sysctls: Map = "Sysctls",
         runtime: String = "Runtime",
-        isolation: &'static str = "Isolation",
+        isolation: String = "Isolation",
         cpu_shares: u64 = "CpuShares",
         memory: u64 = "Memory",
         nano_cpus: u64 = "NanoCpus",
@@ -186,7 +186,7 @@ whole! {
     /// Log driver of a container.
     LogConfig { kind: String = "Type", config: Map = "Config" }
     /// `no` for a task: its swarm replaces it.
-    RestartPolicy { name: &'static str = "Name", retries: u32 = "MaximumRetryCount" }
+    RestartPolicy { name: String = "Name", retries: u32 = "MaximumRetryCount" }
     /// A port of the node.
     Binding { ip: String = "HostIp", port: String = "HostPort" }
     /// Program of a container and its environment.

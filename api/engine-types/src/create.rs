@@ -4,8 +4,8 @@
 //! Clients send all fields of Go's structs, most of them with a zero value or `null`. Networks and
 //! mounts may be sent as `inspect` returned them.
 
-use super::mount::Mount;
 use super::task::{HealthConfig, Ulimit};
+use super::{Decode, Field, mount::Mount};
 use super::{Map, Unserved, model};
 use serde::de::{Deserialize, Deserializer, SeqAccess, Visitor};
 use std::collections::BTreeMap;
@@ -39,6 +39,22 @@ impl<'de> Deserialize<'de> for Words {
             }
         }
         deserializer.deserialize_any(Either)
+    }
+}
+
+impl Field for Words {
+    type Ref<'a> = &'a [String];
+    fn view(&self) -> Self::Ref<'_> {
+        &self.0
+    }
+    fn zero<'a>() -> Self::Ref<'a> {
+        &[]
+    }
+}
+
+impl Decode for Words {
+    fn try_decode(value: serde_json::Value) -> Option<Self> {
+        serde_json::from_value::<Option<Self>>(value).ok()?
     }
 }
 

@@ -15,7 +15,7 @@ answers! {
         tags: Vec<String> = "RepoTags",
         digests: Vec<String> = "RepoDigests",
         created: i64 = "Created",
-        size: u64 = "Size",
+        size: i64 = "Size",
         virtual_size: u64 = "VirtualSize",
         shared_size: i64 = "SharedSize",
         labels: Option<Map> = "Labels",
@@ -29,7 +29,7 @@ answers! {
         descriptor: Descriptor = "Descriptor",
         available: bool = "Available",
         size: ManifestSize = "Size",
-        kind: &'static str = "Kind",
+        kind: String = "Kind",
         image: ManifestImage = "ImageData",
     }
     /// Bytes of a manifest's content, and with its unpacked files.
@@ -43,7 +43,7 @@ answers! {
     /// Time of the last tag.
     Metadata { tagged: String = "LastTagTime" }
     /// Layers of an image.
-    RootFs { kind: &'static str = "Type", layers: Vec<String> = "Layers" }
+    RootFs { kind: String = "Type", layers: Vec<String> = "Layers" }
     /// Reference to the manifest that a container runs.
     ManifestDescriptor { media_type: String = "mediaType", digest: String = "digest", size: u64 = "size", platform: OciPlatform = "platform" }
     /// Response of `GET /distribution/{name}/json`.
@@ -59,25 +59,32 @@ answers! {
         size: u64 = "Size",
         comment: String = "Comment",
     }
-    /// Progress message of a pull or push.
-    Line { status: String = "status", detail: LineDetail = "progressDetail", bar: String = "progress", id: String = "id" }
+    /// Progress message of a pull, push, load or build. One with an error is the last.
+    Line {
+        stream: String = "stream",
+        status: String = "status",
+        detail: LineDetail = "progressDetail",
+        bar: String = "progress",
+        id: String = "id",
+        error_detail: ErrorDetail = "errorDetail",
+        error: String = "error",
+        aux: Aux = "aux",
+    }
+    /// Result that is meant for tools: the image of a build.
+    Aux { id: String = "ID" }
     /// Transferred and total bytes.
     LineDetail { current: u64 = "current", total: u64 = "total" }
-    /// Last message of a failed pull or push.
-    ErrorLine { detail: ErrorDetail = "errorDetail", error: String = "error" }
-    /// Text of the error, repeated as an object.
-    ErrorDetail { message: String = "message" }
+    /// Text of the error, and the exit code of a failed build step.
+    ErrorDetail { code: u8 = "code", message: String = "message" }
     /// Response of `POST /commit`.
     Committed { id: String = "Id" }
     /// One line of `GET /containers/{id}/changes`: 0 for a modified file, 1 for an added one, 2 for a
     /// deleted one.
     FileChange { path: String = "Path", kind: u8 = "Kind" }
-    /// Message of a load.
-    Progress { stream: String = "stream" }
     /// A record of `BuildCache` in `GET /system/df`.
     CacheRecord {
         id: String = "ID",
-        kind: &'static str = "Type",
+        kind: String = "Type",
         description: String = "Description",
         in_use: bool = "InUse",
         shared: bool = "Shared",
@@ -142,14 +149,23 @@ whole! {
     GraphDriver { data: Option<Map> = "Data", name: String = "Name" }
 }
 
-impl ErrorLine {
+impl Line {
     /// Builds the last message of a failed pull or push.
-    pub fn of(message: String) -> Self {
+    pub fn failed(message: String) -> Self {
         Self {
-            detail: Some(ErrorDetail {
+            error_detail: Some(ErrorDetail {
+                code: None,
                 message: Some(message.clone()),
             }),
             error: Some(message),
+            ..Self::default()
         }
+    }
+
+    /// Returns the text of the error, if the message reports one.
+    pub fn failure(&self) -> Option<&str> {
+        [self.error_detail().message(), self.error()]
+            .into_iter()
+            .find(|text| !text.is_empty())
     }
 }

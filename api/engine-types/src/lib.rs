@@ -1,15 +1,18 @@
 //! Docker's JSON types, as docker 20.10 to 28 read and write them: for the server, and for the client,
-//! which builds its requests with them and prints responses by their [`schema`].
+//! which builds its requests with them, reads responses with [`Decode`] and prints them by their
+//! [`schema`].
 //!
 //! Owns: field names and their order (moby's, since `docker inspect` prints our bytes). Every field
 //! is optional: Go clients send `null` or nothing for a zero value, and moby omits most of those
-//! from its responses.
+//! from its responses. A method with the field's name returns its value, or else the zero value:
+//! `service.spec().task().container().image()`.
 //! Never: meaning, which is the conversions' task. (`bollard-stubs` has these types too, but with
 //! unordered maps, without `PreviousSpec`, and with enumerations that hide which value was refused.)
 
 pub mod client;
 pub mod container;
 pub mod create;
+mod decode;
 pub mod exec;
 mod human_duration;
 pub mod human_size;
@@ -26,6 +29,7 @@ pub mod system;
 pub mod task;
 pub mod volume;
 
+pub use decode::{Decode, Field};
 pub use human_duration::human_duration;
 
 /// Declares structs of responses: every field is an [`Option`] under its name in Docker's JSON, and
@@ -39,6 +43,7 @@ macro_rules! answers {
         pub struct $name {
             $(#[serde(rename = $json, skip_serializing_if = "Option::is_none")] pub $field: Option<$ty>,)*
         }
+        $crate::decode::readable! { $name { $($field: $ty = $json),* } }
         $crate::schema::go_struct! { [$($go)?] $name omit {
             $($json [$($go_name)?] [$($rule)?] [$($printed)?] [$ty])*
         } }
@@ -58,6 +63,7 @@ macro_rules! whole {
         pub struct $name {
             $($(#[$attribute])* #[serde(rename = $json)] pub $field: $ty,)*
         }
+        $crate::decode::readable! { $name { $($field: $ty = $json),* } }
         $crate::schema::go_struct! { [$($go)?] $name always {
             $($json [$($go_name)?] [$($rule)?] [$($printed)?] [$ty])*
         } }

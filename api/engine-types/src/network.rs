@@ -46,7 +46,7 @@ answers! {
         name: String = "Name",
         id: String = "Id",
         created: String = "Created",
-        scope: &'static str = "Scope",
+        scope: String = "Scope",
         driver: String = "Driver",
         ipv4: bool = "EnableIPv4",
         ipv6: bool = "EnableIPv6",
@@ -79,7 +79,7 @@ answers! {
     /// Address management of an attached network.
     AttachedIpam { driver: NamedDriver = "Driver", pools: Vec<Pool> = "Configs" }
     /// Spec of an attached network, as far as tools read it.
-    AttachedSpec { name: String = "Name", labels: Map = "Labels", driver: NamedDriver = "DriverConfiguration", attachable: bool = "Attachable", internal: bool = "Internal", ipam: AttachedIpam = "IPAMOptions", scope: &'static str = "Scope" }
+    AttachedSpec { name: String = "Name", labels: Map = "Labels", driver: NamedDriver = "DriverConfiguration", attachable: bool = "Attachable", internal: bool = "Internal", ipam: AttachedIpam = "IPAMOptions", scope: String = "Scope" }
     /// A driver by name.
     NamedDriver { name: String = "Name" }
     /// A network's driver with the options that are in effect.

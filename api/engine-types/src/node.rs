@@ -48,7 +48,7 @@ answers! {
         issuer_public_key: String = "CertIssuerPublicKey" as Bytes,
     }
     /// State of the node as the leader sees it.
-    NodeStatus as "swarm.NodeStatus" { state: &'static str = "State", message: String = "Message", addr: String = "Addr" }
+    NodeStatus as "swarm.NodeStatus" { state: String = "State", message: String = "Message", addr: String = "Addr" }
     /// Role and reachability of a manager.
-    ManagerStatus as "swarm.ManagerStatus" { leader: bool = "Leader", reachability: &'static str = "Reachability", addr: String = "Addr" }
+    ManagerStatus as "swarm.ManagerStatus" { leader: bool = "Leader", reachability: String = "Reachability", addr: String = "Addr" }
 }

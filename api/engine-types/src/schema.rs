@@ -98,7 +98,6 @@ macro_rules! go_types {
 }
 go_types! {
     String => Text,
-    &'static str => Text,
     bool => Boolean,
     u16 => Integer,
     u32 => Integer,

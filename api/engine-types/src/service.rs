@@ -1,7 +1,7 @@
 //! Services and their specs (`swarm.Service`, `swarm.ServiceSpec`).
 
 use super::{
-    Empty, Map, Version, answers, model,
+    Decode, Empty, Field, Map, Version, answers, model,
     schema::{Duration, GoType, Time, Type},
 };
 use super::{network::Port, task::TaskSpec};
@@ -22,6 +22,22 @@ impl Serialize for Ratio {
         } else {
             s.serialize_f64(self.0)
         }
+    }
+}
+
+impl Field for Ratio {
+    type Ref<'a> = f64;
+    fn view(&self) -> Self::Ref<'_> {
+        self.0
+    }
+    fn zero<'a>() -> Self::Ref<'a> {
+        0.0
+    }
+}
+
+impl Decode for Ratio {
+    fn try_decode(value: serde_json::Value) -> Option<Self> {
+        value.as_f64().map(Self)
     }
 }
 
@@ -94,7 +110,7 @@ answers! {
     VirtualIp as "swarm.EndpointVirtualIP" { network: String = "NetworkID", address: String = "Addr" }
     /// Progress of an update.
     UpdateStatus as "swarm.UpdateStatus" {
-        state: &'static str = "State",
+        state: String = "State",
         started_at: String = "StartedAt" [pointer] as Time,
         completed_at: String = "CompletedAt" [pointer] as Time,
         message: String = "Message",

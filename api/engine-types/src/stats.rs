@@ -17,12 +17,12 @@ answers! {
         cpu: Cpu = "cpu_stats",
         precpu: Cpu = "precpu_stats",
         memory: Memory = "memory_stats",
-        networks: BTreeMap<&'static str, Network> = "networks",
+        networks: BTreeMap<String, Network> = "networks",
     }
     /// Running Wasm instances, or processes and threads of a container, with their limit.
     Pids { current: u64 = "current", limit: u64 = "limit" }
     /// Bytes or requests of one device and direction.
-    BlockEntry { major: u64 = "major", minor: u64 = "minor", op: &'static str = "op", value: u64 = "value" }
+    BlockEntry { major: u64 = "major", minor: u64 = "minor", op: String = "op", value: u64 = "value" }
     /// Traffic of one network interface.
     Network {
         rx_bytes: u64 = "rx_bytes",

@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 
 answers! {
     /// Response of `POST /auth`.
-    LoginAnswer { status: &'static str = "Status", identity_token: &'static str = "IdentityToken" }
+    LoginAnswer { status: String = "Status", identity_token: String = "IdentityToken" }
     /// Membership of this node in a swarm.
     SwarmInfo as "swarm.Info" {
         node_id: String = "NodeID" [always],
         node_addr: String = "NodeAddr" [always],
-        state: &'static str = "LocalNodeState" [always],
+        state: String = "LocalNodeState" [always],
         control: bool = "ControlAvailable" [always],
         error: String = "Error" [always],
         managers_known: Option<Vec<Peer>> = "RemoteManagers" [always],
@@ -44,28 +44,28 @@ answers! {
         version: String = "Version" [always],
         api_version: String = "ApiVersion" named "APIVersion" [always],
         min_api_version: String = "MinAPIVersion",
-        git_commit: &'static str = "GitCommit" [always],
-        go_version: &'static str = "GoVersion" [always],
+        git_commit: String = "GitCommit" [always],
+        go_version: String = "GoVersion" [always],
         os: String = "Os" [always],
         arch: String = "Arch" [always],
         kernel: String = "KernelVersion",
         experimental: bool = "Experimental",
-        build_time: &'static str = "BuildTime",
+        build_time: String = "BuildTime",
     }
     /// Name of the product.
     PlatformName as "types.Platform" { name: String = "Name" [always] }
     /// Version of one component.
-    Component as "types.ComponentVersion" { name: &'static str = "Name" [always], version: String = "Version" [always], details: Map = "Details" }
+    Component as "types.ComponentVersion" { name: String = "Name" [always], version: String = "Version" [always], details: Map = "Details" }
     /// One line of `GET /events`. Clients before 1.22 read `status` and `id`, which moby still sends
     /// for local objects.
     Event as "events.Message" {
         status: String = "status" named "Status",
         id: String = "id" named "ID",
         from: String = "from" named "From",
-        kind: &'static str = "Type" [always],
+        kind: String = "Type" [always],
         action: String = "Action" [always],
         actor: Actor = "Actor" [always],
-        scope: &'static str = "scope" named "Scope",
+        scope: String = "scope" named "Scope",
         time: u64 = "time" named "Time",
         time_nanos: u64 = "timeNano" named "TimeNano",
     }
@@ -94,7 +94,7 @@ whole! {
         paused: u64 = "ContainersPaused",
         stopped: u64 = "ContainersStopped",
         images: u64 = "Images",
-        driver: &'static str = "Driver",
+        driver: String = "Driver",
         driver_status: Vec<[String; 2]> = "DriverStatus" as Any,
         #[serde(skip_serializing_if = "Option::is_none")]
         system_status: Option<Unserved> = "SystemStatus" [omit],
@@ -120,15 +120,15 @@ whole! {
         goroutines: u64 = "NGoroutines",
         system_time: String = "SystemTime",
         logging_driver: String = "LoggingDriver",
-        cgroup_driver: &'static str = "CgroupDriver",
-        cgroup_version: &'static str = "CgroupVersion" [omit],
+        cgroup_driver: String = "CgroupDriver",
+        cgroup_version: String = "CgroupVersion" [omit],
         listeners: u64 = "NEventsListener",
         kernel: String = "KernelVersion",
         operating_system: String = "OperatingSystem",
         os_version: String = "OSVersion",
         os_type: String = "OSType",
         architecture: String = "Architecture",
-        index_server: &'static str = "IndexServerAddress",
+        index_server: String = "IndexServerAddress",
         registries: Registries = "RegistryConfig" [nullable] as super::client::RegistryConfig,
         cpus: u64 = "NCPU",
         memory: u64 = "MemTotal",
@@ -140,13 +140,13 @@ whole! {
         name: String = "Name",
         labels: Vec<String> = "Labels",
         experimental: bool = "ExperimentalBuild",
-        server_version: &'static str = "ServerVersion",
+        server_version: String = "ServerVersion",
         runtimes: BTreeMap<String, Runtime> = "Runtimes" as Any,
-        default_runtime: &'static str = "DefaultRuntime",
+        default_runtime: String = "DefaultRuntime",
         swarm: SwarmInfo = "Swarm",
         live_restore: bool = "LiveRestoreEnabled",
-        isolation: &'static str = "Isolation",
-        init_binary: &'static str = "InitBinary",
+        isolation: String = "Isolation",
+        init_binary: String = "InitBinary",
         containerd: Commit = "ContainerdCommit",
         runc: Commit = "RuncCommit",
         init: Commit = "InitCommit",

@@ -177,7 +177,7 @@ answers! {
         slot: u32 = "Slot",
         node: String = "NodeID",
         status: TaskStatus = "Status",
-        desired: &'static str = "DesiredState",
+        desired: String = "DesiredState",
         networks: Vec<super::network::TaskAttachment> = "NetworksAttachments",
         generic: Vec<GenericResource> = "GenericResources",
         job_iteration: Version = "JobIteration",
@@ -186,7 +186,7 @@ answers! {
     /// Status that the worker reports.
     TaskStatus {
         timestamp: String = "Timestamp",
-        state: &'static str = "State",
+        state: String = "State",
         message: String = "Message",
         err: String = "Err",
         container: ContainerStatus = "ContainerStatus",

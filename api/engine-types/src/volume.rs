@@ -6,12 +6,12 @@ answers! {
     /// A volume; empty maps are `null`.
     Volume {
         created: String = "CreatedAt",
-        driver: &'static str = "Driver",
+        driver: String = "Driver",
         labels: Option<Map> = "Labels",
         mountpoint: String = "Mountpoint",
         name: String = "Name",
         options: Option<Map> = "Options",
-        scope: &'static str = "Scope",
+        scope: String = "Scope",
         usage: UsageData = "UsageData",
     }
     /// Number of users, and size, for `GET /system/df`.

@@ -1,8 +1,8 @@
 //! Engine API client: HTTP/1.1 over a Unix socket, TCP, TLS or ssh, version negotiation, and the
 //! daemon's errors as [`Error`].
 //!
-//! Buffered requests share one connection; each stream has its own. Responses are plain JSON
-//! values, so that fields unknown to this client are shown too.
+//! Buffered requests share one connection; each stream has its own. A response is decoded to
+//! the type that the command asks for; `inspect` gets its text, so that unknown fields are shown too.
 
 mod connection;
 mod host;
@@ -23,6 +23,7 @@ use hyper::{
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::sync::Mutex;
+use wsw_engine_types::Decode;
 
 pub use host::Host;
 pub use query::{escape, filter_query, filters};
@@ -99,16 +100,16 @@ impl Client {
         Ok(self.version.get_or_init(|| version))
     }
 
-    pub async fn get_with(
+    pub async fn get_with<T: Decode>(
         &self,
         path: &str,
         query: Query<'_>,
         headers: &[(&'static str, String)],
-    ) -> Result<Value, Error> {
+    ) -> Result<T, Error> {
         parse(&self.call(Method::GET, path, query, None, headers).await?)
     }
 
-    pub async fn get(&self, path: &str, query: Query<'_>) -> Result<Value, Error> {
+    pub async fn get<T: Decode>(&self, path: &str, query: Query<'_>) -> Result<T, Error> {
         parse(&self.get_text(path, query).await?)
     }
 
@@ -126,13 +127,13 @@ impl Client {
         parse(&self.call(Method::POST, path, query, body, &[]).await?)
     }
 
-    pub async fn post_with(
+    pub async fn post_with<T: Decode>(
         &self,
         path: &str,
         query: Query<'_>,
         body: &Value,
         headers: &[(&'static str, String)],
-    ) -> Result<Value, Error> {
+    ) -> Result<T, Error> {
         parse(
             &self
                 .call(Method::POST, path, query, Some(body), headers)
@@ -445,11 +446,12 @@ fn build<B>(
         .map_err(|error| Error::Plain(format!("the request cannot be sent: {error}")))
 }
 
-fn parse(text: &str) -> Result<Value, Error> {
+fn parse<T: Decode>(text: &str) -> Result<T, Error> {
     if text.trim().is_empty() {
-        return Ok(Value::Null);
+        return Ok(T::default());
     }
     serde_json::from_str(text)
+        .map(T::decode)
         .map_err(|error| Error::Plain(format!("error decoding the daemon's answer: {error}")))
 }
 

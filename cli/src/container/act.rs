@@ -2,6 +2,7 @@
 //! actions on existing containers.
 
 use http::Method;
+use wsw_engine_types::container::{Processes, WaitResponse};
 
 use crate::{
     Session,
@@ -9,7 +10,6 @@ use crate::{
     client::{Query, escape},
     errors::Error,
     format::table,
-    json::text,
     output,
     stream::Reader,
 };
@@ -133,11 +133,11 @@ pub async fn waiting(session: &Session, name: &str, query: Query<'_>) -> Result<
 
 /// Returns the exit code that [`waiting`] asked for.
 pub async fn exit_code(mut answer: Reader) -> Result<u64, Error> {
-    let waited: serde_json::Value = answer.json().await?.ok_or_else(|| {
+    let waited: WaitResponse = answer.message().await?.ok_or_else(|| {
         Error::plain("error waiting for container: the daemon closed the connection")
     })?;
-    match text(&waited["Error"]["Message"]) {
-        "" => Ok(waited["StatusCode"].as_u64().unwrap_or(0)),
+    match waited.error().message() {
+        "" => Ok(waited.code().into()),
         why => Err(Error::Plain(why.to_owned())),
     }
 }
@@ -168,20 +168,13 @@ pub async fn top(session: Session, matches: Matches) -> Result<(), Error> {
     } else {
         vec![("ps_args", options)]
     };
-    let found = session
+    let found: Processes = session
         .client
         .get(&format!("/containers/{}/top", escape(name)), &query)
         .await?;
-    let row = |row: &serde_json::Value| {
-        row.as_array()
-            .into_iter()
-            .flatten()
-            .map(text)
-            .collect::<Vec<_>>()
-            .join("\t")
-    };
-    let mut lines = row(&found["Titles"]) + "\n";
-    for process in found["Processes"].as_array().into_iter().flatten() {
+    let row = |cells: &[String]| cells.join("\t");
+    let mut lines = row(found.titles()) + "\n";
+    for process in found.processes() {
         lines += &(row(process) + "\n");
     }
     output::print(&table::align(&lines, TOP_WIDTH, TOP_PADDING))

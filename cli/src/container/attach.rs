@@ -2,6 +2,7 @@
 //! task's code.
 
 use tokio::sync::mpsc;
+use wsw_engine_types::container::ContainerInspect;
 
 use super::act;
 use crate::{
@@ -9,32 +10,30 @@ use crate::{
     args::Matches,
     client::escape,
     errors::Error,
-    json::text,
     platform::{RawMode, forwarded_signals},
     terminal::{self, End, StdioCopy},
 };
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
-    let found = session
+    let found: ContainerInspect = session
         .client
         .get(
             &format!("/containers/{}/json", escape(&matches.args[0])),
             &[],
         )
         .await?;
-    if found["State"]["Running"] != serde_json::Value::Bool(true) {
+    if !found.state().running() {
         return Err(Error::plain(
             "cannot attach to a stopped container, start it first",
         ));
     }
-    let id = text(&found["Id"]).to_owned();
+    let id = found.id().to_owned();
     let mut query = vec![
         ("stream", "1".to_owned()),
         ("stdout", "1".to_owned()),
         ("stderr", "1".to_owned()),
     ];
-    let stdin =
-        !matches.on("no-stdin") && found["Config"]["OpenStdin"] == serde_json::Value::Bool(true);
+    let stdin = !matches.on("no-stdin") && found.config().open_stdin();
     if stdin {
         query.push(("stdin", "1".to_owned()));
     }
@@ -42,7 +41,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     if !keys.is_empty() {
         query.push(("detachKeys", keys.clone()));
     }
-    let tty = found["Config"]["Tty"] == serde_json::Value::Bool(true);
+    let tty = found.config().tty();
     if tty && stdin && !terminal::stdin_is_terminal() {
         return Err(Error::plain("the input device is not a TTY"));
     }

@@ -1,13 +1,15 @@
 //! `exec`: runs a command in a running container and exits with its code.
 
-use wsw_engine_types::exec::{ExecConfig, ExecStart};
+use wsw_engine_types::{
+    Decode,
+    exec::{ExecConfig, ExecCreated, ExecInspect, ExecStart},
+};
 
 use crate::{
     Session,
     args::Matches,
     client::escape,
     errors::Error,
-    json::text,
     platform::RawMode,
     request::{part, set},
     service::environment,
@@ -28,7 +30,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     // Look the container up first: docker reports a wrong name like this.
     session
         .client
-        .get(&format!("/containers/{name}/json"), &[])
+        .get_text(&format!("/containers/{name}/json"), &[])
         .await?;
     let keys = terminal::keys(matches.text("detach-keys"));
     let console = tty.then(terminal::console);
@@ -54,8 +56,9 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
             &[],
             Some(&part(&config)),
         )
-        .await?;
-    let id = text(&created["Id"]).to_owned();
+        .await
+        .map(ExecCreated::decode)?;
+    let id = created.id().to_owned();
     let start = part(&ExecStart {
         detach: Some(detach),
         tty: Some(tty),
@@ -87,10 +90,8 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     if end? == End::Detached {
         return Err(Error::plain("read escape sequence"));
     }
-    match session.client.get(&format!("/exec/{id}/json"), &[]).await?["ExitCode"]
-        .as_u64()
-        .unwrap_or(0)
-    {
+    let exited: ExecInspect = session.client.get(&format!("/exec/{id}/json"), &[]).await?;
+    match exited.code() {
         0 => Ok(()),
         code => Err(Error::Silent(u8::try_from(code).unwrap_or(u8::MAX))),
     }

@@ -1,11 +1,14 @@
 //! `commit`, `diff` and `export`: the files of a container.
 
 use http::Method;
-use serde_json::Value;
+use wsw_engine_types::{
+    Decode,
+    image::{Committed, FileChange},
+};
 
 use crate::{
     Session, args::Matches, client::escape, download::Target, errors::Error, format::reference,
-    json::text, output,
+    output,
 };
 
 pub async fn commit(session: Session, matches: Matches) -> Result<(), Error> {
@@ -30,8 +33,12 @@ pub async fn commit(session: Session, matches: Matches) -> Result<(), Error> {
     if matches.changed("pause") && !matches.on("pause") {
         query.push(("pause", "0".to_owned()));
     }
-    let made = session.client.post("/commit", &query, None).await?;
-    output::line(text(&made["Id"]))
+    let made = session
+        .client
+        .post("/commit", &query, None)
+        .await
+        .map(Committed::decode)?;
+    output::line(made.id())
 }
 
 pub async fn diff(session: Session, matches: Matches) -> Result<(), Error> {
@@ -40,19 +47,19 @@ pub async fn diff(session: Session, matches: Matches) -> Result<(), Error> {
         return Err(Error::plain("Container name cannot be empty"));
     }
     let path = format!("/containers/{}/changes", escape(name));
-    let changes = session.client.get(&path, &[]).await?;
+    let changes: Vec<FileChange> = session.client.get(&path, &[]).await?;
     let mut lines = String::new();
-    for change in changes.as_array().into_iter().flatten() {
-        lines += &format!("{} {}\n", letter(&change["Kind"]), text(&change["Path"]));
+    for change in &changes {
+        lines += &format!("{} {}\n", letter(change.kind()), change.path());
     }
     output::print(&lines)
 }
 
 /// Letter of a kind of change: modified, added, deleted.
-fn letter(kind: &Value) -> char {
-    match kind.as_u64() {
-        Some(1) => 'A',
-        Some(2) => 'D',
+fn letter(kind: u8) -> char {
+    match kind {
+        1 => 'A',
+        2 => 'D',
         _ => 'C',
     }
 }

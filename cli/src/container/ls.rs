@@ -1,9 +1,10 @@
 //! `container ls` and `ps`.
 
-use std::collections::BTreeMap;
-
-use serde_json::Value;
 use wsw_api::reference::Parts;
+use wsw_engine_types::{
+    container::{ContainerSummary, MountPoint, PortSummary},
+    image::OciPlatform,
+};
 
 use crate::{
     Session,
@@ -11,7 +12,6 @@ use crate::{
     client::filter_query,
     errors::Error,
     format::{self, reference, table, time, units},
-    json::text,
     output, settings,
     template::{Kind, PLATFORM, Template, Val},
 };
@@ -73,11 +73,9 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         query.push(("size", "1".to_owned()));
     }
     query.extend(filter_query(&matches.filters()));
-    let containers = session.client.get("/containers/json", &query).await?;
+    let containers: Vec<ContainerSummary> = session.client.get("/containers/json", &query).await?;
     let rows: Vec<Val> = containers
-        .as_array()
-        .into_iter()
-        .flatten()
+        .iter()
         .map(|container| row(container, !matches.on("no-trunc")))
         .collect();
     let format = match given {
@@ -94,43 +92,20 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     output::print(&table::render(&format, &COLUMNS, &rows)?)
 }
 
-pub fn row(container: &Value, truncate: bool) -> Val {
-    let id = text(&container["Id"]);
-    let created = container["Created"].as_i64().unwrap_or(0);
-    let command = text(&container["Command"]);
+pub fn row(container: &ContainerSummary, truncate: bool) -> Val {
+    let id = container.id();
+    let created = container.created().cast_signed();
+    let command = container.command();
     let command = if truncate {
         format::ellipsis(command, COMMAND_WIDTH)
     } else {
         command.to_owned()
     };
-    let labels: BTreeMap<&str, &str> = container["Labels"]
-        .as_object()
-        .into_iter()
-        .flatten()
-        .map(|(key, value)| (key.as_str(), text(value)))
-        .collect();
-    let mut label_list: Vec<_> = labels
-        .iter()
-        .map(|(key, value)| format!("{key}={value}"))
-        .collect();
-    // Sort whole texts, not names: "a.b=" comes before "a=".
-    label_list.sort_unstable();
-    let label_map = labels
-        .iter()
-        .map(|(key, value)| ((*key).to_owned(), Val::from(*value)))
-        .collect();
-    let networks: Vec<_> = container["NetworkSettings"]["Networks"]
-        .as_object()
-        .into_iter()
-        .flatten()
-        .map(|(name, _)| name.clone())
-        .collect();
-    let mounts = container["Mounts"]
-        .as_array()
-        .map_or(&[] as &[Value], Vec::as_slice);
+    let networks: Vec<_> = container.network().networks().keys().cloned().collect();
+    let mounts = container.mounts();
     let local = mounts
         .iter()
-        .filter(|mount| text(&mount["Driver"]) == "local")
+        .filter(|mount| mount.driver() == "local")
         .count();
     Val::row(
         "*formatter.ContainerContext",
@@ -150,11 +125,11 @@ pub fn row(container: &Value, truncate: bool) -> Val {
                     units::human_duration(time::since_unix(created))
                 )),
             ),
-            ("Ports", Val::from(ports(&container["Ports"]))),
-            ("State", Val::from(text(&container["State"]))),
-            ("Status", Val::from(text(&container["Status"]))),
+            ("Ports", Val::from(ports(container.ports()))),
+            ("State", Val::from(container.state())),
+            ("Status", Val::from(container.status())),
             ("Size", Val::from(size(container))),
-            ("Labels", Val::from(label_list.join(","))),
+            ("Labels", table::label_list(container.labels())),
             (
                 "Mounts",
                 Val::from(
@@ -169,20 +144,21 @@ pub fn row(container: &Value, truncate: bool) -> Val {
             ("Networks", Val::from(networks.join(","))),
             (
                 "Platform",
-                platform(&container["ImageManifestDescriptor"]["platform"]),
+                container
+                    .manifest()
+                    .platform
+                    .as_ref()
+                    .map_or(Val::Nil, platform),
             ),
-            // Hidden field for `{{.Label "x"}}`; not a column.
-            ("\0labels", Val::object(Kind::Map, label_map)),
+            table::label_field(container.labels()),
         ],
     )
 }
 
-fn names(container: &Value, truncate: bool) -> String {
-    let names: Vec<&str> = container["Names"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str)
+fn names(container: &ContainerSummary, truncate: bool) -> String {
+    let names: Vec<&str> = container
+        .names()
+        .iter()
         .map(|name| name.strip_prefix('/').unwrap_or(name))
         .collect();
     match names.iter().find(|name| truncate && !name.contains('/')) {
@@ -191,15 +167,15 @@ fn names(container: &Value, truncate: bool) -> String {
     }
 }
 
-fn image(container: &Value, truncate: bool) -> String {
-    let image = text(&container["Image"]);
+fn image(container: &ContainerSummary, truncate: bool) -> String {
+    let image = container.image();
     if image.is_empty() {
         return "<no image>".into();
     }
     if !truncate {
         return image.to_owned();
     }
-    let short = format::short_id(text(&container["ImageID"]));
+    let short = format::short_id(container.image_id());
     if !short.is_empty() && short == format::short_id(image) {
         return short.to_owned();
     }
@@ -214,18 +190,17 @@ fn image(container: &Value, truncate: bool) -> String {
     }
 }
 
-fn size(container: &Value) -> String {
-    let bytes = |key: &str| container[key].as_f64().unwrap_or(0.0);
-    let own = units::human_size_digits(bytes("SizeRw"), 3);
-    match bytes("SizeRootFs") {
+fn size(container: &ContainerSummary) -> String {
+    let own = units::human_size_digits(container.size_rw() as f64, 3);
+    match container.size_root() as f64 {
         whole if whole > 0.0 => format!("{own} (virtual {})", units::human_size_digits(whole, 3)),
         _ => own,
     }
 }
 
-fn mount_name(mount: &Value, truncate: bool) -> String {
-    let name = match text(&mount["Name"]) {
-        "" => text(&mount["Source"]),
+fn mount_name(mount: &MountPoint, truncate: bool) -> String {
+    let name = match mount.name() {
+        "" => mount.source(),
         name => name,
     };
     if truncate {
@@ -238,8 +213,8 @@ fn mount_name(mount: &Value, truncate: bool) -> String {
 /// Consecutive ports with the same address and protocol.
 struct Group {
     key: (String, String),
-    first: u64,
-    last: u64,
+    first: u16,
+    last: u16,
 }
 
 impl Group {
@@ -268,26 +243,14 @@ fn join_host(address: &str, port: &str) -> String {
 
 /// Formats ports like "0.0.0.0:8080->80/tcp, 90/tcp": consecutive ports with equal numbers become
 /// ranges; ports mapped to another number follow at the end.
-fn ports(ports: &Value) -> String {
-    let number = |port: &Value, key: &str| port[key].as_u64().unwrap_or(0);
-    let mut ports: Vec<&Value> = ports.as_array().into_iter().flatten().collect();
-    ports.sort_by_key(|port| {
-        (
-            number(port, "PrivatePort"),
-            text(&port["IP"]),
-            number(port, "PublicPort"),
-            text(&port["Type"]),
-        )
-    });
+fn ports(ports: &[PortSummary]) -> String {
+    let mut ports: Vec<&PortSummary> = ports.iter().collect();
+    ports.sort_by_key(|port| (port.private(), port.ip(), port.public(), port.kind()));
     let mut groups: Vec<Group> = Vec::new();
     let (mut shown, mut mapped) = (Vec::new(), Vec::new());
     for port in ports {
-        let (address, private, public, protocol) = (
-            text(&port["IP"]),
-            number(port, "PrivatePort"),
-            number(port, "PublicPort"),
-            text(&port["Type"]),
-        );
+        let (address, private, public, protocol) =
+            (port.ip(), port.private(), port.public(), port.kind());
         if !address.is_empty() && public != private {
             mapped.push(format!(
                 "{}->{private}/{protocol}",
@@ -297,7 +260,7 @@ fn ports(ports: &Value) -> String {
         }
         let key = (address.to_owned(), protocol.to_owned());
         match groups.iter_mut().find(|group| group.key == key) {
-            Some(group) if private == group.last + 1 => group.last = private,
+            Some(group) if group.last.checked_add(1) == Some(private) => group.last = private,
             Some(group) => {
                 shown.push(group.text());
                 (group.first, group.last) = (private, private);
@@ -314,20 +277,23 @@ fn ports(ports: &Value) -> String {
     shown.join(", ")
 }
 
-/// Formats the platform; nil when the daemon reports none.
-fn platform(found: &Value) -> Val {
-    let fields = found.as_object().map(|fields| {
-        fields
-            .iter()
-            .map(|(key, value)| (key.clone(), Val::from(text(value))))
-            .collect()
-    });
-    fields.map_or(Val::Nil, |fields| Val::object(Kind::Row(PLATFORM), fields))
+/// Converts the platform for templates.
+fn platform(found: &OciPlatform) -> Val {
+    let fields = [
+        ("architecture", &found.architecture),
+        ("os", &found.os),
+        ("variant", &found.variant),
+    ];
+    let fields = fields
+        .into_iter()
+        .filter_map(|(key, value)| Some((key.to_owned(), Val::from(value.as_deref()?))));
+    Val::object(Kind::Row(PLATFORM), fields.collect())
 }
 
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use wsw_engine_types::Decode;
 
     use super::*;
 
@@ -335,15 +301,18 @@ mod tests {
     fn groups_consecutive_ports() {
         let port = |ip: &str, private: u64, public: u64| json!({"IP": ip, "PrivatePort": private, "PublicPort": public, "Type": "tcp"});
         assert_eq!(
-            ports(&json!([
+            ports(&Vec::decode(json!([
                 port("0.0.0.0", 80, 8080),
                 port("", 90, 0),
                 port("", 91, 0)
-            ])),
+            ]))),
             "90-91/tcp, 0.0.0.0:8080->80/tcp"
         );
         assert_eq!(
-            ports(&json!([port("::", 80, 80), port("0.0.0.0", 80, 80)])),
+            ports(&Vec::decode(json!([
+                port("::", 80, 80),
+                port("0.0.0.0", 80, 80)
+            ]))),
             "0.0.0.0:80->80/tcp, [::]:80->80/tcp"
         );
     }

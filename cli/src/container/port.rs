@@ -1,33 +1,30 @@
 //! `container port`.
 
+use wsw_engine_types::container::ContainerInspect;
+
 use crate::{
     Session,
     args::{Matches, values},
     client::escape,
     errors::Error,
     format::natural,
-    json::text,
     output,
 };
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let (name, wanted) = (&matches.args[0], matches.args.get(1).map(String::as_str));
-    let found = session
+    let found: ContainerInspect = session
         .client
         .get(&format!("/containers/{}/json", escape(name)), &[])
         .await?;
     let wanted = wanted.map(port).transpose()?;
     let mut lines = Vec::new();
-    for (from, bindings) in found["NetworkSettings"]["Ports"]
-        .as_object()
-        .into_iter()
-        .flatten()
-    {
+    for (from, bindings) in found.network().ports() {
         if wanted.as_ref().is_some_and(|wanted| wanted != from) {
             continue;
         }
-        for binding in bindings.as_array().into_iter().flatten() {
-            let (address, port) = (text(&binding["HostIp"]), text(&binding["HostPort"]));
+        for binding in bindings.iter().flatten() {
+            let (address, port) = (binding.ip(), binding.port());
             let to = if address.contains(':') {
                 format!("[{address}]:{port}")
             } else {

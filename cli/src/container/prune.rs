@@ -18,5 +18,5 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         .client
         .post("/containers/prune", &query, None)
         .await?;
-    prune::reclaimed(Report::containers(&report).print()?)
+    prune::reclaimed(Report::containers(report).print()?)
 }

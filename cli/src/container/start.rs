@@ -1,9 +1,9 @@
 //! `start`: existing containers, one of them with its streams.
 
-use serde_json::json;
+use wsw_engine_types::container::ContainerInspect;
 
 use super::attached::{self, AttachedClient};
-use crate::{Session, args::Matches, client::escape, errors::Error, json::text, output, terminal};
+use crate::{Session, args::Matches, client::escape, errors::Error, output, terminal};
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     if matches.on("attach") || matches.on("interactive") {
@@ -34,20 +34,20 @@ async fn with_streams(session: &Session, matches: &Matches) -> Result<(), Error>
             "you cannot start and attach multiple containers at once",
         ));
     };
-    let found = session
+    let found: ContainerInspect = session
         .client
         .get(&format!("/containers/{}/json", escape(name)), &[])
         .await?;
-    let is_on = |value: &serde_json::Value| *value == json!(true);
-    let tty = is_on(&found["Config"]["Tty"]);
+
+    let tty = found.config().tty();
     let attached = AttachedClient {
-        id: text(&found["Id"]),
-        stdin: matches.on("interactive") && is_on(&found["Config"]["OpenStdin"]),
+        id: found.id(),
+        stdin: matches.on("interactive") && found.config().open_stdin(),
         stdout: true,
         stderr: true,
         tty,
         proxies: !tty,
-        auto_remove: is_on(&found["HostConfig"]["AutoRemove"]),
+        auto_remove: found.host_config().auto_remove(),
         detach_keys: terminal::keys(matches.text("detach-keys")),
     };
     attached::result(attached.start(session).await?)

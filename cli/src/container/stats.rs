@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, pin::pin, time::Duration};
 
 use futures_util::{StreamExt, future::LocalBoxFuture, stream::FuturesUnordered};
 use http::Method;
-use serde_json::Value;
+use wsw_engine_types::{container::ContainerSummary, stats::Stats, system::Event};
 
 use crate::{
     Session,
@@ -15,7 +15,6 @@ use crate::{
     client::{escape, filters},
     errors::Error,
     format::{short_id, table, units},
-    json::text,
     output, settings,
     stream::Reader,
     template::Val,
@@ -47,7 +46,7 @@ const COLUMNS: table::Columns = table::Columns {
 const DIGITS: usize = 3;
 
 /// A container's stream with its latest reading.
-type Reading = (String, Result<Option<Value>, Error>, Reader);
+type Reading = (String, Result<Option<Stats>, Error>, Reader);
 type Readings = FuturesUnordered<LocalBoxFuture<'static, Reading>>;
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
@@ -80,13 +79,13 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
 }
 
 /// Fetches one reading of a container.
-async fn once(session: &Session, name: &str) -> Result<Value, Error> {
+async fn once(session: &Session, name: &str) -> Result<Stats, Error> {
     let answer = session
         .client
         .stream(Method::GET, &path(name), &[("stream", "0".into())], None)
         .await?;
     Ok(Reader::new(answer.into_body())
-        .json()
+        .message()
         .await?
         .unwrap_or_default())
 }
@@ -105,12 +104,10 @@ async fn containers(session: &Session, matches: &Matches) -> Result<Vec<String>,
     } else {
         Vec::new()
     };
-    let listed = session.client.get("/containers/json", &query).await?;
+    let listed: Vec<ContainerSummary> = session.client.get("/containers/json", &query).await?;
     Ok(listed
-        .as_array()
-        .into_iter()
-        .flatten()
-        .map(|found| short_id(text(&found["Id"])).to_owned())
+        .iter()
+        .map(|found| short_id(found.id()).to_owned())
         .collect())
 }
 
@@ -130,7 +127,7 @@ async fn follow(
             .await?
             .into_body(),
     );
-    let mut shown: BTreeMap<String, Value> = BTreeMap::new();
+    let mut shown: BTreeMap<String, Stats> = BTreeMap::new();
     let mut readings = Readings::new();
     add(
         session,
@@ -149,10 +146,10 @@ async fn follow(
                     return Ok(());
                 }
             }
-            event = events.json::<Value>(), if all => {
+            event = events.message::<Event>(), if all => {
                 let Some(event) = event? else { return Ok(()) };
-                let id = short_id(text(&event["Actor"]["ID"])).to_owned();
-                match text(&event["Action"]) {
+                let id = short_id(event.actor().id()).to_owned();
+                match event.action() {
                     "start" => add(session, &[id], &mut shown, &readings).await?,
                     "die" if !matches.on("all") => drop(shown.remove(&id)),
                     "destroy" => drop(shown.remove(&id)),
@@ -172,7 +169,7 @@ async fn follow(
 }
 
 async fn read(name: String, mut reader: Reader) -> Reading {
-    let value = reader.json().await;
+    let value = reader.message().await;
     (name, value, reader)
 }
 
@@ -181,7 +178,7 @@ async fn read(name: String, mut reader: Reader) -> Reading {
 async fn add(
     session: &Session,
     names: &[String],
-    shown: &mut BTreeMap<String, Value>,
+    shown: &mut BTreeMap<String, Stats>,
     readings: &Readings,
 ) -> Result<(), Error> {
     for name in names
@@ -196,7 +193,7 @@ async fn add(
             .await
         {
             Ok(answer) => {
-                shown.insert(name.clone(), Value::Null);
+                shown.insert(name.clone(), Stats::default());
                 readings.push(Box::pin(read(name, Reader::new(answer.into_body()))));
             }
             Err(error) if error.is_not_found() && names.len() > 1 => {}
@@ -206,7 +203,7 @@ async fn add(
     Ok(())
 }
 
-fn draw(format: &str, shown: &BTreeMap<String, Value>, truncate: bool) -> Result<(), Error> {
+fn draw(format: &str, shown: &BTreeMap<String, Stats>, truncate: bool) -> Result<(), Error> {
     let rows: Vec<Val> = shown
         .iter()
         .map(|(name, value)| row(name, value, truncate))
@@ -219,18 +216,13 @@ fn draw(format: &str, shown: &BTreeMap<String, Value>, truncate: bool) -> Result
     output::print(&format!("\x1b[H{lines}\x1b[J"))
 }
 
-fn row(container: &str, stats: &Value, truncate: bool) -> Val {
-    let (id, name) = (
-        text(&stats["id"]),
-        text(&stats["name"]).trim_start_matches('/'),
-    );
+fn row(container: &str, stats: &Stats, truncate: bool) -> Val {
+    let (id, name) = (stats.id(), stats.name().trim_start_matches('/'));
     let id = if truncate { short_id(id) } else { id };
-    let known = !stats["read"].as_str().unwrap_or_default().is_empty()
-        && stats["memory_stats"]["limit"].is_u64();
-    let number = |value: &Value| value.as_f64().unwrap_or(0.0);
-    let memory = &stats["memory_stats"];
-    let cached = number(&memory["stats"]["inactive_file"]);
-    let (used, limit) = (number(&memory["usage"]) - cached, number(&memory["limit"]));
+    let known = !stats.read().is_empty() && stats.memory().limit.is_some();
+    let memory = stats.memory();
+    let cached = memory.stats().get("inactive_file").copied().unwrap_or(0);
+    let (used, limit) = (memory.usage() as f64 - cached as f64, memory.limit() as f64);
     let share = if limit > 0.0 {
         used / limit * 100.0
     } else {
@@ -255,40 +247,29 @@ fn row(container: &str, stats: &Value, truncate: bool) -> Val {
             ("MemPerc", shown(format!("{share:.2}%"), "--")),
             ("NetIO", shown(moved(&links(stats)), "--")),
             ("BlockIO", shown(moved(&devices(stats)), "--")),
-            (
-                "PIDs",
-                shown(number(&stats["pids_stats"]["current"]).to_string(), "--"),
-            ),
+            ("PIDs", shown(stats.pids().current().to_string(), "--")),
         ],
     )
 }
 
 /// Sums the bytes received and sent over all networks.
-fn links(stats: &Value) -> (f64, f64) {
-    let sum = |key: &str| {
-        stats["networks"]
-            .as_object()
-            .into_iter()
-            .flatten()
-            .filter_map(|(_, link)| link[key].as_f64())
-            .fold(0.0, |sum, bytes| sum + bytes)
-    };
-    (sum("rx_bytes"), sum("tx_bytes"))
+fn links(stats: &Stats) -> (f64, f64) {
+    let networks = stats.networks().values();
+    networks.fold((0.0, 0.0), |(received, sent), network| {
+        (
+            received + network.rx_bytes() as f64,
+            sent + network.tx_bytes() as f64,
+        )
+    })
 }
 
 /// Sums the bytes read from and written to devices.
-fn devices(stats: &Value) -> (f64, f64) {
-    let lines = || {
-        stats["blkio_stats"]["io_service_bytes_recursive"]
-            .as_array()
-            .into_iter()
-            .flatten()
-    };
+fn devices(stats: &Stats) -> (f64, f64) {
+    let lines = || stats.block().bytes().iter();
     let sum = |way: char| {
         lines()
-            .filter(|line| text(&line["op"]).to_ascii_lowercase().starts_with(way))
-            .filter_map(|line| line["value"].as_f64())
-            .fold(0.0, |sum, bytes| sum + bytes)
+            .filter(|line| line.op().to_ascii_lowercase().starts_with(way))
+            .fold(0.0, |sum, line| sum + line.value() as f64)
     };
     (sum('r'), sum('w'))
 }
@@ -302,18 +283,12 @@ fn moved((one, other): &(f64, f64)) -> String {
 }
 
 /// Computes the CPU usage between the two readings, in percent of one processor.
-fn cpu_share(stats: &Value) -> f64 {
-    let at = |which: &str, path: &str| {
-        stats[which]
-            .pointer(path)
-            .and_then(Value::as_f64)
-            .unwrap_or(0.0)
-    };
-    let used =
-        at("cpu_stats", "/cpu_usage/total_usage") - at("precpu_stats", "/cpu_usage/total_usage");
-    let whole = at("cpu_stats", "/system_cpu_usage") - at("precpu_stats", "/system_cpu_usage");
+fn cpu_share(stats: &Stats) -> f64 {
+    let (now, before) = (stats.cpu(), stats.precpu());
+    let used = now.usage().total() as f64 - before.usage().total() as f64;
+    let whole = now.system() as f64 - before.system() as f64;
     if used > 0.0 && whole > 0.0 {
-        used / whole * at("cpu_stats", "/online_cpus") * 100.0
+        used / whole * now.online() as f64 * 100.0
     } else {
         0.0
     }
@@ -322,6 +297,7 @@ fn cpu_share(stats: &Value) -> f64 {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use wsw_engine_types::Decode;
 
     use super::*;
 
@@ -329,13 +305,17 @@ mod tests {
     fn computes_cpu_usage_between_readings() {
         let cpu = |used: u64, system: u64| json!({"cpu_usage": {"total_usage": used}, "system_cpu_usage": system, "online_cpus": 2});
         assert_eq!(
-            cpu_share(&json!({"cpu_stats": cpu(500, 2_000), "precpu_stats": cpu(0, 0)})),
+            cpu_share(&Stats::decode(
+                json!({"cpu_stats": cpu(500, 2_000), "precpu_stats": cpu(0, 0)})
+            )),
             50.0
         );
         assert_eq!(
-            cpu_share(&json!({"cpu_stats": cpu(500, 2_000), "precpu_stats": cpu(500, 1_000)})),
+            cpu_share(&Stats::decode(
+                json!({"cpu_stats": cpu(500, 2_000), "precpu_stats": cpu(500, 1_000)})
+            )),
             0.0
         );
-        assert_eq!(cpu_share(&json!({})), 0.0);
+        assert_eq!(cpu_share(&Stats::decode(json!({}))), 0.0);
     }
 }

@@ -1,9 +1,10 @@
 //! `update`: limits and restart policy of existing containers.
 
 use serde_json::Value;
+use wsw_engine_types::{Decode, Updated};
 
 use super::create::{Fields, host};
-use crate::{Session, args::Matches, client::escape, errors::Error, json::text, output};
+use crate::{Session, args::Matches, client::escape, errors::Error, output};
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     if matches.changed_flags().next().is_none() {
@@ -32,8 +33,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         match session.client.post(&path, &[], Some(&update)).await {
             Ok(answer) => {
                 output::line(name)?;
-                let list = answer["Warnings"].as_array().into_iter().flatten();
-                warnings.extend(list.map(|warning| text(warning).to_owned()));
+                warnings.extend_from_slice(Updated::decode(answer).warnings());
             }
             Err(error) => errors.push(error),
         }

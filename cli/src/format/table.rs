@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use tabwriter::TabWriter;
+use wsw_engine_types::Map;
 
 use crate::{
     errors::Error,
@@ -81,6 +82,24 @@ pub fn align(text: &str, minwidth: usize, padding: usize) -> String {
         .unwrap_or_default()
 }
 
+/// Formats the column `Labels`.
+pub fn label_list(labels: &Map) -> Val {
+    let mut pairs: Vec<_> = labels
+        .iter()
+        .map(|(key, value)| format!("{key}={value}"))
+        .collect();
+    // Sort whole texts, not names: "a.b=" comes before "a=".
+    pairs.sort_unstable();
+    Val::from(pairs.join(","))
+}
+
+/// Builds the hidden field of a row that `{{.Label "x"}}` reads.
+pub fn label_field(labels: &Map) -> (&'static str, Val) {
+    let fields = labels
+        .iter()
+        .map(|(key, value)| (key.clone(), Val::from(value.as_str())));
+    ("\0labels", Val::object(Kind::Map, fields.collect()))
+}
 #[cfg(test)]
 mod tests {
     use super::*;

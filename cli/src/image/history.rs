@@ -1,13 +1,12 @@
 //! `history`.
 
-use serde_json::Value;
+use wsw_engine_types::image::HistoryStep;
 
 use crate::{
     Session,
     args::Matches,
     errors::Error,
     format::{self, table, time, units},
-    json::text,
     output,
     registry::escape_path,
     template::Val,
@@ -37,7 +36,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         .map(|text| ("platform", super::load::platform_json(text).to_string()))
         .into_iter()
         .collect();
-    let steps = session
+    let steps: Vec<HistoryStep> = session
         .client
         .get(&format!("/images/{}/history", escape_path(image)), &query)
         .await?;
@@ -47,19 +46,17 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         shape = EXACT.into();
     }
     let rows: Vec<Val> = steps
-        .as_array()
-        .into_iter()
-        .flatten()
+        .iter()
         .map(|step| row(step, human, !matches.on("no-trunc")))
         .collect();
     output::print(&table::render(&shape, &COLUMNS, &rows)?)
 }
 
-fn row(step: &Value, human: bool, truncate: bool) -> Val {
-    let id = text(&step["Id"]);
-    let created = step["Created"].as_i64().unwrap_or(0);
-    let size = step["Size"].as_i64().unwrap_or(0);
-    let by = text(&step["CreatedBy"]).replace('\t', " ");
+fn row(step: &HistoryStep, human: bool, truncate: bool) -> Val {
+    let id = step.id();
+    let created = step.created();
+    let size = step.size();
+    let by = step.created_by().replace('\t', " ");
     let by = match by.char_indices().nth(WIDEST) {
         Some(_) if truncate => format!("{}…", by.chars().take(WIDEST - 1).collect::<String>()),
         _ => by,
@@ -91,7 +88,7 @@ fn row(step: &Value, human: bool, truncate: bool) -> Val {
                     size.to_string()
                 }),
             ),
-            ("Comment", Val::from(text(&step["Comment"]))),
+            ("Comment", Val::from(step.comment())),
         ],
     )
 }

@@ -4,12 +4,12 @@ use bytes::Bytes;
 use http::Method;
 use hyper::body::Incoming;
 use serde_json::Value;
+use wsw_engine_types::image::Line;
 
 use crate::{
     Session,
     args::Matches,
     errors::{Error, os_text},
-    json::text,
     output,
     stream::Reader,
     upload::{self, TAR},
@@ -92,22 +92,12 @@ async fn show(answer: http::Response<Incoming>, prints: bool) -> Result<(), Erro
         }
         return Ok(());
     }
-    while let Some(message) = reader.json::<Value>().await? {
-        let detail = text(&message["errorDetail"]["message"]);
-        let error = if detail.is_empty() {
-            text(&message["error"])
-        } else {
-            detail
-        };
-        if !error.is_empty() {
+    while let Some(message) = reader.message::<Line>().await? {
+        if let Some(error) = message.failure() {
             return Err(Error::Plain(error.to_owned()));
         }
-        let (stream, status, id) = (
-            text(&message["stream"]),
-            text(&message["status"]),
-            text(&message["id"]),
-        );
-        match (prints, stream, message.get("progressDetail")) {
+        let (stream, status, id) = (message.stream(), message.status(), message.id());
+        match (prints, stream, &message.detail) {
             (false, ..) => {}
             (_, "", Some(_)) if !output::stdout_is_terminal() => {}
             (_, "", _) if id.is_empty() => output::line(status)?,

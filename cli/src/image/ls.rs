@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
 use wsw_api::reference::Parts;
+use wsw_engine_types::image::ImageSummary;
 
 use crate::{
     Session,
@@ -11,7 +11,6 @@ use crate::{
     client::filter_query,
     errors::Error,
     format::{self, reference, table, time, units},
-    json::text,
     output, settings,
     template::Val,
 };
@@ -54,8 +53,8 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     if matches.on("all") {
         query.push(("all", "1".into()));
     }
-    let images = session.client.get("/images/json", &query).await?;
-    let images = images.as_array().map_or(&[] as &[Value], Vec::as_slice);
+    let images: Vec<ImageSummary> = session.client.get("/images/json", &query).await?;
+
     let given = settings::list_format(&matches, "imagesFormat");
     let mut format = table::choose(given.as_deref(), quiet, &COLUMNS);
     if digests && given.as_deref().unwrap_or("table") == "table" && !quiet {
@@ -79,26 +78,22 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     Ok(())
 }
 
-fn texts<'a>(image: &'a Value, key: &str) -> Vec<&'a str> {
-    image[key]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str)
-        .collect()
-}
-
 /// Builds the rows of one image: one per tag (and digest, if requested), or one per digest of an
 /// untagged image.
-pub fn rows(image: &Value, truncate: bool, wants_digest: bool, shows_digest: bool) -> Vec<Val> {
-    let (tags, digests) = (texts(image, "RepoTags"), texts(image, "RepoDigests"));
+pub fn rows(
+    image: &ImageSummary,
+    truncate: bool,
+    wants_digest: bool,
+    shows_digest: bool,
+) -> Vec<Val> {
+    let (tags, digests) = (image.tags(), image.digests());
     let dangling = (tags.is_empty() && digests.is_empty())
         || (tags == ["<none>:<none>"] && digests == ["<none>@<none>"]);
     if dangling {
         return vec![row(image, truncate, "<none>", "<none>", "<none>")];
     }
     let mut by_name: BTreeMap<&str, (Vec<&str>, Vec<&str>)> = BTreeMap::new();
-    for text in &tags {
+    for text in tags {
         if let Ok(Parts {
             repository,
             tag: Some(tag),
@@ -108,7 +103,7 @@ pub fn rows(image: &Value, truncate: bool, wants_digest: bool, shows_digest: boo
             by_name.entry(repository).or_default().0.push(tag);
         }
     }
-    for text in &digests {
+    for text in digests {
         if let Ok(Parts {
             repository,
             digest: Some(digest),
@@ -146,14 +141,12 @@ pub fn rows(image: &Value, truncate: bool, wants_digest: bool, shows_digest: boo
     rows
 }
 
-fn row(image: &Value, truncate: bool, name: &str, tag: &str, digest: &str) -> Val {
-    let id = text(&image["Id"]);
-    let number = |key: &str, absent: i64| image[key].as_i64().unwrap_or(absent);
-    let (created, size, shared, containers) = (
-        number("Created", 0),
-        number("Size", 0),
-        number("SharedSize", -1),
-        number("Containers", -1),
+fn row(image: &ImageSummary, truncate: bool, name: &str, tag: &str, digest: &str) -> Val {
+    let id = image.id();
+    let (created, size) = (image.created(), image.size());
+    let (shared, containers) = (
+        image.shared_size.unwrap_or(-1),
+        image.containers.unwrap_or(-1),
     );
     let since = format!("{} ago", units::human_duration(time::since_unix(created)));
     let known = |value: i64, text: String| if value == -1 { "N/A".to_owned() } else { text };

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 
 use hyper::body::Incoming;
-use serde_json::Value;
+use wsw_engine_types::image::{Line, LineDetail};
 
-use crate::{errors::Error, format::units, json::text, output, platform, stream::Reader};
+use crate::{errors::Error, format::units, output, platform, stream::Reader};
 
 /// Minimum width of a terminal for progress bars.
 const BAR_NEEDS: u16 = 110;
@@ -28,13 +28,13 @@ pub async fn show(answer: http::Response<Incoming>, quiet: bool) -> Result<(), E
     show_at(answer, quiet, Place::Output, |_| {}).await
 }
 
-/// Does the same at another place. `other` gets the values that are for programs (`aux`), and with
-/// `quiet` the messages, too.
+/// Does the same at another place. `other` gets the messages that are for tools (`aux`), and with
+/// `quiet` all others, too.
 pub async fn show_at(
     answer: http::Response<Incoming>,
     quiet: bool,
     place: Place,
-    mut other: impl FnMut(&Value),
+    mut other: impl FnMut(&Line),
 ) -> Result<(), Error> {
     let width = platform::output_size().map_or(ASSUMED_WIDTH, |size| size.width);
     let terminal = match place {
@@ -47,22 +47,13 @@ pub async fn show_at(
         lines: BTreeMap::new(),
     };
     let mut reader = Reader::new(answer.into_body());
-    while let Some(message) = reader.json::<Value>().await? {
-        let detail = text(&message["errorDetail"]["message"]);
-        let error = if detail.is_empty() {
-            text(&message["error"])
-        } else {
-            detail
-        };
-        if !error.is_empty() {
-            return Err(failure(&message["errorDetail"]["code"], error));
+    while let Some(message) = reader.message::<Line>().await? {
+        if let Some(error) = message.failure() {
+            return Err(failure(message.error_detail().code(), error));
         }
-        if let Some(value) = message.get("aux").filter(|value| !value.is_null()) {
-            other(value);
-            continue;
-        }
+
         match place {
-            _ if quiet => other(&message),
+            _ if quiet || message.aux.is_some() => other(&message),
             Place::Output => output::print(&display.draw(&message))?,
             Place::Errors => output::print_error(&display.draw(&message)),
         }
@@ -71,9 +62,9 @@ pub async fn show_at(
 }
 
 /// Error of the daemon; a failed step of a build has an exit code.
-fn failure(code: &Value, text: &str) -> Error {
-    match code.as_u64().and_then(|code| u8::try_from(code).ok()) {
-        Some(code @ 1..) => Error::Status {
+fn failure(code: u8, text: &str) -> Error {
+    match code {
+        1.. => Error::Status {
             code,
             text: text.to_owned(),
         },
@@ -89,13 +80,9 @@ struct Display {
 }
 
 impl Display {
-    fn draw(&mut self, message: &Value) -> String {
-        let (id, status, stream) = (
-            text(&message["id"]),
-            text(&message["status"]),
-            text(&message["stream"]),
-        );
-        let detail = message.get("progressDetail");
+    fn draw(&mut self, message: &Line) -> String {
+        let (id, status, stream) = (message.id(), message.status(), message.stream());
+        let detail = message.detail.as_ref();
         let bar = detail.map(|detail| self.bar(detail)).unwrap_or_default();
         let named = if id.is_empty() {
             String::new()
@@ -134,9 +121,8 @@ impl Display {
     }
 
     /// Formats `[=====>   ]  1.2MB/3MB`; empty without a size.
-    fn bar(&self, detail: &Value) -> String {
-        let number = |key: &str| detail[key].as_u64().unwrap_or(0);
-        let (current, total) = (number("current"), number("total"));
+    fn bar(&self, detail: &LineDetail) -> String {
+        let (current, total) = (detail.current(), detail.total());
         let size = |bytes: u64| units::human_size(bytes as f64);
         match (current, total) {
             (0, 0) => String::new(),
@@ -164,7 +150,8 @@ impl Display {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
+    use wsw_engine_types::Decode;
 
     fn drawn(terminal: bool, messages: &[Value]) -> String {
         let mut display = Display {
@@ -174,7 +161,7 @@ mod tests {
         };
         messages
             .iter()
-            .map(|message| display.draw(message))
+            .map(|message| display.draw(&Line::decode(message.clone())))
             .collect()
     }
 
@@ -205,7 +192,9 @@ mod tests {
             width: 200,
             lines: BTreeMap::new(),
         };
-        let bar = display.bar(&json!({"current": 500_000, "total": 1_000_000}));
+        let bar = display.bar(&LineDetail::decode(
+            json!({"current": 500_000, "total": 1_000_000}),
+        ));
         assert_eq!(
             bar,
             format!("[{}>{}]    500kB/1MB", "=".repeat(25), " ".repeat(25))

@@ -21,7 +21,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         .client
         .post("/images/prune", &filter_query(&filters), None)
         .await?;
-    prune::reclaimed(Report::images(&done).print()?)
+    prune::reclaimed(Report::images(done).print()?)
 }
 
 pub async fn cache(session: Session, matches: Matches) -> Result<(), Error> {
@@ -37,5 +37,5 @@ pub async fn cache(session: Session, matches: Matches) -> Result<(), Error> {
         query.push(("keep-storage", bytes.to_string()));
     }
     let done = session.client.post("/build/prune", &query, None).await?;
-    prune::reclaimed(Report::cache(&done).print()?)
+    prune::reclaimed(Report::cache(done).print()?)
 }

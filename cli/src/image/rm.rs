@@ -1,8 +1,8 @@
 //! `image rm` and `rmi`.
 
-use serde_json::Value;
+use wsw_engine_types::{Decode, image::RemovalLine};
 
-use crate::{Session, args::Matches, errors::Error, json::text, output, registry::escape_path};
+use crate::{Session, args::Matches, errors::Error, output, registry::escape_path};
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let force = matches.on("force");
@@ -31,7 +31,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
             .delete(&format!("/images/{}", escape_path(image)), &query)
             .await
         {
-            Ok(answer) => show(&answer)?,
+            Ok(answer) => show(&Vec::decode(answer))?,
             Err(error) => {
                 fatal |= !error.is_not_found();
                 errors.push(error);
@@ -47,10 +47,10 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     }
 }
 
-fn show(answer: &Value) -> Result<(), Error> {
-    for gone in answer.as_array().into_iter().flatten() {
-        match text(&gone["Deleted"]) {
-            "" => output::line(&format!("Untagged: {}", text(&gone["Untagged"])))?,
+fn show(answer: &[RemovalLine]) -> Result<(), Error> {
+    for gone in answer {
+        match gone.deleted() {
+            "" => output::line(&format!("Untagged: {}", gone.untagged()))?,
             deleted => output::line(&format!("Deleted: {deleted}"))?,
         }
     }

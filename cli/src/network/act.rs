@@ -65,7 +65,7 @@ pub async fn prune(session: Session, matches: Matches) -> Result<(), Error> {
         .client
         .post("/networks/prune", &filter_query(&matches.filters()), None)
         .await?;
-    Report::networks(&report).print().map(drop)
+    Report::networks(report).print().map(drop)
 }
 
 pub async fn connect(session: Session, matches: Matches) -> Result<(), Error> {

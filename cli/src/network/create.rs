@@ -1,12 +1,14 @@
 //! `network create`.
 
-use wsw_engine_types::network::{ConfigFrom, Ipam, NetworkCreate, Pool};
+use wsw_engine_types::{
+    Decode,
+    network::{ConfigFrom, Ipam, NetworkCreate, NetworkCreated, Pool},
+};
 
 use crate::{
     Session,
     args::{Matches, values::pairs},
     errors::Error,
-    json::text,
     output,
     request::part,
 };
@@ -16,9 +18,12 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let answer = session
         .client
         .post("/networks/create", &[], Some(&request))
-        .await?;
-    output::warnings(&answer);
-    output::line(text(&answer["Id"]))
+        .await
+        .map(NetworkCreated::decode)?;
+    if !answer.warning().is_empty() {
+        output::warn(&format!("WARNING: {}", answer.warning()));
+    }
+    output::line(answer.id())
 }
 
 fn request(matches: &Matches) -> Result<NetworkCreate, Error> {

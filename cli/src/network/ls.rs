@@ -1,8 +1,6 @@
 //! `network ls`.
 
-use std::collections::BTreeMap;
-
-use serde_json::Value;
+use wsw_engine_types::network::Network;
 
 use crate::{
     Session,
@@ -10,9 +8,8 @@ use crate::{
     client::filter_query,
     errors::Error,
     format::{natural, short_id, table, time},
-    json::text,
     output, settings,
-    template::{Kind, Val},
+    template::Val,
 };
 
 const COLUMNS: table::Columns = table::Columns {
@@ -33,14 +30,14 @@ const COLUMNS: table::Columns = table::Columns {
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let quiet = matches.on("quiet");
-    let answer = session
+    let mut networks: Vec<Network> = session
         .client
         .get("/networks", &filter_query(&matches.filters()))
         .await?;
-    let mut networks: Vec<&Value> = answer.as_array().into_iter().flatten().collect();
-    networks.sort_by(|a, b| natural::compare(text(&a["Name"]), text(&b["Name"])));
+
+    networks.sort_by(|a, b| natural::compare(a.name(), b.name()));
     let rows: Vec<Val> = networks
-        .into_iter()
+        .iter()
         .map(|network| row(network, !matches.on("no-trunc")))
         .collect();
     let given = settings::list_format(&matches, "networksFormat");
@@ -51,42 +48,21 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     output::print(&table::render(&format, &COLUMNS, &rows)?)
 }
 
-fn row(network: &Value, truncate: bool) -> Val {
-    let id = text(&network["Id"]);
-    let labels: BTreeMap<&str, &str> = network["Labels"]
-        .as_object()
-        .into_iter()
-        .flatten()
-        .map(|(key, value)| (key.as_str(), text(value)))
-        .collect();
-    let mut listed: Vec<_> = labels
-        .iter()
-        .map(|(key, value)| format!("{key}={value}"))
-        .collect();
-    // Sort whole texts, not names: "a.b=" comes before "a=".
-    listed.sort_unstable();
-    let label_map = labels
-        .iter()
-        .map(|(key, value)| ((*key).to_owned(), Val::from(*value)))
-        .collect();
-    let on = |key: &str| Val::from(network[key].as_bool().unwrap_or(false).to_string());
+fn row(network: &Network, truncate: bool) -> Val {
+    let id = network.id();
     Val::row(
         "*network.networkContext",
         [
             ("ID", Val::from(if truncate { short_id(id) } else { id })),
-            ("Name", Val::from(text(&network["Name"]))),
-            ("Driver", Val::from(text(&network["Driver"]))),
-            ("Scope", Val::from(text(&network["Scope"]))),
-            ("IPv4", on("EnableIPv4")),
-            ("IPv6", on("EnableIPv6")),
-            ("Internal", on("Internal")),
-            ("Labels", Val::from(listed.join(","))),
-            (
-                "CreatedAt",
-                Val::from(time::go_string(text(&network["Created"]))),
-            ),
-            // Hidden field for `{{.Label "x"}}`; not a column.
-            ("\0labels", Val::object(Kind::Map, label_map)),
+            ("Name", Val::from(network.name())),
+            ("Driver", Val::from(network.driver())),
+            ("Scope", Val::from(network.scope())),
+            ("IPv4", Val::from(network.ipv4().to_string())),
+            ("IPv6", Val::from(network.ipv6().to_string())),
+            ("Internal", Val::from(network.internal().to_string())),
+            ("Labels", table::label_list(network.labels())),
+            ("CreatedAt", Val::from(time::go_string(network.created()))),
+            table::label_field(network.labels()),
         ],
     )
 }

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
-use wsw_engine_types::node::Node;
+use wsw_engine_types::{
+    Map,
+    node::{Node, Plugin, TlsInfo},
+};
 
 use super::reference;
 use crate::{
@@ -15,7 +17,6 @@ use crate::{
         inspect::{Inspection, Inspector},
         pretty, shape, time, units,
     },
-    json::text,
     output,
     template::Val,
 };
@@ -74,105 +75,94 @@ fn typed(text: &str) -> Result<Inspection, Error> {
 }
 
 /// Formats the node as text.
-fn describe(node: &Value) -> String {
-    let description = &node["Description"];
-    let mut lines = vec![format!("ID:\t\t\t{}", text(&node["ID"]))];
-    let name = text(&node["Spec"]["Name"]);
+fn describe(node: &Node) -> String {
+    let description = node.description();
+    let mut lines = vec![format!("ID:\t\t\t{}", node.id())];
+    let name = node.spec().name();
     if !name.is_empty() {
         lines.push(format!("Name:\t\t\t{name}"));
     }
-    labels(&mut lines, "Labels:", &node["Spec"]["Labels"]);
+    labels(&mut lines, "Labels:", node.spec().labels());
     lines.push(format!(
         "Hostname:              \t{}",
-        text(&description["Hostname"])
+        description.hostname()
     ));
     lines.push(format!(
         "Joined at:             \t{}",
-        pretty(&time::go_string(text(&node["CreatedAt"])))
+        pretty(&time::go_string(node.created_at()))
     ));
     lines.push(format!(
         "Status:\n State:\t\t\t{}",
-        pretty(text(&node["Status"]["State"]))
+        pretty(node.status().state())
     ));
-    let message = text(&node["Status"]["Message"]);
+    let message = node.status().message();
     if !message.is_empty() {
         lines.push(format!(" Message:              \t{}", pretty(message)));
     }
     lines.push(format!(
         " Availability:         \t{}",
-        pretty(text(&node["Spec"]["Availability"]))
+        pretty(node.spec().availability())
     ));
-    let address = text(&node["Status"]["Addr"]);
+    let address = node.status().addr();
     if !address.is_empty() {
         lines.push(format!(" Address:\t\t{address}"));
     }
-    let manager = &node["ManagerStatus"];
-    if manager.is_object() {
-        let leader = if manager["Leader"] == Value::Bool(true) {
-            "Yes"
-        } else {
-            "No"
-        };
-        let reachability = pretty(text(&manager["Reachability"]));
-        lines.push(format!("Manager Status:\n Address:\t\t{}\n Raft Status:\t\t{reachability}\n Leader:\t\t{leader}", text(&manager["Addr"])));
+    if let Some(manager) = &node.manager {
+        let leader = if manager.leader() { "Yes" } else { "No" };
+        let reachability = pretty(manager.reachability());
+        lines.push(format!("Manager Status:\n Address:\t\t{}\n Raft Status:\t\t{reachability}\n Leader:\t\t{leader}", manager.addr()));
     }
-    let platform = &description["Platform"];
+    let platform = description.platform();
     lines.push(format!(
         "Platform:\n Operating System:\t{}\n Architecture:\t\t{}",
-        text(&platform["OS"]),
-        text(&platform["Architecture"])
+        platform.os(),
+        platform.architecture()
     ));
-    let resources = &description["Resources"];
-    let memory = resources["MemoryBytes"]
-        .as_f64()
-        .filter(|bytes| *bytes != 0.0)
-        .map(units::bytes_size)
-        .unwrap_or_default();
+    let resources = description.resources();
+    let memory = match resources.memory_bytes() {
+        0 => String::new(),
+        bytes => units::bytes_size(bytes as f64),
+    };
     lines.push(format!(
         "Resources:\n CPUs:\t\t\t{}\n Memory:\t\t{memory}",
-        resources["NanoCPUs"].as_i64().unwrap_or(0) / 1_000_000_000
+        resources.nano_cpus() / 1_000_000_000
     ));
-    plugins(&mut lines, &description["Engine"]["Plugins"]);
+    plugins(&mut lines, description.engine().plugins());
     lines.push(format!(
         "Engine Version:\t\t{}",
-        text(&description["Engine"]["EngineVersion"])
+        description.engine().version()
     ));
-    labels(
-        &mut lines,
-        "Engine Labels:",
-        &description["Engine"]["Labels"],
-    );
-    let tls = &description["TLSInfo"];
-    if tls.as_object().is_some_and(|tls| !tls.is_empty()) {
+    labels(&mut lines, "Engine Labels:", description.engine().labels());
+    let tls = description.tls();
+    if *tls != TlsInfo::default() {
         let (root, subject, key) = (
-            text(&tls["TrustRoot"]),
-            text(&tls["CertIssuerSubject"]),
-            text(&tls["CertIssuerPublicKey"]),
+            tls.trust_root(),
+            tls.issuer_subject(),
+            tls.issuer_public_key(),
         );
         lines.push(format!("TLS Info:\n TrustRoot:\n{root}\n Issuer Subject:\t{subject}\n Issuer Public Key:\t{key}"));
     }
     lines.join("\n")
 }
 
-fn labels(lines: &mut Vec<String>, title: &str, labels: &Value) {
-    let Some(labels) = labels.as_object().filter(|labels| !labels.is_empty()) else {
+fn labels(lines: &mut Vec<String>, title: &str, labels: &Map) {
+    if labels.is_empty() {
         return;
-    };
+    }
     lines.push(title.to_owned());
-    let sorted: BTreeMap<_, _> = labels.iter().collect();
-    lines.extend(sorted.into_iter().map(|(key, value)| match text(value) {
+    lines.extend(labels.iter().map(|(key, value)| match value.as_str() {
         "" => format!(" - {key}"),
         value => format!(" - {key}={value}"),
     }));
 }
 
-fn plugins(lines: &mut Vec<String>, plugins: &Value) {
+fn plugins(lines: &mut Vec<String>, plugins: &[Plugin]) {
     let mut by_type: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for plugin in plugins.as_array().into_iter().flatten() {
+    for plugin in plugins {
         by_type
-            .entry(text(&plugin["Type"]))
+            .entry(plugin.kind())
             .or_default()
-            .push(text(&plugin["Name"]));
+            .push(plugin.name());
     }
     if by_type.is_empty() {
         return;

@@ -1,6 +1,9 @@
 //! `node ls`.
 
-use serde_json::Value;
+use wsw_engine_types::{
+    node::{Node, TlsInfo},
+    system::{Info, SwarmInfo},
+};
 
 use crate::{
     Session,
@@ -8,7 +11,6 @@ use crate::{
     client::filter_query,
     errors::Error,
     format::{natural, pretty, table},
-    json::text,
     output, settings,
     template::Val,
 };
@@ -30,26 +32,18 @@ const COLUMNS: table::Columns = table::Columns {
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let quiet = matches.on("quiet");
-    let nodes = session
+    let mut nodes: Vec<Node> = session
         .client
         .get("/nodes", &filter_query(&matches.filters()))
         .await?;
-    let mut nodes: Vec<&Value> = nodes.as_array().into_iter().flatten().collect();
+
     let info = if nodes.is_empty() || quiet {
-        Value::Null
+        Info::default()
     } else {
         session.client.get("/info", &[]).await?
     };
-    nodes.sort_by(|a, b| {
-        natural::compare(
-            text(&a["Description"]["Hostname"]),
-            text(&b["Description"]["Hostname"]),
-        )
-    });
-    let rows: Vec<Val> = nodes
-        .into_iter()
-        .map(|node| row(node, &info["Swarm"]))
-        .collect();
+    nodes.sort_by(|a, b| natural::compare(a.description().hostname(), b.description().hostname()));
+    let rows: Vec<Val> = nodes.iter().map(|node| row(node, info.swarm())).collect();
     let format = table::choose(
         settings::list_format(&matches, "nodesFormat").as_deref(),
         quiet,
@@ -58,48 +52,39 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     output::print(&table::render(&format, &COLUMNS, &rows)?)
 }
 
-fn row(node: &Value, swarm: &Value) -> Val {
-    let manager = &node["ManagerStatus"];
-    let reachability = if manager["Leader"] == Value::Bool(true) {
+fn row(node: &Node, swarm: &SwarmInfo) -> Val {
+    let manager = node.manager();
+    let reachability = if manager.leader() {
         "Leader"
     } else {
-        text(&manager["Reachability"])
+        manager.reachability()
     };
     Val::row(
         "*node.nodeContext",
         [
-            ("ID", Val::from(text(&node["ID"]))),
-            (
-                "Self",
-                Val::from(text(&node["ID"]) == text(&swarm["NodeID"])),
-            ),
-            (
-                "Hostname",
-                Val::from(text(&node["Description"]["Hostname"])),
-            ),
-            ("Status", Val::from(pretty(text(&node["Status"]["State"])))),
+            ("ID", Val::from(node.id())),
+            ("Self", Val::from(node.id() == swarm.node_id())),
+            ("Hostname", Val::from(node.description().hostname())),
+            ("Status", Val::from(pretty(node.status().state()))),
             (
                 "Availability",
-                Val::from(pretty(text(&node["Spec"]["Availability"]))),
+                Val::from(pretty(node.spec().availability())),
             ),
             ("ManagerStatus", Val::from(pretty(reachability))),
             (
                 "EngineVersion",
-                Val::from(text(&node["Description"]["Engine"]["EngineVersion"])),
+                Val::from(node.description().engine().version()),
             ),
             (
                 "TLSStatus",
-                Val::from(tls_status(
-                    &node["Description"]["TLSInfo"],
-                    &swarm["Cluster"]["TLSInfo"],
-                )),
+                Val::from(tls_status(node.description().tls(), swarm.cluster().tls())),
             ),
         ],
     )
 }
 
-fn tls_status(node: &Value, cluster: &Value) -> &'static str {
-    let absent = |info: &Value| info.as_object().is_none_or(serde_json::Map::is_empty);
+fn tls_status(node: &TlsInfo, cluster: &TlsInfo) -> &'static str {
+    let absent = |info: &TlsInfo| *info == TlsInfo::default();
     match (absent(node) || absent(cluster), node == cluster) {
         (true, _) => "Unknown",
         (false, true) => "Ready",

@@ -13,19 +13,21 @@ pub use ps::run as ps;
 pub use rm::run as rm;
 pub use update::{demote, promote, run as update};
 
-use super::{client::Client, errors::Error, json::text};
+use wsw_engine_types::system::Info;
+
+use super::{client::Client, errors::Error};
 
 /// Returns the node's name or ID; `self` is the daemon's own node.
 pub async fn reference(client: &Client, node: &str) -> Result<String, Error> {
     if node != "self" {
         return Ok(node.to_owned());
     }
-    let info = client.get("/info", &[]).await?;
-    let id = text(&info["Swarm"]["NodeID"]);
+    let info: Info = client.get("/info", &[]).await?;
+    let id = info.swarm().node_id();
     if !id.is_empty() {
         return Ok(id.to_owned());
     }
     // Probably not a manager: a swarm request reports that with a better message.
-    client.get("/nodes", &[]).await?;
+    client.get_text("/nodes", &[]).await?;
     Err(Error::plain("node ID not found in /info"))
 }

@@ -1,6 +1,6 @@
 //! `node ps`.
 
-use serde_json::Value;
+use wsw_engine_types::{node::Node, task::Task};
 
 use super::reference;
 use crate::{
@@ -8,7 +8,6 @@ use crate::{
     args::Matches,
     client::{Client, escape, filters},
     errors::Error,
-    json::text,
     settings,
     task::{self, Names},
 };
@@ -45,8 +44,8 @@ async fn of_node(
     client: &Client,
     node: &str,
     given: &[(String, String)],
-) -> Result<Vec<Value>, Error> {
-    let node = client
+) -> Result<Vec<Task>, Error> {
+    let node: Node = client
         .get(
             &format!("/nodes/{}", escape(&reference(client, node).await?)),
             &[],
@@ -55,7 +54,6 @@ async fn of_node(
     let pairs = given
         .iter()
         .map(|(name, value)| (name.as_str(), value.as_str()))
-        .chain([("node", text(&node["ID"]))]);
-    let tasks = client.get("/tasks", &[("filters", filters(pairs))]).await?;
-    Ok(tasks.as_array().cloned().unwrap_or_default())
+        .chain([("node", node.id())]);
+    client.get("/tasks", &[("filters", filters(pairs))]).await
 }

@@ -2,13 +2,14 @@
 //! back with the version that was read.
 
 use serde_json::{Value, json};
+use wsw_engine_types::node::Node;
 
 use crate::{
     Session,
     args::{Matches, values::pairs},
     client::escape,
     errors::Error,
-    json::text,
+    json::Editable,
     output,
 };
 
@@ -19,7 +20,7 @@ const ATTEMPTS: u32 = 5;
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let name = &matches.args[0];
     rewrite(&session, name, |node| {
-        change(&mut node["Spec"], &matches).map(|()| true)
+        change(&mut node.spec, &matches).map(|()| true)
     })
     .await?;
     output::line(name)
@@ -56,8 +57,8 @@ async fn set_role(
 ) -> Result<(), Error> {
     for name in &matches.args {
         let node = rewrite(session, name, |node| {
-            let is_new = text(&node["Spec"]["Role"]) != role;
-            node["Spec"]["Role"] = json!(role);
+            let is_new = node.current.spec().role() != role;
+            node.spec["Role"] = json!(role);
             Ok(is_new)
         });
         output::line(&match node.await? {
@@ -79,13 +80,13 @@ enum RewriteResult {
 async fn rewrite(
     session: &Session,
     name: &str,
-    change: impl Fn(&mut Value) -> Result<bool, Error>,
+    change: impl Fn(&mut Editable<Node>) -> Result<bool, Error>,
 ) -> Result<RewriteResult, Error> {
     let mut attempt = 1;
     loop {
         let mut node = read(session, name).await?;
         if !change(&mut node)? {
-            return Ok(RewriteResult::Unchanged(text(&node["ID"]).to_owned()));
+            return Ok(RewriteResult::Unchanged(node.current.id().to_owned()));
         }
         match write(session, &node).await {
             Err(error) if error.is_outdated() && attempt < ATTEMPTS => attempt += 1,
@@ -94,21 +95,21 @@ async fn rewrite(
     }
 }
 
-async fn read(session: &Session, name: &str) -> Result<Value, Error> {
+async fn read(session: &Session, name: &str) -> Result<Editable<Node>, Error> {
     session
         .client
         .get(&format!("/nodes/{}", escape(name)), &[])
         .await
 }
 
-async fn write(session: &Session, node: &Value) -> Result<(), Error> {
-    let version = node["Version"]["Index"].as_u64().unwrap_or(0).to_string();
+async fn write(session: &Session, node: &Editable<Node>) -> Result<(), Error> {
+    let version = node.current.version().index().to_string();
     session
         .client
         .post(
-            &format!("/nodes/{}/update", text(&node["ID"])),
+            &format!("/nodes/{}/update", node.current.id()),
             &[("version", version)],
-            Some(&node["Spec"]),
+            Some(&node.spec),
         )
         .await
         .map(drop)

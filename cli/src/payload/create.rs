@@ -2,14 +2,13 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use wsw_api::payload::PayloadKind;
-use wsw_engine_types::{Driver, payload::SecretSpec};
+use wsw_engine_types::{Created, Decode, Driver, payload::SecretSpec};
 
 use super::{content, list_path};
 use crate::{
     Session,
     args::{Matches, values::pairs},
     errors::Error,
-    json::text,
     output,
     request::{body, set},
 };
@@ -22,8 +21,12 @@ pub async fn run(session: Session, matches: Matches, kind: PayloadKind) -> Resul
 /// Creates the object and prints its ID. A config has the same JSON as a secret without a driver.
 pub async fn send(session: &Session, kind: PayloadKind, spec: &SecretSpec) -> Result<(), Error> {
     let path = format!("{}/create", list_path(kind));
-    let made = session.client.post(&path, &[], Some(&body(spec))).await?;
-    output::line(text(&made["ID"]))
+    let made = session
+        .client
+        .post(&path, &[], Some(&body(spec)))
+        .await
+        .map(Created::decode)?;
+    output::line(made.id())
 }
 
 fn spec(kind: PayloadKind, matches: &Matches) -> Result<SecretSpec, Error> {

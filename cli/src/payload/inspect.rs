@@ -1,9 +1,6 @@
 //! `secret inspect` and `config inspect`.
 
-use std::collections::BTreeMap;
-
 use base64::{Engine, engine::general_purpose::STANDARD};
-use serde_json::Value;
 use wsw_api::payload::PayloadKind;
 use wsw_engine_types::payload::{Config, Secret};
 
@@ -16,7 +13,6 @@ use crate::{
         inspect::{Inspection, Inspector},
         pretty, shape, time,
     },
-    json::text,
     output,
     template::Val,
 };
@@ -66,21 +62,18 @@ async fn print_pretty(
 }
 
 /// Describes one object, byte for byte like docker; the content of a config may be any bytes.
-fn describe(kind: PayloadKind, object: &Value) -> Vec<u8> {
-    let spec = &object["Spec"];
+fn describe(kind: PayloadKind, object: &Secret) -> Vec<u8> {
+    let spec = object.spec();
     let (after_id, after_name, after_time) = match kind {
         PayloadKind::Secret => ("              ", "              ", "        "),
         PayloadKind::Config => ("\t\t\t", "\t\t\t", "            \t"),
     };
     let mut shown = format!(
         "ID:{after_id}{}\nName:{after_name}{}\n",
-        text(&object["ID"]),
-        text(&spec["Name"])
+        object.id(),
+        spec.name()
     );
-    let labels = spec["Labels"].as_object().into_iter().flatten();
-    let labels: BTreeMap<&str, &str> = labels
-        .map(|(name, value)| (name.as_str(), text(value)))
-        .collect();
+    let labels = spec.labels();
     if !labels.is_empty() {
         shown += "Labels:\n";
     }
@@ -89,25 +82,26 @@ fn describe(kind: PayloadKind, object: &Value) -> Vec<u8> {
         shown += &format!(" - {name}{between}{value}\n");
     }
     if kind == PayloadKind::Secret {
-        shown += &format!("Driver:            {}\n", text(&spec["Driver"]["Name"]));
+        shown += &format!("Driver:            {}\n", spec.driver().name());
     }
-    let at = |key: &str| pretty(&time::go_string(text(&object[key])));
+    let at = |at: &str| pretty(&time::go_string(at));
     shown += &format!(
         "Created at:{after_time}{}\nUpdated at:{after_time}{}",
-        at("CreatedAt"),
-        at("UpdatedAt")
+        at(object.created_at()),
+        at(object.updated_at())
     );
     let mut shown = shown.into_bytes();
     if kind == PayloadKind::Config {
         shown.extend(b"\nData:\n");
-        shown.extend(STANDARD.decode(text(&spec["Data"])).unwrap_or_default());
+        shown.extend(STANDARD.decode(spec.data()).unwrap_or_default());
     }
     shown
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
+    use wsw_engine_types::Decode;
 
     use super::*;
     use crate::template::Template;
@@ -124,14 +118,17 @@ mod tests {
         let secret = "ID:              id1\nName:              db\nLabels:\n - a\n - b=2\nDriver:            \n\
                       Created at:        2026-01-02 03:04:05.678 +0000 utc\nUpdated at:        2026-01-02 03:04:06 +0000 utc";
         assert_eq!(
-            describe(PayloadKind::Secret, &object(Value::Null)),
+            describe(PayloadKind::Secret, &Secret::decode(object(Value::Null))),
             secret.as_bytes()
         );
         let config = b"ID:\t\t\tid1\nName:\t\t\tdb\nLabels:\n - a\n - b=2\n\
                        Created at:            \t2026-01-02 03:04:05.678 +0000 utc\nUpdated at:            \t2026-01-02 03:04:06 +0000 utc\n\
                        Data:\nhi\xff\n";
         assert_eq!(
-            describe(PayloadKind::Config, &object(json!("aGn/Cg=="))),
+            describe(
+                PayloadKind::Config,
+                &Secret::decode(object(json!("aGn/Cg==")))
+            ),
             config
         );
     }

@@ -1,7 +1,7 @@
 //! `secret ls` and `config ls`.
 
-use serde_json::Value;
 use wsw_api::payload::PayloadKind;
+use wsw_engine_types::payload::Secret;
 
 use super::list_path;
 use crate::{
@@ -10,7 +10,6 @@ use crate::{
     client::filter_query,
     errors::Error,
     format::{natural, table, time, units},
-    json::text,
     output, settings,
     template::{Kind, Val},
 };
@@ -41,7 +40,7 @@ const CONFIGS: table::Columns = table::Columns {
 
 pub async fn run(session: Session, matches: Matches, kind: PayloadKind) -> Result<(), Error> {
     let query = filter_query(&matches.filters());
-    let answer = session.client.get(&list_path(kind), &query).await?;
+    let answer: Vec<Secret> = session.client.get(&list_path(kind), &query).await?;
     let (columns, setting) = match kind {
         PayloadKind::Secret => (&SECRETS, "secretFormat"),
         PayloadKind::Config => (&CONFIGS, "configFormat"),
@@ -51,42 +50,33 @@ pub async fn run(session: Session, matches: Matches, kind: PayloadKind) -> Resul
     output::print(&table::render(&format, columns, &rows(kind, &answer))?)
 }
 
-fn rows(kind: PayloadKind, answer: &Value) -> Vec<Val> {
-    let mut objects: Vec<&Value> = answer.as_array().into_iter().flatten().collect();
-    objects.sort_by(|a, b| natural::compare(text(&a["Spec"]["Name"]), text(&b["Spec"]["Name"])));
+fn rows(kind: PayloadKind, answer: &[Secret]) -> Vec<Val> {
+    let mut objects: Vec<&Secret> = answer.iter().collect();
+    objects.sort_by(|a, b| natural::compare(a.spec().name(), b.spec().name()));
     objects
         .into_iter()
         .map(|object| row(kind, object))
         .collect()
 }
 
-fn row(kind: PayloadKind, object: &Value) -> Val {
-    let spec = &object["Spec"];
-    let labels = spec["Labels"].as_object().into_iter().flatten();
-    let labels: Vec<(String, Val)> = labels
-        .map(|(name, value)| (name.clone(), Val::from(text(value))))
-        .collect();
-    let mut listed: Vec<String> = labels
-        .iter()
-        .map(|(name, value)| format!("{name}={value}"))
-        .collect();
-    listed.sort_unstable();
-    let ago = |key: &str| {
-        let since = time::since(text(&object[key]));
+fn row(kind: PayloadKind, object: &Secret) -> Val {
+    let spec = object.spec();
+
+    let ago = |at: &str| {
+        let since = time::since(at);
         Val::from(format!("{} ago", units::human_duration(since)))
     };
     let mut fields = vec![
-        ("ID", Val::from(text(&object["ID"]))),
-        ("Name", Val::from(text(&spec["Name"]))),
-        ("CreatedAt", ago("CreatedAt")),
-        ("UpdatedAt", ago("UpdatedAt")),
-        ("Labels", Val::from(listed.join(","))),
-        // Hidden field for `{{.Label "x"}}`; not a column.
-        ("\0labels", Val::object(Kind::Map, labels)),
+        ("ID", Val::from(object.id())),
+        ("Name", Val::from(spec.name())),
+        ("CreatedAt", ago(object.created_at())),
+        ("UpdatedAt", ago(object.updated_at())),
+        ("Labels", table::label_list(spec.labels())),
+        table::label_field(spec.labels()),
     ];
     let type_name = match kind {
         PayloadKind::Secret => {
-            fields.push(("Driver", Val::from(text(&spec["Driver"]["Name"]))));
+            fields.push(("Driver", Val::from(spec.driver().name())));
             "*secret.secretContext"
         }
         PayloadKind::Config => "*config.configContext",
@@ -100,14 +90,15 @@ fn row(kind: PayloadKind, object: &Value) -> Val {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use wsw_engine_types::Decode;
 
     use super::*;
 
     fn shown(kind: PayloadKind, columns: &table::Columns, format: Option<&str>) -> String {
-        let listed = json!([
+        let listed = Vec::decode(json!([
             {"ID": "id10", "CreatedAt": "2001-01-01T00:00:00Z", "UpdatedAt": "2001-01-01T00:00:00Z", "Spec": {"Name": "db10", "Labels": null}},
             {"ID": "id2", "CreatedAt": "2001-01-01T00:00:00Z", "UpdatedAt": "2001-01-01T00:00:00Z", "Spec": {"Name": "db2", "Labels": {"b": "2", "a": ""}}}
-        ]);
+        ]));
         let format = table::choose(format, false, columns);
         table::render(&format, columns, &rows(kind, &listed)).unwrap()
     }

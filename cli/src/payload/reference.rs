@@ -5,15 +5,26 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use wsw_api::payload::{DEFAULT_MODE, PayloadKind};
-use wsw_engine_types::task::{ConfigFile, ConfigReference, SecretFile, SecretReference};
+use wsw_engine_types::{
+    payload::Secret,
+    task::{ConfigFile, ConfigReference, ContainerSpec, SecretFile, SecretReference},
+};
 
 use super::list_path;
-use crate::{Session, args::values, client::filters, errors::Error, json::text, request::part};
+use crate::{
+    Session,
+    args::values,
+    client::filters,
+    errors::Error,
+    request::{part, set},
+};
 
-/// Reference by name, as long as the ID is unknown.
+/// Reference to a secret or config by its name.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Reference {
     pub name: String,
+    /// Set by [`resolve`].
+    pub id: Option<String>,
     /// File of the tasks; none for a config that only the runtime reads (a credential spec).
     pub file: Option<SecretFile>,
 }
@@ -77,6 +88,7 @@ impl Reference {
     fn new(name: String, target: String) -> Reference {
         Reference {
             name,
+            id: None,
             file: Some(SecretFile {
                 name: Some(target),
                 uid: Some("0".into()),
@@ -88,7 +100,11 @@ impl Reference {
 
     /// Reference to the config that holds a credential spec: no task reads it as a file.
     pub fn for_runtime(name: String) -> Reference {
-        Reference { name, file: None }
+        Reference {
+            name,
+            id: None,
+            file: None,
+        }
     }
 
     fn target(&self) -> Option<&str> {
@@ -96,20 +112,27 @@ impl Reference {
     }
 
     /// Converts to the part of a service's spec that docker sends.
-    fn with_id(self, kind: PayloadKind, id: &str) -> Value {
-        let (id, name) = (Some(id.to_owned()), Some(self.name));
+    pub fn into_json(self, kind: PayloadKind) -> Value {
         match kind {
-            PayloadKind::Secret => part(&SecretReference {
-                file: self.file,
-                id,
-                name,
-            }),
-            PayloadKind::Config => part(&ConfigReference {
-                runtime: self.file.is_none().then(Default::default),
-                file: self.file.map(config_file),
-                id,
-                name,
-            }),
+            PayloadKind::Secret => part(&self.into_secret()),
+            PayloadKind::Config => part(&self.into_config()),
+        }
+    }
+
+    fn into_secret(self) -> SecretReference {
+        SecretReference {
+            file: self.file,
+            id: self.id,
+            name: Some(self.name),
+        }
+    }
+
+    fn into_config(self) -> ConfigReference {
+        ConfigReference {
+            runtime: self.file.is_none().then(Default::default),
+            file: self.file.map(config_file),
+            id: self.id,
+            name: Some(self.name),
         }
     }
 }
@@ -129,19 +152,19 @@ fn config_file(file: SecretFile) -> ConfigFile {
     }
 }
 
-/// Looks up the IDs, and returns the parts of a service's spec.
+/// Looks up the IDs.
 pub async fn resolve(
     session: &Session,
     kind: PayloadKind,
     references: Vec<Reference>,
-) -> Result<Vec<Value>, Error> {
+) -> Result<Vec<Reference>, Error> {
     if references.is_empty() {
         return Ok(Vec::new());
     }
     check_targets(kind, &references).map_err(Error::Plain)?;
     let names = references.iter().map(|wanted| ("name", &*wanted.name));
     let query = [("filters", filters(names))];
-    let found = session.client.get(&list_path(kind), &query).await?;
+    let found: Vec<Secret> = session.client.get(&list_path(kind), &query).await?;
     with_ids(kind, references, &found).map_err(Error::Plain)
 }
 
@@ -166,30 +189,48 @@ fn check_targets(kind: PayloadKind, references: &[Reference]) -> Result<(), Stri
 fn with_ids(
     kind: PayloadKind,
     references: Vec<Reference>,
-    found: &Value,
-) -> Result<Vec<Value>, String> {
+    found: &[Secret],
+) -> Result<Vec<Reference>, String> {
     let id_of = |name: &str| {
-        let mut objects = found.as_array().into_iter().flatten();
-        let object = objects.find(|object| text(&object["Spec"]["Name"]) == name)?;
-        Some(text(&object["ID"]))
+        let mut objects = found.iter();
+        let object = objects.find(|object| object.spec().name() == name)?;
+        Some(object.id())
     };
     let resolved = references.into_iter().map(|reference| {
         let id = id_of(&reference.name)
             .ok_or_else(|| format!("{} not found: {}", kind.as_str(), reference.name))?;
-        Ok(reference.with_id(kind, id))
+        Ok(Reference {
+            id: Some(id.to_owned()),
+            ..reference
+        })
     });
     resolved.collect()
 }
 
+/// Puts resolved references into a new spec. A credential spec refers to its config by ID.
+pub fn attach(container: &mut ContainerSpec, secrets: Vec<Reference>, configs: Vec<Reference>) {
+    if let Some(config) = configs.iter().find(|config| config.file.is_none()) {
+        let privileges = container.privileges.get_or_insert_default();
+        privileges.credential_spec.get_or_insert_default()["Config"] = part(&config.id);
+    }
+    container.secrets = set(secrets.into_iter().map(Reference::into_secret).collect());
+    container.configs = set(configs.into_iter().map(Reference::into_config).collect());
+}
 #[cfg(test)]
 mod tests {
     use serde_json::json;
     use wsw_api::payload::PayloadKind::{Config, Secret};
+    use wsw_engine_types::Decode;
 
     use super::*;
 
     fn sent(kind: PayloadKind, text: &str) -> Value {
-        Reference::parse(kind, text).unwrap().with_id(kind, "id1")
+        with_id(Reference::parse(kind, text).unwrap(), kind)
+    }
+
+    fn with_id(mut reference: Reference, kind: PayloadKind) -> Value {
+        reference.id = Some("id1".into());
+        reference.into_json(kind)
     }
 
     #[test]
@@ -232,17 +273,19 @@ mod tests {
     fn credential_specs_have_no_file() {
         let reference = Reference::for_runtime("c".into());
         assert_eq!(
-            reference.with_id(Config, "id1"),
+            with_id(reference, Config),
             json!({"Runtime": {}, "ConfigID": "id1", "ConfigName": "c"})
         );
     }
 
     #[test]
     fn resolves_whole_names_only() {
-        let found = json!([{"ID": "old", "Spec": {"Name": "db.v1"}}, {"ID": "new", "Spec": {"Name": "db"}}]);
+        let found = Vec::decode(
+            json!([{"ID": "old", "Spec": {"Name": "db.v1"}}, {"ID": "new", "Spec": {"Name": "db"}}]),
+        );
         let wanted = |name: &str| vec![Reference::parse(Secret, name).unwrap()];
         let resolved = with_ids(Secret, wanted("db"), &found).unwrap();
-        assert_eq!(resolved[0]["SecretID"], "new");
+        assert_eq!(resolved[0].id.as_deref(), Some("new"));
         assert_eq!(
             with_ids(Secret, wanted("d"), &found).unwrap_err(),
             "secret not found: d"

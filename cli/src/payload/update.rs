@@ -2,16 +2,16 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use wsw_api::payload::{PayloadKind, VERSION_OF};
-use wsw_engine_types::payload::SecretSpec;
+use wsw_engine_types::payload::{Secret, SecretSpec};
 
 use super::{content, create, path};
-use crate::{Session, args::Matches, errors::Error, request::read};
+use crate::{Session, args::Matches, errors::Error};
 
 pub async fn run(session: Session, matches: Matches, kind: PayloadKind) -> Result<(), Error> {
     let (name, file) = (&matches.args[0], &matches.args[1]);
     let bytes = content::read(kind, file).map_err(|why| create::unreadable(kind, file, why))?;
-    let current = session.client.get(&path(kind, name), &[]).await?;
-    let current: SecretSpec = read(&current["Spec"])?.unwrap_or_default();
+    let current: Secret = session.client.get(&path(kind, name), &[]).await?;
+    let current = current.spec.unwrap_or_default();
     create::send(&session, kind, &next_version(current, &bytes)).await
 }
 
@@ -34,7 +34,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::request::body;
+    use crate::request::{body, read};
 
     #[test]
     fn next_version_keeps_name_and_labels() {

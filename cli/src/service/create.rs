@@ -1,7 +1,7 @@
 //! `service create`: from an image or a Wasm file.
 
-use serde_json::{Value, json};
 use wsw_api::payload::PayloadKind;
+use wsw_engine_types::{Created, Decode, service::ServiceSpec, task::CredentialSpec};
 
 use super::{
     options,
@@ -15,6 +15,7 @@ use crate::{
     output, pack,
     payload::reference::{self, Reference},
     registry,
+    request::{body, set},
 };
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
@@ -27,15 +28,15 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let warning = if matches.on("no-resolve-image") {
         None
     } else {
-        registry::pin_image(&session, &mut spec["TaskTemplate"], &headers).await?
+        registry::pin_image(&session, spec.task.get_or_insert_default(), &headers).await?
     };
-    let answer = session
+    let answer: Created = session
         .client
-        .post_with("/services/create", &[], &spec, &headers)
+        .post_with("/services/create", &[], &body(&spec), &headers)
         .await?;
-    output::warnings(&answer);
+    output::warnings(answer.warnings());
     registry::warn(warning);
-    let id = answer["ID"].as_str().unwrap_or_default();
+    let id = answer.id();
     output::line(id)?;
     if matches.on("detach") {
         return Ok(());
@@ -64,42 +65,26 @@ async fn build(
     matches: &Matches,
     image: &str,
     args: &[String],
-) -> Result<Value, Error> {
+) -> Result<ServiceSpec, Error> {
     // Validate all flags before a file is read or loaded.
     let mut spec = options::spec(matches, image, args)?;
-    if spec["TaskTemplate"]["Networks"].is_array() {
-        registry::resolve_networks(session, &mut spec["TaskTemplate"]["Networks"]).await?;
+    let task = spec.task.get_or_insert_default();
+    if let Some(networks) = &mut task.networks {
+        registry::resolve_networks(session, networks).await?;
     }
+    let container = task.container.get_or_insert_default();
     let secrets = reference::parsed(PayloadKind::Secret, matches.list("secret"))?;
     let secrets = reference::resolve(session, PayloadKind::Secret, secrets).await?;
     let mut configs = reference::parsed(PayloadKind::Config, matches.list("config"))?;
-    let credential =
-        spec["TaskTemplate"]["ContainerSpec"]["Privileges"]["CredentialSpec"]["Config"]
-            .as_str()
-            .unwrap_or_default()
-            .to_owned();
-    if !credential.is_empty() {
-        configs.push(Reference::for_runtime(credential.clone()));
-    }
+    let credential = CredentialSpec::decode(container.privileges().credential_spec().clone());
+    configs.extend(credential.config.and_then(set).map(Reference::for_runtime));
     let configs = reference::resolve(session, PayloadKind::Config, configs).await?;
-    let container = &mut spec["TaskTemplate"]["ContainerSpec"];
-    if let Some(config) = configs
-        .iter()
-        .find(|config| !credential.is_empty() && config["ConfigName"] == json!(credential))
-    {
-        container["Privileges"]["CredentialSpec"]["Config"] = config["ConfigID"].clone();
-    }
-    if !secrets.is_empty() {
-        container["Secrets"] = json!(secrets);
-    }
-    if !configs.is_empty() {
-        container["Configs"] = json!(configs);
-    }
+    reference::attach(container, secrets, configs);
     let image = if pack::is_path(image) {
         pack::load(session, image).await?
     } else {
         normalize(image)
     };
-    spec["TaskTemplate"]["ContainerSpec"]["Image"] = json!(image);
+    container.image = Some(image);
     Ok(spec)
 }

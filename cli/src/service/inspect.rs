@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
-use wsw_engine_types::service::Service;
+use wsw_engine_types::{Decode, network::Network, service::Service};
 
 use super::pretty;
 use crate::{
@@ -15,7 +14,6 @@ use crate::{
         inspect::{Inspection, Inspector},
         shape,
     },
-    json::text,
     output,
     template::Val,
 };
@@ -68,28 +66,22 @@ async fn for_people(session: &Session, matches: &Matches) -> Result<(), Error> {
     let mut shown = String::new();
     for service in &matches.args {
         let found = fetch(session, service).await?;
-        let service: Value =
-            serde_json::from_str(&found).map_err(|error| Error::Plain(error.to_string()))?;
+        let service = serde_json::from_str(&found)
+            .map(Service::decode)
+            .map_err(|error| Error::Plain(error.to_string()))?;
         let mut networks = BTreeMap::new();
-        for network in service["Spec"]["TaskTemplate"]["Networks"]
-            .as_array()
-            .into_iter()
-            .flatten()
-        {
-            let id = text(&network["Target"]);
+        for network in service.spec().task().networks() {
+            let id = network.target();
             // Without a response, the ID is shown instead of the name.
             if let Ok(network) = session
                 .client
-                .get(
+                .get::<Network>(
                     &format!("/networks/{}", escape(id)),
                     &[("scope", "swarm".into())],
                 )
                 .await
             {
-                networks.insert(
-                    text(&network["Id"]).to_owned(),
-                    text(&network["Name"]).to_owned(),
-                );
+                networks.insert(network.id().to_owned(), network.name().to_owned());
             }
         }
         shown += &pretty::describe(&service, &networks);

@@ -2,11 +2,11 @@
 
 use std::{cell::RefCell, collections::BTreeMap};
 
-use serde_json::Value;
+use wsw_engine_types::{service::Service, task::Task};
 
 use crate::{
-    Session, args::Matches, client::escape, errors::Error, format::short_id, json::text,
-    log_stream, task::Names,
+    Session, args::Matches, client::escape, errors::Error, format::short_id, log_stream,
+    task::Names,
 };
 
 const NODE: &str = "com.docker.swarm.node.id";
@@ -48,12 +48,12 @@ async fn find(session: &Session, name: &str) -> Result<Target, Error> {
     let escaped = escape(name);
     match session
         .client
-        .get(&format!("/services/{escaped}"), &[])
+        .get::<Service>(&format!("/services/{escaped}"), &[])
         .await
     {
         Ok(service) => {
-            let tty = service["Spec"]["TaskTemplate"]["ContainerSpec"]["TTY"] == Value::Bool(true);
-            let replicas = service["Spec"]["Mode"]["Replicated"]["Replicas"].as_u64();
+            let tty = service.spec().task().container().tty();
+            let replicas = service.spec().mode().replicated().replicas;
             Ok(Target {
                 path: format!("/services/{escaped}/logs"),
                 tty,
@@ -61,13 +61,17 @@ async fn find(session: &Session, name: &str) -> Result<Target, Error> {
             })
         }
         Err(error) if error.is_not_found() => {
-            match session.client.get(&format!("/tasks/{escaped}"), &[]).await {
+            match session
+                .client
+                .get::<Task>(&format!("/tasks/{escaped}"), &[])
+                .await
+            {
                 Ok(task) => {
-                    let tty = task["Spec"]["ContainerSpec"]["TTY"] == Value::Bool(true);
+                    let tty = task.spec().container().tty();
                     Ok(Target {
                         path: format!("/tasks/{escaped}/logs"),
                         tty,
-                        width: digits(task["Slot"].as_u64().unwrap_or(0)),
+                        width: digits(task.slot().into()),
                     })
                 }
                 Err(error) if error.is_not_found() => {
@@ -152,12 +156,12 @@ impl Lines<'_> {
         let found = self
             .session
             .client
-            .get(&format!("/tasks/{}", escape(task)), &[])
+            .get::<Task>(&format!("/tasks/{}", escape(task)), &[])
             .await?;
-        let slot = found["Slot"].as_u64().unwrap_or(0);
+        let slot: u64 = found.slot().into();
         let mut name = format!("{service}.{slot}");
         if !self.matches.on("no-task-ids") {
-            let id = text(&found["ID"]);
+            let id = found.id();
             name += &format!(
                 ".{}",
                 if self.matches.on("no-trunc") {

@@ -1,6 +1,6 @@
 //! `service ls`.
 
-use serde_json::Value;
+use wsw_engine_types::{network::Port, service::Service};
 
 use crate::{
     Session,
@@ -8,7 +8,6 @@ use crate::{
     client::filter_query,
     errors::Error,
     format::{self, natural, reference, table},
-    json::text,
     output, settings,
     template::Val,
 };
@@ -32,14 +31,14 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     if !quiet {
         query.push(("status", "true".into()));
     }
-    let answer = session.client.get("/services", &query).await?;
-    print(answer.as_array().map_or(&[], Vec::as_slice), &matches)
+    let answer: Vec<Service> = session.client.get("/services", &query).await?;
+    print(&answer, &matches)
 }
 
 /// Prints services as a list, with the `--format` and `--quiet` of `matches`.
-pub fn print(services: &[Value], matches: &Matches) -> Result<(), Error> {
-    let mut services: Vec<&Value> = services.iter().collect();
-    services.sort_by(|a, b| natural::compare(text(&a["Spec"]["Name"]), text(&b["Spec"]["Name"])));
+pub fn print(services: &[Service], matches: &Matches) -> Result<(), Error> {
+    let mut services: Vec<&Service> = services.iter().collect();
+    services.sort_by(|a, b| natural::compare(a.spec().name(), b.spec().name()));
     let rows: Vec<Val> = services.into_iter().map(row).collect();
     let format = table::choose(
         settings::list_format(matches, "servicesFormat").as_deref(),
@@ -49,57 +48,51 @@ pub fn print(services: &[Value], matches: &Matches) -> Result<(), Error> {
     output::print(&table::render(&format, &COLUMNS, &rows)?)
 }
 
-fn row(service: &Value) -> Val {
-    let mode = &service["Spec"]["Mode"];
+fn row(service: &Service) -> Val {
+    let mode = service.spec().mode();
     let word = [
-        ("Global", "global"),
-        ("Replicated", "replicated"),
-        ("ReplicatedJob", "replicated job"),
-        ("GlobalJob", "global job"),
+        (mode.global.is_some(), "global"),
+        (mode.replicated.is_some(), "replicated"),
+        (mode.replicated_job.is_some(), "replicated job"),
+        (mode.global_job.is_some(), "global job"),
     ];
     let word = word
         .iter()
-        .find(|(key, _)| mode.get(key).is_some_and(|mode| !mode.is_null()))
+        .find(|(is_set, _)| *is_set)
         .map_or("", |(_, word)| word);
     Val::row(
         "*service.serviceContext",
         [
-            ("ID", Val::from(format::short_id(text(&service["ID"])))),
-            ("Name", Val::from(text(&service["Spec"]["Name"]))),
+            ("ID", Val::from(format::short_id(service.id()))),
+            ("Name", Val::from(service.spec().name())),
             ("Mode", Val::from(word)),
             ("Replicas", Val::from(replicas(service, word))),
             (
                 "Image",
-                Val::from(reference::without_digest(text(
-                    &service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"],
-                ))),
+                Val::from(reference::without_digest(
+                    service.spec().task().container().image(),
+                )),
             ),
-            ("Ports", Val::from(ports(&service["Endpoint"]["Ports"]))),
+            ("Ports", Val::from(ports(service.endpoint().ports()))),
         ],
     )
 }
 
-fn replicas(service: &Value, mode: &str) -> String {
-    let status = &service["ServiceStatus"];
-    let count = |name: &str| status[name].as_u64().unwrap_or(0);
-    let (running, desired, completed) = (
-        count("RunningTasks"),
-        count("DesiredTasks"),
-        count("CompletedTasks"),
-    );
+fn replicas(service: &Service, mode: &str) -> String {
+    let status = service.service_status();
+
+    let (running, desired, completed) = (status.running(), status.desired(), status.completed());
     match mode {
         "replicated job" => {
-            let total = service["Spec"]["Mode"]["ReplicatedJob"]["TotalCompletions"]
-                .as_u64()
-                .unwrap_or(0);
+            let total = service.spec().mode().replicated_job().total_completions();
             format!("{running}/{desired} ({completed}/{total} completed)")
         }
         "global job" => format!(
             "{running}/{desired} ({completed}/{} completed)",
             desired + completed
         ),
-        _ if service["ScaleStatus"]["Asleep"] == true => format!("{running}/{desired} (asleep)"),
-        _ => match service["Spec"]["TaskTemplate"]["Placement"]["MaxReplicas"].as_u64() {
+        _ if service.scale_status().is_asleep() => format!("{running}/{desired} (asleep)"),
+        _ => match service.spec().task().placement().max_replicas {
             Some(most) if most > 0 && mode == "replicated" => {
                 format!("{running}/{desired} (max {most} per node)")
             }
@@ -111,14 +104,14 @@ fn replicas(service: &Value, mode: &str) -> String {
 /// Consecutively published ports.
 #[derive(Default)]
 struct PortRange<'a> {
-    published: (u64, u64),
-    target: (u64, u64),
+    published: (u32, u32),
+    target: (u32, u32),
     protocol: &'a str,
 }
 
 impl PortRange<'_> {
     fn text(&self) -> String {
-        let range = |(first, last): (u64, u64)| {
+        let range = |(first, last): (u32, u32)| {
             if last > first {
                 format!("{first}-{last}")
             } else {
@@ -135,20 +128,12 @@ impl PortRange<'_> {
 }
 
 /// Formats ingress ports; consecutive ones become a range: `*:80-81->80-81/tcp`.
-fn ports(ports: &Value) -> String {
-    let number = |port: &Value, name: &str| port[name].as_u64().unwrap_or(0);
-    let mut ports: Vec<&Value> = ports.as_array().into_iter().flatten().collect();
-    ports.sort_by_key(|port| (text(&port["Protocol"]), number(port, "PublishedPort")));
+fn ports(ports: &[Port]) -> String {
+    let mut ports: Vec<&Port> = ports.iter().collect();
+    ports.sort_by_key(|port| (port.protocol(), port.published()));
     let mut runs: Vec<PortRange<'_>> = Vec::new();
-    for port in ports
-        .into_iter()
-        .filter(|port| text(&port["PublishMode"]) == "ingress")
-    {
-        let (published, target, protocol) = (
-            number(port, "PublishedPort"),
-            number(port, "TargetPort"),
-            text(&port["Protocol"]),
-        );
+    for port in ports.into_iter().filter(|port| port.mode() == "ingress") {
+        let (published, target, protocol) = (port.published(), port.target(), port.protocol());
         let follows = runs.last().is_some_and(|run| {
             let is_range = run.target.1 != run.target.0;
             run.protocol == protocol
@@ -174,37 +159,42 @@ fn ports(ports: &Value) -> String {
 #[cfg(test)]
 mod unit {
     use serde_json::json;
+    use wsw_engine_types::Decode;
 
     use super::*;
 
     #[test]
     fn marks_services_that_sleep() {
-        let mut service = json!({"ServiceStatus": {"RunningTasks": 0, "DesiredTasks": 0}});
+        let mut service =
+            Service::decode(json!({"ServiceStatus": {"RunningTasks": 0, "DesiredTasks": 0}}));
         assert_eq!(replicas(&service, "replicated"), "0/0");
-        service["ScaleStatus"] = json!({"Replicas": 0, "Asleep": true});
+        service.scale_status = Option::decode(json!({"Replicas": 0, "Asleep": true}));
         assert_eq!(replicas(&service, "replicated"), "0/0 (asleep)");
     }
 
     #[test]
     fn groups_consecutive_ports() {
         let port = |published: u64, target: u64, mode: &str| json!({"Protocol": "tcp", "PublishedPort": published, "TargetPort": target, "PublishMode": mode});
-        assert_eq!(ports(&json!([port(8080, 80, "ingress")])), "*:8080->80/tcp");
         assert_eq!(
-            ports(&json!([
+            ports(&Vec::decode(json!([port(8080, 80, "ingress")]))),
+            "*:8080->80/tcp"
+        );
+        assert_eq!(
+            ports(&Vec::decode(json!([
                 port(81, 81, "ingress"),
                 port(80, 80, "ingress"),
                 port(90, 90, "host")
-            ])),
+            ]))),
             "*:80-81->80-81/tcp"
         );
         assert_eq!(
-            ports(&json!([
+            ports(&Vec::decode(json!([
                 port(80, 80, "ingress"),
                 port(81, 80, "ingress"),
                 port(85, 80, "ingress")
-            ])),
+            ]))),
             "*:80-81->80/tcp, *:85->80/tcp"
         );
-        assert_eq!(ports(&Value::Null), "");
+        assert_eq!(ports(&[]), "");
     }
 }

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
 use wsw_engine_types::{
     Driver, Empty,
     network::Port,
@@ -24,7 +23,7 @@ use crate::{
         values::{self, pairs},
     },
     errors::Error,
-    request::{body, part, set},
+    request::{part, set},
 };
 
 pub const UPDATE_FLAGS: [&str; 6] = [
@@ -62,7 +61,7 @@ pub const HEALTH_FLAGS: [&str; 6] = [
 const DEFAULT_DELAY: i64 = 5_000_000_000;
 
 /// Builds the spec of a new service; networks still have names instead of ids.
-pub fn spec(matches: &Matches, image: &str, args: &[String]) -> Result<Value, Error> {
+pub fn spec(matches: &Matches, image: &str, args: &[String]) -> Result<ServiceSpec, Error> {
     let env = environment::given(matches)?;
     let health = health(matches)?;
     let mode = mode(matches)?;
@@ -87,7 +86,7 @@ pub fn spec(matches: &Matches, image: &str, args: &[String]) -> Result<Value, Er
         mode: set(matches.text_or("endpoint-mode", "vip").to_lowercase()),
         ports: set(published(matches.list("publish"))?),
     };
-    Ok(body(&ServiceSpec {
+    Ok(ServiceSpec {
         name: text(matches, "name"),
         labels: Some(pairs(matches.list("label"))),
         task: Some(task),
@@ -96,7 +95,7 @@ pub fn spec(matches: &Matches, image: &str, args: &[String]) -> Result<Value, Er
         rollback,
         networks: None,
         endpoint: Some(endpoint),
-    }))
+    })
 }
 
 fn text(matches: &Matches, flag: &str) -> Option<String> {

@@ -2,85 +2,85 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
-
-use crate::{
-    format::{time, units},
-    json::text,
+use wsw_engine_types::{
+    Driver, Map,
+    network::{Attachment, Port},
+    service::{Mode, Service, UpdateConfig, UpdateStatus},
+    task::{ContainerSpec, HealthConfig, Placement, Resources, Ulimit},
 };
+
+use crate::format::{time, units};
 
 const NANO: f64 = 1e9;
 
 /// Describes one service; `networks` names the networks that could be resolved.
-pub fn describe(service: &Value, networks: &BTreeMap<String, String>) -> String {
-    let spec = &service["Spec"];
-    let task = &spec["TaskTemplate"];
-    let container = &task["ContainerSpec"];
-    let mut out = format!(
-        "\nID:\t\t{}\nName:\t\t{}",
-        text(&service["ID"]),
-        text(&spec["Name"])
-    );
-    pairs(&mut out, "\nLabels:", &spec["Labels"], "\n ", "=");
-    mode(&mut out, &spec["Mode"]);
+pub fn describe(service: &Service, networks: &BTreeMap<String, String>) -> String {
+    let spec = service.spec();
+    let task = spec.task();
+    let container = task.container();
+    let mut out = format!("\nID:\t\t{}\nName:\t\t{}", service.id(), spec.name());
+    pairs(&mut out, "\nLabels:", spec.labels(), "\n ", "=");
+    mode(&mut out, spec.mode());
     automation(&mut out, service);
-    update_status(&mut out, &service["UpdateStatus"]);
-    placement(&mut out, &task["Placement"]);
+    update_status(&mut out, service.update_status());
+    placement(&mut out, task.placement());
     config(
         &mut out,
         "UpdateConfig:",
         "Update order:      ",
-        &spec["UpdateConfig"],
+        spec.update.as_ref(),
     );
     config(
         &mut out,
         "RollbackConfig:",
         "Rollback order:    ",
-        &spec["RollbackConfig"],
+        spec.rollback.as_ref(),
     );
     container_spec(&mut out, container);
     mounts(&mut out, container);
-    files(&mut out, container, "Config");
-    files(&mut out, container, "Secret");
-    log_driver(&mut out, &task["LogDriver"]);
-    resources(&mut out, &task["Resources"]);
-    attachments(&mut out, &task["Networks"], networks);
-    out += &format!("\nEndpoint Mode:\t{}", text(&spec["EndpointSpec"]["Mode"]));
-    ports(&mut out, &service["Endpoint"]["Ports"]);
-    health(&mut out, &container["Healthcheck"]);
+    let configs = container.configs().iter();
+    files(
+        &mut out,
+        "Configs",
+        configs.map(|c| (c.file().name(), c.name())),
+    );
+    let secrets = container.secrets().iter();
+    files(
+        &mut out,
+        "Secrets",
+        secrets.map(|s| (s.file().name(), s.name())),
+    );
+    log_driver(&mut out, task.log_driver.as_ref());
+    resources(&mut out, task.resources.as_ref());
+    attachments(&mut out, task.networks(), networks);
+    out += &format!("\nEndpoint Mode:\t{}", spec.endpoint().mode());
+    ports(&mut out, service.endpoint().ports());
+    health(&mut out, container.healthcheck.as_ref());
     out + "\n"
 }
 
-fn items(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
-}
-
-fn words(value: &Value) -> Vec<&str> {
-    items(value).iter().map(text).collect()
-}
-
 /// Writes a title and sorted `key=value` lines, unless the map is empty.
-fn pairs(out: &mut String, title: &str, map: &Value, lead: &str, between: &str) {
-    let Some(map) = map.as_object().filter(|map| !map.is_empty()) else {
+fn pairs(out: &mut String, title: &str, map: &Map, lead: &str, between: &str) {
+    if map.is_empty() {
         return;
-    };
+    }
     *out += title;
-    for (key, value) in map.iter().collect::<BTreeMap<_, _>>() {
+    for (key, value) in map {
         *out += lead;
         *out += key;
-        if !text(value).is_empty() {
-            *out += &format!("{between}{}", text(value));
+        if !value.is_empty() {
+            *out += &format!("{between}{value}");
         }
     }
 }
 
-fn mode(out: &mut String, mode: &Value) {
+fn mode(out: &mut String, mode: &Mode) {
     *out += "\nService Mode:";
-    if mode["Global"].is_object() {
+    if mode.global.is_some() {
         *out += "\tGlobal";
-    } else if mode["Replicated"].is_object() {
+    } else if mode.replicated.is_some() {
         *out += "\tReplicated";
-        if let Some(replicas) = mode["Replicated"]["Replicas"].as_u64() {
+        if let Some(replicas) = mode.replicated().replicas {
             *out += &format!("\n Replicas:\t{replicas}");
         }
     }
@@ -88,114 +88,92 @@ fn mode(out: &mut String, mode: &Value) {
 
 /// Writes what docker does not have: the replicas of a service that follows its load, and the next
 /// run of a scheduled job.
-fn automation(out: &mut String, service: &Value) {
-    let status = &service["ScaleStatus"];
-    if let Some(replicas) = status["Replicas"].as_u64() {
-        let asleep = if status["Asleep"] == true {
-            " (asleep)"
-        } else {
-            ""
-        };
+fn automation(out: &mut String, service: &Service) {
+    let status = service.scale_status();
+    if let Some(replicas) = status.replicas {
+        let asleep = if status.is_asleep() { " (asleep)" } else { "" };
         *out += &format!("\nScaling:\n Replicas:\t{replicas}{asleep}");
-        let reason = text(&status["Reason"]);
+        let reason = status.reason();
         if !reason.is_empty() {
             *out += &format!("\n Reason:\t{reason}");
         }
     }
-    let next_run = text(&service["NextRun"]);
+    let next_run = service.next_run();
     if !next_run.is_empty() {
         *out += &format!("\nNext Run:\t{next_run}");
     }
 }
 
-fn update_status(out: &mut String, status: &Value) {
-    let state = text(&status["State"]);
+fn update_status(out: &mut String, status: &UpdateStatus) {
+    let state = status.state();
     if state.is_empty() {
         return;
     }
     *out += &format!("\nUpdateStatus:\n State:\t\t{state}");
-    let ago = |key: &str| units::human_duration(time::since(text(&status[key])));
-    if status["StartedAt"].is_string() {
-        *out += &format!("\n Started:\t{} ago", ago("StartedAt"));
+    let ago = |at: &str| units::human_duration(time::since(at));
+    if status.started_at.is_some() {
+        *out += &format!("\n Started:\t{} ago", ago(status.started_at()));
     }
-    if state == "completed" && status["CompletedAt"].is_string() {
-        *out += &format!("\n Completed:\t{} ago", ago("CompletedAt"));
+    if state == "completed" && status.completed_at.is_some() {
+        *out += &format!("\n Completed:\t{} ago", ago(status.completed_at()));
     }
-    *out += &format!("\n Message:\t{}", text(&status["Message"]));
+    *out += &format!("\n Message:\t{}", status.message());
 }
 
-fn placement(out: &mut String, placement: &Value) {
+fn placement(out: &mut String, placement: &Placement) {
     *out += "\nPlacement:";
-    let constraints = words(&placement["Constraints"]);
+    let constraints = placement.constraints();
     if !constraints.is_empty() {
         *out += &format!("\n Constraints:\t[{}]", constraints.join(" "));
     }
-    let spreads: Vec<_> = items(&placement["Preferences"])
+    let spreads: Vec<_> = placement
+        .preferences()
         .iter()
-        .map(|preference| format!("spread={}", text(&preference["Spread"]["SpreadDescriptor"])))
+        .map(|preference| format!("spread={}", preference.spread().descriptor()))
         .collect();
     if !spreads.is_empty() {
         *out += &format!("\n Preferences:   [{}]", spreads.join(" "));
     }
-    if let Some(most) = placement["MaxReplicas"].as_u64().filter(|most| *most > 0) {
+    if let Some(most) = placement.max_replicas.filter(|most| *most > 0) {
         *out += &format!("\n Max Replicas Per Node:   {most}");
     }
 }
 
-fn config(out: &mut String, title: &str, order: &str, config: &Value) {
-    if !config.is_object() {
-        return;
-    }
-    let nanos = |key: &str| {
-        config[key]
-            .as_i64()
-            .filter(|nanos| *nanos > 0)
-            .map(units::duration)
-    };
-    *out += &format!(
-        "\n{title}\n Parallelism:\t{}",
-        config["Parallelism"].as_u64().unwrap_or(0)
-    );
-    if let Some(delay) = nanos("Delay") {
+fn config(out: &mut String, title: &str, order: &str, config: Option<&UpdateConfig>) {
+    let Some(config) = config else { return };
+    let positive = |nanos: i64| (nanos > 0).then(|| units::duration(nanos));
+    *out += &format!("\n{title}\n Parallelism:\t{}", config.parallelism());
+    if let Some(delay) = positive(config.delay()) {
         *out += &format!("\n Delay:\t\t{delay}");
     }
-    *out += &format!("\n On failure:\t{}", text(&config["FailureAction"]));
-    if let Some(monitor) = nanos("Monitor") {
+    *out += &format!("\n On failure:\t{}", config.failure_action());
+    if let Some(monitor) = positive(config.monitor()) {
         *out += &format!("\n Monitoring Period: {monitor}");
     }
-    let ratio = units::shortest(config["MaxFailureRatio"].as_f64().unwrap_or(0.0));
-    *out += &format!(
-        "\n Max failure ratio: {ratio}\n {order}{}",
-        text(&config["Order"])
-    );
+    let ratio = units::shortest(config.max_failure_ratio());
+    *out += &format!("\n Max failure ratio: {ratio}\n {order}{}", config.order());
 }
 
-fn container_spec(out: &mut String, container: &Value) {
-    *out += &format!("\nContainerSpec:\n Image:\t\t{}", text(&container["Image"]));
-    for (title, key) in [("Args", "Args"), ("Env", "Env")] {
-        let list: String = words(&container[key])
-            .iter()
-            .map(|word| format!("{word} "))
-            .collect();
+fn container_spec(out: &mut String, container: &ContainerSpec) {
+    *out += &format!("\nContainerSpec:\n Image:\t\t{}", container.image());
+    for (title, words) in [("Args", container.args()), ("Env", container.env())] {
+        let list: String = words.iter().map(|word| format!("{word} ")).collect();
         if !list.is_empty() {
             *out += &format!("\n {title}:\t\t{list}");
         }
     }
-    let folder = text(&container["Dir"]);
+    let folder = container.dir();
     if !folder.is_empty() {
         *out += &format!("\n Dir:\t\t{folder}");
     }
-    if let Some(init) = container["Init"].as_bool() {
+    if let Some(init) = container.init {
         *out += &format!("\n Init:\t\t{init}");
     }
-    let user = text(&container["User"]);
+    let user = container.user();
     if !user.is_empty() {
         *out += &format!("\n User: {user}");
     }
-    let (add, drop) = (
-        words(&container["CapabilityAdd"]),
-        words(&container["CapabilityDrop"]),
-    );
+    let (add, drop) = (container.capability_add(), container.capability_drop());
     if !add.is_empty() || !drop.is_empty() {
         *out += "\nCapabilities:";
     }
@@ -204,139 +182,121 @@ fn container_spec(out: &mut String, container: &Value) {
             *out += &format!("\n {title}: {}", names.join(", "));
         }
     }
-    pairs(out, "\nSysCtls:", &container["Sysctls"], "\n ", ": ");
-    let ulimits: BTreeMap<&str, &Value> = items(&container["Ulimits"])
+    pairs(out, "\nSysCtls:", container.sysctls(), "\n ", ": ");
+    let ulimits: BTreeMap<&str, &Ulimit> = container
+        .ulimits()
         .iter()
-        .map(|ulimit| (text(&ulimit["Name"]), ulimit))
+        .map(|ulimit| (ulimit.name(), ulimit))
         .collect();
     if !ulimits.is_empty() {
         *out += "\nUlimits:";
     }
     for (name, ulimit) in ulimits {
-        *out += &format!(
-            "\n {name}: {}:{}",
-            ulimit["Soft"].as_i64().unwrap_or(0),
-            ulimit["Hard"].as_i64().unwrap_or(0)
-        );
+        *out += &format!("\n {name}: {}:{}", ulimit.soft(), ulimit.hard());
     }
 }
 
-fn mounts(out: &mut String, container: &Value) {
-    let mounts = items(&container["Mounts"]);
+fn mounts(out: &mut String, container: &ContainerSpec) {
+    let mounts = container.mounts();
     if !mounts.is_empty() {
         *out += "\nMounts:";
     }
     for mount in mounts {
-        let read_only = mount["ReadOnly"].as_bool().unwrap_or(false);
+        let read_only = mount.read_only();
         *out += &format!(
             "\n Target:\t{}\n  Source:\t{}\n  ReadOnly:\t{read_only}\n  Type:\t\t{}",
-            text(&mount["Target"]),
-            text(&mount["Source"]),
-            text(&mount["Type"])
+            mount.target(),
+            mount.source(),
+            mount.kind()
         );
     }
 }
 
 /// Writes the references to configs or secrets.
-fn files(out: &mut String, container: &Value, kind: &str) {
-    let files = items(&container[format!("{kind}s")]);
-    if !files.is_empty() {
-        *out += &format!("\n{kind}s:");
-    }
-    for file in files {
-        *out += &format!(
-            "\n Target:\t{}\n  Source:\t{}",
-            text(&file["File"]["Name"]),
-            text(&file[format!("{kind}Name")])
-        );
+fn files<'a>(out: &mut String, title: &str, files: impl Iterator<Item = (&'a str, &'a str)>) {
+    let lines: String = files
+        .map(|(target, source)| format!("\n Target:\t{target}\n  Source:\t{source}"))
+        .collect();
+    if !lines.is_empty() {
+        *out += &format!("\n{title}:{lines}");
     }
 }
 
-fn log_driver(out: &mut String, driver: &Value) {
-    if !driver.is_object() {
-        return;
-    }
+fn log_driver(out: &mut String, driver: Option<&Driver>) {
+    let Some(driver) = driver else { return };
     *out += "\nLog Driver:";
-    let name = text(&driver["Name"]);
+    let name = driver.name();
     if !name.is_empty() {
         *out += &format!("\n Name:\t\t{name}");
     }
-    pairs(out, "\n LogOpts:", &driver["Options"], "\n  ", ":       ");
+    pairs(out, "\n LogOpts:", driver.options(), "\n  ", ":       ");
     *out += "\n";
 }
 
-fn resources(out: &mut String, resources: &Value) {
-    let number = |part: &Value, key: &str| part[key].as_f64().unwrap_or(0.0);
-    let limits = &resources["Limits"];
-    if resources.is_object() {
-        *out += "\nResources:";
-        for (title, part, more) in [
-            ("Reservations", &resources["Reservations"], false),
-            ("Limits", limits, true),
-        ] {
-            let (cpus, memory) = (number(part, "NanoCPUs"), number(part, "MemoryBytes"));
-            if cpus <= 0.0 && memory <= 0.0 && !(more && number(part, "Pids") > 0.0) {
-                continue;
-            }
+fn resources(out: &mut String, resources: Option<&Resources>) {
+    let Some(resources) = resources else { return };
+    *out += "\nResources:";
+    let limits = resources.limits();
+    for (title, amounts, pids) in [
+        ("Reservations", resources.reservations(), 0),
+        ("Limits", limits, limits.pids()),
+    ] {
+        let (cpus, memory) = (amounts.nano_cpus(), amounts.memory_bytes());
+        if cpus > 0 || memory > 0 || pids > 0 {
             *out += &format!("\n {title}:");
-            if cpus > 0.0 {
-                *out += &format!("\n  CPU:\t\t{}", units::shortest(cpus / NANO));
-            }
-            if memory > 0.0 {
-                *out += &format!("\n  Memory:\t{}", units::bytes_size(memory));
-            }
         }
-    }
-    if number(limits, "Pids") > 0.0 {
-        *out += &format!("\n  PIDs:\t\t{}", number(limits, "Pids"));
+        if cpus > 0 {
+            *out += &format!("\n  CPU:\t\t{}", units::shortest(cpus as f64 / NANO));
+        }
+        if memory > 0 {
+            *out += &format!("\n  Memory:\t{}", units::bytes_size(memory as f64));
+        }
+        if pids > 0 {
+            *out += &format!("\n  PIDs:\t\t{pids}");
+        }
     }
 }
 
-fn attachments(out: &mut String, attachments: &Value, names: &BTreeMap<String, String>) {
-    let attachments = items(attachments);
+fn attachments(out: &mut String, attachments: &[Attachment], names: &BTreeMap<String, String>) {
     if attachments.is_empty() {
         return;
     }
     *out += "\nNetworks:";
     for attachment in attachments {
-        let id = text(&attachment["Target"]);
+        let id = attachment.target();
         *out += &format!(" {}", names.get(id).map_or(id, String::as_str));
     }
     *out += " ";
 }
 
-fn ports(out: &mut String, ports: &Value) {
-    let ports = items(ports);
+fn ports(out: &mut String, ports: &[Port]) {
     if ports.is_empty() {
         return;
     }
     *out += "\nPorts:";
     for port in ports {
-        let number = |key: &str| port[key].as_u64().unwrap_or(0);
         *out += &format!(
             "\n PublishedPort = {}\n  Protocol = {}\n  TargetPort = {}\n  PublishMode = {}",
-            number("PublishedPort"),
-            text(&port["Protocol"]),
-            number("TargetPort"),
-            text(&port["PublishMode"])
+            port.published(),
+            port.protocol(),
+            port.target(),
+            port.mode()
         );
     }
     *out += " ";
 }
 
-fn health(out: &mut String, health: &Value) {
-    if !health.is_object() {
-        return;
-    }
-    let nanos = |key: &str| units::duration(health[key].as_i64().unwrap_or(0));
+fn health(out: &mut String, health: Option<&HealthConfig>) {
+    let Some(health) = health else { return };
+
     *out += &format!(
         "\n Healthcheck:\n  Interval = {}\n  Retries = {}\n  StartPeriod =\t{}\n  Timeout =\t{}",
-        nanos("Interval"),
-        health["Retries"].as_i64().unwrap_or(0),
-        nanos("StartPeriod"),
-        nanos("Timeout")
+        units::duration(health.interval()),
+        health.retries(),
+        units::duration(health.start_period()),
+        units::duration(health.timeout())
     );
-    let tests = words(&health["Test"]);
+    let tests = health.test();
     if !tests.is_empty() {
         *out += "\n  Tests:";
         for test in tests {
@@ -349,6 +309,7 @@ fn health(out: &mut String, health: &Value) {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use wsw_engine_types::Decode;
 
     use super::*;
 
@@ -384,7 +345,7 @@ mod tests {
                      Max failure ratio: 0\n Rollback order:    stop-first\nContainerSpec:\n Image:\t\tnginx:1\n\
                      Configs:\n Target:\t/page\n  Source:\tpage\nSecrets:\n Target:\tdb\n  Source:\tdb\n\
                      Endpoint Mode:\tvip\n";
-        assert_eq!(describe(&service, &BTreeMap::new()), shown);
+        assert_eq!(describe(&Service::decode(service), &BTreeMap::new()), shown);
     }
 
     #[test]
@@ -400,7 +361,7 @@ mod tests {
             (asleep, "\nScaling:\n Replicas:\t0 (asleep)\n"),
             (scheduled, "\nNext Run:\t2026-01-01T00:00:00Z\n"),
         ] {
-            let shown = describe(&service, &BTreeMap::new());
+            let shown = describe(&Service::decode(service), &BTreeMap::new());
             assert!(shown.contains(wanted), "{shown}");
         }
     }

@@ -1,13 +1,12 @@
 //! `service ps`.
 
-use serde_json::Value;
+use wsw_engine_types::{service::Service, task::Task};
 
 use crate::{
     Session,
     args::Matches,
     client::{Client, filters},
     errors::Error,
-    json::text,
     node, settings,
     task::{self, Names},
 };
@@ -26,7 +25,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_str())),
     );
-    let tasks = client.get("/tasks", &[("filters", text)]).await?;
+    let tasks: Vec<Task> = client.get("/tasks", &[("filters", text)]).await?;
     let names = Names::new(session.client.clone(), !matches.on("no-resolve"));
     let format = settings::list_format(&matches, "tasksFormat");
     let view = task::View {
@@ -34,7 +33,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         quiet: matches.on("quiet"),
         truncate: !matches.on("no-trunc") && !matches.on("quiet"),
     };
-    task::print(tasks.as_array().map_or(&[], Vec::as_slice), &names, view).await?;
+    task::print(&tasks, &names, view).await?;
     Error::join(missing)
 }
 
@@ -47,26 +46,21 @@ async fn add_services(
 ) -> Result<Vec<Error>, Error> {
     let list =
         |key: &'static str| filters(wanted.iter().map(move |service| (key, service.as_str())));
-    let by_id = client.get("/services", &[("filters", list("id"))]).await?;
-    let by_name = client
+    let by_id: Vec<Service> = client.get("/services", &[("filters", list("id"))]).await?;
+    let by_name: Vec<Service> = client
         .get("/services", &[("filters", list("name"))])
         .await?;
-    let rows = |value: &Value| value.as_array().cloned().unwrap_or_default();
-    let (by_id, by_name) = (rows(&by_id), rows(&by_name));
+
     let mut missing = Vec::new();
     let before = filter.len();
     for service in wanted {
         let exact = by_id
             .iter()
-            .find(|found| text(&found["ID"]) == service)
-            .or_else(|| {
-                by_name
-                    .iter()
-                    .find(|found| text(&found["Spec"]["Name"]) == service)
-            });
+            .find(|found| found.id() == service)
+            .or_else(|| by_name.iter().find(|found| found.spec().name() == service));
         let mut prefixed = by_id
             .iter()
-            .filter(|found| text(&found["ID"]).starts_with(service.as_str()));
+            .filter(|found| found.id().starts_with(service.as_str()));
         let found = match exact {
             Some(found) => Some(found),
             None => {
@@ -80,7 +74,7 @@ async fn add_services(
             }
         };
         match found {
-            Some(found) => filter.push(("service".into(), text(&found["ID"]).to_owned())),
+            Some(found) => filter.push(("service".into(), found.id().to_owned())),
             None => missing.push(Error::Plain(format!("no such service: {service}"))),
         }
     }

@@ -1,6 +1,7 @@
 //! `service scale`.
 
-use serde_json::{Value, json};
+use serde_json::json;
+use wsw_engine_types::{Updated, service::Service};
 
 use super::progress::{self, WaitUntil};
 use crate::{
@@ -8,7 +9,7 @@ use crate::{
     args::{Matches, values},
     errors::Error,
     format::reference::normalize,
-    json::text,
+    json::{Editable, text},
     output,
 };
 
@@ -61,21 +62,22 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
 }
 
 async fn scale(session: &Session, name: &str, replicas: u64) -> Result<(), Error> {
-    output::warnings(&set_replicas(session, name, replicas).await?);
+    output::warnings(set_replicas(session, name, replicas).await?.warnings());
     Ok(())
 }
 
 /// Sets the number of replicas and returns the daemon's answer, which may have warnings.
-pub async fn set_replicas(session: &Session, name: &str, replicas: u64) -> Result<Value, Error> {
+pub async fn set_replicas(session: &Session, name: &str, replicas: u64) -> Result<Updated, Error> {
     let path = crate::client::escape(name);
-    let mut service = session
+    let mut service: Editable<Service> = session
         .client
         .get(&format!("/services/{path}"), &[])
         .await?;
-    let mode = &mut service["Spec"]["Mode"];
-    if mode["Replicated"].is_object() {
+    let current = service.current.spec().mode();
+    let mode = &mut service.spec["Mode"];
+    if current.replicated.is_some() {
         mode["Replicated"]["Replicas"] = json!(replicas);
-    } else if mode["ReplicatedJob"].is_object() {
+    } else if current.replicated_job.is_some() {
         mode["ReplicatedJob"]["TotalCompletions"] = json!(replicas);
     } else {
         return Err(Error::plain(
@@ -88,7 +90,7 @@ pub async fn set_replicas(session: &Session, name: &str, replicas: u64) -> Resul
 /// Writes the changed spec back with the version that was read.
 pub async fn send(
     session: &Session,
-    service: &Value,
+    service: &Editable<Service>,
     extra: &[(&'static str, String)],
 ) -> Result<(), Error> {
     send_with(session, service, extra, &[]).await
@@ -96,33 +98,27 @@ pub async fn send(
 
 pub async fn send_with(
     session: &Session,
-    service: &Value,
+    service: &Editable<Service>,
     extra: &[(&'static str, String)],
     headers: &[(&'static str, String)],
 ) -> Result<(), Error> {
-    output::warnings(&write(session, service, extra, headers).await?);
+    output::warnings(write(session, service, extra, headers).await?.warnings());
     Ok(())
 }
 
 async fn write(
     session: &Session,
-    service: &Value,
+    service: &Editable<Service>,
     extra: &[(&'static str, String)],
     headers: &[(&'static str, String)],
-) -> Result<Value, Error> {
-    let mut query = vec![(
-        "version",
-        service["Version"]["Index"]
-            .as_u64()
-            .unwrap_or(0)
-            .to_string(),
-    )];
+) -> Result<Updated, Error> {
+    let mut query = vec![("version", service.current.version().index().to_string())];
     query.extend_from_slice(extra);
-    let mut spec = service["Spec"].clone();
+    let mut spec = service.spec.clone();
     if let Some(image) = spec["TaskTemplate"]["ContainerSpec"].get_mut("Image") {
         *image = json!(normalize(text(image)));
     }
-    let path = format!("/services/{}/update", text(&service["ID"]));
+    let path = format!("/services/{}/update", service.current.id());
     session
         .client
         .post_with(&path, &query, &spec, headers)

@@ -7,6 +7,7 @@ use super::{options, update_spec};
 use crate::{
     args::{Matches, Outcome, parse},
     commands,
+    request::body,
 };
 
 fn matches(words: &[&str]) -> Matches {
@@ -21,7 +22,9 @@ fn matches(words: &[&str]) -> Matches {
 fn create(words: &[&str]) -> Result<Value, String> {
     let all: Vec<&str> = ["service", "create"].iter().chain(words).copied().collect();
     let matches = matches(&all);
-    options::spec(&matches, &matches.args[0], &matches.args[1..]).map_err(|error| error.to_string())
+    options::spec(&matches, &matches.args[0], &matches.args[1..])
+        .map(|spec| body(&spec))
+        .map_err(|error| error.to_string())
 }
 
 #[track_caller]

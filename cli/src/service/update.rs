@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use wsw_api::payload::PayloadKind;
+use wsw_engine_types::{Decode, service::Service, task::TaskSpec};
 
 use super::{create, mounts, options, progress, scale, update_spec};
 use crate::{
@@ -10,7 +11,7 @@ use crate::{
     client::escape,
     errors::Error,
     format::reference::normalize,
-    json::text,
+    json::{Editable, text},
     output, pack,
     payload::reference::{self, Reference},
     registry,
@@ -19,7 +20,7 @@ use crate::{
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let name = &matches.args[0];
-    let mut service = session
+    let mut service: Editable<Service> = session
         .client
         .get(&format!("/services/{}", escape(name)), &[])
         .await?;
@@ -39,15 +40,15 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     // Resolving a new digest needs the credentials of the image's registry.
     let image = matches
         .text("image")
-        .unwrap_or_else(|| text(&service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"]))
+        .unwrap_or_else(|| service.current.spec().task().container().image())
         .to_owned();
     let headers = registry::registry_auth(&matches, &image);
     if !matches.on("rollback") {
-        update_spec::change(&mut service["Spec"], &matches)?;
-        networks(&session, &mut service["Spec"], &matches).await?;
+        update_spec::change(&mut service.spec, &matches)?;
+        networks(&session, &mut service.spec, &matches).await?;
         references(
             &session,
-            &mut service["Spec"]["TaskTemplate"]["ContainerSpec"],
+            &mut service.spec["TaskTemplate"]["ContainerSpec"],
             &matches,
         )
         .await?;
@@ -57,11 +58,9 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
             } else {
                 normalize(image)
             };
-            service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] = json!(image);
+            service.spec["TaskTemplate"]["ContainerSpec"]["Image"] = json!(image);
             if !matches.on("no-resolve-image") {
-                warning =
-                    registry::pin_image(&session, &mut service["Spec"]["TaskTemplate"], &headers)
-                        .await?;
+                warning = pin_image(&session, &mut service.spec["TaskTemplate"], &headers).await?;
             }
         }
     }
@@ -81,6 +80,24 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         create::wait_until(&matches),
     )
     .await
+}
+
+/// Does [`registry::pin_image`] for a task's spec with unknown fields.
+async fn pin_image(
+    session: &Session,
+    task: &mut Value,
+    headers: &[(&'static str, String)],
+) -> Result<Option<String>, Error> {
+    let mut pinned = TaskSpec {
+        placement: None,
+        ..TaskSpec::decode(task.clone())
+    };
+    let warning = registry::pin_image(session, &mut pinned, headers).await?;
+    task["ContainerSpec"]["Image"] = pinned.container().image().into();
+    if let Some(platforms) = &pinned.placement().platforms {
+        task["Placement"]["Platforms"] = part(platforms);
+    }
+    Ok(warning)
 }
 
 /// Applies `--network-add` and `--network-rm`.
@@ -176,7 +193,8 @@ async fn references(
         if kind == PayloadKind::Config && !wanted.is_empty() && !has_wanted {
             added.push(Reference::for_runtime(wanted.clone()));
         }
-        kept.extend(reference::resolve(session, kind, added).await?);
+        let added = reference::resolve(session, kind, added).await?;
+        kept.extend(added.into_iter().map(|added| added.into_json(kind)));
         match (kept.is_empty(), container.as_object_mut()) {
             (true, Some(container)) => {
                 container.remove(list);

@@ -6,15 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
 use wsw_api::automation::{AFTER, Automation};
-
-use crate::json::text;
+use wsw_engine_types::service::ServiceSpec;
 
 /// Checks the specs of a stack's services.
-pub fn check<'a>(specs: impl Iterator<Item = &'a Value>) -> Result<(), String> {
+pub fn check<'a>(specs: impl Iterator<Item = &'a ServiceSpec>) -> Result<(), String> {
     let services: BTreeMap<String, BTreeMap<String, String>> = specs
-        .map(|spec| (text(&spec["Name"]).to_owned(), labels(spec)))
+        .map(|spec| (spec.name().to_owned(), spec.labels().clone()))
         .collect();
     // Services of the file that each one waits for.
     let mut waiting: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -29,13 +27,6 @@ pub fn check<'a>(specs: impl Iterator<Item = &'a Value>) -> Result<(), String> {
         waiting.insert(name, others.collect());
     }
     find_cycle(waiting)
-}
-
-fn labels(spec: &Value) -> BTreeMap<String, String> {
-    let labels = spec["Labels"].as_object().into_iter().flatten();
-    labels
-        .map(|(name, value)| (name.clone(), text(value).to_owned()))
-        .collect()
 }
 
 fn find_cycle<'a>(mut waiting: BTreeMap<&'a str, Vec<&'a str>>) -> Result<(), String> {
@@ -74,10 +65,11 @@ mod tests {
     use super::*;
     use crate::compose::convert::NAMESPACE;
     use serde_json::json;
+    use wsw_engine_types::Decode;
 
-    fn service(name: &str, label: &str, value: &str) -> Value {
+    fn service(name: &str, label: &str, value: &str) -> ServiceSpec {
         let labels = json!({NAMESPACE: "shop", label: value});
-        json!({"Name": format!("shop_{name}"), "Labels": labels})
+        ServiceSpec::decode(json!({"Name": format!("shop_{name}"), "Labels": labels}))
     }
 
     #[test]

@@ -4,6 +4,12 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use wsw_api::payload::PayloadKind;
+use wsw_engine_types::{
+    Created, Updated,
+    service::{Service, ServiceSpec},
+    system::Info,
+    task::ContainerSpec,
+};
 
 use super::{automation, check_name, list::owned_services, objects, remove};
 use crate::{
@@ -17,10 +23,10 @@ use crate::{
     credentials,
     errors::Error,
     format::reference::normalize,
-    json::text,
     output,
     payload::reference,
     registry,
+    request::body,
     service::progress::{self, WaitUntil},
 };
 
@@ -57,8 +63,8 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     if !matches.changed("detach") {
         output::warn(BACKGROUND);
     }
-    let info = session.client.get("/info", &[]).await?;
-    if info["Swarm"]["ControlAvailable"] != Value::Bool(true) {
+    let info: Info = session.client.get("/info", &[]).await?;
+    if !info.swarm().control() {
         let advice = "Use \"wsw swarm init\" or \"wsw swarm join\" to connect this node to swarm and try again";
         return Err(Error::Plain(format!(
             "this node is not a swarm manager. {advice}"
@@ -74,7 +80,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         let mut stale = owned_services(&session, stack).await?;
         stale.retain(|service| {
             config["services"]
-                .get(namespace.descope(text(&service["Spec"]["Name"])))
+                .get(namespace.descope(service.spec().name()))
                 .is_none()
         });
         remove::remove_services(&session, stale).await?;
@@ -112,7 +118,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
 struct Draft<'a> {
     /// Name in the stack file.
     key: &'a str,
-    spec: Value,
+    spec: ServiceSpec,
     references: convert::References,
 }
 
@@ -139,42 +145,27 @@ fn in_service(key: &str, why: &str) -> Error {
 async fn resolve_references(
     session: &Session,
     drafts: Vec<Draft<'_>>,
-) -> Result<Vec<Value>, Error> {
+) -> Result<Vec<ServiceSpec>, Error> {
     let mut specs = Vec::new();
     for draft in drafts {
         let mut spec = draft.spec;
-        let container = &mut spec["TaskTemplate"]["ContainerSpec"];
-        for (kind, list, name, given) in [
-            (
-                PayloadKind::Secret,
-                "Secrets",
-                "SecretName",
-                draft.references.secrets,
-            ),
-            (
-                PayloadKind::Config,
-                "Configs",
-                "ConfigName",
-                draft.references.configs,
-            ),
-        ] {
+        let resolve = async |kind, given| {
             let found = reference::resolve(session, kind, given).await;
             let mut found = found.map_err(|error| in_service(draft.key, &error.to_string()))?;
-            found.sort_by(|a, b| text(&a[name]).cmp(text(&b[name])));
-            // A credential spec refers to its config by ID.
-            if let Some(config) = found
-                .iter()
-                .find(|reference| reference["Runtime"].is_object())
-            {
-                container["Privileges"]["CredentialSpec"]["Config"] = config["ConfigID"].clone();
-            }
-            if !found.is_empty() {
-                container[list] = found.into();
-            }
-        }
+            found.sort_by(|a, b| a.name.cmp(&b.name));
+            Ok::<_, Error>(found)
+        };
+        let secrets = resolve(PayloadKind::Secret, draft.references.secrets).await?;
+        let configs = resolve(PayloadKind::Config, draft.references.configs).await?;
+        reference::attach(container(&mut spec), secrets, configs);
         specs.push(spec);
     }
     Ok(specs)
+}
+
+fn container(spec: &mut ServiceSpec) -> &mut ContainerSpec {
+    let task = spec.task.get_or_insert_default();
+    task.container.get_or_insert_default()
 }
 
 struct Deployment<'a> {
@@ -184,21 +175,21 @@ struct Deployment<'a> {
 }
 
 impl Deployment<'_> {
-    async fn services(&self, stack: &str, specs: Vec<Value>) -> Result<Vec<String>, Error> {
+    async fn services(&self, stack: &str, specs: Vec<ServiceSpec>) -> Result<Vec<String>, Error> {
         let known = owned_services(self.session, stack).await?;
-        let known: BTreeMap<&str, &Value> = known
+        let known: BTreeMap<&str, &Service> = known
             .iter()
-            .map(|service| (text(&service["Spec"]["Name"]), service))
+            .map(|service| (service.spec().name(), service))
             .collect();
         let mut ids = Vec::new();
         for spec in specs {
-            let image = text(&spec["TaskTemplate"]["ContainerSpec"]["Image"]).to_owned();
+            let image = spec.task().container().image().to_owned();
             let headers = if self.sends_credentials {
                 vec![credentials::header(&image)]
             } else {
                 Vec::new()
             };
-            let name = text(&spec["Name"]).to_owned();
+            let name = spec.name().to_owned();
             let id = match known.get(name.as_str()) {
                 Some(service) => self.update(service, spec, &headers).await,
                 None => self.create(spec, &headers).await,
@@ -210,10 +201,10 @@ impl Deployment<'_> {
 
     async fn create(
         &self,
-        mut spec: Value,
+        mut spec: ServiceSpec,
         headers: &[(&'static str, String)],
     ) -> Result<String, Error> {
-        let name = text(&spec["Name"]).to_owned();
+        let name = spec.name().to_owned();
         output::line(&format!("Creating service {name}"))?;
         if self.resolve != "never" {
             self.pin(&mut spec, headers).await?;
@@ -221,28 +212,25 @@ impl Deployment<'_> {
         let made = self
             .session
             .client
-            .post_with("/services/create", &[], &spec, headers)
+            .post_with("/services/create", &[], &body(&spec), headers)
             .await;
-        let made = made
+        let made: Created = made
             .map_err(|error| Error::Plain(format!("failed to create service {name}: {error}")))?;
-        output::warnings(&made);
-        Ok(text(&made["ID"]).to_owned())
+        output::warnings(made.warnings());
+        Ok(made.id().to_owned())
     }
 
     async fn update(
         &self,
-        service: &Value,
-        mut spec: Value,
+        service: &Service,
+        mut spec: ServiceSpec,
         headers: &[(&'static str, String)],
     ) -> Result<String, Error> {
-        let (name, id) = (
-            text(&spec["Name"]).to_owned(),
-            text(&service["ID"]).to_owned(),
-        );
+        let (name, id) = (spec.name().to_owned(), service.id().to_owned());
         output::line(&format!("Updating service {name} (id: {id})"))?;
-        let before = &service["Spec"];
+        let before = service.spec();
         let is_same_image =
-            spec["TaskTemplate"]["ContainerSpec"]["Image"] == before["Labels"][convert::IMAGE];
+            spec.task().container().image.as_ref() == before.labels().get(convert::IMAGE);
         let asks = match self.resolve {
             "always" => true,
             "changed" => !is_same_image,
@@ -250,36 +238,35 @@ impl Deployment<'_> {
         };
         if !asks && is_same_image {
             // Keep the digest of the last deployment: removing it would restart the tasks.
-            spec["TaskTemplate"]["ContainerSpec"]["Image"] =
-                before["TaskTemplate"]["ContainerSpec"]["Image"].clone();
+            container(&mut spec).image = before.task().container().image.clone();
         }
-        spec["TaskTemplate"]["ForceUpdate"] = before["TaskTemplate"]["ForceUpdate"].clone();
+        spec.task.get_or_insert_default().force_update = before.task().force_update;
         let warning = if asks {
             self.pin(&mut spec, headers).await?
         } else {
             None
         };
         let path = format!("/services/{}/update", escape(&id));
-        let query = [("version", service["Version"]["Index"].to_string())];
+        let query = [("version", service.version().index().to_string())];
         let answer = self
             .session
             .client
-            .post_with(&path, &query, &spec, headers)
+            .post_with(&path, &query, &body(&spec), headers)
             .await;
-        let answer = answer
+        let answer: Updated = answer
             .map_err(|error| Error::Plain(format!("failed to update service {name}: {error}")))?;
-        output::warnings(&answer);
+        output::warnings(answer.warnings());
         registry::warn(warning);
         Ok(id)
     }
 
     async fn pin(
         &self,
-        spec: &mut Value,
+        spec: &mut ServiceSpec,
         headers: &[(&'static str, String)],
     ) -> Result<Option<String>, Error> {
-        let image = normalize(text(&spec["TaskTemplate"]["ContainerSpec"]["Image"]));
-        spec["TaskTemplate"]["ContainerSpec"]["Image"] = image.into();
-        registry::pin_image(self.session, &mut spec["TaskTemplate"], headers).await
+        let image = normalize(spec.task().container().image());
+        container(spec).image = Some(image);
+        registry::pin_image(self.session, spec.task.get_or_insert_default(), headers).await
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use wsw_engine_types::{service::Service, task::Task};
 
 use super::{check_name, of_stack};
 use crate::{
@@ -12,7 +12,6 @@ use crate::{
     compose::convert::NAMESPACE,
     errors::Error,
     format::{natural, table},
-    json::text,
     output, service, settings,
     task::{self, Names},
     template::Val,
@@ -26,12 +25,11 @@ const COLUMNS: table::Columns = table::Columns {
 
 pub async fn ls(session: Session, matches: Matches) -> Result<(), Error> {
     let query = filter_query(&[("label".to_owned(), NAMESPACE.to_owned())]);
-    let services = session.client.get("/services", &query).await?;
+    let services: Vec<Service> = session.client.get("/services", &query).await?;
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    for service in services.as_array().into_iter().flatten() {
-        *counts
-            .entry(text(&service["Spec"]["Labels"][NAMESPACE]))
-            .or_default() += 1;
+    for service in &services {
+        let stack = service.spec().labels().get(NAMESPACE);
+        *counts.entry(stack.map_or("", String::as_str)).or_default() += 1;
     }
     let mut stacks: Vec<_> = counts.into_iter().collect();
     stacks.sort_by(|(a, _), (b, _)| natural::compare(a, b));
@@ -64,23 +62,23 @@ pub async fn services(session: Session, matches: Matches) -> Result<(), Error> {
     if !quiet {
         query.push(("status", "true".into()));
     }
-    let services = session.client.get("/services", &query).await?;
-    let services = services.as_array().map_or(&[][..], Vec::as_slice);
+    let services: Vec<Service> = session.client.get("/services", &query).await?;
+
     if services.is_empty() {
         output::warn(&format!("Nothing found in stack: {stack}"));
         return Ok(());
     }
-    service::ls::print(services, &matches)
+    service::ls::print(&services, &matches)
 }
 
 pub async fn ps(session: Session, matches: Matches) -> Result<(), Error> {
     let stack = &matches.args[0];
     check_name(stack)?;
-    let tasks = session
+    let tasks: Vec<Task> = session
         .client
         .get("/tasks", &filter_query(&filters_of(&matches, stack)))
         .await?;
-    let tasks: &[Value] = tasks.as_array().map_or(&[], Vec::as_slice);
+
     if tasks.is_empty() {
         return Err(Error::Plain(format!("nothing found in stack: {stack}")));
     }
@@ -91,10 +89,10 @@ pub async fn ps(session: Session, matches: Matches) -> Result<(), Error> {
         quiet: matches.on("quiet"),
         truncate: !matches.on("no-trunc"),
     };
-    task::print(tasks, &names, view).await
+    task::print(&tasks, &names, view).await
 }
 
 /// Lists the services of a stack.
-pub async fn owned_services(session: &Session, stack: &str) -> Result<Vec<Value>, Error> {
+pub async fn owned_services(session: &Session, stack: &str) -> Result<Vec<Service>, Error> {
     of_stack(&session.client, "/services", stack).await
 }

@@ -9,7 +9,7 @@ mod list;
 mod objects;
 mod remove;
 
-use serde_json::Value;
+use wsw_engine_types::Decode;
 
 pub use deploy::{config, run as deploy};
 pub use list::{ls, ps, services};
@@ -33,19 +33,19 @@ fn check_name(name: &str) -> Result<(), Error> {
 }
 
 /// Lists the objects of one type (`/services`, `/networks`…) that belong to a stack.
-async fn of_stack(client: &Client, path: &str, stack: &str) -> Result<Vec<Value>, Error> {
+async fn of_stack<T: Decode>(client: &Client, path: &str, stack: &str) -> Result<Vec<T>, Error> {
     let label = format!("{NAMESPACE}={stack}");
-    match client
+    client
         .get(path, &[("filters", filters([("label", label.as_str())]))])
-        .await?
-    {
-        Value::Array(objects) => Ok(objects),
-        _ => Ok(Vec::new()),
-    }
+        .await
 }
 
 /// Like [`of_stack`], but empty if the daemon does not support the type.
-async fn of_stack_if_known(client: &Client, path: &str, stack: &str) -> Result<Vec<Value>, Error> {
+async fn of_stack_if_known<T: Decode>(
+    client: &Client,
+    path: &str,
+    stack: &str,
+) -> Result<Vec<T>, Error> {
     match of_stack(client, path, stack).await {
         Err(Error::Daemon { status: 501, .. }) => Ok(Vec::new()),
         listed => listed,

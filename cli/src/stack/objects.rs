@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use wsw_api::payload::PayloadKind;
-use wsw_engine_types::{network::NetworkCreate, payload::SecretSpec};
+use wsw_engine_types::{
+    network::{Network, NetworkCreate},
+    payload::{Secret, SecretSpec},
+};
 
 use super::of_stack;
 use crate::{
@@ -13,7 +16,6 @@ use crate::{
     client::{escape, filters},
     compose::convert::{self, Namespace},
     errors::Error,
-    json::text,
     output, payload,
     request::{body, part},
 };
@@ -45,9 +47,9 @@ pub async fn networks(
 /// Completes the requests for the networks that do not exist yet.
 fn missing(
     wanted: BTreeMap<String, NetworkCreate>,
-    known: &[Value],
+    known: &[Network],
 ) -> Vec<(String, NetworkCreate)> {
-    let known: BTreeSet<&str> = known.iter().map(|network| text(&network["Name"])).collect();
+    let known: BTreeSet<&str> = known.iter().map(|network| network.name()).collect();
     let mut missing = Vec::new();
     for (name, mut body) in wanted {
         if known.contains(name.as_str()) {
@@ -66,13 +68,13 @@ async fn check_external(session: &Session, name: &str) -> Result<(), Error> {
     }
     match session
         .client
-        .get(&format!("/networks/{}", escape(name)), &[])
+        .get::<Network>(&format!("/networks/{}", escape(name)), &[])
         .await
     {
-        Ok(network) if network["Scope"] == "swarm" => Ok(()),
+        Ok(network) if network.scope() == "swarm" => Ok(()),
         Ok(network) => Err(Error::Plain(format!(
             "network {name:?} is declared as external, but it is not in the right scope: {:?} instead of \"swarm\"",
-            text(&network["Scope"])
+            network.scope()
         ))),
         Err(error) if error.is_not_found() => Err(Error::Plain(format!(
             "network {name:?} is declared as external, but could not be found. You need to create a swarm-scoped network before the stack is deployed"
@@ -93,19 +95,19 @@ pub async fn payloads(
         let name = spec.name.as_deref().unwrap_or_default();
         // By its path, the daemon would also find an object whose ID begins like the name.
         let query = [("filters", filters([("names", name)]))];
-        let found = session
+        let found: Vec<Secret> = session
             .client
             .get(&payload::list_path(kind), &query)
             .await?;
-        let Some(known) = found.get(0) else {
+        let Some(known) = found.first() else {
             output::line(&format!("Creating {word} {name}"))?;
             let path = format!("{}/create", payload::list_path(kind));
             let made = session.client.post(&path, &[], Some(&body(&spec))).await;
             made.map_err(|error| failed("create", word, name, &error))?;
             continue;
         };
-        let path = format!("{}/update", payload::path(kind, text(&known["ID"])));
-        let version = [("version", known["Version"]["Index"].to_string())];
+        let path = format!("{}/update", payload::path(kind, known.id()));
+        let version = [("version", known.version().index().to_string())];
         let updated = session
             .client
             .post(&path, &version, Some(&body(&spec)))

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
+use wsw_engine_types::{network::Network, payload::Secret, service::Service, task::Task};
 
 use super::{check_name, list::owned_services, of_stack, of_stack_if_known};
-use crate::{Session, args::Matches, client::escape, errors::Error, json::text, output};
+use crate::{Session, args::Matches, client::escape, errors::Error, output};
 
 /// Final states of a task.
 const ENDED: [&str; 6] = [
@@ -38,27 +38,21 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
 async fn remove(session: &Session, stack: &str, detach: bool) -> Result<Result<(), Error>, Error> {
     let client = &session.client;
     let services = owned_services(session, stack).await?;
-    let networks = of_stack(client, "/networks", stack).await?;
-    let secrets = of_stack_if_known(client, "/secrets", stack).await?;
-    let configs = of_stack_if_known(client, "/configs", stack).await?;
+    let networks: Vec<Network> = of_stack(client, "/networks", stack).await?;
+    let secrets: Vec<Secret> = of_stack_if_known(client, "/secrets", stack).await?;
+    let configs: Vec<Secret> = of_stack_if_known(client, "/configs", stack).await?;
     if services.len() + networks.len() + secrets.len() + configs.len() == 0 {
         output::warn(&format!("Nothing found in stack: {stack}"));
         return Ok(Ok(()));
     }
     let mut failed = remove_services(session, services).await?;
-    for (kind, objects) in [
-        ("secret", secrets),
-        ("config", configs),
-        ("network", networks),
-    ] {
+    for (kind, objects) in [("secret", secrets), ("config", configs)] {
         for object in objects {
-            let (id, name) = if kind == "network" {
-                (&object["Id"], &object["Name"])
-            } else {
-                (&object["ID"], &object["Spec"]["Name"])
-            };
-            failed |= remove_one(session, kind, text(id), text(name)).await?;
+            failed |= remove_one(session, kind, object.id(), object.spec().name()).await?;
         }
+    }
+    for network in networks {
+        failed |= remove_one(session, "network", network.id(), network.name()).await?;
     }
     if failed {
         return Ok(Err(Error::Plain(format!(
@@ -72,17 +66,11 @@ async fn remove(session: &Session, stack: &str, detach: bool) -> Result<Result<(
 }
 
 /// Removes services by name; returns true if one could not be removed.
-pub async fn remove_services(session: &Session, mut services: Vec<Value>) -> Result<bool, Error> {
-    services.sort_by(|a, b| text(&a["Spec"]["Name"]).cmp(text(&b["Spec"]["Name"])));
+pub async fn remove_services(session: &Session, mut services: Vec<Service>) -> Result<bool, Error> {
+    services.sort_by(|a, b| a.spec().name().cmp(b.spec().name()));
     let mut failed = false;
     for service in &services {
-        failed |= remove_one(
-            session,
-            "service",
-            text(&service["ID"]),
-            text(&service["Spec"]["Name"]),
-        )
-        .await?;
+        failed |= remove_one(session, "service", service.id(), service.spec().name()).await?;
     }
     Ok(failed)
 }
@@ -104,10 +92,10 @@ async fn remove_one(session: &Session, kind: &str, id: &str, name: &str) -> Resu
 
 async fn wait_for_tasks(session: &Session, stack: &str) -> Result<(), Error> {
     loop {
-        let tasks = of_stack(&session.client, "/tasks", stack).await?;
+        let tasks: Vec<Task> = of_stack(&session.client, "/tasks", stack).await?;
         if tasks
             .iter()
-            .all(|task| ENDED.contains(&text(&task["Status"]["State"])))
+            .all(|task| ENDED.contains(&task.status().state()))
         {
             return Ok(());
         }

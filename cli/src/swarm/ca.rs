@@ -1,14 +1,18 @@
 //! `swarm ca`: prints or rotates the root certificate.
 
-use serde_json::{Value, json};
+use serde_json::json;
 use sha2::Digest;
+use wsw_engine_types::{
+    node::{Node, TlsInfo},
+    swarm::Swarm,
+};
 
 use super::{external_ca, flags, update};
 use crate::{
     Session,
     args::Matches,
     errors::Error,
-    json::text,
+    json::Editable,
     output,
     service::progress::{Display, Line},
 };
@@ -17,7 +21,7 @@ use crate::{
 const PACE: std::time::Duration = std::time::Duration::from_millis(200);
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
-    let mut swarm = session.client.get("/swarm", &[]).await?;
+    let mut swarm: Editable<Swarm> = session.client.get("/swarm", &[]).await?;
     if !matches.on("rotate") {
         for flag in ["ca-cert", "ca-key", "cert-expiry", "external-ca"] {
             if matches.changed(flag) {
@@ -26,7 +30,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
                 )));
             }
         }
-        return show_root(&swarm);
+        return show_root(&swarm.current);
     }
     let (cert, key, external) = (
         matches.text("ca-cert"),
@@ -49,11 +53,10 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
             .map_err(Error::Plain)
     };
     let (cert, key) = (read(cert)?, read(key)?);
-    let spec = &mut swarm["Spec"];
+    let spec = &mut swarm.spec;
     flags::change_ca(spec, &matches, Some(&cert))?;
     if cert.is_empty() && key.is_empty() {
-        spec["CAConfig"]["ForceRotate"] =
-            json!(spec["CAConfig"]["ForceRotate"].as_u64().unwrap_or(0) + 1);
+        spec["CAConfig"]["ForceRotate"] = json!(swarm.current.spec().ca().force_rotate() + 1);
     } else {
         spec["CAConfig"]["SigningCACert"] = json!(cert);
         spec["CAConfig"]["SigningCAKey"] = json!(key);
@@ -65,15 +68,15 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     show_root(&converged(&session, matches.on("quiet")).await?)
 }
 
-fn show_root(swarm: &Value) -> Result<(), Error> {
-    match text(&swarm["TLSInfo"]["TrustRoot"]).trim() {
+fn show_root(swarm: &Swarm) -> Result<(), Error> {
+    match swarm.tls().trust_root().trim() {
         "" => Err(Error::plain("No CA information available")),
         root => output::line(root),
     }
 }
 
 /// Waits until every node has a certificate of the new root and trusts it.
-async fn converged(session: &Session, quiet: bool) -> Result<Value, Error> {
+async fn converged(session: &Session, quiet: bool) -> Result<Swarm, Error> {
     let mut display = Display::new(quiet);
     let mut done = false;
     loop {
@@ -81,12 +84,8 @@ async fn converged(session: &Session, quiet: bool) -> Result<Value, Error> {
         if done {
             return Ok(swarm);
         }
-        let nodes = session.client.get("/nodes", &[]).await?;
-        for line in lines(
-            &swarm,
-            nodes.as_array().map(Vec::as_slice).unwrap_or_default(),
-            &mut done,
-        ) {
+        let nodes: Vec<Node> = session.client.get("/nodes", &[]).await?;
+        for line in lines(&swarm, &nodes, &mut done) {
             display.show(line)?;
         }
         tokio::time::sleep(PACE).await;
@@ -94,25 +93,24 @@ async fn converged(session: &Session, quiet: bool) -> Result<Value, Error> {
 }
 
 /// Builds the progress lines of a rotation.
-fn lines(swarm: &Value, nodes: &[Value], done: &mut bool) -> [Line; 3] {
-    let wanted = &swarm["TLSInfo"];
-    let counted = |right: &dyn Fn(&Value) -> bool| {
+fn lines(swarm: &Swarm, nodes: &[Node], done: &mut bool) -> [Line; 3] {
+    let wanted = swarm.tls();
+    let counted = |right: &dyn Fn(&TlsInfo) -> bool| {
         nodes
             .iter()
-            .filter(|node| right(&node["Description"]["TLSInfo"]))
+            .filter(|node| right(node.description().tls()))
             .count() as u64
     };
     let issued = counted(&|own| {
-        ["CertIssuerPublicKey", "CertIssuerSubject"]
-            .iter()
-            .all(|field| own[field] == wanted[field])
+        own.issuer_public_key == wanted.issuer_public_key
+            && own.issuer_subject == wanted.issuer_subject
     });
-    let trusting = counted(&|own| own["TrustRoot"] == wanted["TrustRoot"]);
+    let trusting = counted(&|own| own.trust_root() == wanted.trust_root());
     let total = nodes.len() as u64;
     // Until then, the nodes trust the old root.
-    let follows = issued == total && swarm["RootRotationInProgress"] != Value::Bool(true);
+    let follows = issued == total && !swarm.root_rotation();
     *done = follows && trusting == total;
-    let digest = sha2::Sha256::digest(text(&wanted["TrustRoot"]));
+    let digest = sha2::Sha256::digest(wanted.trust_root());
     let hex: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
     let line = |name: &str, action: &str, done: u64| Line {
         name: name.into(),

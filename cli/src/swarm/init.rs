@@ -23,7 +23,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     output::line(
         "To add a manager to this swarm, run 'wsw swarm join-token manager' and follow the instructions.",
     )?;
-    if request["AutoLockManagers"] == Value::Bool(true) {
+    if matches.on("autolock") {
         unlock::print_command(&unlock::fetch_key(&session).await?)?;
     }
     Ok(())

@@ -1,7 +1,6 @@
 //! `swarm join`.
 
-use serde_json::Value;
-use wsw_engine_types::swarm::JoinRequest;
+use wsw_engine_types::{swarm::JoinRequest, system::Info};
 
 use super::flags;
 use crate::{Session, args::Matches, errors::Error, output, request::part};
@@ -21,8 +20,8 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         .client
         .post("/swarm/join", &[], Some(&part(&request)))
         .await?;
-    let info = session.client.get("/info", &[]).await?;
-    let role = if info["Swarm"]["ControlAvailable"] == Value::Bool(true) {
+    let info: Info = session.client.get("/info", &[]).await?;
+    let role = if info.swarm().control() {
         "manager"
     } else {
         "worker"

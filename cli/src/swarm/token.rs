@@ -2,8 +2,10 @@
 
 use std::net::IpAddr;
 
+use wsw_engine_types::{node::Node, swarm::Swarm, system::Info};
+
 use super::update;
-use crate::{Session, args::Matches, client::escape, errors::Error, json::text, output};
+use crate::{Session, args::Matches, client::escape, errors::Error, output};
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let role = matches.args[0].as_str();
@@ -29,15 +31,18 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         }
     }
     // Read it after the rotation, which creates a new token.
-    let swarm = session.client.get("/swarm", &[]).await?;
+    let swarm: Swarm = session.client.get("/swarm", &[]).await?;
     if quiet {
-        return output::line(text(
-            &swarm["JoinTokens"][if worker { "Worker" } else { "Manager" }],
-        ));
+        let tokens = swarm.join_tokens();
+        return output::line(if worker {
+            tokens.worker()
+        } else {
+            tokens.manager()
+        });
     }
-    let info = session.client.get("/info", &[]).await?;
-    print_join_command(&session, text(&info["Swarm"]["NodeID"]), worker, manager).await?;
-    warn_of_loopback(text(&info["Swarm"]["NodeAddr"]));
+    let info: Info = session.client.get("/info", &[]).await?;
+    print_join_command(&session, info.swarm().node_id(), worker, manager).await?;
+    warn_of_loopback(info.swarm().node_addr());
     Ok(())
 }
 
@@ -57,21 +62,20 @@ pub async fn print_join_command(
     worker: bool,
     manager: bool,
 ) -> Result<(), Error> {
-    let node = session
+    let node: Node = session
         .client
         .get(&format!("/nodes/{}", escape(node)), &[])
         .await?;
-    let swarm = session.client.get("/swarm", &[]).await?;
-    if !node["ManagerStatus"].is_object() {
+    let swarm: Swarm = session.client.get("/swarm", &[]).await?;
+    if node.manager.is_none() {
         return Ok(());
     }
-    let address = text(&node["ManagerStatus"]["Addr"]);
-    for (wanted, role, key) in [
-        (worker, "worker", "Worker"),
-        (manager, "manager", "Manager"),
+    let address = node.manager().addr();
+    for (wanted, role, token) in [
+        (worker, "worker", swarm.join_tokens().worker()),
+        (manager, "manager", swarm.join_tokens().manager()),
     ] {
         if wanted {
-            let token = text(&swarm["JoinTokens"][key]);
             output::print(&format!(
                 "To add a {role} to this swarm, run the following command:\n\n    wsw swarm join --token {token} {address}\n\n"
             ))?;

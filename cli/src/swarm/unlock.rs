@@ -2,16 +2,20 @@
 
 use std::io::{BufRead, IsTerminal};
 
-use serde_json::Value;
-use wsw_engine_types::swarm::UnlockRequest;
+use wsw_engine_types::{
+    swarm::{Swarm, UnlockKey, UnlockRequest},
+    system::Info,
+};
 
 use super::update::{self, Rotate};
-use crate::{Session, args::Matches, errors::Error, json::text, output, platform, request::part};
+use crate::{
+    Session, args::Matches, errors::Error, json::Editable, output, platform, request::part,
+};
 
 pub async fn run(session: Session, _: Matches) -> Result<(), Error> {
     // Check the state before asking for a key.
-    let info = session.client.get("/info", &[]).await?;
-    match text(&info["Swarm"]["LocalNodeState"]) {
+    let info: Info = session.client.get("/info", &[]).await?;
+    match info.swarm().state() {
         "inactive" => return Err(Error::plain("Error: This node is not part of a swarm")),
         "pending" | "active" | "error" => return Err(Error::plain("Error: swarm is not locked")),
         _ => {}
@@ -44,8 +48,8 @@ fn read_key(prompt: &str) -> Result<String, Error> {
 pub async fn key(session: Session, matches: Matches) -> Result<(), Error> {
     let quiet = matches.on("quiet");
     if matches.on("rotate") {
-        let swarm = session.client.get("/swarm", &[]).await?;
-        if swarm["Spec"]["EncryptionConfig"]["AutoLockManagers"] != Value::Bool(true) {
+        let swarm: Editable<Swarm> = session.client.get("/swarm", &[]).await?;
+        if !swarm.current.spec().encryption().auto_lock() {
             return Err(Error::plain(
                 "cannot rotate because autolock is not turned on",
             ));
@@ -75,12 +79,12 @@ pub async fn key(session: Session, matches: Matches) -> Result<(), Error> {
 }
 
 pub async fn fetch_key(session: &Session) -> Result<String, Error> {
-    let answer = session
+    let answer: UnlockKey = session
         .client
         .get("/swarm/unlockkey", &[])
         .await
         .map_err(|error| Error::Plain(format!("could not fetch unlock key: {error}")))?;
-    Ok(text(&answer["UnlockKey"]).to_owned())
+    Ok(answer.key().to_owned())
 }
 
 pub fn print_command(key: &str) -> Result<(), Error> {

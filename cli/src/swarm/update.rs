@@ -1,13 +1,13 @@
 //! `swarm update`, and writing back a swarm's spec.
 
-use serde_json::Value;
+use wsw_engine_types::swarm::Swarm;
 
 use super::{commands::UPDATE, flags, unlock};
 use crate::{
     Session,
     args::{Matches, help::help},
     errors::Error,
-    json::text,
+    json::Editable,
     output,
 };
 
@@ -23,34 +23,29 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     if matches.changed_flags().next().is_none() {
         return output::print(&help(&UPDATE, "wsw swarm update"));
     }
-    let mut swarm = session.client.get("/swarm", &[]).await?;
-    let locks =
-        |swarm: &Value| swarm["Spec"]["EncryptionConfig"]["AutoLockManagers"] == Value::Bool(true);
-    let locked_before = locks(&swarm);
-    let root = text(&swarm["TLSInfo"]["TrustRoot"]).to_owned();
-    flags::change_spec(&mut swarm["Spec"], &matches, Some(&root))?;
+    let mut swarm: Editable<Swarm> = session.client.get("/swarm", &[]).await?;
+    let locked_before = swarm.current.spec().encryption().auto_lock();
+    let root = swarm.current.tls().trust_root().to_owned();
+    flags::change_spec(&mut swarm.spec, &matches, Some(&root))?;
     send(&session, &swarm, Rotate::default()).await?;
     output::line("Swarm updated.")?;
-    if locks(&swarm) && !locked_before {
+    if matches.on("autolock") && !locked_before {
         unlock::print_command(&unlock::fetch_key(&session).await?)?;
     }
     Ok(())
 }
 
 /// Writes the spec back with the version that was read.
-pub async fn send(session: &Session, swarm: &Value, rotate: Rotate) -> Result<(), Error> {
+pub async fn send(session: &Session, swarm: &Editable<Swarm>, rotate: Rotate) -> Result<(), Error> {
     let query = [
-        (
-            "version",
-            swarm["Version"]["Index"].as_u64().unwrap_or(0).to_string(),
-        ),
+        ("version", swarm.current.version().index().to_string()),
         ("rotateWorkerToken", rotate.worker.to_string()),
         ("rotateManagerToken", rotate.manager.to_string()),
         ("rotateManagerUnlockKey", rotate.unlock_key.to_string()),
     ];
     session
         .client
-        .post("/swarm/update", &query, Some(&swarm["Spec"]))
+        .post("/swarm/update", &query, Some(&swarm.spec))
         .await
         .map(drop)
 }

@@ -1,6 +1,8 @@
 //! `system df`.
 
-use serde_json::Value;
+use wsw_engine_types::{
+    container::ContainerSummary, image::CacheRecord, system::DiskUsage, volume::Volume,
+};
 
 use crate::{
     Session,
@@ -8,9 +10,7 @@ use crate::{
     container,
     errors::Error,
     format::{table, time, units},
-    image,
-    json::text,
-    output,
+    image, output,
     template::Val,
 };
 
@@ -77,14 +77,6 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     )?)
 }
 
-fn list<'a>(usage: &'a Value, key: &str) -> &'a [Value] {
-    usage[key].as_array().map_or(&[], Vec::as_slice)
-}
-
-fn number(value: &Value, key: &str) -> i64 {
-    value[key].as_i64().unwrap_or(0)
-}
-
 fn row(
     type_name: &'static str,
     title: &str,
@@ -114,22 +106,15 @@ fn share(part: i64, total: i64) -> String {
     }
 }
 
-fn images(usage: &Value) -> Val {
-    let images = list(usage, "Images");
-    let active = images
-        .iter()
-        .filter(|image| number(image, "Containers") > 0)
-        .count();
+fn images(usage: &DiskUsage) -> Val {
+    let images = usage.images();
+    let active = images.iter().filter(|image| image.containers() > 0).count();
     let used: i64 = images
         .iter()
-        .filter(|image| {
-            number(image, "Containers") != 0
-                && number(image, "Size") != -1
-                && number(image, "SharedSize") != -1
-        })
-        .map(|image| number(image, "Size") - number(image, "SharedSize"))
+        .filter(|image| image.containers() != 0 && image.size() != -1 && image.shared_size() != -1)
+        .map(|image| image.size() - image.shared_size())
         .sum();
-    let total = number(usage, "LayersSize");
+    let total = usage.layers_size().cast_signed();
     row(
         "*formatter.diskUsageImagesContext",
         "Images",
@@ -139,19 +124,16 @@ fn images(usage: &Value) -> Val {
     )
 }
 
-fn containers(usage: &Value) -> Val {
-    let containers = list(usage, "Containers");
-    let is_active = |container: &&Value| {
-        ["running", "paused", "restarting"].contains(&text(&container["State"]))
+fn containers(usage: &DiskUsage) -> Val {
+    let containers = usage.containers();
+    let is_active = |container: &&ContainerSummary| {
+        ["running", "paused", "restarting"].contains(&container.state())
     };
-    let total: i64 = containers
-        .iter()
-        .map(|container| number(container, "SizeRw"))
-        .sum();
+    let total: i64 = containers.iter().map(|container| container.size_rw()).sum();
     let active: i64 = containers
         .iter()
         .filter(is_active)
-        .map(|container| number(container, "SizeRw"))
+        .map(|container| container.size_rw())
         .sum();
     let counts = (
         containers.len(),
@@ -166,14 +148,14 @@ fn containers(usage: &Value) -> Val {
     )
 }
 
-fn volumes(usage: &Value) -> Val {
-    let volumes = list(usage, "Volumes");
-    let size = |volume: &Value| number(&volume["UsageData"], "Size").max(0);
-    let in_use = |volume: &&Value| number(&volume["UsageData"], "RefCount") > 0;
+fn volumes(usage: &DiskUsage) -> Val {
+    let volumes = usage.volumes();
+    let size = |volume: &Volume| volume.usage().size().max(0);
+    let in_use = |volume: &&Volume| volume.usage().users() > 0;
     let total: i64 = volumes.iter().map(size).sum();
     let free: i64 = volumes
         .iter()
-        .filter(|volume| number(&volume["UsageData"], "RefCount") == 0)
+        .filter(|volume| volume.usage().users() == 0)
         .map(size)
         .sum();
     row(
@@ -185,20 +167,20 @@ fn volumes(usage: &Value) -> Val {
     )
 }
 
-fn cache(usage: &Value) -> Val {
-    let records = list(usage, "BuildCache");
-    let is = |record: &Value, key: &str| record[key].as_bool().unwrap_or(false);
+fn cache(usage: &DiskUsage) -> Val {
+    let records = usage.build_cache();
+
     let total: i64 = records
         .iter()
-        .filter(|record| !is(record, "Shared"))
-        .map(|record| number(record, "Size"))
+        .filter(|record| !record.shared())
+        .map(|record| record.size().cast_signed())
         .sum();
     let used: i64 = records
         .iter()
-        .filter(|record| is(record, "InUse") && !is(record, "Shared"))
-        .map(|record| number(record, "Size"))
+        .filter(|record| record.in_use() && !record.shared())
+        .map(|record| record.size().cast_signed())
         .sum();
-    let active = records.iter().filter(|record| is(record, "InUse")).count();
+    let active = records.iter().filter(|record| record.in_use()).count();
     row(
         "*formatter.diskUsageBuilderContext",
         "Build Cache",
@@ -209,63 +191,59 @@ fn cache(usage: &Value) -> Val {
 }
 
 /// Formats a record of compiled code (in docker: of the build cache); one in use is marked.
-fn cache_record(record: &Value) -> Val {
-    let flag = |key: &str| record[key].as_bool().unwrap_or(false);
-    let since = |key: &str| match text(&record[key]) {
+fn cache_record(record: &CacheRecord) -> Val {
+    let since = |at: &str| match at {
         "" => String::new(),
         at => format!("{} ago", units::human_duration(time::since(at))),
     };
-    let id: String = text(&record["ID"]).chars().take(12).collect();
+    let id: String = record.id().chars().take(12).collect();
     Val::row(
         "*formatter.buildCacheContext",
         [
             (
                 "ID",
-                Val::from(if flag("InUse") { format!("{id}*") } else { id }),
+                Val::from(if record.in_use() {
+                    format!("{id}*")
+                } else {
+                    id
+                }),
             ),
-            ("CacheType", Val::from(text(&record["Type"]))),
-            (
-                "Size",
-                Val::from(units::human_size(number(record, "Size") as f64)),
-            ),
-            ("CreatedSince", Val::from(since("CreatedAt"))),
-            ("LastUsedSince", Val::from(since("LastUsedAt"))),
-            (
-                "UsageCount",
-                Val::from(number(record, "UsageCount").to_string()),
-            ),
-            ("Shared", Val::from(flag("Shared").to_string())),
+            ("CacheType", Val::from(record.kind())),
+            ("Size", Val::from(units::human_size(record.size() as f64))),
+            ("CreatedSince", Val::from(since(record.created()))),
+            ("LastUsedSince", Val::from(since(record.last_used()))),
+            ("UsageCount", Val::from(record.usage_count().to_string())),
+            ("Shared", Val::from(record.shared().to_string())),
         ],
     )
 }
 
-fn verbose(usage: &Value) -> Result<(), Error> {
-    let images: Vec<Val> = list(usage, "Images")
+fn verbose(usage: &DiskUsage) -> Result<(), Error> {
+    let images: Vec<Val> = usage
+        .images()
         .iter()
         .filter_map(|image| image::rows(image, true, false, false).into_iter().next())
         .collect();
-    let containers: Vec<Val> = list(usage, "Containers")
+    let containers: Vec<Val> = usage
+        .containers()
         .iter()
         .map(|container| container::row(container, true))
         .collect();
-    let volumes: Vec<Val> = list(usage, "Volumes")
+    let volumes: Vec<Val> = usage
+        .volumes()
         .iter()
         .map(|volume| {
-            let data = &volume["UsageData"];
-            let size = if data.is_object() {
-                units::human_size(number(data, "Size") as f64)
-            } else {
-                "N/A".into()
-            };
-            let links = if data.is_object() {
-                number(data, "RefCount").to_string()
-            } else {
-                "N/A".into()
+            let (size, links) = match &volume.usage {
+                Some(data) => (
+                    units::human_size(data.size() as f64),
+                    data.users().to_string(),
+                ),
+                None => ("N/A".into(), "N/A".into()),
             };
             Val::row(
                 "*formatter.volumeContext",
                 [
-                    ("Name", Val::from(text(&volume["Name"]))),
+                    ("Name", Val::from(volume.name())),
                     ("Links", Val::from(links)),
                     ("Size", Val::from(size)),
                 ],
@@ -284,13 +262,14 @@ fn verbose(usage: &Value) -> Result<(), Error> {
         "\nLocal Volumes space usage:\n\n{}",
         table::render(&table::choose(None, false, &VOLUMES), &VOLUMES, &volumes)?
     );
-    let cached: i64 = list(usage, "BuildCache")
+    let cached: i64 = usage
+        .build_cache()
         .iter()
-        .map(|record| number(record, "Size"))
+        .map(|record| record.size().cast_signed())
         .sum();
-    let mut records: Vec<&Value> = list(usage, "BuildCache").iter().collect();
+    let mut records: Vec<&CacheRecord> = usage.build_cache().iter().collect();
     // docker's order: most recently used last.
-    records.sort_by(|a, b| text(&a["LastUsedAt"]).cmp(text(&b["LastUsedAt"])));
+    records.sort_by(|a, b| a.last_used().cmp(b.last_used()));
     let records: Vec<Val> = records.into_iter().map(cache_record).collect();
     shown += &format!(
         "\nBuild cache usage: {}\n\n{}",

@@ -1,9 +1,6 @@
 //! `events`.
 
-use std::collections::BTreeMap;
-
 use http::Method;
-use serde_json::Value;
 use wsw_engine_types::system::Event;
 
 use crate::{
@@ -12,7 +9,6 @@ use crate::{
     client::filter_query,
     errors::Error,
     format::{shape, time},
-    json::text,
     output,
     stream::Reader,
     template::{Template, Val},
@@ -49,7 +45,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         .await?;
     let mut events = Reader::new(answer.into_body());
     let Some(template) = template else {
-        while let Some(event) = events.json::<Value>().await? {
+        while let Some(event) = events.message().await? {
             output::line(&plain(&event))?;
         }
         return Ok(());
@@ -64,19 +60,13 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     Ok(())
 }
 
-fn plain(event: &Value) -> String {
-    let number = |key: &str| event[key].as_i64().unwrap_or(0);
-    let when = match (number("timeNano"), number("time")) {
+fn plain(event: &Event) -> String {
+    let when = match (event.time_nanos(), event.time()) {
         (0, 0) => String::new(),
         (0, seconds) => time::nanos_fixed(i128::from(seconds) * 1_000_000_000) + " ",
         (nanos, _) => time::nanos_fixed(nanos.into()) + " ",
     };
-    let attributes: BTreeMap<&str, &str> = event["Actor"]["Attributes"]
-        .as_object()
-        .into_iter()
-        .flatten()
-        .map(|(key, value)| (key.as_str(), text(value)))
-        .collect();
+    let attributes = event.actor().attributes();
     let listed: Vec<_> = attributes
         .iter()
         .map(|(key, value)| format!("{key}={value}"))
@@ -88,8 +78,8 @@ fn plain(event: &Value) -> String {
     };
     format!(
         "{when}{} {} {}{behind}",
-        text(&event["Type"]),
-        text(&event["Action"]),
-        text(&event["Actor"]["ID"])
+        event.kind(),
+        event.action(),
+        event.actor().id()
     )
 }

@@ -1,7 +1,9 @@
 //! `info`.
 
-use serde_json::{Value, json};
-use wsw_engine_types::system::Info;
+use std::fmt::Display;
+
+use serde_json::json;
+use wsw_engine_types::system::{Info, Registries, SwarmInfo};
 
 use super::version::client_facts;
 use crate::{
@@ -11,6 +13,7 @@ use crate::{
     format::{shape, units},
     json::text,
     output,
+    request::part,
     template::{Template, Val},
 };
 
@@ -28,9 +31,9 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         code: BAD_TEMPLATE,
         text: format!("template parsing error: {why}"),
     })?;
-    let mut client = client_facts(None);
+    let mut client = part(&client_facts(None));
     client["Plugins"] = json!([]);
-    let (mut info, errors) = match session.client.get("/info", &[]).await {
+    let (mut raw, errors) = match session.client.get("/info", &[]).await {
         Ok(info) => (info, Vec::new()),
         Err(error @ Error::Connect(_)) => return Err(error),
         Err(error) => {
@@ -38,10 +41,10 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
             (json!({}), vec![error.to_string()])
         }
     };
-    info["ServerErrors"] = json!(errors);
-    info["ClientInfo"] = client;
+    raw["ServerErrors"] = json!(errors);
+    raw["ClientInfo"] = client;
     let value: Val =
-        serde_json::from_str(&info.to_string()).map_err(|error| Error::Plain(error.to_string()))?;
+        serde_json::from_str(&raw.to_string()).map_err(|error| Error::Plain(error.to_string()))?;
     let rendered = template.render(&shape::typed::<Info>(&value));
     // docker ends the line before it reports an error of the template.
     output::line(rendered.as_deref().unwrap_or_default())?;
@@ -55,7 +58,7 @@ async fn print(session: &Session) -> Result<(), Error> {
     lines.add(" Context:    default");
     lines.add(" Debug Mode: false");
     lines.add("\nServer:");
-    let info = match session.client.get("/info", &[]).await {
+    let info: Info = match session.client.get("/info", &[]).await {
         Ok(info) => info,
         Err(error @ Error::Connect(_)) => {
             output::print(&lines.0)?;
@@ -69,7 +72,7 @@ async fn print(session: &Session) -> Result<(), Error> {
     };
     server(&mut lines, &info);
     output::print(&lines.0)?;
-    output::warnings(&info);
+    output::warnings(info.warnings());
     Ok(())
 }
 
@@ -83,173 +86,117 @@ impl Lines {
     }
 
     /// Adds `title: value`, even if the value is empty.
-    fn fact(&mut self, title: &str, value: &Value) {
-        let shown = match value {
-            Value::String(text) => text.clone(),
-            Value::Null => String::new(),
-            other => other.to_string(),
-        };
-        self.add(&format!("{title}: {shown}"));
-    }
-
-    fn number(&mut self, title: &str, value: &Value) {
-        self.add(&format!("{title}: {}", value.as_i64().unwrap_or(0)));
-    }
-
-    fn flag(&mut self, title: &str, value: &Value) {
-        self.add(&format!("{title}: {}", value.as_bool().unwrap_or(false)));
+    fn fact(&mut self, title: &str, value: impl Display) {
+        self.add(&format!("{title}: {value}"));
     }
 
     /// Adds the line unless the value is empty.
-    fn known(&mut self, title: &str, value: &Value) {
-        if !text(value).is_empty() {
+    fn known(&mut self, title: &str, value: &str) {
+        if !value.is_empty() {
             self.fact(title, value);
         }
     }
 }
 
-fn words(value: &Value) -> String {
-    value
-        .as_array()
-        .into_iter()
-        .flatten()
-        .map(text)
-        .collect::<Vec<_>>()
-        .join(" ")
-}
-
-fn server(lines: &mut Lines, info: &Value) {
-    for (title, key) in [
-        (" Containers", "Containers"),
-        ("  Running", "ContainersRunning"),
-        ("  Paused", "ContainersPaused"),
-        ("  Stopped", "ContainersStopped"),
-        (" Images", "Images"),
-    ] {
-        lines.number(title, &info[key]);
+fn server(lines: &mut Lines, info: &Info) {
+    lines.fact(" Containers", info.containers());
+    lines.fact("  Running", info.running());
+    lines.fact("  Paused", info.paused());
+    lines.fact("  Stopped", info.stopped());
+    lines.fact(" Images", info.images());
+    lines.known(" Server Version", info.server_version());
+    lines.known(" Storage Driver", info.driver());
+    for [name, value] in info.driver_status() {
+        lines.add(&format!("  {name}: {value}"));
     }
-    lines.known(" Server Version", &info["ServerVersion"]);
-    lines.known(" Storage Driver", &info["Driver"]);
-    for pair in info["DriverStatus"].as_array().into_iter().flatten() {
-        lines.add(&format!("  {}: {}", text(&pair[0]), text(&pair[1])));
-    }
-    for (title, key) in [
-        (" Logging Driver", "LoggingDriver"),
-        (" Cgroup Driver", "CgroupDriver"),
-        (" Cgroup Version", "CgroupVersion"),
-    ] {
-        lines.known(title, &info[key]);
-    }
+    lines.known(" Logging Driver", info.logging_driver());
+    lines.known(" Cgroup Driver", info.cgroup_driver());
+    lines.known(" Cgroup Version", info.cgroup_version());
     lines.add(" Plugins:");
-    let plugins = &info["Plugins"];
-    lines.add(&format!("  Volume: {}", words(&plugins["Volume"])));
-    lines.add(&format!("  Network: {}", words(&plugins["Network"])));
-    if plugins["Authorization"]
-        .as_array()
-        .is_some_and(|names| !names.is_empty())
-    {
+    let plugins = info.plugins();
+    lines.add(&format!("  Volume: {}", plugins.volume().join(" ")));
+    lines.add(&format!("  Network: {}", plugins.network().join(" ")));
+    if !plugins.authorization().is_empty() {
         lines.add(&format!(
             "  Authorization: {}",
-            words(&plugins["Authorization"])
+            plugins.authorization().join(" ")
         ));
     }
-    lines.add(&format!("  Log: {}", words(&plugins["Log"])));
-    list(lines, " CDI spec directories:", &info["CDISpecDirs"]);
-    lines.fact(" Swarm", &info["Swarm"]["LocalNodeState"]);
-    swarm(lines, &info["Swarm"]);
-    if let Some(runtimes) = info["Runtimes"]
-        .as_object()
-        .filter(|runtimes| !runtimes.is_empty())
-    {
+    lines.add(&format!("  Log: {}", plugins.log().join(" ")));
+    list(lines, " CDI spec directories:", info.cdi_folders());
+    lines.fact(" Swarm", info.swarm().state());
+    swarm(lines, info.swarm());
+    let runtimes = info.runtimes();
+    if !runtimes.is_empty() {
         lines.add(&format!(
             " Runtimes: {}",
             runtimes.keys().cloned().collect::<Vec<_>>().join(" ")
         ));
-        lines.fact(" Default Runtime", &info["DefaultRuntime"]);
+        lines.fact(" Default Runtime", info.default_runtime());
     }
-    if text(&info["OSType"]) == "linux" {
+    if info.os_type() == "linux" {
         linux(lines, info);
     }
-    for (title, key) in [
-        (" Kernel Version", "KernelVersion"),
-        (" Operating System", "OperatingSystem"),
-        (" OSType", "OSType"),
-        (" Architecture", "Architecture"),
-    ] {
-        lines.known(title, &info[key]);
-    }
-    lines.number(" CPUs", &info["NCPU"]);
+    lines.known(" Kernel Version", info.kernel());
+    lines.known(" Operating System", info.operating_system());
+    lines.known(" OSType", info.os_type());
+    lines.known(" Architecture", info.architecture());
+    lines.fact(" CPUs", info.cpus());
     lines.add(&format!(
         " Total Memory: {}",
-        units::bytes_size(info["MemTotal"].as_f64().unwrap_or(0.0))
+        units::bytes_size(info.memory() as f64)
     ));
-    lines.known(" Name", &info["Name"]);
-    lines.known(" ID", &info["ID"]);
-    lines.fact(" Docker Root Dir", &info["DockerRootDir"]);
-    lines.flag(" Debug Mode", &info["Debug"]);
-    if info["Debug"] == Value::Bool(true) {
-        lines.number("  File Descriptors", &info["NFd"]);
-        lines.number("  Goroutines", &info["NGoroutines"]);
-        lines.fact("  System Time", &info["SystemTime"]);
-        lines.number("  EventsListeners", &info["NEventsListener"]);
+    lines.known(" Name", info.name());
+    lines.known(" ID", info.id());
+    lines.fact(" Docker Root Dir", info.root_dir());
+    lines.fact(" Debug Mode", info.debug());
+    if info.debug() {
+        lines.fact("  File Descriptors", info.file_descriptors());
+        lines.fact("  Goroutines", info.goroutines());
+        lines.fact("  System Time", info.system_time());
+        lines.fact("  EventsListeners", info.listeners());
     }
-    for (title, key) in [
-        (" HTTP Proxy", "HttpProxy"),
-        (" HTTPS Proxy", "HttpsProxy"),
-        (" No Proxy", "NoProxy"),
-    ] {
-        lines.known(title, &info[key]);
-    }
-    list(lines, " Labels:", &info["Labels"]);
-    lines.flag(" Experimental", &info["ExperimentalBuild"]);
-    registries(lines, &info["RegistryConfig"]);
-    lines.flag(" Live Restore Enabled", &info["LiveRestoreEnabled"]);
-    lines.known(" Product License", &info["ProductLicense"]);
-    if let Some(pools) = info["DefaultAddressPools"]
-        .as_array()
-        .filter(|pools| !pools.is_empty())
-    {
+    lines.known(" HTTP Proxy", info.http_proxy());
+    lines.known(" HTTPS Proxy", info.https_proxy());
+    lines.known(" No Proxy", info.no_proxy());
+    list(lines, " Labels:", info.labels());
+    lines.fact(" Experimental", info.experimental());
+    registries(lines, info.registries());
+    lines.fact(" Live Restore Enabled", info.live_restore());
+    lines.known(" Product License", info.product_license());
+    let pools = info.address_pools();
+    if !pools.is_empty() {
         lines.add(" Default Address Pools:");
         for pool in pools {
-            lines.add(&format!(
-                "   Base: {}, Size: {}",
-                text(&pool["Base"]),
-                pool["Size"].as_i64().unwrap_or(0)
-            ));
+            lines.add(&format!("   Base: {}, Size: {}", pool.base(), pool.size()));
         }
     }
     lines.add("");
 }
 
-fn list(lines: &mut Lines, title: &str, values: &Value) {
-    let Some(values) = values.as_array().filter(|values| !values.is_empty()) else {
+fn list(lines: &mut Lines, title: &str, values: &[String]) {
+    if values.is_empty() {
         return;
-    };
+    }
     lines.add(title);
     for value in values {
-        lines.add(&format!("  {}", text(value)));
+        lines.add(&format!("  {value}"));
     }
 }
 
-fn linux(lines: &mut Lines, info: &Value) {
-    lines.fact(" Init Binary", &info["InitBinary"]);
-    for (title, key) in [
-        (" containerd version", "ContainerdCommit"),
-        (" runc version", "RuncCommit"),
-        (" init version", "InitCommit"),
-    ] {
-        lines.fact(title, &info[key]["ID"]);
-    }
-    let Some(options) = info["SecurityOptions"]
-        .as_array()
-        .filter(|options| !options.is_empty())
-    else {
+fn linux(lines: &mut Lines, info: &Info) {
+    lines.fact(" Init Binary", info.init_binary());
+    lines.fact(" containerd version", info.containerd().id());
+    lines.fact(" runc version", info.runc().id());
+    lines.fact(" init version", info.init().id());
+    let options = info.security();
+    if options.is_empty() {
         return;
-    };
+    }
     lines.add(" Security Options:");
     for option in options {
         // "name=seccomp,profile=builtin"; a single word is a name in the old format.
-        for pair in text(option).split(',') {
+        for pair in option.split(',') {
             match pair.split_once('=').unwrap_or(("name", pair)) {
                 ("name", name) => lines.add(&format!("  {name}")),
                 ("profile", profile) => lines.add(&format!("   Profile: {profile}")),
@@ -259,49 +206,36 @@ fn linux(lines: &mut Lines, info: &Value) {
     }
 }
 
-fn registries(lines: &mut Lines, config: &Value) {
-    let networks = config["InsecureRegistryCIDRs"]
-        .as_array()
-        .map_or(&[] as &[Value], Vec::as_slice);
-    let indexes = config["IndexConfigs"].as_object();
-    if !networks.is_empty() || indexes.is_some_and(|indexes| !indexes.is_empty()) {
+fn registries(lines: &mut Lines, config: &Registries) {
+    let (networks, indexes) = (config.insecure(), config.indexes());
+    if !networks.is_empty() || !indexes.is_empty() {
         lines.add(" Insecure Registries:");
-        for index in indexes
-            .into_iter()
-            .flatten()
-            .map(|(_, index)| index)
-            .filter(|index| index["Secure"] != Value::Bool(true))
-        {
-            lines.add(&format!("  {}", text(&index["Name"])));
+        for index in indexes.values().filter(|index| !index.secure()) {
+            lines.add(&format!("  {}", index.name()));
         }
         for network in networks {
-            lines.add(&format!("  {}", text(network)));
+            lines.add(&format!("  {network}"));
         }
     }
-    list(lines, " Registry Mirrors:", &config["Mirrors"]);
+    list(lines, " Registry Mirrors:", config.mirrors());
 }
 
-fn swarm(lines: &mut Lines, swarm: &Value) {
-    let state = text(&swarm["LocalNodeState"]);
+fn swarm(lines: &mut Lines, swarm: &SwarmInfo) {
+    let state = swarm.state();
     if state == "inactive" || state == "locked" {
         return;
     }
-    lines.fact("  NodeID", &swarm["NodeID"]);
-    lines.known("  Error", &swarm["Error"]);
-    lines.flag("  Is Manager", &swarm["ControlAvailable"]);
-    if swarm["Cluster"].is_object()
-        && swarm["ControlAvailable"] == Value::Bool(true)
-        && text(&swarm["Error"]).is_empty()
-        && state != "error"
-    {
+    lines.fact("  NodeID", swarm.node_id());
+    lines.known("  Error", swarm.error());
+    lines.fact("  Is Manager", swarm.control());
+    if swarm.cluster.is_some() && swarm.control() && swarm.error().is_empty() && state != "error" {
         cluster(lines, swarm);
     }
-    lines.fact("  Node Address", &swarm["NodeAddr"]);
-    let mut managers: Vec<&str> = swarm["RemoteManagers"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .map(|peer| text(&peer["Addr"]))
+    lines.fact("  Node Address", swarm.node_addr());
+    let mut managers: Vec<&str> = swarm
+        .managers_known()
+        .iter()
+        .map(|peer| peer.addr())
         .collect();
     if !managers.is_empty() {
         managers.sort_unstable();
@@ -312,57 +246,58 @@ fn swarm(lines: &mut Lines, swarm: &Value) {
     }
 }
 
-fn cluster(lines: &mut Lines, swarm: &Value) {
-    let cluster = &swarm["Cluster"];
-    let spec = &cluster["Spec"];
-    lines.fact("  ClusterID", &cluster["ID"]);
-    lines.number("  Managers", &swarm["Managers"]);
-    lines.number("  Nodes", &swarm["Nodes"]);
-    if let Some(pools) = cluster["DefaultAddrPool"].as_array() {
-        let pools: String = pools
-            .iter()
-            .map(|pool| format!("{}  ", text(pool)))
-            .collect();
+fn cluster(lines: &mut Lines, swarm: &SwarmInfo) {
+    let cluster = swarm.cluster();
+    let spec = cluster.spec();
+    lines.fact("  ClusterID", cluster.id());
+    lines.fact("  Managers", swarm.managers());
+    lines.fact("  Nodes", swarm.nodes());
+    if let Some(pools) = &cluster.addr_pool {
+        let pools: String = pools.iter().map(|pool| format!("{pool}  ")).collect();
         lines.add(&format!("  Default Address Pool: {pools}"));
-        lines.number("  SubnetSize", &cluster["SubnetSize"]);
+        lines.fact("  SubnetSize", cluster.subnet_size());
     }
-    if cluster["DataPathPort"].as_u64().unwrap_or(0) > 0 {
-        lines.number("  Data Path Port", &cluster["DataPathPort"]);
+    if cluster.data_path_port() > 0 {
+        lines.fact("  Data Path Port", cluster.data_path_port());
     }
     lines.add("  Orchestration:");
-    lines.number(
+    lines.fact(
         "   Task History Retention Limit",
-        &spec["Orchestration"]["TaskHistoryRetentionLimit"],
+        spec.orchestration().history_limit(),
     );
     lines.add("  Raft:");
-    lines.number("   Snapshot Interval", &spec["Raft"]["SnapshotInterval"]);
-    if spec["Raft"]["KeepOldSnapshots"].is_u64() {
-        lines.number(
+    lines.fact("   Snapshot Interval", spec.raft().snapshot_interval());
+    if spec.raft().keep_old_snapshots.is_some() {
+        lines.fact(
             "   Number of Old Snapshots to Retain",
-            &spec["Raft"]["KeepOldSnapshots"],
+            spec.raft().keep_old_snapshots(),
         );
     }
-    lines.number("   Heartbeat Tick", &spec["Raft"]["HeartbeatTick"]);
-    lines.number("   Election Tick", &spec["Raft"]["ElectionTick"]);
-    let human = |value: &Value| {
-        units::human_duration(std::time::Duration::from_nanos(value.as_u64().unwrap_or(0)))
+    lines.fact("   Heartbeat Tick", spec.raft().heartbeat_tick());
+    lines.fact("   Election Tick", spec.raft().election_tick());
+    let human = |nanos: i64| {
+        units::human_duration(std::time::Duration::from_nanos(
+            nanos.try_into().unwrap_or(0),
+        ))
     };
     lines.add("  Dispatcher:");
     lines.add(&format!(
         "   Heartbeat Period: {}",
-        human(&spec["Dispatcher"]["HeartbeatPeriod"])
+        human(spec.dispatcher().heartbeat_period())
     ));
     lines.add("  CA Configuration:");
     lines.add(&format!(
         "   Expiry Duration: {}",
-        human(&spec["CAConfig"]["NodeCertExpiry"])
+        human(spec.ca().node_cert_expiry())
     ));
-    lines.number("   Force Rotate", &spec["CAConfig"]["ForceRotate"]);
-    let certificate = text(&spec["CAConfig"]["SigningCACert"]).trim();
+    lines.fact("   Force Rotate", spec.ca().force_rotate());
+    let certificate = spec.ca().signing_ca_cert().trim();
     if !certificate.is_empty() {
         lines.add(&format!("   Signing CA Certificate: \n{certificate}\n"));
     }
-    if let Some(authorities) = spec["CAConfig"]["ExternalCAs"]
+    if let Some(authorities) = spec
+        .ca()
+        .external_cas()
         .as_array()
         .filter(|authorities| !authorities.is_empty())
     {
@@ -375,12 +310,6 @@ fn cluster(lines: &mut Lines, swarm: &Value) {
             ));
         }
     }
-    lines.flag(
-        "  Autolock Managers",
-        &spec["EncryptionConfig"]["AutoLockManagers"],
-    );
-    lines.flag(
-        "  Root Rotation In Progress",
-        &cluster["RootRotationInProgress"],
-    );
+    lines.fact("  Autolock Managers", spec.encryption().auto_lock());
+    lines.fact("  Root Rotation In Progress", cluster.root_rotation());
 }

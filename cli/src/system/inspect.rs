@@ -1,5 +1,7 @@
 //! `inspect`: any object by name or ID.
 
+use wsw_engine_types::system::Info;
+
 use crate::{
     Session,
     args::Matches,
@@ -90,8 +92,8 @@ async fn find(
 }
 
 async fn asks_manager(session: &Session) -> bool {
-    match session.client.get("/info", &[]).await {
-        Ok(info) => info["Swarm"]["ControlAvailable"].as_bool().unwrap_or(false),
+    match session.client.get::<Info>("/info", &[]).await {
+        Ok(info) => info.swarm().control(),
         Err(error) => {
             output::warn(&error.to_string());
             false

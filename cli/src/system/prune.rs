@@ -16,7 +16,7 @@ use crate::{
 /// One type of object: the path of its prune request, and its report.
 struct Kind {
     path: &'static str,
-    report: fn(&Value) -> Report,
+    report: fn(Value) -> Report,
 }
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
@@ -65,7 +65,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
             .client
             .post(kind.path, &filter_query(&filters), None)
             .await?;
-        total += (kind.report)(&report).print()?;
+        total += (kind.report)(report).print()?;
     }
     prune::reclaimed(total)
 }

@@ -1,10 +1,11 @@
 //! `version`.
 
-use std::collections::BTreeMap;
-
 use ::time::macros::format_description;
-use serde_json::{Value, json};
-use wsw_engine_types::system::Versions;
+use serde_json::json;
+use wsw_engine_types::{
+    client::ClientVersion,
+    system::{Component, VersionInfo, Versions},
+};
 
 use crate::{
     Session,
@@ -12,7 +13,6 @@ use crate::{
     client::{API_VERSION, at_least},
     errors::Error,
     format::{shape, table, time},
-    json::text,
     output,
     template::{Template, Val},
 };
@@ -22,23 +22,21 @@ const BAD_TEMPLATE: u8 = 64;
 const WIDTH: usize = 20;
 
 /// Describes this client; `api` is the negotiated API version.
-pub fn client_facts(api: Option<&str>) -> Value {
+pub fn client_facts(api: Option<&str>) -> ClientVersion {
     let architecture = match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
         other => other,
     };
-    let mut facts = json!({
-        "Version": env!("CARGO_PKG_VERSION"),
-        "DefaultAPIVersion": API_VERSION,
-        "Os": std::env::consts::OS,
-        "Arch": architecture,
-        "Context": "default",
-    });
-    if let Some(api) = api {
-        facts["ApiVersion"] = json!(api);
+    ClientVersion {
+        version: Some(env!("CARGO_PKG_VERSION").into()),
+        api_version: api.map(String::from),
+        default_api_version: Some(API_VERSION.into()),
+        os: Some(std::env::consts::OS.into()),
+        arch: Some(architecture.into()),
+        context: Some("default".into()),
+        ..ClientVersion::default()
     }
-    facts
 }
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
@@ -60,11 +58,11 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let client = client_facts(Some(&api));
     let answer = session.client.get("/version", &[]).await;
     let (server, failed) = match answer {
-        Ok(server) => (with_engine(with_own_version(server)), None),
-        Err(error) => (Value::Null, Some(error)),
+        Ok(server) => (Some(with_engine(with_own_version(server))), None),
+        Err(error) => (None, Some(error)),
     };
     let shown = match template {
-        None => format!("{}\n", describe(&client, &server)),
+        None => format!("{}\n", describe(&client, server.as_ref())),
         Some(template) => {
             let both = serde_json::from_str::<Val>(
                 &json!({"Client": client, "Server": server}).to_string(),
@@ -84,79 +82,52 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
 
 /// Shows wsw's own version. For Docker's tools, a wsw daemon reports the version of the compatible
 /// engine, and its own version as a component. The component is left out unless it has details.
-fn with_own_version(mut server: Value) -> Value {
-    let components = server["Components"].as_array().cloned().unwrap_or_default();
-    let Some(own) = components
-        .iter()
-        .find(|component| component["Name"] == "wsw")
-        .map(|own| own["Version"].clone())
-    else {
+fn with_own_version(mut server: VersionInfo) -> VersionInfo {
+    let components = server.components.get_or_insert_default();
+    let Some(own) = components.iter().find(|own| own.name() == "wsw") else {
         return server;
     };
-    let others = components
-        .into_iter()
-        .filter(|component| component["Name"] != "wsw" || has_details(component))
-        .map(|mut component| {
-            if component["Name"] == "Engine" {
-                component["Version"] = own.clone();
-            }
-            component
-        });
-    server["Components"] = others.collect();
-    server["Version"] = own;
+    server.version = own.version.clone();
+    components.retain(|component| component.name() != "wsw" || !component.details().is_empty());
+    for engine in components.iter_mut().filter(|found| is_engine(found)) {
+        engine.version = server.version.clone();
+    }
     server
 }
 
-fn has_details(component: &Value) -> bool {
-    let details = component["Details"].as_object();
-    details.is_some_and(|details| !details.is_empty())
+fn is_engine(component: &Component) -> bool {
+    component.name() == "Engine"
 }
 
 /// Adds the component "Engine" for daemons that report no components.
-fn with_engine(mut server: Value) -> Value {
-    for component in server["Components"]
-        .as_array_mut()
-        .into_iter()
-        .flatten()
-        .filter(|component| component["Name"] == "Engine")
-    {
-        if let Some(built) = component["Details"].get_mut("BuildTime") {
-            *built = json!(ansi_c(text(built)));
+fn with_engine(mut server: VersionInfo) -> VersionInfo {
+    let components = server.components.iter_mut().flatten();
+    for engine in components.filter(|found| is_engine(found)) {
+        if let Some(details) = &mut engine.details
+            && let Some(built) = details.get_mut("BuildTime")
+        {
+            *built = ansi_c(built);
         }
     }
-    let named = server["Components"].as_array().is_some_and(|components| {
-        components
-            .iter()
-            .any(|component| text(&component["Name"]) == "Engine")
-    });
-    if !named {
-        let details: serde_json::Map<String, Value> = [
-            "ApiVersion",
-            "MinAPIVersion",
-            "GitCommit",
-            "GoVersion",
-            "Os",
-            "Arch",
-            "BuildTime",
-        ]
-        .iter()
-        .map(|key| ((*key).to_owned(), json!(text(&server[*key]))))
-        .chain([(
-            "Experimental".to_owned(),
-            json!(
-                server["Experimental"]
-                    .as_bool()
-                    .unwrap_or(false)
-                    .to_string()
-            ),
-        )])
-        .collect();
-        let engine = json!({"Name": "Engine", "Version": server["Version"], "Details": details});
-        if let Some(components) = server["Components"].as_array_mut() {
-            components.push(engine);
-        } else {
-            server["Components"] = json!([engine]);
-        }
+    if !server.components().iter().any(is_engine) {
+        let experimental = server.experimental().to_string();
+        let details = [
+            ("ApiVersion", server.api_version()),
+            ("MinAPIVersion", server.min_api_version()),
+            ("GitCommit", server.git_commit()),
+            ("GoVersion", server.go_version()),
+            ("Os", server.os()),
+            ("Arch", server.arch()),
+            ("BuildTime", server.build_time()),
+            ("Experimental", &experimental),
+        ];
+        let details = details.map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let engine = Component {
+            name: Some("Engine".into()),
+            version: server.version.clone(),
+            details: Some(details.into()),
+        };
+        server.components.get_or_insert_default().push(engine);
     }
     server
 }
@@ -171,9 +142,8 @@ fn ansi_c(text: &str) -> String {
         .unwrap_or_else(|| text.to_owned())
 }
 
-fn describe(client: &Value, server: &Value) -> String {
-    let fact = |key: &str| text(&client[key]);
-    let (api, own) = (fact("ApiVersion"), fact("DefaultAPIVersion"));
+fn describe(client: &ClientVersion, server: Option<&VersionInfo>) -> String {
+    let (api, own) = (client.api_version(), client.default_api_version());
     let downgraded = if api != own && at_least(own, api) {
         format!(" (downgraded from {own})")
     } else {
@@ -181,30 +151,25 @@ fn describe(client: &Value, server: &Value) -> String {
     };
     let mut lines = vec![
         "Client:".to_owned(),
-        format!(" Version:\t{}", fact("Version")),
+        format!(" Version:\t{}", client.version()),
         format!(" API version:\t{api}{downgraded}"),
-        format!(" OS/Arch:\t{}/{}", fact("Os"), fact("Arch")),
-        format!(" Context:\t{}", fact("Context")),
+        format!(" OS/Arch:\t{}/{}", client.os(), client.arch()),
+        format!(" Context:\t{}", client.context()),
     ];
-    if !server.is_object() {
+    let Some(server) = server else {
         return lines.join("\n");
-    }
-    let platform = text(&server["Platform"]["Name"]);
+    };
+    let platform = server.platform().name();
     lines.push(format!(
         "\nServer:{}{platform}",
         if platform.is_empty() { "" } else { " " }
     ));
-    for component in server["Components"].as_array().into_iter().flatten() {
-        lines.push(format!(" {}:", text(&component["Name"])));
-        lines.push(format!("  Version:\t{}", text(&component["Version"])));
-        let details: BTreeMap<&str, &str> = component["Details"]
-            .as_object()
-            .into_iter()
-            .flatten()
-            .map(|(key, value)| (key.as_str(), text(value)))
-            .collect();
-        let detail = |key: &str| details.get(key).copied().unwrap_or_default();
-        if text(&component["Name"]) != "Engine" {
+    for component in server.components() {
+        lines.push(format!(" {}:", component.name()));
+        lines.push(format!("  Version:\t{}", component.version()));
+        let details = component.details();
+        let detail = |key: &str| details.get(key).map_or("", String::as_str);
+        if !is_engine(component) {
             lines.extend(
                 details
                     .iter()
@@ -232,6 +197,9 @@ fn describe(client: &Value, server: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+    use wsw_engine_types::Decode;
+
     use super::*;
 
     #[test]
@@ -239,8 +207,9 @@ mod tests {
         let shown = |details: Value| {
             let engine = json!({"Name": "Engine", "Version": "28.2.2+wsw", "Details": {}});
             let own = json!({"Name": "wsw", "Version": "0.1.0", "Details": details});
-            let server = with_own_version(json!({"Components": [engine, own]}));
-            describe(&json!({}), &server)
+            let server =
+                with_own_version(VersionInfo::decode(json!({"Components": [engine, own]})));
+            describe(&ClientVersion::default(), Some(&server))
         };
         let reduced = shown(json!({"BuiltWithout": "containers"}));
         assert!(

@@ -6,12 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ::time::OffsetDateTime;
-use serde_json::Value;
+use wsw_engine_types::{self as api, system::Event};
 
-use crate::{
-    format::{natural, time},
-    json::text,
-};
+use crate::format::{natural, time};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Node {
@@ -74,62 +71,61 @@ pub struct Cluster {
 }
 
 /// Reads the answer of `/nodes`, sorted by name.
-pub fn nodes(list: &Value) -> Vec<Node> {
-    let mut nodes: Vec<Node> = elements(list).map(node).collect();
+pub fn nodes(list: &[api::node::Node]) -> Vec<Node> {
+    let mut nodes: Vec<Node> = list.iter().map(node).collect();
     nodes.sort_by(|a, b| natural::compare(&a.name, &b.name).then_with(|| a.id.cmp(&b.id)));
     nodes
 }
 
 /// Reads the answer of `/services`, sorted by name.
-pub fn services(list: &Value) -> Vec<Service> {
-    let mut services: Vec<Service> = elements(list).map(service).collect();
+pub fn services(list: &[api::service::Service]) -> Vec<Service> {
+    let mut services: Vec<Service> = list.iter().map(service).collect();
     services.sort_by(|a, b| natural::compare(&a.name, &b.name));
     services
 }
 
 /// Reads the answer of `/tasks`.
-pub fn tasks(list: &Value) -> Vec<Task> {
-    elements(list).map(task).collect()
+pub fn tasks(list: &[api::task::Task]) -> Vec<Task> {
+    list.iter().map(task).collect()
 }
 
-fn elements(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
-fn node(node: &Value) -> Node {
-    let state = text(&node["Status"]["State"]);
-    let availability = text(&node["Spec"]["Availability"]);
-    let manager = &node["ManagerStatus"];
+fn node(node: &api::node::Node) -> Node {
+    let state = node.status().state();
+    let availability = node.spec().availability();
+    let manager = node.manager();
     let note = if state != "ready" {
         state
     } else if availability != "active" {
         availability
-    } else if manager["Leader"] == true {
+    } else if manager.leader() {
         "leader"
-    } else if manager.is_object() {
+    } else if node.manager.is_some() {
         "manager"
     } else {
         ""
     };
     Node {
-        id: text(&node["ID"]).to_owned(),
-        name: text(&node["Description"]["Hostname"]).to_owned(),
+        id: node.id().to_owned(),
+        name: node.description().hostname().to_owned(),
         is_ready: state == "ready",
         note: note.to_owned(),
     }
 }
 
-fn service(service: &Value) -> Service {
-    let mode = &service["Spec"]["Mode"];
-    let count = |name: &str| service["ServiceStatus"][name].as_u64().unwrap_or(0);
-    let (running, desired) = (count("RunningTasks"), count("DesiredTasks"));
-    let update = &service["UpdateStatus"];
-    let state = text(&update["State"]);
+fn service(service: &api::service::Service) -> Service {
+    let mode = service.spec().mode();
+
+    let (running, desired) = (
+        service.service_status().running(),
+        service.service_status().desired(),
+    );
+    let update = service.update_status();
+    let state = update.state();
     let is_updating = matches!(
         state,
         "updating" | "paused" | "rollback_started" | "rollback_paused"
     );
-    let is_job = mode["ReplicatedJob"].is_object() || mode["GlobalJob"].is_object();
+    let is_job = mode.replicated_job.is_some() || mode.global_job.is_some();
     // The number of tasks that a job wants at a time stays the same after its last one.
     let is_complete = if is_job {
         running == 0
@@ -137,25 +133,26 @@ fn service(service: &Value) -> Service {
         running == desired
     };
     // A service that follows its load may have another number than its specification.
-    let replicas = service["ScaleStatus"]["Replicas"]
-        .as_u64()
-        .or_else(|| mode["Replicated"]["Replicas"].as_u64())
-        .or_else(|| mode["ReplicatedJob"]["TotalCompletions"].as_u64());
+    let replicas = service
+        .scale_status()
+        .replicas
+        .or(mode.replicated().replicas)
+        .or(mode.replicated_job().total_completions);
     Service {
-        id: text(&service["ID"]).to_owned(),
-        name: text(&service["Spec"]["Name"]).to_owned(),
+        id: service.id().to_owned(),
+        name: service.spec().name().to_owned(),
         running,
         desired,
         replicas,
-        has_tty: service["Spec"]["TaskTemplate"]["ContainerSpec"]["TTY"] == true,
+        has_tty: service.spec().task().container().tty(),
         update: if is_updating {
-            progress(state, text(&update["Message"]))
+            progress(state, update.message())
         } else {
             String::new()
         },
-        updating_since: time::parse(text(&update["StartedAt"])).filter(|_| is_updating),
+        updating_since: time::parse(update.started_at()).filter(|_| is_updating),
         is_settled: is_complete && !is_updating,
-        is_asleep: service["ScaleStatus"]["Asleep"] == true,
+        is_asleep: service.scale_status().is_asleep(),
     }
 }
 
@@ -168,18 +165,18 @@ fn progress(state: &str, message: &str) -> String {
     }
 }
 
-fn task(task: &Value) -> Task {
-    let status = &task["Status"];
-    let state = text(&status["State"]);
+fn task(task: &api::task::Task) -> Task {
+    let status = task.status();
+    let state = status.state();
     Task {
-        id: text(&task["ID"]).to_owned(),
-        service: text(&task["ServiceID"]).to_owned(),
-        slot: task["Slot"].as_u64().unwrap_or(0),
-        node: text(&task["NodeID"]).to_owned(),
-        phase: phase(state, text(&task["DesiredState"])),
+        id: task.id().to_owned(),
+        service: task.service().to_owned(),
+        slot: task.slot().into(),
+        node: task.node().to_owned(),
+        phase: phase(state, task.desired()),
         state: state.to_owned(),
-        error: text(&status["Err"]).to_owned(),
-        created: time::parse(text(&task["CreatedAt"])),
+        error: status.err().to_owned(),
+        created: time::parse(task.created_at()),
     }
 }
 
@@ -238,28 +235,29 @@ impl Cluster {
 
 /// Describes an event in one line; `None` for the steps of commands in containers, which health
 /// checks repeat every few seconds.
-pub fn event_line(event: &Value) -> Option<String> {
-    let action = text(&event["Action"]);
+pub fn event_line(event: &Event) -> Option<String> {
+    let action = event.action();
     if action.starts_with("exec_") {
         return None;
     }
-    let nanos = event["timeNano"].as_i64().unwrap_or(0);
+    let nanos = event.time_nanos();
     let moment = time::nanos_fixed(nanos.into());
     let clock = moment.get(11..19).unwrap_or_default();
-    let attributes = &event["Actor"]["Attributes"];
-    let name = match text(&attributes["name"]) {
-        "" => text(&event["Actor"]["ID"]),
+    let attributes = event.actor().attributes();
+    let attribute = |key: &str| attributes.get(key).map_or("", String::as_str);
+    let name = match attribute("name") {
+        "" => event.actor().id(),
         name => name,
     };
-    let mut line = format!("{clock} {} {action} {name}", text(&event["Type"]));
-    for (key, value) in attributes.as_object().into_iter().flatten() {
+    let mut line = format!("{clock} {} {action} {name}", event.kind());
+    for (key, value) in attributes {
         if let Some(changed) = key.strip_suffix(".new") {
-            line += &format!(" {changed}={}", text(value));
+            line += &format!(" {changed}={value}");
         } else if key == "exitCode" {
-            line += &format!(" {key}={}", text(value));
+            line += &format!(" {key}={value}");
         }
     }
-    let reason = text(&attributes["reason"]);
+    let reason = attribute("reason");
     if !reason.is_empty() {
         line += &format!(" ({reason})");
     }
@@ -268,7 +266,8 @@ pub fn event_line(event: &Value) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
+    use wsw_engine_types::Decode;
 
     use super::*;
 
@@ -284,12 +283,12 @@ mod tests {
 
     #[test]
     fn failures_show_while_tasks_are_missing() {
-        let list = json!([
+        let list = Vec::decode(json!([
             task_of("old", 1, "failed", "shutdown", 1),
             task_of("new", 1, "failed", "shutdown", 2),
             task_of("two", 2, "running", "running", 1),
             task_of("gone", 3, "shutdown", "shutdown", 1),
-        ]);
+        ]));
         let mut cluster = Cluster {
             services: vec![Service {
                 id: "s".into(),
@@ -306,22 +305,26 @@ mod tests {
 
     #[test]
     fn reads_updates_that_are_not_complete() {
-        let mut list = json!([{"ID": "s", "Spec": {"Name": "web", "Mode": {"Replicated": {"Replicas": 3}}},
+        let mut list = Vec::decode(
+            json!([{"ID": "s", "Spec": {"Name": "web", "Mode": {"Replicated": {"Replicas": 3}}},
             "ServiceStatus": {"RunningTasks": 3, "DesiredTasks": 3},
-            "UpdateStatus": {"State": "rollback_started", "StartedAt": "2026-01-02T03:04:05Z", "Message": "why"}}]);
+            "UpdateStatus": {"State": "rollback_started", "StartedAt": "2026-01-02T03:04:05Z", "Message": "why"}}]),
+        );
         let found = services(&list).remove(0);
         assert_eq!(found.update, "rollback started: why");
         assert!(found.updating_since.is_some() && !found.is_settled);
         assert_eq!(found.replicas, Some(3));
-        list[0]["UpdateStatus"]["State"] = json!("rollback_completed");
+        list[0].update_status.as_mut().unwrap().state = Some("rollback_completed".into());
         let found = services(&list).remove(0);
         assert!(found.update.is_empty() && found.updating_since.is_none() && found.is_settled);
     }
 
     #[test]
     fn replicas_in_force_precede_the_specification() {
-        let list = json!([{"ID": "s", "Spec": {"Mode": {"Replicated": {"Replicas": 1}}},
-            "ScaleStatus": {"Replicas": 6}}]);
+        let list = Vec::decode(
+            json!([{"ID": "s", "Spec": {"Mode": {"Replicated": {"Replicas": 1}}},
+            "ScaleStatus": {"Replicas": 6}}]),
+        );
         let found = services(&list).remove(0);
         assert_eq!((found.replicas, found.is_asleep), (Some(6), false));
     }
@@ -329,7 +332,9 @@ mod tests {
     #[test]
     fn notes_what_is_unusual_about_a_node() {
         let note = |state: &str, availability: &str, manager: Value| {
-            let list = json!([{"Status": {"State": state}, "Spec": {"Availability": availability}, "ManagerStatus": manager}]);
+            let list = Vec::decode(
+                json!([{"Status": {"State": state}, "Spec": {"Availability": availability}, "ManagerStatus": manager}]),
+            );
             nodes(&list).remove(0).note
         };
         assert_eq!(note("down", "drain", json!({"Leader": true})), "down");
@@ -341,15 +346,15 @@ mod tests {
 
     #[test]
     fn events_name_changes() {
-        let event = json!({"Type": "service", "Action": "update", "timeNano": 1,
+        let event = Event::decode(json!({"Type": "service", "Action": "update", "timeNano": 1,
             "Actor": {"ID": "s", "Attributes": {"name": "web", "replicas.old": "1", "replicas.new": "2",
-                "reason": "load"}}});
+                "reason": "load"}}}));
         let line = event_line(&event).unwrap();
         assert!(
             line.ends_with(" service update web replicas=2 (load)"),
             "{line}"
         );
-        let check = json!({"Type": "container", "Action": "exec_create: true"});
+        let check = Event::decode(json!({"Type": "container", "Action": "exec_create: true"}));
         assert_eq!(event_line(&check), None);
     }
 }

@@ -8,12 +8,12 @@ use std::{cell::Cell, rc::Rc, time::Duration};
 
 use ::time::OffsetDateTime;
 use http::Method;
-use serde_json::Value;
 use tokio::{
     sync::{Notify, mpsc, watch},
     time::sleep,
 };
 use tokio_util::task::AbortOnDropHandle;
+use wsw_engine_types::system::Event;
 
 use super::{
     model::{self, Node, Service, Task, event_line},
@@ -22,7 +22,6 @@ use super::{
 use crate::{
     client::{Client, filters},
     errors::Error,
-    json::text,
     stream::Reader,
 };
 
@@ -87,13 +86,13 @@ pub struct Refresher {
 impl Refresher {
     pub async fn read(&mut self) -> Result<Lists, Error> {
         let nodes = if self.due.nodes.replace(false) {
-            let list = self.client.get("/nodes", &[]).await?;
+            let list: Vec<_> = self.client.get("/nodes", &[]).await?;
             Some(model::nodes(&list))
         } else {
             None
         };
         let status = [("status", "true".to_owned())];
-        let services = self.client.get("/services", &status).await?;
+        let services: Vec<_> = self.client.get("/services", &status).await?;
         Ok(Lists {
             nodes,
             services: model::services(&services),
@@ -108,7 +107,7 @@ impl Refresher {
         }
         let pairs = shown.iter().map(|id| ("node", id.as_str()));
         let query = [("filters", filters(pairs))];
-        match self.client.get("/tasks", &query).await {
+        match self.client.get::<Vec<_>>("/tasks", &query).await {
             Ok(list) => Ok(Some(model::tasks(&list))),
             // One of the nodes has been removed.
             Err(error) if error.is_not_found() => {
@@ -178,10 +177,10 @@ async fn read_events(
     // Changes before this moment were not reported.
     due.everything();
     let mut events = Reader::new(answer.into_body());
-    while let Some(event) = events.json::<Value>().await? {
-        let time = event["timeNano"].as_i64().unwrap_or(0);
+    while let Some(event) = events.message::<Event>().await? {
+        let time = event.time_nanos();
         *since = (*since).max(i128::from(time) + 1);
-        match text(&event["Type"]) {
+        match event.kind() {
             "node" => due.everything(),
             "service" | "container" => due.anything.notify_one(),
             _ => {}

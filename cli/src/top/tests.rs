@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use wsw_api::exec::Size;
+use wsw_engine_types::Decode;
 
 use super::{
     keys::Key,
@@ -36,23 +37,23 @@ fn view() -> View {
         host: "unix:///w.sock".into(),
         ..View::default()
     };
-    view.cluster.nodes = model::nodes(&json!([
+    view.cluster.nodes = model::nodes(&Vec::decode(json!([
         node("2", "down", Value::Null),
         node("1", "ready", json!({"Leader": true})),
-    ]));
-    view.cluster.services = model::services(&json!([
+    ])));
+    view.cluster.services = model::services(&Vec::decode(json!([
         {"ID": "w", "Spec": {"Name": "web", "Mode": {"Replicated": {"Replicas": 4}}},
             "ServiceStatus": {"RunningTasks": 3, "DesiredTasks": 4},
             "UpdateStatus": {"State": "updating", "StartedAt": "2026-01-02T03:04:05Z"}},
         {"ID": "a", "Spec": {"Name": "api", "Mode": {"Global": {}}},
             "ServiceStatus": {"RunningTasks": 2, "DesiredTasks": 2}},
-    ]));
-    view.cluster.set_tasks(model::tasks(&json!([
+    ])));
+    view.cluster.set_tasks(model::tasks(&Vec::decode(json!([
         task("w", 3, "starting", 7),
         task("w", 2, "running", 6),
         task("w", 1, "running", 1),
         task("a", 1, "running", 9),
-    ])));
+    ]))));
     view.settle();
     view
 }
@@ -90,11 +91,11 @@ fn draws_services_above_nodes_with_tasks() {
 #[test]
 fn sleeping_services_are_marked() {
     let mut view = View::default();
-    view.cluster.services = model::services(&json!([
+    view.cluster.services = model::services(&Vec::decode(json!([
         {"ID": "w", "Spec": {"Name": "web", "Mode": {"Replicated": {"Replicas": 1}}},
             "ServiceStatus": {"RunningTasks": 0, "DesiredTasks": 0},
             "ScaleStatus": {"Replicas": 0, "Asleep": true}},
-    ]));
+    ])));
     view.settle();
     assert_eq!(drawn(&view, size(12, 80))[2], "> a web      0/0 asleep");
 }
@@ -125,7 +126,8 @@ fn many_tasks_continue_around_the_selected_one() {
         .map(|slot| task("a", slot, "running", 1))
         .collect();
     view.cluster.nodes.truncate(1);
-    view.cluster.set_tasks(model::tasks(&json!(tasks)));
+    view.cluster
+        .set_tasks(model::tasks(&Vec::decode(json!(tasks))));
     view.press(Key::Tab);
     view.settle();
     // 18 tasks in a row, and room for 3 of 6 rows.
@@ -146,7 +148,7 @@ fn only_nodes_on_the_screen_are_requested() {
     let nodes: Vec<Value> = (0..1000)
         .map(|number| node(&number.to_string(), "ready", Value::Null))
         .collect();
-    view.cluster.nodes = model::nodes(&json!(nodes));
+    view.cluster.nodes = model::nodes(&Vec::decode(json!(nodes)));
     view.settle();
     view.press(Key::Tab);
     let first = shown_nodes(&view, size(24, 80));

@@ -13,7 +13,7 @@ use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open},
 };
-use serde_json::Value;
+use wsw_engine_types::{container::ContainerSummary, system::Info};
 use wsw_settings::Paths;
 
 use super::{running::Listener, settings::Settings};
@@ -23,7 +23,6 @@ use crate::{
     client::Host,
     connect::default_socket,
     errors::Error,
-    json::text,
     output, platform, swarm,
 };
 
@@ -152,8 +151,8 @@ fn tail(log: &Path) -> String {
 async fn make_swarm(session: &Session, settings: &Settings) -> Result<String, Error> {
     let deadline = Instant::now() + START_LIMIT;
     loop {
-        let info = session.client.get("/info", &[]).await?;
-        match text(&info["Swarm"]["LocalNodeState"]) {
+        let info: Info = session.client.get("/info", &[]).await?;
+        match info.swarm().state() {
             "inactive" => {
                 let (listen, advertise) = settings.addresses();
                 let flags =
@@ -166,10 +165,10 @@ async fn make_swarm(session: &Session, settings: &Settings) -> Result<String, Er
             "error" => {
                 return Err(Error::Plain(format!(
                     "the node is not well: {}",
-                    text(&info["Swarm"]["Error"])
+                    info.swarm().error()
                 )));
             }
-            _ => return Ok(text(&info["Swarm"]["NodeID"]).to_owned()),
+            _ => return Ok(info.swarm().node_id().to_owned()),
         }
     }
 }
@@ -214,8 +213,8 @@ pub async fn down(session: Session, matches: Matches) -> Result<(), Error> {
         }
     };
     let all = matches.on("all") || matches.on("force");
-    let info = session.client.get("/info", &[]).await.unwrap_or_default();
-    let active = text(&info["Swarm"]["LocalNodeState"]) != "inactive";
+    let info: Info = session.client.get("/info", &[]).await.unwrap_or_default();
+    let active = info.swarm().state() != "inactive";
     if all && active {
         swarm::leave_now(&session, true).await?;
         output::line("Node left the swarm.")?;
@@ -234,13 +233,13 @@ pub async fn down(session: Session, matches: Matches) -> Result<(), Error> {
 
 /// Stops the containers of `wsw run`, which go on when their node leaves a swarm.
 async fn stop_containers(session: &Session) -> Result<(), Error> {
-    let running = session.client.get("/containers/json", &[]).await?;
-    let running = running.as_array().map(Vec::as_slice).unwrap_or_default();
+    let running: Vec<ContainerSummary> = session.client.get("/containers/json", &[]).await?;
+
     let standalone = running
         .iter()
-        .filter(|container| container["Labels"][SERVICE_LABEL].is_null());
+        .filter(|container| !container.labels().contains_key(SERVICE_LABEL));
     let calls = standalone.map(|container| async move {
-        let path = format!("/containers/{}/stop", text(&container["Id"]));
+        let path = format!("/containers/{}/stop", container.id());
         session.client.stream(Method::POST, &path, &[], None).await
     });
     let results = futures_util::future::join_all(calls).await;
@@ -267,8 +266,8 @@ fn stop(pid: Pid) -> std::io::Result<()> {
     }
 }
 
-fn farewell(info: &Value, all: bool) -> String {
-    match info["ContainersRunning"].as_u64().unwrap_or(0) {
+fn farewell(info: &Info, all: bool) -> String {
+    match info.running() {
         count if count > 0 && !all => {
             let (tasks, go, them) = if count == 1 {
                 ("task", "goes", "it")

@@ -1,13 +1,15 @@
 //! `volume create`.
 
-use wsw_engine_types::{Empty, volume::NewVolume};
+use wsw_engine_types::{
+    Decode, Empty,
+    volume::{NewVolume, Volume},
+};
 
 use super::flags::CLUSTER;
 use crate::{
     Session,
     args::{Matches, values::pairs},
     errors::Error,
-    json::text,
     output,
     request::part,
 };
@@ -23,6 +25,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let made = session
         .client
         .post("/volumes/create", &[], Some(&part(&request)))
-        .await?;
-    output::line(text(&made["Name"]))
+        .await
+        .map(Volume::decode)?;
+    output::line(made.name())
 }

@@ -6,11 +6,10 @@ use crate::{
     client::filter_query,
     errors::Error,
     format::{natural, table},
-    json::text,
     output,
     template::Val,
 };
-use serde_json::Value;
+use wsw_engine_types::volume::{Volume, Volumes};
 
 const COLUMNS: table::Columns = table::Columns {
     default: "{{.Driver}}\t{{.Name}}",
@@ -32,9 +31,9 @@ const CLUSTER: &str = "table {{.Name}}\t{{.Group}}\t{{.Driver}}\t{{.Availability
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let query = filter_query(&matches.filters());
-    let answer = session.client.get("/volumes", &query).await?;
-    let mut volumes: Vec<&Value> = answer["Volumes"].as_array().into_iter().flatten().collect();
-    volumes.sort_by(|a, b| natural::compare(text(&a["Name"]), text(&b["Name"])));
+    let answer: Volumes = session.client.get("/volumes", &query).await?;
+    let mut volumes: Vec<&Volume> = answer.volumes().iter().collect();
+    volumes.sort_by(|a, b| natural::compare(a.name(), b.name()));
     let (quiet, given) = (
         matches.on("quiet"),
         matches.text("format").unwrap_or_default(),
@@ -53,25 +52,24 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     output::print(&table::render(&format, &COLUMNS, &rows)?)
 }
 
-fn row(volume: &Value) -> Val {
-    let labels = volume["Labels"].as_object();
-    let labels: Vec<String> = labels
-        .into_iter()
-        .flatten()
-        .map(|(key, value)| format!("{key}={}", text(value)))
+fn row(volume: &Volume) -> Val {
+    let labels: Vec<String> = volume
+        .labels()
+        .iter()
+        .map(|(key, value)| format!("{key}={value}"))
         .collect();
     let none = || Val::from("N/A");
     Val::row(
         "*formatter.volumeContext",
         [
             ("Availability", none()),
-            ("Driver", Val::from(text(&volume["Driver"]))),
+            ("Driver", Val::from(volume.driver())),
             ("Group", none()),
             ("Labels", Val::from(labels.join(","))),
             ("Links", none()),
-            ("Mountpoint", Val::from(text(&volume["Mountpoint"]))),
-            ("Name", Val::from(text(&volume["Name"]))),
-            ("Scope", Val::from(text(&volume["Scope"]))),
+            ("Mountpoint", Val::from(volume.mountpoint())),
+            ("Name", Val::from(volume.name())),
+            ("Scope", Val::from(volume.scope())),
             ("Size", none()),
             ("Status", none()),
         ],

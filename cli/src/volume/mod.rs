@@ -60,7 +60,7 @@ pub async fn update(session: Session, matches: Matches) -> Result<(), Error> {
     let name = matches.args.first().map(String::as_str).unwrap_or_default();
     session
         .client
-        .get(&format!("/volumes/{}", escape(name)), &[])
+        .get_text(&format!("/volumes/{}", escape(name)), &[])
         .await?;
     Err(Error::plain("can only update cluster volumes"))
 }

@@ -28,5 +28,5 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         .client
         .post("/volumes/prune", &filter_query(&filters), None)
         .await?;
-    prune::reclaimed(Report::volumes(&report).print()?)
+    prune::reclaimed(Report::volumes(report).print()?)
 }

@@ -138,6 +138,7 @@ mod tests {
 
     fn attachments(service: &Value, config: &Value) -> Result<Value, String> {
         let (spec, _) = spec(Namespace("s"), "web", service, config)?;
+        let spec = crate::request::body(&spec);
         Ok(spec["TaskTemplate"]["Networks"].clone())
     }
 

@@ -16,7 +16,7 @@ use super::{super::fields, DEFAULT_NETWORK, HOST_MODE, IMAGE, Namespace, attache
 use crate::{
     args::values,
     payload::reference::Reference,
-    request::{body, part, read, set},
+    request::{part, read, set},
     service::{capabilities, options},
 };
 
@@ -33,7 +33,7 @@ pub fn spec(
     key: &str,
     service: &Value,
     config: &Value,
-) -> Result<(Value, References), String> {
+) -> Result<(ServiceSpec, References), String> {
     let references = References {
         secrets: files(namespace, service, config, PayloadKind::Secret)?,
         configs: files(namespace, service, config, PayloadKind::Config)?,
@@ -52,7 +52,7 @@ pub fn spec(
     let mut labels = namespace.labels(&deploy["labels"]);
     let image = field::<String>(&service["image"])?;
     labels.insert(IMAGE.into(), image.unwrap_or_default());
-    let spec = body(&ServiceSpec {
+    let spec = ServiceSpec {
         name: Some(namespace.scope(key)),
         labels: Some(labels),
         task: Some(task),
@@ -61,7 +61,7 @@ pub fn spec(
         rollback: update(&deploy["rollback_config"])?,
         networks: None,
         endpoint: Some(endpoint(service)?),
-    });
+    };
     Ok((spec, references))
 }
 
@@ -444,6 +444,7 @@ fn files(
             mode: mode.or(Some(DEFAULT_MODE)),
         };
         list.push(Reference {
+            id: None,
             name: namespace.object(source, object),
             file: Some(target),
         });

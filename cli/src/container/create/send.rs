@@ -2,6 +2,7 @@
 //! missing image is pulled.
 
 use serde_json::Value;
+use wsw_engine_types::{Decode, container::ContainerCreated};
 
 use super::{Request, id_file::IdFile};
 use crate::{
@@ -62,10 +63,11 @@ pub async fn send(session: &Session, matches: &Matches, request: Request) -> Res
         }
         other => other?,
     };
-    for warning in created["Warnings"].as_array().into_iter().flatten() {
-        output::warn(&format!("WARNING: {}", text(warning)));
+    let created = ContainerCreated::decode(created);
+    for warning in created.warnings() {
+        output::warn(&format!("WARNING: {warning}"));
     }
-    let id = text(&created["Id"]).to_owned();
+    let id = created.id().to_owned();
     id_file.write(&id)?;
     Ok(id)
 }

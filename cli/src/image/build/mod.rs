@@ -17,7 +17,6 @@ use crate::{
     args::{Matches, ulimit},
     credentials,
     errors::{Error, os_text},
-    json::text,
     output,
     request::part,
     upload::{self, Body, TAR},
@@ -75,10 +74,10 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     }
     let quiet = matches.on("quiet");
     let mut id = String::new();
-    progress::show_at(answer?, quiet, Place::Output, |value| {
+    progress::show_at(answer?, quiet, Place::Output, |message| {
         // A quiet build also says its result as text.
-        let line = text(&value["stream"]).trim();
-        for found in [text(&value["ID"]), line] {
+        let line = message.stream().trim();
+        for found in [message.aux().id(), line] {
             if found.starts_with("sha256:") {
                 found.clone_into(&mut id);
             }

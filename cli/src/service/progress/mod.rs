@@ -14,7 +14,10 @@ mod view;
 
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
+use wsw_engine_types::{
+    service::{Service, ServiceStatus},
+    task::Task,
+};
 
 pub use display::{Display, Line};
 use nodes::NodeList;
@@ -23,7 +26,6 @@ use rollout::Rollout;
 use crate::{
     client::{Client, filters},
     errors::Error,
-    json::text,
 };
 
 /// Pauses between the first polls, short to notice a fast start; then docker's interval.
@@ -79,28 +81,28 @@ async fn follow(
     // Time since which all tasks run, and their number.
     let mut converged: Option<(Instant, usize)> = None;
     let mut rollout = Rollout::default();
-    let (mut pace, mut counted) = (PACE.iter(), Value::Null);
+    let (mut pace, mut counted) = (PACE.iter(), ServiceStatus::default());
     let mut nodes = NodeList::default();
     loop {
         let asked = Instant::now();
-        let service = client.get(&path, &[]).await?;
+        let service: Service = client.get(&path, &[]).await?;
         if updater.is_none() {
             updater = Some(view::Updater::of(&service)?);
         }
         let Some(view) = updater.as_mut() else {
             continue;
         };
-        rollout.follow(&service["UpdateStatus"], converged.is_some(), display)?;
-        let wanted = filters([("_up-to-date", "true"), ("service", text(&service["ID"]))]);
-        let tasks = client.get("/tasks", &[("filters", wanted)]).await?;
+        rollout.follow(service.update_status(), converged.is_some(), display)?;
+        let wanted = filters([("_up-to-date", "true"), ("service", service.id())]);
+        let tasks: Vec<Task> = client.get("/tasks", &[("filters", wanted)]).await?;
         let is_new_list = nodes.refresh(client).await?;
-        let (tasks, is_rollback) = (list(&tasks), rollout.is_rollback);
+        let (tasks, is_rollback) = (&tasks, rollout.is_rollback);
         let mut progress = view.update(&service, tasks, nodes.all(), is_rollback, display)?;
         if progress.has_converged && converged.is_none() && !is_new_list {
             nodes.fetch(client).await?;
             progress = view.update(&service, tasks, nodes.all(), is_rollback, display)?;
         }
-        if progress.has_converged && service["JobStatus"].is_object() {
+        if progress.has_converged && service.job_status.is_some() {
             return display.message("job complete");
         }
         let verify = |action: String| Line::action("verify", action);
@@ -135,7 +137,7 @@ async fn follow(
         let pause = *pace.next().unwrap_or(&SLOWEST);
         pause_until(
             client,
-            text(&service["ID"]),
+            service.id(),
             Instant::now() + pause.max(asked.elapsed() * 4),
             &mut counted,
         )
@@ -149,7 +151,7 @@ async fn pause_until(
     client: &Client,
     id: &str,
     end: Instant,
-    counted: &mut Value,
+    counted: &mut ServiceStatus,
 ) -> Result<(), Error> {
     loop {
         let left = end.saturating_duration_since(Instant::now());
@@ -157,7 +159,7 @@ async fn pause_until(
         if left <= COUNT {
             return Ok(());
         }
-        let services = client
+        let services: Vec<Service> = client
             .get(
                 "/services",
                 &[
@@ -166,24 +168,20 @@ async fn pause_until(
                 ],
             )
             .await?;
-        let status = &services[0]["ServiceStatus"];
-        let all_run = status["DesiredTasks"]
-            .as_u64()
-            .is_some_and(|desired| status["RunningTasks"].as_u64() >= Some(desired));
-        if all_run && status != counted {
+        if let Some(status) = services.first().map(Service::service_status)
+            && status.desired.is_some()
+            && status.running >= status.desired
+            && status != counted
+        {
             *counted = status.clone();
             return Ok(());
         }
     }
 }
 
-fn list(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
-}
-
-fn monitor(service: &Value) -> Duration {
-    service["Spec"]["UpdateConfig"]["Monitor"]
-        .as_u64()
+fn monitor(service: &Service) -> Duration {
+    u64::try_from(service.spec().update().monitor())
+        .ok()
         .filter(|nanos| *nanos > 0)
         .map_or(MONITOR, Duration::from_nanos)
 }

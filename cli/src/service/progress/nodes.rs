@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
+use wsw_engine_types::node::Node;
 
 use crate::{client::Client, errors::Error};
 
@@ -14,7 +14,7 @@ const LIFETIME: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub struct NodeList {
-    nodes: Value,
+    nodes: Vec<Node>,
     fetched: Option<Instant>,
 }
 
@@ -35,8 +35,8 @@ impl NodeList {
         Ok(())
     }
 
-    pub fn all(&self) -> &[Value] {
-        super::list(&self.nodes)
+    pub fn all(&self) -> &[Node] {
+        &self.nodes
     }
 
     fn is_old(&self, now: Instant) -> bool {

@@ -1,9 +1,9 @@
 //! Status of an update or rollback, as the daemon reports it while the client waits.
 
-use serde_json::Value;
+use wsw_engine_types::service::UpdateStatus;
 
 use super::display::{Display, Line};
-use crate::{errors::Error, json::text};
+use crate::errors::Error;
 
 /// State of the update, from the status that was read last.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -20,11 +20,11 @@ impl Rollout {
     /// Reads the current status; a paused update or rollback is an error.
     pub fn follow(
         &mut self,
-        status: &Value,
+        status: &UpdateStatus,
         converged: bool,
         display: &mut Display,
     ) -> Result<(), Error> {
-        let (state, message) = (text(&status["State"]), text(&status["Message"]));
+        let (state, message) = (status.state(), status.message());
         match state {
             "updating" => self.is_rollback = false,
             "paused" => return Err(Error::Plain(format!("service update paused: {message}"))),
@@ -62,6 +62,7 @@ impl Rollout {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use wsw_engine_types::Decode;
 
     use super::*;
 
@@ -69,7 +70,7 @@ mod tests {
         let mut rollout = Rollout::default();
         let mut display = Display::new(true);
         for state in states {
-            let status = json!({"State": state, "Message": "why"});
+            let status = UpdateStatus::decode(json!({"State": state, "Message": "why"}));
             let followed = rollout.follow(&status, false, &mut display);
             followed.map_err(|error| error.to_string())?;
         }

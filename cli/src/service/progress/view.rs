@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
+use wsw_engine_types::{node::Node, service::Service, task::Task};
 
 use super::display::{Display, Line};
-use crate::{errors::Error, format::short_id, json::text};
+use crate::{errors::Error, format::short_id};
 
 /// Task states in the order in which a task passes them.
 const STATES: [&str; 13] = [
@@ -50,15 +50,15 @@ pub enum Updater {
 }
 
 /// Returns the position of a state in the order; 0 for an unknown state.
-fn place(state: &Value) -> usize {
+fn place(state: &str) -> usize {
     STATES
         .iter()
-        .position(|name| *name == text(state))
+        .position(|name| *name == state)
         .map_or(0, |at| at + 1)
 }
 
-fn is_running(task: &Value) -> bool {
-    place(&task["DesiredState"]) <= RUNNING && place(&task["Status"]["State"]) == RUNNING
+fn is_running(task: &Task) -> bool {
+    place(task.desired()) <= RUNNING && place(task.status().state()) == RUNNING
 }
 
 /// Progress at one time.
@@ -85,25 +85,25 @@ impl Progress {
 }
 
 impl Updater {
-    pub fn of(service: &Value) -> Result<Updater, Error> {
-        let mode = &service["Spec"]["Mode"];
-        if mode["Replicated"]["Replicas"].is_u64() {
+    pub fn of(service: &Service) -> Result<Updater, Error> {
+        let mode = service.spec().mode();
+        if mode.replicated().replicas.is_some() {
             return Ok(Updater::Replicated {
                 slots: BTreeMap::new(),
                 started: false,
                 done: false,
             });
         }
-        if mode["Global"].is_object() {
+        if mode.global.is_some() {
             return Ok(Updater::Global {
                 started: false,
                 done: false,
             });
         }
-        if mode["ReplicatedJob"].is_object() {
+        if mode.replicated_job.is_some() {
             return Ok(Updater::ReplicatedJob { started: false });
         }
-        if mode["GlobalJob"].is_object() {
+        if mode.global_job.is_some() {
             return Ok(Updater::GlobalJob { nodes: None });
         }
         Err(Error::plain("unrecognized service mode"))
@@ -112,18 +112,18 @@ impl Updater {
     /// Shows the current state.
     pub fn update(
         &mut self,
-        service: &Value,
-        tasks: &[Value],
-        nodes: &[Value],
+        service: &Service,
+        tasks: &[Task],
+        nodes: &[Node],
         rollback: bool,
         display: &mut Display,
     ) -> Result<Progress, Error> {
         let active: BTreeSet<&str> = nodes
             .iter()
-            .filter(|node| text(&node["Status"]["State"]) != "down")
-            .map(|node| text(&node["ID"]))
+            .filter(|node| node.status().state() != "down")
+            .map(|node| node.id())
             .collect();
-        let mode = &service["Spec"]["Mode"];
+        let mode = service.spec().mode();
         match self {
             Updater::Replicated {
                 slots,
@@ -131,9 +131,9 @@ impl Updater {
                 done,
             } => {
                 // A service that follows its load may have another number than its specification.
-                let in_force = service["ScaleStatus"]["Replicas"].as_u64();
+                let in_force = service.scale_status().replicas;
                 let replicas = in_force
-                    .or(mode["Replicated"]["Replicas"].as_u64())
+                    .or(mode.replicated().replicas)
                     .ok_or_else(|| Error::plain("no replica count"))?;
                 replicated(
                     slots,
@@ -149,19 +149,19 @@ impl Updater {
                 global(started, done, tasks, &active, rollback, display)
             }
             Updater::ReplicatedJob { started } => {
-                let iteration = iteration(&service["JobStatus"]);
-                let count = |name: &str| mode["ReplicatedJob"][name].as_u64().unwrap_or(1);
+                let iteration = service.job_status().iteration().index();
+                let job = mode.replicated_job();
                 replicated_job(
                     started,
-                    count("TotalCompletions"),
-                    count("MaxConcurrent"),
+                    job.total_completions.unwrap_or(1),
+                    job.max_concurrent.unwrap_or(1),
                     &of_iteration(tasks, iteration),
                     display,
                 )
             }
             Updater::GlobalJob { nodes } => global_job(
                 nodes,
-                &of_iteration(tasks, iteration(&service["JobStatus"])),
+                &of_iteration(tasks, service.job_status().iteration().index()),
                 tasks.is_empty() && !active.is_empty(),
                 display,
             ),
@@ -186,7 +186,7 @@ fn replicated(
     started: &mut bool,
     done: &mut bool,
     replicas: u64,
-    tasks: &BTreeMap<u64, &Value>,
+    tasks: &BTreeMap<u64, &Task>,
     rollback: bool,
     display: &mut Display,
 ) -> Result<Progress, Error> {
@@ -202,7 +202,7 @@ fn replicated(
     *done = *done
         && tasks
             .values()
-            .all(|task| place(&task["Status"]["State"]) == RUNNING);
+            .all(|task| place(task.status().state()) == RUNNING);
     for (slot, task) in tasks {
         let next = slots.len() as u64 + 1;
         let line = *slots.entry(*slot).or_insert(next);
@@ -219,17 +219,17 @@ fn replicated(
 }
 
 /// Shows one task: its error, or its state with a bar.
-fn task_line(name: String, task: &Value, full: usize, display: &mut Display) -> Result<(), Error> {
-    let error = text(&task["Status"]["Err"]);
+fn task_line(name: String, task: &Task, full: usize, display: &mut Display) -> Result<(), Error> {
+    let error = task.status().err();
     if !error.is_empty() {
         // Keep it on one line; the display truncates it.
         return display.show(Line::action(name, error.replace('\n', " ")));
     }
-    let state = place(&task["Status"]["State"]);
-    if full == RUNNING && (place(&task["DesiredState"]) > RUNNING || state > RUNNING) {
+    let state = place(task.status().state());
+    if full == RUNNING && (place(task.desired()) > RUNNING || state > RUNNING) {
         return Ok(());
     }
-    let action = format!("{:<STATE_WIDTH$}", text(&task["Status"]["State"]));
+    let action = format!("{:<STATE_WIDTH$}", task.status().state());
     display.show(Line {
         name,
         action,
@@ -239,29 +239,24 @@ fn task_line(name: String, task: &Value, full: usize, display: &mut Display) -> 
 }
 
 /// Selects one task per slot: the one with the earliest desired state, then the earliest state.
-fn by_slot<'a>(tasks: &'a [Value], active: &BTreeSet<&str>) -> BTreeMap<u64, &'a Value> {
-    let mut chosen: BTreeMap<u64, &Value> = BTreeMap::new();
+fn by_slot<'a>(tasks: &'a [Task], active: &BTreeSet<&str>) -> BTreeMap<u64, &'a Task> {
+    let mut chosen: BTreeMap<u64, &Task> = BTreeMap::new();
     for task in tasks {
-        let node = text(&task["NodeID"]);
+        let node = task.node();
         if !is_known(task) || (!node.is_empty() && !active.contains(node)) {
             continue;
         }
-        prefer(&mut chosen, task["Slot"].as_u64().unwrap_or(0), task);
+        prefer(&mut chosen, task.slot().into(), task);
     }
     chosen
 }
 
-fn is_known(task: &Value) -> bool {
-    place(&task["DesiredState"]) > 0 && place(&task["Status"]["State"]) > 0
+fn is_known(task: &Task) -> bool {
+    place(task.desired()) > 0 && place(task.status().state()) > 0
 }
 
-fn prefer<'a, K: Ord>(chosen: &mut BTreeMap<K, &'a Value>, key: K, task: &'a Value) {
-    let rank = |task: &Value| {
-        (
-            place(&task["DesiredState"]),
-            place(&task["Status"]["State"]),
-        )
-    };
+fn prefer<'a, K: Ord>(chosen: &mut BTreeMap<K, &'a Task>, key: K, task: &'a Task) {
+    let rank = |task: &Task| (place(task.desired()), place(task.status().state()));
     match chosen.entry(key) {
         std::collections::btree_map::Entry::Vacant(entry) => {
             entry.insert(task);
@@ -277,14 +272,14 @@ fn prefer<'a, K: Ord>(chosen: &mut BTreeMap<K, &'a Value>, key: K, task: &'a Val
 fn global(
     started: &mut bool,
     done: &mut bool,
-    tasks: &[Value],
+    tasks: &[Task],
     active: &BTreeSet<&str>,
     rollback: bool,
     display: &mut Display,
 ) -> Result<Progress, Error> {
-    let mut by_node: BTreeMap<&str, &Value> = BTreeMap::new();
+    let mut by_node: BTreeMap<&str, &Task> = BTreeMap::new();
     for task in tasks.iter().filter(|task| is_known(task)) {
-        prefer(&mut by_node, text(&task["NodeID"]), task);
+        prefer(&mut by_node, task.node(), task);
     }
     let count = by_node.len() as u64;
     if !*started {
@@ -298,7 +293,7 @@ fn global(
     *done = *done
         && by_node
             .values()
-            .all(|task| place(&task["Status"]["State"]) == RUNNING);
+            .all(|task| place(task.status().state()) == RUNNING);
     let mut running = 0;
     for (node, task) in by_node.iter().filter(|(node, _)| active.contains(*node)) {
         running += usize::from(is_running(task));
@@ -313,15 +308,13 @@ fn global(
     Ok(Progress::of(running, count))
 }
 
-fn iteration(status: &Value) -> u64 {
-    status["JobIteration"]["Index"].as_u64().unwrap_or(0)
-}
-
-fn of_iteration(tasks: &[Value], iteration: u64) -> Vec<&Value> {
+fn of_iteration(tasks: &[Task], iteration: u64) -> Vec<&Task> {
     tasks
         .iter()
         .filter(|task| {
-            is_known(task) && task["JobIteration"].is_object() && self::iteration(task) == iteration
+            is_known(task)
+                && task.job_iteration.is_some()
+                && task.job_iteration().index() == iteration
         })
         .collect()
 }
@@ -330,12 +323,12 @@ fn replicated_job(
     started: &mut bool,
     total: u64,
     concurrent: u64,
-    tasks: &[&Value],
+    tasks: &[&Task],
     display: &mut Display,
 ) -> Result<Progress, Error> {
-    let mut by_slot: BTreeMap<u64, &Value> = BTreeMap::new();
+    let mut by_slot: BTreeMap<u64, &Task> = BTreeMap::new();
     for task in tasks {
-        prefer(&mut by_slot, task["Slot"].as_u64().unwrap_or(0), task);
+        prefer(&mut by_slot, task.slot().into(), task);
     }
     let overall = |active: usize, completed: usize, display: &mut Display| -> Result<(), Error> {
         let (wide, narrow) = (total.to_string().len(), concurrent.to_string().len());
@@ -366,11 +359,11 @@ fn replicated_job(
     }
     let active = by_slot
         .values()
-        .filter(|task| place(&task["Status"]["State"]) < COMPLETE)
+        .filter(|task| place(task.status().state()) < COMPLETE)
         .count();
     let completed = by_slot
         .values()
-        .filter(|task| place(&task["Status"]["State"]) == COMPLETE)
+        .filter(|task| place(task.status().state()) == COMPLETE)
         .count();
     overall(active, completed, display)?;
     Ok(Progress::of(completed, total))
@@ -378,7 +371,7 @@ fn replicated_job(
 
 fn global_job(
     nodes: &mut Option<BTreeSet<String>>,
-    tasks: &[&Value],
+    tasks: &[&Task],
     waiting: bool,
     display: &mut Display,
 ) -> Result<Progress, Error> {
@@ -387,12 +380,8 @@ fn global_job(
         return Ok(WAITING);
     }
     let first = nodes.is_none();
-    let nodes = nodes.get_or_insert_with(|| {
-        tasks
-            .iter()
-            .map(|task| text(&task["NodeID"]).to_owned())
-            .collect()
-    });
+    let nodes =
+        nodes.get_or_insert_with(|| tasks.iter().map(|task| task.node().to_owned()).collect());
     let total = nodes.len() as u64;
     let overall = |complete: u64, display: &mut Display| {
         let action = format!(
@@ -409,19 +398,16 @@ fn global_job(
     if first {
         overall(0, display)?;
     }
-    let mut by_node: BTreeMap<&str, &Value> = BTreeMap::new();
-    for task in tasks
-        .iter()
-        .filter(|task| nodes.contains(text(&task["NodeID"])))
-    {
-        prefer(&mut by_node, text(&task["NodeID"]), task);
+    let mut by_node: BTreeMap<&str, &Task> = BTreeMap::new();
+    for task in tasks.iter().filter(|task| nodes.contains(task.node())) {
+        prefer(&mut by_node, task.node(), task);
     }
     for (node, task) in by_node.iter().filter(|_| total <= MOST_LINES) {
         task_line((*node).to_owned(), task, COMPLETE, display)?;
     }
     let complete = by_node
         .values()
-        .filter(|task| place(&task["Status"]["State"]) == COMPLETE)
+        .filter(|task| place(task.status().state()) == COMPLETE)
         .count();
     overall(complete as u64, display)?;
     Ok(Progress::of(complete, total))
@@ -429,20 +415,24 @@ fn global_job(
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
+    use wsw_engine_types::Decode;
 
     use super::*;
 
-    fn task(slot: u64, node: &str, state: &str) -> Value {
-        json!({"Slot": slot, "NodeID": node, "DesiredState": "running", "Status": {"State": state}})
+    fn task(slot: u64, node: &str, state: &str) -> Task {
+        Task::decode(
+            json!({"Slot": slot, "NodeID": node, "DesiredState": "running", "Status": {"State": state}}),
+        )
     }
 
-    fn counts(mode: Value, polls: &[&[Value]]) -> Vec<(usize, bool)> {
-        let service = json!({"Spec": {"Mode": mode}});
-        let nodes = ["a", "b"].map(|id| json!({"ID": id, "Status": {"State": "ready"}}));
+    fn counts(mode: Value, polls: &[&[Task]]) -> Vec<(usize, bool)> {
+        let service = Service::decode(json!({"Spec": {"Mode": mode}}));
+        let nodes =
+            ["a", "b"].map(|id| Node::decode(json!({"ID": id, "Status": {"State": "ready"}})));
         let mut updater = Updater::of(&service).unwrap();
         let mut display = Display::new(true);
-        let mut poll = |tasks: &[Value]| {
+        let mut poll = |tasks: &[Task]| {
             let progress = updater.update(&service, tasks, &nodes, false, &mut display);
             let progress = progress.unwrap();
             (progress.done, progress.has_converged)
@@ -465,11 +455,13 @@ mod tests {
 
     #[test]
     fn waits_for_the_replicas_in_force() {
-        let service = json!({
+        let service = Service::decode(json!({
             "Spec": {"Mode": {"Replicated": {"Replicas": 5}}},
             "ScaleStatus": {"Replicas": 1}
-        });
-        let nodes = [json!({"ID": "a", "Status": {"State": "ready"}})];
+        }));
+        let nodes = [Node::decode(
+            json!({"ID": "a", "Status": {"State": "ready"}}),
+        )];
         let mut updater = Updater::of(&service).unwrap();
         let tasks = [task(1, "a", "running")];
         let mut display = Display::new(true);

@@ -245,7 +245,7 @@ pub fn failure(error: &wsw_builder::Error) -> Value {
 pub fn record(record: &Record) -> CacheRecord {
     CacheRecord {
         id: Some(record.key.clone()),
-        kind: Some("regular"),
+        kind: Some("regular".into()),
         description: Some(record.description.clone()),
         in_use: Some(record.in_use),
         shared: Some(record.is_shared),

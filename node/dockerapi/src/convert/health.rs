@@ -64,7 +64,7 @@ pub fn write_result(health: &Health) -> results::Health {
         output: probe.output.clone(),
     };
     results::Health {
-        status: health.state.as_str(),
+        status: health.state.as_str().into(),
         failing: health.failing,
         log: health.log.iter().map(result).collect(),
     }

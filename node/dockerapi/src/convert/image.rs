@@ -95,7 +95,7 @@ pub fn summary(image: &Image, minor: u32, named: impl Fn(&String) -> bool) -> ap
                 .created
                 .map_or(0, |at| i64::try_from(at.0 / SECOND).unwrap_or_default()),
         ),
-        size: Some(image.size),
+        size: Some(image.size.cast_signed()),
         virtual_size: (minor < 44).then_some(image.size),
         shared_size: Some(-1),
         labels: Some(some_map(&image.labels)),
@@ -116,7 +116,7 @@ pub fn manifest_summary(image: &Image, containers: Vec<String>) -> api::Manifest
             content: Some(image.size),
             total: Some(image.size),
         }),
-        kind: Some("image"),
+        kind: Some("image".into()),
         image: Some(api::ManifestImage {
             platform: manifest(image).platform,
             size: Some(api::UnpackedSize { unpacked: Some(0) }),
@@ -139,7 +139,7 @@ fn layers(image: &Image) -> &[String] {
 pub fn code(code: &Code) -> api::CacheRecord {
     api::CacheRecord {
         id: Some(code.module.trim_start_matches("sha256:").to_owned()),
-        kind: Some("compiled"),
+        kind: Some("compiled".into()),
         description: Some(format!("code of the Wasm module {}", code.module)),
         in_use: Some(code.tasks > 0),
         shared: Some(false),
@@ -205,7 +205,7 @@ pub fn inspect(image: &Image, minor: u32) -> api::ImageInspect {
             name: STORE.into(),
         },
         root_fs: api::RootFs {
-            kind: Some("layers"),
+            kind: Some("layers".into()),
             layers: some_list(layers(image)),
         },
         metadata: api::Metadata {

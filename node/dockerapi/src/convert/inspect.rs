@@ -96,7 +96,7 @@ impl Container<'_> {
     fn inspect_state(&self) -> api::ContainerState {
         let moment = |at: Option<Time>| at.map_or_else(|| time::ZERO.to_owned(), time::rfc3339);
         api::ContainerState {
-            status: self.state(),
+            status: self.state().into(),
             running: self.is_running(),
             paused: self.state() == "paused",
             restarting: self.state() == "restarting",
@@ -260,7 +260,7 @@ impl Container<'_> {
             shm_size: SHM_SIZE,
             sysctls: asked.sysctls,
             runtime: self.runtime(),
-            isolation: "default",
+            isolation: "default".into(),
             memory: limits.memory_bytes,
             nano_cpus: limits.nano_cpus,
             memory_swap: default_swap(limits.memory_bytes),
@@ -388,7 +388,7 @@ fn restart(policy: RestartPolicy) -> api::RestartPolicy {
         RestartPolicy::No | RestartPolicy::Always | RestartPolicy::UnlessStopped => 0,
     };
     api::RestartPolicy {
-        name: policy.as_str(),
+        name: policy.as_str().into(),
         retries,
     }
 }

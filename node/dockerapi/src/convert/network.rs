@@ -180,7 +180,7 @@ pub fn of_row(row: &NetworkRow) -> api::Network {
         name: Some(row.name.clone()),
         id: Some(row.id.to_string()),
         created: Some(time::ZERO.into()),
-        scope: Some(NetworkScope::Swarm.as_str()),
+        scope: Some(NetworkScope::Swarm.as_str().into()),
         // Only overlay networks have numbers.
         driver: Some(if row.number == 0 { MACVLAN } else { "overlay" }.into()),
         ipv4: Some(true),
@@ -256,7 +256,7 @@ fn described(
         name: Some(spec.annotations.name.clone()),
         id: Some(id.to_string()),
         created: Some(time::rfc3339(created)),
-        scope: Some(spec.scope.as_str()),
+        scope: Some(spec.scope.as_str().into()),
         driver: Some(spec.driver.clone()),
         ipv4: Some(spec.ipv4),
         ipv6: Some(spec.ipv6),
@@ -326,7 +326,7 @@ fn write_attached(network: &Network) -> api::AttachedNetwork {
             attachable: spec.attachable.then_some(true),
             internal: spec.internal.then_some(true),
             ipam: Some(ipam(named)),
-            scope: Some(spec.scope.as_str()),
+            scope: Some(spec.scope.as_str().into()),
         }),
         driver: Some(api::DriverState {
             name,

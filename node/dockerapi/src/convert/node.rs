@@ -79,9 +79,9 @@ pub fn object(node: &Node, leader: Option<NodeId>, silent: &BTreeSet<NodeId>) ->
         manager: node.manager.as_ref().map(|manager| api::ManagerStatus {
             leader: (leader == Some(node.id)).then_some(true),
             reachability: Some(if silent.contains(&node.id) {
-                "unreachable"
+                "unreachable".into()
             } else {
-                "reachable"
+                "reachable".into()
             }),
             addr: Some(manager.addr.clone()),
         }),
@@ -120,7 +120,7 @@ fn status(node: &Node) -> api::NodeStatus {
     words.extend(node.description.problems.iter().map(String::as_str));
     words.retain(|text| !text.is_empty());
     api::NodeStatus {
-        state: Some(node.status.state.as_str()),
+        state: Some(node.status.state.as_str().into()),
         message: some_text(&words.join("; ")),
         addr: some_text(&node.status.addr),
     }

@@ -50,7 +50,7 @@ fn network(id: String, name: &str, driver: &str, scope: NetworkScope) -> api::Ne
         name: Some(name.into()),
         id: Some(id),
         created: Some(time::ZERO.into()),
-        scope: Some(scope.as_str()),
+        scope: Some(scope.as_str().into()),
         driver: Some(driver.into()),
         ipv4: Some(true),
         ipv6: Some(false),

@@ -366,7 +366,7 @@ fn write_update_status(status: &object::UpdateStatus) -> api::UpdateStatus {
         object::UpdateState::RollbackCompleted => "rollback_completed",
     };
     api::UpdateStatus {
-        state: Some(state),
+        state: Some(state.into()),
         started_at: Some(time::rfc3339(status.started_at)),
         completed_at: status.completed_at.map(time::rfc3339),
         message: some_text(&status.message),

@@ -46,7 +46,7 @@ pub fn info(local: &LocalNode, store: Option<&Store>, trouble: Option<&str>) -> 
         paused: local.paused,
         stopped: local.stopped,
         images: local.images,
-        driver: STORE,
+        driver: STORE.into(),
         plugins: plugins(described),
         memory_limit: !local.missing_limits.memory,
         swap_limit: !local.missing_limits.swap,
@@ -61,18 +61,18 @@ pub fn info(local: &LocalNode, store: Option<&Store>, trouble: Option<&str>) -> 
         system_time: time::rfc3339(local.now),
         logging_driver: local.defaults.log_name().to_owned(),
         cdi_folders: local.defaults.cdi_directories.clone(),
-        cgroup_driver,
+        cgroup_driver: cgroup_driver.into(),
         cgroup_version: if local.cgroup_version == Some(1) {
-            "1"
+            "1".into()
         } else {
-            "2"
+            "2".into()
         },
         kernel: local.kernel_version.clone(),
         operating_system: local.operating_system.clone(),
         os_version: local.os_version.clone(),
         os_type: local.platform.os.clone(),
         architecture: machine(local).into(),
-        index_server: INDEX_SERVER,
+        index_server: INDEX_SERVER.into(),
         registries: registries(&local.insecure_registries, &local.registry_mirrors),
         debug: local.debug,
         cpus: local.cpus,
@@ -81,9 +81,9 @@ pub fn info(local: &LocalNode, store: Option<&Store>, trouble: Option<&str>) -> 
         root_dir: local.data_root.clone(),
         name: local.hostname.clone(),
         labels: labels(described),
-        server_version: ENGINE,
+        server_version: ENGINE.into(),
         runtimes,
-        default_runtime,
+        default_runtime: default_runtime.into(),
         swarm: swarm_info(local, store, trouble),
         live_restore: true,
         security: security(described, has_containers),
@@ -188,20 +188,20 @@ fn swarm_info(local: &LocalNode, store: Option<&Store>, trouble: Option<&str>) -
                 .unwrap_or_default(),
         ),
         node_addr: Some(String::new()),
-        state: Some("active"),
+        state: Some("active".into()),
         control: Some(false),
         error: Some(String::new()),
         managers_known: Some(None),
         ..Default::default()
     };
     match &local.swarm {
-        SwarmState::Inactive => out.state = Some("inactive"),
+        SwarmState::Inactive => out.state = Some("inactive".into()),
         SwarmState::Locked => {
-            out.state = Some("locked");
+            out.state = Some("locked".into());
             out.error = Some(LOCKED.to_owned());
         }
         SwarmState::Error { message } => {
-            out.state = Some("error");
+            out.state = Some("error".into());
             out.error = Some(message.clone());
         }
         SwarmState::Worker { addr, .. } => out.node_addr = Some(addr.ip().to_string()),
@@ -253,7 +253,7 @@ pub fn version(local: &LocalNode) -> api::VersionInfo {
         own_details.insert("BuiltWithout".into(), local.missing_features.join(", "));
     }
     let own = api::Component {
-        name: Some("wsw"),
+        name: Some("wsw".into()),
         version: Some(local.version.clone()),
         details: Some(own_details),
     };
@@ -263,7 +263,7 @@ pub fn version(local: &LocalNode) -> api::VersionInfo {
         }),
         components: Some(vec![
             api::Component {
-                name: Some("Engine"),
+                name: Some("Engine".into()),
                 version: Some(ENGINE.into()),
                 details: Some(details),
             },
@@ -272,12 +272,12 @@ pub fn version(local: &LocalNode) -> api::VersionInfo {
         version: Some(ENGINE.into()),
         api_version: Some(NEWEST.to_string()),
         min_api_version: Some(OLDEST.to_string()),
-        git_commit: Some(""),
-        go_version: Some(""),
+        git_commit: Some("".into()),
+        go_version: Some("".into()),
         os: Some(local.platform.os.clone()),
         arch: Some(local.platform.architecture.clone()),
         kernel: Some(local.kernel_version.clone()),
-        build_time: Some(""),
+        build_time: Some("".into()),
         ..Default::default()
     }
 }

@@ -95,7 +95,7 @@ impl<'a> Writer<'a> {
             slot: (task.slot > 0).then_some(task.slot),
             node: task.node.map(|node| node.to_string()),
             status: Some(self.status(task)),
-            desired: Some(task.desired.as_str()),
+            desired: Some(task.desired.as_str().into()),
             networks: self
                 .template(task)
                 .and_then(|template| super::network::of_task(self.store, task, &template.spec)),
@@ -167,7 +167,7 @@ impl<'a> Writer<'a> {
         };
         api::TaskStatus {
             timestamp: Some(time::rfc3339(status.at)),
-            state: Some(status.state.as_str()),
+            state: Some(status.state.as_str().into()),
             message: some_text(&status.message),
             err: some_text(error),
             container: has_container(status).then(|| api::ContainerStatus {

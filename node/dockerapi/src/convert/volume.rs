@@ -17,12 +17,12 @@ pub fn write(volume: &Volume, size: Option<u64>) -> api::Volume {
     });
     api::Volume {
         created: Some(time::rfc3339_seconds(volume.created)),
-        driver: Some(LOCAL_DRIVER),
+        driver: Some(LOCAL_DRIVER.into()),
         labels: some(&volume.labels),
         mountpoint: Some(volume.mountpoint.display().to_string()),
         name: Some(volume.name.clone()),
         options: some(&volume.options),
-        scope: Some("local"),
+        scope: Some("local".into()),
         usage,
     }
 }

@@ -134,7 +134,7 @@ pub async fn list(call: Call) -> Answer {
 fn matches(found: &api::Network, filters: &Filters) -> bool {
     let text = |text: &Option<String>| text.clone().unwrap_or_default();
     // As in moby, the swarm's own networks count as custom.
-    let kind = if found.scope == Some("local") && is_predefined(&text(&found.name)) {
+    let kind = if found.scope() == "local" && is_predefined(&text(&found.name)) {
         "builtin"
     } else {
         "custom"
@@ -142,7 +142,7 @@ fn matches(found: &api::Network, filters: &Filters) -> bool {
     filters.prefix("id", &text(&found.id))
         && filters.matches_name(&text(&found.name))
         && filters.exact("driver", &text(&found.driver))
-        && filters.exact("scope", found.scope.unwrap_or_default())
+        && filters.exact("scope", found.scope())
         && filters.exact("type", kind)
         && filters.labels(
             "label",
@@ -191,7 +191,7 @@ pub async fn inspect(call: Call) -> Answer {
     }
     let found = match (built_in, &store) {
         (_, Err(cause)) if scope == "swarm" && is_manager(&call) => return Err(cause.clone()),
-        (Some(found), Ok(store)) if scope == "swarm" && found.scope == Some("local") => store
+        (Some(found), Ok(store)) if scope == "swarm" && found.scope() == "local" => store
             .cluster()
             .and_then(|cluster| {
                 predefined::of_swarm(cluster, found.name.as_deref().unwrap_or_default())
@@ -216,7 +216,7 @@ pub async fn inspect(call: Call) -> Answer {
             None => return Err(unavailable(&call, cause.clone()).await),
         },
     };
-    if scope.is_empty() || Some(scope) == found.scope {
+    if scope.is_empty() || scope == found.scope() {
         call::ok(&found)
     } else {
         Err(not_found())
@@ -231,7 +231,7 @@ fn is_manager(call: &Call) -> bool {
 
 /// Returns true for the node's own network.
 fn is_bridge(found: &api::Network) -> bool {
-    found.name.as_deref() == Some(predefined::BRIDGE) && found.scope == Some("local")
+    found.name.as_deref() == Some(predefined::BRIDGE) && found.scope() == "local"
 }
 
 /// Converts a network with its members: this node's containers, the nodes with tasks in it and, if

@@ -88,7 +88,7 @@ impl Source {
             }),
             networks: usage
                 .traffic
-                .map(|traffic| BTreeMap::from([(LINK, network(traffic))])),
+                .map(|traffic| BTreeMap::from([(LINK.into(), network(traffic))])),
         }
     }
 }
@@ -107,8 +107,8 @@ fn block(reading: Option<Reading>) -> api::Block {
     };
     api::Block {
         bytes: Some(vec![
-            line("read", usage.read_bytes),
-            line("write", usage.written_bytes),
+            line("read".into(), usage.read_bytes),
+            line("write".into(), usage.written_bytes),
         ]),
         ..Default::default()
     }

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use http::{HeaderMap, StatusCode, header};
 use wsw_api::registry::{MAX_REGISTRY_AUTH, RegistryAuth};
-use wsw_engine_types::image::{ErrorLine, Line, LineDetail};
+use wsw_engine_types::image::{Line, LineDetail};
 use wsw_engine_types::system::LoginAnswer;
 
 const AUTH_HEADER: &str = "x-registry-auth";
@@ -76,13 +76,14 @@ fn line(progress: Progress) -> Bytes {
         detail,
         bar: bar.and_then(|(current, total)| image::progress_bar(current, total)),
         id: (!progress.id.is_empty()).then_some(progress.id),
+        ..Line::default()
     })
 }
 
 fn progress(lines: ProgressStream) -> Answer {
     json_lines(lines.map(|item| match item {
         Ok(progress) => line(progress),
-        Err(error) => encoded(&ErrorLine::of(error.message)),
+        Err(error) => encoded(&Line::failed(error.message)),
     }))
 }
 
@@ -100,8 +101,9 @@ pub async fn load(mut call: Call) -> Answer {
         } else {
             "Loaded image"
         };
-        encoded(&wsw_engine_types::image::Progress {
+        encoded(&Line {
             stream: Some(format!("{word}: {name}\n")),
+            ..Line::default()
         })
     });
     json_lines(stream::iter(lines.collect::<Vec<_>>()))
@@ -208,7 +210,7 @@ pub async fn login(mut call: Call) -> Answer {
         .registry_login(RegistryAuth::new(&text))
         .await?;
     call::ok(&LoginAnswer {
-        status: Some("Login Succeeded"),
-        identity_token: Some(""),
+        status: Some("Login Succeeded".into()),
+        identity_token: Some("".into()),
     })
 }

@@ -406,10 +406,10 @@ impl Container<'_> {
             command: Some(self.command_line()),
             created: Some(self.task.created.0 / SECOND),
             ports: Some(self.ports()),
-            size_rw: size_rw.filter(|size| *size > 0),
+            size_rw: size_rw.filter(|size| *size > 0).map(u64::cast_signed),
             size_root: size_root.filter(|size| *size > 0),
             labels: Some(self.labels()),
-            state: Some(self.state()),
+            state: Some(self.state().into()),
             status: Some(self.status()),
             host_config: Some(api::NetworkMode {
                 mode: Some(self.network_mode()),

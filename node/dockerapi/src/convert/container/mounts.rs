@@ -66,7 +66,7 @@ impl Container<'_> {
             (None, _) => self.expanded(&mount.source),
         };
         api::MountPoint {
-            kind: Some(mount.kind.as_str()),
+            kind: Some(mount.kind.as_str().into()),
             driver: volume.is_some().then(|| mount.driver().to_owned()),
             name: volume,
             source: Some(source),

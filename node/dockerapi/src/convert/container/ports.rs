@@ -29,7 +29,7 @@ impl Container<'_> {
             ip: ip.map(ToString::to_string),
             private: Some(port.target),
             public: ip.map(|_| port.published),
-            kind: Some(port.protocol.as_str()),
+            kind: Some(port.protocol.as_str().into()),
         };
         let named: BTreeSet<(u16, &str)> = ports
             .iter()
@@ -44,7 +44,7 @@ impl Container<'_> {
         let mut shown: Vec<_> = exposed
             .map(|(private, kind)| api::PortSummary {
                 private: Some(private),
-                kind: Some(kind),
+                kind: Some(kind.into()),
                 ..Default::default()
             })
             .collect();
@@ -110,7 +110,7 @@ impl Container<'_> {
         };
         let number = |port: &api::PortSummary| if published { port.public } else { port.private };
         self.ports().iter().any(|port| {
-            port.kind == Some(protocol)
+            port.kind() == protocol
                 && number(port).is_some_and(|number| (first..=last).contains(&number))
         })
     }

@@ -79,7 +79,7 @@ impl Container<'_> {
             };
             // Ends, because a container shares volumes with older ones only.
             for mount in self.standalone_mounts(&record) {
-                let is_shared = mount.kind != Some(MountKind::Tmpfs.as_str());
+                let is_shared = mount.kind() != MountKind::Tmpfs.as_str();
                 if is_shared && targets.insert(mount.target.clone().unwrap_or_default()) {
                     mounts.push(api::MountPoint {
                         writable: mount.writable.map(|writable| writable && !read_only),
@@ -131,7 +131,7 @@ impl Container<'_> {
         }
         let images = own.settings.host.image_mounts.iter();
         mounts.extend(images.map(|mount| api::MountPoint {
-            kind: Some("image"),
+            kind: Some("image".into()),
             source: Some(mount.image.clone()),
             target: Some(mount.target.clone()),
             mode: Some(String::new()),
@@ -157,7 +157,7 @@ impl Container<'_> {
             .difference(&published)
             .map(|port| api::PortSummary {
                 private: Some(port.port),
-                kind: Some(port.protocol.as_str()),
+                kind: Some(port.protocol.as_str().into()),
                 ..Default::default()
             })
             .collect();
@@ -170,7 +170,7 @@ impl Container<'_> {
                 ip: Some(address.to_string()),
                 private: Some(port.container.port),
                 public: Some(port.first),
-                kind: Some(port.container.protocol.as_str()),
+                kind: Some(port.container.protocol.as_str().into()),
             }));
         }
         ports

@@ -112,13 +112,13 @@ pub fn write(event: &Event) -> api::Event {
         } else {
             None
         },
-        kind: Some(kind(event.kind)),
+        kind: Some(kind(event.kind).into()),
         action: Some(action_text(event)),
         actor: Some(api::Actor {
             id: Some(event.id.clone()),
             attributes: Some(event.attributes.clone()),
         }),
-        scope: Some(scope(event)),
+        scope: Some(scope(event).into()),
         time: Some(event.time.0 / SECOND),
         time_nanos: Some(event.time.0),
     }

@@ -98,8 +98,8 @@ impl Container<'_> {
             sysctls: sent.sysctls.unwrap_or_default(),
             runtime: self.runtime(),
             isolation: match sent.isolation.as_deref() {
-                Some("default") => "default",
-                _ => "",
+                Some("default") => "default".into(),
+                _ => String::new(),
             },
             cpu_shares: host.cpu_shares,
             memory: limits.memory_bytes,
