@@ -1,7 +1,7 @@
 //! Requirements of overlay networks on a node, and the address ranges that they should avoid.
 
+use crate::kernel::tables;
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use wsw_api::subnet::Subnet;
 use wsw_shim_common::search_path;
@@ -32,7 +32,11 @@ pub fn routes() -> String {
 }
 
 fn parse(table: &str) -> String {
-    let mut routes: Vec<Subnet> = table.lines().skip(1).filter_map(route).collect();
+    let mut routes: Vec<Subnet> = tables::routes(table)
+        .filter(|(link, _)| !LOCAL_LINKS.iter().any(|local| link.starts_with(local)))
+        .map(|(_, subnet)| subnet)
+        .filter(|subnet| subnet.prefix() >= SHORTEST_PREFIX)
+        .collect();
     routes.sort_unstable();
     routes.dedup();
     let texts: Vec<String> = routes
@@ -43,23 +47,10 @@ fn parse(table: &str) -> String {
     texts.join(",")
 }
 
-fn route(line: &str) -> Option<Subnet> {
-    let hex = |text: Option<&str>| u32::from_str_radix(text?, 16).ok();
-    let mut fields = line.split_whitespace();
-    let link = fields.next()?;
-    if LOCAL_LINKS.iter().any(|local| link.starts_with(local)) {
-        return None;
-    }
-    // The numbers are in network byte order, printed by a machine with its own.
-    let base = Ipv4Addr::from(hex(fields.next())?.to_ne_bytes());
-    let mask = u32::from_be_bytes(hex(fields.nth(5))?.to_ne_bytes());
-    let prefix = u8::try_from(mask.leading_ones()).ok()?;
-    Subnet::new(IpAddr::V4(base), prefix).filter(|_| prefix >= SHORTEST_PREFIX)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::net::IpAddr;
 
     #[test]
     fn lists_routes_without_default_and_bridge() {
