@@ -188,8 +188,10 @@ impl DefaultBridge {
         position: u32,
         endpoint: &Endpoint,
     ) -> Result<BridgeMember> {
-        let subnet = self.bring_up()?;
-        let address = self.take_address(subnet, task)?;
+        let mut state = self.lock();
+        let subnet = self.bring_up(&mut state)?;
+        let address = self.take_address(&mut state, subnet, task)?;
+        drop(state);
         // Without rules the container still reaches the node, and `info` has a warning.
         let _ = self.firewall.apply();
         let (network, ipv6) = (self.network(subnet), self.ipv6_of(task));
@@ -230,8 +232,7 @@ impl DefaultBridge {
         Ok(())
     }
 
-    fn bring_up(&self) -> Result<pools::Subnet> {
-        let mut state = self.lock();
+    fn bring_up(&self, state: &mut State) -> Result<pools::Subnet> {
         let mut exists = links::exists(self.link()).map_err(|e| failed("list links", &e))?;
         if let Some(subnet) = self.subnet().filter(|_| exists && state.is_up) {
             return Ok(subnet);
@@ -265,8 +266,12 @@ impl DefaultBridge {
         Ok(subnet)
     }
 
-    fn take_address(&self, mut subnet: pools::Subnet, task: TaskId) -> Result<Ipv4Addr> {
-        let mut state = self.lock();
+    fn take_address(
+        &self,
+        state: &mut State,
+        mut subnet: pools::Subnet,
+        task: TaskId,
+    ) -> Result<Ipv4Addr> {
         if let Some(address) = state.taken.get(&task) {
             return Ok(*address);
         }
@@ -351,30 +356,31 @@ mod tests {
         let (path, defaults) = (directory.path(), NetworkDefaults::default());
         let bridge =
             DefaultBridge::open(path, "0", Vec::new(), &defaults, Firewall::new("0", path));
+        let mut state = State::default();
         let base = pools::Subnet::parse("10.128.0.0/22").unwrap();
-        let first = bridge.take_address(base, task(0)).unwrap();
+        let first = bridge.take_address(&mut state, base, task(0)).unwrap();
         assert_eq!(
-            (first, bridge.take_address(base, task(0)).unwrap()),
+            (
+                first,
+                bridge.take_address(&mut state, base, task(0)).unwrap()
+            ),
             (Ipv4Addr::new(10, 128, 0, 2), first)
         );
-        bridge.lock().taken.clear();
+        state.taken.clear();
         assert_eq!(
-            bridge.take_address(base, task(1)).unwrap(),
+            bridge.take_address(&mut state, base, task(1)).unwrap(),
             Ipv4Addr::new(10, 128, 0, 3)
         );
         let all = (1..1_022)
-            .filter(|n| bridge.take_address(base, task(*n)).is_ok())
+            .filter(|n| bridge.take_address(&mut state, base, task(*n)).is_ok())
             .count();
         assert_eq!(
-            (
-                all,
-                bridge.lock().taken.values().collect::<BTreeSet<_>>().len()
-            ),
+            (all, state.taken.values().collect::<BTreeSet<_>>().len()),
             (1_021, 1_021)
         );
         assert!(
             bridge
-                .take_address(base, task(2_000))
+                .take_address(&mut state, base, task(2_000))
                 .unwrap_err()
                 .to_string()
                 .contains("all 1021 addresses")
