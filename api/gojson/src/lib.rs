@@ -10,13 +10,16 @@
 //! Whether a field may be absent is the type's decision. Enums and `#[serde(flatten)]` hide the names
 //! of their fields, which therefore match exactly. Files that only wsw writes use `serde_json`.
 
+mod fields;
 mod reader;
 #[cfg(test)]
 mod tests;
 mod unicode;
 
+pub use fields::{field, is_field, normalize};
+
 use serde::de::{Deserialize, DeserializeOwned};
-use serde_json::{Value, value::RawValue};
+use serde_json::value::RawValue;
 use std::cell::RefCell;
 use std::fmt;
 
@@ -76,33 +79,4 @@ fn reason(error: &serde_json::Error, before: &str) -> String {
 /// Reads a document from a string.
 pub fn from_str<T: DeserializeOwned>(text: &str) -> Result<T, Error> {
     from_slice(text.as_bytes())
-}
-
-/// Returns true if a key of a document names a field, whose name is ASCII.
-pub fn is_field(key: &str, name: &str) -> bool {
-    // Unicode's case folding maps these two other letters to ASCII.
-    let fold = |letter: char| match letter {
-        '\u{17f}' => 's',
-        '\u{212a}' => 'k',
-        other => other.to_ascii_lowercase(),
-    };
-    key.chars().map(fold).eq(name.chars().map(fold))
-}
-
-/// Returns a field of an untyped object; `null` if it is absent.
-pub fn field<'a>(object: &'a Value, name: &str) -> &'a Value {
-    let mut members = object.as_object().into_iter().flatten();
-    let other_case = || members.find_map(|(key, value)| is_field(key, name).then_some(value));
-    object.get(name).or_else(other_case).unwrap_or(&Value::Null)
-}
-
-/// Gives these fields of an untyped object their exact names.
-pub fn normalize(object: &mut Value, names: &[&str]) {
-    for name in names {
-        let value = field(object, name).clone();
-        if let Some(members) = object.as_object_mut().filter(|_| !value.is_null()) {
-            members.retain(|key, _| !is_field(key, name));
-            members.insert((*name).to_owned(), value);
-        }
-    }
 }

@@ -1,6 +1,7 @@
 //! The deserializer. `serde_json` splits an object or array into the texts of its values, and reads
 //! the scalars. A text is scanned once for each level of the target type above it.
 
+use crate::fields::is_field;
 use serde::Deserialize;
 use serde::de::value::StrDeserializer;
 use serde::de::{DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
@@ -63,7 +64,7 @@ impl<'a> Reader<'a> {
             for (key, value) in object.deserialize_map(Split)? {
                 let value = Self::new(value, self.trace);
                 let exact = fields.iter().find(|name| **name == key);
-                let folded = || fields.iter().find(|name| crate::is_field(&key, name));
+                let folded = || fields.iter().find(|name| is_field(&key, name));
                 let Some(name) = exact.or_else(folded) else {
                     other.push((key, value));
                     continue;

@@ -3,7 +3,7 @@
 //! Invariant: such a certificate is accepted only if it is trusted itself, or if a trusted CA has
 //! signed it directly. Paths through intermediate CAs are built by rustls alone.
 
-use crate::parse;
+use crate::certificate::parse;
 use rustls::CertificateError;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use x509_parser::oid_registry::{OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA};

@@ -4,6 +4,7 @@
 //! has version 1 or is marked as a CA, as that of `openssl req -x509` is. [`Verifier`] adds these two
 //! cases. Never: connections between nodes, whose certificates wsw issues itself.
 
+mod certificate;
 mod direct;
 #[cfg(test)]
 mod tests;
@@ -11,12 +12,12 @@ mod verifier;
 
 pub use verifier::Verifier;
 
+use certificate::parse;
 use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{CertificateError, ClientConfig, Error, InconsistentKeys};
+use rustls::{ClientConfig, Error, InconsistentKeys};
 use std::sync::Arc;
-use x509_parser::certificate::X509Certificate;
 
 /// Own certificate chain and its private key.
 pub type Identity = Arc<SingleCertAndKey>;
@@ -48,11 +49,4 @@ pub fn client(verifier: Verifier, identity: Option<Identity>) -> Result<ClientCo
         Some(identity) => builder.with_client_cert_resolver(identity),
         None => builder.with_no_client_auth(),
     })
-}
-
-fn parse(der: &[u8]) -> Result<X509Certificate<'_>, Error> {
-    match x509_parser::parse_x509_certificate(der) {
-        Ok(([], certificate)) => Ok(certificate),
-        _ => Err(CertificateError::BadEncoding.into()),
-    }
 }

@@ -2,8 +2,8 @@
 //!
 //! Invariant: every peer proves that it has the private key of its certificate.
 
+use crate::certificate::parse;
 use crate::direct::{self, Role};
-use crate::parse;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls13_signature_with_raw_key};
