@@ -127,6 +127,7 @@ mod oci_layers;
 mod oci_limits;
 mod oci_network;
 mod oci_output;
+mod oci_peer;
 mod oci_runtimes;
 mod oci_setup;
 mod oci_shims;
