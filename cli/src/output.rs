@@ -3,10 +3,10 @@
 //! When the output is closed, the command exits silently with the code of SIGPIPE, as a Go program
 //! does.
 
+use parking_lot::Mutex;
 use std::{
     collections::BTreeSet,
     io::{self, IsTerminal, Write},
-    sync::{Mutex, PoisonError},
 };
 
 use super::errors::Error;
@@ -44,7 +44,7 @@ pub fn print_error(text: &str) {
 /// Prints the warnings of a response. Several responses may repeat a warning, which is shown once.
 pub fn warnings(warnings: &[String]) {
     static SHOWN: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-    let mut shown = SHOWN.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut shown = SHOWN.lock();
     for text in warnings {
         if !text.is_empty() && shown.insert(text.clone()) {
             warn(text);

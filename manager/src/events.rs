@@ -10,8 +10,9 @@
 #[cfg(test)]
 mod tests;
 
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::sync::broadcast;
 use wsw_api::entry::{Change, Entry};
 use wsw_api::event::{Action, Event, Kind, MAX_BACKLOG};
@@ -52,7 +53,7 @@ impl Events {
     /// Returns the kept events from a time on and a receiver for all later ones, without gap or
     /// overlap.
     pub fn subscribe(&self, since: Option<Time>) -> (Vec<Event>, broadcast::Receiver<Event>) {
-        let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept = self.kept.lock();
         let past = match since {
             Some(since) => kept
                 .events
@@ -70,7 +71,7 @@ impl Events {
         if events.is_empty() {
             return;
         }
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.kept.lock();
         if index <= kept.last {
             return;
         }

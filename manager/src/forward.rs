@@ -26,7 +26,6 @@ use openraft::ReadPolicy;
 use openraft::async_runtime::WatchReceiver;
 use openraft::type_config::async_runtime::AsyncRuntime;
 use std::collections::BTreeSet;
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -149,14 +148,7 @@ impl<RT: AsyncRuntime> Manager<RT> {
         let store = self.store();
         let silent: BTreeSet<RaftId> = match self.leading() {
             Leadership::Here => self.silent().into_iter().collect(),
-            Leadership::There(..) => self
-                .0
-                .silent
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .iter()
-                .copied()
-                .collect(),
+            Leadership::There(..) => self.0.silent.lock().iter().copied().collect(),
             Leadership::Nobody | Leadership::Closed => {
                 let managers = store.managers().filter_map(|node| node.manager.as_ref());
                 managers
@@ -332,7 +324,7 @@ impl<RT: AsyncRuntime> Manager<RT> {
                     ..
                 })) => {
                     self.0.view.set_wall_ahead(wall_ahead);
-                    *self.0.silent.lock().unwrap_or_else(PoisonError::into_inner) = silent;
+                    *self.0.silent.lock() = silent;
                     Some(index)
                 }
                 _ => None,

@@ -13,7 +13,7 @@ use crate::raft::runtime::AdaptiveRuntime;
 use crate::raft::timing::{self, Source};
 use crate::raft::transport::Lane;
 use crate::raft::wire::{PeerRequest, Reply};
-use std::sync::{PoisonError, Weak};
+use std::sync::Weak;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
@@ -29,12 +29,7 @@ const CLOCK_SECONDS: u64 = 60;
 impl Manager {
     /// Returns what an operator should fix on this manager.
     pub fn warnings(&self) -> Vec<String> {
-        let clock = self
-            .0
-            .clock_warning
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
+        let clock = self.0.clock_warning.lock().clone();
         self.storage_problem()
             .into_iter()
             .chain(clock)
@@ -71,11 +66,7 @@ pub async fn watch_clock(manager: Weak<Inner<AdaptiveRuntime>>) {
             return;
         };
         let warning = manager.compare_clock().await;
-        let mut known = manager
-            .0
-            .clock_warning
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut known = manager.0.clock_warning.lock();
         if let (None, Some(warning)) = (&*known, &warning) {
             warn!(warning, "wrong clock");
         }

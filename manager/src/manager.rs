@@ -18,9 +18,10 @@ use crate::raft::transport::{Ports, Transport};
 use crate::raft::types::RaftId;
 use crate::supervisor::CurrentRaft;
 use openraft::type_config::async_runtime::AsyncRuntime;
+use parking_lot::Mutex;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use wsw_api::control::{CustomRoot, Rotation, Write};
@@ -195,12 +196,7 @@ impl<RT: AsyncRuntime> Manager<RT> {
     /// Stops the manager. On return everything is synced and all files are closed.
     pub async fn shutdown(self) {
         self.0.stop.cancel();
-        let thread = self
-            .0
-            .thread
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let thread = self.0.thread.lock().take();
         let Some(thread) = thread else { return };
         if tokio::task::spawn_blocking(move || thread.join())
             .await

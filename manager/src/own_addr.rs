@@ -1,8 +1,9 @@
 //! Address at which other nodes reach this manager. It changes with the machine's address unless
 //! the user has set it.
 
+use parking_lot::RwLock;
 use std::net::SocketAddr;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 /// Shared address; clones refer to the same value.
 #[derive(Debug, Clone)]
@@ -16,11 +17,11 @@ impl OwnAddr {
 
     /// Returns the current address.
     pub fn get(&self) -> SocketAddr {
-        *self.0.read().unwrap_or_else(PoisonError::into_inner)
+        *self.0.read()
     }
 
     /// Replaces the address.
     pub fn set(&self, addr: SocketAddr) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = addr;
+        *self.0.write() = addr;
     }
 }

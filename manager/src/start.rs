@@ -23,11 +23,12 @@ use crate::supervisor::{CurrentRaft, RaftRuntime, Start, StartOutcome, Superviso
 use crate::{enroll, files, health, init};
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::async_runtime::AsyncRuntime;
+use parking_lot::Mutex;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use wsw_api::control::InitSpec;

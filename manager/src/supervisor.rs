@@ -17,9 +17,10 @@ use crate::raft::node::{Node, RaftConfig};
 use crate::raft::types::Command;
 use openraft::async_runtime::WatchReceiver;
 use openraft::type_config::async_runtime::AsyncRuntime;
+use parking_lot::RwLock;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
@@ -57,14 +58,11 @@ impl<RT: AsyncRuntime> Default for CurrentRaft<RT> {
 impl<RT: AsyncRuntime> CurrentRaft<RT> {
     /// Returns the running Raft, or `None` while it is being reopened.
     pub fn get(&self) -> Option<RaftOf<RT>> {
-        self.0
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.0.read().clone()
     }
 
     fn set(&self, raft: Option<RaftOf<RT>>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = raft;
+        *self.0.write() = raft;
     }
 }
 

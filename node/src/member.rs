@@ -7,11 +7,12 @@
 use crate::data_root;
 use crate::network::Network;
 use anyhow::{Context, Result};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::session::{ManagerPeer, Managers};
@@ -120,17 +121,11 @@ impl Record {
     }
 
     pub fn get(&self) -> Membership {
-        self.membership
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.membership.lock().clone()
     }
 
     fn set(&self, membership: Membership) {
-        *self
-            .membership
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = membership;
+        *self.membership.lock() = membership;
     }
 
     /// Addresses of the managers without this node's own.
@@ -233,11 +228,11 @@ impl Record {
 
     /// Address of the leader that a manager named last.
     pub fn leader(&self) -> Option<SocketAddr> {
-        *self.leader.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.leader.lock()
     }
 
     pub fn lead(&self, leader: Option<SocketAddr>) {
-        *self.leader.lock().unwrap_or_else(PoisonError::into_inner) = leader;
+        *self.leader.lock() = leader;
     }
 
     pub fn forget_leader(&self) {
@@ -306,10 +301,7 @@ impl Member {
     }
 
     fn take_link(&self) -> Option<AbortOnDropHandle<()>> {
-        self.link
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take()
+        self.link.lock().take()
     }
 }
 
@@ -319,18 +311,15 @@ pub struct Trouble(Mutex<Option<String>>);
 
 impl Trouble {
     pub fn set(&self, reason: String) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(reason);
+        *self.0.lock() = Some(reason);
     }
 
     pub fn clear(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.0.lock() = None;
     }
 
     pub fn get(&self) -> Option<String> {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.0.lock().clone()
     }
 }
 

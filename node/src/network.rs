@@ -5,8 +5,9 @@
 //! Invariant: a port that is in use when the daemon starts is retried until it is free; tasks do
 //! not wait for it.
 
+use parking_lot::Mutex;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
@@ -91,8 +92,7 @@ impl Network {
                         if let Ok(endpoint) = again.bind() {
                             tracing::info!(addr = %again.addr, "listening for other nodes");
                             bound.send_replace(Some(endpoint.clone()));
-                            let newest =
-                                since.lock().unwrap_or_else(PoisonError::into_inner).clone();
+                            let newest = since.lock().clone();
                             if let Some(Err(error)) = newest.map(|newest| endpoint.renew(newest)) {
                                 tracing::error!(%error, "cannot use the new certificate");
                             }
@@ -137,16 +137,13 @@ impl Network {
             .ok_or_else(|| Error::Lost("this node cannot be reached yet".into()))?;
         self.renew(&listen.credentials)?;
         endpoint.serve(listen.handlers.clone(), listen.gate());
-        *self
-            .rechecking
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = Some(listen.recheck(&self.control));
+        *self.rechecking.lock() = Some(listen.recheck(&self.control));
         Ok(())
     }
 
     /// Uses this certificate for new connections; open ones continue.
     pub fn renew(&self, credentials: &Credentials) -> Result<(), Error> {
-        *self.renewed.lock().unwrap_or_else(PoisonError::into_inner) = Some(credentials.clone());
+        *self.renewed.lock() = Some(credentials.clone());
         let control = self.control.borrow().clone();
         control
             .iter()

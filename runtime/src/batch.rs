@@ -4,8 +4,9 @@
 //! of once per file: an operation takes some 50 µs, and waking a thread takes as long on an idle
 //! machine and many times that on a busy one.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::{Semaphore, oneshot};
 use wsw_api::runtime::{Error, Result};
 
@@ -40,7 +41,7 @@ impl Default for Batch {
 
 impl Batch {
     fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock()
     }
 
     /// Runs the operation after those queued before it, even if the caller is cancelled.
@@ -94,7 +95,7 @@ mod tests {
         let pieces = (0..10_000).map(|number| {
             let seen = seen.clone();
             batch.run(move || {
-                seen.lock().unwrap().push(number);
+                seen.lock().push(number);
                 number
             })
         });
@@ -104,7 +105,7 @@ mod tests {
             .collect::<Result<Vec<_>>>()
             .unwrap();
         assert_eq!(answers, (0..10_000).collect::<Vec<_>>());
-        assert_eq!(seen.lock().unwrap().len(), 10_000);
+        assert_eq!(seen.lock().len(), 10_000);
     }
 
     #[tokio::test]

@@ -5,8 +5,8 @@
 //! Invariant: a container is listed from its preparation to its exit; one of an earlier daemon process
 //! from its adoption on.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use wsw_api::TaskId;
 
 /// See the module's documentation.
@@ -15,7 +15,7 @@ pub(crate) struct ImageUses(Mutex<BTreeMap<TaskId, String>>);
 
 impl ImageUses {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<TaskId, String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn begin(&self, task: TaskId, digest: &str) {

@@ -16,8 +16,9 @@ use crate::description::describe_node;
 use crate::disk::WriteResult;
 use crate::session::{Session, SessionEvent};
 use crate::tasks::{Completion, Removal, Tasks};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -75,25 +76,21 @@ pub type SessionChannels = (mpsc::Sender<WorkerFrame>, mpsc::Receiver<ManagerFra
 impl PendingSession {
     /// Stores the channels of a new session.
     pub fn put(&self, channels: SessionChannels) {
-        let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut next = self.next.lock();
         *next = (!self.closed.load(Ordering::SeqCst)).then_some(channels);
         drop(next);
         self.arrived.notify_one();
     }
 
     fn close(&self) {
-        let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut next = self.next.lock();
         self.closed.store(true, Ordering::SeqCst);
         *next = None;
     }
 
     async fn next(&self) -> SessionChannels {
         loop {
-            let channels = self
-                .next
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .take();
+            let channels = self.next.lock().take();
             if let Some(channels) = channels {
                 return channels;
             }

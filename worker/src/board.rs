@@ -22,9 +22,10 @@ use execs::Execs;
 use health::HealthResults;
 use holds::LogHolds;
 use loads::LoadReports;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use wsw_api::event::{TaskEvent, What};
@@ -90,8 +91,7 @@ impl Board {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        // No operation in this module can leave a row half written.
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     /// Adds a new task. Nothing is queued for the leader yet.

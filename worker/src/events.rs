@@ -6,8 +6,8 @@
 //! loses the oldest events.
 //! Never: formats an event (crate `dockerapi` does).
 
+use parking_lot::Mutex;
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
 use tokio::sync::broadcast;
 use wsw_api::event::MAX_BACKLOG;
 
@@ -30,7 +30,7 @@ impl<T: Clone> Default for Ring<T> {
 impl<T: Clone> Ring<T> {
     /// Adds an event and returns the number of subscribers.
     pub fn send(&self, event: T) -> usize {
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.kept.lock();
         if kept.len() == MAX_BACKLOG {
             kept.pop_front();
         }
@@ -40,7 +40,7 @@ impl<T: Clone> Ring<T> {
 
     /// Returns the buffered events and a receiver of all later ones, without a gap or an overlap.
     pub fn subscribe(&self) -> (Vec<T>, broadcast::Receiver<T>) {
-        let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept = self.kept.lock();
         (kept.iter().cloned().collect(), self.sender.subscribe())
     }
 

@@ -5,8 +5,8 @@
 //! daemon's [`Budget`] that follows from them.
 //! Never: decides whether a task may start.
 
+use parking_lot::Mutex;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use wsw_api::budget::Budget;
 
@@ -55,7 +55,7 @@ impl Memory {
 
     /// Returns the values of at most a moment ago; see [`Self::read`].
     pub fn recent() -> Option<Self> {
-        let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = LAST.lock();
         last.get(Instant::now(), Self::read)
     }
 

@@ -20,9 +20,10 @@ use crate::managers::manager_name;
 use crate::raft::snapshot::Reader;
 use async_trait::async_trait;
 use dialer::Dialer;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
@@ -81,7 +82,7 @@ impl Links {
 
     /// Returns the round-trip time to the most distant manager that is connected.
     pub fn round_trip(&self) -> Duration {
-        let links = self.0.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let links = self.0.links.lock();
         let of = |link: &Arc<Link>| {
             link.open
                 .borrow()
@@ -93,7 +94,7 @@ impl Links {
     }
 
     fn link(&self, to: RaftId, fallback: &str, lane: Lane) -> Arc<Link> {
-        let mut links = self.0.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.0.links.lock();
         links
             .entry((to, lane))
             .or_insert_with(|| {
@@ -177,7 +178,7 @@ impl Transport for Links {
     }
 
     fn is_reachable(&self, to: RaftId) -> bool {
-        let links = self.0.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let links = self.0.links.lock();
         links
             .get(&(to, Lane::Control))
             .is_some_and(|link| link.open.borrow().connection.is_some() && link.is_answering())
@@ -255,7 +256,7 @@ impl Link {
     }
 
     fn answers(&self) -> MutexGuard<'_, AnswerTimes> {
-        self.answers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.answers.lock()
     }
 
     fn is_answering(&self) -> bool {

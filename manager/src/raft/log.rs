@@ -18,12 +18,13 @@ use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::async_runtime::{AsyncRuntime, MpscSender};
 use openraft::{LogState, OptionalSend, RaftLogReader};
+use parking_lot::Mutex;
 use std::any::Any;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
+use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use tracing::{info, warn};
 
@@ -83,11 +84,7 @@ impl<RT: AsyncRuntime> WriterHandle<RT> {
             Self::Thread(thread) => {
                 Types::<RT>::spawn_blocking(move || thread.join().is_err()).await?
             }
-            Self::Task(task) => task
-                .into_inner()
-                .unwrap_or_else(PoisonError::into_inner)
-                .await
-                .is_err(),
+            Self::Task(task) => task.into_inner().await.is_err(),
         };
         if panicked {
             warn!("log writer panicked");

@@ -17,10 +17,11 @@ use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot};
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::async_runtime::AsyncRuntime;
 use openraft::{OptionalSend, RaftSnapshotBuilder};
+use parking_lot::{Mutex, RwLock};
 use std::io;
 use std::marker::PhantomData;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use tokio::sync::watch;
 use tracing::{info, warn};
 use wsw_api::entry::{ApplyResult, Entry};
@@ -100,7 +101,7 @@ impl View {
 
     /// Returns the applied state, with the leader's wall clock for schedules of jobs.
     pub fn store(&self) -> Store {
-        let shown = self.shown.read().unwrap_or_else(PoisonError::into_inner);
+        let shown = self.shown.read();
         let mut store = shown.1.clone();
         drop(shown);
         store.set_wall_ahead(self.wall_ahead());
@@ -160,15 +161,13 @@ impl View {
 
     /// Starts or stops collecting changes for the leader.
     pub fn collect(&self, collect: bool) {
-        *self.touched.lock().unwrap_or_else(PoisonError::into_inner) =
-            collect.then(ChangeSet::default);
+        *self.touched.lock() = collect.then(ChangeSet::default);
     }
 
     /// Returns the changes since the last call.
     pub fn take_touched(&self) -> ChangeSet {
         self.touched
             .lock()
-            .unwrap_or_else(PoisonError::into_inner)
             .as_mut()
             .map(std::mem::take)
             .unwrap_or_default()
@@ -184,7 +183,7 @@ impl View {
     /// Publishes a state. While a reopened log is applied again, readers keep the newer state.
     fn publish(&self, store: &Store, last: Option<&LogId>) {
         let Some(last) = last else { return };
-        let mut shown = self.shown.write().unwrap_or_else(PoisonError::into_inner);
+        let mut shown = self.shown.write();
         if shown.0.is_some_and(|index| index > last.index) {
             return;
         }
@@ -231,13 +230,7 @@ impl<RT: AsyncRuntime> Machine<RT> {
                     self.state
                         .store
                         .apply_touching(id.index, &command.entry, &mut touched);
-                if let Some(kept) = self
-                    .view
-                    .touched
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .as_mut()
-                {
+                if let Some(kept) = self.view.touched.lock().as_mut() {
                     kept.merge(touched);
                 }
                 if let Some(observer) = &self.view.observer {

@@ -44,7 +44,8 @@ impl<T: Copy> Ordered<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::{Arc, Mutex};
+    use parking_lot::Mutex;
+    use std::sync::Arc;
 
     #[tokio::test]
     async fn waiters_wake_in_their_order() {
@@ -57,18 +58,18 @@ mod tests {
                 let (value, woken) = (value.clone(), woken.clone());
                 tokio::spawn(async move {
                     value.wait_for(|value: u64| value > 1).await;
-                    woken.lock().unwrap().push(number);
+                    woken.lock().push(number);
                 })
             })
             .collect();
         tokio::task::yield_now().await;
         value.set(1);
         tokio::task::yield_now().await;
-        assert!(woken.lock().unwrap().is_empty());
+        assert!(woken.lock().is_empty());
         value.set(2);
         for waiter in waiters {
             waiter.await.unwrap();
         }
-        assert_eq!(*woken.lock().unwrap(), (0..50).collect::<Vec<_>>());
+        assert_eq!(*woken.lock(), (0..50).collect::<Vec<_>>());
     }
 }

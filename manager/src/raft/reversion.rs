@@ -16,8 +16,8 @@ use super::disk::Folder;
 use super::ordered::Ordered;
 use super::stored::{self, StoredId};
 use crate::files;
+use parking_lot::Mutex;
 use std::io;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tracing::{info, warn};
 
@@ -94,8 +94,8 @@ impl Reversion {
         self.compared.set(true);
     }
 
-    fn missing(&self) -> std::sync::MutexGuard<'_, Option<StoredId>> {
-        self.missing.lock().unwrap_or_else(PoisonError::into_inner)
+    fn missing(&self) -> parking_lot::MutexGuard<'_, Option<StoredId>> {
+        self.missing.lock()
     }
 }
 

@@ -16,10 +16,10 @@ use super::disk::Folder;
 use super::types::SnapshotMeta;
 use crate::files;
 use chunks::Chunks;
+use parking_lot::{Mutex, RwLock};
 use serde::Serialize;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError, RwLock};
 use wsw_planner::Encoding;
 
 /// File extension of snapshots.
@@ -44,10 +44,7 @@ pub struct Newest {
 impl Newest {
     /// Finds the current snapshot of a folder.
     pub fn load(&self, folder: &Folder) -> io::Result<()> {
-        let _publishing = self
-            .publishing
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let _publishing = self.publishing.lock();
         let found = newest(folder)?
             .map(|file| Ok::<_, io::Error>((Reader::open(folder, &file.path)?.meta, file)))
             .transpose()?;
@@ -57,10 +54,7 @@ impl Newest {
 
     /// Returns the newest snapshot and its metadata.
     pub fn get(&self) -> Option<(SnapshotMeta, SnapshotFile)> {
-        self.current
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.current.read().clone()
     }
 
     /// Renames a complete snapshot to its final name and removes the others. If the folder has a
@@ -71,10 +65,7 @@ impl Newest {
         meta: &SnapshotMeta,
         snapshot: SnapshotFile,
     ) -> io::Result<(SnapshotMeta, SnapshotFile)> {
-        let _publishing = self
-            .publishing
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let _publishing = self.publishing.lock();
         if let Some(newer) = self
             .get()
             .filter(|(current, _)| current.last_log_id >= meta.last_log_id)
@@ -97,7 +88,7 @@ impl Newest {
     }
 
     fn set(&self, current: Option<(SnapshotMeta, SnapshotFile)>) {
-        *self.current.write().unwrap_or_else(PoisonError::into_inner) = current;
+        *self.current.write() = current;
     }
 }
 

@@ -7,7 +7,8 @@
 //! asks for the time without a context; in a simulation the factor stays 1.
 //! Invariants: the clock never goes back. Only liveness depends on its speed: no read uses a lease.
 
-use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 use wsw_api::time::Time;
 use wsw_planner::delay::Delay;
@@ -99,7 +100,7 @@ pub fn nanos(duration: Duration) -> u64 {
 }
 
 fn clock() -> MutexGuard<'static, Clock> {
-    CLOCK.lock().unwrap_or_else(PoisonError::into_inner)
+    CLOCK.lock()
 }
 
 /// Returns the time of Raft's clock.

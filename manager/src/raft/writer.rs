@@ -22,9 +22,10 @@ use openraft::alias::{MpscReceiverOf, OneshotSenderOf};
 use openraft::storage::IOFlushed;
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::async_runtime::{AsyncRuntime, MpscReceiver, OneshotSender};
+use parking_lot::{Mutex, MutexGuard};
 use std::io;
+use std::sync::Arc;
 use std::sync::mpsc::Receiver;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tracing::{error, warn};
 
 /// Capacity of the queue. When it is full, the disk is seconds behind.
@@ -348,5 +349,5 @@ fn answer<RT: AsyncRuntime>(op: Op<RT>, result: &io::Result<()>) {
 /// Locks the index, also after another thread has panicked with the lock: the index is only read
 /// and extended, so it stays usable.
 pub fn lock(index: &Mutex<Index>) -> MutexGuard<'_, Index> {
-    index.lock().unwrap_or_else(PoisonError::into_inner)
+    index.lock()
 }

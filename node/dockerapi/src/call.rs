@@ -14,8 +14,9 @@ use http::{HeaderMap, StatusCode, header};
 use http_body::Body as _;
 use http_body_util::{BodyExt, Limited};
 use hyper::upgrade::OnUpgrade;
+use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use wsw_api::Time;
 use wsw_planner::Store;
 
@@ -149,7 +150,7 @@ impl Call {
     }
 
     fn take_body(&mut self) -> Body {
-        std::mem::take(self.body.get_mut().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(self.body.get_mut())
     }
 
     async fn bytes(&mut self, limit: usize) -> Result<bytes::Bytes, ApiError> {

@@ -12,9 +12,10 @@ use crate::error::{Close, Error};
 use crate::peer::Peer;
 use crate::protocol::Protocol;
 use async_trait::async_trait;
+use parking_lot::{Mutex, RwLock};
 use quinn::crypto::rustls::HandshakeData;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use wsw_api::{ClusterId, NodeId};
@@ -107,16 +108,12 @@ impl Acceptor {
 
     /// Replaces handlers and gate, and closes connections that are no longer served.
     pub(crate) fn serve(&self, handlers: Handlers, gate: Arc<dyn Gate>) {
-        *self.serving.write().unwrap_or_else(PoisonError::into_inner) =
-            AcceptRules { handlers, gate };
+        *self.serving.write() = AcceptRules { handlers, gate };
         self.recheck();
     }
 
     fn serving(&self) -> AcceptRules {
-        self.serving
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.serving.read().clone()
     }
 
     /// Accepts connections until the endpoint is closed.
@@ -179,11 +176,7 @@ impl Acceptor {
             }
         }
         connection.close(Close::Done, "");
-        self.open
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .1
-            .remove(&id);
+        self.open.lock().1.remove(&id);
         drop(join);
     }
 
@@ -211,7 +204,7 @@ impl Acceptor {
             (Some(peer), _) => self.admits(&serving, peer, protocol)?,
         }
         let node = connection.peer().map(|peer| peer.node);
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         if open.1.len() >= MAX_CONNECTIONS
             || (node.is_some() && of_node(&open.1, node) >= MAX_OF_NODE)
         {
@@ -252,7 +245,6 @@ impl Acceptor {
             let expires = self
                 .shown
                 .lock()
-                .unwrap_or_else(PoisonError::into_inner)
                 .get(&peer.node)
                 .map_or(peer.expires, |shown| peer.expires.max(*shown));
             let Ok(left) = expires.duration_since(SystemTime::now()) else {
@@ -264,7 +256,7 @@ impl Acceptor {
 
     /// Records the expiry of a node's certificate.
     fn record_expiry(&self, peer: &Peer) {
-        let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shown = self.shown.lock();
         if shown.len() >= MAX_SHOWN {
             let now = SystemTime::now();
             shown.retain(|_, until| *until > now);
@@ -277,7 +269,7 @@ impl Acceptor {
 
     pub(crate) fn recheck(&self) {
         let serving = self.serving();
-        let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let open = self.open.lock();
         for OpenConnection {
             connection,
             protocol,
@@ -296,11 +288,7 @@ impl Acceptor {
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.open
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .1
-            .len()
+        self.open.lock().1.len()
     }
 }
 

@@ -11,9 +11,10 @@ use crate::port::Port;
 use crate::protocol::Protocol;
 use crate::shared_port::{self, ListenAddr};
 use crate::{tls, transport};
+use parking_lot::RwLock;
 use quinn::{ClientConfig, ServerConfig, TokioRuntime};
 use std::net::{SocketAddr, UdpSocket};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 use wsw_api::NodeId;
 
@@ -139,10 +140,7 @@ impl Endpoint {
         if self.accepting.is_some() {
             self.inner.set_server_config(Some(server(&credentials)?));
         }
-        *self
-            .credentials
-            .write()
-            .unwrap_or_else(PoisonError::into_inner) = credentials;
+        *self.credentials.write() = credentials;
         Ok(())
     }
 
@@ -154,10 +152,7 @@ impl Endpoint {
     }
 
     fn credentials(&self) -> Credentials {
-        self.credentials
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.credentials.read().clone()
     }
 
     /// Connects to a member of the cluster. A refusal by the peer only shows with the first answer

@@ -12,6 +12,7 @@ use crate::provider::provider;
 use crate::timeless::clock_is_wrong;
 use crate::verifier::{ChainVerifier, Verifier};
 use crate::{tls, transport};
+use parking_lot::Mutex;
 use quinn::{ClientConfig, EndpointConfig, TokioRuntime};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
@@ -19,7 +20,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, RootCertStore};
 use sha2::{Digest, Sha256};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 /// Name in the certificate of a manager.
@@ -83,14 +84,11 @@ struct PinnedRoot {
 
 impl PinnedRoot {
     fn chain(&self) -> Option<PeerChain> {
-        self.chain
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.chain.lock().clone()
     }
 
     fn keep(&self, chain: PeerChain) {
-        *self.chain.lock().unwrap_or_else(PoisonError::into_inner) = Some(chain);
+        *self.chain.lock() = Some(chain);
     }
 }
 

@@ -5,13 +5,14 @@
 //!
 //! Invariant: after [`Port::release`] nothing is sent or received.
 
+use parking_lot::RwLock;
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, Runtime, TokioRuntime, UdpPoller};
 use std::io::{self, IoSliceMut};
 use std::net::{SocketAddr, UdpSocket};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 use std::task::{Context, Poll};
 
 /// UDP socket that can be closed. See the module's documentation.
@@ -37,18 +38,14 @@ impl Port {
 
     /// Closes the socket.
     pub(crate) fn release(&self) {
-        *self.socket.write().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.socket.write() = None;
     }
 
     /// Calls the socket, or returns `none` after the release.
     fn with<T>(&self, none: T, call: impl FnOnce(&Arc<dyn AsyncUdpSocket>) -> T) -> T {
         // The lock is held during the call, which never blocks: when `release` returns, the socket
         // is closed.
-        self.socket
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .as_ref()
-            .map_or(none, call)
+        self.socket.read().as_ref().map_or(none, call)
     }
 }
 

@@ -9,7 +9,8 @@
 use super::Node;
 use crate::member::{Control, Member};
 use anyhow::{Context, Result};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use parking_lot::Mutex;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{info, warn};
@@ -37,21 +38,17 @@ impl Seal {
     }
 
     fn get(&self) -> (Option<UnlockKey>, u64) {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.0.lock().clone()
     }
 
     /// Starts a new membership.
     pub fn begin(&self, key: Option<UnlockKey>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = (key, 0);
+        *self.0.lock() = (key, 0);
     }
 
     /// Takes over key and version from an identity that was read or written.
     pub fn set(&self, identity: &Identity) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) =
-            (identity.lock.clone(), identity.lock_version);
+        *self.0.lock() = (identity.lock.clone(), identity.lock_version);
     }
 }
 

@@ -30,10 +30,11 @@ use anyhow::{Context, Result};
 use attachments::{Attachments, SwarmLink};
 use autolock::Seal;
 use buildkit::BuildClients;
+use parking_lot::{Mutex, RwLock};
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tracing::warn;
@@ -216,10 +217,7 @@ impl Node {
     }
 
     pub(super) fn member(&self) -> Option<Arc<Member>> {
-        self.member
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.member.read().clone()
     }
 
     /// State of this node in its swarm.
@@ -354,16 +352,8 @@ impl Node {
     /// Stops the node; tasks keep running, and only shims without tasks end.
     pub async fn stop(&self) {
         self.standalones.close();
-        let member = self
-            .member
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
-        let relay = self
-            .relay
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let member = self.member.write().take();
+        let relay = self.relay.lock().take();
         self.workers.send_replace(None);
         self.managers.send_replace(None);
         if let Some(member) = member {

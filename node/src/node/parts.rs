@@ -11,7 +11,8 @@ use crate::member::{Control, Member, Membership, Record, Trouble};
 use crate::network::{self, Listen, Network};
 use crate::{blobs, logs, role, trust};
 use anyhow::{Context, Result};
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::NodeId;
 use wsw_api::code::Engine;
@@ -52,7 +53,7 @@ impl Node {
 
     /// Returns this membership's relay. It is made when first needed: before worker and port.
     pub(crate) fn relay(&self, node: NodeId) -> Arc<Relay> {
-        let mut relay = self.relay.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut relay = self.relay.lock();
         match &*relay {
             Some(relay) if relay.node() == node => relay.clone(),
             _ => relay
@@ -69,7 +70,7 @@ impl Node {
     fn tunnels(&self, node: NodeId) -> Option<Arc<Tunnels>> {
         let overlay = self.runtime.overlay()?;
         let relay = self.relay(node);
-        let mut tunnels = self.tunnels.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tunnels = self.tunnels.lock();
         if tunnels
             .as_ref()
             .is_none_or(|tunnels| tunnels.node() != node)
@@ -254,7 +255,7 @@ impl Node {
             _following,
             link: Mutex::new(link),
         });
-        *self.member.write().unwrap_or_else(PoisonError::into_inner) = Some(member);
+        *self.member.write() = Some(member);
         self.workers.send_replace(Some(workers));
         self.managers.send_replace(managing);
     }

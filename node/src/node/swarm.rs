@@ -13,7 +13,7 @@ use crate::member::{Control, Member, Membership, Record};
 use crate::network::Network;
 use crate::transport::UnknownCluster;
 use anyhow::Result;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tracing::info;
 use wsw_api::join::JoinRequest;
@@ -231,7 +231,7 @@ impl Node {
         Membership::remove(&self.paths).map_err(|error| {
             Error::internal(format!("cannot remove the membership record: {error}"))
         })?;
-        *self.member.write().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.member.write() = None;
         self.workers.send_replace(None);
         self.managers.send_replace(None);
         self.trust.send_replace(None);

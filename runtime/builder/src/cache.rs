@@ -14,10 +14,11 @@ pub(crate) use mounts::MountFolder;
 
 use crate::host::{Host, Layer};
 use crate::{Error, files};
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use tokio::sync::{OwnedMutexGuard, RwLock};
 use wsw_api::Time;
 
@@ -94,7 +95,7 @@ impl Drop for Uses {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 impl Cache {

@@ -7,8 +7,9 @@
 
 use crate::display::Display;
 use crate::grpc::{Code, Status};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use wsw_builder::BuiltImage;
@@ -64,7 +65,7 @@ impl Running {
 
     /// Keeps the image until the client ends the build.
     pub fn set_built(&self, built: BuiltImage) {
-        *self.built.lock().unwrap_or_else(PoisonError::into_inner) = Some(built);
+        *self.built.lock() = Some(built);
     }
 
     /// Ends the build. Only the first end counts: it has the cause.
@@ -96,7 +97,7 @@ impl Running {
     }
 
     pub fn built(&self) -> Option<BuiltImage> {
-        let built = self.built.lock().unwrap_or_else(PoisonError::into_inner);
+        let built = self.built.lock();
         built.clone()
     }
 }

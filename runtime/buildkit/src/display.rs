@@ -8,9 +8,9 @@
 use crate::messages::Timestamp;
 use crate::messages::control::{StatusResponse, Vertex, VertexLog, VertexStatus, VertexWarning};
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use sha2::{Digest, Sha256};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::mpsc;
 
 /// Events that wait for the client. One holds at most the output that was read at once.
@@ -25,7 +25,7 @@ pub struct Display {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 impl Display {

@@ -14,11 +14,12 @@
 use crate::kernel::socket_option;
 use crate::net_shim::NetShim;
 use crate::ports::Ports;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::fd::BorrowedFd;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use wsw_api::overlay::shim::{Answer, Command, MAX_STATE_ENTRIES, Target};
@@ -135,7 +136,7 @@ impl Services {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Admits connections to a task. `reachable_at` is its address, and whether that is in the router

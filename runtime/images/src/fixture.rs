@@ -10,11 +10,12 @@ use crate::blobs::digest_of;
 use crate::compiler::Compile;
 use crate::{ImageUser, Images, RetryPolicy, Trust};
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::io::{Cursor, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use wsw_api::code::{CodeRequest, CodeTarget, Engine};
 use wsw_api::image::Code;
@@ -73,7 +74,7 @@ pub struct FakeCompiler {
 impl FakeCompiler {
     fn make(&self, file: PathBuf, module: &Path) -> Result<Kind> {
         let text = String::from_utf8_lossy(&std::fs::read(module).unwrap()).into_owned();
-        self.compiled.lock().unwrap().push(file.clone());
+        self.compiled.lock().push(file.clone());
         if text.contains("bad") {
             return Err(Error::Invalid("import wasi:nn/tensor is not served".into()));
         }
@@ -131,10 +132,10 @@ impl Compile for FakeCompiler {
     }
     fn used(&self, code: &Path) {
         let name = code.file_name().unwrap().to_string_lossy();
-        self.used.lock().unwrap().push(format!("sha256:{name}"));
+        self.used.lock().push(format!("sha256:{name}"));
     }
     fn kept(&self) -> Vec<Code> {
-        let used = self.used.lock().unwrap().clone();
+        let used = self.used.lock().clone();
         let entries = std::fs::read_dir(&self.folder)
             .unwrap()
             .map(|entry| entry.unwrap());

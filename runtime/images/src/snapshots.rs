@@ -14,13 +14,14 @@ use crate::digest::Hash;
 use crate::index::Index;
 use crate::layers::unpack::LayerUnpacker;
 use crate::limits::MAX_UNPACKED_LAYER;
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use wsw_api::image::Image;
 use wsw_api::runtime::{Error, Result};
 use wsw_archive::files;
@@ -104,7 +105,7 @@ impl Snapshots {
         };
         let path = self.folder.join(&chain);
         let lock = self.layer_lock(&chain);
-        let _permit = lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _permit = lock.lock();
         let adopted = if path.is_dir() {
             Ok(())
         } else {
@@ -119,12 +120,12 @@ impl Snapshots {
 
     /// Lock of a layer that is being made.
     fn layer_lock(&self, chain: &str) -> Arc<Mutex<()>> {
-        let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut locks = self.locks.lock();
         locks.entry(chain.to_owned()).or_default().clone()
     }
 
     fn remove_lock(&self, chain: &str) {
-        let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut locks = self.locks.lock();
         locks.remove(chain);
     }
 
@@ -136,7 +137,7 @@ impl Snapshots {
     ) -> Result<PathBuf> {
         let path = self.folder.join(chain);
         let lock = self.layer_lock(chain);
-        let _permit = lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _permit = lock.lock();
         if path.is_dir() {
             self.remove_lock(chain);
             return Ok(path);

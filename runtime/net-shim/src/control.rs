@@ -11,9 +11,10 @@ use crate::forward::{Bypass, BypassRequest, Services};
 use crate::frames::{Frames, Refusal};
 use crate::names::Resolvers;
 use crate::shared::Shared;
+use parking_lot::{Mutex, MutexGuard};
 use std::io;
 use std::os::fd::OwnedFd;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::UnixListener;
 use tokio::sync::Semaphore;
@@ -282,7 +283,7 @@ impl Control {
     }
 
     fn carrier(&self) -> MutexGuard<'_, Option<(NodeId, Frames)>> {
-        self.carrier.lock().unwrap_or_else(PoisonError::into_inner)
+        self.carrier.lock()
     }
 }
 

@@ -1,7 +1,7 @@
 //! State that all parts of the shim share: the table of networks and the counters.
 
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use wsw_api::overlay::Table;
 use wsw_api::overlay::shim::Counters;
 
@@ -15,12 +15,12 @@ pub struct Shared {
 impl Shared {
     /// Locks the table for reading. The lock is held for single look-ups only.
     pub fn table(&self) -> RwLockReadGuard<'_, Table> {
-        self.table.read().unwrap_or_else(PoisonError::into_inner)
+        self.table.read()
     }
 
     /// Locks the table for a change.
     pub fn table_mut(&self) -> RwLockWriteGuard<'_, Table> {
-        self.table.write().unwrap_or_else(PoisonError::into_inner)
+        self.table.write()
     }
 }
 

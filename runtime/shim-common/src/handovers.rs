@@ -7,12 +7,13 @@
 //! connection: all answers are read before the end of the socket counts.
 
 use crate::seqpacket::{Seqpacket, is_closed};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -106,7 +107,7 @@ impl Handovers {
         let message = message.map_err(|error| Error::Invalid(format!("hand-off: {error}")))?;
         let (answer, answered) = oneshot::channel();
         {
-            let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut pending = self.pending.lock();
             if pending.len() >= MAX_PENDING {
                 return Ok(Some(HandoverOutcome::Full));
             }
@@ -142,10 +143,7 @@ struct PendingEntry<'a> {
 
 impl Drop for PendingEntry<'_> {
     fn drop(&mut self) {
-        self.pending
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .remove(&self.seq);
+        self.pending.lock().remove(&self.seq);
     }
 }
 
@@ -162,17 +160,14 @@ async fn receive(socket: Arc<Seqpacket>, pending: Arc<Pending>, closed: Cancella
         };
         match answer {
             Ok(answer) => {
-                let waiting = pending
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .remove(&answer.seq);
+                let waiting = pending.lock().remove(&answer.seq);
                 // The caller may have timed out: its connection is closed then.
                 waiting.map(|waiting| waiting.send(answer.outcome));
             }
             Err(error) => tracing::warn!(%error, "invalid hand-off answer"),
         }
     }
-    let mut pending = pending.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut pending = pending.lock();
     closed.cancel();
     pending.clear();
 }

@@ -3,12 +3,12 @@
 //! Owns: the file `<code>.sha256` beside each file of code, and the results of recent checks.
 //! Invariant: code without a matching checksum counts as missing. All calls block.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 use wsw_archive::files;
 use wsw_images::copy_hashed;
@@ -50,7 +50,7 @@ pub(super) struct Verified(Mutex<BTreeMap<PathBuf, (Version, Instant)>>);
 
 impl Verified {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<PathBuf, (Version, Instant)>> {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         known.retain(|_, (_, at)| at.elapsed() < VERIFIED_FOR);
         known
     }

@@ -6,11 +6,12 @@
 //! mount.
 //! mount.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use wsw_shim_common::users::User;
 
 /// Maximum number of cached namespaces, one per user of a service; beyond it a namespace is created
@@ -29,7 +30,7 @@ impl Owners {
     /// Returns a namespace that shows files of `disk` as the shims', and stores new files of the
     /// shims as those of `disk`.
     pub(super) fn swapped(&self, disk: User, shim: User) -> io::Result<Arc<OwnedFd>> {
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.kept.lock();
         if let Some(namespace) = kept.get(&(disk.uid, disk.gid)) {
             return Ok(namespace.clone());
         }

@@ -16,7 +16,8 @@ use crate::oci::shim::groups::{Place, Reservation, is_gone};
 use crate::oci::{Containers, cgroup, create};
 use crate::task_api::{Refusal, TaskState};
 use bytes::Bytes;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use wsw_api::image::Image;
@@ -123,7 +124,7 @@ impl Container {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     pub(super) fn oci(&self) -> Result<Arc<Containers>> {

@@ -6,6 +6,7 @@
 //! Never: overwrites a file.
 
 use crate::kernel;
+use parking_lot::Mutex;
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat};
 use rustix::io::Errno;
 use std::collections::BTreeMap;
@@ -16,7 +17,6 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use wsw_archive::{Child, FOLDER, Metadata, Root, proc_path};
 
 /// Depth limit: each level holds two descriptors.
@@ -33,7 +33,7 @@ static FILLING: [Mutex<()>; 61] = [const { Mutex::new(()) }; 61];
 pub(crate) fn fill(root: &Path, target: &Path, volume: BorrowedFd<'_>) -> io::Result<()> {
     let to = File::from(rustix::fs::openat(volume, ".", FOLDER, Mode::empty())?);
     let lock = FILLING.get((to.metadata()?.ino() % FILLING.len() as u64) as usize);
-    let _permit = lock.map(|lock| lock.lock().unwrap_or_else(PoisonError::into_inner));
+    let _permit = lock.map(|lock| lock.lock());
     for entry in Dir::read_from(&to)? {
         if !matches!(entry?.file_name().to_bytes(), b"." | b"..") {
             return Ok(());

@@ -20,6 +20,7 @@ use crate::oci::created_files::{FOLDER_MODE, make_folders};
 use crate::oci::{Containers, bundle};
 use crate::volumes::{Kind, Volumes};
 use oci_spec::runtime as oci;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -27,7 +28,7 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use tokio::sync::OwnedMutexGuard;
 use wsw_api::TaskId;
 use wsw_api::runtime::{Error, Result};
@@ -80,7 +81,7 @@ impl EndedRoots {
     /// Roots of other containers are mounted meanwhile.
     pub(super) async fn lock_root(&self, task: TaskId) -> OwnedMutexGuard<()> {
         let lock = {
-            let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut locks = self.locks.lock();
             locks.retain(|_, lock| lock.strong_count() > 0);
             let known = locks.get(&task).and_then(Weak::upgrade);
             known.unwrap_or_else(|| {
@@ -95,7 +96,7 @@ impl EndedRoots {
     /// Returns a container's files that are being copied, and the place of its mounted root. It stays
     /// mounted while the files are held.
     pub(super) fn of(&self, task: TaskId) -> Option<(PathBuf, Arc<ContainerFiles>)> {
-        let roots = self.roots.lock().unwrap_or_else(PoisonError::into_inner);
+        let roots = self.roots.lock();
         let (place, files) = roots.get(&task)?;
         Some((place.clone(), files.upgrade()?))
     }
@@ -259,11 +260,7 @@ impl Containers {
         let (mounted, roots) = (place.clone(), self.roots.clone());
         let mount_root = move || show(&note, &layers, &writable, mounted, &root, &roots);
         let inside = Arc::new(files::blocking(mount_root).await??);
-        let mut roots = self
-            .ended_roots
-            .roots
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut roots = self.ended_roots.roots.lock();
         roots.retain(|_, (_, root)| root.strong_count() > 0);
         roots.insert(task, (place, Arc::downgrade(&inside)));
         Ok(inside)
@@ -377,7 +374,7 @@ mod tests {
         assert!(roots.lock_root(task).now_or_never().is_none());
         drop(first);
         drop(roots.lock_root(task).await);
-        assert_eq!(roots.locks.lock().unwrap().len(), 1);
+        assert_eq!(roots.locks.lock().len(), 1);
     }
 
     #[test]

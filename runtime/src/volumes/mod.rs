@@ -20,13 +20,14 @@ pub use watch::{Change, Watch};
 
 use crate::kernel;
 use disk::Meta;
+use parking_lot::{Mutex, MutexGuard};
 use rustix::fs::Mode;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::CString;
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use users::Users;
 use wsw_api::TaskId;
 use wsw_api::mount::{LOCAL_DRIVER, volume_name};
@@ -89,7 +90,7 @@ impl Volumes {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Reports all further changes to `watch`. Only the first call has an effect.

@@ -16,7 +16,8 @@ use crate::wasm::bundle::Record;
 use crate::wasm::shim::{Lease, Shim};
 use async_trait::async_trait;
 use bytes::Bytes;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::net::unix::pipe;
 use tokio::sync::mpsc;
@@ -135,7 +136,7 @@ impl TaskController {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn wasm(&self) -> Result<Arc<Wasm>> {

@@ -6,11 +6,11 @@
 //! each request.
 
 use crate::wasm::shim::Pool;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use wsw_api::runtime::Result;
 use wsw_api::shim::HandoverOutcome;
 use wsw_api::spec::Protocol;
@@ -43,7 +43,7 @@ pub(super) struct Services {
 
 impl Services {
     fn lock(&self) -> MutexGuard<'_, ReadyTasks> {
-        self.ready.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ready.lock()
     }
 
     pub(super) fn add(&self, service: ServiceId, task: TaskId, shim: u32) {

@@ -223,7 +223,7 @@ async fn reports_invalid_tasks_before_calling_a_shim() {
         unknown.to_string().contains("wsw.wasm.max-instances") && !unknown.is_temporary(),
         "{unknown}"
     );
-    *node.shim.fake.room.lock().unwrap() = Some(0);
+    *node.shim.fake.room.lock() = Some(0);
     let full = node.controller(3, |_| ()).prepare().await.unwrap_err();
     assert!(full.is_temporary(), "{full}");
     assert_eq!((node.bundles(), node.shim.fake.count()), (0, 0));

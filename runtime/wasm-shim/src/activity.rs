@@ -4,10 +4,8 @@
 //! takes it twice.
 
 use crate::cpu;
-use std::{
-    sync::{Mutex, PoisonError},
-    time::Instant,
-};
+use parking_lot::Mutex;
+use std::time::Instant;
 use wsw_api::usage::{Activity, ServedCount};
 
 /// Requests of an HTTP server, connections of a guest that listens itself.
@@ -29,7 +27,7 @@ impl TaskActivity {
 
     fn update<T>(&self, action: impl FnOnce(&mut Activity, u64) -> T) -> T {
         let now = cpu::since_start(Instant::now());
-        let mut activity = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut activity = self.0.lock();
         action(&mut activity, now)
     }
 }

@@ -5,10 +5,11 @@
 //! reaches its client unchanged, and a slow client slows the guest down; one that has left does not.
 
 use bytes::{Buf, BytesMut};
+use parking_lot::{Mutex, MutexGuard};
 use std::{
     io::{self, ErrorKind},
     path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll, ready},
 };
 use tokio::net::unix::pipe::{OpenOptions, Sender};
@@ -19,7 +20,7 @@ use wsw_api::shim::STDIN;
 const MAX_UNSENT: usize = 1 << 20;
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 /// Standard input of a task.

@@ -13,6 +13,8 @@
 //! Never: blocks the caller that adds or removes a guest.
 
 #![allow(unsafe_code)]
+//!
+//! The locks are those of `std`: a fair lock would be handed to a thread that gets no CPU time.
 
 use crate::cpu::nanos;
 use std::{

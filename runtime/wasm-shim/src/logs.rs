@@ -15,13 +15,14 @@
 //! written may be incomplete; readers ignore it.
 
 use crate::log_files::LogFiles;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::{
     fs::OpenOptions,
     io::{self, Write},
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     sync::{
-        Arc, Condvar, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
     thread::JoinHandle,
@@ -164,7 +165,7 @@ impl Logs {
         if log.limits.keeps_nothing() {
             return;
         }
-        let mut buffer = log.buffer.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut buffer = log.buffer.lock();
         let before = buffer.bytes.len();
         write(&mut buffer);
         let added = buffer.bytes.len() - before;
@@ -203,7 +204,7 @@ impl Logs {
     }
 
     fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock()
     }
 
     fn push(&self, item: Item, urgent: bool) {
@@ -236,18 +237,15 @@ impl Logs {
                 return None;
             }
             queue.thread = WriterState::Idle;
-            queue = self
-                .wake
-                .wait(queue)
-                .unwrap_or_else(PoisonError::into_inner);
+            self.wake.wait(&mut queue);
         }
         if !queue.urgent && !queue.closed {
             queue.thread = WriterState::Collecting;
-            queue = self
-                .wake
-                .wait_timeout_while(queue, MAX_DELAY, |queue| !queue.urgent && !queue.closed)
-                .unwrap_or_else(PoisonError::into_inner)
-                .0;
+            self.wake.wait_while_for(
+                &mut queue,
+                |queue| !queue.urgent && !queue.closed,
+                MAX_DELAY,
+            );
         }
         queue.thread = WriterState::Working;
         queue.urgent = false;
@@ -291,14 +289,7 @@ impl Logs {
     /// Writes the log's buffer; returns true when a guest may have been waiting for room.
     fn write(&self, log: &Log, files: &mut LogFiles, spare: &mut Vec<u8>) -> bool {
         spare.clear();
-        std::mem::swap(
-            &mut log
-                .buffer
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .bytes,
-            spare,
-        );
+        std::mem::swap(&mut log.buffer.lock().bytes, spare);
         files.append(log.id, &log.path, log.limits, spare);
         log.pending.fetch_sub(spare.len(), Ordering::Relaxed);
         self.pending.fetch_sub(spare.len(), Ordering::Relaxed);

@@ -11,6 +11,7 @@ use crate::{
     engine::Engines,
     linker::{self, LinkedProgram},
 };
+use parking_lot::Mutex;
 use std::{
     collections::HashMap,
     fs::File,
@@ -18,7 +19,7 @@ use std::{
     os::unix::fs::{FileExt, MetadataExt},
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, OnceLock, PoisonError, Weak,
+        Arc, OnceLock, Weak,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -223,7 +224,6 @@ impl Programs {
     fn known(&self, path: &Path) -> Option<Arc<Program>> {
         self.loaded
             .lock()
-            .unwrap_or_else(PoisonError::into_inner)
             .get(path)
             .and_then(Weak::upgrade)
             .filter(|program| !program.artefact.is_replaced())
@@ -251,7 +251,7 @@ impl Programs {
             .await
             .map_err(|_| Error::Interrupted)??;
         let program = Arc::new(program);
-        let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut loaded = self.loaded.lock();
         loaded.retain(|_, program| program.strong_count() > 0);
         loaded.insert(path.to_owned(), Arc::downgrade(&program));
         Ok(program)

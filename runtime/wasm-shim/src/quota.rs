@@ -13,8 +13,9 @@
 //! `new-socket-limit` (wasi:sockets), `insufficient-memory` (wasi:filesystem) or `EMFILE`/`ENFILE`
 //! (wasip1). The last refusal is remembered, because it may explain a guest's exit.
 
+use parking_lot::Mutex;
 use std::sync::{
-    Arc, Mutex, PoisonError,
+    Arc,
     atomic::{AtomicU32, Ordering},
 };
 
@@ -107,13 +108,12 @@ impl TaskQuota {
 
     /// Returns the limit that was reached last.
     pub fn hit(&self) -> Option<LimitReached> {
-        *self.0.hit.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.hit.lock()
     }
 
     fn take(&self, kind: DescriptorKind) -> Result<Permit, LimitReached> {
-        self.try_take(kind).inspect_err(|full| {
-            *self.0.hit.lock().unwrap_or_else(PoisonError::into_inner) = Some(*full)
-        })
+        self.try_take(kind)
+            .inspect_err(|full| *self.0.hit.lock() = Some(*full))
     }
 
     fn try_take(&self, kind: DescriptorKind) -> Result<Permit, LimitReached> {

@@ -12,9 +12,10 @@ use crate::{
     logs::{Log, Logs},
 };
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::{
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     task::{Context, Poll},
     time::{Instant, SystemTime},
 };
@@ -116,10 +117,7 @@ struct LineBuffer {
 
 impl Drop for LineBuffer {
     fn drop(&mut self) {
-        let cutter = self
-            .cutter
-            .get_mut()
-            .unwrap_or_else(PoisonError::into_inner);
+        let cutter = self.cutter.get_mut();
         if cutter.has_begun() {
             self.sink
                 .append(|out| cutter.finish(SystemTime::now(), out));
@@ -140,7 +138,7 @@ impl TaskStream {
     }
 
     fn put(&self, bytes: &[u8]) {
-        let mut cutter = self.0.cutter.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cutter = self.0.cutter.lock();
         self.0
             .sink
             .append(|out| cutter.push(bytes, SystemTime::now(), out));

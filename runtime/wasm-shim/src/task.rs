@@ -20,10 +20,11 @@ use crate::{
     quota::{Descriptors, TaskQuota},
     stdio::Sink,
 };
+use parking_lot::Mutex;
 use std::{
     path::PathBuf,
     sync::{
-        Arc, Mutex, OnceLock, PoisonError,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering},
     },
     time::{Duration, SystemTime},
@@ -238,12 +239,7 @@ impl Task {
     /// Releases the task's share of the capacity. Must precede publishing the exit, because a
     /// client that sees the exit may create the next task at once.
     pub fn release_capacity(&self) {
-        drop(
-            self.capacity_permit
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .take(),
-        );
+        drop(self.capacity_permit.lock().take());
     }
 
     /// Ends the task: writes the exit report after the guest's last lines, then publishes the exit.

@@ -19,10 +19,11 @@ use crate::{
     },
     task::{CapacityPermit, NewTask, Stop, Task},
 };
+use parking_lot::{Mutex, MutexGuard};
 use std::{
     collections::HashMap,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicUsize},
+    sync::{Arc, atomic::AtomicUsize},
 };
 use tokio::{
     runtime::Handle,
@@ -114,7 +115,7 @@ impl Tasks {
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock()
     }
 
     pub fn is_empty(&self) -> bool {

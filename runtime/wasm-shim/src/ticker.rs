@@ -5,9 +5,10 @@
 //! and costs nothing.
 
 use crate::background::Background;
+use parking_lot::Mutex;
 use std::{
     sync::{
-        Arc, Mutex, OnceLock, PoisonError,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     thread::Thread,
@@ -70,10 +71,7 @@ impl Ticker {
 
     /// Includes an engine: its epochs advance from now on.
     pub fn add(&self, engine: &Engine) {
-        self.engines
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push(engine.clone());
+        self.engines.lock().push(engine.clone());
     }
 
     fn run(&self) {
@@ -91,11 +89,7 @@ impl Ticker {
 
     /// Ends the epoch: every running guest yields at its next check.
     fn end_epoch(&self) {
-        self.engines
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .iter()
-            .for_each(Engine::increment_epoch);
+        self.engines.lock().iter().for_each(Engine::increment_epoch);
     }
 
     /// Threads for guests that compute for a long time.

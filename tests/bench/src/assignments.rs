@@ -7,8 +7,9 @@
 //! Never: changes a task.
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use wsw_api::{TaskId, Time};
 use wsw_node::host::now;
 use wsw_runtime::{
@@ -27,7 +28,7 @@ pub struct Assignments(Mutex<Vec<(TaskId, Time)>>);
 
 impl Assignments {
     fn add(&self, task: TaskId, at: Time) {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.0.lock();
         if kept.len() < MAX_KEPT {
             kept.push((task, at));
         }
@@ -35,7 +36,7 @@ impl Assignments {
 
     /// Returns the assignments since the last call.
     pub fn take(&self) -> Vec<(TaskId, Time)> {
-        std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.0.lock())
     }
 }
 

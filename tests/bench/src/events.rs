@@ -7,10 +7,11 @@ use crate::client::Client;
 use anyhow::Result;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio_util::task::AbortOnDropHandle;
 
 /// Names of the nodes, and the times of the events.
@@ -41,7 +42,7 @@ impl LostNodes {
 
     /// Number of times that a node was declared down, except for those that were killed.
     pub fn count_without(&self, killed: &[String]) -> usize {
-        let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let seen = self.seen.lock();
         seen.iter()
             .filter(|(name, _)| !killed.contains(name))
             .count()
@@ -59,7 +60,7 @@ async fn read(mut events: Incoming, seen: LossEvents) {
         while let Some(end) = text.iter().position(|byte| *byte == b'\n') {
             let line: Vec<u8> = text.drain(..=end).collect();
             let event: Value = serde_json::from_slice(&line).unwrap_or_default();
-            let mut seen = seen.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut seen = seen.lock();
             seen.extend(lost(&event));
         }
     }

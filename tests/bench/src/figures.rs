@@ -5,10 +5,11 @@
 //! Each figure is shown as soon as it is measured.
 
 use crate::progress::say;
+use parking_lot::Mutex;
 use serde::{Serialize, Serializer};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// One measured figure.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -30,7 +31,7 @@ pub struct Figures(Arc<Mutex<Vec<Figure>>>);
 impl Figures {
     /// Returns the figures that were measured until now.
     pub fn all(&self) -> Vec<Figure> {
-        let measured = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let measured = self.0.lock();
         measured.clone()
     }
 
@@ -81,7 +82,7 @@ impl Figures {
             values,
         };
         say(&format!("  {}: {}", figure.what, shown(&figure)));
-        let mut measured = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut measured = self.0.lock();
         measured.push(figure);
     }
 }

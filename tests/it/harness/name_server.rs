@@ -1,8 +1,9 @@
 //! Name server of a test: answers for a few names, and remembers all questions.
 
 use super::net::Host;
+use parking_lot::Mutex;
 use std::net::{Ipv4Addr, UdpSocket};
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, mpsc};
 
 /// Length of a message's header.
 const HEADER: usize = 12;
@@ -35,7 +36,7 @@ impl NameServer {
                 let question = &buffer[..length];
                 let name = name(question);
                 let reply = answer(question, &name, names);
-                list.lock().expect("no thread panics in here").push(name);
+                list.lock().push(name);
                 let _ = socket.send_to(&reply, client);
             }
         });
@@ -45,7 +46,7 @@ impl NameServer {
 
     /// Names that were asked for so far, in lower case.
     pub fn asked(&self) -> Vec<String> {
-        self.asked.lock().expect("no thread panics in here").clone()
+        self.asked.lock().clone()
     }
 }
 

@@ -12,13 +12,14 @@
 
 use super::http::{Response, get_from};
 use super::node::{Node, Setup};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::AsFd;
 use std::process::{Command, Stdio};
+use std::sync::Once;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Mutex, Once};
 
 const PREFIX: &str = "wswt-";
 
@@ -182,7 +183,7 @@ impl Net {
     }
 
     fn change(&self, change: impl FnOnce(&mut BTreeSet<(u8, u8)>)) {
-        let mut cuts = self.cuts.lock().expect("no test panics in here");
+        let mut cuts = self.cuts.lock();
         change(&mut cuts);
         let rules: String = cuts
             .iter()

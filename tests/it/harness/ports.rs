@@ -3,12 +3,12 @@
 //! Invariant: no two tests get the same port while both run, whether they are threads of one process,
 //! processes of one run, or parts of different runs. So a port stays free until its test uses it.
 
+use parking_lot::Mutex;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with};
 use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
 use std::ops::Range;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
-use std::sync::Mutex;
 
 /// Below the kernel's ephemeral range, so that no outgoing connection takes one of them, and below
 /// those that a swarm chooses for its services.
@@ -32,7 +32,7 @@ fn reserve() -> Range<u16> {
 
 fn next_port() -> u16 {
     static UNUSED: Mutex<Range<u16>> = Mutex::new(0..0);
-    let mut unused = UNUSED.lock().expect("there were ports for earlier tests");
+    let mut unused = UNUSED.lock();
     if unused.is_empty() {
         *unused = reserve();
     }

@@ -1,9 +1,10 @@
 //! HTTP proxy on loopback that routes arbitrary host names to registries on this machine.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 /// Proxy that listens until the test process ends.
 #[derive(Clone)]
@@ -31,10 +32,7 @@ impl Proxy {
 
     /// Routes `host:port` to this port on loopback.
     pub fn route(&self, to: &str, port: u16) {
-        self.routes
-            .lock()
-            .expect("no holder of the lock panics")
-            .insert(to.to_owned(), port);
+        self.routes.lock().insert(to.to_owned(), port);
     }
 
     pub fn address(&self) -> String {
@@ -59,11 +57,7 @@ fn serve(client: TcpStream, routes: &Mutex<BTreeMap<String, u16>>) -> Option<()>
         .unwrap_or(target)
         .split('/')
         .next()?;
-    let port = routes
-        .lock()
-        .expect("no holder of the lock panics")
-        .get(host)
-        .copied();
+    let port = routes.lock().get(host).copied();
     let mut client = client;
     let Some(mut server) = port.and_then(|port| TcpStream::connect(("127.0.0.1", port)).ok())
     else {

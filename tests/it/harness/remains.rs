@@ -6,8 +6,9 @@
 use super::containers::remove_containers;
 use super::http::over_unix_within;
 use super::leftovers::{kill_below, payload_folders, remove_groups, unmount_below};
+use parking_lot::{Mutex, MutexGuard};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, Once, PoisonError};
+use std::sync::Once;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -37,7 +38,7 @@ pub struct Remains {
 /// Nodes of this process that have not been removed.
 fn present() -> MutexGuard<'static, Vec<Remains>> {
     static PRESENT: Mutex<Vec<Remains>> = Mutex::new(Vec::new());
-    PRESENT.lock().unwrap_or_else(PoisonError::into_inner)
+    PRESENT.lock()
 }
 
 impl Remains {

@@ -8,9 +8,10 @@
 
 use crate::promises::Promises;
 use crate::trace::{Trace, event, hash};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use wsw_api::entry::{ApplyResult, Entry};
 use wsw_api::spec::ServiceMode;
 use wsw_planner::Store;
@@ -53,24 +54,24 @@ impl Checks {
 
     /// Newest state that a manager has applied.
     pub fn newest(&self) -> Option<Store> {
-        self.inner.lock().unwrap().newest.clone()
+        self.inner.lock().newest.clone()
     }
 
     /// Entries that were applied after this index.
     pub fn entries_after(&self, index: u64) -> Vec<Entry> {
-        let inner = self.inner.lock().unwrap();
+        let inner = self.inner.lock();
         let later = inner.seen.range(index + 1..);
         later.map(|(_, seen)| seen.entry.clone()).collect()
     }
 
     /// The first offence, if there was one.
     pub fn offence(&self) -> Option<String> {
-        self.inner.lock().unwrap().offence.clone()
+        self.inner.lock().offence.clone()
     }
 
     /// Reports an offence.
     pub fn fail(&self, what: String) {
-        let mut inner = self.inner.lock().unwrap();
+        let mut inner = self.inner.lock();
         if inner.offence.is_none() {
             event!(self.trace, "OFFENCE: {what}");
             inner.offence = Some(what);
@@ -87,7 +88,7 @@ impl Checks {
         after: &Store,
     ) {
         let state = index.is_multiple_of(WHOLE).then(|| state_hash(after));
-        let mut inner = self.inner.lock().unwrap();
+        let mut inner = self.inner.lock();
         let found = match inner.seen.get(&index) {
             Some(seen) if seen.entry != *entry => {
                 Some(format!("another entry: {entry:?} after {:?}", seen.entry))
@@ -130,7 +131,7 @@ impl Checks {
     /// Checks a snapshot that a manager has installed.
     pub fn installed(&self, host: usize, index: u64, state: &Store) {
         event!(self.trace, "host {host}: installs a snapshot of {index}");
-        let inner = self.inner.lock().unwrap();
+        let inner = self.inner.lock();
         let wrong = inner
             .seen
             .get(&index)

@@ -252,13 +252,13 @@ impl World {
     pub fn add_host(&mut self, outside: &Arc<Machine>) {
         let host = Host::new(self.hosts.len(), self.common.clone());
         let tasks = host.tasks.clone();
-        tasks.lock().unwrap().bug = self.common.bug;
-        tasks.lock().unwrap().flaky = if chance::below(3) == 0 { 0 } else { 15 };
+        tasks.lock().bug = self.common.bug;
+        tasks.lock().flaky = if chance::below(3) == 0 { 0 } else { 15 };
         // Tasks continue without the daemon.
         let _runs = outside.spawn(async move {
             loop {
                 sleep(STEP).await;
-                tasks.lock().unwrap().advance();
+                tasks.lock().advance();
             }
         });
         self.hosts.push(Arc::new(host));
@@ -270,7 +270,7 @@ impl World {
         self.common.net.heal();
         for host in &self.hosts {
             host.disk.heal();
-            host.tasks.lock().unwrap().flaky = 0;
+            host.tasks.lock().flaky = 0;
             if !host.is_up() {
                 host.kill();
                 host.start();

@@ -5,8 +5,8 @@
 //! Invariants: acknowledged writes are in the state, refused ones are not; one with an open outcome
 //! may be.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use wsw_api::entry::Outcome;
 use wsw_api::id::ServiceId;
 use wsw_planner::Store;
@@ -46,7 +46,7 @@ pub struct History {
 impl History {
     /// Works after a failed check, too.
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Record>> {
-        self.records.lock().unwrap_or_else(PoisonError::into_inner)
+        self.records.lock()
     }
 
     /// Changes the record of a service.

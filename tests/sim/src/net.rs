@@ -7,10 +7,11 @@
 use crate::chance;
 use crate::pki::ShownIdentity;
 use crate::runtime::{Machine, Simulated};
+use parking_lot::{Mutex, MutexGuard};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use wsw_api::id::NodeId;
@@ -47,7 +48,7 @@ struct Inner {
 
 impl Net {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap()
+        self.inner.lock()
     }
 
     /// Adds a host.

@@ -6,8 +6,9 @@
 //! Never: used outside of tests.
 
 use crate::chance;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use wsw_api::id::{ClusterId, NodeId};
 use wsw_api::spec::NodeRole;
 use wsw_api::time::{SECOND, Time};
@@ -92,15 +93,12 @@ impl ShownIdentity {
     /// Shows this identity from now on.
     pub fn set(&self, identity: &Identity) {
         let peer = credentials(identity, identity).unwrap().own().clone();
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((identity.clone(), peer));
+        *self.0.lock() = Some((identity.clone(), peer));
     }
 
     /// Identity and certificate; none before the host has joined.
     pub fn get(&self) -> Option<(Identity, Peer)> {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.0.lock().clone()
     }
 
     /// The certificate as a manager's gate sees it.

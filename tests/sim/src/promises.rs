@@ -4,8 +4,8 @@
 //! manager votes for no earlier one and acknowledges none of its entries. A request that arrived
 //! before the promise may still be answered after it. Ids are never reused.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use wsw_manager::raft::stored::StoredVote;
 use wsw_manager::raft::types::RaftId;
 use wsw_manager::raft::wire::{AppendReply, PeerRequest, Reply};
@@ -30,11 +30,7 @@ fn order(vote: &StoredVote) -> (u64, RaftId) {
 impl Promises {
     /// Latest promise of a manager; read it when a request arrives.
     pub fn of(&self, id: RaftId) -> Option<StoredVote> {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&id)
-            .copied()
+        self.0.lock().get(&id).copied()
     }
 
     /// Checks an answer of a manager that had promised `before` when the request arrived. The error
@@ -59,7 +55,7 @@ impl Promises {
                 "manager {id:x} takes back its vote for {before:x?}: it agrees to {wanted:x?} ({reply:x?})"
             ));
         }
-        let mut promises = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut promises = self.0.lock();
         let promise = promises.entry(id).or_insert(wanted);
         if order(&wanted) > order(promise) {
             *promise = wanted;

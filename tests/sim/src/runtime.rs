@@ -11,13 +11,14 @@ use crate::chance;
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimWatch;
 use openraft_rt_tokio::{TokioInstant, TokioMpsc, TokioMutex, TokioOneshot, TokioRuntime};
+use parking_lot::Mutex;
 use rand10::SeedableRng;
 use rand10::rngs::SmallRng;
 use std::cell::Cell;
 use std::future::Future;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::task::{AbortHandle, JoinError, JoinHandle};
 
@@ -41,7 +42,7 @@ impl Machine {
         future: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<T> {
         let task = tokio::spawn(MACHINE.scope(self.clone(), future));
-        let mut tasks = self.tasks.lock().unwrap();
+        let mut tasks = self.tasks.lock();
         if self.is_dead() {
             task.abort();
         }
@@ -55,21 +56,17 @@ impl Machine {
     /// Ends all of its tasks.
     pub fn kill(&self) {
         self.dead.store(true, Ordering::Relaxed);
-        self.tasks
-            .lock()
-            .unwrap()
-            .drain(..)
-            .for_each(|task| task.abort());
+        self.tasks.lock().drain(..).for_each(|task| task.abort());
     }
 
     /// Lets its next blocking work take this long.
     pub fn delay_next_blocking(&self, delay: Duration) {
-        *self.delay.lock().unwrap() = Some(delay);
+        *self.delay.lock() = Some(delay);
     }
 
     /// True until the delayed work has begun.
     pub fn has_delay(&self) -> bool {
-        self.delay.lock().unwrap().is_some()
+        self.delay.lock().is_some()
     }
 
     /// True once it was killed.
@@ -176,7 +173,7 @@ pub fn one_is_slow_in(pieces: usize) {
 /// Duration of blocking work: mostly that of a sync, sometimes that of a large snapshot on a busy
 /// disk, during which elections are won and lost.
 fn blocking_time() -> Duration {
-    if let Ok(Some(delay)) = MACHINE.try_with(|machine| machine.delay.lock().unwrap().take()) {
+    if let Ok(Some(delay)) = MACHINE.try_with(|machine| machine.delay.lock().take()) {
         delay
     } else if chance::below(SLOW.get()) == 0 {
         chance::millis(200, 4_000)

@@ -4,7 +4,7 @@
 //! `WSW_SIM_SEEDS=1000 WSW_SIM_FIRST=1 cargo test -p wsw-sim -- many_seeds` plays a range.
 
 use crate::cluster::{Shape, run};
-use std::sync::Mutex;
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Number of seeds unless `WSW_SIM_SEEDS` is set.
@@ -26,13 +26,13 @@ fn play(seeds: &[u64]) {
                     if let Err(offence) = run(*seed, None, false) {
                         let last = offence.lines().rev().take(4).collect::<Vec<_>>().into_iter().rev().collect::<Vec<_>>().join("\n");
                         println!("seed {seed} fails; WSW_SIM_SEED={seed} cargo test -p wsw-sim -- --nocapture replay\n{last}");
-                        failures.lock().unwrap().push(*seed);
+                        failures.lock().push(*seed);
                     }
                 }
             });
         }
     });
-    let mut failures = failures.into_inner().unwrap();
+    let mut failures = failures.into_inner();
     failures.sort_unstable();
     assert!(failures.is_empty(), "these seeds fail: {failures:?}");
 }

@@ -187,7 +187,7 @@ fn on_workers(world: &World, store: &Store) -> Result<(), String> {
     }
     let mut runs: BTreeMap<ServiceId, u64> = BTreeMap::new();
     for host in &world.hosts {
-        for (service, count) in host.tasks.lock().unwrap().running() {
+        for (service, count) in host.tasks.lock().running() {
             *runs.entry(service).or_default() += count;
         }
     }

@@ -71,7 +71,7 @@ impl SmallCluster {
             operator::join(&self.world, self.world.hosts.len() - 1, role).await?;
         }
         for host in &self.world.hosts {
-            host.tasks.lock().unwrap().flaky = 0;
+            host.tasks.lock().flaky = 0;
         }
         settle(&mut self.world).await
     }
@@ -116,7 +116,7 @@ impl SmallCluster {
 
     /// Tasks of a worker that are running now.
     pub fn running(&self, worker: usize) -> Vec<TaskId> {
-        let tasks = self.world.hosts[worker].tasks.lock().unwrap();
+        let tasks = self.world.hosts[worker].tasks.lock();
         let running = tasks
             .here
             .iter()
@@ -125,7 +125,7 @@ impl SmallCluster {
     }
 
     pub fn fail(&self, worker: usize, task: TaskId) {
-        self.world.hosts[worker].tasks.lock().unwrap().fail(task);
+        self.world.hosts[worker].tasks.lock().fail(task);
     }
 }
 

@@ -256,4 +256,4 @@ fn pause(state: TaskState) -> Duration {
 }
 
 /// Tasks of a node, shared by its daemons.
-pub type Shared = Arc<std::sync::Mutex<Tasks>>;
+pub type Shared = Arc<parking_lot::Mutex<Tasks>>;

@@ -2,8 +2,8 @@
 //!
 //! Invariant: two runs of one seed have the same hash.
 
+use parking_lot::Mutex;
 use std::fmt;
-use std::sync::Mutex;
 use tokio::time::Instant;
 
 /// Lines that are kept for the report of a failure.
@@ -39,7 +39,7 @@ impl Trace {
     /// Adds an event.
     pub fn add(&self, event: fmt::Arguments<'_>) {
         let line = format!("{:>9.3} {event}", self.begun.elapsed().as_secs_f64());
-        let mut inner = self.inner.lock().unwrap();
+        let mut inner = self.inner.lock();
         inner.hash = hash(inner.hash, line.as_bytes());
         inner.events += 1;
         if inner.loud {
@@ -53,13 +53,13 @@ impl Trace {
 
     /// Hash and number of all events.
     pub fn sum(&self) -> (u64, u64) {
-        let inner = self.inner.lock().unwrap();
+        let inner = self.inner.lock();
         (inner.hash, inner.events)
     }
 
     /// The last events.
     pub fn tail(&self) -> String {
-        let inner = self.inner.lock().unwrap();
+        let inner = self.inner.lock();
         inner.lines[inner.lines.len().saturating_sub(KEPT)..].join("\n")
     }
 }

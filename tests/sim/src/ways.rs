@@ -13,12 +13,13 @@ use crate::promises;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::stream;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::io::Read;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -116,7 +117,7 @@ impl Ways {
         let (Some(from), PeerRequest::Append(append)) = (from, ask) else {
             return reply;
         };
-        let mut acknowledged = self.acknowledged.lock().unwrap();
+        let mut acknowledged = self.acknowledged.lock();
         let (vote, last) = acknowledged.entry(from).or_insert((append.vote, None));
         if *vote != append.vote {
             (*vote, *last) = (append.vote, None);
@@ -166,7 +167,7 @@ impl Ways {
             })
         });
         if reply.is_ok() {
-            self.heard.lock().unwrap().insert(id, Instant::now());
+            self.heard.lock().insert(id, Instant::now());
         }
         reply
     }
@@ -236,7 +237,6 @@ impl Transport for Ways {
     fn is_reachable(&self, to: RaftId) -> bool {
         self.heard
             .lock()
-            .unwrap()
             .get(&to)
             .is_some_and(|at| at.elapsed() < HEARD)
     }

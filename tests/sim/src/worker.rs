@@ -10,7 +10,8 @@ use crate::runtime::Machine;
 use crate::tasks::Shared;
 use crate::trace::event;
 use async_trait::async_trait;
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep};
@@ -87,11 +88,11 @@ impl LocalWorker for Worker {
     }
 
     async fn announce(&self, addr: String) {
-        self.description.lock().unwrap().addr = addr;
+        self.description.lock().addr = addr;
     }
 
     async fn trust(&self, root: String, issuer: Issuer) {
-        let mut description = self.description.lock().unwrap();
+        let mut description = self.description.lock();
         (description.trust_root, description.issuer) = (root, issuer);
     }
 }
@@ -129,7 +130,7 @@ impl Agent {
         send: &mpsc::Sender<WorkerFrame>,
         received: &mut mpsc::Receiver<ManagerFrame>,
     ) {
-        let description = || self.description.lock().unwrap().clone();
+        let description = || self.description.lock().clone();
         let mut described = description();
         let hello = WorkerFrame::Hello {
             node: self.node,
@@ -139,7 +140,7 @@ impl Agent {
         if send.send(hello).await.is_err() {
             return;
         }
-        self.tasks.lock().unwrap().begin();
+        self.tasks.lock().begin();
         let (mut seq, mut beat, mut welcome) = (0, Instant::now(), false);
         loop {
             let frame = tokio::select! {
@@ -155,15 +156,15 @@ impl Agent {
                     self.connected.send_replace(true);
                 }
                 Some(ManagerFrame::Assignments(assignments)) => {
-                    self.tasks.lock().unwrap().assign(assignments)
+                    self.tasks.lock().assign(assignments)
                 }
-                Some(ManagerFrame::Committed { seq }) => self.tasks.lock().unwrap().committed(seq),
+                Some(ManagerFrame::Committed { seq }) => self.tasks.lock().committed(seq),
                 Some(ManagerFrame::Heartbeat { .. } | ManagerFrame::Managers(_)) => {}
             }
             if !welcome {
                 continue;
             }
-            let rows = self.tasks.lock().unwrap().statuses(seq + 1);
+            let rows = self.tasks.lock().statuses(seq + 1);
             let frame = if let Some(rows) = rows {
                 seq += 1;
                 WorkerFrame::Statuses { seq, rows }
@@ -171,7 +172,7 @@ impl Agent {
                 described = description();
                 WorkerFrame::Describe(Arc::new(described.clone()))
             } else if beat.elapsed() >= HEARTBEAT {
-                let demand = self.tasks.lock().unwrap().demand();
+                let demand = self.tasks.lock().demand();
                 demand.unwrap_or(WorkerFrame::Heartbeat)
             } else {
                 continue;

@@ -313,9 +313,9 @@ mod tests {
     use super::*;
     use crate::fixture::{node_id, service_id, task_id};
     use crate::relay::Shims;
+    use parking_lot::Mutex;
     use std::net::Ipv4Addr;
     use std::os::fd::AsFd;
-    use std::sync::Mutex;
     use wsw_api::overlay::{NetworkRow, ServiceRow, TableChange, TaskRow};
 
     /// Takes connections to the service's port 80, and refuses others.
@@ -327,7 +327,7 @@ mod tests {
             if port != 80 {
                 return HandoverOutcome::None;
             }
-            self.0.lock().unwrap().push((task, client));
+            self.0.lock().push((task, client));
             HandoverOutcome::Taken
         }
     }
@@ -465,7 +465,7 @@ mod tests {
             let delivered = dialer.deliver(client, target.parse().unwrap(), far.as_fd());
             assert_eq!(delivered.await.unwrap(), outcome, "{target}");
         }
-        let taken = tasks.0.lock().unwrap();
+        let taken = tasks.0.lock();
         assert_eq!(*taken, [(None, client), (Some(task_id(2)), client)]);
     }
 

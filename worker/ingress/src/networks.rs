@@ -5,8 +5,9 @@
 //! leader: until then the networks of an earlier daemon process stay as they are.
 //! Never: on disk.
 
+use parking_lot::{RwLock, RwLockReadGuard};
 use std::collections::BTreeSet;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::Arc;
 use tokio::sync::watch;
 use wsw_api::network::NetworkAddress;
 use wsw_api::overlay::{Attachment, NetworkRow, Table, TableChange, TaskRow};
@@ -49,7 +50,7 @@ impl Networks {
         if change.is_empty() {
             return;
         }
-        let mut table = self.table.write().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.table.write();
         table.apply(&change);
         let linked = table.linked_nodes();
         let peers: BTreeSet<NodeId> = linked.filter(|node| *node != self.node).collect();
@@ -75,7 +76,7 @@ impl Networks {
 
     /// Locks the table for reading. Do not hold the guard for long: changes wait for it.
     pub fn table(&self) -> RwLockReadGuard<'_, Table> {
-        self.table.read().unwrap_or_else(PoisonError::into_inner)
+        self.table.read()
     }
 
     /// Subscribes to the number of changes of the table.

@@ -4,9 +4,10 @@
 //! Owns: the tables as the leader last sent them.
 //! Never: tracks whether a node responds; [`crate::relay`] does.
 
+use parking_lot::RwLock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use tokio::sync::watch;
 use wsw_api::session::tables::EndpointChange;
 use wsw_api::session::{PeerNode, ServiceEndpoint};
@@ -58,10 +59,7 @@ impl Routes {
         peers: &BTreeMap<NodeId, PeerNode>,
     ) {
         let rows = endpoints.values().map(row).collect();
-        *self
-            .services
-            .write()
-            .unwrap_or_else(PoisonError::into_inner) = rows;
+        *self.services.write() = rows;
         self.changes.send_replace(());
         self.peers.send_replace(peers.clone());
     }
@@ -69,10 +67,7 @@ impl Routes {
     /// Applies an incremental change.
     pub fn apply(&self, change: &RouteChange) {
         if change.touches_endpoints() || !change.endpoint_changes.is_empty() {
-            let mut services = self
-                .services
-                .write()
-                .unwrap_or_else(PoisonError::into_inner);
+            let mut services = self.services.write();
             services.extend(change.endpoints.iter().map(row));
             for changed in &change.endpoint_changes {
                 if let Some(route) = services.get_mut(&changed.service) {
@@ -106,7 +101,6 @@ impl Routes {
     pub fn nodes(&self, service: ServiceId) -> ServiceNodes {
         self.services
             .read()
-            .unwrap_or_else(PoisonError::into_inner)
             .get(&service)
             .map(|route| Arc::clone(&route.nodes))
             .unwrap_or_default()
@@ -115,7 +109,7 @@ impl Routes {
     /// Returns true for a service that sleeps, or that was woken and has no running task yet: its
     /// clients wait for one.
     pub fn is_waking(&self, service: ServiceId) -> bool {
-        let services = self.services.read().unwrap_or_else(PoisonError::into_inner);
+        let services = self.services.read();
         services.get(&service).is_some_and(|route| {
             let is_starting = || {
                 let mut nodes = route.nodes.iter();
@@ -129,7 +123,7 @@ impl Routes {
     /// sleep, its tasks on `own` count as well: the leader's table says a moment after the last one
     /// was stopped that the service sleeps, and clients wait for that.
     pub fn may_serve(&self, service: ServiceId, own: NodeId) -> bool {
-        let services = self.services.read().unwrap_or_else(PoisonError::into_inner);
+        let services = self.services.read();
         services.get(&service).is_some_and(|route| {
             let mut nodes = route.nodes.iter();
             nodes.any(|(node, _)| route.is_measured || *node != own)
@@ -138,7 +132,7 @@ impl Routes {
 
     /// Returns the services whose load the leader wants to know.
     pub fn measured(&self) -> BTreeSet<ServiceId> {
-        let services = self.services.read().unwrap_or_else(PoisonError::into_inner);
+        let services = self.services.read();
         let measured = services.iter().filter(|(_, route)| route.is_measured);
         measured.map(|(service, _)| *service).collect()
     }

@@ -12,8 +12,9 @@
 //! Never: touches a connection.
 
 use crate::routes::RouteChange;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -66,7 +67,7 @@ impl std::fmt::Debug for Waking {
 
 impl Waking {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Holds a connection and asks for a task; none if too many are held. Offer the connection once

@@ -1,7 +1,8 @@
 //! Controllers of the tasks that have a driver, for the operations that users request.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::OwnedMutexGuard;
 use wsw_api::{Error, Result, TaskId};
 use wsw_runtime::Controller;
@@ -25,7 +26,7 @@ impl std::fmt::Debug for Controllers {
 
 impl Controllers {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<TaskId, ControllerEntry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Adds a task whose driver starts.

@@ -4,8 +4,9 @@
 //! space.
 
 use crate::call_limits::ADOPTION_LIMIT;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::Notify;
 use tokio::sync::watch::Sender;
 use wsw_api::exec::{Command, Status};
@@ -86,7 +87,7 @@ impl Inner {
 
 impl Execs {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     /// Adds a command that has not started.

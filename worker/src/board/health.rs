@@ -1,7 +1,7 @@
 //! Results of the health checks of this node's tasks.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use wsw_api::health::{Check, Health, Probe, State};
 use wsw_api::{TaskId, Time};
 
@@ -11,7 +11,7 @@ pub struct HealthResults(Mutex<BTreeMap<TaskId, Health>>);
 
 impl HealthResults {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<TaskId, Health>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Returns the result of a task; none for a task without a check.

@@ -6,8 +6,9 @@
 //! makes no progress does so for [`LIMIT`] at most.
 //! Never: reads or deletes a log.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 use wsw_api::log_stream::LogSelector;
@@ -41,7 +42,7 @@ pub struct Hold {
 
 impl LogHolds {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     /// Registers a reader of these logs.

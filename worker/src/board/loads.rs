@@ -2,8 +2,8 @@
 //!
 //! Invariant: a newer report replaces it and covers both periods.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 use wsw_api::ServiceId;
 use wsw_api::automation::Load;
@@ -20,7 +20,7 @@ pub struct LoadReports {
 
 impl LoadReports {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<ServiceId, Load>> {
-        self.next.lock().unwrap_or_else(PoisonError::into_inner)
+        self.next.lock()
     }
 
     /// Adds measurements to the next report.

@@ -7,7 +7,8 @@
 
 use crate::logs::Readers;
 use bytes::Bytes;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use tokio::sync::mpsc;
 use wsw_api::log::Stream;
 use wsw_api::{Error, Result, TaskId, Time};
@@ -39,7 +40,7 @@ pub struct Clients(Mutex<Inner>);
 
 impl Clients {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Adds a client. Returns none when the container can be attached to directly.

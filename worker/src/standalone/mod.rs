@@ -33,10 +33,11 @@ use crate::board::Board;
 use crate::call_limits::CallLimits;
 use crate::logs::Readers;
 use container::{Container, service_of};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use wsw_api::standalone::Standalone;
@@ -166,8 +167,7 @@ impl Standalones {
 
 impl Shared {
     fn registry(&self) -> MutexGuard<'_, Registry> {
-        // No operation leaves the registry half changed.
-        self.registry.lock().unwrap_or_else(PoisonError::into_inner)
+        self.registry.lock()
     }
 
     fn container(&self, id: TaskId) -> Result<Arc<Container>> {

@@ -97,11 +97,7 @@ async fn sends_sigkill_after_the_grace_period() {
                 && leader.state(task_id(2)) == Some(S::Running)
         })
         .await;
-    *script
-        .guest(task_id(2), service_id(1))
-        .stubborn
-        .lock()
-        .unwrap() = true;
+    *script.guest(task_id(2), service_id(1)).stubborn.lock() = true;
     leader.assign(set(2, D::Shutdown)).await;
     leader.until_state(task_id(1), S::Shutdown).await;
     assert_eq!(
@@ -130,7 +126,7 @@ async fn the_grace_period_includes_the_drain() {
     leader.until_state(task_id(1), S::Running).await;
     let guest = script.guest(task_id(1), service_id(1));
     guest.is_busy.send_replace(true);
-    *guest.stubborn.lock().unwrap() = true;
+    *guest.stubborn.lock() = true;
     leader.assign(set(1, D::Shutdown)).await;
     script.wait_for_call("drain", task_id(1)).await;
     let begun = tokio::time::Instant::now();
@@ -173,11 +169,7 @@ async fn cleans_up_while_a_signal_waits() {
     leader.assign(set(1, D::Running)).await;
     leader.until_state(task_id(1), S::Running).await;
     // Longer than the grace period.
-    *script
-        .guest(task_id(1), service_id(1))
-        .clean_up_time
-        .lock()
-        .unwrap() = Duration::from_secs(60);
+    *script.guest(task_id(1), service_id(1)).clean_up_time.lock() = Duration::from_secs(60);
     leader.assign(set(1, D::Shutdown)).await;
     let ended = tokio::time::timeout(
         Duration::from_secs(600),
@@ -194,10 +186,10 @@ async fn retries_only_temporary_errors() {
     let guests: Vec<_> = (1..=4)
         .map(|n| script.guest(task_id(n), service_id(1)))
         .collect();
-    *guests[0].prepare_errors.lock().unwrap() = vec![Error::Temporary("no room".into()); 3];
-    *guests[1].prepare_errors.lock().unwrap() = vec![Error::NoSuchImage("app:latest".into())];
-    *guests[2].start_errors.lock().unwrap() = vec![Error::Refused("cannot load".into())];
-    *guests[3].prepare_errors.lock().unwrap() = vec![Error::Temporary("no room".into()); 100];
+    *guests[0].prepare_errors.lock() = vec![Error::Temporary("no room".into()); 3];
+    *guests[1].prepare_errors.lock() = vec![Error::NoSuchImage("app:latest".into())];
+    *guests[2].start_errors.lock() = vec![Error::Refused("cannot load".into())];
+    *guests[3].prepare_errors.lock() = vec![Error::Temporary("no room".into()); 100];
     let worker = worker(root.path(), &script).await;
     let mut leader = Leader::welcome(&worker).await;
     leader.assign(set(4, D::Running)).await;
@@ -224,8 +216,8 @@ async fn waits_for_other_nodes_without_counting_attempts() {
     let why = "waiting for code for pulley32";
     let guests = [1, 2].map(|n| script.guest(task_id(n), service_id(1)));
     // More attempts than a temporary error gets.
-    *guests[0].prepare_errors.lock().unwrap() = vec![Error::Waiting(why.into()); 12];
-    *guests[1].prepare_errors.lock().unwrap() = vec![Error::Waiting(why.into()); 10_000];
+    *guests[0].prepare_errors.lock() = vec![Error::Waiting(why.into()); 12];
+    *guests[1].prepare_errors.lock() = vec![Error::Waiting(why.into()); 10_000];
     let worker = worker(root.path(), &script).await;
     let mut leader = Leader::welcome(&worker).await;
     leader.assign(set(2, D::Running)).await;
@@ -395,7 +387,7 @@ async fn stop_keeps_tasks_and_leave_ends_them() {
     );
     assert_eq!(script.calls_of(task_id(1)), ["prepare", "start"]);
 
-    *script.adoptable.lock().unwrap() = vec![task_id(1)];
+    *script.adoptable.lock() = vec![task_id(1)];
     let second = worker(root.path(), &script).await;
     let mut leader = Leader::welcome(&second).await;
     leader.until_state(task_id(1), S::Running).await;

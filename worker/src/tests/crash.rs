@@ -43,7 +43,7 @@ async fn adopts_running_tasks_without_starting_them_again() {
         .exit
         .send_replace(Some(exit(3, None)));
     script.guest(task_id(9), ServiceId::default());
-    *script.adoptable.lock().unwrap() = vec![task_id(1), task_id(2), task_id(9)];
+    *script.adoptable.lock() = vec![task_id(1), task_id(2), task_id(9)];
     script.forget_calls();
     let second = worker(root.path(), &script).await;
     let mut leader = Leader::welcome(&second).await;
@@ -75,7 +75,7 @@ async fn signals_wait_for_the_adoption() {
     leader.assign(set(1)).await;
     leader.until_state(task_id(1), S::Running).await;
     first.stop().await;
-    *script.adoptable.lock().unwrap() = vec![task_id(1)];
+    *script.adoptable.lock() = vec![task_id(1)];
     // On this single thread, the agent has not run yet when the signal is sent.
     let second = worker(root.path(), &script).await;
     Container::new(task_id(1), Supervisor::Worker(second.clone()))
@@ -128,7 +128,7 @@ async fn resumes_created_tasks_and_fails_lost_ones() {
     leader.until_state(task_id(2), S::Ready).await;
     first.stop().await;
 
-    *script.adoptable.lock().unwrap() = vec![task_id(2)];
+    *script.adoptable.lock() = vec![task_id(2)];
     script.forget_calls();
     let second = worker(root.path(), &script).await;
     let mut leader = Leader::welcome(&second).await;
@@ -157,7 +157,7 @@ async fn stops_adopted_tasks_that_were_removed() {
         .until(|leader| (1..=2).all(|n| leader.state(task_id(n)) == Some(S::Running)))
         .await;
     first.stop().await;
-    *script.adoptable.lock().unwrap() = vec![task_id(1), task_id(2)];
+    *script.adoptable.lock() = vec![task_id(1), task_id(2)];
     let second = worker(root.path(), &script).await;
     let leader = Leader::welcome(&second).await;
     leader.assign(set(1)).await;

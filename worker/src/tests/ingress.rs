@@ -5,10 +5,11 @@ use super::leader::{Leader, worker_with};
 use super::script::Script;
 use crate::Worker;
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
 use wsw_api::session::{Assignments, ServiceEndpoint, WorkerFrame};
@@ -34,8 +35,8 @@ impl Handover for Greeter {
         client: SocketAddr,
         connection: BorrowedFd<'_>,
     ) -> wsw_runtime::Result<HandoverOutcome> {
-        self.requests.lock().unwrap().push((service, port, client));
-        if let Some(outcome) = self.outcomes.lock().unwrap().pop() {
+        self.requests.lock().push((service, port, client));
+        if let Some(outcome) = self.outcomes.lock().pop() {
             return Ok(outcome);
         }
         let mut own = std::net::TcpStream::from(connection.try_clone_to_owned().unwrap());
@@ -118,7 +119,7 @@ async fn hands_off_connections_with_the_client_address() {
         free_port().await,
     );
     // Popped from the end: no task twice, full once, then taken.
-    *greeter.outcomes.lock().unwrap() = vec![
+    *greeter.outcomes.lock() = vec![
         HandoverOutcome::Full,
         HandoverOutcome::None,
         HandoverOutcome::None,
@@ -127,10 +128,7 @@ async fn hands_off_connections_with_the_client_address() {
     let stream = connect(port).await;
     let client = stream.local_addr().unwrap();
     assert_eq!(greeting(stream).await.unwrap(), "hello");
-    assert_eq!(
-        *greeter.requests.lock().unwrap(),
-        [(service_id(1), 80, client); 4]
-    );
+    assert_eq!(*greeter.requests.lock(), [(service_id(1), 80, client); 4]);
     assert_eq!(worker.counters().taken.load(Ordering::Relaxed), 1);
 }
 
@@ -149,7 +147,7 @@ async fn serves_localhost_on_both_ip_families() {
         let stream = connect_to(address, port).await;
         let client = stream.local_addr().unwrap();
         assert_eq!(greeting(stream).await.unwrap(), "hello");
-        assert_eq!(greeter.requests.lock().unwrap().pop().unwrap().2, client);
+        assert_eq!(greeter.requests.lock().pop().unwrap().2, client);
     }
 }
 
@@ -161,7 +159,7 @@ async fn resets_and_counts_refused_connections() {
         Arc::<Greeter>::default(),
         free_port().await,
     );
-    *greeter.outcomes.lock().unwrap() = vec![HandoverOutcome::None; 10_000];
+    *greeter.outcomes.lock() = vec![HandoverOutcome::None; 10_000];
     let (worker, mut leader) = start(root.path(), &script, &greeter, set(port, true)).await;
     let stream = connect(port).await;
     assert_eq!(
@@ -169,7 +167,7 @@ async fn resets_and_counts_refused_connections() {
         std::io::ErrorKind::ConnectionReset
     );
     assert!(
-        greeter.requests.lock().unwrap().len() > 2,
+        greeter.requests.lock().len() > 2,
         "tried again while the service has a task"
     );
     leader
@@ -179,17 +177,13 @@ async fn resets_and_counts_refused_connections() {
         })
         .await;
     leader.until_state(task_id(1), S::Shutdown).await;
-    greeter.requests.lock().unwrap().clear();
+    greeter.requests.lock().clear();
     let stream = connect(port).await;
     assert_eq!(
         greeting(stream).await.unwrap_err().kind(),
         std::io::ErrorKind::ConnectionReset
     );
-    assert_eq!(
-        greeter.requests.lock().unwrap().len(),
-        1,
-        "no task: refused at once"
-    );
+    assert_eq!(greeter.requests.lock().len(), 1, "no task: refused at once");
     assert_eq!(worker.counters().none.load(Ordering::Relaxed), 2);
 }
 
@@ -243,7 +237,7 @@ async fn serves_stored_ports_after_a_restart() {
         "a stopped worker serves nothing"
     );
 
-    *script.adoptable.lock().unwrap() = vec![task_id(1)];
+    *script.adoptable.lock() = vec![task_id(1)];
     let worker = worker_with(
         root.path(),
         &script,
@@ -313,7 +307,6 @@ async fn moves_a_port_to_another_service() {
         if greeter
             .requests
             .lock()
-            .unwrap()
             .last()
             .is_some_and(|(service, ..)| *service == service_id(2))
         {
@@ -330,7 +323,7 @@ async fn holds_a_connection_while_its_service_falls_asleep() {
         Arc::<Greeter>::default(),
         free_port().await,
     );
-    *greeter.outcomes.lock().unwrap() = vec![HandoverOutcome::None; 10_000];
+    *greeter.outcomes.lock() = vec![HandoverOutcome::None; 10_000];
     let row = |nodes, is_asleep| ServiceEndpoint {
         nodes,
         is_asleep,
@@ -353,13 +346,13 @@ async fn holds_a_connection_while_its_service_falls_asleep() {
     leader.assign(stop).await;
     leader.until_state(task_id(1), S::Shutdown).await;
     let client = connect(port).await;
-    while greeter.requests.lock().unwrap().is_empty() {
+    while greeter.requests.lock().is_empty() {
         tokio::task::yield_now().await;
     }
     // The table follows the stop of the last task.
     leader.assign(table(row(Vec::new(), true))).await;
     while leader.rx.recv().await.unwrap() != WorkerFrame::Wake(service_id(1)) {}
-    greeter.outcomes.lock().unwrap().clear();
+    greeter.outcomes.lock().clear();
     leader
         .assign(table(row(vec![(node_id(1), 1)], false)))
         .await;
@@ -375,7 +368,7 @@ async fn holds_a_connection_until_its_service_wakes() {
         free_port().await,
     );
     // One offer finds out that it sleeps, one follows when the connection is held.
-    *greeter.outcomes.lock().unwrap() = vec![HandoverOutcome::None; 2];
+    *greeter.outcomes.lock() = vec![HandoverOutcome::None; 2];
     let row = |nodes, is_asleep| ServiceEndpoint {
         nodes,
         is_asleep,
@@ -410,6 +403,6 @@ async fn holds_a_connection_until_its_service_wakes() {
     leader.assign(woken).await;
     leader.until_state(task_id(1), S::Running).await;
     assert_eq!(greeting(client).await.unwrap(), "hello");
-    let offers = greeter.requests.lock().unwrap().len();
+    let offers = greeter.requests.lock().len();
     assert_eq!(offers, 3, "no attempts while the service starts");
 }

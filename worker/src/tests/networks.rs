@@ -84,7 +84,7 @@ async fn executor_gets_each_change_in_order() {
     leader.assign(with_network()).await;
     leader.until_state(task_id(1), S::Running).await;
     let guest = script.guest(task_id(1), service_id(1));
-    let request = guest.request.lock().unwrap().clone().unwrap();
+    let request = guest.request.lock().clone().unwrap();
     let attachment = Attachment {
         network: web(),
         address: Ipv4Addr::new(10, 0, 1, 2),
@@ -152,7 +152,7 @@ async fn networks_stay_unchanged_until_a_leader_is_back() {
     script.wait_for_call("prepare", task_id(3)).await;
     first.stop().await;
 
-    *script.adoptable.lock().unwrap() = vec![task_id(1)];
+    *script.adoptable.lock() = vec![task_id(1)];
     unprepared.may_prepare.send_replace(true);
     let second = worker(root.path(), &script).await;
     let mut leader = Leader::welcome(&second).await;

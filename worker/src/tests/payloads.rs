@@ -32,7 +32,7 @@ fn with_secret(count: u8) -> Assignments {
 /// Returns what the executor was given for task `n`.
 fn request(script: &Script, n: u8) -> TaskRequest {
     let guest = script.guest(task_id(n), service_id(1));
-    guest.request.lock().unwrap().clone().unwrap()
+    guest.request.lock().clone().unwrap()
 }
 
 fn is_waiting(leader: &Leader, task: TaskId) -> bool {
@@ -115,7 +115,7 @@ async fn only_new_tasks_wait_after_a_restart() {
     script.wait_for_call("prepare", task_id(2)).await;
     first.stop().await;
 
-    *script.adoptable.lock().unwrap() = vec![task_id(1)];
+    *script.adoptable.lock() = vec![task_id(1)];
     script.forget_calls();
     unprepared.may_prepare.send_replace(true);
     let second = worker(root.path(), &script).await;

@@ -3,9 +3,10 @@
 use super::overlay::Recorder;
 use super::scripted_container::{FIRST_OUTPUT, ScriptedContainer};
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use wsw_api::standalone::Owner;
@@ -104,7 +105,7 @@ impl Script {
                 started: Mutex::default(),
             })
         };
-        Arc::clone(self.guests.lock().unwrap().entry(task).or_insert_with(make))
+        Arc::clone(self.guests.lock().entry(task).or_insert_with(make))
     }
 
     pub(crate) fn calls_of(&self, task: TaskId) -> Vec<&'static str> {
@@ -163,20 +164,20 @@ impl Executor for ScriptHandle {
         if task.standalone.is_some() {
             // A standalone container runs repeatedly.
             guest.exit.send_replace(None);
-            *guest.started.lock().unwrap() = false;
+            *guest.started.lock() = false;
         }
-        *guest.request.lock().unwrap() = Some(task);
+        *guest.request.lock() = Some(task);
         controller
     }
     fn keep(&self, ended: Vec<TaskRequest>) {
         let tasks = ended.iter().map(|request| request.task);
-        self.0.kept.lock().unwrap().extend(tasks);
+        self.0.kept.lock().extend(tasks);
     }
     async fn adopt(&self, _ended: &BTreeSet<TaskId>) -> Vec<AdoptedTask> {
-        let found = std::mem::take(&mut *self.0.adoptable.lock().unwrap());
+        let found = std::mem::take(&mut *self.0.adoptable.lock());
         let adopt = |task: TaskId| {
             let guest = self.0.guest(task, ServiceId::default());
-            let state = match (&*guest.exit.borrow(), *guest.started.lock().unwrap()) {
+            let state = match (&*guest.exit.borrow(), *guest.started.lock()) {
                 (Some(exit), _) => AdoptedState::Exited(exit.clone()),
                 (None, true) => AdoptedState::Running(ProcessStart {
                     pid: PID,
@@ -201,7 +202,7 @@ impl Executor for ScriptHandle {
 }
 
 fn next_error(errors: &Mutex<Vec<Error>>) -> Result<()> {
-    errors.lock().unwrap().pop().map_or(Ok(()), Err)
+    errors.lock().pop().map_or(Ok(()), Err)
 }
 
 #[async_trait]
@@ -223,7 +224,7 @@ impl Controller for Control {
     async fn start(&self) -> Result<ProcessStart> {
         self.script.call("start", self.guest.task);
         next_error(&self.guest.start_errors)?;
-        *self.guest.started.lock().unwrap() = true;
+        *self.guest.started.lock() = true;
         if let Some(container) = self.guest.container.get() {
             container.write(FIRST_OUTPUT);
         }
@@ -241,7 +242,7 @@ impl Controller for Control {
             .clone()
             .unwrap();
         let _permit = self.script.steps.lock().await;
-        let clean_up_time = *self.guest.clean_up_time.lock().unwrap();
+        let clean_up_time = *self.guest.clean_up_time.lock();
         tokio::time::sleep(clean_up_time).await;
         Ok(exit)
     }
@@ -254,7 +255,7 @@ impl Controller for Control {
     }
     async fn shutdown(&self) -> Result<()> {
         self.script.call("shutdown", self.guest.task);
-        if !*self.guest.stubborn.lock().unwrap() {
+        if !*self.guest.stubborn.lock() {
             self.guest.exit.send_replace(Some(exit(143, None)));
         }
         Ok(())
@@ -267,7 +268,7 @@ impl Controller for Control {
     }
     async fn kill(&self, signal: u32) -> Result<()> {
         self.script.call("kill", self.guest.task);
-        if signal == SIGKILL || !*self.guest.stubborn.lock().unwrap() {
+        if signal == SIGKILL || !*self.guest.stubborn.lock() {
             self.guest.exit.send_replace(Some(exit(128 + signal, None)));
         }
         Ok(())
@@ -289,7 +290,7 @@ impl Controller for Control {
         Ok(())
     }
     fn pid(&self) -> Option<u32> {
-        self.guest.started.lock().unwrap().then_some(PID)
+        self.guest.started.lock().then_some(PID)
     }
     fn interactive(&self) -> Result<Option<&dyn Interactive>> {
         let container = self.guest.container.get();

@@ -2,7 +2,8 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 use wsw_api::exec::{Command, Size};
 use wsw_api::log::Stream;
@@ -30,7 +31,7 @@ pub(crate) struct ScriptedContainer {
 impl ScriptedContainer {
     /// Writes to all attached clients.
     pub(crate) fn write(&self, text: &'static str) {
-        for output in &*self.outputs.lock().unwrap() {
+        for output in &*self.outputs.lock() {
             // An error means that the client has gone.
             let _ = output.try_send((Stream::Stdout, Bytes::from_static(text.as_bytes())));
         }
@@ -38,7 +39,7 @@ impl ScriptedContainer {
 
     /// Ends the output.
     pub(crate) fn close(&self) {
-        self.outputs.lock().unwrap().clear();
+        self.outputs.lock().clear();
     }
 }
 
@@ -102,7 +103,7 @@ impl Interactive for ScriptedContainer {
     async fn execs(&self) -> Vec<(String, Arc<dyn Exec>)> {
         // A shim does not answer at once.
         tokio::task::yield_now().await;
-        let ids = self.execs.lock().unwrap().clone();
+        let ids = self.execs.lock().clone();
         let running = |id: String| {
             let exec: Arc<dyn Exec> = Arc::new(RunningExec(Command::default()));
             (id, exec)
@@ -112,8 +113,8 @@ impl Interactive for ScriptedContainer {
     async fn attach(&self, input: bool) -> Result<AttachStreams> {
         let (to_client, output) = mpsc::channel(CHUNKS);
         let (input_sender, from_client) = mpsc::channel(CHUNKS);
-        self.outputs.lock().unwrap().push(to_client);
-        self.inputs.lock().unwrap().push(from_client);
+        self.outputs.lock().push(to_client);
+        self.inputs.lock().push(from_client);
         Ok(AttachStreams {
             input: input.then_some(input_sender),
             output,

@@ -93,7 +93,7 @@ async fn clients_attached_before_the_start_miss_nothing() {
     let (_, first) = streams.output.recv().await.unwrap();
     assert_eq!(first, FIRST_OUTPUT);
     streams.input.unwrap().send("typed".into()).await.unwrap();
-    let mut input = container.inputs.lock().unwrap().pop().unwrap();
+    let mut input = container.inputs.lock().pop().unwrap();
     assert_eq!(input.recv().await.unwrap(), "typed");
     container.close();
     assert!(streams.output.recv().await.is_none());
@@ -109,7 +109,7 @@ async fn failed_start_leaves_the_state_as_it_was() {
         code: 127,
         why: why.clone(),
     };
-    guest(&script, id).start_errors.lock().unwrap().push(error);
+    guest(&script, id).start_errors.lock().push(error);
     let mut streams = containers.attach(id, false).await.unwrap().unwrap();
     let refused = containers.start(id).await.unwrap_err();
     assert_eq!(
@@ -132,7 +132,7 @@ async fn failed_starts_leave_no_run_on_disk() {
     let first = open(root.path(), &script).await;
     let id = create(&first, "web", Settings::default()).await;
     let error = Error::Refused("no".into());
-    guest(&script, id).start_errors.lock().unwrap().push(error);
+    guest(&script, id).start_errors.lock().push(error);
     first.start(id).await.unwrap_err();
     first.close();
     let second = open(root.path(), &script).await;
@@ -176,7 +176,7 @@ async fn policies_repeat_starts_that_may_succeed_later() {
     // More than the attempts of one start.
     let fail = || {
         let errors = (0..9).map(|_| Error::Temporary("no leader".into()));
-        *guest(&script, id).prepare_errors.lock().unwrap() = errors.collect();
+        *guest(&script, id).prepare_errors.lock() = errors.collect();
     };
     fail();
     end(&script, id, 0);
@@ -234,7 +234,7 @@ async fn adopts_what_a_previous_process_left_running() {
     first.start(id).await.unwrap();
     first.close();
     drop(first);
-    *script.adoptable.lock().unwrap() = vec![id];
+    *script.adoptable.lock() = vec![id];
     script.forget_calls();
     let second = open(root.path(), &script).await;
     assert_eq!(state(&second, id), "running");
@@ -251,10 +251,10 @@ async fn requests_wait_for_the_adoption() {
     let id = create(&first, "web", Settings::default()).await;
     first.start(id).await.unwrap();
     first.close();
-    *script.adoptable.lock().unwrap() = vec![id];
+    *script.adoptable.lock() = vec![id];
     let guest = guest(&script, id);
     let container = guest.container.get_or_init(ScriptedContainer::default);
-    container.execs.lock().unwrap().push("e1".into());
+    container.execs.lock().push("e1".into());
 
     let executor = Arc::new(ScriptHandle(Arc::clone(&script)));
     let opened = Standalones::open(root.path(), "n1".into(), executor).await;
@@ -297,7 +297,7 @@ async fn a_worker_gets_the_tasks_of_services_only() {
     first.close();
     let task = super::fake::task_id(9);
     script.guest(task, ServiceId::default());
-    *script.adoptable.lock().unwrap() = vec![id, task];
+    *script.adoptable.lock() = vec![id, task];
     let executor = Arc::new(ScriptHandle(Arc::clone(&script)));
     let opened = Standalones::open(root.path(), "n1".into(), executor).await;
     let second = opened.unwrap();
@@ -306,7 +306,7 @@ async fn a_worker_gets_the_tasks_of_services_only() {
     assert_eq!((ids, state(&second, id)), (vec![task], "running"));
 
     // The node joins another swarm: its containers are not searched for again.
-    *script.adoptable.lock().unwrap() = vec![id];
+    *script.adoptable.lock() = vec![id];
     assert!(second.executor().adopt(&BTreeSet::new()).await.is_empty());
 }
 
@@ -320,7 +320,7 @@ async fn volumes_of_unreadable_containers_stay() {
     std::fs::write(record, "{").unwrap();
     let second = open(root.path(), &script).await;
     assert!(second.task(id).is_none());
-    assert!(script.kept.lock().unwrap().contains(&id));
+    assert!(script.kept.lock().contains(&id));
 }
 
 #[tokio::test]

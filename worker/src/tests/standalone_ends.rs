@@ -51,7 +51,7 @@ async fn kills_a_container_after_the_grace_period() {
     let containers = open(root.path(), &script).await;
     let id = create(&containers, "web", Settings::default()).await;
     let guest = guest(&script, id);
-    *guest.stubborn.lock().unwrap() = true;
+    *guest.stubborn.lock() = true;
     containers.start(id).await.unwrap();
     let request = StopRequest {
         signal: Some(15),

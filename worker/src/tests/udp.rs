@@ -5,9 +5,10 @@ use super::leader::{Leader, worker_with};
 use super::script::Script;
 use crate::Worker;
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use std::net::{SocketAddr, UdpSocket as Std};
 use std::os::fd::BorrowedFd;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::UdpSocket;
 use tokio::task::JoinHandle;
@@ -48,7 +49,7 @@ impl Handover for Tasks {
         client: SocketAddr,
         socket: BorrowedFd<'_>,
     ) -> wsw_runtime::Result<HandoverOutcome> {
-        let mut listening = self.listening.lock().unwrap();
+        let mut listening = self.listening.lock();
         if listening.is_empty() {
             return Ok(HandoverOutcome::None);
         }
@@ -62,12 +63,12 @@ impl Handover for Tasks {
         own.connect(mapped)
             .or_else(|_| own.connect(address))
             .unwrap();
-        self.flows.lock().unwrap().push((service, port, client));
+        self.flows.lock().push((service, port, client));
         Ok(HandoverOutcome::Taken)
     }
 
     fn accepts_flow(&self, _: ServiceId, task: SocketAddr) -> bool {
-        !self.stopping.lock().unwrap().contains(&task.port())
+        !self.stopping.lock().contains(&task.port())
     }
 }
 
@@ -76,7 +77,7 @@ impl Tasks {
     async fn listen(&self, name: &'static str) -> Listening {
         let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let address = socket.local_addr().unwrap();
-        self.listening.lock().unwrap().push(address);
+        self.listening.lock().push(address);
         let run = tokio::spawn(async move {
             let mut buffer = vec![0; 65_535];
             loop {
@@ -89,10 +90,7 @@ impl Tasks {
     }
 
     async fn stop(&self, task: Listening) {
-        self.listening
-            .lock()
-            .unwrap()
-            .retain(|other| *other != task.address);
+        self.listening.lock().retain(|other| *other != task.address);
         task.run.abort();
         assert!(task.run.await.unwrap_err().is_cancelled());
     }
@@ -172,7 +170,7 @@ async fn moves_a_flow_when_its_task_ends() {
         );
     }
     let expected = [&one, &two].map(|client| (service_id(1), 80, client.local_addr().unwrap()));
-    assert_eq!(*tasks.flows.lock().unwrap(), expected);
+    assert_eq!(*tasks.flows.lock(), expected);
     let (gone, left) = if first == "a" {
         (a, second.clone())
     } else {
@@ -197,11 +195,10 @@ async fn moves_a_flow_when_its_task_stops() {
     assert_eq!(ask(&client, "1").await, "old:1");
     let _new = tasks.listen("new").await;
     assert_eq!(ask(&client, "2").await, "old:2");
-    tasks.stopping.lock().unwrap().push(old.address.port());
+    tasks.stopping.lock().push(old.address.port());
     tasks
         .listening
         .lock()
-        .unwrap()
         .retain(|address| *address != old.address);
     // The old task would still answer.
     assert_eq!(ask(&client, "3").await, "new:3");

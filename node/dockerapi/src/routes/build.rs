@@ -16,10 +16,11 @@ use base64::Engine;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use http::{HeaderMap, StatusCode, header};
+use parking_lot::Mutex;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_util::io::{StreamReader, SyncIoBridge};
@@ -59,7 +60,7 @@ impl Cancel {
             token: CancellationToken::new(),
         };
         if !id.is_empty() {
-            let mut running = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut running = RUNNING.lock();
             running.insert(id.to_owned(), this.token.clone());
         }
         this
@@ -68,7 +69,7 @@ impl Cancel {
 
 impl Drop for Cancel {
     fn drop(&mut self) {
-        let mut running = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = RUNNING.lock();
         running.remove(&self.id);
     }
 }
@@ -329,7 +330,7 @@ pub async fn cancel(call: Call) -> Answer {
     if id.is_empty() {
         return Err(ApiError::invalid("build ID not provided"));
     }
-    let running = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
+    let running = RUNNING.lock();
     if let Some(token) = running.get(id) {
         token.cancel();
     }

@@ -182,7 +182,7 @@ async fn keeps_the_terminal_size_of_a_command() {
                 .1,
         )
         .unwrap();
-        let command = fixture.state.lock().unwrap().commands[made["Id"].as_str().unwrap()]
+        let command = fixture.state.lock().commands[made["Id"].as_str().unwrap()]
             .1
             .clone();
         assert_eq!(

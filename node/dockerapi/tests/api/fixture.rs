@@ -3,9 +3,9 @@
 //! Owns: the basis of the tests and of `examples/serve.rs`. It replaces the daemon with as few
 //! decisions as possible: no scheduling, no restarts, and every image exists.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::{broadcast, watch};
 use wsw_api::entry::{Change, Entry};
@@ -135,7 +135,7 @@ impl Fixture {
             paused: false,
             standalone: None,
         };
-        let removed_tasks = self.state.lock().unwrap().removed_tasks.clone();
+        let removed_tasks = self.state.lock().removed_tasks.clone();
         store
             .tasks_on_node(&NODE)
             .map(local)
@@ -145,7 +145,7 @@ impl Fixture {
     }
 
     pub fn apply(&self, changes: Vec<Change>) {
-        let mut state = self.state.lock().unwrap();
+        let mut state = self.state.lock();
         let index = state.store.index() + 1;
         state.store.apply(
             index,
@@ -159,7 +159,7 @@ impl Fixture {
     }
 
     pub fn store(&self) -> Store {
-        self.state.lock().unwrap().store.clone()
+        self.state.lock().store.clone()
     }
 
     fn mint(&self) -> [u8; 16] {
@@ -176,7 +176,7 @@ impl Fixture {
             detail: String::new(),
             attributes: BTreeMap::from([("name".into(), name.into())]),
         };
-        self.state.lock().unwrap().past.push(event.clone());
+        self.state.lock().past.push(event.clone());
         let _ = self.events.send(event);
     }
 }

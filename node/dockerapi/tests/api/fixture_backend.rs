@@ -35,7 +35,7 @@ const NOT_IN_SWARM: &str = "This node is not a swarm manager. Use \"docker swarm
 #[async_trait]
 impl Backend for Fixture {
     fn local(&self) -> LocalNode {
-        let state = self.state.lock().unwrap();
+        let state = self.state.lock();
         let addr: SocketAddr = "127.0.0.1:2377".parse().unwrap();
         LocalNode {
             defaults: Default::default(),
@@ -88,7 +88,7 @@ impl Backend for Fixture {
     }
 
     async fn view(&self) -> Result<Store> {
-        let state = self.state.lock().unwrap();
+        let state = self.state.lock();
         match (state.swarm, state.has_leader) {
             (false, _) => Err(Error::unavailable(NOT_IN_SWARM)),
             (true, false) => Err(Error::unavailable(NO_LEADER)),
@@ -101,7 +101,7 @@ impl Backend for Fixture {
     }
 
     async fn known(&self) -> Result<Store> {
-        let state = self.state.lock().unwrap();
+        let state = self.state.lock();
         if state.swarm {
             Ok(state.store.clone())
         } else {
@@ -114,7 +114,7 @@ impl Backend for Fixture {
     }
 
     async fn swarm_init(&self, request: InitRequest) -> Result<NodeId> {
-        if self.state.lock().unwrap().swarm {
+        if self.state.lock().swarm {
             return Err(Error::unavailable(
                 "This node is already part of a swarm. Use \"docker swarm leave\" to leave this swarm and join another one.",
             ));
@@ -142,7 +142,7 @@ impl Backend for Fixture {
 
     async fn swarm_leave(&self, _force: bool) -> Result<()> {
         self.view().await?;
-        let mut state = self.state.lock().unwrap();
+        let mut state = self.state.lock();
         (state.swarm, state.store) = (false, Store::default());
         Ok(())
     }
@@ -174,7 +174,6 @@ impl Backend for Fixture {
             .map(|since| {
                 self.state
                     .lock()
-                    .unwrap()
                     .past
                     .iter()
                     .filter(|e| e.time >= since)
@@ -258,7 +257,7 @@ impl Backend for Fixture {
 
     fn task_sandbox(&self, id: TaskId) -> Option<Sandbox> {
         let (store, has_containers) = {
-            let state = self.state.lock().unwrap();
+            let state = self.state.lock();
             (state.store.clone(), state.containers)
         };
         if !has_containers {
@@ -273,15 +272,11 @@ impl Backend for Fixture {
     }
 
     fn task_networks(&self, id: TaskId) -> Vec<Attachment> {
-        networks::links(&self.state.lock().unwrap().store, id)
+        networks::links(&self.state.lock().store, id)
     }
 
     fn bridge(&self) -> Option<Bridge> {
-        self.state
-            .lock()
-            .unwrap()
-            .containers
-            .then(containers::bridge)
+        self.state.lock().containers.then(containers::bridge)
     }
 
     async fn task_kill(&self, id: TaskId, signal: u32) -> Result<()> {
@@ -319,7 +314,7 @@ impl Backend for Fixture {
                 pids: 1,
                 ..Usage::default()
             };
-            Ok(if self.state.lock().unwrap().containers {
+            Ok(if self.state.lock().containers {
                 Usage {
                     read_bytes: 1,
                     traffic: Some(Traffic::default()),
@@ -338,13 +333,13 @@ impl Backend for Fixture {
     }
 
     async fn task_remove(&self, id: TaskId, _volumes: bool) -> Result<()> {
-        self.state.lock().unwrap().removed_tasks.push(id);
+        self.state.lock().removed_tasks.push(id);
         Ok(())
     }
 
     fn pruned(&self, kind: Kind, reclaimed: u64) {
         let event = wsw_dockerapi::prune_event((self.clock)(), kind, reclaimed);
-        self.state.lock().unwrap().past.push(event.clone());
+        self.state.lock().past.push(event.clone());
         let _ = self.events.send(event);
     }
 
@@ -356,7 +351,7 @@ impl Backend for Fixture {
 #[async_trait]
 impl FileStore for Fixture {
     async fn path_stat(&self, _task: TaskId, path: &str) -> Result<PathStat> {
-        if !self.state.lock().unwrap().containers {
+        if !self.state.lock().containers {
             return Err(Error::unimplemented(NO_FILES));
         }
         Ok(PathStat {

@@ -34,7 +34,7 @@ impl Fixture {
             },
             engine_version: "0.1.0".into(),
             plugins: vec![("Runtime".into(), "io.wsw.wasm.v1".into())],
-            trust_root: containers::root(self.state.lock().unwrap().containers),
+            trust_root: containers::root(self.state.lock().containers),
             ..Default::default()
         };
         let node = Node {
@@ -60,7 +60,7 @@ impl Fixture {
             id: ClusterId::from_bytes([3; 16]),
             meta: Meta::default(),
             spec,
-            root_ca: containers::root(self.state.lock().unwrap().containers),
+            root_ca: containers::root(self.state.lock().containers),
             root_key: "TOP SECRET".into(),
             join_tokens: JoinTokens {
                 worker: "SWMTKN-1-root-worker".into(),
@@ -73,7 +73,7 @@ impl Fixture {
             cross_signed: None,
             rotation: None,
         };
-        self.state.lock().unwrap().swarm = true;
+        self.state.lock().swarm = true;
         self.apply(vec![
             Change::PutCluster(Box::new(cluster)),
             Change::PutNode(Box::new(node)),

@@ -28,7 +28,7 @@ impl Fixture {
     pub fn with_containers() -> Arc<Self> {
         let fixture = Self::inactive();
         {
-            let mut state = fixture.state.lock().unwrap();
+            let mut state = fixture.state.lock();
             state.containers = true;
             state.images = vec![Image {
                 platform: Platform {
@@ -136,7 +136,7 @@ pub fn health(store: &Store, task: &Task) -> Option<Health> {
 #[async_trait]
 impl ExecStore for Fixture {
     async fn exec_create(&self, task: TaskId, command: Command) -> Result<String> {
-        let mut state = self.state.lock().unwrap();
+        let mut state = self.state.lock();
         if !state.containers {
             return Err(Error::unimplemented(NO_SHELL));
         }
@@ -149,13 +149,13 @@ impl ExecStore for Fixture {
         if self.task(task).is_none_or(|found| !found.is_running()) {
             return Vec::new();
         }
-        let state = self.state.lock().unwrap();
+        let state = self.state.lock();
         let own = state.commands.iter().filter(|(_, (of, _))| *of == task);
         own.map(|(id, _)| id.clone()).collect()
     }
 
     async fn pids_of(&self, _task: TaskId) -> Result<Option<Vec<u32>>> {
-        let has_processes = self.state.lock().unwrap().containers;
+        let has_processes = self.state.lock().containers;
         Ok(has_processes.then(|| vec![PID]))
     }
 
@@ -168,7 +168,7 @@ impl ExecStore for Fixture {
     }
 
     fn exec_status(&self, exec: &str) -> Result<Status> {
-        let known = self.state.lock().unwrap().commands.get(exec).cloned();
+        let known = self.state.lock().commands.get(exec).cloned();
         let (task, command) =
             known.ok_or_else(|| Error::not_found(format!("No such exec instance: {exec}")))?;
         Ok(Status {

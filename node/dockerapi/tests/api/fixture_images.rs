@@ -52,7 +52,7 @@ fn step_line(id: &str, status: &str, layer: bool) -> Progress {
 #[async_trait]
 impl ImageStore for Fixture {
     async fn images(&self) -> Result<Vec<Image>> {
-        Ok(self.state.lock().unwrap().images.clone())
+        Ok(self.state.lock().images.clone())
     }
 
     async fn image(&self, reference: &str) -> Result<Image> {
@@ -88,7 +88,7 @@ impl ImageStore for Fixture {
                 .map_err(|error| Error::invalid(format!("image archive: {error}")))?
                 .len();
         }
-        self.state.lock().unwrap().loaded.push((size >> 20) as u8);
+        self.state.lock().loaded.push((size >> 20) as u8);
         if size < 512 {
             Err(Error::invalid("image archive: it is not a tar file"))
         } else {
@@ -98,7 +98,7 @@ impl ImageStore for Fixture {
 
     async fn image_remove(&self, reference: &str, _force: bool) -> Result<Vec<ImageRemoval>> {
         let image = self.image(reference).await?;
-        self.state.lock().unwrap().images.clear();
+        self.state.lock().images.clear();
         Ok(vec![
             ImageRemoval::Untagged(image.tags[0].clone()),
             ImageRemoval::Deleted(image.digest),
@@ -112,7 +112,7 @@ impl ImageStore for Fixture {
         auth: Option<RegistryAuth>,
         _or_copy: bool,
     ) -> Result<ProgressStream> {
-        if self.state.lock().unwrap().containers {
+        if self.state.lock().containers {
             let status = format!("Status: Image is up to date for {reference}");
             let lines = [("1", "Pulling from app"), ("", &status)];
             let lines = lines.map(|(id, status)| Ok(step_line(id, status, false)));
@@ -146,7 +146,7 @@ impl ImageStore for Fixture {
         _auth: Option<RegistryAuth>,
     ) -> Result<ProgressStream> {
         let pushed = Ok(step_line("", &format!("pushed {reference}"), false));
-        if !self.state.lock().unwrap().containers {
+        if !self.state.lock().containers {
             return Ok(stream::iter([pushed]).boxed());
         }
         if let Err(error) = self.image(&reference).await {
@@ -186,7 +186,7 @@ impl ImageStore for Fixture {
     }
 
     async fn image_tag(&self, _reference: &str, name: &str) -> Result<()> {
-        self.state.lock().unwrap().images[0].tags.push(name.into());
+        self.state.lock().images[0].tags.push(name.into());
         Ok(())
     }
 
@@ -208,7 +208,7 @@ impl ImageStore for Fixture {
         references: Vec<String>,
         platform: Option<String>,
     ) -> Result<Archive> {
-        if self.state.lock().unwrap().containers {
+        if self.state.lock().containers {
             for reference in &references {
                 self.image(reference).await?;
             }

@@ -36,7 +36,7 @@ fn link(network: &LocalNetwork) -> Attachment {
 
 impl Fixture {
     pub(super) fn known_networks(&self) -> Vec<LocalNetwork> {
-        self.local_networks.lock().unwrap().clone()
+        self.local_networks.lock().clone()
     }
 
     /// Returns the addresses of a running standalone container.
@@ -72,7 +72,7 @@ impl Fixture {
     pub(super) fn create_network(&self, spec: NetworkSpec) -> Result<LocalNetwork> {
         let id = NetworkId::from_bytes(self.mint());
         let plan = Plan::new(&id, &spec)?;
-        let mut networks = self.local_networks.lock().unwrap();
+        let mut networks = self.local_networks.lock();
         let number = 18 + networks.len();
         let network = LocalNetwork {
             id,
@@ -89,7 +89,7 @@ impl Fixture {
     }
 
     pub(super) fn remove_network(&self, id: NetworkId) -> Result<()> {
-        let mut networks = self.local_networks.lock().unwrap();
+        let mut networks = self.local_networks.lock();
         let count = networks.len();
         networks.retain(|network| network.id != id);
         if networks.len() == count {

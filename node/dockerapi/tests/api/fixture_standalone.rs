@@ -119,7 +119,7 @@ impl Fixture {
             template,
             what,
         });
-        self.state.lock().unwrap().past.push(event.clone());
+        self.state.lock().past.push(event.clone());
         // An error means that nobody listens.
         let _ = self.events.send(event);
     }
@@ -212,7 +212,7 @@ impl ContainerStore for Fixture {
     }
 
     async fn container_commit(&self, _id: TaskId, commit: Commit) -> Result<String> {
-        let mut state = self.state.lock().unwrap();
+        let mut state = self.state.lock();
         if !state.containers {
             return Ok(format!("{commit:?}"));
         }

@@ -9,17 +9,11 @@ use wsw_dockerapi::volume_store::{ANONYMOUS, NewVolume, Volume, VolumeStore};
 #[async_trait]
 impl VolumeStore for Fixture {
     fn volumes(&self) -> Vec<Volume> {
-        self.state
-            .lock()
-            .unwrap()
-            .volumes
-            .values()
-            .cloned()
-            .collect()
+        self.state.lock().volumes.values().cloned().collect()
     }
 
     fn volume(&self, name: &str) -> Option<Volume> {
-        self.state.lock().unwrap().volumes.get(name).cloned()
+        self.state.lock().volumes.get(name).cloned()
     }
 
     fn own_volume(&self, _: TaskId, target: &str) -> String {
@@ -46,7 +40,7 @@ impl VolumeStore for Fixture {
             labels.insert(ANONYMOUS.into(), String::new());
         }
         let event = wsw_dockerapi::volume_event((self.clock)(), Action::Create, &name, &[]);
-        self.state.lock().unwrap().past.push(event);
+        self.state.lock().past.push(event);
         let users = if name == "held" {
             vec![TaskId::from_bytes([1; 16])]
         } else {
@@ -63,7 +57,6 @@ impl VolumeStore for Fixture {
         Ok(self
             .state
             .lock()
-            .unwrap()
             .volumes
             .entry(name)
             .or_insert(volume)
@@ -71,7 +64,7 @@ impl VolumeStore for Fixture {
     }
 
     async fn volume_remove(&self, name: &str, _: bool) -> Result<()> {
-        self.state.lock().unwrap().volumes.remove(name);
+        self.state.lock().volumes.remove(name);
         Ok(())
     }
 }

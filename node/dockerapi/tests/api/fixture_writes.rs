@@ -176,12 +176,12 @@ impl Fixture {
         };
         let statuses = rows.iter().map(|row| (row.id, status.clone())).collect();
         let template = Arc::new(template);
-        if self.state.lock().unwrap().containers {
+        if self.state.lock().containers {
             let started = rows
                 .iter()
                 .map(|row| containers::started(&template, row.id))
                 .collect::<Vec<_>>();
-            self.state.lock().unwrap().past.extend(started);
+            self.state.lock().past.extend(started);
         }
         self.apply(vec![
             Change::PutTemplate(template),

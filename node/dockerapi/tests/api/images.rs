@@ -124,7 +124,7 @@ async fn tags_saves_and_prunes_images() {
         .starts_with("201")
     );
     assert_eq!(
-        fixture.state.lock().unwrap().images[0].tags,
+        fixture.state.lock().images[0].tags,
         ["app:latest", "reg.example/app:2"]
     );
     assert!(

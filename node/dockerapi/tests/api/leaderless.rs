@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 async fn leaderless() -> (Arc<Fixture>, String) {
     let (fixture, service) = with_service().await;
-    fixture.state.lock().unwrap().has_leader = false;
+    fixture.state.lock().has_leader = false;
     (fixture, service)
 }
 
@@ -89,7 +89,7 @@ async fn existing_networks_are_not_reported_as_missing() {
     let (fixture, _) = with_service().await;
     let overlay = r#"{"Name":"back","Driver":"overlay"}"#;
     text(&fixture, "POST /networks/create", overlay).await;
-    fixture.state.lock().unwrap().has_leader = false;
+    fixture.state.lock().has_leader = false;
     let by_name = "GET /networks?filters=%7B%22name%22:%5B%22back%22%5D%7D";
     for (request, body, status) in [
         ("GET /networks/back", "", "503"),

@@ -264,7 +264,7 @@ fn add_events(fixture: &Fixture) {
         network_event(NOW, Action::Connect, ("id", "near", "bridge"), container),
         image_event(NOW, Action::Tag, "sha256:00", Some("app"), labels),
     ];
-    fixture.state.lock().unwrap().past.extend(local);
+    fixture.state.lock().past.extend(local);
 }
 
 #[tokio::test]

@@ -85,7 +85,7 @@ async fn limits_json_bodies_but_not_images() {
         post(&server, "/images/load", 100 << 20).await,
         "HTTP/1.1 200 OK"
     );
-    assert_eq!(fixture.state.lock().unwrap().loaded, [100]);
+    assert_eq!(fixture.state.lock().loaded, [100]);
 }
 
 #[tokio::test]

@@ -102,7 +102,7 @@ async fn returns_info_and_version() {
 #[tokio::test]
 async fn version_names_missing_features() {
     let fixture = Fixture::inactive();
-    fixture.state.lock().unwrap().missing_features = vec!["compiler", "containers"];
+    fixture.state.lock().missing_features = vec!["compiler", "containers"];
     let version = json(&fixture, "GET /version").await;
     let own = &version["Components"][1];
     assert_eq!(own["Name"], "wsw");

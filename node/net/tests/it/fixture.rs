@@ -1,14 +1,15 @@
 //! Certificate authority and nodes for tests.
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair,
 };
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use time::OffsetDateTime;
 use wsw_api::{ClusterId, NodeId};
@@ -104,7 +105,7 @@ pub struct List(pub Mutex<Vec<NodeId>>);
 
 impl Gate for List {
     fn admit(&self, peer: &Peer, _: Protocol) -> Result<(), Error> {
-        let removed = self.0.lock().unwrap().contains(&peer.node);
+        let removed = self.0.lock().contains(&peer.node);
         if removed {
             Err(Error::Refused(format!("node {} was removed", peer.node)))
         } else {

@@ -82,7 +82,7 @@ async fn path_takes_more_than_the_smallest_packet() {
 async fn removed_nodes_agree_on_no_keys() {
     let authority = Authority::new(1);
     let (_endpoint, at, gate) = manager(&authority);
-    gate.0.lock().unwrap().push(node_id(2));
+    gate.0.lock().push(node_id(2));
     let removed = Endpoint::dialler(addr(), authority.issue(2, &WORKER)).unwrap();
     let dial = removed.dial(at, ExpectedPeer::Manager, Protocol::Frames);
     let refused = match soon("a dial", dial).await {

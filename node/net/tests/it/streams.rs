@@ -2,7 +2,8 @@
 
 use crate::fixture::{Authority, MANAGER, WORKER, addr, echo, manager, node_id, soon};
 use async_trait::async_trait;
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use tokio::sync::mpsc;
 use wsw_api::SessionId;
 use wsw_api::session::{Goodbye, ManagerFrame, WorkerFrame};
@@ -42,7 +43,7 @@ impl Handler for Sessions {
                 .await;
             while let Some(frame) = frames.recv().await {
                 let over = frame == WorkerFrame::Goodbye(Goodbye::Leaving);
-                seen.frames.lock().unwrap().push(frame);
+                seen.frames.lock().push(frame);
                 if over {
                     let _ = to_worker
                         .send(ManagerFrame::Refused {
@@ -66,7 +67,7 @@ impl Handler for Sessions {
             TransferEnd::Remote => "there".to_owned(),
             TransferEnd::Failed(error) => error.to_string(),
         };
-        self.0.ended.lock().unwrap().push(text);
+        self.0.ended.lock().push(text);
         connection.linger().await;
     }
 }
@@ -111,7 +112,7 @@ impl Pair {
     async fn ended(&self) -> String {
         let last = async {
             loop {
-                if let Some(text) = self.seen.ended.lock().unwrap().first() {
+                if let Some(text) = self.seen.ended.lock().first() {
                     return text.clone();
                 }
                 tokio::task::yield_now().await;
@@ -159,7 +160,7 @@ async fn session_delivers_its_last_frame() {
         soon("the carrier", carried).await.unwrap(),
         TransferEnd::Remote
     ));
-    assert_eq!(*pair.seen.frames.lock().unwrap(), frames);
+    assert_eq!(*pair.seen.frames.lock(), frames);
     assert_eq!(pair.ended().await, "here");
 }
 

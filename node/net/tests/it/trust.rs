@@ -161,7 +161,7 @@ async fn gate_refuses_and_closes_connections() {
         soon("an echo", echo(&connection, b"x")).await.is_ok()
             && soon("an echo", echo(&kept, b"x")).await.is_ok()
     );
-    gate.0.lock().unwrap().push(node_id(2));
+    gate.0.lock().push(node_id(2));
     endpoint.recheck();
     let removed = Error::Refused(format!("node {} was removed", node_id(2)));
     assert_eq!(soon("the end", connection.closed()).await, removed);

@@ -6,9 +6,10 @@
 use super::warning;
 use crate::node::Node;
 use futures_util::{StreamExt, stream};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::Weak;
 use std::time::Duration;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
@@ -46,7 +47,7 @@ pub(crate) struct Probes {
 
 impl Probes {
     fn failed(&self) -> MutexGuard<'_, BTreeMap<Target, String>> {
-        self.failed.lock().unwrap_or_else(PoisonError::into_inner)
+        self.failed.lock()
     }
 
     /// Probes all targets or those that have failed, and replaces all earlier results.

@@ -7,14 +7,15 @@ use crate::ignore::IgnoreFile;
 use crate::platform::Platform;
 use crate::{Client, Error};
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use wsw_api::Time;
 use wsw_archive::Root;
 
@@ -138,7 +139,7 @@ impl WrittenFiles for ChangedCopy {
             }
             layers.push(layer);
         }
-        let mut kept = self.store.kept.lock().unwrap();
+        let mut kept = self.store.kept.lock();
         kept.insert(key.to_owned(), layers.clone());
         Ok(layers)
     }
@@ -160,12 +161,12 @@ impl FakeHost {
     }
 
     pub(super) fn image(&self, digest: &str) -> Value {
-        self.images.lock().unwrap()[digest].config.clone()
+        self.images.lock()[digest].config.clone()
     }
 
     /// Names of an image's files without its folders.
     pub(super) fn files(&self, digest: &str) -> Vec<String> {
-        let images = self.images.lock().unwrap();
+        let images = self.images.lock();
         let top = images[digest].layers.last().unwrap();
         let files = list(&self.store.folder_of(top)).into_iter();
         let names = files.map(|(name, _)| name);
@@ -173,7 +174,7 @@ impl FakeHost {
     }
 
     pub(super) fn last_process(&self) -> Process {
-        self.processes.lock().unwrap().last().unwrap().clone()
+        self.processes.lock().last().unwrap().clone()
     }
 
     pub(super) fn running(&self) -> usize {
@@ -239,7 +240,7 @@ impl Host for FakeHost {
             command = command.replace(&format!("${name}"), value);
         }
         let folder = files.folder.join(process.folder.trim_start_matches('/'));
-        self.processes.lock().unwrap().push(process);
+        self.processes.lock().push(process);
         let words: Vec<&str> = command.split(' ').collect();
         let code = match words[..] {
             ["write", name, content] => {
@@ -254,28 +255,28 @@ impl Host for FakeHost {
     }
 
     async fn keep(&self, key: &str, layers: &[Layer]) -> Result<(), Error> {
-        let mut kept = self.store.kept.lock().unwrap();
+        let mut kept = self.store.kept.lock();
         kept.insert(key.to_owned(), layers.to_vec());
         Ok(())
     }
 
     fn kept(&self, key: &str) -> Option<Vec<Layer>> {
-        self.store.kept.lock().unwrap().get(key).cloned()
+        self.store.kept.lock().get(key).cloned()
     }
 
     fn kept_keys(&self) -> Vec<String> {
-        self.store.kept.lock().unwrap().keys().cloned().collect()
+        self.store.kept.lock().keys().cloned().collect()
     }
 
     fn is_in_image(&self, layers: &[Layer]) -> bool {
-        let images = self.images.lock().unwrap();
+        let images = self.images.lock();
         images
             .values()
             .any(|image| image.layers.starts_with(layers))
     }
 
     async fn release(&self, keys: Vec<String>) -> Result<(), Error> {
-        let mut kept = self.store.kept.lock().unwrap();
+        let mut kept = self.store.kept.lock();
         kept.retain(|key, _| !keys.contains(key));
         Ok(())
     }
@@ -283,7 +284,7 @@ impl Host for FakeHost {
     async fn assemble(&self, image: FinishedImage) -> Result<(String, String), Error> {
         let text = format!("{} {:?}", image.config, image.layers);
         let digest = format!("sha256:{}", hex::encode(Sha256::digest(text)));
-        self.images.lock().unwrap().insert(digest.clone(), image);
+        self.images.lock().insert(digest.clone(), image);
         Ok((digest.clone(), digest))
     }
 

@@ -2,10 +2,11 @@
 
 use crate::{Files, Folder, ImageBuilder, Server};
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use std::net::IpAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::sync::watch;
@@ -62,7 +63,7 @@ impl Maker {
     }
 
     pub fn seen(&self) -> ReceivedRequests {
-        self.work.seen.lock().unwrap().clone()
+        self.work.seen.lock().clone()
     }
 
     pub async fn started(&self) {
@@ -163,7 +164,7 @@ impl ImageBuilder for Work {
             near.read_to_string(&mut seen.agent).await.unwrap();
         };
         tokio::join!(client.forward_ssh("default", far), process);
-        *self.seen.lock().unwrap() = seen;
+        *self.seen.lock() = seen;
         let started = Progress::Started {
             step: 1,
             total: 1,

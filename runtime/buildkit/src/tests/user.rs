@@ -18,11 +18,12 @@ use hyper::body::Incoming;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use parking_lot::Mutex;
 use prost::Message;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
@@ -99,7 +100,7 @@ impl User {
 
     /// Files that the last build has sent.
     pub fn received(&self) -> Vec<String> {
-        std::mem::take(&mut *self.received.lock().unwrap())
+        std::mem::take(&mut *self.received.lock())
     }
 
     pub async fn solve(&self, request: &SolveRequest) -> Result<SolveResponse, Status> {
@@ -302,7 +303,7 @@ async fn receive(mut messages: Messages, answers: mpsc::Sender<Bytes>, target: R
     while let Some(entry) = entries.next_entry().unwrap() {
         files.push(String::from_utf8_lossy(&entry.name).into_owned());
     }
-    *target.lock().unwrap() = files;
+    *target.lock() = files;
 }
 
 /// Applies the metadata of a transfer. Patterns are names or `*.extension` here.

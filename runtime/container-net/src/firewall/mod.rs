@@ -25,10 +25,11 @@ pub(crate) use forwarding::prepare_bridge;
 use crate::kernel::program::run;
 use foreign::Foreign;
 use forwarding::Forwarding;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use wsw_api::network_options::BridgeOptions;
 use wsw_api::standalone::ContainerPort;
 use wsw_api::subnet::Subnet;
@@ -120,7 +121,7 @@ struct Problems {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 fn is_installed(program: &str) -> bool {

@@ -4,12 +4,12 @@
 //! there, so no other thread ever changes its network.
 
 use crate::kernel::netlink::Socket;
+use parking_lot::Mutex;
 use rustix::mount::{UnmountFlags, unmount};
 use std::fs::File;
 use std::io;
 use std::os::fd::AsFd;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 use wsw_archive::files;
 
 /// Stack of the threads: they start programs and hold one netlink answer on the heap.
@@ -32,7 +32,7 @@ pub(crate) fn make(path: &Path) -> io::Result<Socket> {
 /// Creates a named namespace unless it exists, also with concurrent callers.
 pub(crate) fn ensure(path: &Path) -> io::Result<()> {
     static CREATING: Mutex<()> = Mutex::new(());
-    let _creating = CREATING.lock().unwrap_or_else(PoisonError::into_inner);
+    let _creating = CREATING.lock();
     if exists(path) {
         Ok(())
     } else {

@@ -10,11 +10,12 @@ use super::{failed, links, plan, rules};
 use crate::firewall::{self, Firewall, Owner};
 use crate::kernel::netlink::Socket;
 use crate::pools::{self, PREFIX, Pool};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::watch;
 use wsw_api::network::{
     BRIDGE, Bridge, Ipam, Ipv6Link, NetworkDefaults, NetworkScope, NetworkSpec, mac,
@@ -106,7 +107,7 @@ impl DefaultBridge {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Name of the bridge.

@@ -38,10 +38,11 @@ use crate::firewall::Firewall;
 use crate::interface::JoinWatch;
 use crate::overlay::Router;
 use crate::pools::{self, Pool};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use wsw_api::network::{NetworkScope, NetworkSpec};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::LocalNetwork;
@@ -133,11 +134,11 @@ impl LocalNetworks {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn change(&self) -> MutexGuard<'_, ()> {
-        self.changing.lock().unwrap_or_else(PoisonError::into_inner)
+        self.changing.lock()
     }
 
     /// Sets the function that is called for each container that joins or leaves; the first one stays.

@@ -5,11 +5,12 @@
 //! answers; a slow process is waited for; a call to one that hangs is a temporary error and ends the
 //! connection, so that the process is replaced.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -30,7 +31,7 @@ struct Pending(Mutex<BTreeMap<u64, oneshot::Sender<Answer>>>);
 
 impl Pending {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, oneshot::Sender<Answer>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Ends the connection for all callers.

@@ -1,12 +1,13 @@
 //! Tests with a shim that this process plays: it answers commands and takes connections.
 
 use super::NetShim;
+use parking_lot::Mutex;
 use rustix::net::{
     AddressFamily, RecvFlags, SendFlags, Shutdown, SocketAddrUnix, SocketFlags, SocketType,
 };
 use std::os::fd::OwnedFd;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::thread;
 use wsw_api::overlay::shim::{
     Answer, CONTRACT, Command, MAX_MESSAGE, Request, Response, State, Target,
@@ -66,7 +67,7 @@ impl Shim {
             let mut answers = Vec::new();
             match &command {
                 Command::State => {
-                    let mut parts = state.lock().unwrap().clone().split(2);
+                    let mut parts = state.lock().clone().split(2);
                     let last = parts.pop().unwrap();
                     answers.extend(parts.into_iter().map(Answer::StatePart));
                     answers.push(Answer::State(last));
@@ -74,7 +75,7 @@ impl Shim {
                 Command::Forget(_) => answers.push(Answer::Failed("no such node".into())),
                 _ => answers.push(Answer::Done),
             }
-            commands.lock().unwrap().push(command);
+            commands.lock().push(command);
             let encode = |answer| rmp_serde::to_vec_named(&Response { seq, answer }).unwrap();
             answers.into_iter().map(encode).collect()
         });
@@ -82,7 +83,7 @@ impl Shim {
         self.listen("shim.sock.fd", move |bytes| {
             let handover: Handover = rmp_serde::from_slice(bytes).unwrap();
             // As many tasks as it has received until now.
-            let commands = commands.lock().unwrap();
+            let commands = commands.lock();
             let admits = |command: &&Command| matches!(command, Command::Admit(_));
             let outcome = match commands.iter().filter(admits).count() {
                 0 => HandoverOutcome::None,
@@ -105,7 +106,7 @@ impl Shim {
         thread::spawn(move || {
             while let Ok(connection) = rustix::net::accept(&socket) {
                 let (connection, answer) = (Arc::new(connection), answer.clone());
-                connections.lock().unwrap().push(connection.clone());
+                connections.lock().push(connection.clone());
                 thread::spawn(move || {
                     let mut bytes = vec![0; MAX_MESSAGE];
                     while let Ok((_, length @ 1..)) =
@@ -123,7 +124,7 @@ impl Shim {
 
     /// Ends all connections, and continues to listen.
     pub(crate) fn disconnect(&self) {
-        for connection in self.connections.lock().unwrap().drain(..) {
+        for connection in self.connections.lock().drain(..) {
             rustix::net::shutdown(&connection, Shutdown::Both).unwrap();
         }
     }
@@ -137,7 +138,7 @@ impl Shim {
 
     /// Commands since the last call, without questions for the state.
     pub(crate) fn commands(&self) -> Vec<Command> {
-        let mut commands = std::mem::take(&mut *self.commands.lock().unwrap());
+        let mut commands = std::mem::take(&mut *self.commands.lock());
         commands.retain(|command| *command != Command::State);
         commands
     }

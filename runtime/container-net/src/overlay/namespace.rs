@@ -7,10 +7,11 @@
 use crate::kernel::has_ipv6;
 use crate::kernel::namespace;
 use crate::kernel::netlink::Socket;
+use parking_lot::Mutex;
 use std::fs;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use wsw_api::overlay::NetworkRow;
 use wsw_api::runtime::{Error, Result};
 use wsw_archive::files;
@@ -57,7 +58,7 @@ static MAKING: Mutex<()> = Mutex::new(());
 
 /// Prepares the router namespace for containers. A second call changes nothing. Blocking.
 pub(super) fn prepare_router(path: &Path) -> Result<()> {
-    let _making = MAKING.lock().unwrap_or_else(PoisonError::into_inner);
+    let _making = MAKING.lock();
     // The folder of the net shim, which may not have started yet.
     if let Some(folder) = path.parent() {
         files::folder(folder, 0o700)?;

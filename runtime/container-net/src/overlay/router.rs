@@ -18,8 +18,9 @@ use crate::interface::AdoptedTunnels;
 use crate::kernel::has_ipv6;
 use crate::kernel::namespace as namespaces;
 use crate::net_shim::NetShim;
+use parking_lot::{Mutex, MutexGuard};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use wsw_api::overlay::shim::State as ShimState;
@@ -114,7 +115,7 @@ impl Router {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Changes the state, and wakes the task that passes changes on.

@@ -22,11 +22,12 @@ mod rules;
 use crate::firewall::Firewall;
 use crate::interface::{OpenPort, PortOwner};
 use crate::kernel::conntrack::{self, RetiredFlows};
+use parking_lot::{Mutex, MutexGuard};
 use plan::{Backend, Backends, Forward};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use wsw_api::overlay::shim::Target;
@@ -106,7 +107,7 @@ impl Ports {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn namespace(&self, task: TaskId) -> PathBuf {
@@ -211,7 +212,7 @@ impl Ports {
     pub async fn apply(&self) -> Option<Duration> {
         let this = self.me.upgrade().filter(|this| this.lock().is_adopted)?;
         let work = move || {
-            let mut flows = this.writing.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut flows = this.writing.lock();
             let pause = this.probe();
             let problem = this.write(&mut flows).err();
             let mut state = this.lock();

@@ -14,12 +14,13 @@ use crate::digest::Hash;
 use crate::limits::check_room;
 use crate::progress::{Sink, short};
 use futures_util::StreamExt;
+use parking_lot::Mutex;
 use reqwest::header::CONTENT_RANGE;
 use reqwest::{Response, StatusCode};
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::Semaphore;
@@ -138,14 +139,13 @@ impl Downloads {
         let lock = self
             .active
             .lock()
-            .unwrap_or_else(PoisonError::into_inner)
             .entry(want.digest.clone())
             .or_default()
             .clone();
         let held = lock.lock().await;
         let done = work.await;
         drop(held);
-        let mut active = self.active.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut active = self.active.lock();
         // Only this function and the map hold the lock: nobody else waits.
         if Arc::strong_count(&lock) <= 2 {
             active.remove(&want.digest);

@@ -15,9 +15,10 @@ use super::request::{Body, HttpRequest};
 use super::token;
 use crate::blobs::digest_of;
 use crate::digest::same_kind;
+use parking_lot::RwLock;
 use reqwest::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderValue, RANGE};
 use reqwest::{Method, Response, StatusCode, Url};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use wsw_api::reference::is_digest;
 use wsw_api::reference::{DEFAULT_DOMAIN, Reference};
 use wsw_api::runtime::{Error, Result};
@@ -219,18 +220,12 @@ impl Session {
             self.insecure,
         )
         .await?;
-        *self
-            .authorization
-            .write()
-            .unwrap_or_else(PoisonError::into_inner) = value;
+        *self.authorization.write() = value;
         Ok(())
     }
 
     fn authorization(&self) -> Option<HeaderValue> {
-        self.authorization
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.authorization.read().clone()
     }
 
     /// Verifies that the registry accepts the credentials.

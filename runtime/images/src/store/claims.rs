@@ -9,8 +9,9 @@
 
 use super::Images;
 use crate::index::{ImageUser, Index};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use wsw_api::runtime::{Error, Result};
 
 /// Stands for the id of a container that does not exist yet, in refusals.
@@ -48,7 +49,7 @@ pub(super) struct Removal {
 
 impl Claims {
     fn lock(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Claims an image; none if a removal takes it at this moment.

@@ -6,9 +6,10 @@
 //! Never: compiles (`crate::compiler`), or copies code (`arrivals`).
 
 use super::Images;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use wsw_api::Time;
 use wsw_api::image::{Code, Image};
 use wsw_api::runtime::Result;
@@ -20,7 +21,7 @@ pub(super) struct Uses(Arc<Mutex<BTreeMap<String, u64>>>);
 
 impl Uses {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, u64>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

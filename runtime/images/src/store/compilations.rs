@@ -4,9 +4,9 @@
 //! are not repeated for a while.
 //! Never: compiles.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use wsw_api::NodeId;
 use wsw_api::runtime::Error;
@@ -23,7 +23,7 @@ const FAILED_FOR: Duration = Duration::from_secs(120);
 const MAX_FAILURES: usize = 1_000;
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 /// Nodes for which modules are being compiled: one module for each, so that a node with many

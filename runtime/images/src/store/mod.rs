@@ -63,12 +63,13 @@ use claims::Claims;
 use code::Uses;
 use compilations::{Failures, Places};
 use offers::Offers;
+use parking_lot::{Mutex, RwLock};
 use prune::LastUses;
 use shared::Shared;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::UNIX_EPOCH;
 use temporary::TemporaryImages;
 use tokio::sync::Semaphore;
@@ -128,23 +129,20 @@ struct Inner {
 
 impl Inner {
     fn index(&self) -> Arc<Index> {
-        self.index
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.index.read().clone()
     }
 
     /// Makes a changed index visible.
     fn show(&self, index: Index) -> Arc<Index> {
         let index = Arc::new(index);
-        *self.index.write().unwrap_or_else(PoisonError::into_inner) = index.clone();
+        *self.index.write() = index.clone();
         index
     }
 
     /// Keeps layers of a build's step without waiting for the disk. [`Self::catch_up`] has to follow.
     /// After a crash in between, the step is not in the cache and its blobs are removed.
     fn keep(&self, change: impl FnOnce(&mut Index) -> Result<()>) -> Result<()> {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.writing.lock();
         let mut index = (*self.index()).clone();
         change(&mut index)?;
         self.go_ahead(index);
@@ -159,7 +157,7 @@ impl Inner {
 
     /// Writes the index if its file is older.
     fn catch_up(&self) {
-        let mut disk = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut disk = self.writing.lock();
         if !self.is_ahead.load(Ordering::Relaxed) {
             return;
         }
@@ -177,7 +175,7 @@ impl Inner {
         area: StagingArea,
         images: Vec<(ArchiveImage, ClassifiedImage)>,
     ) -> Result<Vec<String>> {
-        let mut disk = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut disk = self.writing.lock();
         let before = self.index();
         let mut index = (*before).clone();
         // A build whose steps were all in the cache makes the same image again.
@@ -242,7 +240,7 @@ impl Inner {
         compiler: &dyn Compile,
         change: impl FnOnce(&mut Index) -> Result<T>,
     ) -> Result<T> {
-        let mut disk = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut disk = self.writing.lock();
         let mut index = (*self.index()).clone();
         let modules = index.modules();
         let done = change(&mut index)?;
@@ -316,14 +314,11 @@ impl Images {
 
     /// Sets the nodes that are asked for parts of images from now on.
     pub fn set_peers(&self, peers: Option<Arc<dyn Peers>>) {
-        *self.peers.write().unwrap_or_else(PoisonError::into_inner) = peers;
+        *self.peers.write() = peers;
     }
 
     fn peers(&self) -> Option<Arc<dyn Peers>> {
-        self.peers
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.peers.read().clone()
     }
 
     /// Opens a blob of an image on this node (or a manifest), or compiled code. Returns it with its
@@ -460,7 +455,7 @@ impl Images {
     /// Writes what is not on disk yet, before the daemon exits. Blocking.
     pub fn flush(&self) {
         // Earlier versions do not read the journal.
-        if self.inner.writing.lock().is_ok_and(|disk| disk.has_journal) {
+        if self.inner.writing.lock().has_journal {
             self.inner.is_ahead.store(true, Ordering::Relaxed);
         }
         self.inner.catch_up();

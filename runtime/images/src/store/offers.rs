@@ -12,12 +12,12 @@ use crate::blobs::copy_hashed;
 use crate::classify::MAX_MODULE;
 use crate::compiler::Compile;
 use crate::staging::StagingArea;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 use wsw_api::NodeId;
 use wsw_api::code::{CodeOffer, CodeRequest};
@@ -53,7 +53,7 @@ pub(super) struct Offers(Mutex<BTreeMap<PathBuf, KnownCode>>);
 
 impl Offers {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<PathBuf, KnownCode>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn add(&self, path: PathBuf, code: KnownCode) {

@@ -6,8 +6,8 @@
 
 use super::Images;
 use crate::index::{ImageUser, Index};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
 use wsw_api::Time;
 use wsw_api::image::{Image, ImageRemoval, Prune};
 use wsw_api::time::{Nanos, SECOND};
@@ -41,7 +41,7 @@ impl LastUses {
     /// Records the images that are in use now; returns those that have been unused for
     /// [`UNUSED_FOR`].
     fn unused(&self, images: &[Image], in_use: &BTreeSet<String>, now: Time) -> BTreeSet<String> {
-        let mut uses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut uses = self.0.lock();
         let untagged: BTreeSet<&String> = images
             .iter()
             .filter(|image| image.tags.is_empty())

@@ -3,8 +3,9 @@
 //! Invariant: a result is shared only by callers that came while the work was in progress. Later
 //! ones start again, because it may be outdated by then.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::OnceCell;
 
 /// Work in progress, by key.
@@ -19,7 +20,7 @@ impl<T> Default for Shared<T> {
 
 impl<T: Clone> Shared<T> {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Arc<OnceCell<T>>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Returns the result of the work with this key that is in progress, or does it. If the caller

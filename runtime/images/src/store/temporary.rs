@@ -7,8 +7,9 @@
 use super::Images;
 use crate::index::held::diff_ids;
 use crate::layers::pack::Layer;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use wsw_api::image::Image;
 use wsw_api::runtime::Result;
 use wsw_api::spec::Platform;
@@ -19,7 +20,7 @@ pub(super) struct TemporaryImages(Arc<Mutex<BTreeMap<String, Image>>>);
 
 impl TemporaryImages {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Image>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -42,7 +42,7 @@ async fn tasks_use_the_downloaded_image() {
         let checked = store.images.check_for_service(&image, None).await;
         checked.unwrap();
     }
-    let compiled = store.compiler.compiled.lock().unwrap().len();
+    let compiled = store.compiler.compiled.lock().len();
     assert_eq!(compiled, 0, "the client does not wait for the compiler");
     let found = store.images.of_task(&image).unwrap();
     let (code, _held) = store.images.artifact(&found).await.unwrap();

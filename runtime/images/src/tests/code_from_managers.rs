@@ -111,7 +111,7 @@ async fn node_without_compiler_uses_a_managers_code() {
     let (path, _held) = here.images.artifact(&image).await.unwrap();
     assert_eq!(std::fs::read(&path).unwrap(), code(&module("hello")));
     assert_eq!(
-        manager.compiler.compiled.lock().unwrap().len(),
+        manager.compiler.compiled.lock().len(),
         2,
         "once for itself, once for the other engine"
     );
@@ -137,7 +137,7 @@ async fn manager_compiles_once_for_many_nodes() {
         panic!("{answers:?}");
     };
     assert!(answers.iter().all(|answer| *answer == answers[0]));
-    assert_eq!(manager.compiler.compiled.lock().unwrap().len(), 2);
+    assert_eq!(manager.compiler.compiled.lock().len(), 2);
     let (_, size) = manager
         .images
         .open_blob(&offer.digest)
@@ -197,7 +197,7 @@ async fn reports_why_a_manager_refuses_a_module() {
         );
     }
     assert_eq!(
-        manager.compiler.compiled.lock().unwrap().len(),
+        manager.compiler.compiled.lock().len(),
         1,
         "a restarted task does not compile it again"
     );
@@ -212,7 +212,7 @@ async fn the_faster_of_compiler_and_managers_wins() {
     here.compiler.stalls.store(true, Ordering::Relaxed);
     let image = load(&here, "hello").await;
     assert!(here.images.artifact(&image).await.is_ok());
-    assert_eq!(here.compiler.compiled.lock().unwrap().len(), 0);
+    assert_eq!(here.compiler.compiled.lock().len(), 0);
 
     let here = Store::new();
     here.images.set_peers(Some(Arc::new(Others {
@@ -221,5 +221,5 @@ async fn the_faster_of_compiler_and_managers_wins() {
         is_silent: true,
     })));
     load(&here, "hello").await;
-    assert_eq!(here.compiler.compiled.lock().unwrap().len(), 1);
+    assert_eq!(here.compiler.compiled.lock().len(), 1);
 }

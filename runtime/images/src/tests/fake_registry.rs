@@ -3,9 +3,10 @@
 use crate::blobs::digest_of;
 use crate::fixture::*;
 use crate::{PullRequest, Sink};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
@@ -113,7 +114,6 @@ impl FakeRegistry {
     pub fn respond(&self, path: &str, response: Response) {
         self.state
             .lock()
-            .unwrap()
             .responses
             .insert(path.to_owned(), (response, 0));
     }
@@ -168,7 +168,6 @@ impl FakeRegistry {
     pub fn requests(&self, path: &str) -> Vec<String> {
         self.state
             .lock()
-            .unwrap()
             .seen
             .iter()
             .filter(|line| line.starts_with(path))
@@ -178,14 +177,13 @@ impl FakeRegistry {
 
     /// Requests that were sent without TLS.
     pub fn plain_requests(&self) -> Vec<String> {
-        self.state.lock().unwrap().plain.clone()
+        self.state.lock().plain.clone()
     }
 
     /// Requests for a path, with their queries.
     pub fn targets(&self, path: &str) -> Vec<String> {
         self.state
             .lock()
-            .unwrap()
             .targets
             .iter()
             .filter(|target| target.split('?').next() == Some(path))
@@ -196,7 +194,7 @@ impl FakeRegistry {
 
 /// Next response for a path.
 fn next(state: &Mutex<State>, path: &str) -> Option<Response> {
-    let mut state = state.lock().unwrap();
+    let mut state = state.lock();
     let (response, times) = state.responses.get_mut(path)?;
     *times += 1;
     Some(match response {
@@ -231,7 +229,7 @@ async fn serve(
     };
     let (range, login) = (header("range"), header("authorization"));
     {
-        let (mut state, line) = (state.lock().unwrap(), format!("{path} {range:?} {login:?}"));
+        let (mut state, line) = (state.lock(), format!("{path} {range:?} {login:?}"));
         if !encrypted {
             state.plain.push(line.clone());
         }

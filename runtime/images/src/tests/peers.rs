@@ -4,10 +4,10 @@ use super::fake_registry::FakeRegistry;
 use crate::fixture::{Store, artifact, module};
 use crate::{CodeAnswer, PeerBlob, PeerName, Peers, PullRequest};
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use wsw_api::code::CodeRequest;
 
@@ -54,7 +54,7 @@ impl Peers for Peer {
         let Some((mut bytes, size)) = found.filter(|_| self.fault != Fault::Missing) else {
             return Ok(None);
         };
-        self.offsets.lock().unwrap().push(offset);
+        self.offsets.lock().push(offset);
         match self.fault {
             Fault::Cut(after) => bytes.truncate(after as usize),
             Fault::Damaged => bytes[0] ^= 1,
@@ -148,7 +148,7 @@ async fn resumes_an_interrupted_transfer() {
     let (here, peer, request) = store_with_peer(Fault::Cut(700), &"x".repeat(3_000)).await;
     here.images.ensure(request.clone()).await.unwrap();
     assert!(here.images.find(&request.reference).is_ok());
-    let offsets = peer.offsets.lock().unwrap().clone();
+    let offsets = peer.offsets.lock().clone();
     assert!(
         [700, 1_400, 2_100, 2_800]
             .iter()

@@ -3,8 +3,9 @@
 use crate::Sink;
 use crate::blobs::digest_of;
 use crate::fixture::*;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use wsw_api::image::Progress;
@@ -87,7 +88,7 @@ async fn serve(
     let mut length = header("content-length").parse().unwrap_or(0);
     let cut = match fault {
         Fault::Cut(at) | Fault::Forgets(at)
-            if length > at && !std::mem::replace(&mut state.lock().unwrap().cut, true) =>
+            if length > at && !std::mem::replace(&mut state.lock().cut, true) =>
         {
             length = at;
             true
@@ -104,7 +105,7 @@ async fn serve(
         authorization: header("authorization").into(),
         body,
     };
-    let answer = answer(request, fault, port, &mut state.lock().unwrap());
+    let answer = answer(request, fault, port, &mut state.lock());
     if cut {
         return Ok(());
     }
@@ -228,7 +229,7 @@ async fn uploads_a_layer_despite_faults() {
         while let Some(line) = lines.recv().await {
             reported.push(line);
         }
-        let state = state.lock().unwrap();
+        let state = state.lock();
         assert!(state.blobs.contains_key(&digest_of(&module)), "{fault:?}");
         assert_eq!(
             state
@@ -276,7 +277,7 @@ async fn skips_blobs_that_the_registry_has() {
         .push(&name, None, &Sink::default())
         .await
         .unwrap();
-    let sent = state.lock().unwrap().bodies.clone();
+    let sent = state.lock().bodies.clone();
     let (sink, mut lines) = Sink::channel();
     store.images.push(&name, None, &sink).await.unwrap();
     drop(sink);
@@ -284,5 +285,5 @@ async fn skips_blobs_that_the_registry_has() {
     while let Some(line) = lines.recv().await {
         known += usize::from(line.status == "Layer already exists");
     }
-    assert_eq!((known, state.lock().unwrap().bodies.clone()), (2, sent));
+    assert_eq!((known, state.lock().bodies.clone()), (2, sent));
 }

@@ -3,7 +3,7 @@
 //! Owns: the clock of the counter. It outlives single containers, so that nothing is missing from a
 //! service's numbers when one ends.
 
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 use std::time::Instant;
 use wsw_api::time::Nanos;
 use wsw_api::usage::{Activity, ServedCount};
@@ -37,7 +37,7 @@ impl Counter {
 
     fn update<T>(&self, action: impl FnOnce(&mut Activity, Nanos) -> T) -> T {
         let now = Nanos::try_from(self.created.elapsed().as_nanos()).unwrap_or(Nanos::MAX);
-        let mut activity = self.activity.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut activity = self.activity.lock();
         action(&mut activity, now)
     }
 }

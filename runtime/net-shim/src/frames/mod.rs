@@ -27,12 +27,13 @@ mod tests;
 pub use tunnels::Refusal;
 
 use crate::shared::Shared;
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use port::Port;
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec};
 use std::io;
 use std::os::fd::OwnedFd;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 use tunnels::Tunnels;
@@ -81,11 +82,11 @@ impl State {
     }
 
     fn tunnels(&self) -> RwLockReadGuard<'_, Tunnels> {
-        self.tunnels.read().unwrap_or_else(PoisonError::into_inner)
+        self.tunnels.read()
     }
 
     fn tunnels_mut(&self) -> RwLockWriteGuard<'_, Tunnels> {
-        self.tunnels.write().unwrap_or_else(PoisonError::into_inner)
+        self.tunnels.write()
     }
 }
 

@@ -5,10 +5,11 @@
 //! repeated for [`LIFETIME`] are deleted, so a removed node loses them even if the daemon is dead.
 
 use super::codec::{OVERHEAD, Opener, Sealer};
+use parking_lot::{Mutex, MutexGuard};
 use ring::error::Unspecified;
 use std::collections::HashMap;
 use std::net::{Ipv6Addr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use wsw_api::id::NodeId;
 use wsw_api::overlay::bypass;
@@ -264,7 +265,7 @@ fn canonical(addr: SocketAddr) -> SocketAddr {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 #[cfg(test)]

@@ -5,9 +5,9 @@
 //! Invariant: a free socket is disconnected. It holds no port, and gets a random one for each query.
 
 use super::answer::Transport;
+use parking_lot::{Mutex, MutexGuard};
 use std::io;
 use std::os::fd::OwnedFd;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use wsw_api::overlay::shim::{SERVER_SOCKETS, SERVER_UDP_SOCKETS};
 
@@ -65,7 +65,7 @@ impl Sockets {
 
 impl Pool {
     fn free(&self) -> MutexGuard<'_, Vec<OwnedFd>> {
-        self.free.lock().unwrap_or_else(PoisonError::into_inner)
+        self.free.lock()
     }
 }
 

@@ -19,10 +19,11 @@ mod upstream;
 
 use crate::shared::Shared;
 use container::Container;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::OwnedFd;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio_util::task::AbortOnDropHandle;
 use upstream::Upstreams;
 use wsw_api::id::TaskId;
@@ -83,6 +84,6 @@ impl Resolvers {
     }
 
     fn running(&self) -> MutexGuard<'_, BTreeMap<TaskId, AbortOnDropHandle<()>>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+        self.running.lock()
     }
 }

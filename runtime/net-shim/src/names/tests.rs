@@ -65,7 +65,7 @@ impl Server {
     }
 
     fn asked(&self) -> usize {
-        self.log.lock().unwrap().len()
+        self.log.lock().len()
     }
 }
 
@@ -80,9 +80,7 @@ fn replies(question: &[u8], behaviour: Behaviour, log: &Log) -> Vec<Vec<u8>> {
         reply.add_answer(Record::from_rdata(asked.queries[0].name.clone(), 9, data));
     }
     let bytes = reply.to_vec().unwrap();
-    log.lock()
-        .unwrap()
-        .push((question.to_owned(), bytes.clone()));
+    log.lock().push((question.to_owned(), bytes.clone()));
     match behaviour {
         Behaviour::IsSilent => Vec::new(),
         Behaviour::IsConfused => {
@@ -239,7 +237,7 @@ async fn other_names_are_forwarded_unchanged() {
     for text in names {
         let asked = question(text, RecordType::A).to_vec().unwrap();
         let received = service.ask_raw(&asked).await;
-        let log = server.log.lock().unwrap().pop().unwrap();
+        let log = server.log.lock().pop().unwrap();
         assert_eq!((asked, received), log, "{text}");
     }
     let asked = question("example.com", RecordType::A);
@@ -300,7 +298,7 @@ async fn replies_to_other_questions_are_ignored() {
     let service = Service::start(&[1], port, &[&server]);
     let asked = question("example.com", RecordType::A).to_vec().unwrap();
     let received = service.ask_raw(&asked).await;
-    let log = server.log.lock().unwrap().pop().unwrap();
+    let log = server.log.lock().pop().unwrap();
     assert_eq!(received, log.1);
 }
 

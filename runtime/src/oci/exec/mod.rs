@@ -21,9 +21,10 @@ use crate::oci::shim::error_text;
 use crate::oci::shim::groups::is_gone;
 use crate::task_api::Refusal;
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use streams::{PendingStreams, StreamEnds};
 use tokio_util::sync::CancellationToken;
 use wsw_api::exec::{Command, Size};
@@ -160,11 +161,7 @@ impl Exec for ContainerExec {
     }
 
     async fn finish(&self) {
-        let ends = self
-            .ends
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let ends = self.ends.lock().take();
         if let Some(ends) = ends {
             ends.finish().await;
         }

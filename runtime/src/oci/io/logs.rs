@@ -11,12 +11,13 @@
 use crate::oci::io::log_buffer::LogBuffer;
 use crate::oci::io::output_broadcast::OutputBroadcast;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -129,7 +130,7 @@ impl Pump {
         let buffer = (limits.buffer > 0).then(|| {
             let log = log.clone();
             let write = move |stream, chunk: &[u8], dropped: u64| {
-                let mut log = log.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut log = log.lock();
                 if let Some(file) = &mut log.file {
                     file.add_lost(dropped);
                 }
@@ -176,7 +177,7 @@ impl Pump {
         self.signals.over.cancel();
         self.readers.wait().await;
         let log = self.log;
-        let finish = move || log.lock().unwrap_or_else(PoisonError::into_inner).finish();
+        let finish = move || log.lock().finish();
         // An error means that the daemon is exiting.
         let _ = files::blocking(finish).await;
     }
@@ -237,7 +238,6 @@ async fn read(mut pipe: Receiver, path: PathBuf, sinks: Sinks, signals: Signals)
         let sink = sinks.log.clone();
         let written = tokio::task::spawn_blocking(move || {
             sink.lock()
-                .unwrap_or_else(PoisonError::into_inner)
                 .take(stream, whole.get(..read).unwrap_or_default());
             whole
         });

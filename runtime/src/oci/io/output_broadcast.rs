@@ -7,7 +7,7 @@
 //! Never: buffers output without clients.
 
 use bytes::Bytes;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use wsw_api::log::Stream;
@@ -25,7 +25,7 @@ pub(crate) struct OutputBroadcast(Mutex<Vec<Client>>);
 
 impl OutputBroadcast {
     fn lock(&self) -> MutexGuard<'_, Vec<Client>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Adds a client; it receives the output from now on.

@@ -14,8 +14,9 @@ use crate::oci::bundle::Record;
 use crate::oci::container::Container;
 use crate::oci::shim::client::Shim;
 use crate::oci::shim::groups::Place;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -55,7 +56,7 @@ pub(crate) struct EndedProcess {
 
 impl Removals {
     fn running(&self) -> MutexGuard<'_, BTreeMap<TaskId, CancellationToken>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+        self.running.lock()
     }
 
     /// Waits until nothing of a container's previous run is left.

@@ -13,9 +13,10 @@ use crate::oci::shim::group::{Group, read_record};
 use crate::oci::shim::process::Process;
 use crate::oci::shim::watchdog;
 use crate::task_api::Refusal;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use wsw_api::ServiceId;
 use wsw_api::runtime::Result;
@@ -60,7 +61,7 @@ impl Drop for Reservation {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 /// True for the shims of standalone containers, by the name of a group or the beginning of it.

@@ -1,6 +1,6 @@
 //! Order in which requests enter a connection.
 
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 
 /// Serializes the first polls of requests. A request takes its number and its place in the
 /// connection's queue in two steps of its first poll, and shims of containerd 1.7 and newer refuse
@@ -9,8 +9,7 @@ pub(super) async fn in_order<T>(order: &Mutex<()>, request: impl Future<Output =
     let mut request = std::pin::pin!(request);
     let mut begun = false;
     std::future::poll_fn(|context| {
-        let permit = (!std::mem::replace(&mut begun, true))
-            .then(|| order.lock().unwrap_or_else(PoisonError::into_inner));
+        let permit = (!std::mem::replace(&mut begun, true)).then(|| order.lock());
         let polled = request.as_mut().poll(context);
         drop(permit);
         polled
@@ -37,7 +36,7 @@ mod tests {
                 let request = async {
                     let number = next.fetch_add(1, Ordering::Relaxed);
                     std::thread::yield_now();
-                    sent.lock().unwrap().push(number);
+                    sent.lock().push(number);
                     tokio::task::yield_now().await;
                 };
                 in_order(&order, request).await;
@@ -46,6 +45,6 @@ mod tests {
         for task in (0..5_000).map(one).collect::<Vec<_>>() {
             task.await.unwrap();
         }
-        assert!(sent.lock().unwrap().is_sorted());
+        assert!(sent.lock().is_sorted());
     }
 }

@@ -15,11 +15,12 @@
 mod location;
 
 use location::{make_bases, read, write};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use wsw_archive::files;
 
 /// Memory of a shim besides its guests: the pool keeps 1,024 used slots of 0.6 MiB warm; then
@@ -145,7 +146,7 @@ impl Cgroups {
     /// that start at once cost a few writes.
     pub(super) fn adjust(&self, number: u32, budget: Budget) {
         let unlimited = budget.limit().is_none();
-        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pending = self.pending.lock();
         // Most tasks have no limit, and then one more changes nothing.
         if unlimited && pending.unlimited.contains(&number) {
             return;
@@ -174,7 +175,6 @@ impl Cgroups {
     pub(super) fn sweep(&self, lives: impl Fn(u32) -> bool) {
         self.pending
             .lock()
-            .unwrap_or_else(PoisonError::into_inner)
             .unlimited
             .retain(|number| lives(*number));
         for (_, base) in &self.bases {
@@ -206,7 +206,7 @@ impl Cgroups {
 fn write_limits(pending: &Mutex<PendingLimits>) {
     loop {
         let batch = {
-            let mut pending = pending.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut pending = pending.lock();
             pending.running = !pending.limits.is_empty();
             std::mem::take(&mut pending.limits)
         };

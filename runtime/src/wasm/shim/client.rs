@@ -11,8 +11,9 @@ use containerd_shim_protos::api;
 use containerd_shim_protos::cgroups_v2::metrics::Metrics;
 use containerd_shim_protos::protobuf::{Message, UnknownValueRef};
 use containerd_shim_protos::shim_async::{Client, TaskClient};
+use parking_lot::Mutex;
 use std::future::Future;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::net::UnixStream;
 use tokio_util::sync::CancellationToken;
@@ -184,10 +185,7 @@ impl Shim {
 
     /// Channel for handing over connections; opened at its first use and again after it broke.
     pub(crate) fn handovers(&self) -> Result<Arc<Handovers>> {
-        let mut open = self
-            .handovers
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.handovers.lock();
         if let Some(handovers) = open.as_ref().filter(|handovers| !handovers.is_closed()) {
             return Ok(handovers.clone());
         }

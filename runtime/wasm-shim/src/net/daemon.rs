@@ -11,11 +11,12 @@
 //! Never: opens a channel; the daemon does, when a task starts.
 
 use super::lock;
+use parking_lot::Mutex;
 use std::{
     collections::BTreeMap,
     os::fd::BorrowedFd,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,

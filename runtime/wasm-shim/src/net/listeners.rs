@@ -6,10 +6,11 @@
 //! the moment of the choice.
 
 use super::{TaskNet, lock};
+use parking_lot::Mutex;
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
-    sync::{Arc, Mutex, atomic::Ordering},
+    sync::{Arc, atomic::Ordering},
 };
 use wsw_api::{
     id::{ServiceId, TaskId},

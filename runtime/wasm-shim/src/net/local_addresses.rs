@@ -6,10 +6,10 @@
 //! address is its own source address.
 
 use super::lock;
+use parking_lot::Mutex;
 use std::{
     collections::BTreeMap,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket},
-    sync::Mutex,
     time::{Duration, Instant},
 };
 

@@ -7,10 +7,11 @@
 //! Never: decides whether a name may be looked up.
 
 use super::{LookupError, lock};
+use parking_lot::Mutex;
 use std::{
     collections::BTreeMap,
     net::{IpAddr, ToSocketAddrs},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, Instant},
 };
 use tokio::sync::{Semaphore, oneshot};

@@ -15,11 +15,12 @@ use super::{
     overlay::{Dial, OutgoingConnection},
 };
 use crate::quota::Permit;
+use parking_lot::Mutex;
 use std::{
     collections::BTreeMap,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener},
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };

@@ -15,6 +15,7 @@
 //! Time is counted in ticks of a second, so that a request costs one load and one store.
 
 use super::watch::Watch;
+use parking_lot::{Mutex, MutexGuard};
 use rustix::{
     buffer::spare_capacity,
     event::{Timespec, epoll},
@@ -24,7 +25,7 @@ use std::{
     io,
     os::fd::{BorrowedFd, OwnedFd},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -91,7 +92,7 @@ impl Connections {
     }
 
     fn lock(&self) -> MutexGuard<'_, OpenConnections> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock()
     }
 
     pub fn now(&self) -> u64 {

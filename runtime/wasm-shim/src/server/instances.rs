@@ -31,12 +31,13 @@ use http::{
     uri::{self, Authority},
 };
 use hyper::body::Incoming;
+use parking_lot::{Mutex, MutexGuard};
 use std::{
     future::poll_fn,
     panic::AssertUnwindSafe,
     pin::{Pin, pin},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     task::Context,
@@ -95,7 +96,7 @@ struct State {
 
 impl Instance {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Changes the occupancy, and passes on what follows from it.
@@ -141,7 +142,7 @@ pub struct Occupant {
 
 impl Occupant {
     fn lock(&self) -> MutexGuard<'_, Option<RequestEnd>> {
-        self.left.lock().unwrap_or_else(PoisonError::into_inner)
+        self.left.lock()
     }
 
     /// Sets how the request ends. Until then its client counts as gone.
@@ -187,7 +188,7 @@ impl Instances {
             instance: instance.clone(),
             left: Mutex::new(Some(RequestEnd::Gone)),
         };
-        let mut live = self.live.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut live = self.live.lock();
         live.retain(|instance| !instance.lock().occupancy.is_retired());
         for instance in live.iter() {
             match instance.take(self.limits, job) {

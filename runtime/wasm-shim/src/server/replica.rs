@@ -15,10 +15,11 @@ use crate::{
     modules::Program,
     task::{Stop, Task},
 };
+use parking_lot::{Mutex, RwLock};
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, PoisonError, RwLock,
+        Arc,
         atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
@@ -133,11 +134,7 @@ impl Drop for ServiceConnection {
 impl Service {
     /// Returns the last replica, for a request that arrives when none is ready any more.
     pub fn pick_last(&self) -> Option<InFlight> {
-        self.last
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
-            .map(InFlight::new)
+        self.last.lock().clone().map(InFlight::new)
     }
 
     /// Waits until the connections have ended; no request can arrive afterwards.
@@ -153,28 +150,25 @@ impl Service {
         };
         // Connections that stay silent are not awaited.
         let _ = tokio::time::timeout(LAST_REQUESTS, waiting).await;
-        self.last
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        self.last.lock().take();
     }
 
     /// Reports whether a certain task is ready.
     pub fn is_ready(&self, id: &str) -> bool {
-        let ready = self.ready.read().unwrap_or_else(PoisonError::into_inner);
+        let ready = self.ready.read();
         ready.iter().any(|replica| replica.task.id == id)
     }
 
     /// Chooses a certain task for a request, if it is ready.
     pub fn pick_task(&self, id: &str) -> Option<InFlight> {
-        let ready = self.ready.read().unwrap_or_else(PoisonError::into_inner);
+        let ready = self.ready.read();
         let replica = ready.iter().find(|replica| replica.task.id == id)?;
         Some(InFlight::new(replica.clone()))
     }
 
     /// Chooses the replica for the next request.
     pub fn pick(&self) -> Option<InFlight> {
-        let ready = self.ready.read().unwrap_or_else(PoisonError::into_inner);
+        let ready = self.ready.read();
         let next = self.next.fetch_add(1, Ordering::Relaxed);
         let (before, after) = ready.split_at(next.checked_rem(ready.len())?);
         let load = |replica: &&Arc<Replica>| replica.in_flight.load(Ordering::Relaxed);
@@ -197,17 +191,13 @@ pub struct Services {
 impl Services {
     /// Returns the service if it has a ready replica.
     pub fn get(&self, id: &ServiceId) -> Option<Arc<Service>> {
-        self.services
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(id)
-            .cloned()
+        self.services.lock().get(id).cloned()
     }
 
     /// Counts a connection of the service, if it has a ready replica. Counted while the lock is
     /// held, so that draining sees it.
     pub fn connect(&self, id: &ServiceId) -> Option<ServiceConnection> {
-        let services = self.services.lock().unwrap_or_else(PoisonError::into_inner);
+        let services = self.services.lock();
         let service = services.get(id)?.clone();
         service.connections.fetch_add(1, Ordering::SeqCst);
         Some(ServiceConnection(service))
@@ -215,29 +205,20 @@ impl Services {
 
     /// Makes the replica available for requests.
     pub fn add(&self, id: ServiceId, replica: Arc<Replica>) {
-        let mut services = self.services.lock().unwrap_or_else(PoisonError::into_inner);
-        services
-            .entry(id)
-            .or_default()
-            .ready
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push(replica);
+        let mut services = self.services.lock();
+        services.entry(id).or_default().ready.write().push(replica);
     }
 
     /// Removes the replica from the ready ones; returns the service when it was the last one.
     pub fn remove(&self, id: &ServiceId, replica: &Arc<Replica>) -> Option<Arc<Service>> {
-        let mut services = self.services.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut services = self.services.lock();
         let service = services.get(id)?;
-        let mut ready = service
-            .ready
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut ready = service.ready.write();
         ready.retain(|other| !Arc::ptr_eq(other, replica));
         if !ready.is_empty() {
             return None;
         }
-        *service.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(replica.clone());
+        *service.last.lock() = Some(replica.clone());
         drop(ready);
         let service = services.remove(id)?;
         service.closing.cancel();
@@ -279,11 +260,7 @@ pub async fn run(services: Arc<Services>, service: ServiceId, replica: Arc<Repli
         },
     };
     if let Some(service) = &emptied {
-        service
-            .last
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        service.last.lock().take();
     }
     replica.cut.cancel();
     replica.task.finish(report).await;

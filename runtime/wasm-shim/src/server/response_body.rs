@@ -15,11 +15,12 @@ use futures_util::FutureExt;
 use http::{HeaderMap, Method, StatusCode, header::CONTENT_LENGTH};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt, Full};
+use parking_lot::Mutex;
 use std::{
     collections::VecDeque,
     pin::Pin,
     sync::{
-        Arc, Mutex, OnceLock, PoisonError, Weak,
+        Arc, OnceLock, Weak,
         atomic::{AtomicBool, Ordering},
     },
     task::{Context, Poll},
@@ -110,8 +111,7 @@ impl Exchange {
     pub fn guest_ended(&self, unsent: usize) {
         let unsent = u64::try_from(unsent).unwrap_or(u64::MAX);
         if let Some(unsent) = self.in_flight.replica().task.memory.unsent(unsent) {
-            *self.held.lock().unwrap_or_else(PoisonError::into_inner) =
-                HeldResource::Unsent(unsent);
+            *self.held.lock() = HeldResource::Unsent(unsent);
         }
     }
 }

@@ -6,12 +6,13 @@
 //! connections (`connections`).
 
 use super::connections::Connections;
+use parking_lot::Mutex;
 use std::{
     io,
     os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd},
     pin::Pin,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
     task::{Context, Poll},
@@ -158,10 +159,8 @@ impl Watch {
         }
     }
 
-    fn descriptor(&self) -> std::sync::MutexGuard<'_, Option<RawFd>> {
-        self.descriptor
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+    fn descriptor(&self) -> parking_lot::MutexGuard<'_, Option<RawFd>> {
+        self.descriptor.lock()
     }
 
     /// Requests the connection to close; returns false when that was requested before.

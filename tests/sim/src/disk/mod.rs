@@ -10,11 +10,12 @@ mod file;
 use crate::bugs::{Bug, discarded, is_vote};
 use crate::chance;
 use file::{Lock, SimFile};
+use parking_lot::{Mutex, MutexGuard};
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 use wsw_manager::raft::disk::{Disk, Handle};
 use wsw_manager::raft::space::RESERVE_BYTES;
@@ -215,7 +216,7 @@ impl SimDisk {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap()
+        self.inner.lock()
     }
 
     /// Number of the last writes that a sync leaves out: none, unless a bug is injected.

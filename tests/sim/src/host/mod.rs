@@ -19,10 +19,11 @@ use crate::trace::{Trace, event};
 use crate::transport::SimTransport;
 use crate::ways::Ways;
 use crate::worker::Worker;
+use parking_lot::Mutex;
 use std::cell::Cell;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
@@ -76,7 +77,7 @@ struct RecordFile(Arc<Mutex<Files>>);
 
 impl RecordStore for RecordFile {
     fn write(&self, membership: &Membership) -> anyhow::Result<()> {
-        self.0.lock().unwrap().membership = Some(membership.clone());
+        self.0.lock().membership = Some(membership.clone());
         Ok(())
     }
 }
@@ -137,7 +138,7 @@ impl Host {
 
     /// Raft id of its manager; none while it is a worker.
     pub fn raft(&self) -> Option<RaftId> {
-        let files = self.files.lock().unwrap();
+        let files = self.files.lock();
         let is_manager = files
             .membership
             .as_ref()
@@ -147,7 +148,7 @@ impl Host {
 
     /// PEM of the root that it trusts.
     pub fn trusted_root(&self) -> Option<String> {
-        let files = self.files.lock().unwrap();
+        let files = self.files.lock();
         files
             .identity
             .as_ref()
@@ -181,7 +182,7 @@ impl Host {
         let identity = pki::first(self.key.clone(), self.common.cluster, now());
         self.shown.set(&identity);
         let membership = self.membership(NodeRole::Manager, Vec::new());
-        *self.files.lock().unwrap() = Files {
+        *self.files.lock() = Files {
             identity: Some(identity),
             membership: Some(membership.clone()),
             raft: Some(raft),
@@ -211,7 +212,7 @@ impl Host {
         let joined = admission.joined;
         self.shown.set(&admission.identity);
         let membership = self.membership(joined.role, admission.managers.clone());
-        *self.files.lock().unwrap() = Files {
+        *self.files.lock() = Files {
             identity: Some(admission.identity),
             membership: Some(membership.clone()),
             raft: None,
@@ -224,7 +225,7 @@ impl Host {
 
     /// Starts the daemon again.
     pub fn start(self: &Arc<Self>) {
-        let Some(membership) = self.files.lock().unwrap().membership.clone() else {
+        let Some(membership) = self.files.lock().membership.clone() else {
             return;
         };
         let manager = (membership.role == NodeRole::Manager)
@@ -234,8 +235,8 @@ impl Host {
 
     fn run_daemon(self: &Arc<Self>, membership: Membership, manager: Option<Manager<Simulated>>) {
         let machine = Arc::new(Machine::default());
-        self.powered.lock().unwrap().push(machine.clone());
-        let identity = self.files.lock().unwrap().identity.clone().unwrap();
+        self.powered.lock().push(machine.clone());
+        let identity = self.files.lock().identity.clone().unwrap();
         let worker = Worker::start(
             &machine,
             self.common.clone(),
@@ -244,7 +245,7 @@ impl Host {
             trust::of(&identity),
         );
         let record = Record::new(RecordFile(self.files.clone()), membership);
-        *self.daemon.lock().unwrap() = Some(Daemon {
+        *self.daemon.lock() = Some(Daemon {
             machine: machine.clone(),
             worker,
             record: Arc::new(record),
@@ -261,7 +262,7 @@ impl Host {
     /// Replaces the manager and the session.
     fn open_link(self: &Arc<Self>, manager: Option<Manager<Simulated>>) {
         let role = role::follow(self);
-        let mut running = self.daemon.lock().unwrap();
+        let mut running = self.daemon.lock();
         let Some(daemon) = &mut *running else { return };
         if let Some(link) = daemon.link.take() {
             link.abort();
@@ -289,7 +290,7 @@ impl Host {
     /// Starts a manager with an empty log and a new Raft id.
     fn new_manager(&self, trusted: Vec<NodeId>, managers: Vec<SocketAddr>) -> Manager<Simulated> {
         self.disk.wipe();
-        self.files.lock().unwrap().raft = Some(chance::next() >> 11);
+        self.files.lock().raft = Some(chance::next() >> 11);
         self.run_manager(Start::Existing, trusted, managers)
     }
 
@@ -299,14 +300,14 @@ impl Host {
         trusted: Vec<NodeId>,
         managers: Vec<SocketAddr>,
     ) -> Manager<Simulated> {
-        let raft = self.files.lock().unwrap().raft.unwrap();
+        let raft = self.files.lock().raft.unwrap();
         let machine = Arc::new(Machine::default());
-        self.powered.lock().unwrap().push(machine.clone());
+        self.powered.lock().push(machine.clone());
         let (powered, trace, number) =
             (self.powered.clone(), self.common.trace.clone(), self.number);
         let disk = self.disk.start(move || {
             event!(trace, "host {number}: the power fails");
-            powered.lock().unwrap().iter().for_each(|part| part.kill());
+            powered.lock().iter().for_each(|part| part.kill());
         });
         let bug = self.common.bug;
         let view = Arc::new(View::observed(Box::new(Lookout {
@@ -370,7 +371,7 @@ impl Host {
 
     /// True while its daemon runs.
     pub fn is_up(&self) -> bool {
-        let daemon = self.daemon.lock().unwrap();
+        let daemon = self.daemon.lock();
         daemon
             .as_ref()
             .is_some_and(|daemon| !daemon.machine.is_dead())
@@ -383,7 +384,7 @@ impl Host {
 
     /// Ends the daemon as a power failure does.
     pub fn kill(&self) {
-        let daemon = self.daemon.lock().unwrap().take();
+        let daemon = self.daemon.lock().take();
         if daemon.is_some() {
             event!(self.common.trace, "host {}: killed", self.number);
             self.end_processes();
@@ -391,7 +392,7 @@ impl Host {
     }
 
     fn end_processes(&self) {
-        let powered = std::mem::take(&mut *self.powered.lock().unwrap());
+        let powered = std::mem::take(&mut *self.powered.lock());
         powered.iter().for_each(|part| part.kill());
         self.disk.crash();
         self.common.net.set_door(self.number, None);
@@ -400,12 +401,12 @@ impl Host {
     /// Copies its disk, for later.
     pub fn back_up(&self) {
         let copy = self.raft().map(|raft| (raft, self.disk.copy()));
-        *self.backup.lock().unwrap() = copy;
+        *self.backup.lock() = copy;
     }
 
     /// True when there is a copy of the manager that runs now.
     pub fn has_backup(&self) -> bool {
-        let copied = self.backup.lock().unwrap().as_ref().map(|(raft, _)| *raft);
+        let copied = self.backup.lock().as_ref().map(|(raft, _)| *raft);
         copied.is_some() && copied == self.raft()
     }
 
@@ -415,7 +416,7 @@ impl Host {
         if !self.has_backup() {
             return;
         }
-        if let Some((_, copy)) = &*self.backup.lock().unwrap() {
+        if let Some((_, copy)) = &*self.backup.lock() {
             event!(
                 self.common.trace,
                 "host {}: an older copy of its disk is restored",
@@ -427,7 +428,7 @@ impl Host {
 
     /// Stops the daemon in good order.
     pub async fn stop(&self) {
-        let Some(daemon) = self.daemon.lock().unwrap().take() else {
+        let Some(daemon) = self.daemon.lock().take() else {
             return;
         };
         event!(self.common.trace, "host {}: stops", self.number);

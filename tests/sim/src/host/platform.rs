@@ -28,7 +28,7 @@ impl Platform for Host {
     type Runtime = Simulated;
 
     fn parts(&self) -> Option<Parts<Simulated>> {
-        let daemon = self.daemon.lock().unwrap();
+        let daemon = self.daemon.lock();
         let daemon = daemon.as_ref()?;
         Some(Parts {
             record: daemon.record.clone(),
@@ -44,12 +44,12 @@ impl Platform for Host {
     }
 
     fn identity(&self) -> anyhow::Result<Identity> {
-        let files = self.files.lock().unwrap();
+        let files = self.files.lock();
         Ok(files.identity.clone().unwrap())
     }
 
     fn save_identity(&self, identity: &Identity) -> anyhow::Result<()> {
-        self.files.lock().unwrap().identity = Some(identity.clone());
+        self.files.lock().identity = Some(identity.clone());
         Ok(())
     }
 
@@ -74,7 +74,7 @@ impl Platform for Host {
         }
         self.common.net.set_door(self.number, None);
         self.disk.wipe();
-        self.files.lock().unwrap().raft = None;
+        self.files.lock().raft = None;
         Ok(())
     }
 
@@ -94,7 +94,7 @@ impl Platform for Host {
     }
 
     fn announced_trust(&self) -> Option<Trust> {
-        let daemon = self.daemon.lock().unwrap();
+        let daemon = self.daemon.lock();
         daemon.as_ref()?.trust.borrow().clone()
     }
 

@@ -10,13 +10,14 @@ use super::table::PublishedPort;
 use super::{Shared, accept, listener, udp};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use socket2::Socket;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::task::JoinHandle;
 use wsw_api::TaskId;
 use wsw_api::spec::Protocol;
@@ -64,7 +65,7 @@ impl ContainerPorts {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<TaskId, PublishedPorts>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock()
     }
 
     /// Opens all ports of a container that is about to start, or that a previous daemon process

@@ -11,8 +11,9 @@
 
 use super::uses::{Permit, Uses};
 use bytes::{BufMut, Bytes, BytesMut};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 use wsw_net::{Connection, RecvStream, SendStream};
@@ -31,7 +32,7 @@ pub struct Flows(Mutex<BTreeMap<u64, mpsc::Sender<Bytes>>>);
 
 impl Flows {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, mpsc::Sender<Bytes>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Passes a received datagram to its flow; datagrams of unknown flows are dropped.

@@ -28,11 +28,12 @@ pub use uses::Permit;
 use crate::routes::Routes;
 use async_trait::async_trait;
 use bypass::Ways;
+use parking_lot::{Mutex, MutexGuard};
 use pool::Pool;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::net::UdpSocket;
 use tokio::sync::{Semaphore, watch};
@@ -180,9 +181,7 @@ impl Relay {
     }
 
     fn unresponsive(&self) -> MutexGuard<'_, BTreeMap<NodeId, Instant>> {
-        self.unresponsive
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.unresponsive.lock()
     }
 
     /// Returns true for a node that recently did not respond.

@@ -6,9 +6,10 @@
 //! Never: opens a stream.
 
 use super::flow::Path;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use wsw_api::NodeId;
@@ -35,11 +36,11 @@ pub struct Pool {
 impl Pool {
     /// Sets the endpoint to dial from. Without it only incoming connections are used.
     pub fn dial_from(&self, endpoint: Option<Endpoint>) {
-        *self.endpoint.lock().unwrap_or_else(PoisonError::into_inner) = endpoint;
+        *self.endpoint.lock() = endpoint;
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Link>> {
-        self.links.lock().unwrap_or_else(PoisonError::into_inner)
+        self.links.lock()
     }
 
     /// Adds an incoming connection, unless there is an open one.
@@ -111,11 +112,7 @@ impl Pool {
             }
             _ => {}
         }
-        let endpoint = self
-            .endpoint
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
+        let endpoint = self.endpoint.lock().clone();
         let endpoint = endpoint.ok_or_else(|| Error::Lost("this node cannot dial".into()))?;
         let (done, waiting) = watch::channel(None);
         links.insert(node, Link::Dialling(waiting.clone()));

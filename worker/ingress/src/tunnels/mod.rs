@@ -18,12 +18,13 @@ pub use agreement::Server;
 
 use crate::relay::{Carrier, Relay};
 use async_trait::async_trait;
+use parking_lot::{Mutex, MutexGuard};
 use plan::Plan;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 use std::os::fd::BorrowedFd;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -85,7 +86,7 @@ impl Tunnels {
     }
 
     fn plan(&self) -> MutexGuard<'_, Plan> {
-        self.plan.lock().unwrap_or_else(PoisonError::into_inner)
+        self.plan.lock()
     }
 
     /// Keeps tunnels to these nodes, from the endpoint that has the port of the frames. Never

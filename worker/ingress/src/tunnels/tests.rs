@@ -5,13 +5,14 @@ use crate::relay::{Relay, Shims};
 use crate::routes::RouteChange;
 use crate::tunnels::{Server, Tunnels};
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
@@ -132,7 +133,7 @@ impl Overlay for Recorder {
             .get(&keys.index)
             .is_some_and(|own| (&own.secret, own.cipher) == (&keys.secret, keys.cipher));
         if !can_open {
-            self.unreadable.lock().unwrap().push(keys.clone());
+            self.unreadable.lock().push(keys.clone());
         }
         self.keys.send_modify(|all| all.send.push(keys));
         Ok(())
@@ -228,7 +229,7 @@ fn pair() -> [Node; 2] {
 /// Checks that no node sent under keys that the other one did not have.
 fn check_readable(nodes: &[Node; 2]) {
     for node in nodes {
-        assert_eq!(*node.shim.unreadable.lock().unwrap(), []);
+        assert_eq!(*node.shim.unreadable.lock(), []);
     }
 }
 

@@ -8,11 +8,12 @@
 mod channel;
 
 use channel::Channel;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use wsw_api::TaskId;
@@ -49,7 +50,7 @@ impl Guests {
 
     /// Opens a channel for requests, unless there is one.
     pub(crate) fn serve(self: &Arc<Self>, path: &Path) -> Result<()> {
-        let mut current = self.channel.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.channel.lock();
         if current.strong_count() > 0 {
             return Ok(());
         }
@@ -67,7 +68,7 @@ impl Guests {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeSet<TaskId>> {
-        self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tasks.lock()
     }
 
     /// Accepts requests for a task until the admission is dropped.

@@ -19,11 +19,12 @@ use super::process::{HOMES, Place, SOCKETS};
 use crate::mounts::FolderAccess;
 pub(crate) use lease::Lease;
 use lease::Reservation;
+use parking_lot::{Mutex, MutexGuard};
 use requests::RequestTotals;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use table::{Entry, SUSPICION, Starting, State};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{Confinement, Network};
@@ -98,7 +99,7 @@ impl Pool {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn place(&self, number: u32) -> Place {

@@ -114,7 +114,7 @@ async fn skips_a_shim_that_reports_no_room() {
         2
     );
     pool.end_idle(true).await;
-    assert!(*one.fake.shut_down.lock().unwrap() && *two.fake.shut_down.lock().unwrap());
+    assert!(*one.fake.shut_down.lock() && *two.fake.shut_down.lock());
 }
 
 #[tokio::test]
@@ -172,8 +172,8 @@ async fn separates_groups_and_skips_outdated_shims() {
     assert!(pool.resume(5, service(9), None).is_none());
     assert_eq!(pool.outdated(), [1, 4]);
     pool.end_idle(false).await;
-    assert!(*all[3].fake.shut_down.lock().unwrap());
-    assert!(!*all[0].fake.shut_down.lock().unwrap(), "it has a task");
+    assert!(*all[3].fake.shut_down.lock());
+    assert!(!*all[0].fake.shut_down.lock(), "it has a task");
     drop(held);
 }
 

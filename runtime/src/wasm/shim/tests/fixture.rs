@@ -5,12 +5,13 @@ use super::super::record::Record;
 use super::super::{Group, Pool, Settings, SharedDialer, Shim};
 use async_trait::async_trait;
 use containerd_shim_protos::{api, shim_async};
+use parking_lot::Mutex;
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketType};
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use tokio::sync::watch;
 use ttrpc::Code;
 use ttrpc::r#async::transport::Listener;
@@ -52,7 +53,7 @@ fn status<T>(code: Code, text: &str) -> ttrpc::Result<T> {
 impl Fake {
     /// Ends a task.
     pub fn end(&self, id: &str, code: u32) {
-        let tasks = self.tasks.lock().unwrap();
+        let tasks = self.tasks.lock();
         let report = ExitReport {
             code,
             reason: (code != 0).then(|| "trap: unreachable".to_owned()),
@@ -68,14 +69,14 @@ impl Fake {
     }
     /// Forgets a task as if it had never been created.
     pub fn forget(&self, id: &str) {
-        self.tasks.lock().unwrap().remove(id);
+        self.tasks.lock().remove(id);
     }
     pub fn count(&self) -> usize {
-        self.tasks.lock().unwrap().len()
+        self.tasks.lock().len()
     }
     /// Exit channel of a task.
     fn exit(&self, id: &str) -> ttrpc::Result<watch::Receiver<Option<u32>>> {
-        match self.tasks.lock().unwrap().get(id) {
+        match self.tasks.lock().get(id) {
             Some(task) => Ok(task.exit.as_ref().unwrap().subscribe()),
             None => status(Code::NOT_FOUND, "task not found"),
         }
@@ -102,17 +103,11 @@ impl shim_async::Task for Api {
         _: &TtrpcContext,
         request: api::CreateTaskRequest,
     ) -> ttrpc::Result<api::CreateTaskResponse> {
-        let mut tasks = self.0.tasks.lock().unwrap();
+        let mut tasks = self.0.tasks.lock();
         if tasks.contains_key(&request.id) {
             return status(Code::ALREADY_EXISTS, "task exists");
         }
-        if self
-            .0
-            .room
-            .lock()
-            .unwrap()
-            .is_some_and(|room| tasks.len() >= room)
-        {
+        if self.0.room.lock().is_some_and(|room| tasks.len() >= room) {
             return status(Code::RESOURCE_EXHAUSTED, "no room");
         }
         if !Path::new(&request.bundle).join("config.json").exists() {
@@ -134,7 +129,7 @@ impl shim_async::Task for Api {
         _: &TtrpcContext,
         request: api::StartRequest,
     ) -> ttrpc::Result<api::StartResponse> {
-        match self.0.tasks.lock().unwrap().get_mut(&request.id) {
+        match self.0.tasks.lock().get_mut(&request.id) {
             None => status(Code::NOT_FOUND, "task not found"),
             Some(task) if task.started => status(Code::FAILED_PRECONDITION, "was started before"),
             Some(task) => {
@@ -152,7 +147,7 @@ impl shim_async::Task for Api {
         request: api::StateRequest,
     ) -> ttrpc::Result<api::StateResponse> {
         let exit = *self.0.exit(&request.id)?.borrow();
-        let started = self.0.tasks.lock().unwrap()[&request.id].started;
+        let started = self.0.tasks.lock()[&request.id].started;
         let state = match (exit, started) {
             (Some(_), _) => api::Status::STOPPED,
             (None, true) => api::Status::RUNNING,
@@ -189,7 +184,7 @@ impl shim_async::Task for Api {
         if self.0.exit(&request.id)?.borrow().is_some() {
             return status(Code::FAILED_PRECONDITION, "has ended");
         }
-        self.0.signals.lock().unwrap().push(request.signal);
+        self.0.signals.lock().push(request.signal);
         self.0.end(&request.id, 128 + request.signal);
         Ok(api::Empty::default())
     }
@@ -199,11 +194,11 @@ impl shim_async::Task for Api {
         request: api::DeleteRequest,
     ) -> ttrpc::Result<api::DeleteResponse> {
         let running = self.0.exit(&request.id)?.borrow().is_none()
-            && self.0.tasks.lock().unwrap()[&request.id].started;
+            && self.0.tasks.lock()[&request.id].started;
         if running {
             return status(Code::FAILED_PRECONDITION, "is running");
         }
-        self.0.tasks.lock().unwrap().remove(&request.id);
+        self.0.tasks.lock().remove(&request.id);
         Ok(api::DeleteResponse::default())
     }
     async fn shutdown(
@@ -211,7 +206,7 @@ impl shim_async::Task for Api {
         _: &TtrpcContext,
         _: api::ShutdownRequest,
     ) -> ttrpc::Result<api::Empty> {
-        *self.0.shut_down.lock().unwrap() = true;
+        *self.0.shut_down.lock() = true;
         Ok(api::Empty::default())
     }
 }
@@ -240,10 +235,7 @@ impl ListeningShim {
             (listener, streams.clone()),
             |(listener, streams)| async move {
                 let (stream, _) = listener.accept().await.unwrap();
-                streams
-                    .lock()
-                    .unwrap()
-                    .push(rustix::io::dup(&stream).unwrap());
+                streams.lock().push(rustix::io::dup(&stream).unwrap());
                 Some((Ok(stream), (listener, streams)))
             },
         );
@@ -262,7 +254,7 @@ impl ListeningShim {
 
     /// Closes everything, like `kill -9`.
     pub fn die(&self) {
-        for stream in self.streams.lock().unwrap().drain(..) {
+        for stream in self.streams.lock().drain(..) {
             rustix::net::shutdown(stream, rustix::net::Shutdown::Both).unwrap();
         }
     }

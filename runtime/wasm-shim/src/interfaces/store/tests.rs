@@ -19,7 +19,7 @@ fn values_survive_in_their_buckets() {
     assert_eq!(one.get("a").unwrap(), None);
     assert!(one.folder().unwrap().is_none());
     assert_eq!(two.get("a").unwrap().as_deref(), Some(&b"2"[..]));
-    let totals = two.totals(&mut two.lock().unwrap()).unwrap();
+    let totals = two.totals(&mut two.lock()).unwrap();
     assert_eq!(totals, two.count().unwrap());
     assert_eq!(totals.values, 1);
 }
@@ -102,7 +102,7 @@ fn refuses_what_exceeds_its_limits() {
         values: MAX_VALUES,
         bytes: MAX_STORE,
     };
-    store_totals(&mut bucket.lock().unwrap(), full).unwrap();
+    store_totals(&mut bucket.lock(), full).unwrap();
     bucket.set("k", b"v").unwrap();
     assert!(full.after(None, Some(1)).check().is_err());
     assert!(full.after(Some(5), Some(5)).check().is_ok());

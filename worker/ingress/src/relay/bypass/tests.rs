@@ -21,10 +21,10 @@ impl Carrier for Script {
         true
     }
     fn prepare(&self, _: NodeId) {
-        self.calls.lock().unwrap().push("prepare".into());
+        self.calls.lock().push("prepare".into());
     }
     fn renew(&self, _: NodeId) {
-        self.calls.lock().unwrap().push("renew".into());
+        self.calls.lock().push("renew".into());
     }
     async fn offer(
         &self,
@@ -33,8 +33,8 @@ impl Carrier for Script {
         _: BorrowedFd<'_>,
         limit: Duration,
     ) -> wsw_runtime::Result<Option<HandoverOutcome>> {
-        self.calls.lock().unwrap().push(format!("{limit:?}"));
-        let answer = self.answers.lock().unwrap().pop_front().flatten();
+        self.calls.lock().push(format!("{limit:?}"));
+        let answer = self.answers.lock().pop_front().flatten();
         if answer.is_none() {
             tokio::time::sleep(limit).await;
         }
@@ -52,7 +52,7 @@ struct Case {
 impl Case {
     fn new(answers: &[Option<HandoverOutcome>]) -> Self {
         let (ways, script) = (Ways::default(), Arc::new(Script::default()));
-        script.answers.lock().unwrap().extend(answers);
+        script.answers.lock().extend(answers);
         ways.lock().carrier = Some(Arc::<Script>::downgrade(&script));
         let opening = Opening {
             service: service_id(1),
@@ -81,7 +81,7 @@ impl Case {
     }
 
     fn calls(&self) -> String {
-        std::mem::take(&mut *self.script.calls.lock().unwrap()).join(" ")
+        std::mem::take(&mut *self.script.calls.lock()).join(" ")
     }
 }
 
