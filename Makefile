@@ -1,7 +1,7 @@
 # Each target runs a script in scripts/, which documents the details.
 .PHONY: demo check test test-long stress lint guests bench fuzz vm release dist
 
-demo:            ## the demo, in a temporary folder (KEEP=1 leaves the node running)
+demo:            ## the demo, in a temporary directory (KEEP=1 leaves the node running)
 	@scripts/demo
 
 check:           ## formatting, rules of the source tree, links of the manual
@@ -28,7 +28,7 @@ bench:           ## the figures of docs/performance.md, on this machine
 fuzz:            ## corrupted input and simulated clusters with new seeds
 	@scripts/test-long fuzz simulation
 
-vm:              ## tests that need another kernel (control groups of version 2, AppArmor, netem), in a virtual machine
+vm:              ## tests that need another kernel (cgroup v2, AppArmor, netem), in a virtual machine
 	@scripts/vm
 
 release:         ## the binary that `cargo install` builds

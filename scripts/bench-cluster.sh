@@ -8,11 +8,11 @@ switch=wswb-$$ base='' execs='' members=0
 declare -A pids=()
 spinners=()
 
-# network NODES: creates namespaces, links and folders.
+# network NODES: creates namespaces, links and directories.
 network() {
   local n
   [ "$(id -u)" = 0 ] || die "measuring several nodes needs root (network namespaces)"
-  base=$(mktemp -d "${TMPDIR:-/tmp}/wXXXXX") execs=$(mktemp -d "$memory_folder/wXXXXX") members=$1
+  base=$(mktemp -d "${TMPDIR:-/tmp}/wXXXXX") execs=$(mktemp -d "$memory_directory/wXXXXX") members=$1
   chmod 755 "$base" "$execs"
   ip netns add "$switch" && ip -n "$switch" link add br0 type bridge && ip -n "$switch" link set br0 up
   for n in $(seq "$1"); do

@@ -1,10 +1,10 @@
 # shellcheck shell=bash
 # Figures of containers, compared with Debian's Docker in swarm mode on the same machine;
 # `scripts/bench` sources this file. Owns: the image, and the Docker daemon.
-# Needs root. Docker's programs are unpacked in the cache folder and not installed; the daemon has
+# Needs root. Docker's programs are unpacked in the cache directory and not installed; the daemon has
 # its own data root, exec root and socket.
 
-docker_folder='' docker_pid='' docker_gateway='' docker_programs=$cache/dockerd-debian
+docker_directory='' docker_pid='' docker_gateway='' docker_programs=$cache/dockerd-debian
 
 # make_image FILE [MB]: creates a small image in the format of `docker save`, with a layer of
 # incompressible data if MB is given.
@@ -30,17 +30,17 @@ start_docker() {
     unpack_deb bookworm docker.io "$docker_programs.part" && mv "$docker_programs.part" "$docker_programs"
   fi
   have iptables || install_packages iptables
-  docker_folder=$(mktemp -d "${TMPDIR:-/tmp}/dXXXXX")
+  docker_directory=$(mktemp -d "${TMPDIR:-/tmp}/dXXXXX")
   # Docker's swarm mode creates this bridge and does not remove it.
   docker_gateway=$(ip -o link show docker_gwbridge 2>/dev/null || true)
   # Docker only creates its default bridge, which another daemon may use.
   ip link add docker-wsw type bridge && ip addr add 172.31.77.1/24 dev docker-wsw && ip link set docker-wsw up
-  PATH=$docker_programs/usr/sbin:$docker_programs/usr/bin:$PATH "$docker_programs/usr/sbin/dockerd" -H "unix://$docker_folder/s" --data-root "$docker_folder/d" --exec-root "$docker_folder/e" \
-    --pidfile "$docker_folder/pid" --bridge docker-wsw >"$docker_folder/log" 2>&1 &
+  PATH=$docker_programs/usr/sbin:$docker_programs/usr/bin:$PATH "$docker_programs/usr/sbin/dockerd" -H "unix://$docker_directory/s" --data-root "$docker_directory/d" --exec-root "$docker_directory/e" \
+    --pidfile "$docker_directory/pid" --bridge docker-wsw >"$docker_directory/log" 2>&1 &
   docker_pid=$!
-  other() { DOCKER_HOST=unix://$docker_folder/s "$docker_programs/usr/bin/docker" "$@"; }
+  other() { DOCKER_HOST=unix://$docker_directory/s "$docker_programs/usr/bin/docker" "$@"; }
   until other version >/dev/null 2>&1; do
-    kill -0 "$docker_pid" 2>/dev/null || { tail -n 3 "$docker_folder/log" >&2; return 1; }
+    kill -0 "$docker_pid" 2>/dev/null || { tail -n 3 "$docker_directory/log" >&2; return 1; }
     sleep 0.1
   done
   other swarm init --advertise-addr 127.0.0.1 --listen-addr 127.0.0.1:23799 >/dev/null
@@ -50,10 +50,10 @@ stop_docker() {
   other swarm leave --force >/dev/null 2>&1 || true
   kill "$docker_pid" 2>/dev/null || true
   wait "$docker_pid" 2>/dev/null || true
-  awk -v f="$docker_folder/" 'index($2, f) == 1 { print $2 }' /proc/mounts | sort -r | xargs -r umount -l 2>/dev/null || true
+  awk -v f="$docker_directory/" 'index($2, f) == 1 { print $2 }' /proc/mounts | sort -r | xargs -r umount -l 2>/dev/null || true
   ip link delete docker-wsw 2>/dev/null || true
   [ -n "$docker_gateway" ] || ip link delete docker_gwbridge 2>/dev/null || true
-  rm -rf --one-file-system "$docker_folder"
+  rm -rf --one-file-system "$docker_directory"
   docker_pid=
 }
 
@@ -76,7 +76,7 @@ processes() { echo $(($(tails) - others)); }
 ours() { "$wsw" "$@"; }
 ours_memory() { memory; }
 # Memory of dockerd, its containerd and their shims.
-other_memory() { pss "$docker_pid" $(pgrep -f "$docker_folder/" | grep -vx "$docker_pid"); }
+other_memory() { pss "$docker_pid" $(pgrep -f "$docker_directory/" | grep -vx "$docker_pid"); }
 
 # contained CLIENT: prints the times for creating a service, scaling 1 → 50 and 50 → 1, and starting
 # 32 at once, one per line.

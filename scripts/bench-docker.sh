@@ -5,7 +5,7 @@
 # network, mount and process namespaces of its own, so that its processes end with the first of them.
 # Owns: both engines with their data.
 
-engines='' engines_exec='' # folders of both engines
+engines='' engines_exec='' # directories of both engines
 declare -A engine_pid=()   # of `unshare`
 # `scripts/setup` fetches this client if the installed one is older.
 stock_client=$cache/docker-newest/usr/bin/docker
@@ -13,16 +13,16 @@ stock_client=$cache/docker-newest/usr/bin/docker
 # on ENGINE ARGUMENT…: runs the stock client with `wsw` or `docker`.
 on() { DOCKER_CONFIG=$engines/config DOCKER_HOST=unix://$engines/$1/s "$stock_client" "${@:2}"; }
 
-# Prints the first of the usual folders that can hold the layers of overlay file systems. On others,
+# Prints the first of the usual directories that can hold the layers of overlay file systems. On others,
 # Docker copies whole images (`vfs`), which would be an unfair comparison.
-overlay_folder() {
-  local base folder result
-  for base in "${TMPDIR:-/tmp}" /var/lib "$memory_folder"; do
-    folder=$(mktemp -d "$base/bXXXXX") || continue
-    mkdir "$folder/lower" "$folder/upper" "$folder/work" "$folder/all"
+overlay_directory() {
+  local base directory result
+  for base in "${TMPDIR:-/tmp}" /var/lib "$memory_directory"; do
+    directory=$(mktemp -d "$base/bXXXXX") || continue
+    mkdir "$directory/lower" "$directory/upper" "$directory/work" "$directory/all"
     result=0
-    unshare --mount mount -t overlay -o "lowerdir=$folder/lower,upperdir=$folder/upper,workdir=$folder/work" overlay "$folder/all" 2>/dev/null || result=1
-    rm -rf "$folder"
+    unshare --mount mount -t overlay -o "lowerdir=$directory/lower,upperdir=$directory/upper,workdir=$directory/work" overlay "$directory/all" 2>/dev/null || result=1
+    rm -rf "$directory"
     [ "$result" = 1 ] || { echo "$base" && return 0; }
   done
   return 1
@@ -30,9 +30,9 @@ overlay_folder() {
 
 # start_engine NAME COMMAND…: starts a daemon that listens at $engines/NAME/s.
 start_engine() {
-  local name=$1 folder=$engines/$1
+  local name=$1 directory=$engines/$1
   shift
-  mkdir "$folder/cgroup"
+  mkdir "$directory/cgroup"
   # Docker reads the state of its interfaces in /sys, which shows those of the network namespace where
   # it was mounted, and waits if they are missing. The shell reaps the shims.
   # shellcheck disable=SC2016
@@ -44,10 +44,10 @@ start_engine() {
     ip link set lo up
     "$@" &
     trap "kill $!" TERM
-    wait || wait' "$folder/cgroup" "$@" >"$folder/log" 2>&1 &
+    wait || wait' "$directory/cgroup" "$@" >"$directory/log" 2>&1 &
   engine_pid[$name]=$!
   until on "$name" version >/dev/null 2>&1; do
-    kill -0 "${engine_pid[$name]}" 2>/dev/null || { tail -n 3 "$folder/log" >&2 && return 1; }
+    kill -0 "${engine_pid[$name]}" 2>/dev/null || { tail -n 3 "$directory/log" >&2 && return 1; }
     sleep 0.05
   done
 }
@@ -61,9 +61,9 @@ prepare_engine() {
 start_engines() { # [FLAG OF DOCKERD…]
   local base tree
   fetch_dockerd || return 1
-  base=$(overlay_folder) || { say "no folder can hold an overlay file system" && return 1; }
+  base=$(overlay_directory) || { say "no directory can hold an overlay file system" && return 1; }
   engines=$(mktemp -d "$base/bXXXXX")
-  engines_exec=$(mktemp -d "$memory_folder/bXXXXX")
+  engines_exec=$(mktemp -d "$memory_directory/bXXXXX")
   chmod 755 "$engines" "$engines_exec"
   mkdir -p "$engines/wsw" "$engines/docker" "$engines/config/cli-plugins"
   ln -s "$cache/docker-buildx/docker-buildx" "$cache/docker-compose/docker-compose" "$engines/config/cli-plugins/"
@@ -87,7 +87,7 @@ stop_engines() {
   [ -n "$engines" ] || return 0
   for name in "${!engine_pid[@]}"; do
     pid=${engine_pid[$name]}
-    # Removes containers first, because their control groups would outlive the namespaces.
+    # Removes containers first, because their cgroups would outlive the namespaces.
     containers=$(on "$name" ps -aq 2>/dev/null) || true
     # shellcheck disable=SC2086
     [ -z "$containers" ] || on "$name" rm -f $containers >/dev/null 2>&1 || true

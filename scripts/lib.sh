@@ -1,5 +1,5 @@
-# Functions shared by the scripts in this folder; source it, do not run it. Owns: messages, the
-# cache folder, apt, the dockerd that comparisons use, the names and compilers of other targets.
+# Functions shared by the scripts in this directory; source it, do not run it. Owns: messages, the
+# cache directory, apt, the dockerd that comparisons use, the names and compilers of other targets.
 # shellcheck shell=bash
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
@@ -63,7 +63,7 @@ install_container_programs() {
     try_install_packages containerd runc crun busybox-static nftables iproute2 tini || true
 }
 
-# Installs Node.js and, in the cache folder, the packages that check and test the dashboard's page.
+# Installs Node.js and, in the cache directory, the packages that check and test the dashboard's page.
 # Returns failure if Node.js cannot be installed.
 page_tools=$cache/page-tools
 install_page_tools() {
@@ -100,54 +100,54 @@ other_apt() {
   "$program" "${options[@]}" "$@"
 }
 
-# unpack_deb SUITE PACKAGE[=VERSION] FOLDER: fetches a package and unpacks it in FOLDER; installs
+# unpack_deb SUITE PACKAGE[=VERSION] DIRECTORY: fetches a package and unpacks it in DIRECTORY; installs
 # nothing.
 unpack_deb() {
-  local suite=$1 package=$2 folder=$3 work
+  local suite=$1 package=$2 directory=$3 work
   work=$(mktemp -d)
   # shellcheck disable=SC2164
-  (cd "$work" && other_apt "$suite" apt-get download -q "$package" >&2 && dpkg -x ./*.deb "$folder")
+  (cd "$work" && other_apt "$suite" apt-get download -q "$package" >&2 && dpkg -x ./*.deb "$directory")
   local result=$?
   rm -rf "$work"
   return $result
 }
 
-# Unpacks Docker's engine from Debian's development suite in the cache folder, for comparisons.
+# Unpacks Docker's engine from Debian's development suite in the cache directory, for comparisons.
 engine_programs=$cache/dockerd-newest
 fetch_dockerd() {
-  local codename folder=$engine_programs.part
+  local codename directory=$engine_programs.part
   [ ! -x "$engine_programs/usr/sbin/dockerd" ] || return 0
   say "fetching Docker's engine"
-  rm -rf "$folder"
-  unpack_deb sid docker.io "$folder" || return 1
+  rm -rf "$directory"
+  unpack_deb sid docker.io "$directory" || return 1
   # The engine redirects the DNS queries of containers with iptables; names of services do not
   # resolve without it. Installing the package would create these links.
   codename=$(. /etc/os-release && echo "$VERSION_CODENAME")
-  unpack_deb "$codename" iptables "$folder" || return 1
-  ln -s xtables-nft-multi "$folder/usr/sbin/iptables"
-  ln -s xtables-nft-multi "$folder/usr/sbin/ip6tables"
-  mv "$folder" "$engine_programs"
+  unpack_deb "$codename" iptables "$directory" || return 1
+  ln -s xtables-nft-multi "$directory/usr/sbin/iptables"
+  ln -s xtables-nft-multi "$directory/usr/sbin/ip6tables"
+  mv "$directory" "$engine_programs"
 }
 
-# Unpacks firewalld, ufw and iptables in the cache folder. Installing them would start a firewall.
+# Unpacks firewalld, ufw and iptables in the cache directory. Installing them would start a firewall.
 fetch_firewalls() {
-  local codename package folder=$cache/firewalls
+  local codename package directory=$cache/firewalls
   install_packages dbus-daemon dbus-system-bus-common polkitd python3-dbus python3-gi
-  [ ! -d "$folder" ] || return 0
+  [ ! -d "$directory" ] || return 0
   codename=$(. /etc/os-release && echo "$VERSION_CODENAME")
   for package in firewalld python3-{firewall,nftables} ufw iptables libip{4,6}tc2 libnfnetlink0 libnetfilter-conntrack3; do
-    unpack_deb "$codename" "$package" "$folder.part" || return 1
+    unpack_deb "$codename" "$package" "$directory.part" || return 1
   done
-  mv "$folder.part" "$folder"
+  mv "$directory.part" "$directory"
 }
 
-# Sets cargo's environment for a complete build: one target folder per machine, so that all
+# Sets cargo's environment for a complete build: one target directory per machine, so that all
 # checkouts share the compiled crates, and no incremental files.
 cargo_environment() {
   local shared=${HOME:-}/.cache/wsw-target
   if [ -z "${CARGO_TARGET_DIR:-}" ]; then
     if [ -n "${HOME:-}" ] && mkdir -p "$shared" 2>/dev/null && [ -w "$shared" ]; then
-      # The folder only grows (`make test-long` fills about 15 GB): clear it above 30 GB.
+      # The directory only grows (`make test-long` fills about 15 GB): clear it above 30 GB.
       if [ "$(du -s --block-size=1G "$shared" | cut -f 1)" -gt 30 ]; then
         say "$shared is over 30 GB: starting over"
         rm -rf "${shared:?}"/*
@@ -206,11 +206,11 @@ debian_architecture() { # TRIPLE
 # default one. `scripts/setup-target` writes it.
 toolchain_file() { echo "$cache/toolchain-$1"; } # TRIPLE
 
-# Prints the folder of the toolchain's own linker, lld; fails for toolchains without it, such as Debian's.
-lld_folder() {
-  local folder
-  folder=$(rustc --print sysroot)/lib/rustlib/$(host_target)/bin/gcc-ld
-  [ -d "$folder" ] && echo "$folder"
+# Prints the directory of the toolchain's own linker, lld; fails for toolchains without it, such as Debian's.
+lld_directory() {
+  local directory
+  directory=$(rustc --print sysroot)/lib/rustlib/$(host_target)/bin/gcc-ld
+  [ -d "$directory" ] && echo "$directory"
 }
 
 # Sets the environment for `cargo build --target TRIPLE` after `scripts/setup-target TRIPLE`: the
@@ -224,7 +224,7 @@ target_environment() { # TRIPLE
   name=${1//-/_}
   export "CARGO_TARGET_${name^^}_LINKER=$prefix-gcc" "CC_$name=$prefix-gcc" "CXX_$name=$prefix-g++" "AR_$name=$prefix-ar"
   # GNU ld needs minutes and gigabytes for a program of this size.
-  ! lld=$(lld_folder) || rust_flags+=("-Clink-arg=-B$lld" -Clink-arg=-fuse-ld=lld)
+  ! lld=$(lld_directory) || rust_flags+=("-Clink-arg=-B$lld" -Clink-arg=-fuse-ld=lld)
   # Thumb-2 instructions, as in Debian's armhf, take a quarter less space. The compiler would warn once
   # per crate that the option's name is not stable.
   [[ $1 != armv7-* ]] || rust_flags+=(-Ctarget-feature=+thumb-mode -Awarnings)

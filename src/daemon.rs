@@ -245,8 +245,8 @@ mod tests {
 
     #[test]
     fn notifies_systemd_at_paths_and_abstract_names() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("n").into_os_string();
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("n").into_os_string();
         let name = format!("@wsw-test-{}", std::process::id());
         for text in [path, name.into()] {
             let address = notify_address(&text).unwrap();

@@ -25,7 +25,7 @@ pub struct PathStat {
 /// Options for unpacking an archive in a container.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Extract {
-    /// Refuses to replace a folder by another kind of file, or the reverse.
+    /// Refuses to replace a directory by another kind of file, or the reverse.
     pub keeps_kinds: bool,
     /// Gives everything that is created to the container's user, if it has one.
     pub for_user: bool,

@@ -117,7 +117,7 @@ macro_rules! ids {
 ids! {
     /// A cluster (a swarm).
     ClusterId;
-    /// A node, for as long as it keeps its identity folder.
+    /// A node, for as long as it keeps its identity directory.
     NodeId;
     /// A service.
     ServiceId;

@@ -114,7 +114,7 @@ pub struct PayloadRef {
 /// File of a task with the content of a payload.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PayloadFile {
-    /// Absolute path, or a name in the default folder of the kind.
+    /// Absolute path, or a name in the default directory of the kind.
     pub target: String,
     /// Numeric ids as text, as in Docker's API.
     pub uid: String,

@@ -16,9 +16,9 @@ pub struct Sandbox {
     pub ipv6: BTreeMap<Option<NetworkId>, Ipv6Link>,
     /// File of its network namespace.
     pub namespace: String,
-    /// Folder of its `hosts`, `hostname` and `resolv.conf`, and of its root file system.
+    /// Directory of its `hosts`, `hostname` and `resolv.conf`, and of its root file system.
     pub bundle: String,
-    /// Folder of the overlay's `upper` and `work` directories.
+    /// Directory of the overlay's `upper` and `work` directories.
     pub writable: String,
     /// The node's AppArmor profile for containers; empty without one.
     pub apparmor: String,

@@ -20,7 +20,7 @@ pub struct Volume {
     pub created: Time,
     pub labels: BTreeMap<String, String>,
     pub options: BTreeMap<String, String>,
-    /// Folder of its content on the node.
+    /// Directory of its content on the node.
     pub mountpoint: PathBuf,
     /// Tasks that use it.
     pub users: Vec<TaskId>,

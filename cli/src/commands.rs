@@ -1,4 +1,4 @@
-//! The command tree: docker's groups and names. Each group's folder has the table of its commands in
+//! The command tree: docker's groups and names. Each group's directory has the table of its commands in
 //! `commands.rs`: name, arguments, flags and the function that runs it.
 //!
 //! Owns: the root, and the commands that belong to no group.

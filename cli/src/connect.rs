@@ -97,19 +97,19 @@ fn tls(root: &Matches) -> Result<Option<TlsFiles>, Error> {
     if !is_on {
         return Ok(None);
     }
-    let folder = variable("DOCKER_CERT_PATH")
+    let directory = variable("DOCKER_CERT_PATH")
         .map(PathBuf::from)
         .or_else(|| Some(settings::path()?.parent()?.to_owned()))
         .unwrap_or_default();
     let file = |flag: &str, name: &str| match root.text(flag) {
         Some(path) => Some(PathBuf::from(path)),
-        None => Some(folder.join(name)).filter(|path| path.exists()),
+        None => Some(directory.join(name)).filter(|path| path.exists()),
     };
     let ca = file("tlscacert", "ca.pem");
     if verifies && ca.is_none() {
         return Err(Error::Plain(format!(
             "could not read CA certificate: there is no {}; name one with --tlscacert",
-            folder.join("ca.pem").display()
+            directory.join("ca.pem").display()
         )));
     }
     Ok(Some(TlsFiles {

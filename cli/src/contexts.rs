@@ -23,13 +23,13 @@ pub struct Endpoint {
 
 /// Finds a context by its name.
 pub fn find(name: &str) -> Result<Endpoint, Error> {
-    let folder = settings::path()
+    let directory = settings::path()
         .and_then(|file| Some(file.parent()?.join("contexts")))
         .unwrap_or_default();
-    read(&folder, name)
+    read(&directory, name)
 }
 
-fn read(folder: &Path, name: &str) -> Result<Endpoint, Error> {
+fn read(directory: &Path, name: &str) -> Result<Endpoint, Error> {
     let failed = |why: &dyn std::fmt::Display| {
         Error::Plain(format!(
             "Failed to initialize: unable to resolve docker endpoint: context {name:?}: {why}"
@@ -39,7 +39,7 @@ fn read(folder: &Path, name: &str) -> Result<Endpoint, Error> {
         .iter()
         .map(|byte| format!("{byte:02x}"))
         .collect();
-    let file = folder.join("meta").join(&id).join("meta.json");
+    let file = directory.join("meta").join(&id).join("meta.json");
     let content = std::fs::read(&file).map_err(|error| {
         failed(&format!(
             "context not found: open {}: {}",
@@ -54,7 +54,10 @@ fn read(folder: &Path, name: &str) -> Result<Endpoint, Error> {
         return Err(failed(&"it names no docker endpoint"));
     }
     let is_unverified = field(endpoint, "SkipTLSVerify").as_bool().unwrap_or(false);
-    let tls = tls(&folder.join("tls").join(&id).join("docker"), is_unverified);
+    let tls = tls(
+        &directory.join("tls").join(&id).join("docker"),
+        is_unverified,
+    );
     if !is_unverified && tls.as_ref().is_some_and(|files| files.ca.is_none()) {
         return Err(failed(&"it has no certificate of an authority (ca.pem)"));
     }
@@ -64,9 +67,9 @@ fn read(folder: &Path, name: &str) -> Result<Endpoint, Error> {
     })
 }
 
-fn tls(folder: &Path, is_unverified: bool) -> Option<TlsFiles> {
+fn tls(directory: &Path, is_unverified: bool) -> Option<TlsFiles> {
     let file = |name: &str| -> Option<PathBuf> {
-        let path = folder.join(name);
+        let path = directory.join(name);
         path.is_file().then_some(path)
     };
     let files = TlsFiles {
@@ -82,22 +85,22 @@ mod tests {
 
     #[test]
     fn reads_the_files_of_docker() {
-        let folder = tempfile::tempdir().unwrap();
-        let missing = read(folder.path(), "far").unwrap_err().to_string();
+        let directory = tempfile::tempdir().unwrap();
+        let missing = read(directory.path(), "far").unwrap_err().to_string();
         assert!(missing.contains("context \"far\": context not found"));
         // SHA-256 of the name.
         let id = "512eea46ceb3921dff4363c7069d89d4964d1d9fccaa0f411851a7aa60a5c868";
-        let meta = folder.path().join("meta").join(id);
+        let meta = directory.path().join("meta").join(id);
         std::fs::create_dir_all(&meta).unwrap();
         let text = r#"{"Name":"far","Metadata":{},"Endpoints":{"docker":{"Host":"tcp://far.test:2376","SkipTLSVerify":false}}}"#;
         std::fs::write(meta.join("meta.json"), text).unwrap();
-        let found = read(folder.path(), "far").unwrap();
+        let found = read(directory.path(), "far").unwrap();
         assert_eq!(found.host, "tcp://far.test:2376");
         assert_eq!(found.tls, None);
-        let certificates = folder.path().join("tls").join(id).join("docker");
+        let certificates = directory.path().join("tls").join(id).join("docker");
         std::fs::create_dir_all(&certificates).unwrap();
         std::fs::write(certificates.join("ca.pem"), "").unwrap();
-        let tls = read(folder.path(), "far").unwrap().tls.unwrap();
+        let tls = read(directory.path(), "far").unwrap().tls.unwrap();
         assert_eq!(tls.ca, Some(certificates.join("ca.pem")));
     }
 }

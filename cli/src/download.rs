@@ -58,17 +58,17 @@ impl<'a> Target<'a> {
 /// Checks the output path like docker. The archive replaces an existing file, so that must be a
 /// regular file: neither a link nor `/dev/null` is replaced.
 fn check(path: &Path) -> Result<(), String> {
-    let folder = path
+    let directory = path
         .parent()
-        .filter(|folder| !folder.as_os_str().is_empty())
+        .filter(|directory| !directory.as_os_str().is_empty())
         .unwrap_or(Path::new("."));
     let invalid = |why: &str| {
         Err(format!(
             "invalid output path: stat {}: {why}",
-            folder.display()
+            directory.display()
         ))
     };
-    match std::fs::metadata(folder) {
+    match std::fs::metadata(directory) {
         Ok(about) if !about.is_dir() => return invalid("not a directory"),
         Err(error) => return invalid(&os_text(&error)),
         Ok(_) => {}
@@ -92,8 +92,8 @@ mod tests {
 
     #[test]
     fn replaces_regular_files_only() {
-        let folder = tempfile::tempdir().unwrap();
-        let at = |name: &str| folder.path().join(name);
+        let directory = tempfile::tempdir().unwrap();
+        let at = |name: &str| directory.path().join(name);
         std::fs::write(at("file"), "x").unwrap();
         std::os::unix::fs::symlink("file", at("link")).unwrap();
         let _socket = std::os::unix::net::UnixListener::bind(at("socket")).unwrap();
@@ -105,7 +105,7 @@ mod tests {
             ),
             (at("socket"), "cannot write to a socket".to_owned()),
             (
-                folder.path().to_owned(),
+                directory.path().to_owned(),
                 "cannot write to a directory".to_owned(),
             ),
             (

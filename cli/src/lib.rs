@@ -106,8 +106,11 @@ fn execute(
             _ => format!("wsw version {version}"),
         });
     };
-    if let Some(folder) = root.text("config").filter(|folder| !folder.is_empty()) {
-        settings::use_folder(folder);
+    if let Some(directory) = root
+        .text("config")
+        .filter(|directory| !directory.is_empty())
+    {
+        settings::use_directory(directory);
     }
     let session = connect::session(root)?;
     let runtime = tokio::runtime::Builder::new_current_thread()

@@ -33,27 +33,27 @@ use super::{
 const INDENT: &str = "\t";
 const AUTHS: &str = "auths";
 
-/// Folder of `--config`.
-static FOLDER: OnceLock<PathBuf> = OnceLock::new();
+/// Directory of `--config`.
+static DIRECTORY: OnceLock<PathBuf> = OnceLock::new();
 
-/// Takes the file from this folder from now on.
-pub fn use_folder(folder: &str) {
+/// Takes the file from this directory from now on.
+pub fn use_directory(directory: &str) {
     // The flag is read once.
-    let _ = FOLDER.set(folder.into());
+    let _ = DIRECTORY.set(directory.into());
 }
 
-/// Returns the file in the folder of `--config`, in `$DOCKER_CONFIG` or in `~/.docker`.
+/// Returns the file in the directory of `--config`, in `$DOCKER_CONFIG` or in `~/.docker`.
 pub fn path() -> Option<PathBuf> {
-    if let Some(folder) = FOLDER.get() {
-        return Some(folder.join("config.json"));
+    if let Some(directory) = DIRECTORY.get() {
+        return Some(directory.join("config.json"));
     }
     let of = |name: &str| {
         std::env::var_os(name)
             .filter(|value| !value.is_empty())
             .map(PathBuf::from)
     };
-    let folder = of("DOCKER_CONFIG").or_else(|| Some(of("HOME")?.join(".docker")))?;
-    Some(folder.join("config.json"))
+    let directory = of("DOCKER_CONFIG").or_else(|| Some(of("HOME")?.join(".docker")))?;
+    Some(directory.join("config.json"))
 }
 
 /// Reads all settings. As with docker, an unreadable file counts as empty after one warning.

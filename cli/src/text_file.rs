@@ -102,13 +102,13 @@ fn last_line(text: &str) -> usize {
 /// by its owner only.
 pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     let target = behind_links(path)?;
-    let folder = target
+    let directory = target
         .parent()
-        .filter(|folder| !folder.as_os_str().is_empty())
+        .filter(|directory| !directory.as_os_str().is_empty())
         .unwrap_or(Path::new("."));
     let name = target.file_name().ok_or(io::ErrorKind::IsADirectory)?;
-    platform::create_private_folder(folder)?;
-    let temp = folder.join(format!(
+    platform::create_private_directory(directory)?;
+    let temp = directory.join(format!(
         ".{}.{:08x}",
         name.to_string_lossy(),
         rand::random::<u32>()
@@ -179,8 +179,8 @@ mod tests {
 
     #[test]
     fn replacing_keeps_links_and_mode() {
-        let folder = tempfile::tempdir().unwrap();
-        let at = |name: &str| folder.path().join(name);
+        let directory = tempfile::tempdir().unwrap();
+        let at = |name: &str| directory.path().join(name);
         fs::create_dir(at("real")).unwrap();
         fs::write(at("real/file"), "old").unwrap();
         fs::set_permissions(at("real/file"), fs::Permissions::from_mode(0o640)).unwrap();
@@ -204,6 +204,6 @@ mod tests {
         );
         symlink("loop", at("loop")).unwrap();
         assert!(replace(&at("loop"), b"x").is_err());
-        assert!(replace(folder.path(), b"x").is_err());
+        assert!(replace(directory.path(), b"x").is_err());
     }
 }

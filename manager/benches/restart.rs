@@ -25,7 +25,7 @@ use wsw_api::spec::{
 use wsw_api::task::{TaskState, TaskStatus};
 use wsw_api::time::Time;
 use wsw_manager::identity::Identity;
-use wsw_manager::raft::disk::{Folder, Sizes};
+use wsw_manager::raft::disk::{Directory, Sizes};
 use wsw_manager::raft::machine::View;
 use wsw_manager::raft::network;
 use wsw_manager::raft::node;
@@ -152,7 +152,7 @@ impl Worker {
 
 fn disk(root: &Path, extension: &str) -> u64 {
     let files = std::fs::read_dir(root.join("raft"))
-        .expect("folder")
+        .expect("directory")
         .map(|entry| entry.expect("entry"));
     files
         .filter(|file| {
@@ -227,24 +227,24 @@ async fn lengthen(root: &Path, tasks: &[TaskId]) {
     let identity = Identity::load(root, None)
         .expect("identity")
         .expect("there");
-    let folder = root.join("raft");
-    let id = node::read_id(&folder).expect("id").expect("there");
+    let directory = root.join("raft");
+    let id = node::read_id(&directory).expect("id").expect("there");
     let sizes = Sizes {
         kept: 2 * LOG_BYTES,
         ..Sizes::default()
     };
-    let folder = Folder {
+    let directory = Directory {
         sizes,
-        ..Folder::of_machine(folder, identity.data_key)
+        ..Directory::of_machine(directory, identity.data_key)
     };
     let place = node::RaftConfig {
-        folder,
+        directory,
         id,
         cluster: "bench".into(),
         timing: node::Timing::Lan,
     };
     let view = Arc::new(View::default());
-    let network = network::Network::alone(place.folder.clone());
+    let network = network::Network::alone(place.directory.clone());
     let raft = node::Node::<TokioRuntime>::open(&place, view.clone(), network)
         .await
         .expect("opened");
@@ -285,7 +285,7 @@ async fn lengthen(root: &Path, tasks: &[TaskId]) {
 fn main() {
     let runtime = tokio::runtime::Runtime::new().expect("runtime");
     runtime.block_on(async {
-        let root = tempfile::tempdir().expect("folder");
+        let root = tempfile::tempdir().expect("directory");
         let tasks = grow(root.path()).await;
         let mut took = Vec::new();
         for _ in 0..RESTARTS {

@@ -68,7 +68,7 @@ fn resident() -> u64 {
 }
 
 async fn manager() {
-    let root = tempfile::tempdir().expect("a folder");
+    let root = tempfile::tempdir().expect("a directory");
     let config = Config {
         data_root: root.path().to_owned(),
         advertise_addr: SocketAddr::from((ANY, 2377)),
@@ -96,7 +96,7 @@ async fn manager() {
     )
     .expect("a port");
     let root_file = root.path().join("root.pem");
-    std::fs::write(&root_file, &identity.root).expect("the folder is ours");
+    std::fs::write(&root_file, &identity.root).expect("the directory is ours");
     let token = manager
         .store()
         .cluster()

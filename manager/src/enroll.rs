@@ -1,7 +1,7 @@
 //! Enrolment of this manager: reports its Raft id and address to the leader until the state
 //! contains them.
 //!
-//! Used by new and promoted managers, after the loss of the `raft/` folder, and after a change of
+//! Used by new and promoted managers, after the loss of the `raft/` directory, and after a change of
 //! address. Also keeps connections to the managers that do not lead, because an election has no
 //! time for a handshake.
 //!

@@ -1,4 +1,4 @@
-//! Crash-safe files and folders: written under a temporary name, synced and renamed; removed in one
+//! Crash-safe files and directories: written under a temporary name, synced and renamed; removed in one
 //! step.
 //!
 //! Invariant: a file with its final name is complete. Never: knows the content of a file.
@@ -7,14 +7,14 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use wsw_archive::files::sync_folder;
+use wsw_archive::files::sync_directory;
 use wsw_archive::{AtomicFile, Durability};
 
 /// Suffix of an incomplete file. One found at start was left by a crash and is removed.
 pub const TEMPORARY: &str = ".tmp";
-/// Infix in the name of a folder that is being deleted.
+/// Infix in the name of a directory that is being deleted.
 const REMOVED: &str = ".removed-";
-/// Number of names tried for a folder to be deleted: each left-over of a crash occupies one.
+/// Number of names tried for a directory to be deleted: each left-over of a crash occupies one.
 const MAX_REMOVED: u32 = 1_000;
 
 /// Writes or replaces a file in one step, readable by this user only.
@@ -40,13 +40,13 @@ pub fn temporary(path: &Path) -> PathBuf {
     name.into()
 }
 
-/// Syncs the folder that contains `path`, which makes its file names durable.
+/// Syncs the directory that contains `path`, which makes its file names durable.
 pub fn sync_parent(path: &Path) -> io::Result<()> {
-    path.parent().map_or(Ok(()), sync_folder)
+    path.parent().map_or(Ok(()), sync_directory)
 }
 
-/// Creates a folder that only this user may enter. An existing folder is not changed.
-pub fn create_folder(path: &Path) -> io::Result<()> {
+/// Creates a directory that only this user may enter. An existing directory is not changed.
+pub fn create_directory(path: &Path) -> io::Result<()> {
     fs::DirBuilder::new()
         .recursive(true)
         .mode(0o700)
@@ -54,12 +54,12 @@ pub fn create_folder(path: &Path) -> io::Result<()> {
     sync_parent(path)
 }
 
-/// Renames a folder away, then deletes it. A missing folder is no error.
-pub fn remove_folder(path: &Path) -> io::Result<()> {
+/// Renames a directory away, then deletes it. A missing directory is no error.
+pub fn remove_directory(path: &Path) -> io::Result<()> {
     let Some(name) = path.file_name().and_then(|name| name.to_str()) else {
         return Err(io::Error::new(
             io::ErrorKind::InvalidInput,
-            "a folder without a name",
+            "a directory without a name",
         ));
     };
     for number in 0..MAX_REMOVED {
@@ -80,11 +80,11 @@ pub fn remove_folder(path: &Path) -> io::Result<()> {
     }
     Err(io::Error::new(
         io::ErrorKind::AlreadyExists,
-        "too many left-overs of removed folders",
+        "too many left-overs of removed directories",
     ))
 }
 
-/// Deletes folders whose removal was interrupted by a crash.
+/// Deletes directories whose removal was interrupted by a crash.
 pub fn remove_leftovers(parent: &Path) -> io::Result<()> {
     let entries = match fs::read_dir(parent) {
         Ok(entries) => entries,
@@ -120,8 +120,8 @@ mod tests {
 
     #[test]
     fn private_file_is_replaced_in_one_step() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("key");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("key");
         write_private(&path, b"first").unwrap();
         write_private(&path, b"second").unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"second");
@@ -129,19 +129,19 @@ mod tests {
             fs::metadata(&path).unwrap().permissions().mode() & 0o777,
             0o600
         );
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
     }
 
     #[test]
-    fn folder_removal_completes_after_an_interrupted_one() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("raft");
-        fs::create_dir_all(folder.path().join("raft.removed-0/old")).unwrap();
+    fn directory_removal_completes_after_an_interrupted_one() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("raft");
+        fs::create_dir_all(directory.path().join("raft.removed-0/old")).unwrap();
         fs::create_dir_all(path.join("inside")).unwrap();
-        remove_folder(&path).unwrap();
+        remove_directory(&path).unwrap();
         assert!(!path.exists());
-        remove_folder(&path).unwrap();
-        remove_leftovers(folder.path()).unwrap();
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+        remove_directory(&path).unwrap();
+        remove_leftovers(directory.path()).unwrap();
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
     }
 }

@@ -14,7 +14,7 @@ use crate::leader::members;
 use crate::manager::Manager;
 use crate::managers::{manager_name, peers, role};
 use crate::raft::RaftOf;
-use crate::raft::disk::Folder;
+use crate::raft::disk::Directory;
 use crate::raft::node::Timing;
 use crate::raft::reversion::REVERTED;
 use crate::raft::space::RESERVE_BYTES;
@@ -183,7 +183,7 @@ impl<RT: AsyncRuntime> Manager<RT> {
 
     /// Returns why this manager cannot write its log, if that is so.
     pub(crate) fn storage_problem(&self) -> Option<String> {
-        let Folder { disk, path, .. } = self.folder();
+        let Directory { disk, path, .. } = self.directory();
         let cause = if disk
             .free(path)
             .is_ok_and(|free| free < RESERVE_BYTES as u64)
@@ -473,8 +473,8 @@ impl<RT: AsyncRuntime> Manager<RT> {
     }
 
     /// Location and encryption key of the snapshots.
-    pub(crate) fn folder(&self) -> &Folder {
-        &self.0.raft_config.folder
+    pub(crate) fn directory(&self) -> &Directory {
+        &self.0.raft_config.directory
     }
 
     /// Lists the managers that do not answer this one, which leads.

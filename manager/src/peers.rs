@@ -212,7 +212,7 @@ async fn append_answer<RT: AsyncRuntime>(
             Ok(response) => {
                 if heartbeat && !matches!(response, AppendEntriesResponse::HigherVote(_)) {
                     reversion.heartbeat(
-                        manager.folder(),
+                        manager.directory(),
                         known,
                         !matches!(response, AppendEntriesResponse::Conflict),
                     );
@@ -242,9 +242,9 @@ where
     P: Stream<Item = std::io::Result<Bytes>> + Unpin,
 {
     let meta = meta.meta()?;
-    let (folder, begun) = (manager.folder().clone(), meta.clone());
+    let (directory, begun) = (manager.directory().clone(), meta.clone());
     let mut incoming =
-        Types::<RT>::spawn_blocking(move || Incoming::begin(&folder, &begun)).await??;
+        Types::<RT>::spawn_blocking(move || Incoming::begin(&directory, &begun)).await??;
     while let Some(piece) = pieces.next().await {
         let piece = piece?;
         incoming = Types::<RT>::spawn_blocking(move || incoming.write(&piece).map(|()| incoming))
@@ -263,7 +263,7 @@ where
         .map_err(std::io::Error::other)?;
     // A snapshot that was no longer needed still has its temporary name; an installed one was
     // renamed.
-    let _ = manager.folder().disk.remove(&received);
+    let _ = manager.directory().disk.remove(&received);
     Ok(Reply::Snapshot {
         vote: StoredVote::of(&installed.vote),
     })

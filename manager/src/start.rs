@@ -1,6 +1,6 @@
 //! Start of a manager: of a new cluster, as a further manager of one, or after a restart.
 //!
-//! Owns: the order in which identity, `raft/` folder and first entry are written, and their removal.
+//! Owns: the order in which identity, `raft/` directory and first entry are written, and their removal.
 //! Invariant: a failed `swarm init` leaves nothing that a later start could take for a cluster.
 //! Never: runs Raft (`supervisor`).
 
@@ -12,7 +12,7 @@ use crate::leader::clock::{Environment, SystemEnvironment};
 use crate::leader::inbox::channels;
 use crate::manager::{Inner, Manager};
 use crate::own_addr::OwnAddr;
-use crate::raft::disk::Folder;
+use crate::raft::disk::Directory;
 use crate::raft::link::Links;
 use crate::raft::machine::View;
 use crate::raft::network::Network;
@@ -38,7 +38,7 @@ use wsw_api::id::{ClusterId, NodeId};
 use wsw_api::{Error, Result};
 use wsw_planner::feature_level::check_manager;
 
-/// Name of Raft's folder in the data root.
+/// Name of Raft's directory in the data root.
 pub const RAFT: &str = "raft";
 
 /// Components that a manager is assembled from. A simulation replaces `links`, `environment` and the
@@ -78,7 +78,7 @@ impl Parts {
             },
             view: self.view.clone(),
             current: current.clone(),
-            network: Network::new(self.links.clone(), self.raft_config.folder.clone()),
+            network: Network::new(self.links.clone(), self.raft_config.directory.clone()),
             inbox,
             stop: stop.clone(),
         };
@@ -105,7 +105,7 @@ impl Parts {
 }
 
 impl Manager {
-    /// Creates a cluster (`swarm init`): writes the identity, the Raft folder and the first entry.
+    /// Creates a cluster (`swarm init`): writes the identity, the Raft directory and the first entry.
     /// Returns when that entry is committed.
     pub async fn bootstrap(config: Config, init: InitSpec) -> Result<Self> {
         wsw_planner::control::check_cluster(&init.spec)?;
@@ -131,7 +131,7 @@ impl Manager {
 
     async fn create_cluster(config: &Config, init: InitSpec) -> io::Result<Self> {
         let (identity, root) = init::identity(&init)?;
-        files::create_folder(&config.data_root)?;
+        files::create_directory(&config.data_root)?;
         identity.save(&config.data_root)?;
         let raft_id = node::mint(&config.data_root.join(RAFT))?;
         let entry: Entry = init::entry(
@@ -156,7 +156,7 @@ impl Manager {
     pub async fn join(config: Config, trusted: Vec<NodeId>) -> Result<Self> {
         let root = &config.data_root;
         files::remove_leftovers(root)
-            .and_then(|()| files::remove_folder(&root.join(RAFT)))
+            .and_then(|()| files::remove_directory(&root.join(RAFT)))
             .map_err(internal)?;
         let identity = Identity::load(root, config.unlock.as_ref())
             .map_err(internal)?
@@ -168,22 +168,22 @@ impl Manager {
         Ok(manager)
     }
 
-    /// Starts the manager whose files are in the data root. Returns `None` without a `raft/` folder,
-    /// and when the folder only holds an `init` that never completed.
+    /// Starts the manager whose files are in the data root. Returns `None` without a `raft/` directory,
+    /// and when the directory only holds an `init` that never completed.
     pub async fn restart(config: Config) -> Result<Option<Self>> {
         let root = &config.data_root;
         files::remove_leftovers(root).map_err(internal)?;
-        let folder = root.join(RAFT);
-        let unusable = |err| with_way_out(&folder, err);
-        let Some(raft_id) = node::read_id(&folder).map_err(unusable)? else {
-            node::check_unused(&folder).map_err(unusable)?;
+        let directory = root.join(RAFT);
+        let unusable = |err| with_way_out(&directory, err);
+        let Some(raft_id) = node::read_id(&directory).map_err(unusable)? else {
+            node::check_unused(&directory).map_err(unusable)?;
             return Ok(None);
         };
         let Some(identity) = Identity::load(root, config.unlock.as_ref()).map_err(internal)? else {
             return Err(Error::internal(format!(
-                "{} holds the state of a manager but no identity that opens it; restore the folder {}",
+                "{} holds the state of a manager but no identity that opens it; restore the directory {}",
                 root.display(),
-                identity::FOLDER
+                identity::DIRECTORY
             )));
         };
         let (manager, started) =
@@ -217,7 +217,10 @@ impl Manager {
             cluster: identity.cluster,
             addr: OwnAddr::new(config.advertise_addr),
             raft_config: RaftConfig {
-                folder: Folder::of_machine(config.data_root.join(RAFT), identity.data_key.clone()),
+                directory: Directory::of_machine(
+                    config.data_root.join(RAFT),
+                    identity.data_key.clone(),
+                ),
                 id: raft_id,
                 cluster: identity.cluster.to_string(),
                 timing: config.timing,
@@ -275,28 +278,28 @@ impl<RT: AsyncRuntime> Manager<RT> {
     }
 }
 
-/// Adds to an error of the `raft/` folder what an operator can do about it.
-fn with_way_out(folder: &Path, err: io::Error) -> Error {
+/// Adds to an error of the `raft/` directory what an operator can do about it.
+fn with_way_out(directory: &Path, err: io::Error) -> Error {
     let mut error = internal(err);
     error.message = format!(
         "{}. If a majority of the managers runs without this one, move {} away and restart the daemon, which then gets the state from them; otherwise restore a backup (wsw help backup)",
         error.message,
-        folder.display()
+        directory.display()
     );
     error
 }
 
 /// Removes everything that a manager keeps in the data root (`swarm leave --force`).
 pub fn wipe(data_root: &Path) -> io::Result<()> {
-    // Raft's folder first: a crash in between leaves an identity alone, which is harmless. The
+    // Raft's directory first: a crash in between leaves an identity alone, which is harmless. The
     // other order would leave a log that nothing can decrypt.
-    files::remove_folder(&data_root.join(RAFT))?;
-    files::remove_folder(&data_root.join(identity::FOLDER))?;
+    files::remove_directory(&data_root.join(RAFT))?;
+    files::remove_directory(&data_root.join(identity::DIRECTORY))?;
     files::remove_leftovers(data_root)
 }
 
 /// Removes the cluster's state after a demotion; the identity stays.
 pub fn forget(data_root: &Path) -> io::Result<()> {
-    files::remove_folder(&data_root.join(RAFT))?;
+    files::remove_directory(&data_root.join(RAFT))?;
     files::remove_leftovers(data_root)
 }

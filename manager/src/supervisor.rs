@@ -70,7 +70,7 @@ impl<RT: AsyncRuntime> CurrentRaft<RT> {
 pub enum Start {
     /// Creates a cluster with this first entry.
     New { addr: String, entry: Box<Entry> },
-    /// Opens an existing `raft/` folder; it may be empty until a leader sends the state.
+    /// Opens an existing `raft/` directory; it may be empty until a leader sends the state.
     Existing,
 }
 

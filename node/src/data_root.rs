@@ -1,6 +1,6 @@
 //! The data root: one daemon, one format.
 //!
-//! Owns: the folder itself, its lock, its format version, the pid file.
+//! Owns: the directory itself, its lock, its format version, the pid file.
 //! Invariants: a data root of a newer format is refused and left unchanged; a second daemon on it
 //! is refused. Other users may traverse both roots, because the API socket and the files of Wasm shims
 //! are below them, so every entry has to close itself to others, whatever the umask.
@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use wsw_archive::{AtomicFile, Durability};
 use wsw_settings::Paths;
 
-/// Version of the folder's layout that this build writes and the newest that it reads. It is
+/// Version of the directory's layout that this build writes and the newest that it reads. It is
 /// raised whenever the previous release would misread a record or could not take over from the shims.
 const FORMAT: u32 = 2;
 /// Entries of the data root and of the exec root that 0.1.0 and 0.2.0 left open to other users.
@@ -143,7 +143,7 @@ impl PidFile {
         let path = &paths.pidfile;
         if let Some(parent) = path.parent() {
             fs::create_dir_all(parent).with_context(|| {
-                format!("--pidfile {}: cannot create its folder", path.display())
+                format!("--pidfile {}: cannot create its directory", path.display())
             })?;
         }
         let created = if path.starts_with(&paths.exec_root) {

@@ -33,7 +33,7 @@ pub struct Host {
     pub tasks: u64,
     /// True when IPv6 is available.
     pub ipv6: bool,
-    /// Version of the control groups, 1 or 2; none when none are mounted.
+    /// Version of the cgroups, 1 or 2; none when none are mounted.
     pub cgroup_version: Option<u8>,
     /// Generic resources from the daemon's flags.
     pub generic: Vec<GenericResource>,

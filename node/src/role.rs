@@ -1,9 +1,9 @@
 //! This node's role: promotion and demotion without a restart.
 //!
-//! Owns: the order of the steps. Promotion: certificate, Raft folder, manager, then the membership
-//! record. Demotion: certificate, membership record, then the manager is stopped and its Raft folder
+//! Owns: the order of the steps. Promotion: certificate, Raft directory, manager, then the membership
+//! record. Demotion: certificate, membership record, then the manager is stopped and its Raft directory
 //! removed.
-//! Invariants: a Raft folder is removed only after the leader has announced the role `worker` and a
+//! Invariants: a Raft directory is removed only after the leader has announced the role `worker` and a
 //! manager has confirmed it from the state; worker and tasks are not affected.
 //! Never: decides a role (the state does).
 

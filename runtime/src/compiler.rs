@@ -74,7 +74,7 @@ const NOTED: Duration = Duration::from_secs(1);
 pub(crate) struct Compiler {
     program: Arc<Program>,
     user: Option<User>,
-    folder: PathBuf,
+    directory: PathBuf,
     engine: Engine,
     /// End of the names of all files that this engine made.
     suffix: String,
@@ -138,16 +138,16 @@ fn memory() -> u64 {
 }
 
 impl Compiler {
-    /// Opens the cache in `folder` and removes what other versions of the engine made, except those
+    /// Opens the cache in `directory` and removes what other versions of the engine made, except those
     /// with the keys `running`, whose shims may still open it.
     pub(crate) fn open(
         program: Arc<Program>,
         user: Option<User>,
-        folder: PathBuf,
+        directory: PathBuf,
         engine: Engine,
         running: &BTreeSet<String>,
     ) -> Result<Self> {
-        files::folder(&folder, 0o755)?;
+        files::directory(&directory, 0o755)?;
         let kept: Vec<String> = std::iter::once(&engine.key)
             .chain(running)
             .map(|key| suffix(key))
@@ -155,7 +155,7 @@ impl Compiler {
         let this = Self {
             program,
             user,
-            folder,
+            directory,
             suffix: suffix(&engine.key),
             is_eager: engine.compiles && memory() >= ENOUGH_MEMORY,
             engine,
@@ -165,7 +165,7 @@ impl Compiler {
         this.sweep(|name| {
             let code = name.trim_end_matches(checksums::SUFFIX);
             // A crash may have left a checksum without its code.
-            !kept.iter().any(|suffix| code.ends_with(suffix)) || !this.folder.join(code).exists()
+            !kept.iter().any(|suffix| code.ends_with(suffix)) || !this.directory.join(code).exists()
         });
         Ok(this)
     }
@@ -182,7 +182,7 @@ impl Compiler {
 
     /// Removes files by name. A shim that has one mapped keeps it.
     fn sweep(&self, unwanted: impl Fn(&str) -> bool) {
-        let entries = std::fs::read_dir(&self.folder)
+        let entries = std::fs::read_dir(&self.directory)
             .into_iter()
             .flatten()
             .flatten();
@@ -195,7 +195,7 @@ impl Compiler {
 
     /// Compiles a module to a file of the cache.
     async fn make(&self, target: PathBuf, module: &Path, arguments: &[String]) -> Result<Kind> {
-        let temp = UnfinishedFile(files::temporary(&self.folder));
+        let temp = UnfinishedFile(files::temporary(&self.directory));
         let output = OpenOptions::new()
             .write(true)
             .create_new(true)
@@ -213,7 +213,7 @@ impl Compiler {
 
     /// Reports whether this node compiles for an engine at all.
     async fn supports(&self, arguments: &[String]) -> Result<bool> {
-        let probe = UnfinishedFile(files::temporary(&self.folder));
+        let probe = UnfinishedFile(files::temporary(&self.directory));
         let path = probe.0.clone();
         files::blocking(move || std::fs::write(path, PROBE))
             .await?
@@ -332,7 +332,7 @@ impl Compile for Compiler {
 
     fn artifact(&self, digest: &str) -> PathBuf {
         let module = digest.trim_start_matches("sha256:");
-        self.folder.join(format!("{module}{}", self.suffix))
+        self.directory.join(format!("{module}{}", self.suffix))
     }
 
     fn artifact_for(&self, request: &CodeRequest) -> PathBuf {
@@ -348,7 +348,8 @@ impl Compile for Compiler {
             target.triple,
             target.features.join(",")
         ));
-        self.folder.join(format!("{module}-{other}{}", self.suffix))
+        self.directory
+            .join(format!("{module}-{other}{}", self.suffix))
     }
 
     fn is_intact(&self, code: &Path) -> bool {
@@ -377,7 +378,7 @@ impl Compile for Compiler {
     }
 
     fn kept(&self) -> Vec<Code> {
-        let entries = std::fs::read_dir(&self.folder)
+        let entries = std::fs::read_dir(&self.directory)
             .into_iter()
             .flatten()
             .flatten();

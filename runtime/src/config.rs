@@ -25,7 +25,7 @@ pub struct Config {
     pub insecure_registries: Vec<String>,
     /// URLs of the mirrors of Docker Hub.
     pub registry_mirrors: Vec<String>,
-    /// Folder of certificates by registry (docker's `certs.d`).
+    /// Directory of certificates by registry (docker's `certs.d`).
     pub registry_certs: PathBuf,
     /// Additional container shims: name and program.
     pub runtimes: BTreeMap<String, PathBuf>,

@@ -58,7 +58,7 @@ impl Drop for RootMount {
 }
 
 impl ContainerFiles {
-    /// Opens the root of a process that has to be in the control group of this name. Blocking.
+    /// Opens the root of a process that has to be in the cgroup of this name. Blocking.
     pub(crate) fn of_running(pid: u32, group: &str, user: Option<(u32, u32)>) -> Result<Self> {
         let not_running = || Error::Conflict("the container is not running".into());
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
@@ -107,7 +107,7 @@ impl ContainerFiles {
         .await
     }
 
-    /// Packs a file or folder while the chunks are received.
+    /// Packs a file or directory while the chunks are received.
     pub async fn archive(
         self: Arc<Self>,
         path: &str,
@@ -144,7 +144,7 @@ impl ContainerFiles {
         Ok((stat, chunks))
     }
 
-    /// Unpacks an archive, compressed or not, in a folder.
+    /// Unpacks an archive, compressed or not, in a directory.
     pub async fn extract(
         self: Arc<Self>,
         path: &str,
@@ -162,13 +162,13 @@ impl ContainerFiles {
                 Some((uid, gid)) if options.for_user => Owner::Fixed(uid, gid),
                 _ => Owner::Archive,
             };
-            let folder = match path.trim_end_matches("/.") {
+            let directory = match path.trim_end_matches("/.") {
                 "" => "/",
-                folder => folder,
+                directory => directory,
             };
             let options = UnpackOptions {
-                folder,
-                shown_folder: folder,
+                directory,
+                shown_directory: directory,
                 owner,
                 keeps_kinds: options.keeps_kinds,
             };

@@ -45,7 +45,7 @@ pub(crate) fn clone_tree(source: BorrowedFd<'_>, recursive: bool) -> io::Result<
     Ok(rustix::mount::open_tree(source, c"", flags)?)
 }
 
-/// Makes a detached copy of the mount on a folder, without the mounts in it.
+/// Makes a detached copy of the mount on a directory, without the mounts in it.
 pub(crate) fn clone_of(place: &Path) -> io::Result<OwnedFd> {
     clone_tree(open_source(place)?.as_fd(), false)
 }
@@ -187,7 +187,7 @@ pub(crate) fn tmpfs(options: &Tmpfs, read_only: bool) -> io::Result<OwnedFd> {
     )?)
 }
 
-/// Attaches a detached tree to a folder or file that no other user can move.
+/// Attaches a detached tree to a directory or file that no other user can move.
 pub(crate) fn attach(tree: BorrowedFd<'_>, place: &Path) -> io::Result<()> {
     Ok(rustix::mount::move_mount(
         tree,
@@ -216,11 +216,11 @@ pub(crate) fn detach(place: &Path) -> io::Result<()> {
     }
 }
 
-/// Mount points at or below `folder`, the innermost first.
-pub(crate) fn mounted_below(folder: &Path) -> Vec<PathBuf> {
+/// Mount points at or below `directory`, the innermost first.
+pub(crate) fn mounted_below(directory: &Path) -> Vec<PathBuf> {
     let table = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
     let mut points = points(&table);
-    points.retain(|point| point.starts_with(folder));
+    points.retain(|point| point.starts_with(directory));
     points.sort_unstable();
     points.reverse();
     points
@@ -325,19 +325,19 @@ pub(crate) fn open_source(path: &Path) -> io::Result<OwnedFd> {
     )?)
 }
 
-/// Opens a path below a folder only for mounting from it. Links cannot lead out of the folder.
-pub(crate) fn open_below(folder: BorrowedFd<'_>, path: &Path) -> io::Result<OwnedFd> {
+/// Opens a path below a directory only for mounting from it. Links cannot lead out of the directory.
+pub(crate) fn open_below(directory: BorrowedFd<'_>, path: &Path) -> io::Result<OwnedFd> {
     use rustix::fs::{OFlags, ResolveFlags};
     let flags = OFlags::PATH | OFlags::CLOEXEC;
     Ok(wsw_archive::open_resolved(
-        folder,
+        directory,
         path,
         flags,
         ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS,
     )?)
 }
 
-/// Opens a folder of a container's root by a path as the container sees it.
+/// Opens a directory of a container's root by a path as the container sees it.
 pub(crate) fn open_in_root(root: BorrowedFd<'_>, path: &Path) -> io::Result<OwnedFd> {
     use rustix::fs::{OFlags, ResolveFlags};
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;

@@ -1,4 +1,4 @@
-//! Layers with a writable folder above them, for files that a build copies into an image.
+//! Layers with a writable directory above them, for files that a build copies into an image.
 //!
 //! ```text
 //! <place>/root     all files          <place>/upper work   what was written
@@ -18,22 +18,22 @@ use wsw_images::{Images, Layer};
 #[derive(Debug)]
 pub struct LayerMount {
     place: PathBuf,
-    /// Folder with all files.
+    /// Directory with all files.
     root: PathBuf,
 }
 
 impl LayerMount {
     /// Mounts the layers at a new place; missing ones are unpacked first.
     pub async fn open(images: &Images, layers: &[Layer], place: PathBuf) -> wsw_api::Result<Self> {
-        let folders = images.layer_folders(layers).await?;
-        Ok(files::blocking(move || Self::mount(&folders, place)).await??)
+        let directories = images.layer_directories(layers).await?;
+        Ok(files::blocking(move || Self::mount(&directories, place)).await??)
     }
 
-    fn mount(folders: &[PathBuf], place: PathBuf) -> Result<Self> {
-        files::folder(&place, 0o700)?;
-        if folders.is_empty() {
+    fn mount(directories: &[PathBuf], place: PathBuf) -> Result<Self> {
+        files::directory(&place, 0o700)?;
+        if directories.is_empty() {
             let root = place.join("upper");
-            files::folder(&root, 0o755)?;
+            files::directory(&root, 0o755)?;
             return Ok(Self { place, root });
         }
         // Made before the mount: dropping it removes what a failure has left.
@@ -41,17 +41,17 @@ impl LayerMount {
             root: place.join("root"),
             place,
         };
-        mount_overlay(folders, &this.place, &this.root)?;
+        mount_overlay(directories, &this.place, &this.root)?;
         Ok(this)
     }
 
-    /// Opens the top folder. It is to be closed before [`Self::unmount`].
+    /// Opens the top directory. It is to be closed before [`Self::unmount`].
     pub fn root(&self) -> wsw_api::Result<OwnedFd> {
         let opened = kernel::open_source(&self.root);
         Ok(opened.map_err(|error| Error::io("open the files of a build", &error))?)
     }
 
-    /// Unmounts the layers. Returns the folder with what was written, which is removed with this
+    /// Unmounts the layers. Returns the directory with what was written, which is removed with this
     /// value unless it was moved.
     pub async fn unmount(&self) -> wsw_api::Result<PathBuf> {
         let place = self.place.clone();
@@ -62,9 +62,9 @@ impl LayerMount {
         .await??)
     }
 
-    /// Removes what an interrupted daemon process has left in the folder of all places. Blocking.
-    pub fn clear(folder: &Path) -> wsw_api::Result<()> {
-        Ok(remove(folder)?)
+    /// Removes what an interrupted daemon process has left in the directory of all places. Blocking.
+    pub fn clear(directory: &Path) -> wsw_api::Result<()> {
+        Ok(remove(directory)?)
     }
 }
 
@@ -84,8 +84,8 @@ impl Drop for LayerMount {
 }
 
 #[cfg(feature = "containers")]
-fn mount_overlay(folders: &[PathBuf], place: &Path, root: &Path) -> Result<()> {
-    crate::oci::bundle::rootfs::mount_unsynced(folders, place, root)
+fn mount_overlay(directories: &[PathBuf], place: &Path, root: &Path) -> Result<()> {
+    crate::oci::bundle::rootfs::mount_unsynced(directories, place, root)
 }
 
 #[cfg(not(feature = "containers"))]

@@ -57,7 +57,7 @@ impl Runtime {
         let stores =
             files::blocking(move || Stores::open(&settings, crate::wasm::shim::engines)).await??;
         let wasm = Wasm::open(&config, &stores).await?;
-        let containers = Containers::open(&config, &stores, wasm.cgroup_folders()).await;
+        let containers = Containers::open(&config, &stores, wasm.cgroup_directories()).await;
         if let Err(why) = &containers {
             tracing::info!(why, "no containers on this node");
         }

@@ -1,6 +1,6 @@
-//! Images, volumes, secrets and folders that all executors of a node share.
+//! Images, volumes, secrets and directories that all executors of a node share.
 //!
-//! Owns: opening them, the layout below the data root and the exec root, folder modes, and the
+//! Owns: opening them, the layout below the data root and the exec root, directory modes, and the
 //! users that shims and the compiler run as.
 
 use crate::compiler::Compiler;
@@ -32,9 +32,9 @@ pub(crate) struct Stores {
     pub payloads: Payloads,
     pub program: Arc<Program>,
     pub users: Users,
-    /// Folder of compiled Wasm code.
+    /// Directory of compiled Wasm code.
     pub code: PathBuf,
-    /// Folder of the tasks' logs.
+    /// Directory of the tasks' logs.
     pub logs: PathBuf,
     /// `<exec root>/wasm`
     pub wasm: PathBuf,
@@ -43,7 +43,7 @@ pub(crate) struct Stores {
 }
 
 impl Stores {
-    /// Makes missing folders and opens the stores. `engines_in_use` lists the engines of the shims in a
+    /// Makes missing directories and opens the stores. `engines_in_use` lists the engines of the shims in a
     /// directory, whose compiled code stays. Blocking.
     pub(crate) fn open(
         config: &Config,
@@ -57,14 +57,14 @@ impl Stores {
         };
         let data_root = &config.data_root;
         let is_root = rustix::process::geteuid().is_root();
-        // Others may pass these folders but not read them. Without root everything belongs to one
+        // Others may pass these directories but not read them. Without root everything belongs to one
         // user and stays closed to others.
         let passable = if is_root { 0o711 } else { 0o700 };
-        for folder in [data_root, &config.exec_root] {
-            if !is_root && folder.is_dir() {
+        for directory in [data_root, &config.exec_root] {
+            if !is_root && directory.is_dir() {
                 continue;
             }
-            files::folder(folder, passable)?;
+            files::directory(directory, passable)?;
         }
         let roots = Roots::new([data_root, &config.exec_root]);
         roots.release_copies();
@@ -74,8 +74,8 @@ impl Stores {
         let wasm = config.exec_root.join("wasm");
         users::check_reachable("exec root", &wasm, users.shim)?;
         users::check_reachable("data root", &images, users.shim)?;
-        for folder in [&images, &logs, &wasm] {
-            open_to_shims(folder, users.shim)?;
+        for directory in [&images, &logs, &wasm] {
+            open_to_shims(directory, users.shim)?;
         }
         let code = images.join("compiled");
         let program = Arc::new(Program::open(&config.exe)?);
@@ -108,15 +108,15 @@ impl Stores {
 }
 
 /// Makes a directory that the user of the Wasm shims may traverse, and no other user.
-fn open_to_shims(folder: &Path, shim: Option<User>) -> Result<()> {
+fn open_to_shims(directory: &Path, shim: Option<User>) -> Result<()> {
     let Some(shim) = shim else {
-        return files::folder(folder, 0o700);
+        return files::directory(directory, 0o700);
     };
     // In this order, so that running shims never lose their access.
-    std::fs::create_dir_all(folder)
-        .and_then(|()| std::os::unix::fs::chown(folder, Some(0), Some(shim.gid)))
-        .map_err(|e| Error::io(format_args!("make {}", folder.display()), &e))?;
-    files::folder(folder, 0o710)
+    std::fs::create_dir_all(directory)
+        .and_then(|()| std::os::unix::fs::chown(directory, Some(0), Some(shim.gid)))
+        .map_err(|e| Error::io(format_args!("make {}", directory.display()), &e))?;
+    files::directory(directory, 0o710)
 }
 
 fn check_socket_room(exec_root: &Path) -> Result<()> {

@@ -22,7 +22,7 @@ use wsw_api::standalone::{Endpoint, LocalNetwork};
 use wsw_api::usage::ServedCount;
 use wsw_api::{NetworkId, ServiceId, TaskId, Time};
 use wsw_container_net::{ConnectedContainer, JoinWatch, Overlay};
-use wsw_images::WrittenFolder;
+use wsw_images::WrittenDirectory;
 
 const REASON: &str = "this program was built without containers";
 
@@ -138,7 +138,7 @@ impl Containers {
         match *self {}
     }
 
-    pub(crate) async fn written(&self, _: TaskId) -> Result<(Image, WrittenFolder)> {
+    pub(crate) async fn written(&self, _: TaskId) -> Result<(Image, WrittenDirectory)> {
         match *self {}
     }
 

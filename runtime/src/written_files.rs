@@ -16,7 +16,7 @@ use wsw_api::runtime::Result;
 use wsw_api::standalone::Change;
 use wsw_archive::ChunkWriter;
 use wsw_archive::files;
-use wsw_images::{NewLayer, WrittenFolder};
+use wsw_images::{NewLayer, WrittenDirectory};
 
 /// Concurrent exports on this node. Each one holds a thread until its client is done.
 const MAX_EXPORTS: usize = 16;
@@ -25,19 +25,19 @@ static PERMITS: Semaphore = Semaphore::const_new(MAX_EXPORTS);
 const MAX_QUEUED_CHUNKS: usize = 4;
 
 impl Runtime {
-    /// Returns a container's image, what the container wrote, and the folders of the image's layers,
+    /// Returns a container's image, what the container wrote, and the directories of the image's layers,
     /// the topmost first.
-    async fn written(&self, task: TaskId) -> Result<(Image, WrittenFolder, Vec<PathBuf>)> {
-        let (image, folder) = self.with_files()?.written(task).await?;
+    async fn written(&self, task: TaskId) -> Result<(Image, WrittenDirectory, Vec<PathBuf>)> {
+        let (image, directory) = self.with_files()?.written(task).await?;
         let mut layers = self.images().layers(&image).await?;
         layers.reverse();
-        Ok((image, folder, layers))
+        Ok((image, directory, layers))
     }
 
     /// Lists the files in which a container differs from its image.
     pub async fn container_changes(&self, task: TaskId) -> wsw_api::Result<Vec<Change>> {
-        let (_, folder, layers) = self.written(task).await?;
-        let changes = files::blocking(move || wsw_images::changes(&folder, &layers));
+        let (_, directory, layers) = self.written(task).await?;
+        let changes = files::blocking(move || wsw_images::changes(&directory, &layers));
         Ok(changes.await??)
     }
 
@@ -46,10 +46,10 @@ impl Runtime {
         let Ok(containers) = self.containers() else {
             return 0;
         };
-        let Ok((_, folder)) = containers.written(task).await else {
+        let Ok((_, directory)) = containers.written(task).await else {
             return 0;
         };
-        let size = files::blocking(move || wsw_images::written_size(&folder.path));
+        let size = files::blocking(move || wsw_images::written_size(&directory.path));
         size.await.unwrap_or_default()
     }
 
@@ -60,8 +60,8 @@ impl Runtime {
                 "{MAX_EXPORTS} exports are under way on this node; try again when one is done"
             ))
         })?;
-        let (_, folder, mut layers) = self.written(task).await?;
-        layers.insert(0, folder.path);
+        let (_, directory, mut layers) = self.written(task).await?;
+        layers.insert(0, directory.path);
         let (send, chunks) = mpsc::channel(MAX_QUEUED_CHUNKS);
         tokio::task::spawn_blocking(move || {
             let _permit = permit;
@@ -85,9 +85,9 @@ impl Runtime {
         &self,
         task: TaskId,
     ) -> wsw_api::Result<(Image, Option<NewLayer>)> {
-        let (image, folder) = self.with_files()?.written(task).await?;
+        let (image, directory) = self.with_files()?.written(task).await?;
         let parent = self.images().layers_of(&image).await?;
-        let layer = self.images().pack_layer(&parent, folder).await?;
+        let layer = self.images().pack_layer(&parent, directory).await?;
         Ok((image, layer))
     }
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 /// Starts a daemon as systemd does, with the listening socket as file descriptor 3.
-fn activated(folder: &Path, listener: &UnixListener, hosts: &[&str]) -> Child {
+fn activated(directory: &Path, listener: &UnixListener, hosts: &[&str]) -> Child {
     let socket = OwnedFd::from(listener.try_clone().expect("a socket can be shared"));
     let mut command = Command::new("sh");
     command.args([
@@ -19,17 +19,17 @@ fn activated(folder: &Path, listener: &UnixListener, hosts: &[&str]) -> Child {
     ]);
     command
         .arg("--data-root")
-        .arg(folder.join("d"))
+        .arg(directory.join("d"))
         .arg("--exec-root")
-        .arg(folder.join("e"));
+        .arg(directory.join("e"));
     command
         .args(["--listen-addr", &format!("127.0.0.1:{}", free_udp_port())])
         .args(hosts.iter().flat_map(|host| ["-H", host]));
     let log = std::fs::OpenOptions::new()
         .create(true)
         .append(true)
-        .open(folder.join("log"))
-        .expect("the folder is writable");
+        .open(directory.join("log"))
+        .expect("the directory is writable");
     command
         .stdin(Stdio::from(socket))
         .stdout(Stdio::null())
@@ -38,13 +38,13 @@ fn activated(folder: &Path, listener: &UnixListener, hosts: &[&str]) -> Child {
         .expect("there is a shell")
 }
 
-fn answers(folder: &Path, socket: &str) {
+fn answers(directory: &Path, socket: &str) {
     until(&format!("{socket} to answer"), || {
-        match over_unix(&folder.join(socket), "GET", "/_ping", &[]) {
+        match over_unix(&directory.join(socket), "GET", "/_ping", &[]) {
             Ok(answer) if answer.status == 200 => Ok(()),
             other => Err(format!(
                 "{other:?}; {}",
-                std::fs::read_to_string(folder.join("log")).unwrap_or_default()
+                std::fs::read_to_string(directory.join("log")).unwrap_or_default()
             )),
         }
     });
@@ -53,33 +53,34 @@ fn answers(folder: &Path, socket: &str) {
 #[test]
 fn a_passed_socket_outlives_the_daemon() {
     let home = Home::new();
-    let folder = home.path();
-    let listener = UnixListener::bind(folder.join("s")).expect("the folder is writable");
+    let directory = home.path();
+    let listener = UnixListener::bind(directory.join("s")).expect("the directory is writable");
     // A container with a bind mount sees the same socket under another name.
-    std::fs::hard_link(folder.join("s"), folder.join("mounted")).expect("both are in one folder");
+    std::fs::hard_link(directory.join("s"), directory.join("mounted"))
+        .expect("both are in one directory");
     let port = free_tcp_port().to_string();
     let (tcp, second) = (
         format!("tcp://127.0.0.1:{port}"),
-        format!("unix://{}", folder.join("second").display()),
+        format!("unix://{}", directory.join("second").display()),
     );
-    let mut daemon = activated(folder, &listener, &["fd://", &tcp, &second]);
-    answers(folder, "mounted");
-    answers(folder, "second");
+    let mut daemon = activated(directory, &listener, &["fd://", &tcp, &second]);
+    answers(directory, "mounted");
+    answers(directory, "second");
     let wsw = |words: &[&str]| run(Command::new(*WSW).args(words));
     assert!(wsw(&["-H", &tcp, "version"]).ok().contains("Server"));
     // The peer process of the socket is the daemon, not the process that created it.
-    let host = format!("unix://{}", folder.join("s").display());
+    let host = format!("unix://{}", directory.join("s").display());
     wsw(&["-H", &host, "down"]).ok();
     assert!(daemon.wait().expect("it is a child process").success());
-    assert!(!folder.join("second").exists() && folder.join("s").exists());
+    assert!(!directory.join("second").exists() && directory.join("s").exists());
     assert!(
         wsw(&["-H", &second, "version"])
             .failed()
             .contains("Cannot connect")
     );
 
-    let mut daemon = activated(folder, &listener, &["fd://3"]);
-    answers(folder, "mounted");
+    let mut daemon = activated(directory, &listener, &["fd://3"]);
+    answers(directory, "mounted");
     daemon.kill().expect("it is a child process");
     daemon.wait().expect("it is a child process");
 }
@@ -87,8 +88,8 @@ fn a_passed_socket_outlives_the_daemon() {
 #[test]
 fn rejects_unavailable_sockets_by_name() {
     let home = Home::new();
-    let folder = home.path();
-    let roots = [folder.join("d"), folder.join("e")].map(|root| root.display().to_string());
+    let directory = home.path();
+    let roots = [directory.join("d"), directory.join("e")].map(|root| root.display().to_string());
     for (host, reason) in [
         ("fd://", "no sockets found via socket activation"),
         ("fd://7", "no such socket"),

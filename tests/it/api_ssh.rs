@@ -14,17 +14,17 @@ shift 2
 exec sh -c \"$*\"
 ";
 
-/// Folder of a machine that has `wsw` under these names, and the script.
+/// Directory of a machine that has `wsw` under these names, and the script.
 fn programs(node: &Node, names: &[&str]) -> PathBuf {
-    let folder = node.folder().join(names.concat());
-    std::fs::create_dir(&folder).unwrap();
+    let directory = node.directory().join(names.concat());
+    std::fs::create_dir(&directory).unwrap();
     for name in names {
-        symlink(*WSW, folder.join(name)).unwrap();
+        symlink(*WSW, directory.join(name)).unwrap();
     }
-    let ssh = folder.join("ssh");
+    let ssh = directory.join("ssh");
     std::fs::write(&ssh, SSH).unwrap();
     std::fs::set_permissions(&ssh, PermissionsExt::from_mode(0o755)).unwrap();
-    folder
+    directory
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn dial_stdio_passes_requests_and_answers() {
 #[test]
 fn both_clients_connect_over_ssh() {
     let node = Node::start();
-    let path = |folder: PathBuf| format!("{}:/usr/bin:/bin", folder.display());
+    let path = |directory: PathBuf| format!("{}:/usr/bin:/bin", directory.display());
     let linked = path(programs(&node, &["docker"]));
     let named = path(programs(&node, &["wsw"]));
     for (client, path) in [

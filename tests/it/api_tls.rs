@@ -9,7 +9,7 @@ use crate::harness::{
 use std::path::Path;
 use std::process::Command;
 
-/// Node that needs certificates, and the folder with those of a client.
+/// Node that needs certificates, and the directory with those of a client.
 struct SecureNode {
     node: Node,
     host: String,
@@ -20,7 +20,7 @@ impl SecureNode {
     fn start() -> Self {
         let (home, authority) = (Home::new(), Authority::new());
         let write = |name: &str, text: &str| {
-            std::fs::write(home.path().join(name), text).expect("the folder is writable");
+            std::fs::write(home.path().join(name), text).expect("the directory is writable");
         };
         write("ca.pem", &authority.pem);
         for (prefix, name) in [("", "client"), ("server-", "127.0.0.1")] {
@@ -48,19 +48,19 @@ impl SecureNode {
         Self { node, host, home }
     }
 
-    /// Command of a client that has its certificates in `folder`.
-    fn client(&self, program: &Path, folder: &Path, words: &[&str]) -> Command {
+    /// Command of a client that has its certificates in `directory`.
+    fn client(&self, program: &Path, directory: &Path, words: &[&str]) -> Command {
         let mut command = self.node.client(program, words);
         command
             .env("WSW_HOST", &self.host)
             .env("DOCKER_HOST", &self.host)
             .env("DOCKER_TLS_VERIFY", "1")
-            .env("DOCKER_CERT_PATH", folder);
+            .env("DOCKER_CERT_PATH", directory);
         command
     }
 
-    fn version(&self, program: &Path, folder: &Path) -> Run {
-        run(&mut self.client(program, folder, &["version"]))
+    fn version(&self, program: &Path, directory: &Path) -> Run {
+        run(&mut self.client(program, directory, &["version"]))
     }
 }
 
@@ -71,21 +71,21 @@ fn clients_need_a_certificate() {
     let other = Authority::new();
     let (certificate, key) = other.vouch("client");
     for (name, text) in [("cert.pem", certificate), ("key.pem", key)] {
-        std::fs::write(strange.path().join(name), text).expect("the folder is writable");
+        std::fs::write(strange.path().join(name), text).expect("the directory is writable");
     }
-    for folder in [&strange, &bare] {
-        let (from, to) = (secured.home.path(), folder.path());
+    for directory in [&strange, &bare] {
+        let (from, to) = (secured.home.path(), directory.path());
         std::fs::copy(from.join("ca.pem"), to.join("ca.pem")).expect("both are writable");
     }
     for client in clients() {
         let shown = secured.version(&client, secured.home.path()).ok();
         assert!(shown.contains("Server"), "{shown}");
-        for folder in [&strange, &bare] {
-            secured.version(&client, folder.path()).failed();
+        for directory in [&strange, &bare] {
+            secured.version(&client, directory.path()).failed();
         }
     }
     // A daemon of another authority is refused.
-    std::fs::write(bare.path().join("ca.pem"), &other.pem).expect("the folder is writable");
+    std::fs::write(bare.path().join("ca.pem"), &other.pem).expect("the directory is writable");
     let refused = secured.version(Path::new(*WSW), bare.path()).failed();
     assert!(refused.contains("TLS"), "{refused}");
     // Flags instead of variables.
@@ -111,7 +111,7 @@ fn clients_need_a_certificate() {
 fn the_end_of_the_input_is_passed_on() {
     require!(Root);
     let secured = SecureNode::start();
-    let image = infinite(secured.node.folder());
+    let image = infinite(secured.node.directory());
     let load = ["load", "-i", &image.to_string_lossy()];
     secured.node.wsw(&load).ok();
     for client in clients() {

@@ -79,7 +79,7 @@ fn computed(cluster: &Cluster, architecture: &str) -> String {
 
 /// Armhf has no shared memory: the task names the reason, and nothing else is affected.
 fn refuse_threads(cluster: &Cluster) {
-    let guest = wat(cluster.manager.folder(), "shared-memory");
+    let guest = wat(cluster.manager.directory(), "shared-memory");
     let create = "service create -d --name threads --restart-condition none --constraint \
                   node.platform.arch==armhf";
     let guest = guest.to_string_lossy();
@@ -146,7 +146,7 @@ fn services_spread_over_all_processors() {
     let mut cluster = cluster;
     let lost = &mut cluster.workers[1];
     lost.kill();
-    kill_below(lost.folder());
+    kill_below(lost.directory());
     cluster.wait_state(&ids[2], "down");
     let half = REPLICAS / 2;
     let remaining = [(ids[0].as_str(), half), (ids[1].as_str(), half)];

@@ -10,8 +10,8 @@ use std::path::Path;
 use tar::EntryType;
 
 fn load(node: &Node, name: &str, archive: &[u8]) -> String {
-    let file = node.folder().join(name);
-    std::fs::write(&file, archive).expect("the folder is writable");
+    let file = node.directory().join(name);
+    std::fs::write(&file, archive).expect("the directory is writable");
     node.wsw(&["load", "-i", &file.to_string_lossy()]).ok()
 }
 
@@ -33,7 +33,7 @@ fn runs(node: &Node, image: &str, wanted: &str) {
     assert_eq!(node.wsw(&["service", "logs", "--raw", &name]).ok(), wanted);
 }
 
-/// Format before version 25: one folder per layer, with links for repeated layers.
+/// Format before version 25: one directory per layer, with links for repeated layers.
 #[test]
 fn loads_the_format_before_version_25() {
     let node = Node::swarm();
@@ -46,18 +46,18 @@ fn loads_the_format_before_version_25() {
         digest(one.as_bytes())[7..].to_owned(),
         digest(two.as_bytes())[7..].to_owned(),
     );
-    let folder = |name: &str| entry(name.as_bytes(), EntryType::Directory, "", 0, b"");
+    let directory = |name: &str| entry(name.as_bytes(), EntryType::Directory, "", 0, b"");
     let row = |id: &str, tag: &str, layer: &str| json!({"Config": format!("{id}.json"), "RepoTags": [tag], "Layers": [layer]});
     let manifest = json!([
         row(&id_one, "old:1", "aaaa/layer.tar"),
         row(&id_two, "old:2", "bbbb/layer.tar")
     ]);
     let archive = tar_of(&[
-        folder("aaaa/"),
+        directory("aaaa/"),
         file("aaaa/VERSION", b"1.0"),
         file("aaaa/json", b"{}"),
         file("aaaa/layer.tar", &layer),
-        folder("bbbb/"),
+        directory("bbbb/"),
         file("bbbb/VERSION", b"1.0"),
         file("bbbb/json", b"{}"),
         entry(
@@ -123,8 +123,8 @@ fn loads_the_format_since_version_25() {
         named("localhost:5000/new:2", "2"),
     ];
     let index = json!({"schemaVersion": 2, "mediaType": OCI_INDEX, "manifests": manifests});
-    let folder = |name: &str| entry(name.as_bytes(), EntryType::Directory, "", 0, b"");
-    let mut entries = vec![folder("blobs/"), folder("blobs/sha256/")];
+    let directory = |name: &str| entry(name.as_bytes(), EntryType::Directory, "", 0, b"");
+    let mut entries = vec![directory("blobs/"), directory("blobs/sha256/")];
     entries.extend(
         layout
             .files
@@ -233,9 +233,9 @@ fn unpacked(layer: &[u8]) -> Vec<u8> {
     if !layer.starts_with(&[0x1f, 0x8b]) {
         return layer.to_vec();
     }
-    let folder = tempfile::tempdir().expect("there is a temporary folder");
-    let file = folder.path().join("l.gz");
-    std::fs::write(&file, layer).expect("the folder is writable");
+    let directory = tempfile::tempdir().expect("there is a temporary directory");
+    let file = directory.path().join("l.gz");
+    std::fs::write(&file, layer).expect("the directory is writable");
     std::process::Command::new("gzip")
         .arg("-dc")
         .arg(&file)
@@ -256,14 +256,14 @@ fn saved_archives_pass_dockers_checks() {
     let descriptor = layout.manifest((OCI_CONFIG, &config), &[(LAYER, &gzip(&layer))]);
     layout.name(descriptor, "docker.io/library/scratch:1");
     load(&node, "scratch.tar", &layout.tar());
-    let artifact = harness::image_tar(node.folder(), "sum", &guest("sum"));
+    let artifact = harness::image_tar(node.directory(), "sum", &guest("sum"));
     node.wsw(&["load", "-i", &artifact.to_string_lossy()]).ok();
     node.wsw(&["tag", "sum", "reg.example/sum:2"]).ok();
     let id = node.json("/images/scratch:1/json")["Id"]
         .as_str()
         .expect("it has one")
         .to_owned();
-    let path = |name: &str| node.folder().join(name);
+    let path = |name: &str| node.directory().join(name);
     // Several images at once, one of them with two names. A pipe and docker's client produce the
     // same archive.
     let names = ["scratch:1", "sum", "reg.example/sum:2"];

@@ -68,7 +68,7 @@ fn a_locked_manager_requires_its_own_key() {
         "load",
         "-q",
         "-i",
-        &image_tar(node.folder(), "tick", &guest("tick")).to_string_lossy(),
+        &image_tar(node.directory(), "tick", &guest("tick")).to_string_lossy(),
     ])
     .ok();
     node.line("service create -q --name ticking --replicas 2 tick:latest")

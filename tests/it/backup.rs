@@ -8,7 +8,7 @@ use std::process::Command;
 /// Files that `docs/backup.md` lists for a backup, without the volumes.
 const KEPT: [&str; 4] = ["identity", "raft", "swarm.json", "format"];
 
-/// Copies parts of a data root into a new folder.
+/// Copies parts of a data root into a new directory.
 fn copy(from: &Path, into: &Path, names: &[&str]) {
     std::fs::create_dir_all(into).unwrap();
     for name in names {

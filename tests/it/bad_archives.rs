@@ -28,8 +28,8 @@ pub fn module() -> Vec<u8> {
 fn store(node: &Node) -> (BTreeMap<String, u64>, Vec<u8>) {
     let images = node.data_root().join("images");
     let mut files = BTreeMap::new();
-    for folder in ["", "blobs/sha256", "compiled", "tmp", "downloads"] {
-        for entry in std::fs::read_dir(images.join(folder))
+    for directory in ["", "blobs/sha256", "compiled", "tmp", "downloads"] {
+        for entry in std::fs::read_dir(images.join(directory))
             .expect("it is the store")
             .flatten()
         {
@@ -38,7 +38,7 @@ fn store(node: &Node) -> (BTreeMap<String, u64>, Vec<u8>) {
                 continue;
             };
             files.insert(
-                format!("{folder}/{}", entry.file_name().to_string_lossy()),
+                format!("{directory}/{}", entry.file_name().to_string_lossy()),
                 if data.is_dir() { 0 } else { data.len() },
             );
         }
@@ -52,9 +52,9 @@ fn store(node: &Node) -> (BTreeMap<String, u64>, Vec<u8>) {
 /// Starts a node whose image store contains one image, `kept`.
 fn node() -> Node {
     let node = Node::swarm();
-    let file = node.folder().join("kept.tar");
+    let file = node.directory().join("kept.tar");
     std::fs::write(&file, Layout::artifact("kept:1", &module()).tar())
-        .expect("the folder is writable");
+        .expect("the directory is writable");
     node.wsw(&["load", "-i", &file.to_string_lossy()]).ok();
     node
 }
@@ -62,13 +62,13 @@ fn node() -> Node {
 /// Loads every archive with both clients, and checks the image store and the daemon afterwards.
 pub fn refused(rows: Vec<Row>) {
     let mut node = node();
-    let (before, file) = (store(&node), node.folder().join("bad.tar"));
+    let (before, file) = (store(&node), node.directory().join("bad.tar"));
     let path = file.to_string_lossy().into_owned();
     let mut comparison = Comparison::new(&harness::docker_clients()[0])
         .once()
         .exact();
     for (name, archive, expected) in rows {
-        std::fs::write(&file, archive).expect("the folder is writable");
+        std::fs::write(&file, archive).expect("the directory is writable");
         let ours = comparison.words(&node, &["load", "-i", &path]);
         assert_eq!(ours.code, 1, "{name}: {ours}");
         assert!(
@@ -257,7 +257,7 @@ fn rejects_invalid_names_and_entries() {
 
 #[test]
 fn rejects_decompression_bombs() {
-    let folder = |at: usize| {
+    let directory = |at: usize| {
         entry(
             format!("d{at}").as_bytes(),
             EntryType::Directory,
@@ -268,7 +268,7 @@ fn rejects_decompression_bombs() {
     };
     // Ten thousand entries, compressed a hundred times in a row: a million entries in a few
     // megabytes.
-    let piece = gzip(&(0..10_000).flat_map(folder).collect::<Vec<_>>());
+    let piece = gzip(&(0..10_000).flat_map(directory).collect::<Vec<_>>());
     let million = piece.repeat(100);
     let zeros = gzip(&vec![0; 1 << 20]).repeat(100);
     let start = entry(b"x", EntryType::Regular, "", 7 << 30, b"");
@@ -459,8 +459,8 @@ fn disconnected_clients_leave_no_files() {
             Err(format!("{:?}", now.0))
         }
     });
-    let file = node.folder().join("app.tar");
-    std::fs::write(&file, archive).expect("the folder is writable");
+    let file = node.directory().join("app.tar");
+    std::fs::write(&file, archive).expect("the directory is writable");
     run(&mut node.client(Path::new(*WSW), &["load", "-i", &file.to_string_lossy()])).ok();
     goes_on(&mut node);
 }

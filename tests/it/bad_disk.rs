@@ -36,7 +36,7 @@ fn a_node_survives_a_full_disk() {
         "running tasks go on"
     );
 
-    std::fs::remove_file(filler).expect("the folder is writable");
+    std::fs::remove_file(filler).expect("the directory is writable");
     until("writes to be taken again without a restart", || match node
         .wsw(&["service", "scale", "-d", "hello=3"])
     {
@@ -73,6 +73,6 @@ fn refuse(node: &Node) -> String {
     panic!("the disk is full, and 200 writes of 20 kB were taken");
 }
 
-fn still_there(folder: &Path) {
-    assert!(folder.join("d").is_dir());
+fn still_there(directory: &Path) {
+    assert!(directory.join("d").is_dir());
 }

@@ -95,7 +95,7 @@ fn bad_guests_affect_only_their_own_task() {
     let mut wrong = Vec::new();
     for (name, flags, arguments, end) in BAD {
         let file = match name.strip_suffix(".wat") {
-            Some(name) => wat(node.folder(), name).to_string_lossy().into_owned(),
+            Some(name) => wat(node.directory(), name).to_string_lossy().into_owned(),
             None => path(name),
         };
         node.line_with(

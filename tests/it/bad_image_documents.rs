@@ -303,7 +303,7 @@ fn rejects_invalid_docker_save_manifests() {
         (
             "a program that is a device",
             layered(tar_of(&[entry(b"app.wasm", EntryType::Char, "", 0, b"")])),
-            "/app.wasm is a folder",
+            "/app.wasm is a directory",
         ),
         (
             "a layer that is no tar",

@@ -27,13 +27,13 @@ fn refused(node: &Node, file: &Path, names: &[&str]) {
 fn rejects_files_that_cannot_run() {
     let node = Node::swarm();
     let write = |name: &str, bytes: &[u8]| {
-        let file = node.folder().join(name);
-        std::fs::write(&file, bytes).expect("the folder is writable");
+        let file = node.directory().join(name);
+        std::fs::write(&file, bytes).expect("the directory is writable");
         file
     };
     refused(
         &node,
-        &node.folder().join("missing.wasm"),
+        &node.directory().join("missing.wasm"),
         &["missing.wasm"],
     );
     refused(&node, &write("empty.wasm", b""), &["empty:latest", "empty"]);
@@ -47,10 +47,10 @@ fn rejects_files_that_cannot_run() {
         &write("elf.wasm", b"\x7fELF\x02\x01\x01\0\0\0\0\0\0\0\0\0"),
         &["elf:latest"],
     );
-    refused(&node, &wat(node.folder(), "no-start"), &["_start"]);
+    refused(&node, &wat(node.directory(), "no-start"), &["_start"]);
     refused(
         &node,
-        &wat(node.folder(), "foreign-import"),
+        &wat(node.directory(), "foreign-import"),
         &["acme:rocket/launch", "acme:rocket/land"],
     );
     let good = std::fs::read(guest("sum")).expect("it is built");
@@ -75,8 +75,8 @@ fn rejects_precompiled_code() {
         compiled.status.success() && compiled.stdout.starts_with(b"\x7fELF"),
         "the compiler writes an artefact"
     );
-    let file = node.folder().join("precompiled.wasm");
-    std::fs::write(&file, compiled.stdout).expect("the folder is writable");
+    let file = node.directory().join("precompiled.wasm");
+    std::fs::write(&file, compiled.stdout).expect("the directory is writable");
     refused(&node, &file, &["precompiled"]);
 }
 
@@ -98,8 +98,8 @@ fn missing_images_reject_the_task() {
 fn rejects_corrupted_image_archives() {
     let node = Node::swarm();
     let load = |name: &str, bytes: &[u8]| {
-        let file = node.folder().join(name);
-        std::fs::write(&file, bytes).expect("the folder is writable");
+        let file = node.directory().join(name);
+        std::fs::write(&file, bytes).expect("the directory is writable");
         node.wsw(&["image", "load", "-i", &file.to_string_lossy()])
             .failed()
     };
@@ -107,7 +107,7 @@ fn rejects_corrupted_image_archives() {
     load("text.tar", b"this is no archive");
     load("zeros.tar", &[0; 4096]);
 
-    let tar = crate::harness::image_tar(node.folder(), "sum", &guest("sum"));
+    let tar = crate::harness::image_tar(node.directory(), "sum", &guest("sum"));
     let good = std::fs::read(&tar).expect("it was just written");
     load("cut.tar", &good[..good.len() / 2]);
     // A flipped bit in the module changes its digest.

@@ -32,12 +32,12 @@ fn program() -> PathBuf {
     wsw_test_support::programs::built("wsw-bench")
 }
 
-/// Folder for the managers' one. Shims of root run as another user, who must be able to enter it.
-fn open_folder() -> tempfile::TempDir {
-    let folder = tempfile::tempdir().expect("there is a temporary folder");
-    std::fs::set_permissions(folder.path(), PermissionsExt::from_mode(0o755))
-        .expect("the folder is ours");
-    folder
+/// Directory for the managers' one. Shims of root run as another user, who must be able to enter it.
+fn open_directory() -> tempfile::TempDir {
+    let directory = tempfile::tempdir().expect("there is a temporary directory");
+    std::fs::set_permissions(directory.path(), PermissionsExt::from_mode(0o755))
+        .expect("the directory is ours");
+    directory
 }
 
 fn read(json: &Path) -> Value {
@@ -52,15 +52,15 @@ fn measures_a_small_swarm() {
         "run `cargo build -p wsw-bench`"
     ));
     multiply_limits(SLOWER);
-    let parent = open_folder();
-    let (folder, json) = (parent.path().join("run"), parent.path().join("json"));
+    let parent = open_directory();
+    let (directory, json) = (parent.path().join("run"), parent.path().join("json"));
     let mut command = Command::new(program());
     command
         .args(["swarm", "--managers", "3", "--nodes", "20", "--tasks", "20"])
         .args(["--executor", "noop", "--nodes-per-process", "10"])
         .args(["--raft-timing", "wan", "--idle-seconds", "0"])
         .arg("--folder")
-        .arg(&folder)
+        .arg(&directory)
         .arg("--json")
         .arg(&json);
     let table = run(&mut command).ok();
@@ -82,8 +82,8 @@ fn measures_a_small_swarm() {
     // The first task ran before the others were created.
     assert!(assigned["count"].as_f64() >= Some(19.0), "{assigned}");
 
-    assert!(!folder.exists(), "the managers' folder is removed");
-    let left = processes_below(&folder);
+    assert!(!directory.exists(), "the managers' directory is removed");
+    let left = processes_below(&directory);
     assert!(left.is_empty(), "processes {left:?} still run");
 }
 
@@ -93,14 +93,14 @@ fn an_interrupted_run_leaves_nothing() {
         program(),
         "run `cargo build -p wsw-bench`"
     ));
-    let parent = open_folder();
-    let (folder, json) = (parent.path().join("run"), parent.path().join("json"));
+    let parent = open_directory();
+    let (directory, json) = (parent.path().join("run"), parent.path().join("json"));
     let mut command = Command::new(program());
     command
         .args(["swarm", "--managers", "1", "--nodes", "3", "--tasks", "6"])
         .args(["--executor", "wasm", "--idle-seconds", "0"])
         .arg("--folder")
-        .arg(&folder)
+        .arg(&directory)
         .arg("--json")
         .arg(&json);
     let bench = Follow::start(&mut command);
@@ -119,9 +119,9 @@ fn an_interrupted_run_leaves_nothing() {
     let nodes = format!("wsw-bench-{pid}-nodes");
     let places = [PathBuf::from("/dev/shm"), std::env::temp_dir()];
     let nodes = places.map(|place| place.join(&nodes));
-    for folder in nodes.iter().chain([&folder]) {
-        assert!(!folder.exists(), "{} is removed", folder.display());
-        let left = processes_below(folder);
+    for directory in nodes.iter().chain([&directory]) {
+        assert!(!directory.exists(), "{} is removed", directory.display());
+        let left = processes_below(directory);
         assert!(left.is_empty(), "processes {left:?} still run");
     }
 }

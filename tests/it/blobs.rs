@@ -31,10 +31,10 @@ fn load(node: &Node, archive: &Path) {
 
 /// File of the image's module.
 fn blob(node: &Node) -> PathBuf {
-    let folder = node.data_root().join("images/blobs/sha256");
+    let directory = node.data_root().join("images/blobs/sha256");
     let large =
         |path: &PathBuf| std::fs::metadata(path).is_ok_and(|data| data.len() > BYTES as u64);
-    std::fs::read_dir(folder)
+    std::fs::read_dir(directory)
         .unwrap()
         .map(|entry| entry.unwrap().path())
         .find(large)
@@ -45,9 +45,9 @@ fn blob(node: &Node) -> PathBuf {
 fn nodes_pass_a_managers_image_on() {
     let cluster = Cluster::of(6);
     let archive = image_tar(
-        cluster.manager.folder(),
+        cluster.manager.directory(),
         "large",
-        &large_guest(cluster.manager.folder(), BYTES, 1),
+        &large_guest(cluster.manager.directory(), BYTES, 1),
     );
     load(&cluster.manager, &archive);
     cluster
@@ -81,7 +81,10 @@ fn nodes_pass_a_managers_image_on() {
 fn all_nodes_find_a_workers_image_by_name() {
     let cluster = Cluster::of(2);
     let (manager, worker) = (&cluster.manager, &cluster.workers[0]);
-    load(worker, &image_tar(worker.folder(), "tick", &guest("tick")));
+    load(
+        worker,
+        &image_tar(worker.directory(), "tick", &guest("tick")),
+    );
     // Nothing listens at the address of this registry.
     worker.wsw(&["tag", "tick", "127.0.0.1:1/tick:1"]).ok();
     manager
@@ -109,9 +112,9 @@ fn all_nodes_find_a_workers_image_by_name() {
 fn a_transfer_survives_corrupted_and_dead_sources() {
     let mut cluster = Cluster::of(3);
     let archive = image_tar(
-        cluster.manager.folder(),
+        cluster.manager.directory(),
         "large",
-        &large_guest(cluster.manager.folder(), BYTES, 2),
+        &large_guest(cluster.manager.directory(), BYTES, 2),
     );
     load(&cluster.manager, &archive);
     cluster
@@ -164,7 +167,10 @@ fn run_copies_an_image_that_only_another_node_has() {
     let (manager, worker) = (&cluster.manager, &cluster.workers[0]);
     let registry = crate::harness::free_tcp_port();
     let name = format!("127.0.0.1:{registry}/sum:1");
-    load(manager, &image_tar(manager.folder(), "sum", &guest("sum")));
+    load(
+        manager,
+        &image_tar(manager.directory(), "sum", &guest("sum")),
+    );
     manager.wsw(&["tag", "sum", &name]).ok();
     for policy in ["never", "always"] {
         worker.wsw(&["create", "--pull", policy, &name]).failed();

@@ -13,7 +13,7 @@ fn node() -> Node {
 }
 
 fn with_base(node: Node) -> Node {
-    let file = infinite(node.folder());
+    let file = infinite(node.directory());
     node.wsw(&["load", "-i", &file.to_string_lossy()]).ok();
     node.wsw(&["tag", INFINITE, BASE]).ok();
     node
@@ -21,12 +21,12 @@ fn with_base(node: Node) -> Node {
 
 /// Creates a context with these files.
 fn context(node: &Node, files: &[(&str, &[u8])]) -> PathBuf {
-    let folder = node.folder().join("context");
-    std::fs::create_dir_all(&folder).expect("the folder is writable");
+    let directory = node.directory().join("context");
+    std::fs::create_dir_all(&directory).expect("the directory is writable");
     for (name, content) in files {
-        std::fs::write(folder.join(name), content).expect("the folder is writable");
+        std::fs::write(directory.join(name), content).expect("the directory is writable");
     }
-    folder
+    directory
 }
 
 fn command(node: &Node, context: &Path, words: &[&str]) -> Command {
@@ -51,8 +51,8 @@ fn service_runs_an_image_that_was_built_here() {
     require!(Root);
     let node = node();
     let file = b"FROM alpine\nENTRYPOINT tail -f /dev/null\n";
-    let folder = context(&node, &[("Dockerfile", file)]);
-    let out = build(&node, &folder, &["-t", "eon01/built"]).ok();
+    let directory = context(&node, &[("Dockerfile", file)]);
+    let out = build(&node, &directory, &["-t", "eon01/built"]).ok();
     for line in [
         "Step 1/2 : FROM alpine\n",
         "Step 2/2 : ENTRYPOINT tail -f /dev/null\n",
@@ -74,9 +74,9 @@ fn builds_wasm_images_without_a_base() {
     let node = Node::swarm();
     let program = std::fs::read(guest("sum")).expect("the guest is built");
     let file = b"FROM scratch\nCOPY app.wasm /\nENTRYPOINT [\"/app.wasm\"]\n";
-    let folder = context(&node, &[("Dockerfile", file), ("app.wasm", &program)]);
+    let directory = context(&node, &[("Dockerfile", file), ("app.wasm", &program)]);
     let words = ["--platform", "wasi/wasm", "-t", "sum:wasm"];
-    build(&node, &folder, &words).ok();
+    build(&node, &directory, &words).ok();
     assert_eq!(
         inspect(&node, "sum:wasm", "{{.Os}}/{{.Architecture}}"),
         "wasi/wasm"
@@ -90,17 +90,17 @@ fn second_build_takes_its_steps_from_the_cache() {
     let file = b"FROM alpine AS first\nARG WORD\nWORKDIR /site\nCOPY text .\n\
         RUN cat text > both && echo $WORD >> both\n\
         FROM alpine\nCOPY --from=first /site/both /\nCMD [\"cat\", \"/both\"]\n";
-    let folder = context(&node, &[("Dockerfile", file), ("text", b"one\n")]);
+    let directory = context(&node, &[("Dockerfile", file), ("text", b"one\n")]);
     let words = ["-t", "both", "--build-arg", "WORD=two"];
-    build(&node, &folder, &words).ok();
+    build(&node, &directory, &words).ok();
     let first = inspect(&node, "both", "{{.Id}}");
     node.terminate();
     node.restart();
-    let out = build(&node, &folder, &words).ok();
+    let out = build(&node, &directory, &words).ok();
     assert_eq!(out.matches(" ---> Using cache\n").count(), 6, "{out}");
     assert_eq!(inspect(&node, "both", "{{.Id}}"), first);
-    std::fs::write(folder.join("text"), "three\n").expect("the folder is writable");
-    build(&node, &folder, &words).ok();
+    std::fs::write(directory.join("text"), "three\n").expect("the directory is writable");
+    build(&node, &directory, &words).ok();
     assert_ne!(inspect(&node, "both", "{{.Id}}"), first);
 }
 
@@ -111,8 +111,8 @@ fn equal_stages_keep_their_own_files() {
     let file = b"FROM alpine AS a\nRUN cat /proc/sys/kernel/random/uuid > /id\n\
         FROM alpine AS b\nRUN cat /proc/sys/kernel/random/uuid > /id\n\
         FROM alpine\nCOPY --from=a /id /a\nCOPY --from=b /id /b\nRUN test -s /a && test -s /b\n";
-    let folder = context(&node, &[("Dockerfile", file)]);
-    build(&node, &folder, &["--no-cache"]).ok();
+    let directory = context(&node, &[("Dockerfile", file)]);
+    build(&node, &directory, &["--no-cache"]).ok();
 }
 
 #[test]
@@ -120,8 +120,8 @@ fn network_none_leaves_loopback_alone() {
     require!(Root);
     let node = node();
     let file = b"FROM alpine\nRUN --network=none test ! -e /sys/class/net/eth0\n";
-    let folder = context(&node, &[("Dockerfile", file)]);
-    build(&node, &folder, &[]).ok();
+    let directory = context(&node, &[("Dockerfile", file)]);
+    build(&node, &directory, &[]).ok();
     let check = "test ! -e /sys/class/net/eth0";
     let words = [
         "run",
@@ -141,15 +141,15 @@ fn killed_daemon_leaves_no_build() {
     require!(Root);
     let mut node = with_base(Node::start());
     let file = b"FROM alpine\nRUN tail -f /dev/null\n";
-    let folder = context(&node, &[("Dockerfile", file)]);
-    let mut client = command(&node, &folder, &[])
+    let directory = context(&node, &[("Dockerfile", file)]);
+    let mut client = command(&node, &directory, &[])
         .stdout(std::process::Stdio::null())
         .stderr(std::process::Stdio::null())
         .spawn()
         .expect("the client starts");
     let root = node.data_root().to_owned();
-    let count = |folder: &str| {
-        let entries = std::fs::read_dir(root.join(folder));
+    let count = |directory: &str| {
+        let entries = std::fs::read_dir(root.join(directory));
         entries.into_iter().flatten().count()
     };
     until("the command to run", || match count("containers") {
@@ -160,11 +160,11 @@ fn killed_daemon_leaves_no_build() {
     node.kill();
     client.wait().expect("it is a child process");
     node.restart();
-    for folder in ["containers", "build/running"] {
+    for directory in ["containers", "build/running"] {
         until("the files of the build to be removed", || {
-            match count(folder) {
+            match count(directory) {
                 0 => Ok(()),
-                left => Err(format!("{left} entries are left in {folder}")),
+                left => Err(format!("{left} entries are left in {directory}")),
             }
         });
     }
@@ -176,8 +176,8 @@ fn failed_command_ends_the_client_with_its_code() {
     require!(Root);
     let node = node();
     let file = b"FROM alpine\nRUN echo said; echo cried >&2; exit 3\n";
-    let folder = context(&node, &[("Dockerfile", file)]);
-    let failed = build(&node, &folder, &[]);
+    let directory = context(&node, &[("Dockerfile", file)]);
+    let failed = build(&node, &directory, &[]);
     assert_eq!(failed.code, 3, "{failed}");
     assert!(failed.out.contains("said\n"), "{failed}");
     let text =
@@ -191,14 +191,14 @@ fn client_that_hangs_up_ends_its_build() {
     require!(Root);
     let node = node();
     let file = b"FROM alpine\nRUN echo running; tail -f /dev/null\n";
-    let folder = context(&node, &[("Dockerfile", file)]);
-    let mut client = command(&node, &folder, &[])
+    let directory = context(&node, &[("Dockerfile", file)]);
+    let mut client = command(&node, &directory, &[])
         .stdout(std::process::Stdio::null())
         .stderr(std::process::Stdio::null())
         .spawn()
         .expect("the client starts");
     let running = node.data_root().join("containers");
-    let count = |folder: &Path| std::fs::read_dir(folder).into_iter().flatten().count();
+    let count = |directory: &Path| std::fs::read_dir(directory).into_iter().flatten().count();
     until("the command to run", || match count(&running) {
         0 => Err("no container".to_owned()),
         _ => Ok(()),
@@ -209,6 +209,6 @@ fn client_that_hangs_up_ends_its_build() {
     let contexts = node.data_root().join("build/running");
     until("the context to be removed", || match count(&contexts) {
         0 => Ok(()),
-        left => Err(format!("{left} folders are left")),
+        left => Err(format!("{left} directories are left")),
     });
 }

@@ -6,7 +6,7 @@ use crate::harness::{Cluster, Node, Run, guest, until_value};
 const NAME: &str = "127.0.0.1:1/base:1";
 
 fn build(node: &Node, dockerfile: &str, flags: &str) -> Run {
-    let context = node.folder().join("context");
+    let context = node.directory().join("context");
     std::fs::create_dir_all(&context).expect("the directory is writable");
     std::fs::copy(guest("tick"), context.join("app.wasm")).expect("the guest is built");
     std::fs::write(context.join("Dockerfile"), dockerfile).expect("the directory is writable");

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 /// Runs git without the user's settings and returns its output.
-fn git(folder: &Path, words: &[&str]) -> String {
+fn git(directory: &Path, words: &[&str]) -> String {
     let mut command = Command::new("git");
     command
         .args([
@@ -19,8 +19,8 @@ fn git(folder: &Path, words: &[&str]) -> String {
             "user.email=tester@example.org",
         ])
         .args(words)
-        .current_dir(folder)
-        .env("HOME", folder)
+        .current_dir(directory)
+        .env("HOME", directory)
         .env("GIT_CONFIG_NOSYSTEM", "1");
     run(&mut command).ok().trim().to_owned()
 }
@@ -32,16 +32,16 @@ struct GitServer {
 }
 
 impl GitServer {
-    /// `folder` has the repository.
-    fn start(folder: &Path) -> Self {
+    /// `directory` has the repository.
+    fn start(directory: &Path) -> Self {
         // The command `git daemon` would leave a process behind when it is killed.
-        let programs = PathBuf::from(git(folder, &["--exec-path"]));
+        let programs = PathBuf::from(git(directory, &["--exec-path"]));
         let port = free_tcp_port();
         let child = Command::new(programs.join("git-daemon"))
             .args(["--export-all", "--listen=127.0.0.1"])
             .arg(format!("--port={port}"))
-            .arg(format!("--base-path={}", folder.display()))
-            .env("HOME", folder)
+            .arg(format!("--base-path={}", directory.display()))
+            .env("HOME", directory)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .spawn()
@@ -67,10 +67,10 @@ impl Drop for GitServer {
 }
 
 /// Creates a repository with the tag `v1` and a later commit on `main`. Returns the id of the first.
-fn create_repository(folder: &Path) -> String {
-    let site = folder.join("site");
+fn create_repository(directory: &Path) -> String {
+    let site = directory.join("site");
     let web = site.join("web");
-    std::fs::create_dir_all(&web).expect("the folder is writable");
+    std::fs::create_dir_all(&web).expect("the directory is writable");
     git(&site, &["init", "--quiet"]);
     git(&site, &["checkout", "--quiet", "-b", "main"]);
     for version in ["one", "two"] {
@@ -78,8 +78,8 @@ fn create_repository(folder: &Path) -> String {
             "FROM alpine\nLABEL version={version}\nCOPY . /web/\n\
              RUN test -e /web/page && test ! -e /web/.git\n"
         );
-        std::fs::write(web.join("Dockerfile"), dockerfile).expect("the folder is writable");
-        std::fs::write(web.join("page"), version).expect("the folder is writable");
+        std::fs::write(web.join("Dockerfile"), dockerfile).expect("the directory is writable");
+        std::fs::write(web.join("page"), version).expect("the directory is writable");
         git(&site, &["add", "."]);
         git(&site, &["commit", "--quiet", "-m", version]);
         if version == "one" {
@@ -94,14 +94,14 @@ fn builds_use_git_repositories() {
     let buildx = Prerequisite::Path(harness::buildx(), "run scripts/setup");
     require!(Root, Prerequisite::Program("git"), buildx);
     let node = Node::start();
-    harness::link_plugins(&node.folder().join("docker"), &[harness::buildx()]);
-    let file = infinite(node.folder());
+    harness::link_plugins(&node.directory().join("docker"), &[harness::buildx()]);
+    let file = infinite(node.directory());
     node.wsw(&["load", "-i", &file.to_string_lossy()]).ok();
     node.wsw(&["tag", INFINITE, "alpine:latest"]).ok();
-    let folder = node.folder().join("repositories");
-    std::fs::create_dir(&folder).expect("the folder is new");
-    let first = create_repository(&folder);
-    let server = GitServer::start(&folder);
+    let directory = node.directory().join("repositories");
+    std::fs::create_dir(&directory).expect("the directory is new");
+    let first = create_repository(&directory);
+    let server = GitServer::start(&directory);
     let version = |image: &str| {
         let format = "{{.Config.Labels.version}}";
         let words = ["image", "inspect", "--format", format, image];
@@ -119,11 +119,11 @@ fn builds_use_git_repositories() {
     let missing = node.wsw(&["build", &server.url("#none")]).failed();
     assert!(missing.contains("no branch or tag"), "{missing}");
 
-    // A commit by its id, which is not the latest, and a branch with its folder `.git`.
-    let context = node.folder().join("context");
-    std::fs::create_dir(&context).expect("the folder is new");
+    // A commit by its id, which is not the latest, and a branch with its directory `.git`.
+    let context = node.directory().join("context");
+    std::fs::create_dir(&context).expect("the directory is new");
     let build = |dockerfile: String| {
-        std::fs::write(context.join("Dockerfile"), dockerfile).expect("the folder is writable");
+        std::fs::write(context.join("Dockerfile"), dockerfile).expect("the directory is writable");
         node.wsw(&["build", &context.to_string_lossy()])
     };
     let by_id = format!(

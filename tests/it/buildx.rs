@@ -10,7 +10,7 @@ fn plugin() -> Prerequisite<'static> {
     Prerequisite::Path(harness::buildx(), "run scripts/setup")
 }
 
-/// A node, and a folder to build from.
+/// A node, and a directory to build from.
 struct Builds {
     node: Node,
     context: PathBuf,
@@ -20,9 +20,9 @@ impl Builds {
     /// `files` are paths with their contents.
     fn new(files: &[(&str, &str)]) -> Self {
         let node = Node::start();
-        harness::link_plugins(&node.folder().join("docker"), &[harness::buildx()]);
+        harness::link_plugins(&node.directory().join("docker"), &[harness::buildx()]);
         let builds = Self {
-            context: node.folder().join("context"),
+            context: node.directory().join("context"),
             node,
         };
         for (name, content) in files {
@@ -33,16 +33,16 @@ impl Builds {
 
     /// Loads the image `eon01/infinite`.
     fn with_base(self) -> Self {
-        let file = infinite(self.node.folder());
+        let file = infinite(self.node.directory());
         self.node.wsw(&["load", "-i", &file.to_string_lossy()]).ok();
         self
     }
 
     fn write(&self, name: &str, content: &[u8]) {
         let file = self.context.join(name);
-        let folder = file.parent().expect("it is below the context");
-        std::fs::create_dir_all(folder).expect("the folder is writable");
-        std::fs::write(file, content).expect("the folder is writable");
+        let directory = file.parent().expect("it is below the context");
+        std::fs::create_dir_all(directory).expect("the directory is writable");
+        std::fs::write(file, content).expect("the directory is writable");
     }
 
     fn command(&self, words: &[&str]) -> Command {
@@ -137,10 +137,10 @@ fn secrets_of_the_client_reach_their_step_alone() {
         RUN --mount=type=ssh test -S \"$SSH_AUTH_SOCK\"\n\
         RUN test -z \"$SSH_AUTH_SOCK\"\n";
     let builds = Builds::new(&[("Dockerfile", dockerfile)]).with_base();
-    let secret = builds.node.folder().join("key");
-    std::fs::write(&secret, "hidden").expect("the folder is writable");
+    let secret = builds.node.directory().join("key");
+    std::fs::write(&secret, "hidden").expect("the directory is writable");
     let flag = format!("id=key,src={}", secret.display());
-    let agent = builds.node.folder().join("agent");
+    let agent = builds.node.directory().join("agent");
     let _agent = std::os::unix::net::UnixListener::bind(&agent).expect("the path is new");
     let ssh = format!("default={}", agent.display());
     let built = builds.build(&["--secret", &flag, "--ssh", &ssh]);
@@ -166,7 +166,7 @@ fn wasm_images_need_no_root() {
 fn contexts_can_be_archives_on_standard_input() {
     require!(plugin());
     let builds = Builds::new(&[]);
-    std::fs::create_dir_all(&builds.context).expect("the folder is writable");
+    std::fs::create_dir_all(&builds.context).expect("the directory is writable");
     let file = |name: &str, content: &[u8]| entry(name, EntryType::Regular, 0o644, "", content);
     let dockerfile = b"FROM scratch\nCOPY data /\nLABEL from=archive\n";
     let files = [

@@ -123,8 +123,8 @@ fn accepts_a_supplied_root_and_rejects_invalid_ones() {
     );
     let (cert, key) = own.files(manager);
     let path = |name: &str, text: &str| {
-        let path = manager.folder().join(name).display().to_string();
-        std::fs::write(&path, text).expect("the folder is writable");
+        let path = manager.directory().join(name).display().to_string();
+        std::fs::write(&path, text).expect("the directory is writable");
         path
     };
     let rotate = |cert: &str, key: &str| {

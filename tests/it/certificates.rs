@@ -23,7 +23,8 @@ fn given() -> (RootAuthority, Cluster) {
 /// Replaces the certificate of a stopped node.
 fn put(authority: &RootAuthority, node: &Node, claim: &CertificateSpec) -> String {
     let certificate = authority.certify(claim, &identity_text(node, "node.key"));
-    std::fs::write(identity_file(node, "node.crt"), &certificate).expect("the folder is writable");
+    std::fs::write(identity_file(node, "node.crt"), &certificate)
+        .expect("the directory is writable");
     certificate
 }
 

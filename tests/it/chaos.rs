@@ -58,7 +58,7 @@ fn kill_daemon(node: &mut Node, port: u16, chance: &mut Random) -> Death {
 
 /// Kills one of several shims, which affects only requests in flight.
 fn kill_shim(node: &Node, chance: &mut Random) -> Option<Death> {
-    let shims = shims_below(node.folder());
+    let shims = shims_below(node.directory());
     let pid = *shims.get(chance.below(shims.len().max(1) as u64) as usize)?;
     let from = Instant::now();
     // The shim may have exited by itself.

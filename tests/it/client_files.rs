@@ -18,16 +18,16 @@ fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
 
 #[test]
 fn stack_files_are_read_in_common_encodings() {
-    let (docker, folder) = (newest_docker(), tempfile::tempdir().unwrap());
+    let (docker, directory) = (newest_docker(), tempfile::tempdir().unwrap());
     let config = |program: &Path| {
         run(Command::new(program)
             .args(["stack", "config", "-c", "s.yml"])
-            .current_dir(folder.path()))
+            .current_dir(directory.path()))
     };
     let windows = STACK.replace('\n', "\r\n");
     let variables = "A=1\r\nB=two words\r\n";
-    std::fs::write(folder.path().join("v.env"), variables).unwrap();
-    std::fs::write(folder.path().join("s.yml"), STACK).unwrap();
+    std::fs::write(directory.path().join("v.env"), variables).unwrap();
+    std::fs::write(directory.path().join("s.yml"), STACK).unwrap();
     let expected = config(&docker).ok();
     assert!(
         expected.contains("B: two words") && expected.contains("Zürich"),
@@ -41,7 +41,7 @@ fn stack_files_are_read_in_common_encodings() {
         utf16(&windows, u16::to_be_bytes),
     ];
     for stack in stacks {
-        std::fs::write(folder.path().join("s.yml"), &stack).unwrap();
+        std::fs::write(directory.path().join("s.yml"), &stack).unwrap();
         assert_eq!(
             config(&docker).ok(),
             expected,
@@ -51,19 +51,19 @@ fn stack_files_are_read_in_common_encodings() {
     }
     // docker's client does not read the encoding that PowerShell writes here.
     std::fs::write(
-        folder.path().join("v.env"),
+        directory.path().join("v.env"),
         utf16(variables, u16::to_le_bytes),
     )
     .unwrap();
     assert_eq!(config(Path::new(*WSW)).ok(), expected);
-    std::fs::write(folder.path().join("v.env"), b"A=1\nB=\xe9t\xe9\n").unwrap();
+    std::fs::write(directory.path().join("v.env"), b"A=1\nB=\xe9t\xe9\n").unwrap();
     let refused = config(Path::new(*WSW)).failed();
     assert!(
         refused.contains("v.env") && refused.contains("invalid utf8 bytes at line 2"),
         "{refused}"
     );
     std::fs::write(
-        folder.path().join("s.yml"),
+        directory.path().join("s.yml"),
         b"services:\n  w:\n    image: \"\xe9\"\n",
     )
     .unwrap();
@@ -78,15 +78,15 @@ fn stack_files_are_read_in_common_encodings() {
 fn login_and_logout_keep_other_settings() {
     require!(Registry::PROGRAM, Registry::LOGIN);
     let (node, registry) = (Node::swarm(), Registry::with_login());
-    let (folder, host) = (tempfile::tempdir().unwrap(), registry.host());
+    let (directory, host) = (tempfile::tempdir().unwrap(), registry.host());
     let (file, link) = (
-        folder.path().join("dotfiles.json"),
-        folder.path().join("config.json"),
+        directory.path().join("dotfiles.json"),
+        directory.path().join("config.json"),
     );
     let client = |words: &[&str]| {
         run(node
             .client(Path::new(*WSW), words)
-            .env("DOCKER_CONFIG", folder.path()))
+            .env("DOCKER_CONFIG", directory.path()))
     };
     let login = || client(&["login", "-u", "wendy", "-p", "s3cret-pass", &host]);
     let before = "{\n\t\"psFormat\": \"table {{.ID}}  {{.Names}}\",\n\t\"auths\": {\n\t\t\"other.test\": {\n\t\t\t\"auth\": \"dTpw\"\n\t\t}\n\t},\n\t\"ours\": {\n\t\t\"z\": \"a  b\",\n\t\t\"a\": 1.50\n\t}\n}";
@@ -119,7 +119,7 @@ fn login_and_logout_keep_other_settings() {
         assert_eq!(std::fs::read_to_string(&file).unwrap(), broken);
     }
     assert_eq!(
-        std::fs::read_dir(folder.path()).unwrap().count(),
+        std::fs::read_dir(directory.path()).unwrap().count(),
         2,
         "a temporary file is left"
     );
@@ -152,10 +152,10 @@ fn save_replaces_only_regular_files() {
     node.wsw(&[
         "load",
         "-i",
-        &crate::harness::image_tar(node.folder(), "sum", &guest("sum")).to_string_lossy(),
+        &crate::harness::image_tar(node.directory(), "sum", &guest("sum")).to_string_lossy(),
     ])
     .ok();
-    let (real, link) = (node.folder().join("real"), node.folder().join("link"));
+    let (real, link) = (node.directory().join("real"), node.directory().join("link"));
     std::fs::write(&real, "mine").unwrap();
     symlink(&real, &link).unwrap();
     let refused = node

@@ -51,7 +51,7 @@ fn completion_offers_object_names() {
         ["--no-resolve-image"]
     );
     // Without a daemon completion offers no names and prints no error into the command line.
-    let nowhere = format!("unix://{}", node.folder().join("none").display());
+    let nowhere = format!("unix://{}", node.directory().join("none").display());
     assert_eq!(
         offered(&nowhere, &["service", "ps", "we"]),
         Vec::<String>::new()
@@ -61,8 +61,8 @@ fn completion_offers_object_names() {
 
 #[test]
 fn a_missing_daemon_is_reported() {
-    let folder = tempfile::tempdir().unwrap();
-    let socket = format!("unix://{}", folder.path().join("s").display());
+    let directory = tempfile::tempdir().unwrap();
+    let socket = format!("unix://{}", directory.path().join("s").display());
     let message = run(Command::new(*WSW).args(["-H", &socket, "service", "ls"])).failed();
     assert_eq!(
         message,

@@ -37,7 +37,7 @@ fn cluster(manager: Node, workers: usize) -> Cluster {
 /// listens at the address of its registry.
 fn create(cluster: &Cluster, name: &str, wasm: &Path) {
     let worker = &cluster.workers[0];
-    let archive = image_tar(worker.folder(), name, wasm);
+    let archive = image_tar(worker.directory(), name, wasm);
     worker
         .wsw(&["image", "load", "-q", "-i", &archive.to_string_lossy()])
         .ok();
@@ -107,9 +107,9 @@ fn tasks_wait_until_a_manager_can_compile() {
 fn a_refused_module_names_its_import() {
     let worker = without_compiler();
     let archive = image_tar(
-        worker.folder(),
+        worker.directory(),
         "foreign-import",
-        &wat(worker.folder(), "foreign-import"),
+        &wat(worker.directory(), "foreign-import"),
     );
     let load = ["image", "load", "-q", "-i", &archive.to_string_lossy()];
     let refused = worker.wsw(&load);
@@ -124,7 +124,7 @@ fn a_refused_module_names_its_import() {
 fn prune_removes_unused_compiled_code() {
     let node = Node::swarm();
     for name in ["sum", "tick"] {
-        let tar = image_tar(node.folder(), name, &guest(name));
+        let tar = image_tar(node.directory(), name, &guest(name));
         node.wsw(&["load", "-i", &tar.to_string_lossy()]).ok();
     }
     node.wsw(&["service", "create", "-d", "--name", "tick", "tick"])

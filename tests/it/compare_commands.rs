@@ -287,7 +287,7 @@ fn node_with_services() -> Node {
         ))
         .ok();
     }
-    let file = node.folder().join("file");
+    let file = node.directory().join("file");
     std::fs::write(&file, "a: b\n").unwrap();
     for kind in ["secret", "config"] {
         for name in ["key10", "key2"] {
@@ -347,16 +347,16 @@ fn output_equals_the_newest_docker_client() {
 fn formats_from_config_json_apply() {
     let newest = harness::newest_docker();
     let node = node_with_services();
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let settings = r#"{"psFormat": "{{.Names}}", "servicesFormat": "table {{.Name}}\\t{{.Mode}}", "tasksFormat": "{{.Name}}/{{.Image}}", "nodesFormat": "{{.Hostname}}", "imagesFormat": "{{.Repository}}", "networksFormat": "{{.Name}}={{.Driver}}"}"#;
     let client = |program: &Path, words: &[&str]| {
         run(node
             .client(program, words)
-            .env("DOCKER_CONFIG", folder.path()))
+            .env("DOCKER_CONFIG", directory.path()))
     };
     let wsw = |words: &[&str]| client(Path::new(*WSW), words);
     let mut comparison = Comparison::new(&newest);
-    std::fs::write(folder.path().join("config.json"), settings).unwrap();
+    std::fs::write(directory.path().join("config.json"), settings).unwrap();
     for words in [
         &["ps"][..],
         &["ps", "-q"],
@@ -376,7 +376,7 @@ fn formats_from_config_json_apply() {
             .lines()
             .any(|line| line == "front=overlay")
     );
-    std::fs::write(folder.path().join("config.json"), "{").unwrap();
+    std::fs::write(directory.path().join("config.json"), "{").unwrap();
     let ours = wsw(&["network", "ls"]);
     assert!(
         ours.err.contains("WARNING: Error parsing config file (")

@@ -56,14 +56,14 @@ secrets: {key: {file: ./key}, token: {environment: TOKEN}}
 configs: {inline: {content: "of the project\n"}}
 "#;
 
-/// A node whose folder is that of a project.
+/// A node whose directory is that of a project.
 pub(crate) struct Project(pub Node);
 
 impl Project {
     /// Starts a node with the image `eon01/infinite` and writes the project's file.
     pub(crate) fn new(text: &str) -> Self {
         let node = Node::start();
-        let image = infinite(node.folder());
+        let image = infinite(node.directory());
         node.wsw(&["load", "-i", &image.to_string_lossy()]).ok();
         let project = Self(node);
         project.write("compose.yaml", text);
@@ -71,15 +71,15 @@ impl Project {
     }
 
     pub(crate) fn write(&self, name: &str, content: &str) {
-        let file = self.0.folder().join(name);
-        let folder = file.parent().expect("it is below the project's folder");
-        std::fs::create_dir_all(folder).expect("the folder is writable");
-        std::fs::write(file, content).expect("the folder is writable");
+        let file = self.0.directory().join(name);
+        let directory = file.parent().expect("it is below the project's directory");
+        std::fs::create_dir_all(directory).expect("the directory is writable");
+        std::fs::write(file, content).expect("the directory is writable");
     }
 
     pub(crate) fn command(&self, words: &[&str]) -> Command {
         let mut command = self.0.client(&docker_compose(), words);
-        command.current_dir(self.0.folder());
+        command.current_dir(self.0.directory());
         command
     }
 

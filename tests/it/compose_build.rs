@@ -40,7 +40,7 @@ fn builds_images_and_watches_their_files() {
         assert_eq!(project.compose(&words).ok(), format!("{builder}\n"));
     };
     built_by("compose");
-    harness::link_plugins(&project.0.folder().join("docker"), &[harness::buildx()]);
+    harness::link_plugins(&project.0.directory().join("docker"), &[harness::buildx()]);
     built_by("buildx");
 
     project.compose(&["up", "-d"]).ok();
@@ -78,7 +78,7 @@ services:
       additional_contexts: {first: "service:base"}
 "#,
     );
-    harness::link_plugins(&project.0.folder().join("docker"), &[harness::buildx()]);
+    harness::link_plugins(&project.0.directory().join("docker"), &[harness::buildx()]);
     run(project.command(&["build"]).env("COMPOSE_BAKE", "true")).ok();
     let label = project.0.line("inspect -f {{.Config.Labels.a}} site-top");
     assert_eq!(label.ok(), "b\n");

@@ -122,15 +122,15 @@ fn with_sorted_env(mut body: Value) -> Value {
 
 #[test]
 fn both_clients_send_the_same() {
-    let (docker, folder) = (newest_docker(), tempfile::tempdir().unwrap());
+    let (docker, directory) = (newest_docker(), tempfile::tempdir().unwrap());
     let sent_by = |program: &Path, line: &str, socket: &str| {
-        let (host, sent) = recorder(folder.path(), socket);
+        let (host, sent) = recorder(directory.path(), socket);
         // A no-break space stands for a space within a word.
         let words = line.split(' ').map(|word| word.replace('\u{a0}', " "));
         let words: Vec<String> = ["-H".to_owned(), host].into_iter().chain(words).collect();
         let mut command = Command::new(program);
-        command.args(words).current_dir(folder.path());
-        command.env("DOCKER_CONFIG", folder.path());
+        command.args(words).current_dir(directory.path());
+        command.env("DOCKER_CONFIG", directory.path());
         run(command.env_remove("DOCKER_HOST").env_remove("WSW_HOST")).ok();
         let requests = sent
             .try_iter()

@@ -181,7 +181,7 @@ fn a_shim_can_die_without_the_daemon() {
     let before = node.running("infinite_service");
     node.kill();
     // Some may end by themselves, such as the probe of the container runtime.
-    for pid in harness::processes_below(node.folder()) {
+    for pid in harness::processes_below(node.directory()) {
         harness::kill(pid, rustix::process::Signal::KILL);
     }
     node.restart();
@@ -200,11 +200,11 @@ fn sigterm_leaves_the_tasks_running() {
     let before = node.running("infinite_service");
     assert_eq!(node.terminate(), Some(0), "{}", node.log());
     assert!(
-        !node.folder().join("pid").exists(),
+        !node.directory().join("pid").exists(),
         "the pid file is removed at a clean end"
     );
     assert!(
-        !harness::processes_below(node.folder()).is_empty(),
+        !harness::processes_below(node.directory()).is_empty(),
         "the shims go on"
     );
     node.restart();
@@ -225,7 +225,7 @@ fn a_second_daemon_is_rejected() {
     let refused = run(&mut node.daemon_beside("2", harness::free_udp_port())).failed();
     assert!(
         refused.contains(&node.data_root().display().to_string()),
-        "it names the folder: {refused}"
+        "it names the directory: {refused}"
     );
     assert_eq!(
         node.api("GET", "/_ping", &[]).body,

@@ -36,7 +36,7 @@ fn containers_get_the_defaults_of_the_file() {
         "default-cgroupns-mode": mode, "default-ipc-mode": "shareable", "cdi-spec-dirs": [cdi.path()],
     }));
     assert_eq!(node.json("/info")["LoggingDriver"], "local");
-    node.wsw(&["load", "-i", &infinite(node.folder()).to_string_lossy()])
+    node.wsw(&["load", "-i", &infinite(node.directory()).to_string_lossy()])
         .ok();
     let line = |typed: &str| node.line(&typed.replace("IMAGE", INFINITE)).ok();
     line("service create -d --name box --constraint engine.labels.disk==ssd IMAGE");

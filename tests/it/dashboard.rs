@@ -91,7 +91,7 @@ fn dashboards_show_and_scale_services() {
         guest("tick").display()
     ))
     .ok();
-    let file = node.folder().join("e/dashboard-token");
+    let file = node.directory().join("e/dashboard-token");
     let token = std::fs::read_to_string(file).expect("the daemon has written it");
     check(&node, port, token.trim(), 2);
     assert!(!node.log().contains(token.trim()), "no log has the token");

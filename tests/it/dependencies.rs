@@ -37,8 +37,8 @@ fn stacks_start_in_the_order_of_dependencies() {
         load_everywhere([&node], name, &guest(name));
     }
     let deploy = |name: &str, text: &str| {
-        let file = node.folder().join("stack.yml");
-        std::fs::write(&file, text).expect("the folder is writable");
+        let file = node.directory().join("stack.yml");
+        std::fs::write(&file, text).expect("the directory is writable");
         let deploy = "stack deploy --detach=true --resolve-image never -c";
         node.line_with(deploy, &[&[&file.to_string_lossy(), name]])
     };

@@ -73,7 +73,7 @@ fn find(list: &Value, pointer: &str, wanted: &str) -> Value {
 fn discovery_finds_containers_and_services() {
     require!(Root);
     let node = Node::swarm();
-    let image = infinite(node.folder());
+    let image = infinite(node.directory());
     node.wsw(&["load", "-i", &image.to_string_lossy()]).ok();
     node.line("run -d --name web -p 127.0.0.1::80 -l traefik.enable=true -e A=b -v data:/data --health-cmd true --health-interval 1s eon01/infinite")
         .ok();

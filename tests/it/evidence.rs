@@ -14,7 +14,7 @@ fn fail(ending: &str) {
     let node = Node::swarm();
     let create = format!("service create --name witness {}", guest_path("tick"));
     node.line(&create).ok();
-    println!("\nnode in {}", node.folder().display());
+    println!("\nnode in {}", node.directory().display());
     assert_eq!(ending, "hang", "the test fails on purpose");
     loop {
         std::thread::park();

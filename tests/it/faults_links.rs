@@ -41,8 +41,8 @@ fn an_image_transfer_does_not_disturb_the_cluster() {
     let managers = Managers::on(&net, 3);
     let leader = managers.leader(0);
     let far = managers.others(leader)[0];
-    let folder = managers.nodes[leader].folder();
-    let archive = image_tar(folder, "large", &large_guest(folder, BYTES, 5));
+    let directory = managers.nodes[leader].directory();
+    let archive = image_tar(directory, "large", &large_guest(directory, BYTES, 5));
     managers.nodes[leader]
         .wsw(&["image", "load", "-q", "-i", &archive.to_string_lossy()])
         .ok();
@@ -211,9 +211,9 @@ fn an_image_arrives_over_an_interrupted_radio_link() {
     let (manager, worker) = (&managers.nodes[0], net.node(1, &[]));
     managers.join(&worker, "worker");
     let archive = image_tar(
-        manager.folder(),
+        manager.directory(),
         "far",
-        &large_guest(manager.folder(), SMALL, 6),
+        &large_guest(manager.directory(), SMALL, 6),
     );
     manager
         .wsw(&["image", "load", "-q", "-i", &archive.to_string_lossy()])

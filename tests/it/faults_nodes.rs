@@ -10,11 +10,11 @@ use std::path::{Path, PathBuf};
 
 /// Library that gives a process its own clock; `scripts/setup` installs it.
 fn faketime() -> PathBuf {
-    let folders = std::fs::read_dir("/usr/lib")
+    let directories = std::fs::read_dir("/usr/lib")
         .expect("it exists")
         .flatten()
         .map(|entry| entry.path().join("faketime/libfaketime.so.1"));
-    folders
+    directories
         .into_iter()
         .find(|file| file.is_file())
         .unwrap_or_else(|| "libfaketime.so.1".into())
@@ -50,14 +50,14 @@ fn step(file: &Path, hours: i32) {
 #[test]
 fn clock_jumps_do_not_disturb_the_cluster() {
     require!(Prerequisite::Path(faketime(), "run scripts/setup"));
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let clocks: Vec<PathBuf> = (0..3)
-        .map(|at| folder.path().join(at.to_string()))
+        .map(|at| directory.path().join(at.to_string()))
         .collect();
     clocks.iter().for_each(|clock| step(clock, 0));
     let managers = Managers::with(3, |at| clocked(&clocks[at]));
     managers.idle();
-    let archive = image_tar(managers.nodes[0].folder(), "tick", &guest("tick"));
+    let archive = image_tar(managers.nodes[0].directory(), "tick", &guest("tick"));
     for node in &managers.nodes {
         node.wsw(&["image", "load", "-q", "-i", &archive.to_string_lossy()])
             .ok();
@@ -111,8 +111,8 @@ fn clock_jumps_do_not_disturb_the_cluster() {
 #[test]
 fn a_wrong_clock_is_reported() {
     require!(Prerequisite::Path(faketime(), "run scripts/setup"));
-    let folder = tempfile::tempdir().unwrap();
-    let clock = folder.path().join("clock");
+    let directory = tempfile::tempdir().unwrap();
+    let clock = directory.path().join("clock");
     step(&clock, 0);
     let cluster = Cluster::of(0);
     let (token, remote) = (cluster.token("worker"), cluster.manager.remote());
@@ -176,8 +176,8 @@ fn wait_active(node: &Node) {
 #[test]
 fn lone_manager_continues_when_its_clock_is_corrected() {
     require!(Prerequisite::Path(faketime(), "run scripts/setup"));
-    let folder = tempfile::tempdir().unwrap();
-    let clock = folder.path().join("clock");
+    let directory = tempfile::tempdir().unwrap();
+    let clock = directory.path().join("clock");
     step(&clock, 0);
     let mut node = clocked(&clock);
     node.wsw(&["swarm", "init"]).ok();
@@ -211,8 +211,8 @@ fn lone_manager_continues_when_its_clock_is_corrected() {
 #[test]
 fn a_leader_whose_clock_is_ahead_is_named() {
     require!(Prerequisite::Path(faketime(), "run scripts/setup"));
-    let folder = tempfile::tempdir().unwrap();
-    let clock = folder.path().join("clock");
+    let directory = tempfile::tempdir().unwrap();
+    let clock = directory.path().join("clock");
     step(&clock, 0);
     let mut managers = Managers::with(1, |_| clocked(&clock));
     managers.nodes[0].terminate();
@@ -274,7 +274,7 @@ fn a_leader_with_a_full_disk_is_replaced() {
         })
     });
     managers.idle();
-    let archive = image_tar(managers.nodes[0].folder(), "tick", &guest("tick"));
+    let archive = image_tar(managers.nodes[0].directory(), "tick", &guest("tick"));
     managers.nodes[0]
         .wsw(&["image", "load", "-q", "-i", &archive.to_string_lossy()])
         .ok();
@@ -349,7 +349,7 @@ fn nodes_can_join_during_an_election() {
 #[test]
 fn scaling_continues_when_leaders_die() {
     let mut managers = Managers::of(3);
-    let archive = image_tar(managers.nodes[0].folder(), "tick", &guest("tick"));
+    let archive = image_tar(managers.nodes[0].directory(), "tick", &guest("tick"));
     for node in &managers.nodes {
         node.wsw(&["image", "load", "-q", "-i", &archive.to_string_lossy()])
             .ok();

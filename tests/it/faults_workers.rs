@@ -216,8 +216,8 @@ fn tasks_are_replaced_after_a_reboot() {
     let placed = cluster.wait_placed("ticking", &[(&manager, 2), (&worker, 2)]);
     // Simulated power failure: all processes die at once, and files on a tmpfs are lost.
     cluster.workers[0].kill();
-    kill_below(cluster.workers[0].folder());
-    std::fs::remove_dir_all(cluster.workers[0].folder().join("e")).unwrap();
+    kill_below(cluster.workers[0].directory());
+    std::fs::remove_dir_all(cluster.workers[0].directory().join("e")).unwrap();
     cluster.workers[0].restart();
     until("four tasks to run, and none of those that died", || {
         let now = cluster.placed("ticking");

@@ -114,7 +114,7 @@ impl Lan {
         );
         host.sh("cd /proc/sys/net/ipv4; echo 0 >ip_forward; echo 1 >conf/all/rp_filter; echo 0 >icmp_ratelimit");
         neighbour.sh("ip route add default via 10.77.0.1; ip route add default via fd77::1");
-        node.wsw(&["load", "-i", &infinite(node.folder()).to_string_lossy()])
+        node.wsw(&["load", "-i", &infinite(node.directory()).to_string_lossy()])
             .ok();
         Self {
             node,

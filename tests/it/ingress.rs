@@ -55,12 +55,12 @@ fn connect(node: &Node, port: u16) -> TcpStream {
 
 /// Logs of all tasks on a node.
 fn logs_on(node: &Node) -> String {
-    let folders = std::fs::read_dir(node.data_root().join("logs"))
+    let directories = std::fs::read_dir(node.data_root().join("logs"))
         .into_iter()
         .flatten()
         .flatten();
-    let files = folders.flat_map(|folder| {
-        std::fs::read_dir(folder.path())
+    let files = directories.flat_map(|directory| {
+        std::fs::read_dir(directory.path())
             .into_iter()
             .flatten()
             .flatten()

@@ -115,7 +115,7 @@ fn a_dead_node_loses_only_requests_in_flight() {
     wait_for_answers(&loads);
     // A killed shim ends its tasks; the node keeps running.
     died.push(Instant::now());
-    for pid in shims_below(cluster.workers[0].folder()) {
+    for pid in shims_below(cluster.workers[0].directory()) {
         kill_and_wait(pid);
     }
     died.push(Instant::now());

@@ -202,7 +202,7 @@ fn updates_lose_no_request_of_busy_connections() {
     let net = Net::of(2);
     let cluster = swarm_and_client(&net, &[]);
     let node = &cluster.manager;
-    let [nginx, ..] = program_images(node.folder());
+    let [nginx, ..] = program_images(node.directory());
     node.line(&format!("load -q -i {}", nginx.display())).ok();
     // It listens late, and is killed without a chance to end its connections.
     let script = r#"echo 'daemon off; user root; pid /tmp/pid; events {} http { access_log off;

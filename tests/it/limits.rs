@@ -40,14 +40,14 @@ fn a_node_limits_its_tasks() {
 #[test]
 fn open_files_are_limited() {
     let node = Node::swarm();
-    let folder = node.folder().join("data");
-    std::fs::create_dir(&folder).expect("the folder is writable");
-    std::fs::write(folder.join("x"), "text").expect("the folder is writable");
+    let directory = node.directory().join("data");
+    std::fs::create_dir(&directory).expect("the directory is writable");
+    std::fs::write(directory.join("x"), "text").expect("the directory is writable");
     let (fifo, open) = (
-        folder.join("fifo"),
+        directory.join("fifo"),
         std::os::unix::fs::PermissionsExt::from_mode(0o777),
     );
-    std::fs::set_permissions(&folder, open).expect("the folder is writable");
+    std::fs::set_permissions(&directory, open).expect("the directory is writable");
     rustix::fs::mknodat(
         rustix::fs::CWD,
         &fifo,
@@ -55,8 +55,8 @@ fn open_files_are_limited() {
         rustix::fs::Mode::from_raw_mode(0o666),
         0,
     )
-    .expect("the folder is writable");
-    let mount = format!("type=bind,source={},target=/data", folder.display());
+    .expect("the directory is writable");
+    let mount = format!("type=bind,source={},target=/data", directory.display());
     let mut words = vec![
         "service",
         "create",

@@ -27,7 +27,7 @@ impl Drop for Lab {
 impl Lab {
     fn start() -> Self {
         let node = Node::start();
-        let file = infinite(node.folder());
+        let file = infinite(node.directory());
         node.wsw(&["load", "-i", &file.to_string_lossy()]).ok();
         Self { node }
     }

@@ -14,7 +14,7 @@ const PRINT_OPEN: &str =
 /// Files and sockets below both roots that another account can use, even if it knows their paths.
 fn open_files(node: &Node) -> String {
     let mut find = Command::new("find");
-    find.arg(node.data_root()).arg(node.folder().join("e"));
+    find.arg(node.data_root()).arg(node.directory().join("e"));
     // Temporary files may vanish meanwhile, so the exit code says nothing.
     let found = run(find.args(["!", "-type", "d", "!", "-type", "l"])).out;
     assert!(found.contains("/_data/table\n"), "{found}");
@@ -31,7 +31,7 @@ fn other_accounts_read_no_file_of_a_node() {
         prefix: prefix.map(str::to_owned).to_vec(),
         ..Setup::default()
     });
-    let image = infinite(node.folder());
+    let image = infinite(node.directory());
     node.wsw(&["load", "-i", &image.to_string_lossy()]).ok();
     let create = "service create -q -e PASSWORD=hidden --mount source=db,target=/data";
     node.line(&format!("{create} --name db {INFINITE}")).ok();
@@ -58,7 +58,7 @@ fn other_accounts_read_no_file_of_a_node() {
         ("e/wasm", 0o711),
     ] {
         let mode = PermissionsExt::from_mode(mode);
-        std::fs::set_permissions(node.folder().join(path), mode).expect("it exists");
+        std::fs::set_permissions(node.directory().join(path), mode).expect("it exists");
     }
     assert!(open_files(&node).contains("tasks/assignments"));
     node.restart();

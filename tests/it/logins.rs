@@ -1,6 +1,6 @@
 //! `login`, `logout` and later pulls, compared with docker's client: the same output, the same
 //! configuration file, the same calls of credential helpers. Each client has its own
-//! `DOCKER_CONFIG` folder and credential store, which are compared after each command.
+//! `DOCKER_CONFIG` directory and credential store, which are compared after each command.
 
 use crate::harness::{self, Comparison, Node, Registry, Run, WSW, guest, require, run};
 use serde_json::{Value, json};
@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Credential helper with one file per server in the folder `KEPT`.
+/// Credential helper with one file per server in the directory `KEPT`.
 const HELPER: &str = r#"#!/bin/sh
 name() { printf %s "$1" | tr '/:' '__'; }
 case $1 in
@@ -20,20 +20,20 @@ esac
 "#;
 const BROKEN: &str = "#!/bin/sh\necho 'the keychain is locked'\nexit 3\n";
 
-/// Client with its own configuration folder.
+/// Client with its own configuration directory.
 struct Client {
     program: PathBuf,
-    folder: PathBuf,
+    directory: PathBuf,
     helpers: PathBuf,
 }
 
 impl Client {
     fn new(node: &Node, program: PathBuf, name: &str, helpers: &Path) -> Self {
-        let folder = node.folder().join(name);
-        std::fs::create_dir_all(folder.join("kept")).expect("the folder is writable");
+        let directory = node.directory().join(name);
+        std::fs::create_dir_all(directory.join("kept")).expect("the directory is writable");
         Self {
             program,
-            folder,
+            directory,
             helpers: helpers.to_owned(),
         }
     }
@@ -52,25 +52,25 @@ impl Client {
         command
             .arg(&self.program)
             .args(words)
-            .env("DOCKER_CONFIG", &self.folder)
-            .env("KEPT", self.folder.join("kept"))
+            .env("DOCKER_CONFIG", &self.directory)
+            .env("KEPT", self.directory.join("kept"))
             .env("INPUT", stdin)
             .env("PATH", path);
         let mut done = run(&mut command);
-        let folder = self.folder.display().to_string();
+        let directory = self.directory.display().to_string();
         // The hint contains the program's name.
         (done.out, done.err) = (
-            done.out.replace(&folder, "FOLDER"),
+            done.out.replace(&directory, "DIRECTORY"),
             done.err
-                .replace(&folder, "FOLDER")
+                .replace(&directory, "DIRECTORY")
                 .replace("'docker log", "'wsw log"),
         );
         done
     }
 
     fn set(&self, config: &Value) {
-        std::fs::write(self.folder.join("config.json"), config.to_string())
-            .expect("the folder is writable");
+        std::fs::write(self.directory.join("config.json"), config.to_string())
+            .expect("the directory is writable");
     }
 
     /// Configuration file, and the contents of the credential store.
@@ -81,8 +81,8 @@ impl Client {
                 .and_then(|bytes| serde_json::from_slice(&bytes).ok())
                 .unwrap_or(Value::Null)
         };
-        let kept = std::fs::read_dir(self.folder.join("kept"))
-            .expect("the folder is writable")
+        let kept = std::fs::read_dir(self.directory.join("kept"))
+            .expect("the directory is writable")
             .flatten();
         let mut kept: Vec<_> = kept
             .map(|entry| {
@@ -93,20 +93,20 @@ impl Client {
             })
             .collect();
         kept.sort_by(|a, b| a.0.cmp(&b.0));
-        (read(&self.folder.join("config.json")), kept)
+        (read(&self.directory.join("config.json")), kept)
     }
 }
 
 fn helpers(node: &Node) -> PathBuf {
-    let folder = node.folder().join("helpers");
-    std::fs::create_dir_all(&folder).expect("the folder is writable");
+    let directory = node.directory().join("helpers");
+    std::fs::create_dir_all(&directory).expect("the directory is writable");
     for (name, text) in [("good", HELPER), ("broken", BROKEN)] {
-        let file = folder.join(format!("docker-credential-{name}"));
-        std::fs::write(&file, text).expect("the folder is writable");
+        let file = directory.join(format!("docker-credential-{name}"));
+        std::fs::write(&file, text).expect("the directory is writable");
         std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o755))
-            .expect("the folder is writable");
+            .expect("the directory is writable");
     }
-    folder
+    directory
 }
 
 /// Configuration file to write before, arguments, standard input.

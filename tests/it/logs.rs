@@ -57,11 +57,11 @@ pub fn files(node: &Node, task: &str) -> Vec<PathBuf> {
 
 /// All log files with the IDs of their tasks.
 pub fn log_files(node: &Node) -> Vec<(String, PathBuf)> {
-    let folders = std::fs::read_dir(node.data_root().join("logs"))
+    let directories = std::fs::read_dir(node.data_root().join("logs"))
         .expect("the data root has logs")
         .flatten();
-    let paths = folders.flat_map(|folder| {
-        std::fs::read_dir(folder.path())
+    let paths = directories.flat_map(|directory| {
+        std::fs::read_dir(directory.path())
             .into_iter()
             .flatten()
             .flatten()
@@ -232,7 +232,7 @@ fn log_drivers_store_as_configured() {
 #[test]
 fn the_last_line_is_always_logged() {
     let node = Node::swarm();
-    let half = wat(node.folder(), "half").to_string_lossy().into_owned();
+    let half = wat(node.directory(), "half").to_string_lossy().into_owned();
     let create = |name: &str, arguments: &[&str]| {
         node.line_with(
             &format!("service create -d --name {name} --restart-condition none"),

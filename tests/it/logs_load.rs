@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 
 fn shims(node: &Node) -> Vec<i64> {
     let command = |pid: &i32| std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-    let below = harness::processes_below(node.folder()).into_iter();
+    let below = harness::processes_below(node.directory()).into_iter();
     below
         .filter(|pid| command(pid).windows(9).any(|part| part == b"wasm-shim"))
         .map(i64::from)

@@ -1,7 +1,7 @@
 //! Tests of the whole program: real daemons, shims and clients, in one test binary.
 //!
 //! They need the guests (`make guests`) and docker clients (`scripts/setup`). Invariants: each test
-//! has its own nodes in a temporary folder, shares nothing with others and leaves nothing behind;
+//! has its own nodes in a temporary directory, shares nothing with others and leaves nothing behind;
 //! it waits for states, never for a period, and does not assert that anything is fast. A test that
 //! needs root, a kernel feature or a program declares that with `require!`.
 

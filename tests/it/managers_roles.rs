@@ -1,4 +1,4 @@
-//! Changes of the set of managers: promotion, demotion, leaving, and a lost Raft folder.
+//! Changes of the set of managers: promotion, demotion, leaving, and a lost Raft directory.
 
 use crate::harness::{Managers, until, until_value};
 

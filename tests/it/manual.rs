@@ -11,12 +11,12 @@ use std::process::Command;
 use wsw_tidy::none;
 use wsw_tidy::pages::{code, commands, pages, quoted};
 
-/// Search path that begins with the folders of these programs.
+/// Search path that begins with the directories of these programs.
 pub fn search_path(programs: &[&Path]) -> OsString {
-    let folders = programs.iter().filter_map(|program| program.parent());
-    let folders = folders.map(PathBuf::from);
+    let directories = programs.iter().filter_map(|program| program.parent());
+    let directories = directories.map(PathBuf::from);
     let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::join_paths(folders.chain(std::env::split_paths(&path))).expect("no colons")
+    std::env::join_paths(directories.chain(std::env::split_paths(&path))).expect("no colons")
 }
 
 /// Client program that finds no daemon: it ends after its arguments were checked.

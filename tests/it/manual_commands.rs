@@ -86,32 +86,32 @@ fn with_free_ports(text: &str, ports: &[(&str, String)]) -> String {
     text
 }
 
-/// Folder with the reader's files, on a node that has the images.
+/// Directory with the reader's files, on a node that has the images.
 fn prepare(node: &Node) -> PathBuf {
-    let folder = node.folder().join("reader");
-    std::fs::create_dir(&folder).expect("the folder is writable");
-    link_plugins(&node.folder().join("docker"), &[docker_compose()]);
+    let directory = node.directory().join("reader");
+    std::fs::create_dir(&directory).expect("the directory is writable");
+    link_plugins(&node.directory().join("docker"), &[docker_compose()]);
     for (name, program) in [
         ("echo-tcp.wasm", "echo-tcp"),
         ("web.wasm", "hello_http"),
         ("api.wasm", "hello_http"),
         ("report.wasm", "sum"),
     ] {
-        std::fs::copy(guest(program), folder.join(name)).expect("the folder is writable");
+        std::fs::copy(guest(program), directory.join(name)).expect("the directory is writable");
     }
     for name in TEXTS {
-        std::fs::write(folder.join(name), name).expect("the folder is writable");
+        std::fs::write(directory.join(name), name).expect("the directory is writable");
     }
-    let wasm = |name: &str| image_tar(&folder, name, &guest("hello_http"));
-    let alpine = folder.join("image.tar");
+    let wasm = |name: &str| image_tar(&directory, name, &guest("hello_http"));
+    let alpine = directory.join("image.tar");
     if is_root() {
         let layers = [system()];
         let settings = json!({"Env": ["PATH=/bin"], "StopSignal": "SIGKILL"});
         let archive = docker_save("alpine:latest", &layers, &config(&layers, &settings));
-        std::fs::write(&alpine, archive).expect("the folder is writable");
+        std::fs::write(&alpine, archive).expect("the directory is writable");
     } else {
         // Without root a node runs no containers, so a Wasm image has the name.
-        std::fs::rename(wasm("alpine"), &alpine).expect("the folder is writable");
+        std::fs::rename(wasm("alpine"), &alpine).expect("the directory is writable");
     }
     node.wsw(&["load", "-i", &alpine.to_string_lossy()]).ok();
     node.wsw(&["load", "-i", &wasm("nginx").to_string_lossy()])
@@ -119,7 +119,7 @@ fn prepare(node: &Node) -> PathBuf {
     for name in IMAGES {
         node.wsw(&["tag", "nginx", name]).ok();
     }
-    folder
+    directory
 }
 
 /// Waits until all tasks of all services run, and removes the services. Jobs with a schedule wait
@@ -153,7 +153,7 @@ fn finish_page(node: &Node) {
 #[test]
 fn commands_of_all_pages_work_in_order() {
     let (node, docker) = (Node::swarm(), newest_docker());
-    let folder = prepare(&node);
+    let directory = prepare(&node);
     let path = search_path(&[Path::new(*WSW), &docker]);
     let ports = PORTS.map(|typed| (typed, free_tcp_port().to_string()));
     let (mut of_docker, mut unused) = (0, PARSED_ONLY.to_vec());
@@ -163,7 +163,7 @@ fn commands_of_all_pages_work_in_order() {
     {
         for (name, content) in shown_files(text) {
             let content = with_free_ports(&content, &ports);
-            std::fs::write(folder.join(name), content).expect("the folder is writable");
+            std::fs::write(directory.join(name), content).expect("the directory is writable");
         }
         for command in code(text).into_iter().flat_map(commands) {
             if !PROGRAMS.iter().any(|start| command.starts_with(start)) {
@@ -186,7 +186,7 @@ fn commands_of_all_pages_work_in_order() {
             }
             let mut shell = node.client(Path::new("bash"), &["-c", &line]);
             shell
-                .current_dir(&folder)
+                .current_dir(&directory)
                 .env("PATH", &path)
                 .env("no_proxy", "*");
             run(&mut shell).ok();
@@ -242,10 +242,10 @@ fn shell(home: &Path, line: &str) -> Command {
 }
 
 #[test]
-fn first_commands_work_in_an_empty_folder() {
+fn first_commands_work_in_an_empty_directory() {
     let home = Home::new();
     for name in ["empty", "r"] {
-        std::fs::create_dir(home.path().join(name)).expect("the folder is writable");
+        std::fs::create_dir(home.path().join(name)).expect("the directory is writable");
     }
     give_to_ordinary_user(home.path());
     let text = page(README);

@@ -46,7 +46,7 @@ fn systemd_accepts_units_and_users() {
         // systemd refuses a unit whose program is not installed.
         let unit = unit.replace("/usr/bin/wsw", *WSW);
         let file = home.path().join(name);
-        std::fs::write(&file, unit).expect("the folder is writable");
+        std::fs::write(&file, unit).expect("the directory is writable");
         verify.arg(file);
     }
     let verified = run(&mut verify);

@@ -298,7 +298,7 @@ fn serves_twenty_thousand_concurrent_connections() {
     let node = Node::swarm();
     let port = lab(&node, &[]);
     assert_eq!(Client::connect(port).get("/request").0, 200);
-    let shims = shims_below(node.folder());
+    let shims = shims_below(node.directory());
     let [shim] = shims[..] else {
         panic!("{shims:?}")
     };

@@ -192,27 +192,27 @@ struct Server {
 }
 
 impl Server {
-    /// Starts Prometheus with files in this folder. It scrapes one node and loads the alerts.
-    fn start(program: &Path, folder: &Path, node: u16) -> Self {
+    /// Starts Prometheus with files in this directory. It scrapes one node and loads the alerts.
+    fn start(program: &Path, directory: &Path, node: u16) -> Self {
         let rules = wsw_tidy::root().join(RULES).display().to_string();
         let config = format!(
             "global: {{scrape_interval: 1s, evaluation_interval: 1s}}\nrule_files: ['{rules}']\nscrape_configs:\n  - job_name: wsw\n    static_configs: [{{targets: ['127.0.0.1:{node}']}}]\n"
         );
-        let file = folder.join("prometheus.yml");
-        std::fs::write(&file, config).expect("the folder is writable");
-        let log = std::fs::File::create(folder.join("prometheus.log"));
+        let file = directory.join("prometheus.yml");
+        std::fs::write(&file, config).expect("the directory is writable");
+        let log = std::fs::File::create(directory.join("prometheus.log"));
         let port = free_tcp_port();
         let child = Command::new(program)
             .arg(format!("--config.file={}", file.display()))
             .arg(format!(
                 "--storage.tsdb.path={}",
-                folder.join("data").display()
+                directory.join("data").display()
             ))
             .arg(format!("--web.listen-address=127.0.0.1:{port}"))
-            .current_dir(folder)
+            .current_dir(directory)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
-            .stderr(log.expect("the folder is writable"))
+            .stderr(log.expect("the directory is writable"))
             .spawn()
             .expect("Prometheus starts");
         Self { child, port }

@@ -5,12 +5,12 @@ use crate::harness::{Node, Root, Setup, guest, module, require, until};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-/// Creates a folder with this mode.
-pub fn folder(node: &Node, name: &str, mode: u32) -> PathBuf {
-    let path = node.folder().join(name);
-    std::fs::create_dir_all(&path).expect("the folder is writable");
+/// Creates a directory with this mode.
+pub fn directory(node: &Node, name: &str, mode: u32) -> PathBuf {
+    let path = node.directory().join(name);
+    std::fs::create_dir_all(&path).expect("the directory is writable");
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode))
-        .expect("the folder is writable");
+        .expect("the directory is writable");
     path
 }
 
@@ -36,13 +36,13 @@ pub fn steps(node: &Node, name: &str, flags: &[&str], steps: &[&str]) -> Vec<Str
     lines
 }
 
-/// Mount points below the node's folder.
+/// Mount points below the node's directory.
 fn mounted(node: &Node) -> Vec<String> {
     let table = std::fs::read_to_string("/proc/self/mountinfo").expect("procfs is there");
     let points = table
         .lines()
         .filter_map(|line| line.split(' ').nth(4))
-        .filter(|point| Path::new(point).starts_with(node.folder()));
+        .filter(|point| Path::new(point).starts_with(node.directory()));
     points.map(str::to_owned).collect()
 }
 
@@ -62,8 +62,8 @@ fn binds_use_the_services_user() {
     require!(Root);
     let node = Node::swarm();
     for (name, user, uid) in [("zero", "0", 0), ("other", "1234:5", 1_234)] {
-        // Only the owner has access. Without ID mapping the shim's user could not read the folder.
-        let source = folder(&node, name, 0o700);
+        // Only the owner has access. Without ID mapping the shim's user could not read the directory.
+        let source = directory(&node, name, 0o700);
         std::os::unix::fs::chown(&source, Some(uid), None).expect("we are root");
         std::fs::write(source.join("in"), "from outside").expect("we are root");
         let flags = ["--user", user, "--mount", &bind(&source, "target=/data")];
@@ -101,8 +101,8 @@ fn binds_use_the_services_user() {
 #[test]
 fn read_only_mounts_reject_writes() {
     let node = Node::swarm();
-    let source = folder(&node, "src", 0o777);
-    std::fs::write(source.join("in"), "x").expect("the folder is writable");
+    let source = directory(&node, "src", 0o777);
+    std::fs::write(source.join("in"), "x").expect("the directory is writable");
     let flags = ["--mount", &bind(&source, "target=/data,readonly")];
     let lines = steps(
         &node,
@@ -124,7 +124,7 @@ fn read_only_mounts_reject_writes() {
     );
     assert_eq!(
         std::fs::read_dir(&source)
-            .expect("the folder is writable")
+            .expect("the directory is writable")
             .count(),
         1
     );
@@ -180,7 +180,7 @@ fn full_file_systems_report_an_error() {
 fn mounts_persist_over_a_daemon_restart() {
     require!(Root);
     let mut node = Node::swarm();
-    let source = folder(&node, "src", 0o755);
+    let source = directory(&node, "src", 0o755);
     let flags = [
         "--replicas",
         "3",
@@ -224,12 +224,12 @@ fn mounts_persist_over_a_daemon_restart() {
 }
 
 #[test]
-fn folders_work_for_modules_and_without_root() {
+fn directories_work_for_modules_and_without_root() {
     let node = Node::swarm_with(Setup {
         ordinary_user: true,
         ..Setup::default()
     });
-    let source = folder(&node, "src", 0o777);
+    let source = directory(&node, "src", 0o777);
     let flags = [
         "--mount",
         &bind(&source, "target=/data"),
@@ -282,7 +282,7 @@ fn folders_work_for_modules_and_without_root() {
 fn works_without_id_mapping() {
     require!(Root);
     let node = Node::swarm();
-    let ram = folder(&node, "ram", 0o755);
+    let ram = directory(&node, "ram", 0o755);
     rustix::mount::mount(
         "none",
         &ram,
@@ -297,8 +297,8 @@ fn works_without_id_mapping() {
         ("ram/closed", 0o700),
         ("ram/fresh", 0o700),
     ]
-    .map(|(name, mode)| folder(&node, name, mode));
-    std::fs::write(readable.join("f"), "text").expect("the folder is writable");
+    .map(|(name, mode)| directory(&node, name, mode));
+    std::fs::write(readable.join("f"), "text").expect("the directory is writable");
     let flags = [
         "--mount",
         &bind(&open, "target=/open"),

@@ -1,28 +1,28 @@
 //! Mounts of Wasm tasks: files that must stay out of reach, and mounts and users that are refused.
 
 use crate::harness::{Node, Root, Setup, guest, require, until};
-use crate::mounts::{bind, create, folder, nothing_mounted, steps};
+use crate::mounts::{bind, create, directory, nothing_mounted, steps};
 use std::path::Path;
 
 #[test]
-fn guests_cannot_leave_their_folders() {
+fn guests_cannot_leave_their_directories() {
     for ordinary_user in [false, true] {
         let node = Node::swarm_with(Setup {
             ordinary_user,
             ..Setup::default()
         });
         let (inside, outside) = (
-            folder(&node, "src/in", 0o777),
-            folder(&node, "src/out", 0o777),
+            directory(&node, "src/in", 0o777),
+            directory(&node, "src/out", 0o777),
         );
-        std::fs::write(outside.join("secret"), "secret").expect("the folder is writable");
+        std::fs::write(outside.join("secret"), "secret").expect("the directory is writable");
         std::os::unix::fs::symlink("../out/secret", inside.join("up"))
-            .expect("the folder is writable");
+            .expect("the directory is writable");
         std::os::unix::fs::symlink(outside.join("secret"), inside.join("absolute"))
-            .expect("the folder is writable");
+            .expect("the directory is writable");
         std::os::unix::fs::symlink("/etc/hostname", inside.join("etc"))
-            .expect("the folder is writable");
-        let other = folder(&node, "src/other", 0o777);
+            .expect("the directory is writable");
+        let other = directory(&node, "src/other", 0o777);
         let flags = [
             "--mount",
             &bind(&inside, "target=/data"),
@@ -69,12 +69,12 @@ fn guests_cannot_leave_their_folders() {
         );
         assert_eq!(
             std::fs::read_dir(&outside)
-                .expect("the folder is writable")
+                .expect("the directory is writable")
                 .count(),
             1
         );
-        // A read-only folder cannot be changed, and its files can only be read.
-        std::fs::write(other.join("own"), "own").expect("the folder is writable");
+        // A read-only directory cannot be changed, and its files can only be read.
+        std::fs::write(other.join("own"), "own").expect("the directory is writable");
         let flags = [
             "--mount",
             &bind(&inside, "target=/data"),
@@ -96,7 +96,7 @@ fn guests_cannot_leave_their_folders() {
         assert!(inside.join("a").is_file() && other.join("own").is_file());
         assert_eq!(
             std::fs::read_dir(&other)
-                .expect("the folder is writable")
+                .expect("the directory is writable")
                 .count(),
             1
         );
@@ -107,7 +107,7 @@ fn guests_cannot_leave_their_folders() {
 fn invalid_mounts_reject_the_task() {
     require!(Root);
     let node = Node::swarm();
-    let source = folder(&node, "src", 0o755);
+    let source = directory(&node, "src", 0o755);
     let fifo = source.join("fifo");
     rustix::fs::mknodat(
         rustix::fs::CWD,
@@ -116,8 +116,8 @@ fn invalid_mounts_reject_the_task() {
         rustix::fs::Mode::RUSR,
         0,
     )
-    .expect("the folder is writable");
-    let closed = folder(&node, "closed", 0o700);
+    .expect("the directory is writable");
+    let closed = directory(&node, "closed", 0o700);
     let cases = [
         ("missing", bind(Path::new("/no/such"), "target=/a"), "bind source path does not exist: /no/such".to_owned()),
         ("fifo", bind(&fifo, "target=/a"), format!("bind source {} is a FIFO", fifo.display())),

@@ -12,7 +12,7 @@ const NAMES: [(&str, Ipv4Addr); 1] = [("outside.test", Ipv4Addr::new(192, 0, 2, 
 
 fn start(net: &Net, flags: &str) -> Node {
     let node = net.node(0, &flags.split_whitespace().collect::<Vec<_>>());
-    let file = infinite(node.folder());
+    let file = infinite(node.directory());
     node.wsw(&["load", "-i", &file.to_string_lossy()]).ok();
     node
 }

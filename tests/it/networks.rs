@@ -176,14 +176,14 @@ fn networks_persist_over_a_restart() {
 #[test]
 fn docker_deploys_a_stack() {
     let node = Node::swarm();
-    let folder = tempfile::tempdir().unwrap();
-    let archive = image_tar(folder.path(), "hello", &guest("hello_http"));
+    let directory = tempfile::tempdir().unwrap();
+    let archive = image_tar(directory.path(), "hello", &guest("hello_http"));
     node.wsw(&["load", "-i", &archive.to_string_lossy()]).ok();
     let image = node
         .wsw(&["images", "--format", "{{.Repository}}:{{.Tag}}"])
         .ok();
     let port = free_tcp_port();
-    let file = folder.path().join("stack.yml");
+    let file = directory.path().join("stack.yml");
     let text = format!(
         "version: \"3.8\"\nservices:\n  web:\n    image: {}\n    ports: [\"{port}:80\"]\n    labels: {{team: a}}\n    deploy: {{replicas: 2, labels: {{tier: front}}}}\n    networks: {{front: {{aliases: [page]}}, default: null}}\nnetworks:\n  front: {{driver: overlay, attachable: true, labels: {{zone: dmz}}}}\n",
         image.trim()

@@ -167,9 +167,9 @@ fn a_container_matches_its_specification() {
     require!(Root);
     let node = node_with_image();
     let script = "id; hostname; echo $WHO $HOME; stat -c %a /tmp; cat /etc/hosts | grep -c $(hostname); ls /data; mount | grep -c 'on /scratch type tmpfs'; touch /x && echo writable; true";
-    let source = node.folder().join("data");
-    std::fs::create_dir(&source).expect("the folder is writable");
-    std::fs::write(source.join("here"), "").expect("the folder is writable");
+    let source = node.directory().join("data");
+    std::fs::create_dir(&source).expect("the directory is writable");
+    std::fs::write(source.join("here"), "").expect("the directory is writable");
     let bind = format!(
         "type=bind,source={},target=/data,readonly",
         source.display()
@@ -226,7 +226,7 @@ fn a_container_matches_its_specification() {
     }
     assert!(
         !logs.contains("writable"),
-        "another user does not write to root's folder: {logs}"
+        "another user does not write to root's directory: {logs}"
     );
     let filled = node.data_root().join("volumes/pages/_data/index.html");
     assert_eq!(
@@ -240,13 +240,13 @@ fn both_archive_formats_can_be_loaded() {
     require!(Root);
     let node = Node::swarm();
     let layers = [system()];
-    let file = node.folder().join("saved.tar");
+    let file = node.directory().join("saved.tar");
     let settings = json!({"Entrypoint": ["tail"], "Cmd": ["-f", "/dev/null"], "Env": ["PATH=/bin"], "StopSignal": "9"});
     std::fs::write(
         &file,
         docker_save("saved:1", &layers, &config(&layers, &settings)),
     )
-    .expect("the folder is writable");
+    .expect("the directory is writable");
     for docker in harness::docker_clients() {
         let loaded = run(&mut node.client(&docker, &["load", "-i", &file.to_string_lossy()])).ok();
         assert!(loaded.contains("Loaded image: saved:1"), "{loaded}");
@@ -318,7 +318,7 @@ fn without_root_containers_are_unavailable() {
         ordinary_user: true,
         ..Setup::default()
     });
-    let file = infinite(node.folder());
+    let file = infinite(node.directory());
     node.wsw(&["load", "-i", &file.to_string_lossy()]).ok();
     node.wsw(&["service", "create", "-d", "--name", "box", "eon01/infinite"])
         .ok();

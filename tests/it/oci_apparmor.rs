@@ -133,7 +133,7 @@ fn containers_run_without_the_parser() {
         ),
         "{label}"
     );
-    node.wsw(&["load", "-i", &infinite(node.folder()).to_string_lossy()])
+    node.wsw(&["load", "-i", &infinite(node.directory()).to_string_lossy()])
         .ok();
     node.line(&format!(
         "service create -d --restart-condition none --name box {INFINITE} cat \

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use tar::EntryType::{Block, Char, Directory, Link, Regular, Symlink};
 
 fn load(node: &Node, name: &str, layers: &[Vec<u8>], config: &Value) {
-    let file = node.folder().join("bad.tar");
-    std::fs::write(&file, docker_save(name, layers, config)).expect("the folder is writable");
+    let file = node.directory().join("bad.tar");
+    std::fs::write(&file, docker_save(name, layers, config)).expect("the directory is writable");
     node.wsw(&["load", "-i", &file.to_string_lossy()]).ok();
 }
 
@@ -43,9 +43,9 @@ fn settings() -> Value {
 fn malicious_layers_stay_inside_the_image() {
     require!(Root);
     let node = Node::swarm();
-    let outside = node.folder().join("outside");
-    std::fs::create_dir(&outside).expect("the folder is writable");
-    std::fs::write(outside.join("kept"), "kept").expect("the folder is writable");
+    let outside = node.directory().join("outside");
+    std::fs::create_dir(&outside).expect("the directory is writable");
+    std::fs::write(outside.join("kept"), "kept").expect("the directory is writable");
     let out = outside.to_string_lossy().into_owned();
     let file = |name: &str| entry(name, Regular, 0o644, "", b"evil");
     let ended = |entries: &[Vec<u8>]| [entries.concat(), vec![0; 1024]].concat();
@@ -75,7 +75,7 @@ fn malicious_layers_stay_inside_the_image() {
         (
             "link",
             ended(&[entry("link", Symlink, 0o777, &out, b""), file("link/evil")]),
-            "its folder is a link that leads nowhere in the image",
+            "its directory is a link that leads nowhere in the image",
         ),
         (
             "through",
@@ -112,12 +112,12 @@ fn malicious_layers_stay_inside_the_image() {
         file("www/new"),
     ]);
     let layers = [system(), upper];
-    let file = node.folder().join("good.tar");
+    let file = node.directory().join("good.tar");
     std::fs::write(
         &file,
         layout("kept:1", &layers, &config(&layers, &settings())),
     )
-    .expect("the folder is writable");
+    .expect("the directory is writable");
     node.wsw(&["load", "-i", &file.to_string_lossy()]).ok();
     let script = "cat /evil2 /absolute; ls /www; test -e /etc/group || echo no group; cat /dev/sda >/dev/null 2>&1 || echo no disk";
     let task = end_of(&node, "kept", &["kept:1", "sh", "-c", script]);
@@ -157,7 +157,7 @@ fn whiteouts_apply_in_any_order() {
     for (name, upper, left) in [
         ("nested", &[".wh.d", "d/.wh.d"][..], ""),
         ("nested-first", &["d/.wh.d", ".wh.d"], ""),
-        ("without-folder", &[".wh.d", "d/new"], "/d\n/d/new\n"),
+        ("without-directory", &[".wh.d", "d/new"], "/d\n/d/new\n"),
         ("made-again", &[".wh.d", "d/", "d/new"], "/d\n/d/new\n"),
         ("made-before", &["d/", "d/new", ".wh.d"], "/d\n/d/new\n"),
         (

@@ -60,7 +60,7 @@ const SAME_IN_NEWEST: &[&str] = &[
 fn container_output_equals_docker() {
     require!(Root);
     let node = Node::swarm();
-    let file = infinite(node.folder());
+    let file = infinite(node.directory());
     node.wsw(&["load", "-i", &file.to_string_lossy()]).ok();
     let port = harness::free_tcp_port().to_string();
     let publish = format!("mode=host,published={port},target=80");
@@ -151,7 +151,7 @@ fn container_output_equals_docker() {
 fn stats_include_the_network() {
     require!(Root);
     let node = Node::swarm();
-    let file = infinite(node.folder());
+    let file = infinite(node.directory());
     node.wsw(&["load", "-i", &file.to_string_lossy()]).ok();
     node.wsw(&["service", "create", "--name", "box", "eon01/infinite"])
         .ok();

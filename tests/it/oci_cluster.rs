@@ -19,7 +19,7 @@ fn nodes(cluster: &Cluster) -> [&Node; 3] {
 }
 
 fn load(cluster: &Cluster) {
-    let file = infinite(cluster.manager.folder())
+    let file = infinite(cluster.manager.directory())
         .to_string_lossy()
         .into_owned();
     for node in nodes(cluster) {
@@ -165,7 +165,7 @@ fn docker_runs_images_from_a_registry() {
     docker(&[
         "load",
         "-i",
-        &infinite(cluster.manager.folder()).to_string_lossy(),
+        &infinite(cluster.manager.directory()).to_string_lossy(),
     ])
     .ok();
     docker(&["tag", INFINITE, &image]).ok();

@@ -141,12 +141,12 @@ fn stack_files_confine_the_container() {
         "ulimits": {"nofile": {"soft": 101, "hard": 201}}, "init": true, "extra_hosts": ["db:10.9.9.9"], "dns": ["10.1.1.2"], "dns_search": ["example.net"],
         "read_only": true, "deploy": {"restart_policy": {"condition": "none"}, "resources": {"limits": {"pids": 50}}},
     });
-    let file = node.folder().join("stack.yml");
+    let file = node.directory().join("stack.yml");
     std::fs::write(
         &file,
         serde_json::json!({"version": "3.13", "services": {"box": service}}).to_string(),
     )
-    .expect("the folder is writable");
+    .expect("the directory is writable");
     node.wsw(&["stack", "deploy", "-c", &file.to_string_lossy(), "s"])
         .ok();
     let wanted = [

@@ -388,13 +388,13 @@ fn files_of_exited_containers_can_be_copied() {
         .ok()
         .trim()
         .to_owned();
-    let file = node.folder().join("file");
-    std::fs::write(&file, "new").expect("the folder is writable");
+    let file = node.directory().join("file");
+    std::fs::write(&file, "new").expect("the directory is writable");
     let file = file.to_string_lossy().into_owned();
     for round in 0..2 {
         for (number, client) in clients().iter().enumerate() {
             let copy = |from: &str, to: &str| run(&mut node.client(client, &["cp", from, to])).ok();
-            let back = node.folder().join(format!("back{round}{number}"));
+            let back = node.directory().join(format!("back{round}{number}"));
             let read = |path: &str| {
                 copy(&format!("{id}:{path}"), &back.to_string_lossy());
                 std::fs::read_to_string(&back).expect("it was copied")
@@ -412,7 +412,7 @@ fn files_of_exited_containers_can_be_copied() {
     }
     node.wsw(&["rm", &id]).ok();
     let left = std::fs::read_dir(node.data_root().join("containers"))
-        .expect("the folder is there")
+        .expect("the directory is there")
         .count();
     assert_eq!(left, 0, "they go with it");
 }

@@ -16,12 +16,15 @@ fn sh(node: &Node, id: &str, script: &str) -> String {
         .ok()
 }
 
-/// Contents of a folder by path: kind, mode, and content or link target.
-fn tree(folder: &Path) -> BTreeMap<String, String> {
+/// Contents of a directory by path: kind, mode, and content or link target.
+fn tree(directory: &Path) -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
-    let mut left = vec![folder.to_owned()];
+    let mut left = vec![directory.to_owned()];
     while let Some(next) = left.pop() {
-        for entry in std::fs::read_dir(&next).expect("it is a folder").flatten() {
+        for entry in std::fs::read_dir(&next)
+            .expect("it is a directory")
+            .flatten()
+        {
             let (path, status) = (
                 entry.path(),
                 entry.path().symlink_metadata().expect("it exists"),
@@ -29,7 +32,7 @@ fn tree(folder: &Path) -> BTreeMap<String, String> {
             let kind = status.file_type();
             let text = if kind.is_dir() {
                 left.push(path.clone());
-                format!("folder {:o}", status.mode() & 0o7777)
+                format!("directory {:o}", status.mode() & 0o7777)
             } else if kind.is_symlink() {
                 format!(
                     "-> {}",
@@ -46,7 +49,7 @@ fn tree(folder: &Path) -> BTreeMap<String, String> {
                 format!("special {:o}", status.mode())
             };
             found.insert(
-                path.strip_prefix(folder)
+                path.strip_prefix(directory)
                     .expect("it is below")
                     .to_string_lossy()
                     .into_owned(),
@@ -57,9 +60,9 @@ fn tree(folder: &Path) -> BTreeMap<String, String> {
     found
 }
 
-/// Output without the program's name, the working folder, and log lines of docker's archive code
+/// Output without the program's name, the working directory, and log lines of docker's archive code
 /// that appear when its reader disconnects.
-fn alike(ended: &Run, folder: &Path) -> (i32, String, String) {
+fn alike(ended: &Run, directory: &Path) -> (i32, String, String) {
     let words = |text: &str| {
         text.split_inclusive('\n')
             .filter(|line| !line.starts_with("time=\""))
@@ -67,7 +70,7 @@ fn alike(ended: &Run, folder: &Path) -> (i32, String, String) {
     };
     let plain = |text: &str| {
         words(text)
-            .replace(&*folder.to_string_lossy(), "HERE")
+            .replace(&*directory.to_string_lossy(), "HERE")
             .replace("docker", "wsw")
     };
     (ended.code, plain(&ended.out), plain(&ended.err))
@@ -85,62 +88,62 @@ const OUT: &[(&str, &str, &str)] = &[
     ("/data/f", "", "no/to"),
     ("/data/f", "file", "to"),
     ("/data/f", "file", "to/"),
-    ("/data/f", "folder", "to"),
-    ("/data/f", "link to folder", "to"),
+    ("/data/f", "directory", "to"),
+    ("/data/f", "link to directory", "to"),
     ("/data/f", "link to nothing", "to"),
-    ("/data/f", "folder with folder f", "to"),
+    ("/data/f", "directory with directory f", "to"),
     ("data/f", "", "to"),
     ("/data/../../data/./f", "", "to"),
     ("/data/f/", "", "to"),
     ("/data/nope", "", "to"),
     ("/nope/f", "", "to"),
     ("/data", "", "to"),
-    ("/data", "folder", "to"),
+    ("/data", "directory", "to"),
     ("/data", "file", "to"),
-    ("/data/", "folder", "to/"),
-    ("/data/.", "folder", "to"),
+    ("/data/", "directory", "to/"),
+    ("/data/.", "directory", "to"),
     ("/data/.", "", "to"),
     ("/data/sub/deep", "", "to"),
     ("/data/link", "", "to"),
-    ("/data/link", "folder", "to"),
-    ("/data/flink", "folder", "to"),
-    ("/data/flink/", "folder", "to"),
-    ("/data/flink/.", "folder", "to"),
-    ("/data/broken", "folder", "to"),
+    ("/data/link", "directory", "to"),
+    ("/data/flink", "directory", "to"),
+    ("/data/flink/", "directory", "to"),
+    ("/data/flink/.", "directory", "to"),
+    ("/data/broken", "directory", "to"),
     ("/data/abs", "", "to"),
     ("/data/pipe", "", "to"),
     ("-L /data/link", "", "to"),
-    ("-L /data/link", "folder", "to"),
-    ("-L /data/abs", "folder", "to"),
-    ("-L /data/flink", "folder", "to"),
-    ("-L /data/flink/.", "folder", "to"),
-    ("-L /data/broken", "folder", "to"),
-    ("-a /data/sub", "folder", "to"),
+    ("-L /data/link", "directory", "to"),
+    ("-L /data/abs", "directory", "to"),
+    ("-L /data/flink", "directory", "to"),
+    ("-L /data/flink/.", "directory", "to"),
+    ("-L /data/broken", "directory", "to"),
+    ("-a /data/sub", "directory", "to"),
 ];
 
-fn prepare(folder: &Path, before: &str) {
-    let to = folder.join("to");
-    std::fs::create_dir_all(folder).expect("the folder is writable");
+fn prepare(directory: &Path, before: &str) {
+    let to = directory.join("to");
+    std::fs::create_dir_all(directory).expect("the directory is writable");
     match before {
         "" => Ok(()),
         "file" => std::fs::write(&to, "before"),
-        "folder" => {
+        "directory" => {
             std::fs::create_dir(&to).and_then(|()| std::fs::write(to.join("kept"), "before"))
         }
-        "link to folder" => {
-            std::fs::create_dir(folder.join("other")).and_then(|()| symlink("other", &to))
+        "link to directory" => {
+            std::fs::create_dir(directory.join("other")).and_then(|()| symlink("other", &to))
         }
         "link to nothing" => symlink("other", &to),
-        "folder with folder f" => std::fs::create_dir_all(to.join("f")),
-        "folder with file data" => {
+        "directory with directory f" => std::fs::create_dir_all(to.join("f")),
+        "directory with file data" => {
             std::fs::create_dir(&to).and_then(|()| std::fs::write(to.join("data"), "before"))
         }
         other => panic!("{other}"),
     }
-    .expect("the folder is writable");
+    .expect("the directory is writable");
 }
 
-/// Copies with a client in its own folder. Returns its output and the folder's contents afterwards.
+/// Copies with a client in its own directory. Returns its output and the directory's contents afterwards.
 fn out_with(
     node: &Node,
     id: &str,
@@ -172,7 +175,7 @@ fn copies_out_of_containers_as_docker_does() {
     let newest = harness::newest_docker();
     let mut wrong = Vec::new();
     for (number, case) in OUT.iter().enumerate() {
-        let at = |who: &str| node.folder().join(format!("{who}{number}"));
+        let at = |who: &str| node.directory().join(format!("{who}{number}"));
         let theirs = out_with(&node, &id, &newest, &at("d"), *case);
         let own = out_with(&node, &id, &ours(), &at("w"), *case);
         if theirs != own {
@@ -201,7 +204,7 @@ fn copies_out_of_containers_as_docker_does() {
         wrong.join("\n")
     );
     // Expected result of one row, independent of docker.
-    let whole = tree(&node.folder().join("w14"));
+    let whole = tree(&node.directory().join("w14"));
     let wanted = [
         ("to/f", "644 2 names: one\n"),
         ("to/sub/again", "644 2 names: one\n"),
@@ -209,7 +212,7 @@ fn copies_out_of_containers_as_docker_does() {
         ("to/link", "-> f"),
         ("to/abs", "-> /data/sub/g"),
         ("to/pipe", "special 10640"),
-        ("to/empty", "folder 1777"),
+        ("to/empty", "directory 1777"),
         ("to/sub/ä b", "644 1 names: y\n"),
     ];
     for (path, text) in wanted {
@@ -226,7 +229,7 @@ fn copies_out_of_containers_as_docker_does() {
     );
 }
 
-/// Copies into the container: source, commands that prepare `to` in a new folder, destination.
+/// Copies into the container: source, commands that prepare `to` in a new directory, destination.
 const IN: &[(&str, &str, &str)] = &[
     ("f", "", "/to"),
     ("f", "", "/to/"),
@@ -259,7 +262,7 @@ const IN: &[(&str, &str, &str)] = &[
     ("-a f", "mkdir to", "/to"),
 ];
 
-/// Lists a folder of the container with everything relevant about each entry.
+/// Lists a directory of the container with everything relevant about each entry.
 const LIST: &str = "cd $1 && busybox find . | busybox sort | while read -r p; do busybox stat -c '%n %A %s %u:%g' \"$p\"; test -L \"$p\" && busybox readlink \"$p\"; \
     test -f \"$p\" && cat \"$p\"; done; true";
 
@@ -307,15 +310,15 @@ fn in_with(
 fn copies_into_containers_as_docker_does() {
     require!(Root);
     let (node, id) = node_with_container(&[]);
-    let local = node.folder().join("from");
-    std::fs::create_dir_all(local.join("d/e")).expect("the folder is writable");
-    std::fs::write(local.join("f"), "file").expect("the folder is writable");
-    std::fs::write(local.join("d/e/g"), "g").expect("the folder is writable");
+    let local = node.directory().join("from");
+    std::fs::create_dir_all(local.join("d/e")).expect("the directory is writable");
+    std::fs::write(local.join("f"), "file").expect("the directory is writable");
+    std::fs::write(local.join("d/e/g"), "g").expect("the directory is writable");
     std::fs::write(local.join("d/long").with_extension("x".repeat(120)), "long")
-        .expect("the folder is writable");
+        .expect("the directory is writable");
     symlink("f", local.join("link"))
         .and_then(|()| symlink("d", local.join("dlink")))
-        .expect("the folder is writable");
+        .expect("the directory is writable");
     rustix::fs::chown(
         local.join("d/e/g"),
         Some(rustix::fs::Uid::from_raw(7)),
@@ -435,8 +438,8 @@ fn copies_archives_through_pipes() {
             "one\nx\n"
         );
         // With `-a` the container's user owns the copied files.
-        let file = node.folder().join("owned");
-        std::fs::write(&file, "x").expect("the folder is writable");
+        let file = node.directory().join("owned");
+        std::fs::write(&file, "x").expect("the directory is writable");
         run(&mut node.client(
             client,
             &["cp", "-a", &file.to_string_lossy(), &format!("{id}:/tmp")],
@@ -454,7 +457,7 @@ fn copies_archives_through_pipes() {
     events.line("what went out", |line| line == "archive-path");
     events.line("what came in", |line| line == "extract-to-dir");
     // Progress messages and errors.
-    let file = node.folder().join("owned");
+    let file = node.directory().join("owned");
     for words in [
         vec!["cp", "--quiet=false", "ID:/data/f", "one"],
         vec!["cp", "--quiet=false", "ID:/data/sub", "two"],
@@ -479,11 +482,11 @@ fn copies_archives_through_pipes() {
     ] {
         let words: Vec<String> = words.iter().map(|word| word.replace("ID", &id)).collect();
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        let folder = tempfile::tempdir().expect("there is a temporary folder");
+        let directory = tempfile::tempdir().expect("there is a temporary directory");
         let with = |client: &Path| {
             alike(
-                &run(node.client(client, &words).current_dir(folder.path())),
-                folder.path(),
+                &run(node.client(client, &words).current_dir(directory.path())),
+                directory.path(),
             )
         };
         assert_eq!(with(&newest), with(&ours()), "{words:?}");

@@ -1,4 +1,4 @@
-//! `docker cp` with malicious containers: links to files of the node, folders that change during
+//! `docker cp` with malicious containers: links to files of the node, directories that change during
 //! the copy, pipes, devices and kernel files. Also read-only destinations, large files and missing
 //! ones.
 
@@ -31,11 +31,11 @@ fn links_cannot_reach_the_nodes_files() {
     require!(Root);
     let node = node_with_image();
     let id = container(&node, "box", &[]);
-    let node_folder = node.folder().join("host");
-    std::fs::create_dir_all(node_folder.join("deep")).expect("the folder is writable");
-    std::fs::write(node_folder.join("deep/f"), "secret of the node")
-        .expect("the folder is writable");
-    let outside = node_folder.display().to_string();
+    let node_directory = node.directory().join("host");
+    std::fs::create_dir_all(node_directory.join("deep")).expect("the directory is writable");
+    std::fs::write(node_directory.join("deep/f"), "secret of the node")
+        .expect("the directory is writable");
+    let outside = node_directory.display().to_string();
     let deep = "../".repeat(40);
     sh(
         &node,
@@ -44,8 +44,8 @@ fn links_cannot_reach_the_nodes_files() {
             "mkdir /l && cd /l && ln -s {outside} abs && ln -s {deep}{outside} rel && ln -s /proc/1/root{outside} proc && ln -s /proc/sys/kernel sysctl"
         ),
     );
-    let local = node.folder().join("x");
-    std::fs::write(&local, "from the user").expect("the folder is writable");
+    let local = node.directory().join("x");
+    std::fs::write(&local, "from the user").expect("the directory is writable");
     let local = local.to_string_lossy().into_owned();
     for client in &clients() {
         let cp = |from: &str, to: &str| run(&mut node.client(client, &["cp", from, to]));
@@ -81,7 +81,7 @@ fn links_cannot_reach_the_nodes_files() {
             let message = cp(&local, &format!("{id}:{path}")).failed();
             assert!(!message.contains("panic"), "{path}: {message}");
         }
-        // Once the container has such a folder, the link refers to that one.
+        // Once the container has such a directory, the link refers to that one.
         sh(
             &node,
             &id,
@@ -106,13 +106,13 @@ fn links_cannot_reach_the_nodes_files() {
         );
     }
     assert_eq!(
-        std::fs::read_dir(node_folder.join("deep"))
+        std::fs::read_dir(node_directory.join("deep"))
             .expect("it exists")
             .count(),
         1
     );
     assert_eq!(
-        std::fs::read(node_folder.join("deep/f")).expect("it exists"),
+        std::fs::read(node_directory.join("deep/f")).expect("it exists"),
         b"secret of the node"
     );
     assert!(
@@ -122,30 +122,30 @@ fn links_cannot_reach_the_nodes_files() {
     );
 }
 
-/// A program in the container continuously exchanges a folder with a link.
+/// A program in the container continuously exchanges a directory with a link.
 #[test]
 fn links_changed_during_the_copy_are_harmless() {
     require!(Root);
     let node = node_with_image();
     let id = container(&node, "box", &[]);
-    let outside = node.folder().join("host");
-    std::fs::create_dir_all(&outside).expect("the folder is writable");
-    std::fs::write(outside.join("f"), "secret of the node").expect("the folder is writable");
+    let outside = node.directory().join("host");
+    std::fs::create_dir_all(&outside).expect("the directory is writable");
+    std::fs::write(outside.join("f"), "secret of the node").expect("the directory is writable");
     let script = format!(
         "mkdir /r && cd /r && mkdir d && echo mine > d/f && ln -s {} l && while test ! -e /stop; do busybox mv d t; busybox mv l d; busybox mv d l; busybox mv t d; done",
         outside.display()
     );
     node.wsw(&["exec", "-d", &id, "busybox", "sh", "-c", &script])
         .ok();
-    until("the folder", || {
+    until("the directory", || {
         node.wsw(&["exec", &id, "cat", "/r/d/f"])
             .out
             .contains("mine")
             .then_some(())
             .ok_or_else(|| "not yet".into())
     });
-    let local = node.folder().join("f");
-    std::fs::write(&local, "from the user").expect("the folder is writable");
+    let local = node.directory().join("f");
+    std::fs::write(&local, "from the user").expect("the directory is writable");
     for _ in 0..40 {
         let read = node.wsw(&["cp", &format!("{id}:/r/d/f"), "-"]);
         assert!(!read.out.contains("secret"), "{read}");
@@ -154,7 +154,7 @@ fn links_changed_during_the_copy_are_harmless() {
         assert!(!whole.out.contains("secret"), "{whole}");
     }
     sh(&node, &id, "echo > /stop");
-    until("the folder to stay", || {
+    until("the directory to stay", || {
         let read = node.wsw(&["cp", &format!("{id}:/r/d/f"), "-"]);
         if read.out.contains("mine") || read.out.contains("from the user") {
             Ok(())
@@ -179,10 +179,10 @@ fn pipes_and_devices_are_never_opened() {
         &id,
         "mkdir /p && cd /p && busybox mkfifo pipe && busybox mknod mem c 1 1 && busybox mknod disk b 8 0 && echo f > f",
     );
-    let local = node.folder().join("local");
-    std::fs::write(&local, "file").expect("the folder is writable");
+    let local = node.directory().join("local");
+    std::fs::write(&local, "file").expect("the directory is writable");
     for (number, client) in clients().iter().enumerate() {
-        let to = node.folder().join(format!("to{number}"));
+        let to = node.directory().join(format!("to{number}"));
         // The copy completes although nothing writes to the pipe.
         run(&mut node.client(client, &["cp", &format!("{id}:/p"), &to.to_string_lossy()])).ok();
         assert_eq!(std::fs::read(to.join("f")).expect("it came"), b"f\n");
@@ -210,14 +210,14 @@ fn pipes_and_devices_are_never_opened() {
         &[
             "cp",
             &format!("{id}:/"),
-            &node.folder().join("whole").to_string_lossy(),
+            &node.directory().join("whole").to_string_lossy(),
         ],
     ));
     assert_eq!(whole.code, 0, "{whole}");
-    let whole = node.folder().join("whole");
+    let whole = node.directory().join("whole");
     let count = |path: &str| {
         std::fs::read_dir(whole.join(path))
-            .expect("a folder")
+            .expect("a directory")
             .count()
     };
     assert_eq!((count("proc"), count("sys"), count("dev")), (0, 0, 0));
@@ -238,9 +238,9 @@ fn read_only_destinations_are_rejected() {
         "type=tmpfs,target=/t",
     ];
     let id = container(&node, "box", &mounts);
-    let local = node.folder().join("local");
-    std::fs::create_dir_all(local.join("w")).expect("the folder is writable");
-    std::fs::write(local.join("w/f"), "file").expect("the folder is writable");
+    let local = node.directory().join("local");
+    std::fs::create_dir_all(local.join("w")).expect("the directory is writable");
+    std::fs::write(local.join("w/f"), "file").expect("the directory is writable");
     for client in &clients() {
         let cp = |from: &Path, to: &str| {
             run(&mut node.client(
@@ -330,13 +330,13 @@ fn large_copies_use_little_memory() {
         node.wsw(&[
             "cp",
             &format!("{id}:/big/1"),
-            &node.folder().join("one").to_string_lossy()
+            &node.directory().join("one").to_string_lossy()
         ])
         .code,
         0
     );
     assert_eq!(
-        std::fs::read_dir(node.folder().join("one"))
+        std::fs::read_dir(node.directory().join("one"))
             .expect("it came")
             .count(),
         250

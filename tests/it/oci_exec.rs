@@ -21,7 +21,7 @@ fn exec_with_input(node: &Node, client: &Path, words: &[&str], input: Vec<u8>) -
 }
 
 #[test]
-fn exec_supports_streams_users_and_folders() {
+fn exec_supports_streams_users_and_directories() {
     require!(Root);
     let (node, id) =
         node_with_container(&["--env", "WHO=service", "--user", "web", "--workdir", "/www"]);
@@ -64,7 +64,7 @@ fn exec_supports_streams_users_and_folders() {
             (both.code, both.out.as_str(), both.err.as_str()),
             (3, "out\n", "err\n")
         );
-        // User, folder and environment of the container, and other ones.
+        // User, directory and environment of the container, and other ones.
         assert_eq!(
             exec(&[&id, "sh", "-c", "id -u; echo $PWD $WHO $HOME"]).ok(),
             "33\n/www service /www\n"
@@ -85,8 +85,8 @@ fn exec_supports_streams_users_and_folders() {
         ])
         .ok();
         assert_eq!(other, "0\n50\n/tmp me 1\n");
-        let file = node.folder().join("env");
-        std::fs::write(&file, "# no\nFROM=file\nWHO=file\n").expect("the folder is writable");
+        let file = node.directory().join("env");
+        std::fs::write(&file, "# no\nFROM=file\nWHO=file\n").expect("the directory is writable");
         assert_eq!(
             exec(&[
                 "--env-file",

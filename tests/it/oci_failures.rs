@@ -158,7 +158,7 @@ fn a_full_disk_affects_only_the_container() {
         data_root: Some(disk.path().join("d")),
         ..Setup::default()
     });
-    node.wsw(&["load", "-i", &infinite(node.folder()).to_string_lossy()])
+    node.wsw(&["load", "-i", &infinite(node.directory()).to_string_lossy()])
         .ok();
     node.wsw(&["service", "create", "--name", "other", "eon01/infinite"])
         .ok();
@@ -199,18 +199,18 @@ fn an_image_too_large_leaves_no_files() {
         data_root: Some(disk.path().join("d")),
         ..Setup::default()
     });
-    node.wsw(&["load", "-i", &infinite(node.folder()).to_string_lossy()])
+    node.wsw(&["load", "-i", &infinite(node.directory()).to_string_lossy()])
         .ok();
     // Room for the node's own records, but not for the layer.
     let filler = disk.fill();
     let length = std::fs::metadata(&filler)
-        .expect("the folder is writable")
+        .expect("the directory is writable")
         .len();
     std::fs::OpenOptions::new()
         .write(true)
         .open(&filler)
         .and_then(|file| file.set_len(length - (900 << 10)))
-        .expect("the folder is writable");
+        .expect("the directory is writable");
     node.line("service create -d --name box --restart-condition none eon01/infinite")
         .ok();
     let task = node.wait_task("box", "rejected");
@@ -226,36 +226,39 @@ fn an_image_too_large_leaves_no_files() {
         .map(|entry| entry.path())
         .collect::<Vec<_>>();
     assert!(left.is_empty(), "nothing half unpacked stays: {left:?}");
-    std::fs::remove_file(filler).expect("the folder is writable");
+    std::fs::remove_file(filler).expect("the directory is writable");
     node.wsw(&["service", "create", "--name", "again", "eon01/infinite"])
         .ok();
     assert_eq!(node.running("again").len(), 1);
 }
 
-fn program(folder: &Path, name: &str, text: &str) {
-    let (file, new) = (folder.join(name), folder.join(format!("{name}.new")));
-    std::fs::write(&new, format!("#!/bin/sh\n{text}\n")).expect("the folder is writable");
+fn program(directory: &Path, name: &str, text: &str) {
+    let (file, new) = (directory.join(name), directory.join(format!("{name}.new")));
+    std::fs::write(&new, format!("#!/bin/sh\n{text}\n")).expect("the directory is writable");
     std::fs::set_permissions(&new, PermissionsExt::from_mode(0o755)).expect("the file is writable");
-    std::fs::rename(new, file).expect("the folder is writable");
+    std::fs::rename(new, file).expect("the directory is writable");
 }
 
 #[test]
 fn a_broken_runtime_fails_only_new_tasks() {
     require!(Root);
-    let folder = tempfile::tempdir().expect("there is room for a folder");
+    let directory = tempfile::tempdir().expect("there is room for a directory");
     let works = r#"exec /usr/sbin/runc "$@""#;
     program(
-        folder.path(),
+        directory.path(),
         "crun",
         "echo not on this machine >&2; exit 1",
     );
-    program(folder.path(), "runc", works);
-    let path = format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", folder.path().display());
+    program(directory.path(), "runc", works);
+    let path = format!(
+        "{}:/usr/sbin:/usr/bin:/sbin:/bin",
+        directory.path().display()
+    );
     let node = Node::swarm_with(Setup {
         env: vec![("PATH".into(), path)],
         ..Setup::default()
     });
-    node.wsw(&["load", "-i", &infinite(node.folder()).to_string_lossy()])
+    node.wsw(&["load", "-i", &infinite(node.directory()).to_string_lossy()])
         .ok();
     node.line("service create --name kept --replicas 2 eon01/infinite")
         .ok();
@@ -273,7 +276,7 @@ fn a_broken_runtime_fails_only_new_tasks() {
             "runc did not terminate successfully",
         ),
     ] {
-        program(folder.path(), "runc", text);
+        program(directory.path(), "runc", text);
         node.line(&format!(
             "service create -d --restart-condition none --name {name} {INFINITE}"
         ))
@@ -292,7 +295,7 @@ fn a_broken_runtime_fails_only_new_tasks() {
     .ok();
     // Containers whose removal failed are removed once the runtime works again.
     node.wsw(&["service", "rm", "loud", "killed", "kept"]).ok();
-    program(folder.path(), "runc", works);
+    program(directory.path(), "runc", works);
     node.wsw(&["service", "create", "--name", "again", "eon01/infinite"])
         .ok();
     node.wsw(&["service", "rm", "again"]).ok();
@@ -300,7 +303,7 @@ fn a_broken_runtime_fails_only_new_tasks() {
 }
 
 #[test]
-fn missing_control_groups_are_reported() {
+fn missing_cgroups_are_reported() {
     require!(Root);
     let hidden =
         "mount --make-rprivate / && umount --recursive --lazy /sys/fs/cgroup && exec \"$@\"";
@@ -313,10 +316,10 @@ fn missing_control_groups_are_reported() {
     });
     let shown = node.wsw(&["node", "inspect", "self", "--pretty"]).ok();
     assert!(
-        shown.contains("wsw.containers=none: no control groups are mounted at /sys/fs/cgroup"),
+        shown.contains("wsw.containers=none: no cgroups are mounted at /sys/fs/cgroup"),
         "{shown}"
     );
-    node.wsw(&["load", "-i", &infinite(node.folder()).to_string_lossy()])
+    node.wsw(&["load", "-i", &infinite(node.directory()).to_string_lossy()])
         .ok();
     node.wsw(&["service", "create", "-d", "--name", "box", "eon01/infinite"])
         .ok();

@@ -153,12 +153,12 @@ fn health_checks_of_images_apply() {
     let layers = [system()];
     let check = json!({"Test": ["CMD", "busybox", "test", "-e", "/tmp/well"], "Interval": 100_000_000, "Retries": 1});
     let settings = json!({"Cmd": ["sh", "-c", "echo > /tmp/well; exec tail -f /dev/null"], "Env": ["PATH=/bin"], "StopSignal": "SIGKILL", "Healthcheck": check});
-    let file = node.folder().join("checked.tar");
+    let file = node.directory().join("checked.tar");
     std::fs::write(
         &file,
         docker_save("checked:1", &layers, &config(&layers, &settings)),
     )
-    .expect("the folder is writable");
+    .expect("the directory is writable");
     node.wsw(&["load", "-i", &file.to_string_lossy()]).ok();
     node.wsw(&["service", "create", "--name", "web", "checked:1"])
         .ok();

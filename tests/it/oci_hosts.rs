@@ -20,7 +20,7 @@ fn node_after(script: &str) -> Node {
 }
 
 fn with_image(node: Node) -> Node {
-    node.wsw(&["load", "-i", &infinite(node.folder()).to_string_lossy()])
+    node.wsw(&["load", "-i", &infinite(node.directory()).to_string_lossy()])
         .ok();
     node
 }
@@ -28,7 +28,7 @@ fn with_image(node: Node) -> Node {
 /// Counts the mounts in the node's directory, except for copies of other tests' mounts.
 fn mounts(node: &Node) -> usize {
     let table = std::fs::read_to_string(format!("/proc/{}/mountinfo", node.pid())).unwrap();
-    let own = node.folder().to_str().unwrap();
+    let own = node.directory().to_str().unwrap();
     let others = format!("{}/", std::env::temp_dir().display());
     let points = table.lines().filter_map(|line| line.split(' ').nth(4));
     points
@@ -47,7 +47,7 @@ fn read_only_binds_of_the_root_hold_no_mounts_of_other_tasks() {
         .ok();
     let root = "type=bind,source=/,target=/host,readonly";
     // A runtime of which the daemon does not know that it has the option `rro`.
-    let shim = node.folder().join("containerd-shim-other-v2");
+    let shim = node.directory().join("containerd-shim-other-v2");
     let real = run(Command::new("which").arg("containerd-shim-runc-v2")).ok();
     std::os::unix::fs::symlink(real.trim(), &shim).unwrap();
     let other = format!("--container-label wsw.runtime={}", shim.display());
@@ -202,7 +202,7 @@ fn files_survive_a_reboot_and_damaged_records() {
     ))
     .ok();
     node.terminate();
-    std::fs::remove_dir_all(node.folder().join("e")).unwrap();
+    std::fs::remove_dir_all(node.directory().join("e")).unwrap();
     let saved = std::fs::read(&record).unwrap();
     let meta = |name: &str| node.data_root().join(format!("volumes/{name}/volume.json"));
     let damaged = [record.clone(), meta("full"), meta("empty")];

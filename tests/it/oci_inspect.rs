@@ -149,7 +149,7 @@ fn check(node: &Node, id: &str, own: &str) {
 fn workers_and_managers_show_the_same() {
     require!(Root);
     let mut cluster = Cluster::of(1);
-    let file = infinite(cluster.manager.folder());
+    let file = infinite(cluster.manager.directory());
     cluster
         .manager
         .wsw(&["load", "-q", "-i", &file.to_string_lossy()])

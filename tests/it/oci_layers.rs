@@ -50,7 +50,7 @@ fn commits_and_exports_running_containers() {
     node.wsw(&service).ok();
     assert!(output(&node, "made").starts_with("new\n"));
 
-    let archive = node.folder().join("all.tar");
+    let archive = node.directory().join("all.tar");
     let archive = archive.to_string_lossy();
     docker(&node, &["export", "-o", &archive, &id]);
     docker(&node, &["import", "-c", program, &archive, "copy:1"]);

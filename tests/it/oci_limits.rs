@@ -1,4 +1,4 @@
-//! Resource limits of containers in control groups of both versions: in force, displayed, and kept
+//! Resource limits of containers in cgroups of both versions: in force, displayed, and kept
 //! over a crash of the daemon.
 
 use crate::harness::containers::{group_bases, infinite, node_with_image, wait_gone};
@@ -23,7 +23,7 @@ const LIMITS: [&str; 6] = [
     "30",
 ];
 
-/// Control groups of a task's container, one per hierarchy.
+/// Cgroups of a task's container, one per hierarchy.
 fn groups(node: &Node, service: &str) -> Vec<PathBuf> {
     let task = node.running(service).into_keys().next().expect("it runs");
     group_bases(node.data_root())
@@ -109,7 +109,7 @@ fn limits_are_in_force_and_displayed() {
         "{stats}"
     );
     assert_eq!(processes_of_parents(&groups), Vec::<String>::new());
-    // Commands of `exec` run in the same control groups.
+    // Commands of `exec` run in the same cgroups.
     let id = node.wsw(&["ps", "-q", "--no-trunc"]).ok().trim().to_owned();
     node.wsw(&["exec", "-d", &id, "sleep", "600"]).ok();
     until_value(
@@ -145,14 +145,14 @@ fn exhausting_memory_ends_only_the_command() {
     wait_gone(&node);
 }
 
-/// Daemon in a control group of version 2 that looks like the root but has processes in it, as in a
+/// Daemon in a cgroup of version 2 that looks like the root but has processes in it, as in a
 /// container.
 struct NestedDaemon {
     node: Node,
     group: GroupCleanup,
 }
 
-/// Control group that is removed after the node.
+/// Cgroup that is removed after the node.
 struct GroupCleanup(PathBuf);
 
 impl Drop for GroupCleanup {
@@ -164,7 +164,7 @@ impl Drop for GroupCleanup {
     }
 }
 
-/// A control group and its descendants, outer ones first.
+/// A cgroup and its descendants, outer ones first.
 fn below(group: &Path) -> Vec<PathBuf> {
     let inner = std::fs::read_dir(group)
         .into_iter()
@@ -177,7 +177,7 @@ fn below(group: &Path) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Control groups of version 2 without those of version 1 beside them.
+/// Cgroup v2 without those of version 1 beside them.
 fn unified_cgroups() -> Prerequisite<'static> {
     let mounted = Path::new("/sys/fs/cgroup/cgroup.controllers").is_file();
     Prerequisite::Feature("cgroup2", mounted)
@@ -205,7 +205,7 @@ impl NestedDaemon {
             prefix: ["sh", "-c", &script, "sh"].map(str::to_owned).to_vec(),
             ..Setup::default()
         });
-        node.wsw(&["load", "-i", &infinite(node.folder()).to_string_lossy()])
+        node.wsw(&["load", "-i", &infinite(node.directory()).to_string_lossy()])
             .ok();
         Self {
             node,

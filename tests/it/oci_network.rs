@@ -20,19 +20,21 @@ const DATAGRAM: Duration = Duration::from_millis(500);
 /// UDP echo server. Debian's busybox has none, so the machine's perl is mounted into the container.
 const ECHO: &str = r#"$s = IO::Socket::INET->new(Proto => "udp", LocalPort => 5000) or die; $| = 1; print "listens\n"; while ($p = $s->recv($b, 65000)) { $s->send($b, 0, $p) }"#;
 
-/// Flags that mount the folders of perl read-only.
+/// Flags that mount the directories of perl read-only.
 pub fn perl() -> Vec<String> {
-    let folders = ["/usr", "/lib", "/lib64"]
+    let directories = ["/usr", "/lib", "/lib64"]
         .iter()
-        .filter(|folder| Path::new(folder).exists());
-    let mount = |folder: &&str| {
+        .filter(|directory| Path::new(directory).exists());
+    let mount = |directory: &&str| {
         format!(
-            "type=bind,source={},target={folder},readonly",
-            std::fs::canonicalize(folder).expect("it exists").display()
+            "type=bind,source={},target={directory},readonly",
+            std::fs::canonicalize(directory)
+                .expect("it exists")
+                .display()
         )
     };
-    folders
-        .flat_map(|folder| ["--mount".to_owned(), mount(folder)])
+    directories
+        .flat_map(|directory| ["--mount".to_owned(), mount(directory)])
         .collect()
 }
 
@@ -227,13 +229,13 @@ fn containers_connect_with_their_nodes_address() {
     let net = Net::of(2);
     let mut node = net.node(0, &[]);
     node.wsw(&["swarm", "init"]).ok();
-    node.wsw(&["load", "-i", &infinite(node.folder()).to_string_lossy()])
+    node.wsw(&["load", "-i", &infinite(node.directory()).to_string_lossy()])
         .ok();
     // Server on another host without a route to the containers' addresses. It logs the address of
     // each client.
     let (there, port) = (net.hosts[1].v4, free_tcp_port());
-    std::fs::write(node.folder().join("index.html"), "from outside\n")
-        .expect("the folder is writable");
+    std::fs::write(node.directory().join("index.html"), "from outside\n")
+        .expect("the directory is writable");
     let mut command = net.hosts[1].enter();
     command
         .args([
@@ -245,7 +247,7 @@ fn containers_connect_with_their_nodes_address() {
             &format!("{there}:{port}"),
             "-h",
         ])
-        .arg(node.folder());
+        .arg(node.directory());
     let server = Follow::start(&mut command);
     let url = format!("http://{there}:{port}/index.html");
     // The server may not listen yet.
@@ -325,8 +327,13 @@ fn network_leftovers_are_removed_after_a_crash() {
         kill(pid, Signal::KILL);
     }
     let lost = before.iter().next().expect("there are four");
-    std::fs::remove_file(node.folder().join("e/oci/b").join(lost).join("record.json"))
-        .expect("it exists");
+    std::fs::remove_file(
+        node.directory()
+            .join("e/oci/b")
+            .join(lost)
+            .join("record.json"),
+    )
+    .expect("it exists");
     node.restart();
     until("four other tasks", || {
         let now: BTreeSet<_> = node.running("box").into_keys().collect();
@@ -337,7 +344,7 @@ fn network_leftovers_are_removed_after_a_crash() {
         }
     });
     until("a link and a namespace for each, and no more", || {
-        let named = std::fs::read_dir(node.folder().join("e/oci/n"))
+        let named = std::fs::read_dir(node.directory().join("e/oci/n"))
             .expect("it exists")
             .count();
         match (network(&node).len(), named) {
@@ -356,7 +363,7 @@ fn shims_of_killed(node: &Node) -> Vec<i32> {
         std::fs::read(format!("/proc/{pid}/cmdline"))
             .is_ok_and(|line| String::from_utf8_lossy(&line).contains("containerd-shim"))
     };
-    crate::harness::processes_below(node.folder())
+    crate::harness::processes_below(node.directory())
         .into_iter()
         .filter(is_shim)
         .collect()

@@ -54,7 +54,7 @@ fn followers_get_the_last_line() {
             "its log to go",
             || {
                 std::fs::read_dir(node.data_root().join("logs"))
-                    .expect("the folder is there")
+                    .expect("the directory is there")
                     .flatten()
                     .filter(|entry| entry.path().is_file())
                     .count()

@@ -36,7 +36,7 @@ impl Exchange {
     }
 
     fn write(&self, name: &str, content: &[u8]) -> String {
-        let path = self.node.folder().join(name);
+        let path = self.node.directory().join(name);
         std::fs::write(&path, content).expect("the directory is writable");
         path.to_string_lossy().into_owned()
     }
@@ -44,7 +44,7 @@ impl Exchange {
     /// Runs the peer, and returns the digest of the manifest.
     fn peer(&self, verb: &str, types: MediaTypes) -> String {
         let mut command = Command::new(built("oci-peer"));
-        command.current_dir(self.node.folder()).env_clear();
+        command.current_dir(self.node.directory()).env_clear();
         run(command.args([verb, &self.image]).args(types))
             .ok()
             .trim()
@@ -69,7 +69,7 @@ impl Exchange {
         let manifest = self.peer("pull", types);
         assert!(output.contains(&format!("digest: {manifest} ")), "{output}");
         let read =
-            |name: &str| std::fs::read(self.node.folder().join(name)).expect("it was pulled");
+            |name: &str| std::fs::read(self.node.directory().join(name)).expect("it was pulled");
         let config = serde_json::from_slice(&read("config")).expect("it is JSON");
         (config, read("layer"))
     }

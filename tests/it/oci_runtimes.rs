@@ -8,35 +8,38 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 const SHIM: &str = "/usr/bin/containerd-shim-runc-v2";
-/// crun rejects machines with control groups of both versions, so it sees only the older ones here.
+/// crun rejects machines with cgroups of both versions, so it sees only the older ones here.
 /// All other mounts remain shared.
 const CRUN: &str = r#"exec unshare --mount --propagation unchanged sh -c '
 if [ -d /sys/fs/cgroup/unified ]; then mount --make-rprivate /sys/fs/cgroup && umount /sys/fs/cgroup/unified; fi
 exec /usr/bin/crun "$@"' sh "$@""#;
 
-fn program(folder: &Path, name: &str, text: &str) {
-    let file = folder.join(name);
-    std::fs::write(&file, format!("#!/bin/sh\n{text}\n")).expect("the folder is writable");
+fn program(directory: &Path, name: &str, text: &str) {
+    let file = directory.join(name);
+    std::fs::write(&file, format!("#!/bin/sh\n{text}\n")).expect("the directory is writable");
     std::fs::set_permissions(&file, PermissionsExt::from_mode(0o755))
         .expect("the file is writable");
 }
 
 /// Starts a node with these programs first in its search path.
 fn node_with(programs: &[(&str, &str)], flags: &[&str]) -> (Node, tempfile::TempDir) {
-    let folder = tempfile::tempdir().expect("there is room for a folder");
+    let directory = tempfile::tempdir().expect("there is room for a directory");
     for (name, text) in programs {
-        program(folder.path(), name, text);
+        program(directory.path(), name, text);
     }
-    let path = format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", folder.path().display());
+    let path = format!(
+        "{}:/usr/sbin:/usr/bin:/sbin:/bin",
+        directory.path().display()
+    );
     let flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
     let node = Node::swarm_with(Setup {
         env: vec![("PATH".into(), path)],
         flags,
         ..Setup::default()
     });
-    node.wsw(&["load", "-i", &infinite(node.folder()).to_string_lossy()])
+    node.wsw(&["load", "-i", &infinite(node.directory()).to_string_lossy()])
         .ok();
-    (node, folder)
+    (node, directory)
 }
 
 /// Checks the exit codes of commands that cannot be started, and of one that fails.
@@ -114,11 +117,12 @@ fn crun_is_used_if_runc_fails() {
 
 /// Versions of the Task API that the node's shims use.
 fn versions(node: &Node) -> BTreeSet<u64> {
-    let folders = std::fs::read_dir(node.folder().join("e/oci/g"))
+    let directories = std::fs::read_dir(node.directory().join("e/oci/g"))
         .into_iter()
         .flatten()
         .flatten();
-    let notes = folders.filter_map(|folder| std::fs::read(folder.path().join("shim.json")).ok());
+    let notes =
+        directories.filter_map(|directory| std::fs::read(directory.path().join("shim.json")).ok());
     notes
         .filter_map(|bytes| {
             serde_json::from_slice::<serde_json::Value>(&bytes).ok()?["api"].as_u64()

@@ -1,5 +1,5 @@
 //! Defaults of a container's environment: groups, limits, swap, host names, mounts below a
-//! read-only folder, and ownership of volumes. Requires root.
+//! read-only directory, and ownership of volumes. Requires root.
 
 use crate::harness::containers::{container_of, infinite, node_with_image};
 use crate::harness::{Net, Node, Root, Setup, require, run, until};
@@ -68,7 +68,7 @@ fn the_daemons_limits_are_inherited() {
         prefix,
         ..Setup::default()
     });
-    node.wsw(&["load", "-i", &infinite(node.folder()).to_string_lossy()])
+    node.wsw(&["load", "-i", &infinite(node.directory()).to_string_lossy()])
         .ok();
     let script = "busybox awk '/core file/{print $5, $6} /open files/{print $4, $5} /processes/{print $3, $4}' /proc/self/limits; busybox grep gate /etc/hosts";
     let plain = output_of(&node, "plain", &["--host", "gate:host-gateway"], script);
@@ -107,9 +107,9 @@ fn a_memory_limit_includes_swap() {
 fn read_only_mounts_are_recursive() {
     require!(Root);
     let node = node_with_image();
-    let source = node.folder().join("src");
+    let source = node.directory().join("src");
     let below = source.join("below");
-    std::fs::create_dir_all(&below).expect("the folder is writable");
+    std::fs::create_dir_all(&below).expect("the directory is writable");
     run(Command::new("mount")
         .args(["-t", "tmpfs", "none"])
         .arg(&below))
@@ -296,7 +296,7 @@ fn avoids_address_ranges_in_use() {
     };
     let node = net.node(0, &[]);
     node.wsw(&["swarm", "init"]).ok();
-    node.wsw(&["load", "-i", &infinite(node.folder()).to_string_lossy()])
+    node.wsw(&["load", "-i", &infinite(node.directory()).to_string_lossy()])
         .ok();
     let found = address(&node, "one");
     assert!(
@@ -309,7 +309,7 @@ fn avoids_address_ranges_in_use() {
         &["--default-address-pool", "base=192.168.64.0/20,size=26"],
     );
     node.wsw(&["swarm", "init"]).ok();
-    node.wsw(&["load", "-i", &infinite(node.folder()).to_string_lossy()])
+    node.wsw(&["load", "-i", &infinite(node.directory()).to_string_lossy()])
         .ok();
     let found = address(&node, "one");
     assert!(

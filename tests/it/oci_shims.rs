@@ -8,11 +8,11 @@ use std::path::PathBuf;
 
 /// Sockets of the node's shims.
 fn sockets(node: &Node) -> Vec<PathBuf> {
-    let folders = std::fs::read_dir(node.folder().join("e/oci/g"))
+    let directories = std::fs::read_dir(node.directory().join("e/oci/g"))
         .expect("there are shims")
         .flatten();
-    let notes = folders
-        .map(|folder| std::fs::read(folder.path().join("shim.json")).expect("a shim's note"));
+    let notes = directories
+        .map(|directory| std::fs::read(directory.path().join("shim.json")).expect("a shim's note"));
     let socket = |note: Vec<u8>| {
         serde_json::from_slice::<serde_json::Value>(&note).expect("JSON")["socket"]
             .as_str()
@@ -112,7 +112,7 @@ fn large_services_use_several_shims() {
 }
 
 #[test]
-fn unused_control_groups_are_removed() {
+fn unused_cgroups_are_removed() {
     require!(Root);
     let mut node = node_with_image();
     let bases = group_bases(node.data_root());
@@ -129,7 +129,7 @@ fn unused_control_groups_are_removed() {
             left => Err(format!("{left:?}")),
         });
     };
-    // The runtime probe leaves no control groups either.
+    // The runtime probe leaves no cgroups either.
     wait_none("oci");
     node.line("service create --name box --replicas 2 eon01/infinite")
         .ok();

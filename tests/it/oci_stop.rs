@@ -9,14 +9,14 @@ use std::path::Path;
 /// Starts a node with an image whose `STOPSIGNAL` is SIGUSR1.
 fn node() -> Node {
     let node = Node::swarm();
-    let (layers, file) = (vec![system()], node.folder().join("image.tar"));
+    let (layers, file) = (vec![system()], node.directory().join("image.tar"));
     let settings =
         json!({"Cmd": ["tail", "-f", "/dev/null"], "StopSignal": "SIGUSR1", "Env": ["PATH=/bin"]});
     std::fs::write(
         &file,
         layout(INFINITE, &layers, &config(&layers, &settings)),
     )
-    .expect("the folder is writable");
+    .expect("the directory is writable");
     node.wsw(&["load", "-i", &file.to_string_lossy()]).ok();
     node
 }

@@ -32,8 +32,8 @@ fn deploy(node: &Node) {
          \x20 back: {{driver: overlay, internal: true}}\n\
          \x20 apart: {{driver: overlay}}\n"
     );
-    let file = node.folder().join("stack.yml");
-    std::fs::write(&file, text).expect("the folder is writable");
+    let file = node.directory().join("stack.yml");
+    std::fs::write(&file, text).expect("the directory is writable");
     let file = file.to_string_lossy();
     let words = [
         "stack",

@@ -18,7 +18,7 @@ const PAGES: [&str; 3] = ["/", "/fixed", "/fetch/web/"];
 
 /// Loads the images on all nodes and deploys the stack with the stock client.
 fn deploy(cluster: &Cluster) {
-    for file in program_images(cluster.manager.folder()) {
+    for file in program_images(cluster.manager.directory()) {
         for node in cluster.nodes() {
             node.wsw(&["load", "-q", "-i", &file.to_string_lossy()])
                 .ok();

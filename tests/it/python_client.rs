@@ -13,7 +13,7 @@ fn python_sdk_works_with_containers_images_and_services() {
         Prerequisite::Path(docker_python(), "run scripts/setup")
     );
     let node = Node::swarm();
-    let image = infinite(node.folder());
+    let image = infinite(node.directory());
     node.wsw(&["load", "-i", &image.to_string_lossy()]).ok();
     let port = free_tcp_port().to_string();
     let words = [SCRIPT, "eon01/infinite", &port];

@@ -7,13 +7,13 @@ use std::path::Path;
 
 /// Writes docker's configuration file for the node's clients, with credentials for one registry.
 fn log_in(node: &Node, host: &str, auth: &str) {
-    let folder = node.folder().join("docker");
-    std::fs::create_dir_all(&folder).expect("the folder is writable");
+    let directory = node.directory().join("docker");
+    std::fs::create_dir_all(&directory).expect("the directory is writable");
     std::fs::write(
-        folder.join("config.json"),
+        directory.join("config.json"),
         json!({"auths": {host: {"auth": auth}}}).to_string(),
     )
-    .expect("the folder is writable");
+    .expect("the directory is writable");
 }
 
 #[test]
@@ -84,9 +84,9 @@ fn unserved_imports_are_refused_before_a_service_exists() {
     const REASON: &str =
         "it imports `acme:mail/send@1.0.0`, `acme:mail/read@1.0.0`, which are not served here";
     let (node, registry) = (Node::swarm(), Registry::with_login());
-    let component = node.folder().join("mail.wasm");
+    let component = node.directory().join("mail.wasm");
     let bytes = wat::parse_str(UNSERVED).expect("it is WAT");
-    std::fs::write(&component, bytes).expect("the folder is writable");
+    std::fs::write(&component, bytes).expect("the directory is writable");
     registry.artifact("team/mail", "1", &component);
     registry.artifact("team/tick", "1", &guest("tick"));
     log_in(&node, &registry.host(), "d2VuZHk6czNjcmV0LXBhc3M=");
@@ -207,7 +207,7 @@ fn credentials_appear_in_no_output() {
     }
     let on_disk = std::process::Command::new("grep")
         .args(["-rlaE", "s3cret-pass|czNjcmV0"])
-        .arg(node.folder().join("d"))
+        .arg(node.directory().join("d"))
         .output()
         .expect("grep runs");
     assert_eq!(
@@ -290,7 +290,7 @@ fn selects_the_wasm_image_of_an_index() {
 fn images_can_be_tagged_pushed_and_removed() {
     require!(Registry::PROGRAM);
     let (node, registry) = (Node::swarm(), Registry::start());
-    let tar = harness::image_tar(node.folder(), "sum", &guest("sum"));
+    let tar = harness::image_tar(node.directory(), "sum", &guest("sum"));
     node.wsw(&["load", "-i", &tar.to_string_lossy()]).ok();
     let target = format!("{}/copies/sum:7", registry.host());
     assert_eq!(node.wsw(&["tag", "sum", &target]).ok(), "");
@@ -308,7 +308,7 @@ fn images_can_be_tagged_pushed_and_removed() {
             .contains("Layer already exists")
     );
     let saved = node
-        .folder()
+        .directory()
         .join("saved.tar")
         .to_string_lossy()
         .into_owned();
@@ -367,7 +367,7 @@ fn all_tags_can_be_pushed_and_pulled() {
     let (node, registry) = (Node::swarm(), Registry::start());
     let repository = format!("{}/many/app", registry.host());
     for (name, tags) in [("sum", &["1", "1.0", "latest"][..]), ("tick", &["2"])] {
-        let tar = harness::image_tar(node.folder(), name, &guest(name));
+        let tar = harness::image_tar(node.directory(), name, &guest(name));
         node.wsw(&["load", "-i", &tar.to_string_lossy()]).ok();
         for tag in tags {
             node.wsw(&["tag", name, &format!("{repository}:{tag}")])

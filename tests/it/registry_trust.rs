@@ -8,13 +8,13 @@ use tempfile::TempDir;
 
 const PORT: u16 = 5000;
 
-/// Starts a swarm behind a proxy. Returns the folder for registry certificates.
+/// Starts a swarm behind a proxy. Returns the directory for registry certificates.
 fn node(proxy: &Proxy, flags: &[&str]) -> (Node, TempDir) {
     let certs = tempfile::Builder::new()
         .prefix("c")
         .rand_bytes(5)
         .tempdir()
-        .expect("there is a temporary folder");
+        .expect("there is a temporary directory");
     let mut all = vec![
         "--registry-certs".to_owned(),
         certs.path().display().to_string(),
@@ -28,11 +28,11 @@ fn node(proxy: &Proxy, flags: &[&str]) -> (Node, TempDir) {
     (node, certs)
 }
 
-/// Writes a file to the certificate folder of a registry.
+/// Writes a file to the certificate directory of a registry.
 fn put(certs: &TempDir, host: &str, name: &str, text: &str) {
-    let folder = certs.path().join(host);
-    std::fs::create_dir_all(&folder).expect("the folder is writable");
-    std::fs::write(folder.join(name), text).expect("the folder is writable");
+    let directory = certs.path().join(host);
+    std::fs::create_dir_all(&directory).expect("the directory is writable");
+    std::fs::write(directory.join(name), text).expect("the directory is writable");
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn only_listed_registries_may_be_insecure() {
         .ok();
     node.wsw(&["push", &format!("{tls}/copies/sum:1")]).ok();
     for wrong in ["http://reg.example", "10.0.0.0/40", ""] {
-        let other = tempfile::tempdir().expect("there is a temporary folder");
+        let other = tempfile::tempdir().expect("there is a temporary directory");
         let path = |name: &str| other.path().join(name).display().to_string();
         let mut command = std::process::Command::new(*WSW);
         command.args([

@@ -309,7 +309,7 @@ fn same_container(node: &Node, recorded: &ReleaseOutput) {
     for command in ["logs ended", "diff ended"] {
         assert_eq!(node.line(command).ok(), recorded.output(command));
     }
-    let copy = node.folder().join("written");
+    let copy = node.directory().join("written");
     node.line(&format!("cp ended:/written {}", copy.display()))
         .ok();
     assert_eq!(std::fs::read_to_string(copy).unwrap(), "written\n");

@@ -123,7 +123,7 @@ fn wasm_updates_lose_no_request() {
 /// Updates ten containers in this order.
 fn update_containers(order: &str) {
     let cluster = Cluster::of(2);
-    let image = infinite(cluster.manager.folder());
+    let image = infinite(cluster.manager.directory());
     for node in nodes(&cluster) {
         node.wsw(&["load", "-q", "-i", &image.to_string_lossy()])
             .ok();

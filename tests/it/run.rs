@@ -31,7 +31,7 @@ const SAME: &[&str] = &[
 
 fn node_with_image() -> Node {
     let node = Node::start();
-    let image = infinite(node.folder());
+    let image = infinite(node.directory());
     node.wsw(&["load", "-i", &image.to_string_lossy()]).ok();
     node
 }
@@ -78,7 +78,7 @@ fn input_and_terminals_reach_the_container() {
 fn containers_are_kept_started_and_removed() {
     require!(Root);
     let node = node_with_image();
-    let file = node.folder().join("id").display().to_string();
+    let file = node.directory().join("id").display().to_string();
     let script = "echo run >> /tmp/runs; busybox cat /tmp/runs";
     let words = [
         "create",
@@ -117,19 +117,19 @@ fn a_local_wasm_file_runs_as_an_image() {
 fn build_sends_the_files_of_the_context() {
     require!(Root);
     let node = node_with_image();
-    let folder = node.folder().join("context");
-    std::fs::create_dir(&folder).unwrap();
+    let directory = node.directory().join("context");
+    std::fs::create_dir(&directory).unwrap();
     for (name, text) in [
         ("Dockerfile", "FROM eon01/infinite\nCOPY . /files/\n"),
         (".dockerignore", "*.log\n"),
         ("kept", "x"),
         ("dropped.log", "x"),
     ] {
-        let mut file = std::fs::File::create(folder.join(name)).unwrap();
+        let mut file = std::fs::File::create(directory.join(name)).unwrap();
         file.write_all(text.as_bytes()).unwrap();
     }
-    let id_file = node.folder().join("iid").display().to_string();
-    let context = folder.display().to_string();
+    let id_file = node.directory().join("iid").display().to_string();
+    let context = directory.display().to_string();
     let words = ["build", "-t", "made:1", "--iidfile", &id_file, &context];
     let shown = run(&mut node.client(Path::new(*WSW), &words)).ok();
     assert!(shown.contains("Successfully tagged made:1"), "{shown}");

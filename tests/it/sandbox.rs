@@ -35,7 +35,7 @@ impl Fixture {
         let running = node.wait_running("web", 1);
         let (task, pid) = running.into_iter().next().expect("one runs");
         let number = shims(&node).into_iter().find(|number| {
-            node.folder()
+            node.directory()
                 .join("e/wasm/x")
                 .join(number)
                 .join(&task)
@@ -51,7 +51,7 @@ impl Fixture {
 
     fn wasm(&self, path: &str) -> String {
         self.node
-            .folder()
+            .directory()
             .join("e/wasm")
             .join(path)
             .display()
@@ -82,10 +82,10 @@ impl Fixture {
         let file = tempfile::Builder::new()
             .prefix("probe")
             .tempfile()
-            .expect("there is a temporary folder");
-        std::fs::write(file.path(), attempts.join("\n")).expect("the folder is writable");
+            .expect("there is a temporary directory");
+        std::fs::write(file.path(), attempts.join("\n")).expect("the directory is writable");
         open_to_all(file.path());
-        let (binary, _) = ordinary_user(self.node.folder());
+        let (binary, _) = ordinary_user(self.node.directory());
         let mut command = Command::new(binary);
         command.arg("wasm-shim").args([
             "--socket",
@@ -118,11 +118,11 @@ impl Fixture {
 
 fn open_to_all(path: &Path) {
     std::fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o755))
-        .expect("the folder is writable");
+        .expect("the directory is writable");
 }
 
 fn shims(node: &Node) -> Vec<String> {
-    let entries = std::fs::read_dir(node.folder().join("e/wasm/x"))
+    let entries = std::fs::read_dir(node.directory().join("e/wasm/x"))
         .expect("it exists")
         .flatten();
     entries
@@ -153,7 +153,7 @@ fn forbidden(ground: &Fixture, other_task: &str) -> Vec<String> {
         format!("write {other_task}/config.json"),
         format!("read /proc/{daemon}/environ"),
         format!("memory {daemon}"),
-        format!("create {}", ground.node.folder().join("new").display()),
+        format!("create {}", ground.node.directory().join("new").display()),
         format!("create {}", ground.data("images/compiled/new.cwasm")),
         format!(
             "link {}",
@@ -220,7 +220,7 @@ fn needed(ground: &Fixture) -> Vec<String> {
         .expect("a module was compiled");
     vec![
         format!("read {own}/config.json"),
-        // The daemon creates the file if the folder belongs to root.
+        // The daemon creates the file if the directory belongs to root.
         format!(
             "{} {own}/exit.json",
             if Path::new(&own).join("exit.json").exists() {
@@ -265,7 +265,7 @@ fn other_task(ground: &Fixture) -> (String, String) {
     let number = shims(&ground.node).into_iter().find(|number| {
         ground
             .node
-            .folder()
+            .directory()
             .join("e/wasm/x")
             .join(number)
             .join(&task)
@@ -335,7 +335,7 @@ fn check(ground: &Fixture, control: u32) {
 }
 
 #[test]
-fn a_shim_reaches_only_its_own_folders() {
+fn a_shim_reaches_only_its_own_directories() {
     let ground = Fixture::new(false);
     check(&ground, 0);
 }

@@ -17,17 +17,17 @@ const KINDS: [&str; 2] = ["secret", "config"];
 const CONTENT: [&str; 2] = ["the-content-of-a-file", "dGhlLWNvbnRlbnQtb2YtYS1maWxl"];
 
 /// Writes a file for a client to read, and returns its path.
-pub fn write(folder: &Path, name: &str, content: &str) -> String {
-    let path = folder.join(name);
-    std::fs::write(&path, content).expect("the folder is writable");
+pub fn write(directory: &Path, name: &str, content: &str) -> String {
+    let path = directory.join(name);
+    std::fs::write(&path, content).expect("the directory is writable");
     path.to_string_lossy().into_owned()
 }
 
-/// Files below a folder that have the content or its base64 form.
-fn traces(folder: &Path) -> String {
+/// Files below a directory that have the content or its base64 form.
+fn traces(directory: &Path) -> String {
     let found = Command::new("grep")
         .args(["-rlaF", "-e", CONTENT[0], "-e", CONTENT[1]])
-        .arg(folder)
+        .arg(directory)
         .output();
     String::from_utf8_lossy(&found.expect("grep runs").stdout).into_owned()
 }
@@ -48,7 +48,7 @@ fn send_update(
 #[test]
 fn both_clients_manage_secrets_and_configs() {
     let node = Node::swarm();
-    let file = write(node.folder(), "file", CONTENT[0]);
+    let file = write(node.directory(), "file", CONTENT[0]);
     for kind in KINDS {
         for program in &clients() {
             let client = |words: &[&str]| run(&mut node.client(program, words)).ok();
@@ -170,12 +170,12 @@ const REFUSED: &[(&str, &str)] = &[
 #[test]
 fn invalid_requests_name_the_reason() {
     let node = Node::swarm();
-    let file = write(node.folder(), "file", "x");
-    let empty = write(node.folder(), "empty", "");
+    let file = write(node.directory(), "file", "x");
+    let empty = write(node.directory(), "empty", "");
     let mut comparison = Comparison::new(&newest_docker());
     for (kind, limit) in KINDS.into_iter().zip([500 << 10, 1_000 << 10]) {
-        let large = write(node.folder(), "large", &"x".repeat(limit));
-        let largest = write(node.folder(), "largest", &"x".repeat(limit - 1));
+        let large = write(node.directory(), "large", &"x".repeat(limit));
+        let largest = write(node.directory(), "largest", &"x".repeat(limit - 1));
         for (name, file) in [("taken", &file), ("largest", &largest)] {
             node.wsw(&[kind, "create", name, file]).ok();
         }
@@ -209,7 +209,7 @@ fn invalid_requests_name_the_reason() {
 fn new_versions_reach_the_tasks() {
     let cluster = Cluster::of(1);
     let (manager, worker) = (&cluster.manager, &cluster.workers[0]);
-    let file = |content: &str| write(manager.folder(), "file", content);
+    let file = |content: &str| write(manager.directory(), "file", content);
     for kind in KINDS {
         manager
             .wsw(&[kind, "create", "key", &file(CONTENT[0])])
@@ -233,7 +233,7 @@ fn new_versions_reach_the_tasks() {
     serves("/key", CONTENT[0]);
     for node in [manager, worker] {
         assert_eq!(traces(node.data_root()), "");
-        for pid in processes_below(node.folder()) {
+        for pid in processes_below(node.directory()) {
             for name in ["cmdline", "environ"] {
                 let text = std::fs::read(format!("/proc/{pid}/{name}")).unwrap_or_default();
                 let text = String::from_utf8_lossy(&text);
@@ -280,9 +280,9 @@ fn new_versions_reach_the_tasks() {
     manager.wsw(&["service", "rm", "lab"]).ok();
     until("the files to be removed", || {
         let left = worker
-            .payload_folders()
+            .payload_directories()
             .into_iter()
-            .filter_map(|folder| std::fs::read_dir(folder).ok())
+            .filter_map(|directory| std::fs::read_dir(directory).ok())
             .flatten()
             .count();
         if left == 0 {
@@ -300,7 +300,7 @@ fn containers_get_files_as_specified() {
     let mut node = node_with_image();
     let golang = ["--template-driver", "golang"];
     let create = |kind: &str, name: &str, flags: &[&str], content: &str| {
-        let file = write(node.folder(), "file", content);
+        let file = write(node.directory(), "file", content);
         node.line_with(&format!("{kind} create"), &[flags, &[name, &file]])
             .ok();
     };

@@ -96,9 +96,9 @@ fn services_are_separated_after_two_shim_deaths() {
     );
 }
 
-/// Memory control group of the only shim; none if the node has no writable control groups.
+/// Memory cgroup of the only shim; none if the node has no writable cgroups.
 fn memory_group(node: &Node) -> Option<PathBuf> {
-    let note = std::fs::read_to_string(node.folder().join("e/wasm/cgroups")).ok()?;
+    let note = std::fs::read_to_string(node.directory().join("e/wasm/cgroups")).ok()?;
     let base = note.lines().find_map(|line| {
         line.strip_prefix("memory ")
             .or_else(|| line.strip_prefix("unified "))
@@ -144,7 +144,7 @@ fn out_of_memory_kills_are_reported() {
     let info = node.wsw(&["info"]).ok();
     assert!(
         group.is_some() || !info.contains("cgroup"),
-        "the node reports control groups: {info}"
+        "the node reports cgroups: {info}"
     );
     require!(Prerequisite::Feature("cgroups", group.is_some()));
     let group = group.expect("it is required");
@@ -165,11 +165,11 @@ fn out_of_memory_kills_are_reported() {
     let swap = group.join("memory.swap.max");
     let _ = std::fs::write(swap, "0");
     std::fs::write(node.data_root().join("volumes/vv/_data/go"), "")
-        .expect("the folder is writable");
+        .expect("the directory is writable");
     let task = node.wait_task("fat", "failed");
     let error = task["Status"]["Err"].as_str().unwrap_or_default();
     assert!(
-        error.contains("shim died: out of memory: its control group's limit is "),
+        error.contains("shim died: out of memory: its cgroup's limit is "),
         "{task:#}"
     );
     assert!(
@@ -191,7 +191,7 @@ fn services_recover_from_a_neighbour_killing_shims() {
         &["-p", &format!("{port}:80")],
         &guest("hello_http"),
     );
-    create(&node, "killer", &[], &wat(node.folder(), "spin"));
+    create(&node, "killer", &[], &wat(node.directory(), "spin"));
     for _ in 0..3 {
         // Simulated by killing the shim from outside.
         let killer = node.wait_running("killer", 1);
@@ -213,5 +213,5 @@ fn services_recover_from_a_neighbour_killing_shims() {
     );
     replaced(&node, "killer", &killer);
     assert_eq!(node.running("hello"), hello, "this time it was alone");
-    assert!(shims_below(node.folder()).len() >= 2);
+    assert!(shims_below(node.directory()).len() >= 2);
 }

@@ -1,4 +1,4 @@
-//! Isolation of Wasm shims as the kernel and the node report it, and the control groups of shims.
+//! Isolation of Wasm shims as the kernel and the node report it, and the cgroups of shims.
 
 use crate::harness::{Node, Prerequisite, require, until, until_value};
 use crate::sandbox::{Fixture, status};
@@ -61,9 +61,9 @@ fn the_node_reports_the_isolation() {
     );
 }
 
-/// Control groups that the node has recorded.
+/// Cgroups that the node has recorded.
 fn groups(node: &Node) -> Vec<PathBuf> {
-    let note = std::fs::read_to_string(node.folder().join("e/wasm/cgroups")).unwrap_or_default();
+    let note = std::fs::read_to_string(node.directory().join("e/wasm/cgroups")).unwrap_or_default();
     note.lines()
         .filter_map(|line| line.split_once(' '))
         .map(|(_, path)| PathBuf::from(path))
@@ -71,13 +71,13 @@ fn groups(node: &Node) -> Vec<PathBuf> {
 }
 
 #[test]
-fn a_control_group_follows_the_shims_tasks() {
+fn a_cgroup_follows_the_shims_tasks() {
     let mut ground = Fixture::new(false);
     let bases = groups(&ground.node);
     let info = ground.node.wsw(&["info"]).ok();
     assert!(
         !bases.is_empty() || !info.contains(", cgroup"),
-        "the node reports control groups: {info}"
+        "the node reports cgroups: {info}"
     );
     require!(Prerequisite::Feature("cgroups", !bases.is_empty()));
     let own = format!("shim-{}", ground.number);
@@ -123,7 +123,7 @@ fn a_control_group_follows_the_shims_tasks() {
     ground.node.restart();
     ground.node.wait_running("web", 1);
     ground.node.wsw(&["service", "rm", "web"]).ok();
-    // A shim with a task outlives the daemon, and so does its control group.
+    // A shim with a task outlives the daemon, and so does its cgroup.
     until_value(
         "the task to be gone",
         || ground.node.json("/containers/json?all=1"),

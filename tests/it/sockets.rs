@@ -305,7 +305,7 @@ fn other_local_processes_are_rejected() {
     until("a greeting", || greeted(port));
     let shim = node.running("echo").into_values().next().unwrap();
     let descriptors =
-        std::fs::read_dir(format!("/proc/{shim}/fd")).expect("root can read the folder");
+        std::fs::read_dir(format!("/proc/{shim}/fd")).expect("root can read the directory");
     let inodes: BTreeSet<String> = descriptors
         .filter_map(|entry| {
             std::fs::read_link(entry.ok()?.path())

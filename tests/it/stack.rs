@@ -116,8 +116,8 @@ fn compare_lists(node: &Node, docker: &Path, file: &str) {
 fn both_clients_deploy_the_same() {
     let docker = newest_docker();
     let node = Node::swarm();
-    let folder = tempfile::tempdir().unwrap();
-    let archive = image_tar(folder.path(), "hello", &guest("hello_http"));
+    let directory = tempfile::tempdir().unwrap();
+    let archive = image_tar(directory.path(), "hello", &guest("hello_http"));
     node.wsw(&["load", "-i", &archive.to_string_lossy()]).ok();
     let image = node
         .wsw(&["images", "--format", "{{.Repository}}:{{.Tag}}"])
@@ -125,7 +125,7 @@ fn both_clients_deploy_the_same() {
         .trim()
         .to_owned();
     let file = |name: &str, text: String| {
-        let path = folder.path().join(name);
+        let path = directory.path().join(name);
         std::fs::write(&path, text).unwrap();
         path.to_string_lossy().into_owned()
     };
@@ -228,15 +228,15 @@ fn both_clients_deploy_the_same() {
 #[test]
 fn a_stack_can_be_updated_and_removed() {
     let node = Node::swarm();
-    let folder = tempfile::tempdir().unwrap();
-    let archive = image_tar(folder.path(), "hello", &guest("hello_http"));
+    let directory = tempfile::tempdir().unwrap();
+    let archive = image_tar(directory.path(), "hello", &guest("hello_http"));
     node.wsw(&["load", "-i", &archive.to_string_lossy()]).ok();
     let image = node
         .wsw(&["images", "--format", "{{.Repository}}:{{.Tag}}"])
         .ok()
         .trim()
         .to_owned();
-    let (port, path) = (free_tcp_port(), folder.path().join("s.yml"));
+    let (port, path) = (free_tcp_port(), directory.path().join("s.yml"));
     let file = path.to_string_lossy().into_owned();
     let text = |services: &str| {
         format!(
@@ -339,8 +339,8 @@ fn a_stack_can_be_updated_and_removed() {
 fn an_invalid_file_deploys_nothing() {
     let mut comparison = Comparison::new(&newest_docker()).once().ignoring_case();
     let node = Node::swarm();
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("f.yml");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("f.yml");
     let file = path.to_string_lossy().into_owned();
     for (text, named) in [
         (

@@ -76,10 +76,10 @@ const BASE: &str = "version: '3.8'\nservices:\n  w:\n    image: a\n    command: 
 
 const OVER: &str = "version: '3.8'\nservices:\n  w:\n    image: c\n    command: z\n    environment: {B: 3, C: , D: ''}\n    ports: ['81:81', '90:92/udp']\n    volumes: ['w:/a', '/c:/c']\n    labels: {a: 3, b: 4}\n    healthcheck: {test: [CMD, b], timeout: 5s}\n    logging: {options: {b: 1}}\n    networks: {n: {aliases: [r]}, o: }\n    deploy: {replicas: 0, labels: {y: 1}, placement: {constraints: [c==d]}}\n    dns: [2.2.2.2]\n    stop_grace_period: 0s\n  another: {image: d}\nvolumes: {v: {driver_opts: {a: b}}, w: }\nnetworks: {n: {labels: {c: d}}, o: {attachable: true}}\n";
 
-fn in_folder(program: &Path, folder: &Path, words: &[&str]) -> Run {
+fn in_directory(program: &Path, directory: &Path, words: &[&str]) -> Run {
     run(Command::new(program)
         .args(words)
-        .current_dir(folder)
+        .current_dir(directory)
         .env("A", "one")
         .env("N", "3")
         .env("EMPTY", ""))
@@ -87,27 +87,29 @@ fn in_folder(program: &Path, folder: &Path, words: &[&str]) -> Run {
 
 #[test]
 fn config_prints_what_docker_prints() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     for (name, text) in [
         ("one.env", "# a comment\nFOO=one\nBAR=b=c\nN\n"),
         ("two.env", "FOO=two\nEMPTY=\n"),
     ] {
-        std::fs::write(folder.path().join(name), text).unwrap();
+        std::fs::write(directory.path().join(name), text).unwrap();
     }
     let mut comparison = Comparison::new(&newest_docker());
     let mut compare = |title: &str, words: &[&str]| {
-        comparison.run(title, |program| in_folder(program, folder.path(), words));
+        comparison.run(title, |program| {
+            in_directory(program, directory.path(), words)
+        });
     };
     for text in FILES {
-        std::fs::write(folder.path().join("f.yml"), text).unwrap();
+        std::fs::write(directory.path().join("f.yml"), text).unwrap();
         compare(text, &["stack", "config", "-c", "f.yml"]);
         let raw = ["stack", "config", "--skip-interpolation", "-c", "f.yml"];
         compare(text, &raw);
     }
-    std::fs::write(folder.path().join("a.yml"), BASE).unwrap();
-    std::fs::write(folder.path().join("b.yml"), OVER).unwrap();
+    std::fs::write(directory.path().join("a.yml"), BASE).unwrap();
+    std::fs::write(directory.path().join("b.yml"), OVER).unwrap();
     std::fs::write(
-        folder.path().join("old.yml"),
+        directory.path().join("old.yml"),
         "version: '3.7'\nservices: {w: {image: a}}",
     )
     .unwrap();
@@ -125,7 +127,7 @@ fn config_prints_what_docker_prints() {
 /// Syntax errors, which the parsers word differently: both report the line.
 #[test]
 fn syntax_errors_name_the_line() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let bomb = (1..9).fold(
         "a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n".to_owned(),
         |text, at| {
@@ -148,10 +150,10 @@ fn syntax_errors_name_the_line() {
         ),
         (bomb.as_str(), "excessive aliasing"),
     ] {
-        std::fs::write(folder.path().join("f.yml"), text).unwrap();
-        let ours = in_folder(
+        std::fs::write(directory.path().join("f.yml"), text).unwrap();
+        let ours = in_directory(
             Path::new(*WSW),
-            folder.path(),
+            directory.path(),
             &["stack", "config", "-c", "f.yml"],
         );
         assert_eq!(ours.code, 1, "{ours}");

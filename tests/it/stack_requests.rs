@@ -24,8 +24,11 @@ const MORE: &str =
 
 /// API server that behaves like an empty swarm and records the requests: path with sorted
 /// parameters, and body.
-pub fn recorder(folder: &Path, name: &str) -> (String, std::sync::mpsc::Receiver<(String, Value)>) {
-    let socket = folder.join(name);
+pub fn recorder(
+    directory: &Path,
+    name: &str,
+) -> (String, std::sync::mpsc::Receiver<(String, Value)>) {
+    let socket = directory.join(name);
     let listener = std::os::unix::net::UnixListener::bind(&socket).unwrap();
     let (send, sent) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
@@ -137,16 +140,16 @@ pub fn bare(value: Value) -> Value {
 #[test]
 fn both_clients_send_the_same() {
     let docker = newest_docker();
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     for name in ["key.txt", "page.html"] {
-        std::fs::write(folder.path().join(name), name).unwrap();
+        std::fs::write(directory.path().join(name), name).unwrap();
     }
     let files = "    secrets: [key, {source: there, target: /x, uid: \"5\", mode: 0400}]\n    configs: [page]\n";
     let objects = "secrets: {key: {file: ./key.txt, labels: {a: b}}, there: {external: true}}\nconfigs: {page: {file: ./page.html}}\n";
     let text = shop("reg.example/app:1", [8080, 8081], &format!("{MORE}{files}")) + objects;
-    std::fs::write(folder.path().join("s.yml"), text).unwrap();
+    std::fs::write(directory.path().join("s.yml"), text).unwrap();
     let sent_by = |program: &Path, name: &str| {
-        let (host, sent) = recorder(folder.path(), name);
+        let (host, sent) = recorder(directory.path(), name);
         let words = [
             "-H",
             &host,
@@ -161,7 +164,7 @@ fn both_clients_send_the_same() {
         ];
         run(Command::new(program)
             .args(words)
-            .current_dir(folder.path())
+            .current_dir(directory.path())
             .env_remove("DOCKER_HOST"))
         .ok();
         let mut all: Vec<(String, Value)> = sent

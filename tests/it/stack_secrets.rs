@@ -15,22 +15,22 @@ fn local(port: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], port))
 }
 
-/// Stack of one client, with its files in a folder of its own.
+/// Stack of one client, with its files in a directory of its own.
 struct Stack {
     client: PathBuf,
     name: &'static str,
-    folder: PathBuf,
+    directory: PathBuf,
     port: u16,
 }
 
 impl Stack {
     fn new(node: &Node, client: &Path, name: &'static str) -> Self {
-        let folder = node.folder().join(name);
-        std::fs::create_dir(&folder).expect("the folder is writable");
+        let directory = node.directory().join(name);
+        std::fs::create_dir(&directory).expect("the directory is writable");
         Self {
             client: client.to_owned(),
             name,
-            folder,
+            directory,
             port: free_tcp_port(),
         }
     }
@@ -38,7 +38,7 @@ impl Stack {
     /// Deploys the stack with this content in both files. `more` are settings of the two objects.
     fn deploy(&self, node: &Node, content: &str, more: &str) -> String {
         for file in ["key", "page"] {
-            write(&self.folder, file, &format!("{file} {content}"));
+            write(&self.directory, file, &format!("{file} {content}"));
         }
         let port = self.port;
         let text = format!(
@@ -58,7 +58,7 @@ configs:
 "#
         );
         let file = write(
-            &self.folder,
+            &self.directory,
             "stack.yml",
             &text.replace("OBJECT", self.name),
         );
@@ -94,7 +94,7 @@ fn references(node: &Node, stack: &Stack) -> BTreeMap<String, String> {
 fn changed_files_update_the_services() {
     let node = Node::swarm();
     load_everywhere([&node], "lab", &guest("lab_http"));
-    let shared = write(node.folder(), "shared", "of all stacks");
+    let shared = write(node.directory(), "shared", "of all stacks");
     node.wsw(&["secret", "create", "shared", &shared]).ok();
     let stacks = [
         Stack::new(&node, &newest_docker(), "theirs"),
@@ -162,7 +162,7 @@ fn secrets_can_come_from_the_environment() {
     let text = format!(
         "services: {{web: {{image: 'lab:latest', ports: ['{port}:80'], secrets: [token]}}}}\nsecrets: {{token: {{environment: STACK_TOKEN}}}}\n"
     );
-    let file = write(node.folder(), "stack.yml", &text);
+    let file = write(node.directory(), "stack.yml", &text);
     let words = [
         "stack",
         "deploy",
@@ -188,13 +188,13 @@ fn secrets_can_come_from_the_environment() {
 #[test]
 fn names_may_begin_like_an_id() {
     let node = Node::swarm();
-    let key = write(node.folder(), "key", "of the stack");
+    let key = write(node.directory(), "key", "of the stack");
     let id = node.wsw(&["secret", "create", "other", &key]).ok();
     let name = &id[..5];
     let text = format!(
         "version: '3.8'\nservices: {{web: {{image: lab, deploy: {{replicas: 0}}}}}}\nsecrets: {{key: {{file: ./key, name: '{name}'}}}}\n"
     );
-    let file = write(node.folder(), "stack.yml", &text);
+    let file = write(node.directory(), "stack.yml", &text);
     let deploy = ["stack", "deploy", "--resolve-image", "never", "-c"];
     let message = node.wsw(&[&deploy[..], &[&file, "s"]].concat()).ok();
     assert!(

@@ -13,7 +13,7 @@ const ID_LENGTH: usize = 25;
 
 fn node() -> Node {
     let node = Node::start();
-    let file = infinite(node.folder());
+    let file = infinite(node.directory());
     node.wsw(&["load", "-i", &file.to_string_lossy()]).ok();
     node
 }
@@ -27,10 +27,10 @@ fn inspect(node: &Node, name: &str, format: &str) -> String {
     shown.ok().trim().to_owned()
 }
 
-/// Counts the containers' folders or logs.
-fn entries(folder: &Path) -> usize {
-    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
-    // Folders with a short name belong to shims of Wasm tasks.
+/// Counts the containers' directories or logs.
+fn entries(directory: &Path) -> usize {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    // Directories with a short name belong to shims of Wasm tasks.
     let of_containers = entries.filter(|entry| entry.file_name().len() >= ID_LENGTH);
     of_containers.count()
 }
@@ -106,7 +106,7 @@ fn containers_outlive_the_daemon_and_a_swarm() {
     let words = ["run", "-d", "--name", "web", INFINITE, "sh", "-c", script];
     docker(&node, &words).ok();
     docker(&node, &["run", "-d", "--name", "other", INFINITE]).ok();
-    let shims = node.folder().join("e/oci/g");
+    let shims = node.directory().join("e/oci/g");
     let count = std::fs::read_dir(shims).unwrap().count();
     assert_eq!(count, 1, "both containers share a shim");
     let format = "{{.State.Status}} {{.State.Pid}}";
@@ -155,7 +155,7 @@ fn many_clients_leave_no_trace() {
     });
     assert_eq!(docker(&node, &["ps", "-aq"]).ok(), "");
     wait_gone(&node);
-    for folder in ["standalone", "containers", "logs"] {
-        assert_eq!(entries(&node.data_root().join(folder)), 0, "{folder}");
+    for directory in ["standalone", "containers", "logs"] {
+        assert_eq!(entries(&node.data_root().join(directory)), 0, "{directory}");
     }
 }

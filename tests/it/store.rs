@@ -27,8 +27,8 @@ fn large(mark: u8) -> Vec<u8> {
 /// Checks the consistency of index and files.
 fn check(node: &Node) {
     let images = node.data_root().join("images");
-    let names = |folder: &str| -> BTreeSet<String> {
-        std::fs::read_dir(images.join(folder))
+    let names = |directory: &str| -> BTreeSet<String> {
+        std::fs::read_dir(images.join(directory))
             .expect("it exists")
             .map(|entry| {
                 entry
@@ -115,23 +115,23 @@ fn the_store_survives_kills_at_any_time() {
     require!(Registry::PROGRAM);
     let (mut node, registry) = (Node::swarm(), Registry::start());
     // This task runs throughout, so its image is in use.
-    let echo = harness::image_tar(node.folder(), "kept", &guest("tick"));
+    let echo = harness::image_tar(node.directory(), "kept", &guest("tick"));
     node.wsw(&["load", "-i", &echo.to_string_lossy()]).ok();
     node.wsw(&["service", "create", "-d", "--name", "kept", "kept"])
         .ok();
     let task = node.wait_running("kept", 1);
     let (mut remote, mut local) = (Vec::new(), Vec::new());
     for at in 0..IMAGES {
-        let file = node.folder().join(format!("{at}.wasm"));
-        std::fs::write(&file, large(at as u8)).expect("the folder is writable");
+        let file = node.directory().join(format!("{at}.wasm"));
+        std::fs::write(&file, large(at as u8)).expect("the directory is writable");
         registry.artifact("large", &at.to_string(), &file);
         remote.push(format!("{}/large:{at}", registry.host()));
-        let tar = node.folder().join(format!("{at}.tar"));
+        let tar = node.directory().join(format!("{at}.tar"));
         std::fs::write(
             &tar,
             Layout::artifact(&format!("local:{at}"), &large(100 + at as u8)).tar(),
         )
-        .expect("the folder is writable");
+        .expect("the directory is writable");
         local.push(tar.to_string_lossy().into_owned());
     }
     for round in 0..ROUNDS {

@@ -7,7 +7,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
-/// Command line in the environment of a user session: no root, and only the session's folders.
+/// Command line in the environment of a user session: no root, and only the session's directories.
 fn wsw(home: &Path, arguments: &[&str]) -> Command {
     let (binary, user) = ordinary_user(home);
     let mut command = Command::new(binary);
@@ -27,30 +27,30 @@ fn wsw(home: &Path, arguments: &[&str]) -> Command {
 }
 
 /// Join command as the node reports it.
-fn join_command(folder: &Path) -> String {
-    run(&mut wsw(folder, &["swarm", "join-token", "worker"])).ok()
+fn join_command(directory: &Path) -> String {
+    run(&mut wsw(directory, &["swarm", "join-token", "worker"])).ok()
 }
 
 #[test]
 fn up_and_down_need_no_settings() {
     let home = Home::new();
-    let folder = home.path();
-    std::fs::create_dir(folder.join("r")).expect("the folder is writable");
-    std::fs::copy(guest("tick"), folder.join("tick.wasm")).expect("the folder is writable");
-    give_to_ordinary_user(folder);
+    let directory = home.path();
+    std::fs::create_dir(directory.join("r")).expect("the directory is writable");
+    std::fs::copy(guest("tick"), directory.join("tick.wasm")).expect("the directory is writable");
+    give_to_ordinary_user(directory);
     // A concurrent test run may use the default port.
     let listen = format!("127.0.0.1:{}", free_udp_port());
     run(&mut wsw(
-        folder,
+        directory,
         &["up", "--listen-addr", &listen, "--data-root", "big"],
     ))
     .ok();
-    let nodes = run(&mut wsw(folder, &["node", "ls"])).ok();
+    let nodes = run(&mut wsw(directory, &["node", "ls"])).ok();
     assert!(nodes.contains("Leader"), "up makes a swarm of one: {nodes}");
     // Repeating the command with the same flags or none has no effect. Different flags are rejected
     // by name.
-    run(&mut wsw(folder, &["up", "--listen-addr", &listen])).ok();
-    run(&mut wsw(folder, &["up"])).ok();
+    run(&mut wsw(directory, &["up", "--listen-addr", &listen])).ok();
+    run(&mut wsw(directory, &["up"])).ok();
     let other = format!("127.0.0.1:{}", free_udp_port());
     for (flag, value) in [
         ("--listen-addr", other.as_str()),
@@ -58,14 +58,14 @@ fn up_and_down_need_no_settings() {
         ("--data-root", "small"),
         ("--log-level", "warn"),
     ] {
-        let message = run(&mut wsw(folder, &["up", flag, value])).failed();
+        let message = run(&mut wsw(directory, &["up", flag, value])).failed();
         assert!(
             message.contains(flag) && message.contains("wsw down"),
             "{flag}: {message}"
         );
     }
     run(&mut wsw(
-        folder,
+        directory,
         &[
             "service",
             "create",
@@ -77,41 +77,41 @@ fn up_and_down_need_no_settings() {
     .ok();
     let tasks = || {
         run(&mut wsw(
-            folder,
+            directory,
             &["service", "ps", "-q", "--no-trunc", "infinite_service"],
         ))
         .ok()
     };
     let before = tasks();
 
-    let message = run(&mut wsw(folder, &["down"])).ok();
+    let message = run(&mut wsw(directory, &["down"])).ok();
     assert!(message.contains("1 task goes on"), "{message}");
-    run(&mut wsw(folder, &["node", "ls"])).failed();
-    run(&mut wsw(folder, &["up"])).ok();
+    run(&mut wsw(directory, &["node", "ls"])).failed();
+    run(&mut wsw(directory, &["up"])).ok();
     assert_eq!(tasks(), before, "the task went on, and is found again");
     assert!(
-        join_command(folder).contains(&listen),
+        join_command(directory).contains(&listen),
         "{}",
-        join_command(folder)
+        join_command(directory)
     );
 
     // After `down`, a flag changes only its own setting.
-    run(&mut wsw(folder, &["down"])).ok();
-    run(&mut wsw(folder, &["up", "--listen-addr", &other])).ok();
+    run(&mut wsw(directory, &["down"])).ok();
+    run(&mut wsw(directory, &["up", "--listen-addr", &other])).ok();
     assert_eq!(tasks(), before);
     until("the node to say its new address", || {
-        if join_command(folder).contains(&other) {
+        if join_command(directory).contains(&other) {
             Ok(())
         } else {
-            Err(join_command(folder))
+            Err(join_command(directory))
         }
     });
 
-    run(&mut wsw(folder, &["run", "-d", "./tick.wasm"])).ok();
-    run(&mut wsw(folder, &["down", "--all"])).ok();
+    run(&mut wsw(directory, &["run", "-d", "./tick.wasm"])).ok();
+    run(&mut wsw(directory, &["down", "--all"])).ok();
     until(
         "nothing to run after down --all",
-        || match processes_below(folder) {
+        || match processes_below(directory) {
             pids if pids.is_empty() => Ok(()),
             pids => Err(format!("{pids:?}")),
         },

@@ -86,9 +86,9 @@ fn spec(node: &Node, service: &str) -> Value {
 fn service_update_equals_docker() {
     let docker = harness::newest_docker();
     let node = Node::swarm();
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     for (name, file) in [("tick", guest("tick")), ("other", guest("sum"))] {
-        let archive = harness::image_tar(folder.path(), name, &file);
+        let archive = harness::image_tar(directory.path(), name, &file);
         node.wsw(&["load", "-i", &archive.to_string_lossy()]).ok();
     }
     node.wsw(&["network", "create", "-d", "overlay", "front"])

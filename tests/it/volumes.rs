@@ -136,7 +136,7 @@ fn mounts_can_be_inspected_and_updated() {
     );
 }
 
-/// Folders work for HTTP servers as for commands.
+/// Directories work for HTTP servers as for commands.
 #[test]
 fn http_servers_can_use_volumes() {
     let node = Node::swarm();

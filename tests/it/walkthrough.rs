@@ -49,7 +49,7 @@ fn works_with_docker_clients() {
     for program in harness::docker_clients() {
         let mut node = Node::start();
         for (name, file) in [("tick", "tick"), ("hello_http", "hello_http")] {
-            let tar = image_tar(node.folder(), name, &guest(file));
+            let tar = image_tar(node.directory(), name, &guest(file));
             let loaded =
                 run(&mut node.client(&program, &["load", "-i", &tar.to_string_lossy()])).ok();
             assert!(
@@ -336,9 +336,9 @@ fn end(node: &mut Node, client: &Client, port: u16) {
 
 /// Waits until only the daemon runs: shims without tasks exit.
 pub fn nothing_runs(node: &Node) {
-    let folder: &Path = node.folder();
+    let directory: &Path = node.directory();
     until("the last shim to end", || {
-        match harness::processes_below(folder) {
+        match harness::processes_below(directory) {
             pids if pids == [node.pid()] => Ok(()),
             pids => Err(format!("{pids:?}, the daemon is {}", node.pid())),
         }

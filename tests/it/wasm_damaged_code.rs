@@ -7,7 +7,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 #[test]
 fn damaged_code_is_compiled_again() {
     let mut node = Node::start();
-    let line = format!("run --rm {}", wat(node.folder(), "copy").display());
+    let line = format!("run --rm {}", wat(node.directory(), "copy").display());
     node.line(&line).ok();
     let find = |extension: &str| {
         let entries = fs::read_dir(node.data_root().join("images/compiled")).expect("it exists");

@@ -14,7 +14,7 @@ fn file(name: &str, content: &[u8]) -> Vec<u8> {
 /// Loads an image `app` with the guest `files` and several layers.
 fn load(node: &Node, program: &Path) {
     let link = |name, target| entry(name, EntryType::Symlink, 0o777, target, b"");
-    let outside = node.folder().display().to_string();
+    let outside = node.directory().display().to_string();
     let layers = [
         vec![
             file("app.wasm", &fs::read(program).expect("it is built")),
@@ -35,7 +35,7 @@ fn load(node: &Node, program: &Path) {
     let mut config = config(&layers, &json!({"Entrypoint": ["/app.wasm"]}));
     config["os"] = json!("wasi");
     config["architecture"] = json!("wasm");
-    let path = node.folder().join("app.tar");
+    let path = node.directory().join("app.tar");
     fs::write(&path, layout("app:latest", &layers, &config)).expect("it is writable");
     node.line(&format!("load -i {}", path.display())).ok();
 }
@@ -69,7 +69,7 @@ fn has_a_root_directory(node: &Node) {
             "read:/../../index.json !",
         ],
     );
-    assert!(!node.folder().join("escaped").exists());
+    assert!(!node.directory().join("escaped").exists());
     expect(
         node,
         "-w /srv",
@@ -95,7 +95,7 @@ fn has_a_root_directory(node: &Node) {
         ],
     );
 
-    let setting = node.folder().join("setting");
+    let setting = node.directory().join("setting");
     fs::write(&setting, "given").expect("it is writable");
     node.line(&format!("config create setting {}", setting.display()))
         .ok();
@@ -134,7 +134,7 @@ fn a_module_has_a_root_directory_without_root() {
     };
     node.line("service create -q --no-resolve-image --name user app wait")
         .ok();
-    let newer = image_tar(node.folder(), "app", &wat(node.folder(), "copy"));
+    let newer = image_tar(node.directory(), "app", &wat(node.directory(), "copy"));
     node.line(&format!("load -i {}", newer.display())).ok();
     node.line("image prune -af").ok();
     assert_eq!(unpacked(), 1, "a running task keeps its files");
@@ -154,7 +154,7 @@ fn a_component_has_a_root_directory() {
     let node = node_with_image();
     load(&node, &guest("files"));
     has_a_root_directory(&node);
-    let bind = format!("-v {}/setting:/srv/added", node.folder().display());
+    let bind = format!("-v {}/setting:/srv/added", node.directory().display());
     expect(
         &node,
         &bind,

@@ -6,7 +6,7 @@ use crate::harness::{Node, Root, image_tar, processes_below, require, until_valu
 #[test]
 fn dockers_names_for_wasm_are_accepted() {
     let node = Node::swarm();
-    let image = image_tar(node.folder(), "app", &wat(node.folder(), "copy"));
+    let image = image_tar(node.directory(), "app", &wat(node.directory(), "copy"));
     node.line(&format!("load -i {}", image.display())).ok();
     for (name, platform) in [("wasmtime", "wasi/wasm32"), ("wasmedge", "wasip1/wasm")] {
         let runtime = format!("io.containerd.{name}.v1");
@@ -36,15 +36,18 @@ fn dockers_names_for_wasm_are_accepted() {
 fn shims_have_process_names() {
     require!(Root);
     let node = node_with_image();
-    node.line(&format!("run -di {}", wat(node.folder(), "copy").display()))
-        .ok();
+    node.line(&format!(
+        "run -di {}",
+        wat(node.directory(), "copy").display()
+    ))
+    .ok();
     node.line("network create own").ok();
     node.line("run -d --network own eon01/infinite").ok();
     let name = |pid| std::fs::read_to_string(format!("/proc/{pid}/comm")).ok();
     until_value(
         "both shims",
         || {
-            processes_below(node.folder())
+            processes_below(node.directory())
                 .into_iter()
                 .filter_map(name)
                 .collect::<String>()

@@ -11,7 +11,7 @@ use std::process::Stdio;
 #[test]
 fn a_guest_is_a_filter_for_any_bytes() {
     let node = Node::start();
-    let copy = wat(node.folder(), "copy").display().to_string();
+    let copy = wat(node.directory(), "copy").display().to_string();
     node.line(&format!("create -i --log-driver none --name copy {copy}"))
         .ok();
     let large: Vec<u8> = (0..=250).cycle().take(sized(1 << 20, 40 << 20)).collect();
@@ -36,7 +36,7 @@ fn a_guest_is_a_filter_for_any_bytes() {
 #[test]
 fn the_log_has_the_bytes_of_each_run_with_their_tag() {
     let node = Node::start();
-    let copy = wat(node.folder(), "copy").display().to_string();
+    let copy = wat(node.directory(), "copy").display().to_string();
     let options = "--log-opt mode=non-blocking --log-opt tag={{.Name}}";
     node.line(&format!("create -i --name copy {options} {copy}"))
         .ok();
@@ -58,11 +58,11 @@ fn an_open_input_outlives_clients_and_the_daemon() {
     let mut node = Node::start();
     node.line(&format!(
         "run -di --name copy {}",
-        wat(node.folder(), "copy").display()
+        wat(node.directory(), "copy").display()
     ))
     .ok();
     for line in ["one\n", "two\n"] {
-        let out = node.folder().join("out");
+        let out = node.directory().join("out");
         let mut client = node
             .client(Path::new(*WSW), &["attach", "copy"])
             .stdin(Stdio::piped())

@@ -100,7 +100,7 @@ type WriteOutcome = (Option<Store>, Batch, Result<(), Error>);
 /// See the module's documentation.
 #[derive(Debug)]
 pub struct Disk {
-    folder: PathBuf,
+    directory: PathBuf,
     store: Option<Store>,
     next: Batch,
     running: Option<JoinHandle<WriteOutcome>>,
@@ -109,9 +109,9 @@ pub struct Disk {
 
 impl Disk {
     /// Creates a writer for an open store.
-    pub fn new(folder: &Path, store: Store) -> Self {
+    pub fn new(directory: &Path, store: Store) -> Self {
         Self {
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             store: Some(store),
             next: Batch::default(),
             running: None,
@@ -141,13 +141,13 @@ impl Disk {
             .as_ref()
             .is_none_or(Store::wants_rewrite)
             .then(everything);
-        let (folder, store, batch) = (
-            self.folder.clone(),
+        let (directory, store, batch) = (
+            self.directory.clone(),
             self.store.take(),
             std::mem::take(&mut self.next),
         );
         self.running = Some(tokio::task::spawn_blocking(move || {
-            write(&folder, store, batch, whole)
+            write(&directory, store, batch, whole)
         }));
     }
 
@@ -204,19 +204,19 @@ impl Disk {
         self.running.is_some()
     }
 
-    /// Returns the folder of the file.
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    /// Returns the directory of the file.
+    pub fn directory(&self) -> &Path {
+        &self.directory
     }
 }
 
 fn write(
-    folder: &Path,
+    directory: &Path,
     store: Option<Store>,
     batch: Batch,
     everything: Option<Record>,
 ) -> WriteOutcome {
-    let mut store = match store.map_or_else(|| Store::open(folder).map(|(store, _)| store), Ok) {
+    let mut store = match store.map_or_else(|| Store::open(directory).map(|(store, _)| store), Ok) {
         Ok(store) => store,
         Err(error) => return (None, batch, Err(error)),
     };
@@ -290,8 +290,8 @@ mod tests {
 
     #[tokio::test]
     async fn writes_nothing_without_a_change() {
-        let folder = tempfile::tempdir().unwrap();
-        let mut disk = Disk::new(folder.path(), Store::open(folder.path()).unwrap().0);
+        let directory = tempfile::tempdir().unwrap();
+        let mut disk = Disk::new(directory.path(), Store::open(directory.path()).unwrap().0);
         disk.batch().record = record();
         disk.start_write(Record::default);
         assert_eq!(disk.write_done().await.error, None);
@@ -303,16 +303,16 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn starts_tasks_on_a_full_disk() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let full = std::fs::File::options()
             .write(true)
             .open("/dev/full")
             .unwrap();
         let mut disk = Disk::new(
-            folder.path(),
-            Store::open(folder.path()).unwrap().0.with_file(full),
+            directory.path(),
+            Store::open(directory.path()).unwrap().0.with_file(full),
         );
-        let log = folder.path().join("log");
+        let log = directory.path().join("log");
         std::fs::write(&log, "x").unwrap();
         *disk.batch() = Batch {
             record: record(),
@@ -334,6 +334,6 @@ mod tests {
             (written.error, written.release, log.exists()),
             (None, vec![task_id(2)], false)
         );
-        assert_eq!(Store::open(folder.path()).unwrap().1.tasks.len(), 1);
+        assert_eq!(Store::open(directory.path()).unwrap().1.tasks.len(), 1);
     }
 }

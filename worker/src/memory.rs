@@ -1,7 +1,7 @@
 //! Memory available to tasks: that of the machine, or the limit of the container that the daemon
 //! runs in.
 //!
-//! Owns: reading `/proc/meminfo` and the limit of the outermost visible control group, and the
+//! Owns: reading `/proc/meminfo` and the limit of the outermost visible cgroup, and the
 //! daemon's [`Budget`] that follows from them.
 //! Never: decides whether a task may start.
 
@@ -76,7 +76,7 @@ impl Memory {
         })
     }
 
-    /// Applies the control group's limit, if there is a lower one. File names differ between
+    /// Applies the cgroup's limit, if there is a lower one. File names differ between
     /// versions 1 and 2; the root group of a machine has no limit file or an unlimited value.
     fn within(self, root: &Path) -> Self {
         let versions = [
@@ -90,8 +90,9 @@ impl Memory {
         ];
         let limited = versions
             .into_iter()
-            .find_map(|(folder, limit, usage, cache)| {
-                let read = |name: &str| std::fs::read_to_string(root.join(folder).join(name)).ok();
+            .find_map(|(directory, limit, usage, cache)| {
+                let read =
+                    |name: &str| std::fs::read_to_string(root.join(directory).join(name)).ok();
                 let limit = read(limit)?
                     .trim()
                     .parse::<u64>()
@@ -131,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn applies_the_limit_of_the_control_group() {
+    fn applies_the_limit_of_the_cgroup() {
         let machine = Memory::of_machine(
             "MemTotal:  4194304 kB\nMemFree: 12 kB\nMemAvailable: 2097152 kB\nSwapFree: 1024 kB\n",
         )
@@ -144,20 +145,20 @@ mod tests {
             }
         );
         assert_eq!(Memory::of_machine("MemTotal: 12 kB\n"), None);
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let write =
-            |name: &str, text: &str| std::fs::write(folder.path().join(name), text).unwrap();
-        assert_eq!(machine.within(folder.path()), machine);
+            |name: &str, text: &str| std::fs::write(directory.path().join(name), text).unwrap();
+        assert_eq!(machine.within(directory.path()), machine);
         write("memory.max", "max\n");
         write("memory.current", &(300 * MIB).to_string());
         write(
             "memory.stat",
             &format!("anon 1\ninactive_file {}\n", 100 * MIB),
         );
-        assert_eq!(machine.within(folder.path()), machine);
+        assert_eq!(machine.within(directory.path()), machine);
         write("memory.max", &(512 * MIB).to_string());
         assert_eq!(
-            machine.within(folder.path()),
+            machine.within(directory.path()),
             Memory {
                 total: 512 * MIB,
                 free: 312 * MIB

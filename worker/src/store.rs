@@ -167,9 +167,9 @@ pub struct Store {
 }
 
 impl Store {
-    /// Opens or creates `<folder>/assignments` and reads its content.
-    pub fn open(folder: &Path) -> Result<(Self, StoredState), Error> {
-        let path = folder.join("assignments");
+    /// Opens or creates `<directory>/assignments` and reads its content.
+    pub fn open(directory: &Path) -> Result<(Self, StoredState), Error> {
+        let path = directory.join("assignments");
         let at = |source| Error::Io {
             path: path.clone(),
             source,
@@ -178,7 +178,7 @@ impl Store {
         let made = fs::DirBuilder::new()
             .recursive(true)
             .mode(0o700)
-            .create(folder);
+            .create(directory);
         made.map_err(at)?;
         let mut bytes = Vec::new();
         match File::open(&path) {
@@ -362,8 +362,8 @@ mod tests {
 
     #[test]
     fn reads_back_all_records() {
-        let folder = tempfile::tempdir().unwrap();
-        let (mut store, loaded) = Store::open(folder.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let (mut store, loaded) = Store::open(directory.path()).unwrap();
         assert_eq!(loaded, StoredState::default());
         store.append(&first(), true).unwrap();
         let ended = StoredTask {
@@ -381,7 +381,7 @@ mod tests {
                 true,
             )
             .unwrap();
-        let (mut store, loaded) = Store::open(folder.path()).unwrap();
+        let (mut store, loaded) = Store::open(directory.path()).unwrap();
         assert_eq!(loaded.tasks, BTreeMap::from([(task_id(2), ended.clone())]));
         assert_eq!(loaded.set.endpoints.len() + loaded.set.templates.len(), 2);
         store
@@ -408,7 +408,7 @@ mod tests {
             ..Record::default()
         };
         store.append(&record, false).unwrap();
-        let (_, loaded) = Store::open(folder.path()).unwrap();
+        let (_, loaded) = Store::open(directory.path()).unwrap();
         assert_eq!(loaded.tasks.len(), 1);
         let row = ServiceEndpoint {
             nodes: vec![(node_id(1), 1), (node_id(2), 3)],
@@ -420,9 +420,9 @@ mod tests {
 
     #[test]
     fn cuts_off_an_incomplete_record() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("assignments");
-        let (mut store, _) = Store::open(folder.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("assignments");
+        let (mut store, _) = Store::open(directory.path()).unwrap();
         store.append(&first(), true).unwrap();
         let whole = fs::read(&path).unwrap();
         store
@@ -437,7 +437,7 @@ mod tests {
         let longer = fs::read(&path).unwrap();
         for cut in whole.len()..longer.len() {
             fs::write(&path, &longer[..cut]).unwrap();
-            let (mut store, loaded) = Store::open(folder.path()).unwrap();
+            let (mut store, loaded) = Store::open(directory.path()).unwrap();
             assert_eq!(loaded.tasks.len(), 2, "cut at {cut}");
             store
                 .append(
@@ -448,21 +448,21 @@ mod tests {
                     true,
                 )
                 .unwrap();
-            assert_eq!(Store::open(folder.path()).unwrap().1.tasks.len(), 3);
+            assert_eq!(Store::open(directory.path()).unwrap().1.tasks.len(), 3);
         }
     }
 
     #[test]
     fn refuses_newer_and_unknown_files() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("assignments");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("assignments");
         for (bytes, text) in [
             (b"wswtasks\x09\0\0\0".as_slice(), "newer version"),
             (b"something else", "not a file of assignments"),
             (b"x", "not a file"),
         ] {
             fs::write(&path, bytes).unwrap();
-            let error = Store::open(folder.path()).unwrap_err().to_string();
+            let error = Store::open(directory.path()).unwrap_err().to_string();
             assert!(
                 error.contains(text) && error.contains("assignments"),
                 "{error}"
@@ -472,8 +472,8 @@ mod tests {
 
     #[test]
     fn requests_a_rewrite_of_outdated_content() {
-        let folder = tempfile::tempdir().unwrap();
-        let (mut store, _) = Store::open(folder.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let (mut store, _) = Store::open(directory.path()).unwrap();
         while !store.wants_rewrite() {
             store
                 .append(
@@ -488,7 +488,7 @@ mod tests {
         store.rewrite(&first()).unwrap();
         assert!(!store.wants_rewrite());
         assert!(
-            fs::metadata(folder.path().join("assignments"))
+            fs::metadata(directory.path().join("assignments"))
                 .unwrap()
                 .len()
                 < REWRITE_SLACK

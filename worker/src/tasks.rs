@@ -37,7 +37,7 @@ use wsw_runtime::{AdoptedTask, Controller, Executor, ServiceDialer};
 pub struct NodeContext {
     pub node: NodeId,
     pub hostname: String,
-    /// Folder of the log files.
+    /// Directory of the log files.
     pub logs: PathBuf,
     /// Receives the routing tables of other nodes.
     pub relay: Arc<Relay>,
@@ -433,7 +433,7 @@ impl Tasks {
             .for_each(|id| self.discard(id, Vec::new()));
         self.reaped().await;
         self.context.networks.clear();
-        let (assignments, logs) = (self.disk.folder().to_owned(), self.context.logs.clone());
+        let (assignments, logs) = (self.disk.directory().to_owned(), self.context.logs.clone());
         drop(self);
         let removal = tokio::task::spawn_blocking(move || {
             let is_kept = |name: &OsStr| standalone::store::owns_log(&logs, name);
@@ -476,8 +476,8 @@ fn stored(board: &Board, entry: &TaskEntry) -> Option<StoredTask> {
     })
 }
 
-fn remove_dir_all(folder: &Path) -> io::Result<()> {
-    match std::fs::remove_dir_all(folder) {
+fn remove_dir_all(directory: &Path) -> io::Result<()> {
+    match std::fs::remove_dir_all(directory) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }

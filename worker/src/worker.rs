@@ -38,7 +38,7 @@ use wsw_runtime::{Executor, ServiceDialer};
 
 /// Maximum number of queued commands for the agent; further callers wait.
 const MAX_COMMANDS: usize = 16;
-/// Subfolders of the data root.
+/// Subdirectories of the data root.
 const TASKS: &str = "tasks";
 const LOGS: &str = "logs";
 
@@ -99,9 +99,9 @@ impl Worker {
         executor: Arc<dyn Executor>,
         handover: Arc<dyn Handover>,
     ) -> Result<Self, Error> {
-        let folder = config.data_root.join(TASKS);
+        let directory = config.data_root.join(TASKS);
         let (disk, loaded) = tokio::task::spawn_blocking(move || {
-            Store::open(&folder).map(|(store, loaded)| (Disk::new(&folder, store), loaded))
+            Store::open(&directory).map(|(store, loaded)| (Disk::new(&directory, store), loaded))
         })
         .await??;
         let board = Arc::new(Board::of(config.node));

@@ -28,7 +28,7 @@ answers! {
         mounts: Vec<MountPoint> = "Mounts",
         manifest: ManifestDescriptor = "ImageManifestDescriptor",
     }
-    /// A mounted file or folder of the node.
+    /// A mounted file or directory of the node.
     MountPoint {
         kind: String = "Type",
         name: String = "Name",

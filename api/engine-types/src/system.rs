@@ -157,7 +157,7 @@ whole! {
         address_pools: Option<Vec<AddressPool>> = "DefaultAddressPools" [omit],
         #[serde(skip_serializing_if = "Option::is_none")]
         firewall: Option<Unserved> = "FirewallBackend" [omit],
-        cdi_folders: Vec<String> = "CDISpecDirs",
+        cdi_directories: Vec<String> = "CDISpecDirs",
         #[serde(skip_serializing_if = "Option::is_none")]
         devices: Option<Unserved> = "DiscoveredDevices" [omit],
         #[serde(skip_serializing_if = "Option::is_none")]

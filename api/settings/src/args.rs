@@ -39,10 +39,10 @@ pub struct Args {
     /// Trust certs signed only by this CA [default: ca.pem in $DOCKER_CERT_PATH or ~/.docker]
     #[arg(long, value_name = "FILE")]
     pub tlscacert: Option<PathBuf>,
-    /// Path to TLS certificate file [default: cert.pem in the same folder]
+    /// Path to TLS certificate file [default: cert.pem in the same directory]
     #[arg(long, value_name = "FILE")]
     pub tlscert: Option<PathBuf>,
-    /// Path to TLS key file [default: key.pem in the same folder]
+    /// Path to TLS key file [default: key.pem in the same directory]
     #[arg(long, value_name = "FILE")]
     pub tlskey: Option<PathBuf>,
     /// Address of node-to-node traffic; wins over what `swarm init` asks [default: 0.0.0.0:2377]
@@ -69,7 +69,7 @@ pub struct Args {
     /// Mirror of Docker Hub (https://HOST[:PORT]) to pull from first; several are tried in order
     #[arg(long = "registry-mirror", value_name = "URL")]
     pub registry_mirrors: Vec<String>,
-    /// Folder of registries' certificates, one folder HOST[:PORT] each: *.crt are authorities,
+    /// Directory of registries' certificates, one directory HOST[:PORT] each: *.crt are authorities,
     /// *.cert with *.key are shown to it [default: /etc/docker/certs.d, or
     /// $XDG_CONFIG_HOME/docker/certs.d when not root]
     #[arg(long, value_name = "DIR")]

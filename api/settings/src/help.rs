@@ -17,8 +17,8 @@ Files:
   $XDG_RUNTIME_DIR/wsw. `wsw help files` says what lies where. One daemon per data root.
 
 Environment:
-  XDG_DATA_HOME, XDG_RUNTIME_DIR, HOME   default folders when not root
-  DOCKER_CERT_PATH                       folder of ca.pem, cert.pem and key.pem for --tlsverify
+  XDG_DATA_HOME, XDG_RUNTIME_DIR, HOME   default directories when not root
+  DOCKER_CERT_PATH                       directory of ca.pem, cert.pem and key.pem for --tlsverify
   NOTIFY_SOCKET                          systemd is told READY=1 and STOPPING=1 (Type=notify)
 
 Signals:

@@ -1,6 +1,6 @@
-//! Settings that a daemon and its client share: flags, folders, addresses.
+//! Settings that a daemon and its client share: flags, directories, addresses.
 //!
-//! Owns: the flags of `wsw daemon`, the default folders for root and for a user, and how an address
+//! Owns: the flags of `wsw daemon`, the default directories for root and for a user, and how an address
 //! is written.
 //! Never: creates, starts or connects to anything.
 

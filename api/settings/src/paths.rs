@@ -1,6 +1,6 @@
 //! Paths of a daemon, with the defaults that client and daemon share.
 //!
-//! Owns: the default folders for root and for a user. Never: creates anything.
+//! Owns: the default directories for root and for a user. Never: creates anything.
 
 use anyhow::{Context, Result, bail};
 use std::path::PathBuf;
@@ -23,7 +23,7 @@ fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
-/// Returns `$XDG_RUNTIME_DIR/wsw`, or a folder of the user below `/tmp` when the variable is not
+/// Returns `$XDG_RUNTIME_DIR/wsw`, or a directory of the user below `/tmp` when the variable is not
 /// set.
 fn user_runtime_dir() -> PathBuf {
     match std::env::var_os("XDG_RUNTIME_DIR").filter(|dir| !dir.is_empty()) {
@@ -32,7 +32,7 @@ fn user_runtime_dir() -> PathBuf {
     }
 }
 
-/// Returns `/run/wsw` for root, else the folder of the user.
+/// Returns `/run/wsw` for root, else the directory of the user.
 pub fn default_exec_root() -> PathBuf {
     if is_root() {
         PathBuf::from("/run/wsw")
@@ -55,7 +55,7 @@ pub fn default_data_root() -> Result<PathBuf> {
     Ok(PathBuf::from(home).join(".local/share/wsw"))
 }
 
-/// Returns dockerd's folder for the certificates of registries; empty for a user without a home.
+/// Returns dockerd's directory for the certificates of registries; empty for a user without a home.
 pub fn registry_certs() -> PathBuf {
     if is_root() {
         return PathBuf::from("/etc/docker/certs.d");

@@ -64,7 +64,7 @@ pub const METRIC_BUSY: u32 = 1_002;
 /// earlier version knows no such task.
 pub const ALL_TASKS: &str = "";
 /// File in the bundle that the shim writes before `Wait` answers: an [`ExitReport`] as JSON. The
-/// daemon creates it empty, since the shim cannot create files in the bundle's folder.
+/// daemon creates it empty, since the shim cannot create files in the bundle's directory.
 pub const EXIT_REPORT: &str = "exit.json";
 /// FIFO in the bundle of a command whose input is open. The shim holds a writing end, too, until
 /// `CloseIO`.

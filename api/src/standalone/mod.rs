@@ -264,7 +264,7 @@ pub struct HostOptions {
     pub annotations: BTreeMap<String, String>,
     /// Size limit of the files that it writes.
     pub storage_bytes: u64,
-    /// Parent of its control group.
+    /// Parent of its cgroup.
     pub cgroup_parent: String,
     /// Options of the mounts in `spec` that services cannot set, by the mount's target.
     pub mount_options: BTreeMap<String, MountOptions>,

@@ -26,7 +26,7 @@ pub struct ImageMount {
     /// Name or digest.
     pub image: String,
     pub target: String,
-    /// Folder of the image to mount; empty for all of its files.
+    /// Directory of the image to mount; empty for all of its files.
     pub subpath: String,
     pub read_only: bool,
     /// Digest that the name had when the container was created. Records of earlier versions have none.
@@ -107,7 +107,7 @@ impl<'a> Mode<'a> {
     }
 }
 
-/// Reads one of `HostConfig.Binds`: a folder of the node (with an absolute source), a volume, or a
+/// Reads one of `HostConfig.Binds`: a directory of the node (with an absolute source), a volume, or a
 /// volume without a name (a target alone).
 pub fn read_bind(text: &str) -> Result<(Mount, MountOptions), String> {
     let wrong = || format!("invalid volume specification: '{text}'");
@@ -154,7 +154,7 @@ pub fn read_bind(text: &str) -> Result<(Mount, MountOptions), String> {
         target: target.to_owned(),
         read_only: mode.access == Some("ro"),
         consistency: mode.consistency.unwrap_or_default().to_owned(),
-        // Docker creates a missing source of the short form, as a folder.
+        // Docker creates a missing source of the short form, as a directory.
         bind: is_bind.then(|| BindOptions {
             create_mountpoint: true,
             ..BindOptions::default()

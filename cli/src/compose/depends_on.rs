@@ -130,7 +130,7 @@ mod tests {
 
     fn read(service: Value) -> Result<(Value, usize), String> {
         let context = Context {
-            folder: PathBuf::new(),
+            directory: PathBuf::new(),
             env: BTreeMap::new(),
             warnings: RefCell::default(),
         };

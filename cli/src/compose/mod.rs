@@ -92,8 +92,8 @@ const FORBIDDEN: [(&str, &str); 8] = [
 
 /// Inputs of the conversion besides the files' text.
 pub struct Context {
-    /// Base of relative paths: the folder of the first file.
-    folder: PathBuf,
+    /// Base of relative paths: the directory of the first file.
+    directory: PathBuf,
     env: BTreeMap<String, String>,
     warnings: RefCell<Vec<String>>,
 }
@@ -107,9 +107,9 @@ impl Context {
         self.warnings.borrow_mut().push(text);
     }
 
-    /// Resolves `path` against the folder of the first file.
+    /// Resolves `path` against the directory of the first file.
     fn absolute(&self, path: &str) -> String {
-        let joined = self.folder.join(path);
+        let joined = self.directory.join(path);
         let mut clean = PathBuf::new();
         for part in joined.components() {
             match part {
@@ -134,7 +134,7 @@ pub fn read(names: &[String]) -> Result<Files, Error> {
         .first()
         .ok_or_else(|| Error::plain("specify a Compose file (with --compose-file)"))?;
     let here = std::env::current_dir()?;
-    let folder = match (first.as_str(), names.len()) {
+    let directory = match (first.as_str(), names.len()) {
         ("-", 1) => here,
         _ => here.join(first).parent().map_or(here, Path::to_path_buf),
     };
@@ -148,7 +148,7 @@ pub fn read(names: &[String]) -> Result<Files, Error> {
         .collect();
     Ok(Files {
         context: Context {
-            folder,
+            directory,
             env,
             warnings: RefCell::default(),
         },

@@ -197,7 +197,7 @@ mod tests {
 
     fn canonical(object: Value) -> Result<Value, String> {
         let context = Context {
-            folder: "/stack".into(),
+            directory: "/stack".into(),
             env: BTreeMap::new(),
             warnings: RefCell::default(),
         };

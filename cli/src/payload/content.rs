@@ -63,8 +63,8 @@ mod tests {
 
     #[test]
     fn refuses_missing_and_empty_content() {
-        let folder = tempfile::tempdir().unwrap();
-        let at = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
+        let directory = tempfile::tempdir().unwrap();
+        let at = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
         std::fs::write(at("empty"), "").unwrap();
         let refused = |name: &str| read(PayloadKind::Config, name).unwrap_err();
         assert_eq!(refused(""), "config file is required");

@@ -79,7 +79,7 @@ pub fn without_echo<T>(_: bool, _: impl FnOnce() -> T) -> io::Result<T> {
     Err(unsupported("hidden input"))
 }
 
-pub fn create_private_folder(path: &Path) -> io::Result<()> {
+pub fn create_private_directory(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).create(path)
 }
 

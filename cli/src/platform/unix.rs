@@ -139,8 +139,8 @@ pub fn without_echo<T>(discard: bool, read: impl FnOnce() -> T) -> io::Result<T>
     Ok(result)
 }
 
-/// Creates a folder and its parents, accessible to their owner only.
-pub fn create_private_folder(path: &Path) -> io::Result<()> {
+/// Creates a directory and its parents, accessible to their owner only.
+pub fn create_private_directory(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
@@ -154,7 +154,7 @@ pub fn keep_access(before: &Metadata, file: &File) -> io::Result<()> {
     file.set_permissions(before.permissions())
 }
 
-/// Names the type of a file that is neither regular, nor a folder, nor a link.
+/// Names the type of a file that is neither regular, nor a directory, nor a link.
 pub fn special_file(kind: FileType) -> &'static str {
     if kind.is_fifo() {
         "a named pipe (FIFO)"

@@ -162,9 +162,9 @@ fn container_spec(out: &mut String, container: &ContainerSpec) {
             *out += &format!("\n {title}:\t\t{list}");
         }
     }
-    let folder = container.dir();
-    if !folder.is_empty() {
-        *out += &format!("\n Dir:\t\t{folder}");
+    let directory = container.dir();
+    if !directory.is_empty() {
+        *out += &format!("\n Dir:\t\t{directory}");
     }
     if let Some(init) = container.init {
         *out += &format!("\n Init:\t\t{init}");

@@ -123,7 +123,7 @@ fn server(lines: &mut Lines, info: &Info) {
         ));
     }
     lines.add(&format!("  Log: {}", plugins.log().join(" ")));
-    list(lines, " CDI spec directories:", info.cdi_folders());
+    list(lines, " CDI spec directories:", info.cdi_directories());
     lines.fact(" Swarm", info.swarm().state());
     swarm(lines, info.swarm());
     let runtimes = info.runtimes();

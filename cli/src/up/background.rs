@@ -69,7 +69,7 @@ fn start(
     log: &Path,
 ) -> Result<Child, Error> {
     let failed = |what: &str, error: std::io::Error| Error::Plain(format!("{what}: {error}"));
-    platform::create_private_folder(&paths.data_root).map_err(|error| {
+    platform::create_private_directory(&paths.data_root).map_err(|error| {
         let what = format!("cannot create {}", paths.data_root.display());
         failed(&what, error)
     })?;

@@ -61,7 +61,7 @@ the setting that it names. While the daemon runs, a flag that differs from its s
 Files:
   up.json                       the settings: in the default data root, or beside a socket elsewhere
   daemon.log in the data root   what the daemon says; its end is shown when it does not come up
-  \"wsw help files\"             the default folders
+  \"wsw help files\"             the default directories
 
 Exit codes:
   0    the daemon answers and the node is part of a swarm

@@ -19,7 +19,7 @@ use super::UP;
 use crate::{args::Matches, connect::default_socket, errors::Error};
 use wsw_settings::{DEFAULT_PORT, Paths, default_data_root};
 
-/// Flags with paths, stored as absolute ones: the next `up` may run in another folder.
+/// Flags with paths, stored as absolute ones: the next `up` may run in another directory.
 const PATHS: [&str; 3] = ["data-root", "exec-root", "pidfile"];
 /// Name of the file in the default data root, and its suffix beside another socket.
 const FILE: &str = "up.json";
@@ -96,11 +96,11 @@ impl Settings {
     pub fn keep(&self, socket: &Path) -> Result<(), Error> {
         let path = file(socket)?;
         let write = || -> std::io::Result<()> {
-            if let Some(folder) = path.parent() {
+            if let Some(directory) = path.parent() {
                 DirBuilder::new()
                     .recursive(true)
                     .mode(0o700)
-                    .create(folder)?;
+                    .create(directory)?;
             }
             let temporary = path.with_extension(format!("{}.tmp", std::process::id()));
             let json = serde_json::to_vec_pretty(self)?;
@@ -140,7 +140,7 @@ impl Settings {
             .map(|(flag, value)| (flag.as_str(), value.as_str()))
     }
 
-    /// Returns the files and folders of a daemon that listens at `host`.
+    /// Returns the files and directories of a daemon that listens at `host`.
     pub fn paths(&self, host: &str) -> Result<Paths, Error> {
         let path = |flag: &str| self.get(flag).map(PathBuf::from);
         Paths::resolve(
@@ -263,13 +263,13 @@ mod tests {
 
     #[test]
     fn keeps_settings_beside_the_socket() {
-        let folder = tempfile::tempdir().unwrap();
-        let socket = folder.path().join("s");
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("s");
         assert_eq!(Settings::kept(&socket).unwrap(), Settings::default());
         let some = settings(&[("data-root", "/big")]);
         some.keep(&socket).unwrap();
         assert_eq!(Settings::kept(&socket).unwrap(), some);
-        std::fs::write(folder.path().join("s.up.json"), "{").unwrap();
+        std::fs::write(directory.path().join("s.up.json"), "{").unwrap();
         assert!(
             Settings::kept(&socket)
                 .unwrap_err()

@@ -133,26 +133,26 @@ fn fill(path: &str) -> std::io::Result<String> {
 /// it on WASI.
 #[cfg(target_env = "p2")]
 fn symlink(target: &str, path: &str) -> std::io::Result<()> {
-    let (folder, rest) = folder_of(path)?;
-    folder
+    let (directory, rest) = directory_of(path)?;
+    directory
         .symlink_at(target, &rest)
         .map_err(|code| std::io::Error::other(format!("{code:?}")))
 }
 
-/// Returns the mounted folder that contains the path, and the rest of the path.
+/// Returns the mounted directory that contains the path, and the rest of the path.
 #[cfg(target_env = "p2")]
-fn folder_of(path: &str) -> std::io::Result<(wasip2::filesystem::types::Descriptor, String)> {
+fn directory_of(path: &str) -> std::io::Result<(wasip2::filesystem::types::Descriptor, String)> {
     let inside = |root: &str| {
         path.strip_prefix(root)
             .map(|rest| rest.trim_start_matches('/').to_owned())
     };
-    let folders = wasip2::filesystem::preopens::get_directories().into_iter();
-    let found = folders
-        .filter_map(|(folder, root)| Some((inside(&root)?, root.len(), folder)))
+    let directories = wasip2::filesystem::preopens::get_directories().into_iter();
+    let found = directories
+        .filter_map(|(directory, root)| Some((inside(&root)?, root.len(), directory)))
         .max_by_key(|(_, length, _)| *length);
     found
-        .map(|(rest, _, folder)| (folder, rest))
-        .ok_or_else(|| std::io::Error::other("no such folder"))
+        .map(|(rest, _, directory)| (directory, rest))
+        .ok_or_else(|| std::io::Error::other("no such directory"))
 }
 
 /// Writes until an error and returns the interface's error code. The C library only reports an I/O
@@ -162,8 +162,8 @@ fn space(path: &str) -> std::io::Result<String> {
     use wasip2::filesystem::types::{DescriptorFlags, OpenFlags, PathFlags, filesystem_error_code};
     use wasip2::io::streams::StreamError;
     let other = |code| std::io::Error::other(format!("{code:?}"));
-    let (folder, rest) = folder_of(path)?;
-    let file = folder
+    let (directory, rest) = directory_of(path)?;
+    let file = directory
         .open_at(
             PathFlags::empty(),
             &rest,

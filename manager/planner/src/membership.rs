@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn manager_without_its_folder_gets_a_new_id() {
+    fn manager_without_its_directory_gets_a_new_id() {
         let mut view = state(3, &[1, 2, 3], &[1, 2, 3]);
         let mut node = (**view.node(&node_id(3)).unwrap()).clone();
         node.manager = Some(ManagerStatus {

@@ -1,9 +1,9 @@
 //! Identity of this node: certificate and key, the cluster's root certificate, the encryption key
 //! of its Raft log.
 //!
-//! Owns: the folder `identity/`. `ca` issues certificates, `token` creates join tokens.
+//! Owns: the directory `identity/`. `ca` issues certificates, `token` creates join tokens.
 //! Invariants: every file is private to this user and replaced in one step. While autolock is on,
-//! both keys are only in `sealed.keys`. `identity.json` is written last, so a folder without it was
+//! both keys are only in `sealed.keys`. `identity.json` is written last, so a directory without it was
 //! left by a crash and counts as missing.
 //! Never: keeps the root's private key (the managers share it in the replicated state).
 
@@ -20,8 +20,8 @@ use std::path::Path;
 use wsw_api::id::{ClusterId, NodeId};
 use wsw_api::unlock::UnlockKey;
 
-/// Name of the folder in the data root.
-pub const FOLDER: &str = "identity";
+/// Name of the directory in the data root.
+pub const DIRECTORY: &str = "identity";
 const FORMAT: u32 = 1;
 const ABOUT: &str = "identity.json";
 const ROOT: &str = "root-ca.crt";
@@ -92,27 +92,27 @@ impl Identity {
         })
     }
 
-    /// Writes the folder.
+    /// Writes the directory.
     pub fn save(&self, data_root: &Path) -> io::Result<()> {
-        let folder = data_root.join(FOLDER);
-        files::create_folder(&folder)?;
-        files::write_private(&folder.join(ROOT), self.root.as_bytes())?;
-        files::write_private(&folder.join(CERTIFICATE), self.certificate.as_bytes())?;
+        let directory = data_root.join(DIRECTORY);
+        files::create_directory(&directory)?;
+        files::write_private(&directory.join(ROOT), self.root.as_bytes())?;
+        files::write_private(&directory.join(CERTIFICATE), self.certificate.as_bytes())?;
         match &self.lock {
             Some(unlock) => {
                 sealed::write(
-                    &folder.join(SEALED),
+                    &directory.join(SEALED),
                     unlock,
                     self.lock_version,
                     &self.key,
                     &self.data_key,
                 )?;
-                remove(&folder, &[KEY, DATA_KEY])?;
+                remove(&directory, &[KEY, DATA_KEY])?;
             }
             None => {
-                files::write_private(&folder.join(KEY), self.key.0.as_bytes())?;
-                files::write_private(&folder.join(DATA_KEY), self.data_key.secret())?;
-                remove(&folder, &[SEALED])?;
+                files::write_private(&directory.join(KEY), self.key.0.as_bytes())?;
+                files::write_private(&directory.join(DATA_KEY), self.data_key.secret())?;
+                remove(&directory, &[SEALED])?;
             }
         }
         let about = About {
@@ -123,28 +123,28 @@ impl Identity {
             lock_version: self.lock_version,
         };
         let json = serde_json::to_vec_pretty(&about).map_err(io::Error::other)?;
-        files::write_private(&folder.join(ABOUT), &json)
+        files::write_private(&directory.join(ABOUT), &json)
     }
 
     /// Reads the cluster's root certificate, which is available on a locked manager too.
     pub fn root_of(data_root: &Path) -> io::Result<String> {
-        std::fs::read_to_string(data_root.join(FOLDER).join(ROOT))
+        std::fs::read_to_string(data_root.join(DIRECTORY).join(ROOT))
     }
 
-    /// Reads the folder. Returns `None` if it is missing or incomplete, and `LockedOut` if `unlock`
+    /// Reads the directory. Returns `None` if it is missing or incomplete, and `LockedOut` if `unlock`
     /// does not open the keys.
     pub fn load(data_root: &Path, unlock: Option<&UnlockKey>) -> io::Result<Option<Self>> {
-        let folder = data_root.join(FOLDER);
-        let about = match std::fs::read(folder.join(ABOUT)) {
+        let directory = data_root.join(DIRECTORY);
+        let about = match std::fs::read(directory.join(ABOUT)) {
             Ok(json) => json,
             Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(err) => return Err(err),
         };
         let about: About =
-            serde_json::from_slice(&about).map_err(|err| damaged(&folder.join(ABOUT), err))?;
+            serde_json::from_slice(&about).map_err(|err| damaged(&directory.join(ABOUT), err))?;
         if about.format != FORMAT {
             return Err(invalid(
-                &folder.join(ABOUT),
+                &directory.join(ABOUT),
                 format!(
                     "it has format {}, this build knows {FORMAT}; use a newer build",
                     about.format
@@ -152,34 +152,34 @@ impl Identity {
             ));
         }
         let text = |name: &str| {
-            let path = folder.join(name);
+            let path = directory.join(name);
             let text = std::fs::read_to_string(&path).map_err(|err| damaged(&path, err))?;
             if x509_parser::pem::parse_x509_pem(text.as_bytes()).is_err() {
                 return Err(damaged(&path, "it is not a complete PEM file"));
             }
             Ok(text)
         };
-        let (lock_version, key, data_key) = if folder.join(SEALED).exists() {
+        let (lock_version, key, data_key) = if directory.join(SEALED).exists() {
             let opened = sealed::read(
-                &folder.join(SEALED),
+                &directory.join(SEALED),
                 unlock.ok_or(sealed::LockedOut::NoKey)?,
             )?;
-            // Plain keys may remain from a crash while the folder was being sealed.
-            remove(&folder, &[KEY, DATA_KEY])?;
+            // Plain keys may remain from a crash while the directory was being sealed.
+            remove(&directory, &[KEY, DATA_KEY])?;
             opened
         } else {
-            let bytes = std::fs::read(folder.join(DATA_KEY))
-                .map_err(|err| damaged(&folder.join(DATA_KEY), err))?;
+            let bytes = std::fs::read(directory.join(DATA_KEY))
+                .map_err(|err| damaged(&directory.join(DATA_KEY), err))?;
             let bytes: [u8; KEY_BYTES] = bytes
                 .try_into()
-                .map_err(|_| damaged(&folder.join(DATA_KEY), "it is not 32 bytes"))?;
+                .map_err(|_| damaged(&directory.join(DATA_KEY), "it is not 32 bytes"))?;
             (
                 about.lock_version,
                 Secret(text(KEY)?),
                 DataKey::new(about.data_key, bytes),
             )
         };
-        let lock = unlock.filter(|_| folder.join(SEALED).exists()).cloned();
+        let lock = unlock.filter(|_| directory.join(SEALED).exists()).cloned();
         let (root, certificate) = (text(ROOT)?, text(CERTIFICATE)?);
         Ok(Some(Self {
             node: about.node,
@@ -195,10 +195,10 @@ impl Identity {
 }
 
 /// Removes files durably. Missing files are no error.
-fn remove(folder: &Path, names: &[&str]) -> io::Result<()> {
+fn remove(directory: &Path, names: &[&str]) -> io::Result<()> {
     for name in names {
-        match std::fs::remove_file(folder.join(name)) {
-            Ok(()) => files::sync_parent(&folder.join(name))?,
+        match std::fs::remove_file(directory.join(name)) {
+            Ok(()) => files::sync_parent(&directory.join(name))?,
             Err(err) if err.kind() == io::ErrorKind::NotFound => {}
             Err(err) => return Err(err),
         }
@@ -241,11 +241,11 @@ mod tests {
 
     #[test]
     fn identity_round_trips_in_private_files() {
-        let folder = tempfile::tempdir().unwrap();
-        assert!(Identity::load(folder.path(), None).unwrap().is_none());
+        let directory = tempfile::tempdir().unwrap();
+        assert!(Identity::load(directory.path(), None).unwrap().is_none());
         let written = identity();
-        written.save(folder.path()).unwrap();
-        let read = Identity::load(folder.path(), None).unwrap().unwrap();
+        written.save(directory.path()).unwrap();
+        let read = Identity::load(directory.path(), None).unwrap().unwrap();
         assert_eq!(
             (read.node, read.cluster, &read.certificate, &read.key),
             (
@@ -256,7 +256,7 @@ mod tests {
             )
         );
         assert!(read.data_key == written.data_key);
-        for entry in std::fs::read_dir(folder.path().join(FOLDER)).unwrap() {
+        for entry in std::fs::read_dir(directory.path().join(DIRECTORY)).unwrap() {
             assert_eq!(
                 entry.unwrap().metadata().unwrap().permissions().mode() & 0o777,
                 0o600
@@ -266,30 +266,30 @@ mod tests {
     }
 
     #[test]
-    fn incomplete_identity_folder_counts_as_missing() {
-        let folder = tempfile::tempdir().unwrap();
-        identity().save(folder.path()).unwrap();
-        std::fs::remove_file(folder.path().join(FOLDER).join(ABOUT)).unwrap();
-        assert!(Identity::load(folder.path(), None).unwrap().is_none());
+    fn incomplete_identity_directory_counts_as_missing() {
+        let directory = tempfile::tempdir().unwrap();
+        identity().save(directory.path()).unwrap();
+        std::fs::remove_file(directory.path().join(DIRECTORY).join(ABOUT)).unwrap();
+        assert!(Identity::load(directory.path(), None).unwrap().is_none());
     }
 
     #[test]
     fn newer_or_damaged_identity_is_refused() {
-        let folder = tempfile::tempdir().unwrap();
-        identity().save(folder.path()).unwrap();
-        let about = folder.path().join(FOLDER).join(ABOUT);
+        let directory = tempfile::tempdir().unwrap();
+        identity().save(directory.path()).unwrap();
+        let about = directory.path().join(DIRECTORY).join(ABOUT);
         let json = std::fs::read_to_string(&about).unwrap();
         std::fs::write(&about, json.replace("\"format\": 1", "\"format\": 2")).unwrap();
         assert!(
-            Identity::load(folder.path(), None)
+            Identity::load(directory.path(), None)
                 .unwrap_err()
                 .to_string()
                 .contains("newer build")
         );
         std::fs::write(&about, json).unwrap();
-        std::fs::write(folder.path().join(FOLDER).join(DATA_KEY), b"short").unwrap();
+        std::fs::write(directory.path().join(DIRECTORY).join(DATA_KEY), b"short").unwrap();
         assert!(
-            Identity::load(folder.path(), None)
+            Identity::load(directory.path(), None)
                 .unwrap_err()
                 .to_string()
                 .contains("data.key")
@@ -298,12 +298,12 @@ mod tests {
 
     #[test]
     fn sealed_identity_needs_its_key() {
-        let folder = tempfile::tempdir().unwrap();
-        let at = folder.path();
+        let directory = tempfile::tempdir().unwrap();
+        let at = directory.path();
         let plain = identity();
         plain.save(at).unwrap();
         let names = || {
-            std::fs::read_dir(at.join(FOLDER))
+            std::fs::read_dir(at.join(DIRECTORY))
                 .unwrap()
                 .map(|entry| entry.unwrap().file_name().into_string().unwrap())
                 .collect::<std::collections::BTreeSet<_>>()
@@ -328,7 +328,7 @@ mod tests {
                 Some(sealed::LockedOut::WrongKey)
             );
             // State after a crash in the middle of sealing.
-            std::fs::write(at.join(FOLDER).join(KEY), "left").unwrap();
+            std::fs::write(at.join(DIRECTORY).join(KEY), "left").unwrap();
             let read = Identity::load(at, Some(key)).unwrap().unwrap();
             assert!(
                 read.data_key == plain.data_key

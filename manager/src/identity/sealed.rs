@@ -117,8 +117,8 @@ mod tests {
 
     #[test]
     fn sealed_keys_open_with_their_unlock_key_only() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("keys");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("keys");
         let (unlock, data_key) = (generate().unwrap(), DataKey::generate(3).unwrap());
         assert_eq!(unlock.text().len(), "SWMKEY-1-".len() + 43);
         write(&path, &unlock, 7, &Secret("PRIVATE".into()), &data_key).unwrap();

@@ -58,7 +58,7 @@ impl DataKey {
             bytes: random()?,
         })
     }
-    /// Returns the key bytes, for the identity folder only.
+    /// Returns the key bytes, for the identity directory only.
     pub fn secret(&self) -> &[u8; KEY_BYTES] {
         &self.bytes
     }

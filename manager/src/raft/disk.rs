@@ -1,7 +1,7 @@
 //! Disk interface of the log and the snapshots, and its implementation for the machine's disk.
 //!
 //! Owns: every file access of `raft/`.
-//! Invariants: data is durable only after `sync`, and a name only after `sync_folder`. The
+//! Invariants: data is durable only after `sync`, and a name only after `sync_directory`. The
 //! simulation has an implementation that loses and tears everything else.
 //! Never: knows the content of a file.
 
@@ -40,22 +40,22 @@ pub trait Handle: Send + Sync {
     fn sync(&self) -> io::Result<()>;
 }
 
-/// Disk with folders and files.
+/// Disk with directories and files.
 pub trait Disk: Send + Sync + Debug {
     /// Creates an empty file that only this user may read.
     fn create(&self, path: &Path) -> io::Result<Box<dyn Handle>>;
     /// Opens an existing file for reading and writing.
     fn open(&self, path: &Path) -> io::Result<Box<dyn Handle>>;
-    /// Lists the files of a folder.
-    fn list(&self, folder: &Path) -> io::Result<Vec<PathBuf>>;
+    /// Lists the files of a directory.
+    fn list(&self, directory: &Path) -> io::Result<Vec<PathBuf>>;
     /// Renames a file in one step.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file.
     fn remove(&self, path: &Path) -> io::Result<()>;
-    /// Makes the names in a folder durable.
-    fn sync_folder(&self, folder: &Path) -> io::Result<()>;
+    /// Makes the names in a directory durable.
+    fn sync_directory(&self, directory: &Path) -> io::Result<()>;
     /// Returns the free bytes of the file system.
-    fn free(&self, folder: &Path) -> io::Result<u64>;
+    fn free(&self, directory: &Path) -> io::Result<u64>;
     /// Takes a lock file and holds it until the result is dropped.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Any + Send>>;
     /// Duration of each write in a simulation, where the log's writer is a task. `None` runs it on
@@ -84,17 +84,17 @@ impl Default for Sizes {
     }
 }
 
-/// A `raft/` folder with the key of its files.
+/// A `raft/` directory with the key of its files.
 #[derive(Debug, Clone)]
-pub struct Folder {
+pub struct Directory {
     pub disk: Arc<dyn Disk>,
     pub path: PathBuf,
     pub key: DataKey,
     pub sizes: Sizes,
 }
 
-impl Folder {
-    /// Folder on the machine's disk, with the default sizes.
+impl Directory {
+    /// Directory on the machine's disk, with the default sizes.
     pub fn of_machine(path: PathBuf, key: DataKey) -> Self {
         Self {
             disk: Arc::new(Machine),
@@ -107,7 +107,7 @@ impl Folder {
     /// Renames a synced file to its final name, durably.
     pub fn publish(&self, temporary: &Path, path: &Path) -> io::Result<()> {
         self.disk.rename(temporary, path)?;
-        self.disk.sync_folder(&self.path)
+        self.disk.sync_directory(&self.path)
     }
 
     /// Lists the files with this extension, sorted by name.
@@ -144,8 +144,8 @@ impl Disk for Machine {
             OpenOptions::new().read(true).write(true).open(path)?,
         ))
     }
-    fn list(&self, folder: &Path) -> io::Result<Vec<PathBuf>> {
-        std::fs::read_dir(folder)?
+    fn list(&self, directory: &Path) -> io::Result<Vec<PathBuf>> {
+        std::fs::read_dir(directory)?
             .map(|entry| Ok(entry?.path()))
             .collect()
     }
@@ -155,11 +155,11 @@ impl Disk for Machine {
     fn remove(&self, path: &Path) -> io::Result<()> {
         std::fs::remove_file(path)
     }
-    fn sync_folder(&self, folder: &Path) -> io::Result<()> {
-        File::open(folder)?.sync_all()
+    fn sync_directory(&self, directory: &Path) -> io::Result<()> {
+        File::open(directory)?.sync_all()
     }
-    fn free(&self, folder: &Path) -> io::Result<u64> {
-        let stat = rustix::fs::statvfs(folder)?;
+    fn free(&self, directory: &Path) -> io::Result<u64> {
+        let stat = rustix::fs::statvfs(directory)?;
         Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
     }
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Any + Send>> {

@@ -1,14 +1,14 @@
-//! `--force-new-cluster`: rebuilds the `raft/` folder with this manager as the only voter.
+//! `--force-new-cluster`: rebuilds the `raft/` directory with this manager as the only voter.
 //!
-//! Owns: reading the old folder, writing the new one, and their exchange.
+//! Owns: reading the old directory, writing the new one, and their exchange.
 //! Invariants: every durable entry is kept, committed or not, because the managers that knew the
-//! difference are gone. The folders are exchanged in one step, so a crash or an error leaves one of
-//! them complete. The new folder has a new Raft id, and its log starts above every entry that the
+//! difference are gone. The directories are exchanged in one step, so a crash or an error leaves one of
+//! them complete. The new directory has a new Raft id, and its log starts above every entry that the
 //! old managers can have written.
 //! Never: runs Raft.
 
 use super::crypto::DataKey;
-use super::disk::Folder;
+use super::disk::Directory;
 use super::log::{LogStore, MAX_READ_BYTES};
 use super::node;
 use super::runtime::AdaptiveRuntime;
@@ -27,46 +27,47 @@ use std::sync::Arc;
 use wsw_api::entry::{ApplyResult, Entry};
 use wsw_planner::Store;
 
-/// Name of the new folder while it is written, beside `raft/`.
+/// Name of the new directory while it is written, beside `raft/`.
 const NEW: &str = "raft.new";
 
-/// Contents of a `raft/` folder.
+/// Contents of a `raft/` directory.
 struct LogContents {
     store: Store,
     last: Option<StoredId>,
     term: u64,
 }
 
-/// Replaces the folder and returns the new Raft id. `first` creates the first entry of the new
+/// Replaces the directory and returns the new Raft id. `first` creates the first entry of the new
 /// cluster from the state and that id. Blocks.
 pub fn make(
-    folder: &Path,
+    directory: &Path,
     key: &DataKey,
     addr: &str,
     first: impl FnOnce(&Store, RaftId) -> io::Result<Entry>,
 ) -> io::Result<RaftId> {
-    let place = |path: &Path| Folder::of_machine(path.to_owned(), key.clone());
-    let known = read(&place(folder))?;
-    let new = folder.with_file_name(NEW);
-    files::remove_folder(&new)?;
+    let place = |path: &Path| Directory::of_machine(path.to_owned(), key.clone());
+    let known = read(&place(directory))?;
+    let new = directory.with_file_name(NEW);
+    files::remove_directory(&new)?;
     let id = node::mint(&new)?;
     write(&place(&new), known, id, addr, first)?;
-    renameat_with(CWD, folder, CWD, &new, RenameFlags::EXCHANGE)?;
-    files::sync_parent(folder)?;
-    files::remove_folder(&new)?;
+    renameat_with(CWD, directory, CWD, &new, RenameFlags::EXCHANGE)?;
+    files::sync_parent(directory)?;
+    files::remove_directory(&new)?;
     Ok(id)
 }
 
-fn read(folder: &Folder) -> io::Result<LogContents> {
+fn read(directory: &Directory) -> io::Result<LogContents> {
     let invalid = |what: String| io::Error::new(io::ErrorKind::InvalidData, what);
     let (mut store, mut last) = (Store::default(), None);
-    if let Some(file) = snapshot::newest(folder)? {
-        let reader = Reader::open(folder, &file.path)?;
+    if let Some(file) = snapshot::newest(directory)? {
+        let reader = Reader::open(directory, &file.path)?;
         last = reader.meta.last_log_id.as_ref().map(StoredId::of);
         store = Store::from_snapshot(reader.state()?)
             .map_err(|err| invalid(format!("snapshot {}: {err}", file.path.display())))?;
     }
-    let (log, writer) = LogStore::<AdaptiveRuntime>::open(folder, Arc::new(Space::open(folder)))?;
+    let (log, writer) =
+        LogStore::<AdaptiveRuntime>::open(directory, Arc::new(Space::open(directory)))?;
     let state = log.state();
     let read = loop {
         let from = last.map_or(0, |last| last.index() + 1);
@@ -98,7 +99,7 @@ fn read(folder: &Folder) -> io::Result<LogContents> {
 }
 
 fn write(
-    folder: &Folder,
+    directory: &Directory,
     known: LogContents,
     id: RaftId,
     addr: &str,
@@ -126,12 +127,12 @@ fn write(
         last_log_id: Some(last.log_id()),
         last_membership: StoredMembership::new(Some(last.log_id()), membership),
     };
-    let snapshot = snapshot::write(folder, &meta, &store.to_snapshot(), store.encoding())?;
-    Newest::default().publish(folder, &meta, snapshot)?;
+    let snapshot = snapshot::write(directory, &meta, &store.to_snapshot(), store.encoding())?;
+    Newest::default().publish(directory, &meta, snapshot)?;
     let state = State {
         vote: Some(StoredVote(term + 1, id, true)),
         committed: Some(last),
         purged: Some(last),
     };
-    Segment::create(folder, 0, &state).map(drop)
+    Segment::create(directory, 0, &state).map(drop)
 }

@@ -51,7 +51,7 @@ pub enum Piece {
 }
 
 impl Index {
-    /// Combines the segments of a folder, given in order of their sequence numbers.
+    /// Combines the segments of a directory, given in order of their sequence numbers.
     pub fn assemble(listed: Vec<IndexedSegment>) -> io::Result<Self> {
         let mut segments: VecDeque<IndexedSegment> = VecDeque::with_capacity(listed.len());
         for next in listed {

@@ -1,10 +1,10 @@
 //! Raft's log: openraft's `RaftLogStorage` over segment files.
 //!
-//! Owns: the log in the `raft/` folder. An appended entry is readable at once and acknowledged
+//! Owns: the log in the `raft/` directory. An appended entry is readable at once and acknowledged
 //! after the sync.
 //! Never: writes files itself (`writer`).
 
-use super::disk::Folder;
+use super::disk::Directory;
 use super::index::{Index, IndexedSegment, read_pieces};
 use super::segment::{EXTENSION, Segment};
 use super::space::Space;
@@ -94,16 +94,16 @@ impl<RT: AsyncRuntime> WriterHandle<RT> {
 }
 
 impl<RT: AsyncRuntime> LogStore<RT> {
-    /// Opens the log of a folder, or creates it.
-    pub fn open(folder: &Folder, space: Arc<Space>) -> io::Result<(Self, WriterHandle<RT>)> {
-        let lock = hold(folder)?;
-        folder.remove_temporary()?;
+    /// Opens the log of a directory, or creates it.
+    pub fn open(directory: &Directory, space: Arc<Space>) -> io::Result<(Self, WriterHandle<RT>)> {
+        let lock = hold(directory)?;
+        directory.remove_temporary()?;
         let mut listed = Vec::new();
-        let paths = folder.with_extension(EXTENSION)?;
-        let mark = Mark::read(folder);
+        let paths = directory.with_extension(EXTENSION)?;
+        let mark = Mark::read(directory);
         let (mut sealed, mut sequence) = (true, 0);
         for (place, path) in paths.iter().enumerate() {
-            let opened = Segment::open(folder, path, place + 1 == paths.len(), mark)?;
+            let opened = Segment::open(directory, path, place + 1 == paths.len(), mark)?;
             if opened.cut > 0 {
                 info!(path = %path.display(), bytes = opened.cut, "removed an incomplete write from the end of the log");
             }
@@ -115,13 +115,13 @@ impl<RT: AsyncRuntime> LogStore<RT> {
             });
         }
         if let Some(mark) = mark.filter(|mark| mark.sequence >= sequence) {
-            return Err(mark.lost(&Segment::path(folder, mark.sequence), 0));
+            return Err(mark.lost(&Segment::path(directory, mark.sequence), 0));
         }
         if sealed {
             let state = listed
                 .last()
                 .map_or(State::default(), |newest| newest.contents.state);
-            let (segment, end) = Segment::create(folder, sequence, &state)?;
+            let (segment, end) = Segment::create(directory, sequence, &state)?;
             listed.push(IndexedSegment {
                 segment: Arc::new(segment),
                 contents: super::segment::Contents {
@@ -139,8 +139,8 @@ impl<RT: AsyncRuntime> LogStore<RT> {
             return Err(io::Error::other("the log has no segment"));
         };
         let index = Arc::new(Mutex::new(index));
-        let writer = Writer::new(folder.clone(), index.clone(), space, active, end);
-        if folder.disk.pace().is_some() {
+        let writer = Writer::new(directory.clone(), index.clone(), space, active, end);
+        if directory.disk.pace().is_some() {
             let (operations, queue) = Types::<RT>::mpsc(MAX_QUEUED);
             let task = Types::<RT>::spawn(async move {
                 writer.run_here::<RT>(queue).await;
@@ -220,13 +220,13 @@ fn closed() -> io::Error {
     io::Error::new(io::ErrorKind::BrokenPipe, "the log is closed")
 }
 
-/// Locks the folder until the writer ends. Two writers would destroy the log.
-fn hold(folder: &Folder) -> io::Result<Box<dyn Any + Send>> {
-    let lock = folder.disk.lock(&folder.path.join("lock"));
+/// Locks the directory until the writer ends. Two writers would destroy the log.
+fn hold(directory: &Directory) -> io::Result<Box<dyn Any + Send>> {
+    let lock = directory.disk.lock(&directory.path.join("lock"));
     lock.map_err(|err| {
         io::Error::new(
             io::ErrorKind::WouldBlock,
-            format!("the log in {} is in use: {err}", folder.path.display()),
+            format!("the log in {} is in use: {err}", directory.path.display()),
         )
     })
 }

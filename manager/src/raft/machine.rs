@@ -5,7 +5,7 @@
 //! unknown form stops Raft with a clear error; it is never skipped.
 //! Never: decides the effect of an entry (`Store::apply`).
 
-use super::disk::Folder;
+use super::disk::Directory;
 use super::ordered::Ordered;
 use super::reversion::Reversion;
 use super::snapshot::{self, Newest, Reader, SnapshotFile};
@@ -197,7 +197,7 @@ impl View {
 
 /// State machine of one running Raft.
 pub struct Machine<RT> {
-    folder: Folder,
+    directory: Directory,
     view: Arc<View>,
     state: State,
     runtime: PhantomData<fn() -> RT>,
@@ -205,10 +205,10 @@ pub struct Machine<RT> {
 
 impl<RT: AsyncRuntime> Machine<RT> {
     /// Starts empty; openraft then installs the snapshot and applies the log after it.
-    pub fn open(folder: Folder, view: Arc<View>) -> io::Result<Self> {
-        view.snapshots.load(&folder)?;
+    pub fn open(directory: Directory, view: Arc<View>) -> io::Result<Self> {
+        view.snapshots.load(&directory)?;
         Ok(Self {
-            folder,
+            directory,
             view,
             state: State::default(),
             runtime: PhantomData,
@@ -249,9 +249,9 @@ impl<RT: AsyncRuntime> Machine<RT> {
     /// Checks the free space against the size of the last snapshot.
     fn has_room(&self) -> bool {
         let needed = self.view.snapshot().map_or(0, |(_, bytes)| bytes) + SNAPSHOT_MARGIN_BYTES;
-        self.folder
+        self.directory
             .disk
-            .free(&self.folder.path)
+            .free(&self.directory.path)
             .is_ok_and(|free| free >= needed)
     }
 }
@@ -293,7 +293,7 @@ impl<RT: AsyncRuntime> RaftStateMachine<Types<RT>> for Machine<RT> {
 
     async fn get_snapshot_builder(&mut self) -> Builder<RT> {
         Builder {
-            folder: self.folder.clone(),
+            directory: self.directory.clone(),
             view: self.view.clone(),
             state: self.state.clone(),
             runtime: PhantomData,
@@ -305,10 +305,11 @@ impl<RT: AsyncRuntime> RaftStateMachine<Types<RT>> for Machine<RT> {
         meta: &SnapshotMeta,
         snapshot: SnapshotFile,
     ) -> io::Result<()> {
-        let (folder, view, published) = (self.folder.clone(), self.view.clone(), meta.clone());
+        let (directory, view, published) =
+            (self.directory.clone(), self.view.clone(), meta.clone());
         let install = move || {
             let name = snapshot.path.display().to_string();
-            let tables = Reader::open(&folder, &snapshot.path)?.state()?;
+            let tables = Reader::open(&directory, &snapshot.path)?.state()?;
             let store = Store::from_snapshot(tables).map_err(|err| {
                 io::Error::new(
                     io::ErrorKind::InvalidData,
@@ -316,7 +317,7 @@ impl<RT: AsyncRuntime> RaftStateMachine<Types<RT>> for Machine<RT> {
                 )
             })?;
             view.snapshots
-                .publish(&folder, &published, snapshot)
+                .publish(&directory, &published, snapshot)
                 .map(|_| store)
         };
         let store = Types::<RT>::spawn_blocking(install).await??;
@@ -347,7 +348,7 @@ impl<RT: AsyncRuntime> RaftStateMachine<Types<RT>> for Machine<RT> {
 
 /// Writes a snapshot of one state while the state machine continues.
 pub struct Builder<RT> {
-    folder: Folder,
+    directory: Directory,
     view: Arc<View>,
     state: State,
     runtime: PhantomData<fn() -> RT>,
@@ -363,10 +364,13 @@ impl<RT: AsyncRuntime> RaftSnapshotBuilder<Types<RT>> for Builder<RT> {
             last_log_id: self.state.last,
             last_membership: self.state.membership.clone(),
         };
-        let (folder, written, store) =
-            (self.folder.clone(), meta.clone(), self.state.store.clone());
+        let (directory, written, store) = (
+            self.directory.clone(),
+            meta.clone(),
+            self.state.store.clone(),
+        );
         let write =
-            move || snapshot::write(&folder, &written, &store.to_snapshot(), store.encoding());
+            move || snapshot::write(&directory, &written, &store.to_snapshot(), store.encoding());
         let snapshot = Types::<RT>::spawn_blocking(write).await??;
         info!(
             bytes = snapshot.bytes,
@@ -375,8 +379,8 @@ impl<RT: AsyncRuntime> RaftSnapshotBuilder<Types<RT>> for Builder<RT> {
         );
         // A newer snapshot may have arrived from the leader in the meantime. That one is kept and
         // reported to openraft.
-        let (folder, view) = (self.folder.clone(), self.view.clone());
-        let publish = move || view.snapshots.publish(&folder, &meta, snapshot);
+        let (directory, view) = (self.directory.clone(), self.view.clone());
+        let publish = move || view.snapshots.publish(&directory, &meta, snapshot);
         let (meta, snapshot) = Types::<RT>::spawn_blocking(publish).await??;
         Ok(Snapshot { meta, snapshot })
     }

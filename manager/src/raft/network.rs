@@ -11,7 +11,7 @@ use super::timing;
 use super::transport::{Failure, Lane, Transport};
 use super::types::{Leader, RaftId, Types, Vote};
 use super::wire::{Append, Ballot, PeerRequest, Reply};
-use crate::raft::disk::Folder;
+use crate::raft::disk::Directory;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
@@ -37,7 +37,7 @@ const BACKOFF: Duration = Duration::from_millis(50);
 pub struct Network {
     links: Arc<dyn Transport>,
     /// Location of the snapshots.
-    folder: Folder,
+    directory: Directory,
 }
 
 /// Client of one other manager.
@@ -50,13 +50,13 @@ pub struct Peer {
 
 impl Network {
     /// Uses these connections.
-    pub fn new(links: Arc<dyn Transport>, folder: Folder) -> Self {
-        Self { links, folder }
+    pub fn new(links: Arc<dyn Transport>, directory: Directory) -> Self {
+        Self { links, directory }
     }
 
     /// Reaches no other manager, for tests.
-    pub fn alone(folder: Folder) -> Self {
-        Self::new(Arc::new(Links::new(Arc::new(View::default()))), folder)
+    pub fn alone(directory: Directory) -> Self {
+        Self::new(Arc::new(Links::new(Arc::new(View::default()))), directory)
     }
 }
 
@@ -182,7 +182,8 @@ impl<RT: AsyncRuntime> RaftNetworkV2<Types<RT>> for Peer {
                 "the snapshot cannot be read: {err}"
             ))))
         };
-        let reader = Reader::open(&self.network.folder, &snapshot.snapshot.path).map_err(unread)?;
+        let reader =
+            Reader::open(&self.network.directory, &snapshot.snapshot.path).map_err(unread)?;
         let request = PeerRequest::Snapshot {
             vote: StoredVote::of(&vote),
             meta: Meta::of(&snapshot.meta),

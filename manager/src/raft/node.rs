@@ -2,11 +2,11 @@
 //!
 //! Invariants: a restarted leader needs a new election, because its state machine is in memory and
 //! could be older than the log. A manager with a reverted log stands for no election (`reversion`).
-//! The Raft id belongs to the folder.
+//! The Raft id belongs to the directory.
 
 use super::RaftOf;
 use super::compact::Compactor;
-use super::disk::Folder;
+use super::disk::Directory;
 use super::log::{LogStore, WriterHandle};
 use super::machine::{Machine, View};
 use super::snapshot::SnapshotFile;
@@ -41,7 +41,7 @@ const MAX_CALLS: u64 = 1_024;
 const SNAPSHOT_MS: u64 = 60_000;
 /// Timeout for a sole voter to become leader. That takes two syncs, so the disk is not responding.
 const LEAD_TIMEOUT: Duration = Duration::from_secs(10);
-/// File in `raft/` with the Raft id; written last when the folder is created.
+/// File in `raft/` with the Raft id; written last when the directory is created.
 const ID_FILE: &str = "id.json";
 const ID_FORMAT: u32 = 1;
 
@@ -66,10 +66,10 @@ impl Timing {
     }
 }
 
-/// Folder and settings of a Raft node.
+/// Directory and settings of a Raft node.
 #[derive(Debug, Clone)]
 pub struct RaftConfig {
-    pub folder: Folder,
+    pub directory: Directory,
     pub id: RaftId,
     /// Name of the cluster in openraft's messages.
     pub cluster: String,
@@ -82,9 +82,9 @@ struct IdFile {
     raft_id: RaftId,
 }
 
-/// Creates a `raft/` folder with a new Raft id.
-pub fn mint(folder: &Path) -> io::Result<RaftId> {
-    files::create_folder(folder)?;
+/// Creates a `raft/` directory with a new Raft id.
+pub fn mint(directory: &Path) -> io::Result<RaftId> {
+    files::create_directory(directory)?;
     // JSON readers only keep integers up to 2^53 exactly, and the id is part of the API.
     let id = (u64::from_le_bytes(super::crypto::random()?) >> 11).max(1);
     let json = serde_json::to_vec(&IdFile {
@@ -92,13 +92,13 @@ pub fn mint(folder: &Path) -> io::Result<RaftId> {
         raft_id: id,
     })
     .map_err(io::Error::other)?;
-    files::write_private(&folder.join(ID_FILE), &json)?;
+    files::write_private(&directory.join(ID_FILE), &json)?;
     Ok(id)
 }
 
-/// Reads the Raft id of a folder. Returns `None` if the folder is missing or incomplete.
-pub fn read_id(folder: &Path) -> io::Result<Option<RaftId>> {
-    let path = folder.join(ID_FILE);
+/// Reads the Raft id of a directory. Returns `None` if the directory is missing or incomplete.
+pub fn read_id(directory: &Path) -> io::Result<Option<RaftId>> {
+    let path = directory.join(ID_FILE);
     let json = match std::fs::read(&path) {
         Ok(json) => json,
         Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -119,9 +119,9 @@ pub fn read_id(folder: &Path) -> io::Result<Option<RaftId>> {
     }
 }
 
-/// Refuses a folder without a Raft id that has a log: the id was lost, and the log must stay.
-pub fn check_unused(folder: &Path) -> io::Result<()> {
-    let mut entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+/// Refuses a directory without a Raft id that has a log: the id was lost, and the log must stay.
+pub fn check_unused(directory: &Path) -> io::Result<()> {
+    let mut entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     if entries.any(|entry| {
         entry
             .path()
@@ -130,7 +130,7 @@ pub fn check_unused(folder: &Path) -> io::Result<()> {
     }) {
         return Err(io::Error::other(format!(
             "{} is missing",
-            folder.join(ID_FILE).display()
+            directory.join(ID_FILE).display()
         )));
     }
     Ok(())
@@ -146,16 +146,16 @@ pub struct Node<RT: AsyncRuntime> {
 }
 
 impl<RT: AsyncRuntime> Node<RT> {
-    /// Opens the folder and starts Raft. Must be called on Raft's runtime.
+    /// Opens the directory and starts Raft. Must be called on Raft's runtime.
     pub async fn open<N>(raft_config: &RaftConfig, view: Arc<View>, network: N) -> io::Result<Self>
     where
         N: RaftNetworkFactory<Types<RT>>,
         N::Network: NetSnapshot<Types<RT>, SnapshotData = SnapshotFile>,
     {
-        let space = Arc::new(Space::open(&raft_config.folder));
-        let (log, writer) = LogStore::<RT>::open(&raft_config.folder, space.clone())?;
-        let machine = Machine::open(raft_config.folder.clone(), view.clone())?;
-        view.reversion.load(&raft_config.folder)?;
+        let space = Arc::new(Space::open(&raft_config.directory));
+        let (log, writer) = LogStore::<RT>::open(&raft_config.directory, space.clone())?;
+        let machine = Machine::open(raft_config.directory.clone(), view.clone())?;
+        view.reversion.load(&raft_config.directory)?;
         let raft = Raft::new(
             raft_config.id,
             Arc::new(settings(&raft_config.cluster, raft_config.timing)?),
@@ -172,7 +172,7 @@ impl<RT: AsyncRuntime> Node<RT> {
             log: log.clone(),
             view,
             space: space.clone(),
-            sizes: raft_config.folder.sizes,
+            sizes: raft_config.directory.sizes,
         };
         let _task = Types::<RT>::spawn(compactor.run(stop.clone()));
         Ok(Self {

@@ -12,7 +12,7 @@
 //! Never: detects a loss that no living leader knows of. Such a manager counts as one that was
 //! offline.
 
-use super::disk::Folder;
+use super::disk::Directory;
 use super::ordered::Ordered;
 use super::stored::{self, StoredId};
 use crate::files;
@@ -38,12 +38,12 @@ pub struct Reversion {
 
 impl Reversion {
     /// Loads the missing entry that was recorded before the last close.
-    pub fn load(&self, folder: &Folder) -> io::Result<()> {
-        let missing = match folder.disk.open(&folder.path.join(FILE)) {
+    pub fn load(&self, directory: &Directory) -> io::Result<()> {
+        let missing = match directory.disk.open(&directory.path.join(FILE)) {
             Ok(file) => {
                 let mut bytes = vec![0; usize::try_from(file.length()?).unwrap_or_default()];
                 file.read_at(&mut bytes, 0)?;
-                let named = |err| format!("{}: {err}", folder.path.join(FILE).display());
+                let named = |err| format!("{}: {err}", directory.path.join(FILE).display());
                 Some(
                     stored::read(&bytes)
                         .map_err(named)
@@ -71,7 +71,7 @@ impl Reversion {
 
     /// Handles a heartbeat of the current leader. `known` is the last entry that this manager has
     /// acknowledged to it, and `has` whether the log contains that entry.
-    pub fn heartbeat(&self, folder: &Folder, known: Option<StoredId>, has: bool) {
+    pub fn heartbeat(&self, directory: &Directory, known: Option<StoredId>, has: bool) {
         let mut missing = self.missing();
         let changed = match (*missing, known) {
             (None, Some(known)) if !has => {
@@ -86,7 +86,7 @@ impl Reversion {
         };
         if changed != *missing {
             // Blocks for a few bytes, at most twice per restored backup: not worth another thread.
-            if let Err(err) = write(folder, changed) {
+            if let Err(err) = write(directory, changed) {
                 warn!(%err, "recording the restored state failed; do not restart this manager before it has caught up");
             }
             *missing = changed;
@@ -99,19 +99,19 @@ impl Reversion {
     }
 }
 
-fn write(folder: &Folder, missing: Option<StoredId>) -> io::Result<()> {
-    let path = folder.path.join(FILE);
+fn write(directory: &Directory, missing: Option<StoredId>) -> io::Result<()> {
+    let path = directory.path.join(FILE);
     let Some(missing) = missing else {
-        folder.disk.remove(&path)?;
-        return folder.disk.sync_folder(&folder.path);
+        directory.disk.remove(&path)?;
+        return directory.disk.sync_directory(&directory.path);
     };
     let mut bytes = Vec::new();
     stored::write(&mut bytes, &missing)?;
     let temporary = files::temporary(&path);
-    let file = folder.disk.create(&temporary)?;
+    let file = directory.disk.create(&temporary)?;
     file.write_at(&bytes, 0)?;
     file.sync()?;
-    folder.publish(&temporary, &path)
+    directory.publish(&temporary, &path)
 }
 
 #[cfg(test)]
@@ -121,8 +121,8 @@ mod tests {
 
     #[tokio::test]
     async fn restored_manager_votes_after_catching_up() {
-        let folder = tempfile::tempdir().unwrap();
-        let at = Folder::of_machine(folder.path().to_owned(), DataKey::generate(1).unwrap());
+        let directory = tempfile::tempdir().unwrap();
+        let at = Directory::of_machine(directory.path().to_owned(), DataKey::generate(1).unwrap());
         let reversion = Reversion::default();
         reversion.load(&at).unwrap();
         // A new leader has not received an acknowledgement yet; with the next heartbeat it has.
@@ -144,6 +144,6 @@ mod tests {
             restarted.heartbeat(&at, known, true);
             assert_eq!(restarted.is_behind(), behind, "{known:?}");
         }
-        assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
     }
 }

@@ -10,7 +10,7 @@
 //! Never: handles more than one file (`index`).
 
 use super::crypto::FileKey;
-use super::disk::{Folder, Handle};
+use super::disk::{Directory, Handle};
 use super::file_header::{self, FILE_HEADER_BYTES, part};
 use super::record::{self, HEADER_BYTES, Header, Kind};
 use super::stored::{self, State};
@@ -112,32 +112,32 @@ impl Contents {
 
 impl Segment {
     /// Returns the file of the segment with this number.
-    pub fn path(folder: &Folder, sequence: u64) -> PathBuf {
-        folder.path.join(format!("{sequence:016x}.{EXTENSION}"))
+    pub fn path(directory: &Directory, sequence: u64) -> PathBuf {
+        directory.path.join(format!("{sequence:016x}.{EXTENSION}"))
     }
 
     /// Creates a segment whose first record is `state`. Also returns its length.
-    pub fn create(folder: &Folder, sequence: u64, state: &State) -> io::Result<(Self, u64)> {
-        let (mut bytes, file_key) = file_header::make(MAGIC, sequence, &folder.key, PURPOSE)?;
+    pub fn create(directory: &Directory, sequence: u64, state: &State) -> io::Result<(Self, u64)> {
+        let (mut bytes, file_key) = file_header::make(MAGIC, sequence, &directory.key, PURPOSE)?;
         record::write(
             &mut bytes,
             &file_key,
-            (folder.key.id, Kind::State, 0, 0),
+            (directory.key.id, Kind::State, 0, 0),
             |out| stored::write(out, state),
         )?;
-        let path = Self::path(folder, sequence);
+        let path = Self::path(directory, sequence);
         let temporary = files::temporary(&path);
-        let file = folder.disk.create(&temporary)?;
+        let file = directory.disk.create(&temporary)?;
         file.write_at(&bytes, 0)?;
         file.sync()?;
-        folder.publish(&temporary, &path)?;
+        directory.publish(&temporary, &path)?;
         Ok((
             Self {
                 sequence,
                 path,
                 file,
                 key: file_key,
-                key_id: folder.key.id,
+                key_id: directory.key.id,
             },
             bytes.len() as u64,
         ))
@@ -145,12 +145,12 @@ impl Segment {
 
     /// Opens a segment and reads its records. Only the `last` one may have a torn end.
     pub fn open(
-        folder: &Folder,
+        directory: &Directory,
         path: &Path,
         last: bool,
         mark: Option<Mark>,
     ) -> io::Result<OpenedSegment> {
-        let segment = Self::open_header(folder, path)?;
+        let segment = Self::open_header(directory, path)?;
         if let Some((contents, end)) = segment.read_index()? {
             return Ok(OpenedSegment {
                 segment,
@@ -185,8 +185,8 @@ impl Segment {
         })
     }
 
-    fn open_header(folder: &Folder, path: &Path) -> io::Result<Self> {
-        let file = folder.disk.open(path)?;
+    fn open_header(directory: &Directory, path: &Path) -> io::Result<Self> {
+        let file = directory.disk.open(path)?;
         let mut bytes = [0; FILE_HEADER_BYTES];
         let damaged = |what: &str| {
             io::Error::new(
@@ -196,14 +196,14 @@ impl Segment {
         };
         file.read_at(&mut bytes, 0)
             .map_err(|_| damaged("it is too short"))?;
-        let (sequence, file_key) = file_header::check(&bytes, MAGIC, &folder.key, PURPOSE)
+        let (sequence, file_key) = file_header::check(&bytes, MAGIC, &directory.key, PURPOSE)
             .map_err(|what| damaged(&what))?;
         Ok(Self {
             sequence,
             path: path.to_owned(),
             file,
             key: file_key,
-            key_id: folder.key.id,
+            key_id: directory.key.id,
         })
     }
 

@@ -12,7 +12,7 @@ mod chunks;
 
 pub use chunks::{Meta, Reader};
 
-use super::disk::Folder;
+use super::disk::Directory;
 use super::types::SnapshotMeta;
 use crate::files;
 use chunks::Chunks;
@@ -32,7 +32,7 @@ pub struct SnapshotFile {
     pub bytes: u64,
 }
 
-/// Newest snapshot of a folder. Snapshots that this manager writes and those that it receives from
+/// Newest snapshot of a directory. Snapshots that this manager writes and those that it receives from
 /// a leader are both published here.
 #[derive(Default)]
 pub struct Newest {
@@ -42,11 +42,11 @@ pub struct Newest {
 }
 
 impl Newest {
-    /// Finds the current snapshot of a folder.
-    pub fn load(&self, folder: &Folder) -> io::Result<()> {
+    /// Finds the current snapshot of a directory.
+    pub fn load(&self, directory: &Directory) -> io::Result<()> {
         let _publishing = self.publishing.lock();
-        let found = newest(folder)?
-            .map(|file| Ok::<_, io::Error>((Reader::open(folder, &file.path)?.meta, file)))
+        let found = newest(directory)?
+            .map(|file| Ok::<_, io::Error>((Reader::open(directory, &file.path)?.meta, file)))
             .transpose()?;
         self.set(found);
         Ok(())
@@ -57,11 +57,11 @@ impl Newest {
         self.current.read().clone()
     }
 
-    /// Renames a complete snapshot to its final name and removes the others. If the folder has a
+    /// Renames a complete snapshot to its final name and removes the others. If the directory has a
     /// newer one, removes this one instead. Returns the newest. Blocks.
     pub fn publish(
         &self,
-        folder: &Folder,
+        directory: &Directory,
         meta: &SnapshotMeta,
         snapshot: SnapshotFile,
     ) -> io::Result<(SnapshotMeta, SnapshotFile)> {
@@ -72,18 +72,18 @@ impl Newest {
         {
             // At start openraft installs the snapshot that is already published.
             if newer.1.path != snapshot.path {
-                folder.disk.remove(&snapshot.path)?;
+                directory.disk.remove(&snapshot.path)?;
             }
             return Ok(newer);
         }
-        let path = path_of(folder, meta);
-        if let Err(err) = folder.publish(&snapshot.path, &path) {
-            let _ = folder.disk.remove(&snapshot.path);
+        let path = path_of(directory, meta);
+        if let Err(err) = directory.publish(&snapshot.path, &path) {
+            let _ = directory.disk.remove(&snapshot.path);
             return Err(err);
         }
         let published = (meta.clone(), SnapshotFile { path, ..snapshot });
         self.set(Some(published.clone()));
-        keep_only(folder, &published.1.path)?;
+        keep_only(directory, &published.1.path)?;
         Ok(published)
     }
 
@@ -94,23 +94,23 @@ impl Newest {
 
 /// Writes a snapshot of `state` under a temporary name.
 pub fn write<T: Serialize>(
-    folder: &Folder,
+    directory: &Directory,
     meta: &SnapshotMeta,
     state: &T,
     encoding: Encoding,
 ) -> io::Result<SnapshotFile> {
-    let mut incoming = Incoming::begin(folder, meta)?;
+    let mut incoming = Incoming::begin(directory, meta)?;
     encoding.write(&mut incoming.chunks, state)?;
     incoming.end()
 }
 
 /// Returns the final name of a snapshot.
-fn path_of(folder: &Folder, meta: &SnapshotMeta) -> PathBuf {
+fn path_of(directory: &Directory, meta: &SnapshotMeta) -> PathBuf {
     let (term, index) = meta
         .last_log_id
         .as_ref()
         .map_or((0, 0), |id| (id.leader_id.term, id.index));
-    folder
+    directory
         .path
         .join(format!("{index:016x}-{term:016x}.{EXTENSION}"))
 }
@@ -124,7 +124,7 @@ pub struct Incoming {
 
 /// Temporary file that is removed unless it is completed.
 struct Temporary {
-    folder: Folder,
+    directory: Directory,
     path: PathBuf,
     whole: bool,
 }
@@ -132,7 +132,7 @@ struct Temporary {
 impl Drop for Temporary {
     fn drop(&mut self) {
         if !self.whole {
-            let _ = self.folder.disk.remove(&self.path);
+            let _ = self.directory.disk.remove(&self.path);
         }
     }
 }
@@ -140,16 +140,16 @@ impl Drop for Temporary {
 impl Incoming {
     /// Creates the file under a unique name: two snapshots of one state may be written at the same
     /// time.
-    pub fn begin(folder: &Folder, meta: &SnapshotMeta) -> io::Result<Self> {
+    pub fn begin(directory: &Directory, meta: &SnapshotMeta) -> io::Result<Self> {
         let chance = u64::from_le_bytes(super::crypto::random()?);
         let path =
-            files::temporary(&path_of(folder, meta).with_extension(format!("{chance:016x}")));
+            files::temporary(&path_of(directory, meta).with_extension(format!("{chance:016x}")));
         let file = Temporary {
-            folder: folder.clone(),
+            directory: directory.clone(),
             path,
             whole: false,
         };
-        let chunks = Chunks::begin(folder, &file.path, meta)?;
+        let chunks = Chunks::begin(directory, &file.path, meta)?;
         Ok(Self { file, chunks })
     }
 
@@ -170,26 +170,26 @@ impl Incoming {
     }
 }
 
-/// Finds the newest snapshot of a folder.
-pub fn newest(folder: &Folder) -> io::Result<Option<SnapshotFile>> {
-    let newest = folder.with_extension(EXTENSION)?.pop();
+/// Finds the newest snapshot of a directory.
+pub fn newest(directory: &Directory) -> io::Result<Option<SnapshotFile>> {
+    let newest = directory.with_extension(EXTENSION)?.pop();
     newest
         .map(|path| {
             Ok(SnapshotFile {
-                bytes: folder.disk.open(&path)?.length()?,
+                bytes: directory.disk.open(&path)?.length()?,
                 path,
             })
         })
         .transpose()
 }
 
-/// Removes all snapshots of a folder except one.
-fn keep_only(folder: &Folder, kept: &Path) -> io::Result<()> {
-    folder
+/// Removes all snapshots of a directory except one.
+fn keep_only(directory: &Directory, kept: &Path) -> io::Result<()> {
+    directory
         .with_extension(EXTENSION)?
         .iter()
         .filter(|path| *path != kept)
-        .try_for_each(|path| folder.disk.remove(path))
+        .try_for_each(|path| directory.disk.remove(path))
 }
 
 #[cfg(test)]
@@ -204,8 +204,8 @@ mod tests {
     /// leader.
     #[test]
     fn an_older_snapshot_never_replaces_a_newer_one() {
-        let folder = tempfile::tempdir().unwrap();
-        let at = Folder::of_machine(folder.path().to_owned(), DataKey::generate(1).unwrap());
+        let directory = tempfile::tempdir().unwrap();
+        let at = Directory::of_machine(directory.path().to_owned(), DataKey::generate(1).unwrap());
         let meta = |index| SnapshotMeta {
             last_log_id: Some(StoredId(2, 1, index).log_id()),
             ..SnapshotMeta::default()
@@ -229,7 +229,7 @@ mod tests {
             "received"
         );
         assert_eq!(
-            std::fs::read_dir(folder.path()).unwrap().count(),
+            std::fs::read_dir(directory.path()).unwrap().count(),
             1,
             "the older one is gone"
         );
@@ -238,7 +238,7 @@ mod tests {
         newest.publish(&at, &meta(901), next).unwrap();
         drop(Incoming::begin(&at, &meta(1_000)).unwrap());
         assert_eq!(
-            std::fs::read_dir(folder.path()).unwrap().count(),
+            std::fs::read_dir(directory.path()).unwrap().count(),
             1,
             "nothing is left of one that was broken off"
         );
@@ -249,8 +249,8 @@ mod tests {
 
     #[test]
     fn snapshots_round_trip_and_damaged_ones_are_refused() {
-        let folder = tempfile::tempdir().unwrap();
-        let at = Folder::of_machine(folder.path().to_owned(), DataKey::generate(1).unwrap());
+        let directory = tempfile::tempdir().unwrap();
+        let at = Directory::of_machine(directory.path().to_owned(), DataKey::generate(1).unwrap());
         let meta = SnapshotMeta {
             last_log_id: Some(StoredId(2, 1, 77).log_id()),
             ..SnapshotMeta::default()
@@ -265,7 +265,7 @@ mod tests {
         assert_eq!(reader.state::<Vec<String>>().unwrap(), state);
         assert!(
             Reader::open(
-                &Folder {
+                &Directory {
                     key: DataKey::generate(1).unwrap(),
                     ..at.clone()
                 },

@@ -4,7 +4,7 @@
 //! reason.
 //! Never: refuses a write itself (`leader`).
 
-use super::disk::{Disk, Folder};
+use super::disk::{Directory, Disk};
 use crate::files;
 use std::io;
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ use tracing::warn;
 /// the small snapshot that allows a purge.
 pub const RESERVE_BYTES: usize = 4 * 1024 * 1024;
 
-/// Reserve of one `raft/` folder.
+/// Reserve of one `raft/` directory.
 pub struct Space {
     disk: Arc<dyn Disk>,
     path: PathBuf,
@@ -25,10 +25,10 @@ pub struct Space {
 
 impl Space {
     /// Allocates the reserve if there is room.
-    pub fn open(folder: &Folder) -> Self {
+    pub fn open(directory: &Directory) -> Self {
         let space = Self {
-            disk: folder.disk.clone(),
-            path: folder.path.join("reserve"),
+            disk: directory.disk.clone(),
+            path: directory.path.join("reserve"),
             low: AtomicBool::new(true),
         };
         space.restore();
@@ -91,9 +91,9 @@ mod tests {
 
     #[test]
     fn reserve_is_released_once_and_restored() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let key = super::super::crypto::DataKey::new(1, [9; 32]);
-        let space = Space::open(&Folder::of_machine(folder.path().to_owned(), key));
+        let space = Space::open(&Directory::of_machine(directory.path().to_owned(), key));
         assert!(!space.is_low());
         assert!(space.release());
         assert!(space.is_low());

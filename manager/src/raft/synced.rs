@@ -7,7 +7,7 @@
 //! Invariant: it is written after each sync of the log and never synced itself. So it costs no wait,
 //! and may be behind the log or unreadable after a power loss, but is never ahead of it.
 
-use super::disk::{Folder, Handle};
+use super::disk::{Directory, Handle};
 use super::file_header::part;
 use std::io;
 use std::path::Path;
@@ -23,10 +23,10 @@ pub struct Mark {
 }
 
 impl Mark {
-    /// Reads the mark of a folder, if it has a valid one.
-    pub fn read(folder: &Folder) -> Option<Self> {
+    /// Reads the mark of a directory, if it has a valid one.
+    pub fn read(directory: &Directory) -> Option<Self> {
         let mut bytes = [0; CHECKED + 4];
-        let file = folder.disk.open(&folder.path.join(FILE)).ok()?;
+        let file = directory.disk.open(&directory.path.join(FILE)).ok()?;
         file.read_at(&mut bytes, 0).ok()?;
         (crc32fast::hash(&bytes[..CHECKED]).to_le_bytes() == bytes[CHECKED..]).then(|| Self {
             sequence: u64::from_le_bytes(part(&bytes, 0)),
@@ -35,10 +35,14 @@ impl Mark {
     }
 
     /// Writes the mark; `file` stays open for the next one.
-    pub fn write(self, folder: &Folder, file: &mut Option<Box<dyn Handle>>) -> io::Result<()> {
+    pub fn write(
+        self,
+        directory: &Directory,
+        file: &mut Option<Box<dyn Handle>>,
+    ) -> io::Result<()> {
         let file = match file {
             Some(file) => file,
-            None => file.insert(folder.disk.create(&folder.path.join(FILE))?),
+            None => file.insert(directory.disk.create(&directory.path.join(FILE))?),
         };
         let mut bytes = [self.sequence.to_le_bytes(), self.end.to_le_bytes()].concat();
         bytes.extend(crc32fast::hash(&bytes).to_le_bytes());

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use wsw_api::entry::{ApplyResult, Entry};
 use wsw_planner::Encoding;
 
-/// Id of a Raft member, created with its `raft/` folder and never reused: an id that returns with
+/// Id of a Raft member, created with its `raft/` directory and never reused: an id that returns with
 /// an empty log can split the cluster.
 pub type RaftId = u64;
 /// Proposer of an entry. Candidates of the same term are ordered by id, so a split vote costs no

@@ -8,7 +8,7 @@
 //! trusted; the log is then reopened. A full disk first releases the reserve (`space`), and only
 //! then fails a write.
 
-use super::disk::{Folder, Handle};
+use super::disk::{Directory, Handle};
 use super::index::Index;
 use super::record::{self, Kind};
 use super::segment::Segment;
@@ -73,7 +73,7 @@ struct Batch {
 
 /// State of the writer.
 pub struct Writer {
-    folder: Folder,
+    directory: Directory,
     index: Arc<Mutex<Index>>,
     space: Arc<Space>,
     active: Arc<Segment>,
@@ -90,7 +90,7 @@ pub struct Writer {
 impl Writer {
     /// Continues at offset `end` of the active segment.
     pub fn new(
-        folder: Folder,
+        directory: Directory,
         index: Arc<Mutex<Index>>,
         space: Arc<Space>,
         active: Arc<Segment>,
@@ -98,7 +98,7 @@ impl Writer {
     ) -> Self {
         let state = lock(&index).state;
         Self {
-            folder,
+            directory,
             index,
             space,
             active,
@@ -122,13 +122,13 @@ impl Writer {
         }
     }
 
-    /// Runs as a task, with the write duration of the folder's disk.
+    /// Runs as a task, with the write duration of the directory's disk.
     pub async fn run_here<RT: AsyncRuntime>(
         mut self,
         mut operations: MpscReceiverOf<Types<RT>, Op<RT>>,
     ) {
         while let Some(first) = operations.recv().await {
-            Types::<RT>::sleep(self.folder.disk.pace().unwrap_or_default()).await;
+            Types::<RT>::sleep(self.directory.disk.pace().unwrap_or_default()).await;
             if self.write_queued(first, || operations.try_recv().ok()) {
                 return;
             }
@@ -170,7 +170,7 @@ impl Writer {
                 "the log was closed by an earlier error: {failed}"
             )));
         }
-        if self.end >= self.folder.sizes.segment {
+        if self.end >= self.directory.sizes.segment {
             self.roll()?;
         }
         batch.bytes.reserve(4096);
@@ -183,7 +183,7 @@ impl Writer {
             None => Vec::new(),
         };
         self.write(&seal)?;
-        let create = || Segment::create(&self.folder, self.active.sequence + 1, &self.state);
+        let create = || Segment::create(&self.directory, self.active.sequence + 1, &self.state);
         let (segment, end) = match create() {
             Err(err) if files::is_full(&err) && self.space.release() => create()?,
             created => created?,
@@ -258,7 +258,7 @@ impl Writer {
         record::write(
             &mut batch.bytes,
             &self.active.key,
-            (self.folder.key.id, kind, index, self.end),
+            (self.directory.key.id, kind, index, self.end),
             body,
         )
     }
@@ -273,7 +273,7 @@ impl Writer {
                 end: self.end,
             };
             // An older mark is still true.
-            let _ = mark.write(&self.folder, &mut self.mark);
+            let _ = mark.write(&self.directory, &mut self.mark);
         } else if closing {
             self.active.file.sync()?;
         }
@@ -296,7 +296,7 @@ impl Writer {
             .unwrap_or_default();
         drop(index);
         for segment in dead {
-            if let Err(err) = self.folder.disk.remove(&segment.path) {
+            if let Err(err) = self.directory.disk.remove(&segment.path) {
                 warn!(path = %segment.path.display(), %err, "purged log segment not removed; the next start removes it");
             }
         }

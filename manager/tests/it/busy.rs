@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use wsw_manager::identity::Identity;
-use wsw_manager::raft::disk::{Disk, Folder, Handle, Machine, Sizes};
+use wsw_manager::raft::disk::{Directory, Disk, Handle, Machine, Sizes};
 use wsw_manager::raft::link::Links;
 use wsw_manager::raft::machine::View;
 use wsw_manager::raft::node::{RaftConfig, read_id};
@@ -30,8 +30,8 @@ impl Disk for SlowDisk {
     fn open(&self, path: &Path) -> io::Result<Box<dyn Handle>> {
         Machine.open(path)
     }
-    fn list(&self, folder: &Path) -> io::Result<Vec<PathBuf>> {
-        Machine.list(folder)
+    fn list(&self, directory: &Path) -> io::Result<Vec<PathBuf>> {
+        Machine.list(directory)
     }
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         Machine.rename(from, to)
@@ -39,11 +39,11 @@ impl Disk for SlowDisk {
     fn remove(&self, path: &Path) -> io::Result<()> {
         Machine.remove(path)
     }
-    fn sync_folder(&self, folder: &Path) -> io::Result<()> {
-        Machine.sync_folder(folder)
+    fn sync_directory(&self, directory: &Path) -> io::Result<()> {
+        Machine.sync_directory(directory)
     }
-    fn free(&self, folder: &Path) -> io::Result<u64> {
-        Machine.free(folder)
+    fn free(&self, directory: &Path) -> io::Result<u64> {
+        Machine.free(directory)
     }
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Any + Send>> {
         Machine.lock(path)
@@ -60,7 +60,7 @@ fn start_slowly(root: &Path) -> Manager<TokioRuntime> {
     let view = Arc::new(View::default());
     let raft_config = RaftConfig {
         id: read_id(&path).unwrap().unwrap(),
-        folder: Folder {
+        directory: Directory {
             disk: Arc::new(SlowDisk),
             path,
             key: identity.data_key.clone(),

@@ -13,15 +13,15 @@ struct Disk(tempfile::TempDir);
 impl Disk {
     /// Mounts the file system, which requires root.
     fn mount(mebibytes: u32) -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let size = format!("size={mebibytes}m");
         let mount = Command::new("mount")
             .args(["-t", "tmpfs", "-o", &size, "tmpfs"])
-            .arg(folder.path())
+            .arg(directory.path())
             .output()
             .unwrap();
         assert!(mount.status.success(), "{mount:?}");
-        Self(folder)
+        Self(directory)
     }
     fn root(&self) -> std::path::PathBuf {
         self.0.path().join("data")

@@ -1,7 +1,7 @@
-//! The page in headless Chromium, with screenshots: `browser.js FOLDER [LINK]`.
+//! The page in headless Chromium, with screenshots: `browser.js DIRECTORY [LINK]`.
 //!
 //! Without a link it serves the page itself, with made-up clusters and the server's own content security
-//! policy. With one it looks at a real dashboard. Environment: WSW_PAGE_TOOLS is the folder with
+//! policy. With one it looks at a real dashboard. Environment: WSW_PAGE_TOOLS is the directory with
 //! playwright-core, WSW_CHROMIUM the browser if it is not on the search path.
 
 import assert from "node:assert/strict";
@@ -13,7 +13,7 @@ import { fileURLToPath } from "node:url";
 import { DONE, NAMES, TASKS } from "../page/frames.js";
 import { FAILED, frame, names, node, records, service, STARTING, whole } from "./cluster.js";
 
-const [folder = "screenshots", link] = process.argv.slice(2);
+const [directory = "screenshots", link] = process.argv.slice(2);
 const TOKEN = "0123456789abcdef0123456789abcdef";
 const MARKUP = "<img src=x onerror=alert(1)>";
 const KINDS = { css: "text/css", html: "text/html", js: "text/javascript", svg: "image/svg+xml" };
@@ -106,9 +106,9 @@ class Mock {
 
 /** Finds the browser. */
 function browserPath() {
-  const folders = (process.env.PATH ?? "").split(delimiter);
+  const directories = (process.env.PATH ?? "").split(delimiter);
   const found = ["chromium", "chromium-browser", "google-chrome"]
-    .flatMap((name) => folders.map((place) => join(place, name)))
+    .flatMap((name) => directories.map((place) => join(place, name)))
     .find((path) => {
       try {
         accessSync(path);
@@ -163,7 +163,7 @@ function shows(tab, tasks) {
 }
 
 function shoot(tab, name) {
-  return tab.screenshot({ path: join(folder, `${name}.png`) });
+  return tab.screenshot({ path: join(directory, `${name}.png`) });
 }
 
 const FEW = [
@@ -342,7 +342,7 @@ async function redraw(mock, tab) {
   return Math.round(performance.now() - start);
 }
 
-mkdirSync(folder, { recursive: true });
+mkdirSync(directory, { recursive: true });
 const mock = new Mock();
 try {
   if (link) {
@@ -359,7 +359,7 @@ try {
     await useLargeCluster(mock, address);
   }
   assert.deepEqual(problems, []);
-  console.log(`screenshots: ${folder}`);
+  console.log(`screenshots: ${directory}`);
 } finally {
   await browser.close();
   mock.stop();

@@ -105,7 +105,7 @@ pub struct LocalNode {
     pub images: u64,
     /// Capabilities and current problems of the node.
     pub description: NodeDescription,
-    /// Version 1 or 2; none when no control groups are mounted.
+    /// Version 1 or 2; none when no cgroups are mounted.
     pub cgroup_version: Option<u8>,
     pub missing_limits: wsw_api::cgroup::MissingLimits,
     pub version: String,

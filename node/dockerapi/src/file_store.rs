@@ -23,7 +23,7 @@ pub trait FileStore: Send + Sync + 'static {
     async fn path_archive(&self, _task: TaskId, _path: &str) -> Result<(PathStat, ArchiveStream)> {
         Err(Error::unimplemented(NO_FILES))
     }
-    /// Unpacks an archive into a folder.
+    /// Unpacks an archive into a directory.
     async fn path_extract(
         &self,
         _task: TaskId,

@@ -117,10 +117,10 @@ pub(super) async fn download(backend: &DaemonBackend, url: &str) -> Result<Archi
     };
     let failed = |error: String| Error::internal(format!("import: {error}"));
     let builder = backend.node.builder().await?;
-    let folder = builder
-        .new_folder()
+    let directory = builder
+        .new_directory()
         .map_err(|error| failed(error.to_string()))?;
-    let file = folder.path().join("archive");
+    let file = directory.path().join("archive");
     let images = backend.node.runtime.images();
     images.download(&url, &file).await?;
     let opened = tokio::fs::File::open(&file).await;

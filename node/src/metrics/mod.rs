@@ -93,7 +93,7 @@ fn process(page: &mut Page, started: Time) {
     page.value(&CPU, spent.unwrap_or_default().as_secs_f64());
     optional(page, &MEMORY, resident_bytes());
     let open = std::fs::read_dir("/proc/self/fd").ok();
-    // One of them is that of the folder.
+    // One of them is that of the directory.
     let open = open.map(|open| open.count().saturating_sub(1));
     optional(page, &OPEN_FILES, open);
     optional(page, &MAX_FILES, getrlimit(Resource::Nofile).current);

@@ -4,7 +4,7 @@
 //! <data root>/build/cache     steps and cache mounts          running   contexts of running builds
 //!                   mounts    files that are being copied     (layers are in the image store)
 //! ```
-//! Owns: that folder; base images, layers and finished images. `container` runs the processes, `git`
+//! Owns: that directory; base images, layers and finished images. `container` runs the processes, `git`
 //! loads repositories.
 //! Never: reads a Dockerfile.
 
@@ -29,7 +29,7 @@ use wsw_builder::host::{
 };
 use wsw_builder::platform::Platform;
 use wsw_builder::{Builder, Client, Error};
-use wsw_images::{self as store, NewImage, PullRequest, WrittenFolder};
+use wsw_images::{self as store, NewImage, PullRequest, WrittenDirectory};
 use wsw_runtime::{LayerMount, Runtime};
 
 /// Keys of kept layers begin with this, so that others may keep layers, too.
@@ -74,9 +74,9 @@ fn from_store(layers: Vec<store::Layer>) -> Vec<Layer> {
 impl Node {
     /// Removes what is left of builds that ended with an earlier daemon.
     pub(crate) async fn clear_builds(self: Arc<Self>) {
-        let folder = self.paths.data_root.join("build");
+        let directory = self.paths.data_root.join("build");
         let has_files = |name: &str| {
-            let entries = std::fs::read_dir(folder.join(name));
+            let entries = std::fs::read_dir(directory.join(name));
             entries.is_ok_and(|mut entries| entries.next().is_some())
         };
         if !has_files("running") && !has_files("mounts") {
@@ -91,8 +91,8 @@ impl Node {
     /// Returns the builder of this node. The first call opens it.
     pub async fn builder(self: &Arc<Self>) -> wsw_api::Result<Arc<Builder>> {
         let open = || async {
-            let folder = self.paths.data_root.join("build");
-            let mounts = folder.join("mounts");
+            let directory = self.paths.data_root.join("build");
+            let mounts = directory.join("mounts");
             let cleared = tokio::task::spawn_blocking(move || LayerMount::clear(&mounts));
             cleared
                 .await
@@ -107,7 +107,7 @@ impl Node {
                 next: AtomicU64::new(0),
                 node: Arc::downgrade(self),
             };
-            let builder = Builder::open(folder, Arc::new(host)).await;
+            let builder = Builder::open(directory, Arc::new(host)).await;
             builder
                 .map(Arc::new)
                 .map_err(|error| wsw_api::Error::internal(error.to_string()))
@@ -127,13 +127,13 @@ struct CopiedFiles {
 impl WrittenFiles for CopiedFiles {
     async fn keep(self: Box<Self>, key: &str) -> Result<Vec<Layer>, Error> {
         let path = self.mounted.unmount().await.map_err(failed)?;
-        let folder = WrittenFolder {
+        let directory = WrittenDirectory {
             path,
             had_container: false,
         };
         let images = self.runtime.images();
         let key = format!("{KEYS}{key}");
-        let layers = images.add_layer(&key, &self.below, folder).await;
+        let layers = images.add_layer(&key, &self.below, directory).await;
         layers.map(from_store).map_err(failed)
     }
 }
@@ -329,9 +329,9 @@ impl Host for BuildHost {
         &self,
         repository: &Repository,
         commit: &str,
-        keeps_git_folder: bool,
-        folder: &Path,
+        keeps_git_directory: bool,
+        directory: &Path,
     ) -> Result<(), Error> {
-        git::check_out(repository, commit, keeps_git_folder, folder).await
+        git::check_out(repository, commit, keeps_git_directory, directory).await
     }
 }

@@ -20,7 +20,7 @@ use wsw_api::unlock::UnlockKey;
 use wsw_manager::Manager;
 use wsw_manager::identity::Identity;
 
-const NO_RAFT_FOLDER: &str = "the raft folder of this manager is gone: restore it, or leave the swarm by force and make a new one";
+const NO_RAFT_DIRECTORY: &str = "the raft directory of this manager is gone: restore it, or leave the swarm by force and make a new one";
 
 impl Node {
     pub(super) async fn resume(self: &Arc<Self>, mut record: Membership) -> Result<()> {
@@ -139,7 +139,7 @@ impl Node {
     ) -> Result<Identity> {
         let found = Identity::load(&self.paths.data_root, unlock)?
             .filter(|identity| identity.node == record.node);
-        found.with_context(|| format!("the identity of node {} is gone: restore the folder identity of the data root, or leave the swarm", record.node))
+        found.with_context(|| format!("the identity of node {} is gone: restore the directory identity of the data root, or leave the swarm", record.node))
     }
 
     /// Opens the network. An error prevents the node's part in the cluster, and nothing else.
@@ -172,7 +172,7 @@ impl Node {
         let manager = match Manager::restart(config).await {
             Ok(Some(manager)) => manager,
             Ok(None) if record.other_managers().is_empty() => {
-                return Control::Broken(NO_RAFT_FOLDER.to_owned());
+                return Control::Broken(NO_RAFT_DIRECTORY.to_owned());
             }
             // Its part of the state is lost: it joins the other managers as a new one, and receives
             // all of it from them.

@@ -39,15 +39,15 @@ impl Dashboard {
     pub async fn bind(
         address: SocketAddr,
         listeners: &mut Listeners,
-        folder: &Path,
+        directory: &Path,
     ) -> Result<Self> {
         let listener = TcpListener::bind(address)
             .await
             .with_context(|| format!("--dashboard-addr {address}: cannot listen there"))?;
         let address = listener.local_addr()?;
-        let socket = folder.join(SOCKET);
+        let socket = directory.join(SOCKET);
         listeners.add(&socket)?;
-        let file = folder.join(TOKEN);
+        let file = directory.join(TOKEN);
         let token =
             token(&file).with_context(|| format!("--dashboard-addr: {}", file.display()))?;
         info!(%address, token_file = %file.display(), "dashboard listens");
@@ -101,8 +101,8 @@ mod tests {
 
     #[test]
     fn token_survives_the_daemon() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join(TOKEN);
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join(TOKEN);
         let first = token(&file).unwrap();
         assert!(first.len() >= SHORTEST_TOKEN);
         let mode = std::fs::metadata(&file).unwrap().permissions().mode();

@@ -29,11 +29,11 @@ pub struct Listeners {
 
 impl Listeners {
     /// Binds all sockets; the error names the one that failed. `passed` has the sockets of the
-    /// service manager. Connections over TCP are forwarded to Unix sockets in `folder`.
+    /// service manager. Connections over TCP are forwarded to Unix sockets in `directory`.
     pub fn bind(
         places: &[ListenAddress],
         mut passed: ListenFd,
-        folder: &Path,
+        directory: &Path,
         transport: Transport,
     ) -> Result<Self> {
         let mut all = Self {
@@ -48,10 +48,10 @@ impl Listeners {
                 ListenAddress::Tcp(address) => {
                     let listener = std::net::TcpListener::bind(address)
                         .with_context(|| format!("-H tcp://{address}: cannot listen there"))?;
-                    all.forward(listener, folder)?;
+                    all.forward(listener, directory)?;
                 }
                 ListenAddress::Inherited(Some(at)) => {
-                    if !all.inherit(&mut passed, *at, folder)? {
+                    if !all.inherit(&mut passed, *at, directory)? {
                         bail!(
                             "-H fd://{}: no such socket was passed by the service manager",
                             at + FIRST_FD
@@ -61,7 +61,7 @@ impl Listeners {
                 ListenAddress::Inherited(None) => {
                     let mut found = false;
                     for at in 0..passed.len() {
-                        found |= all.inherit(&mut passed, at, folder)?;
+                        found |= all.inherit(&mut passed, at, directory)?;
                     }
                     if !found {
                         // Error text of dockerd.
@@ -96,7 +96,10 @@ impl Listeners {
         }
         if let Some(parent) = path.parent() {
             std::fs::create_dir_all(parent).with_context(|| {
-                format!("cannot create the folder of the socket {}", path.display())
+                format!(
+                    "cannot create the directory of the socket {}",
+                    path.display()
+                )
             })?;
         }
         let _ = std::fs::remove_file(path);
@@ -112,7 +115,7 @@ impl Listeners {
 
     /// Takes a socket passed by the service manager; returns false when there is none with this
     /// number.
-    fn inherit(&mut self, passed: &mut ListenFd, at: usize, folder: &Path) -> Result<bool> {
+    fn inherit(&mut self, passed: &mut ListenFd, at: usize, directory: &Path) -> Result<bool> {
         let wrong = || {
             format!(
                 "-H fd://{}: not a stream socket that listens",
@@ -140,18 +143,18 @@ impl Listeners {
             &format!("fd://{}", at + FIRST_FD),
             listener.local_addr().with_context(wrong)?,
         )?;
-        self.forward(listener, folder)?;
+        self.forward(listener, directory)?;
         Ok(true)
     }
 
     /// Forwards the connections of a TCP socket to a separate Unix socket, which is served like the
     /// others.
-    fn forward(&mut self, listener: std::net::TcpListener, folder: &Path) -> Result<()> {
+    fn forward(&mut self, listener: std::net::TcpListener, directory: &Path) -> Result<()> {
         listener.set_nonblocking(true)?;
         let address = listener.local_addr()?;
         let listener = TcpListener::from_std(listener)?;
         // Two addresses may have the same port.
-        let path = folder.join(format!("tcp-{address}.sock"));
+        let path = directory.join(format!("tcp-{address}.sock"));
         self.bind_unix(&path)?;
         if self.transport.has_tls() {
             info!(%address, "API listen on TCP with TLS");
@@ -200,7 +203,7 @@ mod tests {
 
     #[tokio::test]
     async fn one_port_can_have_several_addresses() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let mut all = Listeners {
             unix: Vec::new(),
             files: Vec::new(),
@@ -211,7 +214,7 @@ mod tests {
         let port = first.local_addr().unwrap().port();
         let second = std::net::TcpListener::bind(("127.0.0.2", port)).unwrap();
         for listener in [first, second] {
-            all.forward(listener, folder.path()).unwrap();
+            all.forward(listener, directory.path()).unwrap();
         }
         assert_eq!(all.take().len(), 2);
     }

@@ -47,17 +47,17 @@ pub(super) fn acceptor(args: &Args, verifies: bool) -> Result<TlsAcceptor> {
     Ok(TlsAcceptor::from(Arc::new(config)))
 }
 
-/// Returns the file of a flag, or docker's own name for it in its folder.
+/// Returns the file of a flag, or docker's own name for it in its directory.
 fn file(flag: &str, given: Option<&PathBuf>, name: &str) -> Result<PathBuf> {
     if let Some(path) = given {
         return Ok(path.clone());
     }
     let variable = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
-    let folder = variable("DOCKER_CERT_PATH")
+    let directory = variable("DOCKER_CERT_PATH")
         .map(PathBuf::from)
         .or_else(|| Some(PathBuf::from(variable("HOME")?).join(".docker")));
-    folder
-        .map(|folder| folder.join(name))
+    directory
+        .map(|directory| directory.join(name))
         .with_context(|| format!("{flag}: TLS needs this file"))
 }
 

@@ -83,9 +83,9 @@ impl AtomicFile {
         fs::rename(&self.temporary.path, path)?;
         self.temporary.is_renamed = true;
         if durability == Durability::Full
-            && let Some(folder) = path.parent()
+            && let Some(directory) = path.parent()
         {
-            sync_folder(folder)?;
+            sync_directory(directory)?;
         }
         Ok(self.file)
     }
@@ -101,7 +101,7 @@ fn writing(mode: u32) -> OpenOptions {
 }
 
 /// Makes the names in a directory durable.
-pub fn sync_folder(path: &Path) -> io::Result<()> {
+pub fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 

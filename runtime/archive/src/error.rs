@@ -42,8 +42,8 @@ impl From<Error> for wsw_api::runtime::Error {
 pub enum CopyError {
     #[error("no such file or directory")]
     NotFound,
-    /// An invalid request: the destination is not a folder, the archive is damaged, or a file would
-    /// replace a folder.
+    /// An invalid request: the destination is not a directory, the archive is damaged, or a file would
+    /// replace a directory.
     #[error("{0}")]
     Invalid(String),
     /// The destination is mounted read-only.

@@ -1,4 +1,4 @@
-//! Creates folders with exact modes, and files that are either complete or absent.
+//! Creates directories with exact modes, and files that are either complete or absent.
 //!
 //! Owns: the temporary names in the runtime's directories.
 //! Never: follows a link when it reads a file that another user could have placed.
@@ -11,25 +11,25 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use wsw_api::runtime::{Error, Result};
 
-pub use crate::atomic::sync_folder;
+pub use crate::atomic::sync_directory;
 pub use crate::linux::remove_tree;
 
 /// Prefix of temporary names, which are replaced by the real name once the file is complete.
 const TEMPORARY: &str = ".tmp-";
 
-/// Returns a name in `folder` that no other call of this or another process uses.
-pub fn temporary(folder: &Path) -> PathBuf {
+/// Returns a name in `directory` that no other call of this or another process uses.
+pub fn temporary(directory: &Path) -> PathBuf {
     static NEXT: AtomicU64 = AtomicU64::new(0);
-    folder.join(format!(
+    directory.join(format!(
         "{TEMPORARY}{}-{}",
         std::process::id(),
         NEXT.fetch_add(1, Ordering::Relaxed)
     ))
 }
 
-/// Removes temporary files that a previous process left in a folder used only by the daemon.
-pub fn sweep_temporary(folder: &Path) {
-    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+/// Removes temporary files that a previous process left in a directory used only by the daemon.
+pub fn sweep_temporary(directory: &Path) {
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
         if entry
             .file_name()
             .to_str()
@@ -40,16 +40,16 @@ pub fn sweep_temporary(folder: &Path) {
     }
 }
 
-/// Creates the folder if it is missing and sets its mode.
-pub fn folder(path: &Path, mode: u32) -> Result<()> {
+/// Creates the directory if it is missing and sets its mode.
+pub fn directory(path: &Path, mode: u32) -> Result<()> {
     let made = fs::DirBuilder::new()
         .recursive(true)
         .mode(mode)
         .create(path);
-    // `recursive` does not change the mode of an existing folder, and the umask reduces that of a
+    // `recursive` does not change the mode of an existing directory, and the umask reduces that of a
     // new one.
     made.and_then(|()| fs::set_permissions(path, Permissions::from_mode(mode)))
-        .map_err(|e| Error::io(format_args!("make folder {}", path.display()), &e))
+        .map_err(|e| Error::io(format_args!("make directory {}", path.display()), &e))
 }
 
 /// Writes a file atomically and durably, with exactly this mode.
@@ -103,9 +103,9 @@ pub fn read_bounded(path: &Path, max: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Names of subfolders that are numbers.
-pub fn numbered(folder: &Path) -> Vec<u32> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+/// Names of subdirectories that are numbers.
+pub fn numbered(directory: &Path) -> Vec<u32> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries
         .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
         .filter_map(|entry| entry.file_name().to_str()?.parse().ok())

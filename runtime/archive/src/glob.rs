@@ -14,10 +14,10 @@ enum Token {
     Many,
     /// `**`: slashes, too.
     Everything,
-    /// `**/`: any number of folders, or none. Always followed by [`Token::InFolders`].
-    Folders,
+    /// `**/`: any number of directories, or none. Always followed by [`Token::InDirectories`].
+    Directories,
     /// Inside of a name that `**/` matches.
-    InFolders,
+    InDirectories,
     /// `[a-z]`, `[^a-z]`
     Class {
         is_negated: bool,
@@ -57,7 +57,7 @@ impl Glob {
                 '*' if is_path && letters.peek() == Some(&'*') => {
                     while letters.next_if_eq(&'*').is_some() {}
                     if letters.next_if_eq(&'/').is_some() {
-                        tokens.extend([Token::Folders, Token::InFolders]);
+                        tokens.extend([Token::Directories, Token::InDirectories]);
                     } else {
                         tokens.push(Token::Everything);
                     }
@@ -116,7 +116,7 @@ impl Glob {
             }
             match self.tokens.get(place) {
                 Some(Token::Many | Token::Everything) => place += 1,
-                Some(Token::Folders) => {
+                Some(Token::Directories) => {
                     if let Some(inside) = places.get_mut(place + 1) {
                         *inside = true;
                     }
@@ -134,7 +134,7 @@ impl Glob {
             Token::Any if !is_separator => self.reach(next, place + 1),
             Token::Many if !is_separator => self.reach(next, place),
             Token::Everything => self.reach(next, place),
-            Token::InFolders => {
+            Token::InDirectories => {
                 if let Some(inside) = next.get_mut(place) {
                     *inside = true;
                 }

@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn stores_oversized_fields_in_pax_records() {
-        let name = [b"folder/".repeat(30), "ä".as_bytes().to_vec()].concat();
+        let name = [b"directory/".repeat(30), "ä".as_bytes().to_vec()].concat();
         let header = EntryHeader {
             name: &name,
             link: b"",

@@ -102,7 +102,7 @@ impl IgnoreFile {
         }
     }
 
-    /// Returns true if a file is excluded: by its own path or that of one of its folders. The last
+    /// Returns true if a file is excluded: by its own path or that of one of its directories. The last
     /// pattern that matches decides.
     pub fn excludes(&self, path: &str) -> bool {
         let mut is_excluded = false;
@@ -115,14 +115,14 @@ impl IgnoreFile {
         is_excluded
     }
 
-    /// Returns false if a file in an excluded folder may be part of the context all the same.
-    pub fn excludes_content(&self, folder: &str) -> bool {
-        let below = format!("{folder}/");
+    /// Returns false if a file in an excluded directory may be part of the context all the same.
+    pub fn excludes_content(&self, directory: &str) -> bool {
+        let below = format!("{directory}/");
         let may_be_in = |pattern: &Pattern| {
             pattern.text.contains(['*', '?', '[', '\\']) || pattern.text.starts_with(&below)
         };
         let mut exceptions = self.patterns.iter().filter(|pattern| pattern.is_exception);
-        !exceptions.any(may_be_in) && self.excludes(folder)
+        !exceptions.any(may_be_in) && self.excludes(directory)
     }
 
     /// Patterns as [`Self::parse`] reads them, for clients that apply them themselves.
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn excluded_folders_take_their_content_along() {
+    fn excluded_directories_take_their_content_along() {
         let text = "/node_modules/\n**/target\n!target/keep";
         assert!(excluded(text, "node_modules/a/b.js") && excluded(text, "x/target/debug"));
         assert!(!excluded(text, "target/keep") && !excluded(text, "targets"));
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn only_folders_with_exceptions_are_searched() {
+    fn only_directories_with_exceptions_are_searched() {
         let mut ignore = IgnoreFile::parse("node_modules\nsub\n!sub/keep").unwrap();
         ignore.except("Docker[file]");
         assert!(!ignore.excludes("Docker[file]") && !ignore.excludes_content("sub"));

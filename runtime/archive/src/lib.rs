@@ -51,7 +51,7 @@ pub use error::{CopyError, Error, Result, go_error_text};
 pub use header::{BLOCK, EntryHeader, write_padding};
 #[cfg(target_os = "linux")]
 pub use linux::{
-    Child, FOLDER, HANDLE, Metadata, Node, Owner, Packer, Root, UnpackOptions, WriteError,
+    Child, DIRECTORY, HANDLE, Metadata, Node, Owner, Packer, Root, UnpackOptions, WriteError,
     kept_attributes, open_resolved, proc_path, remove_tree, unpack,
 };
 pub use path::Renames;

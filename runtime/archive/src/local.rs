@@ -7,13 +7,13 @@ use crate::error::CopyError;
 use crate::path::Renames;
 use std::io::{self, Read, Write};
 
-/// Packs a file or folder under this name. A trailing `/` or `/.` follows a link to a folder.
+/// Packs a file or directory under this name. A trailing `/` or `/.` follows a link to a directory.
 #[cfg(target_os = "linux")]
 pub fn pack(source: &str, name: &str, out: impl Write) -> io::Result<()> {
     use crate::linux::{Packer, Root};
     use rustix::fs::OFlags;
 
-    let flags = if crate::path::names_folder(source) {
+    let flags = if crate::path::names_directory(source) {
         OFlags::DIRECTORY
     } else {
         OFlags::NOFOLLOW
@@ -25,16 +25,20 @@ pub fn pack(source: &str, name: &str, out: impl Write) -> io::Result<()> {
     packer.finish().map(drop)
 }
 
-/// Unpacks an archive in an existing folder. Nothing outside that folder is changed.
+/// Unpacks an archive in an existing directory. Nothing outside that directory is changed.
 #[cfg(target_os = "linux")]
-pub fn unpack(folder: &str, renames: &Renames, archive: &mut impl Read) -> Result<(), CopyError> {
+pub fn unpack(
+    directory: &str,
+    renames: &Renames,
+    archive: &mut impl Read,
+) -> Result<(), CopyError> {
     use crate::linux::{Owner, Root, UnpackOptions};
     use rustix::fs::OFlags;
 
-    let root = Root::of_caller(open(folder, OFlags::DIRECTORY)?);
+    let root = Root::of_caller(open(directory, OFlags::DIRECTORY)?);
     let options = UnpackOptions {
-        folder: "",
-        shown_folder: &crate::path::clean(folder),
+        directory: "",
+        shown_directory: &crate::path::clean(directory),
         owner: Owner::Caller,
         keeps_kinds: true,
     };
@@ -59,6 +63,10 @@ pub fn pack(source: &str, name: &str, out: impl Write) -> io::Result<()> {
 }
 
 #[cfg(not(target_os = "linux"))]
-pub fn unpack(folder: &str, renames: &Renames, archive: &mut impl Read) -> Result<(), CopyError> {
-    crate::portable::unpack(folder, renames, archive)
+pub fn unpack(
+    directory: &str,
+    renames: &Renames,
+    archive: &mut impl Read,
+) -> Result<(), CopyError> {
+    crate::portable::unpack(directory, renames, archive)
 }

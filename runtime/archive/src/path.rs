@@ -23,11 +23,11 @@ pub fn clean(path: &str) -> String {
 }
 
 /// Go's `filepath.Join` of two parts.
-pub fn join(folder: &str, name: &str) -> String {
-    match (folder, name) {
+pub fn join(directory: &str, name: &str) -> String {
+    match (directory, name) {
         ("", "") => String::new(),
         ("", only) | (only, "") => clean(only),
-        (folder, name) => clean(&format!("{folder}/{name}")),
+        (directory, name) => clean(&format!("{directory}/{name}")),
     }
 }
 
@@ -46,7 +46,7 @@ pub fn base(path: &str) -> &str {
 pub fn parent(path: &str) -> String {
     clean(path.rsplit_once('/').map_or(
         "",
-        |(folder, _)| if folder.is_empty() { "/" } else { folder },
+        |(directory, _)| if directory.is_empty() { "/" } else { directory },
     ))
 }
 
@@ -55,8 +55,8 @@ pub fn is_dot(path: &str) -> bool {
     base(path) == "."
 }
 
-/// True if the path can only name a folder.
-pub fn names_folder(path: &str) -> bool {
+/// True if the path can only name a directory.
+pub fn names_directory(path: &str) -> bool {
     path.ends_with('/') || is_dot(path)
 }
 
@@ -75,7 +75,7 @@ pub fn with_trailing_part_of(cleaned: &str, original: &str) -> String {
     path
 }
 
-/// Folder and last part. A trailing `.` is kept as the last part.
+/// Directory and last part. A trailing `.` is kept as the last part.
 pub fn split(path: &str) -> (String, String) {
     let mut cleaned = clean(path);
     if is_dot(path) {
@@ -164,7 +164,10 @@ mod tests {
         assert_eq!(split("/"), ("/".into(), "/".into()));
         assert_eq!(split("b"), (".".into(), "b".into()));
         assert!(
-            names_folder("a/") && names_folder(".") && !names_folder("a") && !names_folder("a/.b")
+            names_directory("a/")
+                && names_directory(".")
+                && !names_directory("a")
+                && !names_directory("a/.b")
         );
     }
 }

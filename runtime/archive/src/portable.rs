@@ -3,7 +3,7 @@
 //! Differences from Linux: the tree must not be changed during the copy; hard links are packed as
 //! separate files; devices and pipes are left out or refused; extended attributes are ignored;
 //! entries behind a link are refused.
-//! Invariant: nothing outside the destination folder is created, changed or removed.
+//! Invariant: nothing outside the destination directory is created, changed or removed.
 
 use crate::error::{CopyError, Error, go_error_text};
 use crate::header::{BLOCK, EntryHeader, write_padding};
@@ -15,27 +15,27 @@ use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use tar::EntryType;
 
-/// Packs a file or folder. See [`crate::local::pack`].
+/// Packs a file or directory. See [`crate::local::pack`].
 pub(crate) fn pack(source: &str, name: &str, mut out: impl Write) -> io::Result<()> {
     let source_path = Path::new(source);
-    let status = if path::names_folder(source) {
+    let status = if path::names_directory(source) {
         source_path.metadata()
     } else {
         source_path.symlink_metadata()
     };
     let status = status.map_err(|error| failed("open", source_path, &error))?;
-    if path::names_folder(source) && !status.is_dir() {
+    if path::names_directory(source) && !status.is_dir() {
         let error = io::ErrorKind::NotADirectory.into();
         return Err(failed("open", source_path, &error));
     }
     pack_entry(source_path, &status, name, &mut out)?;
-    let mut folders = Vec::new();
+    let mut directories = Vec::new();
     if status.is_dir() {
-        folders.push((fs::read_dir(source_path)?, name.to_owned()));
+        directories.push((fs::read_dir(source_path)?, name.to_owned()));
     }
-    while let Some((entries, folder)) = folders.last_mut() {
+    while let Some((entries, directory)) = directories.last_mut() {
         let Some(entry) = entries.next() else {
-            folders.pop();
+            directories.pop();
             continue;
         };
         let path = entry?.path();
@@ -43,12 +43,12 @@ pub(crate) fn pack(source: &str, name: &str, mut out: impl Write) -> io::Result<
             let text = format!("{}: its name is not Unicode", path.display());
             return Err(io::Error::other(text));
         };
-        let name = format!("{folder}/{file}");
+        let name = format!("{directory}/{file}");
         let status = path.symlink_metadata()?;
         pack_entry(&path, &status, &name, &mut out)?;
         if status.is_dir() {
             let entries = fs::read_dir(&path).map_err(|error| failed("open", &path, &error))?;
-            folders.push((entries, name));
+            directories.push((entries, name));
         }
     }
     out.write_all(&[0; 2 * BLOCK])?;
@@ -131,25 +131,25 @@ fn failed(operation: &str, path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), text)
 }
 
-/// Unpacks an archive in an existing folder. See [`crate::local::unpack`].
+/// Unpacks an archive in an existing directory. See [`crate::local::unpack`].
 pub(crate) fn unpack(
-    folder: &str,
+    directory: &str,
     renames: &Renames,
     archive: &mut impl Read,
 ) -> Result<(), CopyError> {
-    let status = Path::new(folder)
+    let status = Path::new(directory)
         .metadata()
-        .map_err(|error| copy_failed("open", Path::new(folder), &error))?;
+        .map_err(|error| copy_failed("open", Path::new(directory), &error))?;
     if !status.is_dir() {
         return Err(CopyError::Invalid(
             "extraction point is not a directory".into(),
         ));
     }
     let target = Target {
-        folder: Path::new(folder),
-        shown: path::clean(folder),
+        directory: Path::new(directory),
+        shown: path::clean(directory),
     };
-    let mut folder_times = Vec::new();
+    let mut directory_times = Vec::new();
     let mut reader = TarReader::new(archive, u64::MAX);
     while let Some(mut entry) = reader.next_entry()? {
         let name = path::clean(&renames.apply(utf8(&entry.name)?));
@@ -161,13 +161,13 @@ pub(crate) fn unpack(
             *to = renames.apply(utf8(to)?).into_bytes();
         }
         let path = target.create(name, &mut entry)?;
-        if entry.kind == EntryKind::Folder {
-            folder_times.push((path, entry.modified));
+        if entry.kind == EntryKind::Directory {
+            directory_times.push((path, entry.modified));
         }
     }
-    // Last, because each new entry in a folder changes its time.
-    for (folder, modified) in folder_times.iter().rev() {
-        set_time(folder, *modified);
+    // Last, because each new entry in a directory changes its time.
+    for (directory, modified) in directory_times.iter().rev() {
+        set_time(directory, *modified);
     }
     Ok(())
 }
@@ -191,8 +191,8 @@ fn set_time(path: &Path, seconds: i64) {
 }
 
 struct Target<'a> {
-    folder: &'a Path,
-    /// The same folder as error messages name it.
+    directory: &'a Path,
+    /// The same directory as error messages name it.
     shown: String,
 }
 
@@ -201,9 +201,9 @@ impl Target<'_> {
     fn create(&self, name: &str, entry: &mut Entry<'_>) -> Result<PathBuf, CopyError> {
         let path = self.resolve(name)?;
         let shown = path::join(&self.shown, name);
-        self.clear(&path, &shown, entry.kind == EntryKind::Folder)?;
+        self.clear(&path, &shown, entry.kind == EntryKind::Directory)?;
         match &entry.kind {
-            EntryKind::Folder => {
+            EntryKind::Directory => {
                 if !path.is_dir() {
                     fs::create_dir(&path).map_err(|error| copy_failed("mkdir", &path, &error))?;
                 }
@@ -237,11 +237,11 @@ impl Target<'_> {
         Ok(path)
     }
 
-    /// Path of a cleaned name below the folder. Creates missing parents and refuses links on the way.
+    /// Path of a cleaned name below the directory. Creates missing parents and refuses links on the way.
     fn resolve(&self, name: &str) -> Result<PathBuf, CopyError> {
-        let mut path = self.folder.to_owned();
+        let mut path = self.directory.to_owned();
         for part in name.split('/') {
-            if path != self.folder {
+            if path != self.directory {
                 match path.symlink_metadata() {
                     Ok(status) if status.is_dir() => {}
                     Ok(_) => {
@@ -268,13 +268,13 @@ impl Target<'_> {
         Ok(path)
     }
 
-    /// Removes an existing file under the entry's name. Never replaces a folder by another kind of
+    /// Removes an existing file under the entry's name. Never replaces a directory by another kind of
     /// file or the other way round.
-    fn clear(&self, path: &Path, shown: &str, is_folder: bool) -> Result<(), CopyError> {
+    fn clear(&self, path: &Path, shown: &str, is_directory: bool) -> Result<(), CopyError> {
         let Ok(status) = path.symlink_metadata() else {
             return Ok(());
         };
-        let (existing, new) = match (status.is_dir(), is_folder) {
+        let (existing, new) = match (status.is_dir(), is_directory) {
             (true, true) => return Ok(()),
             (false, false) => {
                 return fs::remove_file(path)
@@ -341,8 +341,8 @@ mod tests {
         bytes
     }
 
-    fn unpacked(folder: &Path, mut bytes: &[u8]) -> Result<(), String> {
-        unpack(folder.to_str().unwrap(), &Renames::default(), &mut bytes)
+    fn unpacked(directory: &Path, mut bytes: &[u8]) -> Result<(), String> {
+        unpack(directory.to_str().unwrap(), &Renames::default(), &mut bytes)
             .map_err(|error| error.to_string())
     }
 
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_nothing_outside_the_folder() {
+    fn changes_nothing_outside_the_directory() {
         let dir = tempfile::tempdir().unwrap();
         let (to, outside) = (dir.path().join("to"), dir.path().join("outside"));
         fs::create_dir(&to).unwrap();
@@ -401,10 +401,10 @@ mod tests {
         fs::create_dir_all(dir.path().join("d")).unwrap();
         fs::write(dir.path().join("f"), "f").unwrap();
         let file = packed(&dir.path().join("f"), "d");
-        let folder = packed(&dir.path().join("d"), "f");
+        let directory = packed(&dir.path().join("d"), "f");
         let error = unpacked(dir.path(), &file).unwrap_err();
         assert!(error.contains("cannot overwrite directory"), "{error}");
-        let error = unpacked(dir.path(), &folder).unwrap_err();
+        let error = unpacked(dir.path(), &directory).unwrap_err();
         assert!(error.contains("cannot overwrite non-directory"), "{error}");
         let file = packed(&dir.path().join("f"), "new");
         let error = unpacked(dir.path(), &file[..512]).unwrap_err();

@@ -16,7 +16,7 @@ pub const MAX_LAYER_ENTRIES: u64 = 1_000_000;
 /// Size of one extension record, which holds a name or attributes of at most 64 KiB each.
 const MAX_RECORD: u64 = 256 << 10;
 /// Extended attributes that an archive may set. `trusted.overlay.*` would redirect an overlay to
-/// other folders.
+/// other directories.
 const ALLOWED_ATTRIBUTES: [&str; 2] = ["user.", "security.capability"];
 const PAX_ATTRIBUTE: &[u8] = b"SCHILY.xattr.";
 const PAX_SPARSE: &[u8] = b"GNU.sparse.";
@@ -27,7 +27,7 @@ const CHECKSUM: std::ops::Range<usize> = 148..156;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EntryKind {
     File,
-    Folder,
+    Directory,
     /// Symbolic link with its target, unchanged and in any encoding.
     Symlink(Vec<u8>),
     /// Hard link with the name of an earlier entry.
@@ -324,7 +324,7 @@ fn entry_kind(header: &Header, link: Vec<u8>) -> Option<EntryKind> {
     };
     Some(match header.entry_type() {
         EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => EntryKind::File,
-        EntryType::Directory => EntryKind::Folder,
+        EntryType::Directory => EntryKind::Directory,
         EntryType::Symlink => EntryKind::Symlink(link),
         EntryType::Link => EntryKind::HardLink(link),
         EntryType::Char => device(false),

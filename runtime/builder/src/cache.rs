@@ -1,8 +1,8 @@
-//! Build cache: results of earlier steps, and (in `mounts`) the folders of `RUN --mount=type=cache`.
+//! Build cache: results of earlier steps, and (in `mounts`) the directories of `RUN --mount=type=cache`.
 //!
 //! ```text
-//! <folder>/steps/<key>.json   when a step was made and used      the node keeps its layers under the key
-//! <folder>/mounts/<hash>/     files of a cache mount
+//! <directory>/steps/<key>.json   when a step was made and used      the node keeps its layers under the key
+//! <directory>/mounts/<hash>/     files of a cache mount
 //! ```
 //! Invariants: a record without its layers is no hit; what a running build uses is not removed; both
 //! survive restarts of the daemon.
@@ -10,7 +10,7 @@
 
 mod mounts;
 
-pub(crate) use mounts::MountFolder;
+pub(crate) use mounts::MountDirectory;
 
 use crate::host::{Host, Layer};
 use crate::{Error, files};
@@ -74,7 +74,7 @@ struct Shared {
 }
 
 pub(crate) struct Cache {
-    folder: PathBuf,
+    directory: PathBuf,
     host: Arc<dyn Host>,
     shared: Mutex<Shared>,
     /// Held while records beyond the limits are removed.
@@ -100,8 +100,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Cache {
     /// Reads the records of earlier builds, and releases layers without a record.
-    pub(crate) async fn open(folder: PathBuf, host: Arc<dyn Host>) -> Result<Arc<Self>, Error> {
-        let steps = folder.join("steps");
+    pub(crate) async fn open(directory: PathBuf, host: Arc<dyn Host>) -> Result<Arc<Self>, Error> {
+        let steps = directory.join("steps");
         let read = tokio::task::spawn_blocking(move || read_records(&steps));
         let records = read
             .await
@@ -111,7 +111,7 @@ impl Cache {
                 records,
                 ..Shared::default()
             }),
-            folder,
+            directory,
             host,
             trimming: tokio::sync::Mutex::default(),
         };
@@ -143,7 +143,7 @@ impl Cache {
     }
 
     fn record_path(&self, key: &str) -> PathBuf {
-        self.folder.join("steps").join(format!("{key}.json"))
+        self.directory.join("steps").join(format!("{key}.json"))
     }
 
     async fn insert(&self, record: Record) {
@@ -378,12 +378,12 @@ impl Uses {
     }
 }
 
-/// Reads the records of a folder, which is created. Damaged ones are removed.
-fn read_records(folder: &Path) -> Result<BTreeMap<String, Record>, Error> {
+/// Reads the records of a directory, which is created. Damaged ones are removed.
+fn read_records(directory: &Path) -> Result<BTreeMap<String, Record>, Error> {
     let failed = |error| files::at("open", "build cache", error);
-    std::fs::create_dir_all(folder).map_err(failed)?;
+    std::fs::create_dir_all(directory).map_err(failed)?;
     let mut records = BTreeMap::new();
-    for entry in std::fs::read_dir(folder).map_err(failed)?.flatten() {
+    for entry in std::fs::read_dir(directory).map_err(failed)?.flatten() {
         let path = entry.path();
         let read = std::fs::read(&path).ok();
         let record = read.and_then(|bytes| serde_json::from_slice::<Record>(&bytes).ok());

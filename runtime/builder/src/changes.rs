@@ -84,12 +84,12 @@ fn apply(config: &mut RunConfig, instruction: &Instruction, has_cmd: bool) -> Re
             }
         }
         Kind::User(user) => config.user = word(user)?,
-        Kind::WorkDir(folder) => {
-            let folder = word(folder)?;
-            config.working_dir = if folder.starts_with('/') {
-                path::clean(&folder)
+        Kind::WorkDir(directory) => {
+            let directory = word(directory)?;
+            config.working_dir = if directory.starts_with('/') {
+                path::clean(&directory)
             } else {
-                path::clean(&format!("/{}/{folder}", before.working_dir))
+                path::clean(&format!("/{}/{directory}", before.working_dir))
             };
         }
         Kind::StopSignal(signal) => {

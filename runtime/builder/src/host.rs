@@ -46,7 +46,7 @@ pub struct Process {
     pub env: Vec<String>,
     /// Further variables (`NAME=value`), with secrets. They are never written to a disk.
     pub secrets: Vec<PayloadData>,
-    pub folder: String,
+    pub directory: String,
     /// User and group by name or number; empty for root.
     pub user: String,
     pub hostname: String,
@@ -63,7 +63,7 @@ pub struct Process {
 /// Mount of a process, with its absolute target.
 #[derive(Clone)]
 pub enum HostMount {
-    /// File or folder of the node.
+    /// File or directory of the node.
     Path {
         source: PathBuf,
         target: String,
@@ -136,7 +136,7 @@ pub trait Host: Send + Sync + 'static {
         pull: bool,
         client: &Arc<dyn Client>,
     ) -> Result<BaseImage, Error>;
-    /// Opens the files of these layers for reading and writing. Returns the top folder with what is
+    /// Opens the files of these layers for reading and writing. Returns the top directory with what is
     /// written to it.
     async fn open(&self, layers: &[Layer]) -> Result<(OwnedFd, Box<dyn WrittenFiles>), Error>;
     /// Returns the id of a new container, for [`Self::run`].
@@ -166,12 +166,12 @@ pub trait Host: Send + Sync + 'static {
     async fn download(&self, url: &str, file: &Path) -> Result<DownloadedFile, Error>;
     /// Returns the id of the commit that the reference of a repository names.
     async fn commit(&self, repository: &Repository) -> Result<String, Error>;
-    /// Writes all files of a commit to a new folder, with those of its submodules.
+    /// Writes all files of a commit to a new directory, with those of its submodules.
     async fn check_out(
         &self,
         repository: &Repository,
         commit: &str,
-        keeps_git_folder: bool,
-        folder: &Path,
+        keeps_git_directory: bool,
+        directory: &Path,
     ) -> Result<(), Error>;
 }

@@ -12,7 +12,7 @@
 //! context or image leads out of it.
 //! Never: runs a process or stores a blob itself: the node does ([`host::Host`]).
 
-mod build_folder;
+mod build_directory;
 mod cache;
 mod changes;
 mod client;
@@ -30,7 +30,7 @@ mod steps;
 #[cfg(test)]
 mod tests;
 
-pub use build_folder::BuildFolder;
+pub use build_directory::BuildDirectory;
 pub use cache::{Prune, Record};
 pub use changes::change_config;
 pub use client::{Client, Progress, ProgressSender};
@@ -50,14 +50,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub struct Builder {
     host: Arc<dyn Host>,
     cache: Arc<Cache>,
-    folder: PathBuf,
+    directory: PathBuf,
     next: AtomicU64,
 }
 
 impl Builder {
-    /// Opens the folder of the builder, and removes what an interrupted build has left there.
-    pub async fn open(folder: PathBuf, host: Arc<dyn Host>) -> Result<Self, Error> {
-        let own = folder.clone();
+    /// Opens the directory of the builder, and removes what an interrupted build has left there.
+    pub async fn open(directory: PathBuf, host: Arc<dyn Host>) -> Result<Self, Error> {
+        let own = directory.clone();
         let clean = tokio::task::spawn_blocking(move || {
             // Contexts and caches may have files that no other user of the node may read, and
             // programs with the set-user-id bit, which belong to root here.
@@ -70,40 +70,40 @@ impl Builder {
             .await
             .unwrap_or_else(|error| Err(std::io::Error::other(error)));
         cleaned.map_err(|error| files::at("remove", "interrupted builds", error))?;
-        let cache = Cache::open(folder.join("cache"), host.clone()).await?;
+        let cache = Cache::open(directory.join("cache"), host.clone()).await?;
         Ok(Self {
             host,
             cache,
-            folder,
+            directory,
             next: AtomicU64::new(0),
         })
     }
 
-    /// Returns a new folder for a build's context, which is removed with the returned value.
-    pub fn new_folder(&self) -> Result<BuildFolder, Error> {
+    /// Returns a new directory for a build's context, which is removed with the returned value.
+    pub fn new_directory(&self) -> Result<BuildDirectory, Error> {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
-        let path = self.folder.join("running").join(number.to_string());
+        let path = self.directory.join("running").join(number.to_string());
         std::fs::create_dir_all(&path)
-            .map_err(|error| files::at("mkdir", "build folder", error))?;
-        Ok(BuildFolder(path))
+            .map_err(|error| files::at("mkdir", "build directory", error))?;
+        Ok(BuildDirectory(path))
     }
 
-    /// Loads a git repository into a new folder, as the context of a build. Returns the folder that
+    /// Loads a git repository into a new directory, as the context of a build. Returns the directory that
     /// its address names.
     pub async fn check_out(
         &self,
         repository: Repository,
-        keeps_git_folder: bool,
+        keeps_git_directory: bool,
         client: &Arc<dyn Client>,
-        folder: &Path,
+        directory: &Path,
     ) -> Result<PathBuf, Error> {
         let repository = git::with_login(repository, &**client).await;
         let commit = self.host.commit(&repository).await?;
         let loaded = self
             .host
-            .check_out(&repository, &commit, keeps_git_folder, folder);
+            .check_out(&repository, &commit, keeps_git_directory, directory);
         loaded.await?;
-        git::folder_within(folder, &repository.folder)
+        git::directory_within(directory, &repository.directory)
     }
 
     /// Builds an image and stores it. The build ends when the future is dropped or nobody receives
@@ -136,7 +136,7 @@ impl Builder {
         progress: ProgressSender,
         work: impl FnOnce(steps::Session) -> F,
     ) -> Result<T, Error> {
-        let scratch = steps::Scratch::create(self.new_folder()?);
+        let scratch = steps::Scratch::create(self.new_directory()?);
         let (host, cache) = (self.host.clone(), self.cache.clone());
         let gone = progress.clone();
         let session = steps::Session::new(host, cache, build, client, progress, scratch)?;

@@ -7,7 +7,7 @@ use wsw_api::spec::{Resources, Ulimit};
 /// One build.
 #[derive(Debug, Clone)]
 pub struct Build {
-    /// Folder with the files of the context, already without those of `.dockerignore`.
+    /// Directory with the files of the context, already without those of `.dockerignore`.
     pub context: PathBuf,
     pub dockerfile: Vec<u8>,
     pub options: Options,
@@ -44,7 +44,7 @@ pub struct Options {
 /// Value of `--build-context`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NamedContext {
-    Folder(PathBuf),
+    Directory(PathBuf),
     /// Name or ID.
     Image(String),
 }
@@ -55,8 +55,8 @@ impl Options {
         self.arguments.get(name)?.as_deref()
     }
 
-    /// Returns true if a context from a git repository keeps its folder `.git`.
-    pub fn keeps_git_folder(&self) -> bool {
+    /// Returns true if a context from a git repository keeps its directory `.git`.
+    pub fn keeps_git_directory(&self) -> bool {
         matches!(
             self.argument("BUILDKIT_CONTEXT_KEEP_GIT_DIR"),
             Some("1" | "true")

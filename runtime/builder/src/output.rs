@@ -14,7 +14,7 @@ pub struct BuiltImage {
 
 /// Files of a finished build that is not stored as an image. They are mounted as long as this exists.
 pub struct BuiltFiles {
-    /// Folder with all files.
+    /// Directory with all files.
     pub root: OwnedFd,
     /// Undoes the mount.
     pub(crate) _mounted: Box<dyn host::WrittenFiles>,

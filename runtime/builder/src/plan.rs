@@ -28,7 +28,7 @@ pub enum Base {
     Stage(usize),
     Image(String),
     /// Further context of the build.
-    Folder(PathBuf),
+    Directory(PathBuf),
 }
 
 #[derive(Debug, Clone)]
@@ -65,7 +65,7 @@ fn named_context(name: &str, options: &Options) -> Option<Base> {
     let short = short.strip_suffix(":latest").unwrap_or(short);
     let contexts = &options.contexts;
     Some(match contexts.get(name).or_else(|| contexts.get(short))? {
-        NamedContext::Folder(folder) => Base::Folder(folder.clone()),
+        NamedContext::Directory(directory) => Base::Directory(directory.clone()),
         NamedContext::Image(image) if image == "scratch" => Base::Scratch,
         NamedContext::Image(image) => Base::Image(image.clone()),
     })

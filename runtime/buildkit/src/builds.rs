@@ -27,8 +27,8 @@ pub enum Output {
     /// Image in the store of this node.
     #[default]
     Image,
-    /// Files in a folder of the client.
-    Folder,
+    /// Files in a directory of the client.
+    Directory,
     /// Files in an archive of the client.
     Archive,
 }

@@ -43,10 +43,10 @@ use std::sync::Arc;
 use wsw_builder::git::Repository;
 use wsw_builder::{Build, BuiltImage, Client, Error, ProgressSender, Prune, Record};
 
-/// Folder for the files of one build. It is removed with its last reference.
-pub type Folder = Arc<dyn AsRef<Path> + Send + Sync>;
+/// Directory for the files of one build. It is removed with its last reference.
+pub type Directory = Arc<dyn AsRef<Path> + Send + Sync>;
 
-/// Top folder of an image's files, which are there as long as this exists.
+/// Top directory of an image's files, which are there as long as this exists.
 pub type Files = Box<dyn AsFd + Send + Sync>;
 
 /// Builder behind the protocol.
@@ -57,15 +57,15 @@ pub trait ImageBuilder: Send + Sync + 'static {
     fn platforms(&self) -> Vec<String>;
     /// Returns the address that stands for `host-gateway` in `--add-host`.
     fn host_gateway(&self) -> Option<IpAddr>;
-    /// Creates an empty folder.
-    fn new_folder(&self) -> Result<Folder, Error>;
-    /// Loads a git repository into a new folder. Returns the folder that its address names.
+    /// Creates an empty directory.
+    fn new_directory(&self) -> Result<Directory, Error>;
+    /// Loads a git repository into a new directory. Returns the directory that its address names.
     async fn check_out(
         &self,
         repository: Repository,
-        keeps_git_folder: bool,
+        keeps_git_directory: bool,
         client: Arc<dyn Client>,
-        folder: &Path,
+        directory: &Path,
     ) -> Result<PathBuf, Error>;
     /// Builds an image and stores it. The build is cancelled when the future is dropped.
     async fn build(

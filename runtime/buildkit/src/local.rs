@@ -1,6 +1,6 @@
 //! The node's own builder for clients of BuildKit.
 
-use crate::{Files, Folder, ImageBuilder};
+use crate::{Directory, Files, ImageBuilder};
 use async_trait::async_trait;
 use std::net::IpAddr;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use wsw_builder::git::Repository;
 use wsw_builder::{
-    Build, BuildFolder, Builder, BuiltFiles, BuiltImage, Client, Error, ProgressSender, Prune,
+    Build, BuildDirectory, Builder, BuiltFiles, BuiltImage, Client, Error, ProgressSender, Prune,
     Record,
 };
 
@@ -21,9 +21,9 @@ pub struct LocalBuilder {
     pub host_gateway: Box<dyn Fn() -> Option<IpAddr> + Send + Sync>,
 }
 
-struct OwnedFolder(BuildFolder);
+struct OwnedDirectory(BuildDirectory);
 
-impl AsRef<Path> for OwnedFolder {
+impl AsRef<Path> for OwnedDirectory {
     fn as_ref(&self) -> &Path {
         self.0.path()
     }
@@ -47,20 +47,20 @@ impl ImageBuilder for LocalBuilder {
         (self.host_gateway)()
     }
 
-    fn new_folder(&self) -> Result<Folder, Error> {
-        Ok(Arc::new(OwnedFolder(self.builder.new_folder()?)))
+    fn new_directory(&self) -> Result<Directory, Error> {
+        Ok(Arc::new(OwnedDirectory(self.builder.new_directory()?)))
     }
 
     async fn check_out(
         &self,
         repository: Repository,
-        keeps_git_folder: bool,
+        keeps_git_directory: bool,
         client: Arc<dyn Client>,
-        folder: &Path,
+        directory: &Path,
     ) -> Result<PathBuf, Error> {
         let loading = self
             .builder
-            .check_out(repository, keeps_git_folder, &client, folder);
+            .check_out(repository, keeps_git_directory, &client, directory);
         loading.await
     }
 

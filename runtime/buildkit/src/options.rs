@@ -21,7 +21,7 @@ const CPU_PERIOD: u64 = 100_000;
 /// Files of a context.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Context {
-    Folder(String),
+    Directory(String),
     /// Archive that the client sends; the path names it.
     Archive(String),
     /// Git repository that the node loads.
@@ -30,18 +30,18 @@ pub enum Context {
 
 impl Default for Context {
     fn default() -> Self {
-        Self::Folder("context".into())
+        Self::Directory("context".into())
     }
 }
 
-/// A build as a client asks for it. Folders are names that the client's session offers.
+/// A build as a client asks for it. Directories are names that the client's session offers.
 #[derive(Debug, Clone, Default)]
 pub struct Request {
     pub options: Options,
-    /// Name of the Dockerfile in its folder.
+    /// Name of the Dockerfile in its directory.
     pub dockerfile: String,
-    /// Folder with the Dockerfile, if the client names one.
-    pub dockerfile_folder: Option<String>,
+    /// Directory with the Dockerfile, if the client names one.
+    pub dockerfile_directory: Option<String>,
     pub context: Context,
     /// Further contexts with files, by their names in the Dockerfile.
     pub contexts: BTreeMap<String, Context>,
@@ -90,10 +90,10 @@ fn set_member(request: &mut Request, group: &str, name: &str, value: &str) -> Re
             if let Some(image) = value.strip_prefix(IMAGE) {
                 let image = NamedContext::Image(image.to_owned());
                 request.options.contexts.insert(name, image);
-            } else if let Some(folder) = value.strip_prefix("local:") {
+            } else if let Some(directory) = value.strip_prefix("local:") {
                 request
                     .contexts
-                    .insert(name, Context::Folder(folder.to_owned()));
+                    .insert(name, Context::Directory(directory.to_owned()));
             } else {
                 request.contexts.insert(name, remote_context(value)?);
             }
@@ -105,8 +105,8 @@ fn set_member(request: &mut Request, group: &str, name: &str, value: &str) -> Re
         }
         // Origin of the sources, for attestations.
         "vcs" => {}
-        // How BuildKit transfers a folder once for several builds. The build's own session offers the
-        // same folder.
+        // How BuildKit transfers a directory once for several builds. The build's own session offers the
+        // same directory.
         "sharedkey" | "local-sessionid" => {}
         _ => return Ok(false),
     }
@@ -118,8 +118,8 @@ fn set(request: &mut Request, key: &str, value: &str) -> Result<bool, Status> {
     let options = &mut request.options;
     match key {
         "filename" => request.dockerfile = value.to_owned(),
-        "dockerfilekey" => request.dockerfile_folder = Some(value.to_owned()),
-        "contextkey" => request.context = Context::Folder(value.to_owned()),
+        "dockerfilekey" => request.dockerfile_directory = Some(value.to_owned()),
+        "contextkey" => request.context = Context::Directory(value.to_owned()),
         "context" => request.context = remote_context(value)?,
         "target" => options.target = value.to_owned(),
         "platform" if value.contains(',') => {
@@ -180,7 +180,7 @@ fn remote_context(address: &str) -> Result<Context, Status> {
         return Ok(Context::Archive(format!("/{id}")));
     }
     if !Repository::is_context(address) {
-        let why = "use a folder or a git repository, or send an archive to docker build -";
+        let why = "use a directory or a git repository, or send an archive to docker build -";
         return Err(unsupported(&format!("build context {address:?}"), why));
     }
     let repository = Repository::parse(address).map(Context::Repository);
@@ -253,7 +253,7 @@ mod tests {
         let request = request.unwrap();
         let options = request.options;
         assert_eq!(request.dockerfile, "app.Dockerfile");
-        assert_eq!(request.contexts["docs"], Context::Folder("docs".into()));
+        assert_eq!(request.contexts["docs"], Context::Directory("docs".into()));
         assert_eq!(options.hosts, ["10.0.0.1 db", "::1 db"]);
         assert_eq!(options.arguments["A"].as_deref(), Some("1=2"));
         assert_eq!(options.labels["a:b"], "c");
@@ -275,8 +275,8 @@ mod tests {
         let request = read(&[("no-cache", ""), ("image-resolve-mode", "local")]).unwrap();
         assert!(request.options.no_cache && !request.options.pull);
         assert_eq!(request.dockerfile, "Dockerfile");
-        assert_eq!(request.dockerfile_folder, None);
-        assert_eq!(request.context, Context::Folder("context".into()));
+        assert_eq!(request.dockerfile_directory, None);
+        assert_eq!(request.context, Context::Directory("context".into()));
         let archive = read(&[("context", "http://buildkit-session/abc")]).unwrap();
         assert_eq!(archive.context, Context::Archive("/abc".into()));
         let address = "https://example.com/a.git#v1:web";

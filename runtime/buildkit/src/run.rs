@@ -13,7 +13,7 @@ use crate::options::{DOCKERFILE, convert, unsupported};
 use crate::sessions::Sessions;
 use crate::sources::{Loader, Sources};
 use crate::steps::Steps;
-use crate::transfer::{send_archive, send_folder};
+use crate::transfer::{send_archive, send_directory};
 use crate::{Files, ImageBuilder};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ const STORE: &str = "moby";
 const QUEUE: usize = 64;
 
 /// Exporters that send the image's files to the client.
-const FOLDER: &str = "local";
+const DIRECTORY: &str = "local";
 const ARCHIVE: &str = "tar";
 /// Cache metadata in the image itself (`--cache-to type=inline`).
 const INLINE: &str = "inline";
@@ -81,7 +81,7 @@ pub fn check(request: &SolveRequest) -> Result<Order, Status> {
     for exporter in exporters {
         order.output = match exporter.kind.as_str() {
             STORE => Output::Image,
-            FOLDER => Output::Folder,
+            DIRECTORY => Output::Directory,
             ARCHIVE => Output::Archive,
             other => {
                 let why = "want an image, type=local or type=tar";
@@ -138,12 +138,12 @@ pub async fn run(
     let mut request = convert(options)?;
     request.options.names = running.order.names.clone();
     let channel = tools.sessions.find(&running.session).await?;
-    let folder = tools.builder.new_folder().map_err(status)?;
+    let directory = tools.builder.new_directory().map_err(status)?;
     let loader = Loader {
         request: &request,
         builder: tools.builder,
         channel: &channel,
-        folder: &folder,
+        directory: &directory,
         display: &running.display,
         created: AtomicU32::new(0),
     };
@@ -172,7 +172,7 @@ pub async fn run(
                 let built = tools.builder.build(build, client, sender).await;
                 built.map(BuilderOutput::Image)
             }
-            Output::Folder | Output::Archive => {
+            Output::Directory | Output::Archive => {
                 let files = tools.builder.build_files(build, client, sender).await;
                 files.map(BuilderOutput::Files)
             }
@@ -191,7 +191,7 @@ pub async fn run(
             let line = running.display.start("exporting to client").await;
             let sent = match output {
                 Output::Archive => send_archive(&channel, files).await,
-                Output::Image | Output::Folder => send_folder(&channel, files).await,
+                Output::Image | Output::Directory => send_directory(&channel, files).await,
             };
             if let Ok(bytes) = sent {
                 line.add("copying files", bytes).await;

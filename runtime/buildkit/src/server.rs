@@ -274,8 +274,8 @@ impl State {
     }
 }
 
-/// `Control/Session`: a session within this connection, for folders that several builds share. It is
-/// not used, because each build's own session offers these folders, too; but clients that cannot
+/// `Control/Session`: a session within this connection, for directories that several builds share. It is
+/// not used, because each build's own session offers these directories, too; but clients that cannot
 /// open it print an error, and they wait for its end after they have closed it.
 fn shared_session(body: Incoming) -> Response<Body> {
     let closed = async move {

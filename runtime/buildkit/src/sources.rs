@@ -2,14 +2,14 @@
 //! from a git repository.
 //!
 //! Owns: the order of the transfers, their limits, and the lines that show them.
-//! Invariant: only what `.dockerignore` leaves of a client's folder is transferred.
+//! Invariant: only what `.dockerignore` leaves of a client's directory is transferred.
 
 use crate::client::SessionClient;
 use crate::display::{Display, Line};
 use crate::grpc::{Channel, Status};
 use crate::options::{Context, Request};
 use crate::transfer::{Limits, Selection, TransferSummary, fetch, unpack};
-use crate::{Folder, ImageBuilder};
+use crate::{Directory, ImageBuilder};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use wsw_builder::NamedContext;
 use wsw_builder::git::Repository;
 use wsw_builder::ignore::IgnoreFile;
 
-/// Files and folders of one build context, as many as a layer may have.
+/// Files and directories of one build context, as many as a layer may have.
 pub const MAX_CONTEXT_FILES: u32 = 1_000_000;
 /// Content of one build context. It becomes layers, which have the same limit.
 pub const MAX_CONTEXT: u64 = 64 << 30;
@@ -32,7 +32,7 @@ const CONTEXT: Limits = Limits {
     files: MAX_CONTEXT_FILES,
     bytes: MAX_CONTEXT,
 };
-/// A few files with the folders and links that lead to them.
+/// A few files with the directories and links that lead to them.
 const DEFINITION: Limits = Limits {
     files: 1_000,
     bytes: MAX_DEFINITION,
@@ -53,24 +53,24 @@ pub struct Loader<'a> {
     pub builder: &'a Arc<dyn ImageBuilder>,
     /// Session of the build.
     pub channel: &'a Channel,
-    pub folder: &'a Folder,
+    pub directory: &'a Directory,
     pub display: &'a Display,
-    /// Number of folders created in `folder`.
+    /// Number of directories created in `directory`.
     pub created: AtomicU32,
 }
 
 impl Loader<'_> {
     pub async fn load(&self) -> Result<Sources, Status> {
-        // The first two are complete; a folder follows when its ignore file is known.
+        // The first two are complete; a directory follows when its ignore file is known.
         let (complete, source) = match &self.request.context {
             Context::Archive(path) => (Some(self.archive(path).await?), ""),
             Context::Repository(address) => (Some(self.repository(address).await?), ""),
-            Context::Folder(source) => (None, source.as_str()),
+            Context::Directory(source) => (None, source.as_str()),
         };
         let name = &self.request.dockerfile;
         let text = format!("[internal] load build definition from {name}");
         let line = self.display.start(&text).await;
-        let read = match (&complete, &self.request.dockerfile_folder) {
+        let read = match (&complete, &self.request.dockerfile_directory) {
             (Some(context), None) => find_dockerfile(context, name),
             _ => self.dockerfile(&line).await,
         };
@@ -81,12 +81,12 @@ impl Loader<'_> {
         };
         let mut contexts = BTreeMap::new();
         for (name, source) in &self.request.contexts {
-            let folder = match source {
+            let directory = match source {
                 Context::Archive(path) => self.archive(path).await?,
                 Context::Repository(address) => self.repository(address).await?,
-                Context::Folder(source) => self.named_context(name, source).await?,
+                Context::Directory(source) => self.named_context(name, source).await?,
             };
-            contexts.insert(name.clone(), NamedContext::Folder(folder));
+            contexts.insert(name.clone(), NamedContext::Directory(directory));
         }
         Ok(Sources {
             dockerfile: definition.dockerfile,
@@ -122,7 +122,7 @@ impl Loader<'_> {
     async fn archive(&self, path: &str) -> Result<PathBuf, Status> {
         let line = self.display.start("[internal] load build context").await;
         let target = self.new_path();
-        let unpacked = unpack(self.channel, path, self.folder, target.clone()).await;
+        let unpacked = unpack(self.channel, path, self.directory, target.clone()).await;
         if let Ok(bytes) = unpacked {
             line.add("transferring context:", bytes).await;
         }
@@ -133,12 +133,12 @@ impl Loader<'_> {
     async fn repository(&self, repository: &Repository) -> Result<PathBuf, Status> {
         let text = format!("[internal] load git source {repository}");
         let line = self.display.start(&text).await;
-        let keeps_git_folder = self.request.options.keeps_git_folder();
+        let keeps_git_directory = self.request.options.keeps_git_directory();
         let client = Arc::new(SessionClient(self.channel.clone()));
         let target = self.new_path();
-        let loading = self
-            .builder
-            .check_out(repository.clone(), keeps_git_folder, client, &target);
+        let loading =
+            self.builder
+                .check_out(repository.clone(), keeps_git_directory, client, &target);
         let loaded = loading.await;
         let loaded = loaded.map_err(|error| Status::failed(error.to_string()));
         end(line, loaded).await
@@ -155,26 +155,26 @@ impl Loader<'_> {
             "Dockerfile" => files.as_slice(),
             _ => files.get(..2).unwrap_or_default(),
         };
-        let source = self.request.dockerfile_folder.as_deref();
+        let source = self.request.dockerfile_directory.as_deref();
         let source = source.unwrap_or("dockerfile");
-        let (folder, received) = self.fetch(source, accepted, &[], DEFINITION).await?;
+        let (directory, received) = self.fetch(source, accepted, &[], DEFINITION).await?;
         line.add("transferring dockerfile:", received.bytes).await;
-        let mut dockerfile = read(&folder, name)?;
+        let mut dockerfile = read(&directory, name)?;
         if dockerfile.is_none() && accepted.contains(&lower_case) {
-            dockerfile = read(&folder, &lower_case)?;
+            dockerfile = read(&directory, &lower_case)?;
         }
         Ok(DefinitionFiles {
             dockerfile: dockerfile.ok_or_else(|| missing(name))?,
-            ignore: read(&folder, &own_ignore)?,
+            ignore: read(&directory, &own_ignore)?,
         })
     }
 
     /// Reads the patterns of a context's ignore file.
     async fn ignored(&self, source: &str, line: &Line<'_>) -> Result<Vec<String>, Status> {
         let only = [IGNORE_FILE.to_owned()];
-        let (folder, received) = self.fetch(source, &only, &[], DEFINITION).await?;
+        let (directory, received) = self.fetch(source, &only, &[], DEFINITION).await?;
         line.add("transferring context:", received.bytes).await;
-        match read(&folder, IGNORE_FILE)? {
+        match read(&directory, IGNORE_FILE)? {
             Some(content) => patterns(&content),
             None => Ok(Vec::new()),
         }
@@ -186,14 +186,14 @@ impl Loader<'_> {
         exclude: &[String],
         line: &Line<'_>,
     ) -> Result<PathBuf, Status> {
-        let (folder, received) = self.fetch(source, &[], exclude, CONTEXT).await?;
+        let (directory, received) = self.fetch(source, &[], exclude, CONTEXT).await?;
         line.add("transferring context:", received.bytes).await;
         if received.special_files > 0 {
             let count = received.special_files;
             let text = format!("{count} sockets, pipes or devices of the context were left out");
             line.warn(&text).await;
         }
-        Ok(folder)
+        Ok(directory)
     }
 
     async fn fetch(
@@ -210,7 +210,7 @@ impl Loader<'_> {
             limits,
         };
         let target = self.new_path();
-        let fetched = fetch(self.channel, selection, self.folder, target.clone()).await;
+        let fetched = fetch(self.channel, selection, self.directory, target.clone()).await;
         let received = fetched.map_err(|error| Status {
             message: format!("failed to read {source:?} of the client: {}", error.message),
             ..error
@@ -218,11 +218,11 @@ impl Loader<'_> {
         Ok((target, received))
     }
 
-    /// Returns the path of a folder that does not exist yet.
+    /// Returns the path of a directory that does not exist yet.
     fn new_path(&self) -> PathBuf {
         let number = self.created.fetch_add(1, Ordering::Relaxed);
-        let folder: &Path = (**self.folder).as_ref();
-        folder.join(number.to_string())
+        let directory: &Path = (**self.directory).as_ref();
+        directory.join(number.to_string())
     }
 }
 
@@ -252,8 +252,8 @@ async fn end<T>(line: Line<'_>, result: Result<T, Status>) -> Result<T, Status> 
     result
 }
 
-fn read(folder: &Path, name: &str) -> Result<Option<Vec<u8>>, Status> {
-    Root::open(folder)
+fn read(directory: &Path, name: &str) -> Result<Option<Vec<u8>>, Status> {
+    Root::open(directory)
         .and_then(|tree| tree.read(name, MAX_DEFINITION))
         .map_err(|error| Status::failed(format!("failed to read {name}: {error}")))
 }

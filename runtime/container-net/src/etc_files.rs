@@ -380,16 +380,16 @@ mod tests {
 
     #[test]
     fn shared_network_uses_the_nodes_name_servers() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("resolv.conf");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("resolv.conf");
         std::fs::write(&path, "given").unwrap();
         let asked = Dns {
             nameservers: vec!["1.1.1.1".to_owned()],
             ..Dns::default()
         };
-        share_resolver(folder.path(), &asked).unwrap();
+        share_resolver(directory.path(), &asked).unwrap();
         assert!(servers(&std::fs::read_to_string(&path).unwrap()).eq(["1.1.1.1"]));
-        share_resolver(folder.path(), &Dns::default()).unwrap();
+        share_resolver(directory.path(), &Dns::default()).unwrap();
         assert_eq!(
             std::fs::read_to_string(&path).unwrap(),
             std::fs::read_to_string(RESOLV).unwrap_or_default()

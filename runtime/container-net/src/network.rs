@@ -42,7 +42,7 @@ impl Network {
         defaults: &NetworkDefaults,
     ) -> Result<Self> {
         let namespaces = directory.join("n");
-        files::folder(&namespaces, 0o700)?;
+        files::directory(&namespaces, 0o700)?;
         let firewall = Firewall::new(id, directory);
         Ok(Self {
             bridge: DefaultBridge::open(directory, id, pools, defaults, firewall.clone()),

@@ -20,7 +20,7 @@ const MAX_NAME_BYTES: usize = 64 << 20;
 /// Kind of an entry.
 pub(crate) enum Kind {
     File,
-    Folder,
+    Directory,
     /// Symbolic link with its target, unchanged.
     Symlink(String),
     /// Hard link with the name of an earlier entry.
@@ -32,7 +32,7 @@ pub(crate) enum Kind {
 pub(crate) enum ArchiveKind {
     /// Images. Devices, pipes and files with holes are refused.
     Images,
-    /// A layer. Devices, pipes and files with holes are reported as folders; they are not created.
+    /// A layer. Devices, pipes and files with holes are reported as directories; they are not created.
     Layer,
 }
 
@@ -95,7 +95,7 @@ fn classify(entry: &Entry<'_>, archive: ArchiveKind) -> Result<Option<(String, K
     };
     let kind = match &entry.kind {
         EntryKind::File if entry.sparse.is_none() => Kind::File,
-        EntryKind::Folder => Kind::Folder,
+        EntryKind::Directory => Kind::Directory,
         EntryKind::Symlink(target) | EntryKind::HardLink(target) => {
             let Ok(target) = str::from_utf8(target) else {
                 return Ok(None);
@@ -106,7 +106,7 @@ fn classify(entry: &Entry<'_>, archive: ArchiveKind) -> Result<Option<(String, K
                 Kind::HardLink(target.to_owned())
             }
         }
-        _ if archive == ArchiveKind::Layer => Kind::Folder,
+        _ if archive == ArchiveKind::Layer => Kind::Directory,
         EntryKind::File => {
             return Err(Error::Invalid(format!(
                 "archive: entry {name:?} is a file with holes, which archives of images do not hold"

@@ -15,23 +15,23 @@ use wsw_archive::files;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Blobs {
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl Blobs {
     pub(crate) fn open(images: &Path) -> Result<Self> {
-        let folder = images.join("blobs").join("sha256");
-        files::folder(&images.join("blobs"), 0o700)?;
-        files::folder(&folder, 0o700)?;
-        Ok(Self { folder })
+        let directory = images.join("blobs").join("sha256");
+        files::directory(&images.join("blobs"), 0o700)?;
+        files::directory(&directory, 0o700)?;
+        Ok(Self { directory })
     }
 
     /// Path of the blob with this digest. The blob need not exist.
     pub(crate) fn path(&self, digest: &str) -> PathBuf {
-        self.folder.join(digest.trim_start_matches("sha256:"))
+        self.directory.join(digest.trim_start_matches("sha256:"))
     }
 
-    /// Moves staged files into the store, with one sync of the folder for all of them.
+    /// Moves staged files into the store, with one sync of the directory for all of them.
     pub(crate) fn take(&self, staged: &[(String, PathBuf)]) -> io::Result<()> {
         for (digest, file) in staged {
             let target = self.path(digest);
@@ -43,12 +43,15 @@ impl Blobs {
                 fs::rename(file, &target)?;
             }
         }
-        files::sync_folder(&self.folder)
+        files::sync_directory(&self.directory)
     }
 
     /// Removes all blobs that `keep` does not name. Returns the number of removed files.
     pub(crate) fn sweep(&self, keep: &BTreeSet<&str>) -> usize {
-        let entries = fs::read_dir(&self.folder).into_iter().flatten().flatten();
+        let entries = fs::read_dir(&self.directory)
+            .into_iter()
+            .flatten()
+            .flatten();
         let unwanted = entries.filter(|entry| {
             entry
                 .file_name()

@@ -1,4 +1,4 @@
-//! A store in a temporary folder, and archives in the formats of common tools.
+//! A store in a temporary directory, and archives in the formats of common tools.
 
 #![allow(
     clippy::unwrap_used,
@@ -61,7 +61,7 @@ pub const CODE_LIMIT: u64 = 1 << 20;
 
 /// Fake compiler.
 pub struct FakeCompiler {
-    folder: PathBuf,
+    directory: PathBuf,
     engine: Engine,
     /// Files of used code in order.
     used: Mutex<Vec<String>>,
@@ -111,7 +111,7 @@ impl Compile for FakeCompiler {
         self.make(self.artifact_for(request), module)
     }
     fn artifact(&self, digest: &str) -> PathBuf {
-        self.folder.join(digest.trim_start_matches("sha256:"))
+        self.directory.join(digest.trim_start_matches("sha256:"))
     }
     fn artifact_for(&self, request: &CodeRequest) -> PathBuf {
         let own = self.artifact(&request.module);
@@ -136,7 +136,7 @@ impl Compile for FakeCompiler {
     }
     fn kept(&self) -> Vec<Code> {
         let used = self.used.lock().clone();
-        let entries = std::fs::read_dir(&self.folder)
+        let entries = std::fs::read_dir(&self.directory)
             .unwrap()
             .map(|entry| entry.unwrap());
         let code = |entry: std::fs::DirEntry| {
@@ -208,7 +208,7 @@ impl Store {
         }
     }
 
-    /// Opens the same folder again, as after a restart of the daemon.
+    /// Opens the same directory again, as after a restart of the daemon.
     pub fn reopen(self) -> Self {
         self.images.flush();
         let (images, compiler) = Self::open(self.dir.path(), self.compiler.engine.clone());
@@ -221,7 +221,7 @@ impl Store {
 
     fn open(root: &Path, engine: Engine) -> (Images, Arc<FakeCompiler>) {
         let compiler = Arc::new(FakeCompiler {
-            folder: root.join("compiled"),
+            directory: root.join("compiled"),
             engine,
             used: Mutex::default(),
             compiled: Mutex::default(),
@@ -241,12 +241,15 @@ impl Store {
     /// Lists all files of the store except the index, to verify that nothing is left over.
     pub fn files(&self) -> Vec<String> {
         let mut found = Vec::new();
-        for folder in ["blobs/sha256", "compiled", "tmp"] {
+        for directory in ["blobs/sha256", "compiled", "tmp"] {
             found.extend(
-                std::fs::read_dir(self.dir.path().join(folder))
+                std::fs::read_dir(self.dir.path().join(directory))
                     .unwrap()
                     .map(|entry| {
-                        format!("{folder}/{}", entry.unwrap().file_name().to_string_lossy())
+                        format!(
+                            "{directory}/{}",
+                            entry.unwrap().file_name().to_string_lossy()
+                        )
                     }),
             );
         }

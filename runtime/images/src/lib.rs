@@ -10,8 +10,8 @@
 //! Images that are made on this node (`docker commit`, `import`, builds) consist of [`Layer`]s:
 //!
 //! ```text
-//! layers_of(image)                     its layers            layer_folders(layers)   their folders, for the mount of an overlay
-//! add_layer(key, parent, written)      adds what the overlay's writable folder changes; kept under `key` until release_layers
+//! layers_of(image)                     its layers            layer_directories(layers)   their directories, for the mount of an overlay
+//! add_layer(key, parent, written)      adds what the overlay's writable directory changes; kept under `key` until release_layers
 //! assemble(config, layers, names)      adds the image, like a loaded one: other nodes find it
 //! pack_layer, import_layer             a single new layer, for assemble_with
 //! add_temporary(layers)                an image in memory, for one container
@@ -50,7 +50,7 @@ pub use compiler::{Compile, MAX_ARTIFACT};
 pub use index::ImageUser;
 pub use layers::export::export;
 pub use layers::pack::Layer;
-pub use layers::written::{WrittenFolder, changes, size as written_size};
+pub use layers::written::{WrittenDirectory, changes, size as written_size};
 pub use progress::{MAX_WAITING, Sink};
 pub use registry::{Credentials, Insecure, Mirrors, RetryPolicy, Trust};
 pub use store::{

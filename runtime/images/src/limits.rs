@@ -35,16 +35,16 @@ impl ImageSize {
 }
 
 /// Fails if the disk has no room for `size` bytes.
-pub(crate) fn check_room(folder: &Path, size: u64) -> Result<()> {
-    let Ok(disk) = rustix::fs::statvfs(folder) else {
+pub(crate) fn check_room(directory: &Path, size: u64) -> Result<()> {
+    let Ok(disk) = rustix::fs::statvfs(directory) else {
         return Ok(());
     };
     let free = disk.f_bavail.saturating_mul(disk.f_frsize);
     let reserve = RESERVE.min(disk.f_blocks.saturating_mul(disk.f_frsize) / RESERVED_PART);
     if size.saturating_add(reserve) > free {
-        let folder = folder.display();
+        let directory = directory.display();
         return Err(Error::Temporary(format!(
-            "no space left on device: {folder} has {} MiB free, a layer of {} MiB does not fit",
+            "no space left on device: {directory} has {} MiB free, a layer of {} MiB does not fit",
             free >> 20,
             size >> 20
         )));

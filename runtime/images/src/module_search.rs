@@ -26,7 +26,7 @@ pub(crate) enum Entry {
     /// Regular file with the index of its layer.
     File(usize),
     Link(String),
-    Folder,
+    Directory,
 }
 
 pub(crate) type Tree = BTreeMap<String, Entry>;
@@ -106,13 +106,13 @@ pub(crate) fn entry_point_path(program: &str, working_dir: &str) -> Result<Strin
         })
 }
 
-/// Resolves `path` against `folder` as text. The parent of the root is the root itself, as in a
+/// Resolves `path` against `directory` as text. The parent of the root is the root itself, as in a
 /// container.
-pub(crate) fn normalize(folder: &str, path: &str) -> Option<String> {
+pub(crate) fn normalize(directory: &str, path: &str) -> Option<String> {
     let mut parts = if path.starts_with('/') {
         Vec::new()
     } else {
-        folder
+        directory
             .split('/')
             .filter(|part| !part.is_empty())
             .collect::<Vec<_>>()
@@ -130,7 +130,7 @@ pub(crate) fn normalize(folder: &str, path: &str) -> Option<String> {
     Some(parts.join("/"))
 }
 
-/// Follows links, including those of parent folders, to a file. Returns its path and layer.
+/// Follows links, including those of parent directories, to a file. Returns its path and layer.
 pub(crate) fn resolve(tree: &Tree, path: &str) -> Result<(String, usize)> {
     let mut path = path.to_owned();
     'links: for _ in 0..MAX_LINKS {
@@ -143,11 +143,11 @@ pub(crate) fn resolve(tree: &Tree, path: &str) -> Result<(String, usize)> {
         for end in ends {
             let (head, rest) = path.split_at(end);
             if let Some(Entry::Link(target)) = tree.get(head) {
-                let folder = head.rsplit_once('/').map_or("", |(folder, _)| folder);
+                let directory = head.rsplit_once('/').map_or("", |(directory, _)| directory);
                 let broken = || Error::Invalid(format!("the link /{head} leads nowhere"));
                 path = normalize(
                     "",
-                    &format!("{}{rest}", normalize(folder, target).ok_or_else(broken)?),
+                    &format!("{}{rest}", normalize(directory, target).ok_or_else(broken)?),
                 )
                 .ok_or_else(broken)?;
                 continue 'links;
@@ -155,8 +155,8 @@ pub(crate) fn resolve(tree: &Tree, path: &str) -> Result<(String, usize)> {
         }
         return match tree.get(&path) {
             Some(Entry::File(layer)) => Ok((path, *layer)),
-            Some(Entry::Folder | Entry::Link(_)) => Err(Error::Invalid(format!(
-                "its entry point /{path} is a folder"
+            Some(Entry::Directory | Entry::Link(_)) => Err(Error::Invalid(format!(
+                "its entry point /{path} is a directory"
             ))),
             None => Err(Error::Invalid(format!(
                 "its entry point /{path} is in none of its layers"
@@ -179,16 +179,16 @@ pub(crate) fn add_names(
     let mut upper = Tree::new();
     archive::walk(layer, ArchiveKind::Layer, |name, kind, _, _| {
         let path = archive::relative(name.trim_start_matches('/'))?;
-        let (folder, file) = path.rsplit_once('/').unwrap_or(("", &path));
+        let (directory, file) = path.rsplit_once('/').unwrap_or(("", &path));
         if file == OPAQUE {
-            remove_below(tree, folder);
+            remove_below(tree, directory);
             return Ok(());
         }
         if let Some(hidden) = file.strip_prefix(WHITEOUT) {
-            let hidden = if folder.is_empty() {
+            let hidden = if directory.is_empty() {
                 hidden.to_owned()
             } else {
-                format!("{folder}/{hidden}")
+                format!("{directory}/{hidden}")
             };
             tree.remove(&hidden);
             remove_below(tree, &hidden);
@@ -213,15 +213,15 @@ pub(crate) fn add_names(
                 "/{}",
                 archive::relative(target.trim_start_matches('/'))?
             )),
-            Kind::Folder => Entry::Folder,
+            Kind::Directory => Entry::Directory,
         };
         upper.insert(path, entry);
         Ok(())
     })?;
-    // A file that replaces a folder hides the folder's content.
+    // A file that replaces a directory hides the directory's content.
     for path in upper
         .iter()
-        .filter(|(_, entry)| **entry != Entry::Folder)
+        .filter(|(_, entry)| **entry != Entry::Directory)
         .map(|(path, _)| path)
     {
         remove_below(tree, path);
@@ -260,13 +260,13 @@ fn in_layer(layer: &StagedFile, done: Result<()>) -> Result<()> {
     })
 }
 
-/// Removes everything below a folder. Uses a range of the tree, because one layer may have 100,000
+/// Removes everything below a directory. Uses a range of the tree, because one layer may have 100,000
 /// whiteouts.
-fn remove_below(tree: &mut Tree, folder: &str) {
-    if folder.is_empty() {
+fn remove_below(tree: &mut Tree, directory: &str) {
+    if directory.is_empty() {
         return tree.clear();
     }
-    let prefix = format!("{folder}/");
+    let prefix = format!("{directory}/");
     let below = tree
         .range(prefix.clone()..)
         .take_while(|(name, _)| name.starts_with(&prefix))
@@ -289,7 +289,7 @@ mod tests {
             ("deep/up".into(), link("../../../../app")),
             ("round".into(), link("round")),
             ("gone".into(), link("/etc/passwd")),
-            ("folder".into(), Entry::Folder),
+            ("directory".into(), Entry::Directory),
         ]);
         for path in ["app", "lib/app.wasm", "deep/up", "usr/lib/app.wasm"] {
             assert_eq!(
@@ -301,7 +301,7 @@ mod tests {
         for (path, wanted) in [
             ("round", "in a circle"),
             ("gone", "/etc/passwd is in none"),
-            ("folder", "is a folder"),
+            ("directory", "is a directory"),
             ("nosuch", "is in none"),
         ] {
             assert!(

@@ -1,9 +1,9 @@
 //! Unpacked layers: `images/layers/<chain id>/`, each unpacked once per node. The files of Wasm images
 //! (`guest_files`) are kept there in the same way.
 //!
-//! Owns: that folder.
-//! Invariants: every folder with a chain id as its name is complete and was verified by the layer's
-//! diff id or is the folder that the layer was made of, because it is renamed last; two tasks that
+//! Owns: that directory.
+//! Invariants: every directory with a chain id as its name is complete and was verified by the layer's
+//! diff id or is the directory that the layer was made of, because it is renamed last; two tasks that
 //! need a layer unpack it once. A layer is removed with the last image that needs it, and an
 //! interrupted one at the next start.
 
@@ -27,23 +27,23 @@ use wsw_api::runtime::{Error, Result};
 use wsw_archive::files;
 use wsw_archive::{MAX_LAYER_ENTRIES, TarReader};
 
-/// Digits of a chain id in a folder's name. 128 bits are unique, and the mount options of an
+/// Digits of a chain id in a directory's name. 128 bits are unique, and the mount options of an
 /// overlay have to fit into one page.
 const NAME: usize = 32;
 
 /// The unpacked layers of this node.
 #[derive(Debug)]
 pub(crate) struct Snapshots {
-    folder: PathBuf,
+    directory: PathBuf,
     /// Locks of the layers that are being unpacked, by chain id.
     locks: Mutex<BTreeMap<String, Arc<Mutex<()>>>>,
 }
 
 impl Snapshots {
     pub(crate) fn open(images: &Path) -> Result<Self> {
-        let folder = images.join("layers");
-        files::folder(&folder, 0o700)?;
-        for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
+        let directory = images.join("layers");
+        files::directory(&directory, 0o700)?;
+        for entry in fs::read_dir(&directory).into_iter().flatten().flatten() {
             if entry
                 .file_name()
                 .to_str()
@@ -53,12 +53,12 @@ impl Snapshots {
             }
         }
         Ok(Self {
-            folder,
+            directory,
             locks: Mutex::default(),
         })
     }
 
-    /// Returns the folders of an image's layers, the lowest first. Missing ones are unpacked.
+    /// Returns the directories of an image's layers, the lowest first. Missing ones are unpacked.
     /// Blocking.
     pub(crate) fn ensure(&self, blobs: &Blobs, image: &Image) -> Result<Vec<PathBuf>> {
         if image.layers.len() != image.diff_ids.len() {
@@ -71,18 +71,18 @@ impl Snapshots {
         self.ensure_layers(blobs, &image.layers, &image.diff_ids)
     }
 
-    /// Returns the folders of these layers, the lowest first. Missing ones are unpacked. Blocking.
+    /// Returns the directories of these layers, the lowest first. Missing ones are unpacked. Blocking.
     pub(crate) fn ensure_layers(
         &self,
         blobs: &Blobs,
         layers: &[String],
         diff_ids: &[String],
     ) -> Result<Vec<PathBuf>> {
-        let mut folders: Vec<PathBuf> = Vec::new();
+        let mut directories: Vec<PathBuf> = Vec::new();
         for ((layer, diff), chain) in layers.iter().zip(diff_ids).zip(chains(diff_ids)) {
-            let path = self.folder.join(&chain);
+            let path = self.directory.join(&chain);
             if !path.is_dir() {
-                let below = folders.iter().rev().cloned().collect::<Vec<_>>();
+                let below = directories.iter().rev().cloned().collect::<Vec<_>>();
                 self.make_once(&chain, |temp| {
                     unpack(temp, &blobs.path(layer), diff, &below)
                 })
@@ -92,18 +92,18 @@ impl Snapshots {
                     other => other,
                 })?;
             }
-            folders.push(path);
+            directories.push(path);
         }
-        Ok(folders)
+        Ok(directories)
     }
 
-    /// Takes over the writable folder from which the topmost of these layers was made, which needs
-    /// no unpacking then. Nothing may be mounted on the folder any more. Blocking.
+    /// Takes over the writable directory from which the topmost of these layers was made, which needs
+    /// no unpacking then. Nothing may be mounted on the directory any more. Blocking.
     pub(crate) fn adopt(&self, diff_ids: &[String], written: &Path) -> io::Result<()> {
         let Some(chain) = chains(diff_ids).pop() else {
             return Ok(());
         };
-        let path = self.folder.join(&chain);
+        let path = self.directory.join(&chain);
         let lock = self.layer_lock(&chain);
         let _permit = lock.lock();
         let adopted = if path.is_dir() {
@@ -112,7 +112,7 @@ impl Snapshots {
             fs::set_permissions(written, fs::Permissions::from_mode(0o755))
                 .and_then(|()| Ok(rustix::fs::syncfs(File::open(written)?)?))
                 .and_then(|()| fs::rename(written, &path))
-                .and_then(|()| files::sync_folder(&self.folder))
+                .and_then(|()| files::sync_directory(&self.directory))
         };
         self.remove_lock(&chain);
         adopted
@@ -129,24 +129,25 @@ impl Snapshots {
         locks.remove(chain);
     }
 
-    /// Returns the folder of this name, which `fill` makes if it is missing. Blocking.
+    /// Returns the directory of this name, which `fill` makes if it is missing. Blocking.
     pub(crate) fn make_once(
         &self,
         chain: &str,
         fill: impl FnOnce(&Path) -> Result<()>,
     ) -> Result<PathBuf> {
-        let path = self.folder.join(chain);
+        let path = self.directory.join(chain);
         let lock = self.layer_lock(chain);
         let _permit = lock.lock();
         if path.is_dir() {
             self.remove_lock(chain);
             return Ok(path);
         }
-        let temp = self.folder.join(format!(".{chain}"));
+        let temp = self.directory.join(format!(".{chain}"));
         let cleared = files::remove_tree(&temp).and_then(|()| fs::create_dir(&temp));
         cleared.map_err(|e| Error::io(format_args!("make {}", temp.display()), &e))?;
         let done = fill(&temp).and_then(|()| {
-            let renamed = fs::rename(&temp, &path).and_then(|()| files::sync_folder(&self.folder));
+            let renamed =
+                fs::rename(&temp, &path).and_then(|()| files::sync_directory(&self.directory));
             renamed.map_err(|e| Error::io("keep the unpacked layer", &e))
         });
         if done.is_err() {
@@ -157,7 +158,7 @@ impl Snapshots {
     }
 
     /// Removes the layers that neither an image nor a build needs. Returns the number of removed
-    /// folders.
+    /// directories.
     pub(crate) fn sweep(&self, index: &Index) -> usize {
         let kept = index
             .list()
@@ -171,7 +172,10 @@ impl Snapshots {
             })
             .chain(index.held.diff_ids().flat_map(|ids| chains(&ids)))
             .collect::<BTreeSet<_>>();
-        let entries = fs::read_dir(&self.folder).into_iter().flatten().flatten();
+        let entries = fs::read_dir(&self.directory)
+            .into_iter()
+            .flatten()
+            .flatten();
         let unwanted = entries.filter(|entry| {
             entry
                 .file_name()
@@ -181,14 +185,14 @@ impl Snapshots {
         unwanted.filter(|entry| self.remove(&entry.path())).count()
     }
 
-    /// Renames the folder before deleting it, so that an incomplete layer never has a layer's name.
+    /// Renames the directory before deleting it, so that an incomplete layer never has a layer's name.
     fn remove(&self, path: &Path) -> bool {
-        let aside = files::temporary(&self.folder);
+        let aside = files::temporary(&self.directory);
         fs::rename(path, &aside).is_ok() && files::remove_tree(&aside).is_ok()
     }
 }
 
-/// Calculates the OCI's chain ids, shortened to folder names.
+/// Calculates the OCI's chain ids, shortened to directory names.
 fn chains(diff_ids: &[String]) -> Vec<String> {
     let mut chain = String::new();
     let mut all = Vec::new();
@@ -214,21 +218,21 @@ fn chains(diff_ids: &[String]) -> Vec<String> {
     all
 }
 
-fn unpack(folder: &Path, blob: &Path, diff: &str, below: &[PathBuf]) -> Result<()> {
+fn unpack(directory: &Path, blob: &Path, diff: &str, below: &[PathBuf]) -> Result<()> {
     let root = rustix::fs::open(
-        folder,
+        directory,
         rustix::fs::OFlags::DIRECTORY | rustix::fs::OFlags::CLOEXEC,
         rustix::fs::Mode::empty(),
     );
-    let root = root.map_err(|e| Error::io("open the layer's folder", &e.into()))?;
+    let root = root.map_err(|e| Error::io("open the layer's directory", &e.into()))?;
     rustix::fs::fchmod(&root, rustix::fs::Mode::from_raw_mode(0o755))
-        .map_err(|e| Error::io("open the layer's folder", &e.into()))?;
+        .map_err(|e| Error::io("open the layer's directory", &e.into()))?;
     let file = File::open(blob).map_err(|e| Error::io("read the layer", &e))?;
     let mut reader = HashReader {
         reader: decompressed_up_to(file, MAX_UNPACKED_LAYER).map_err(unreadable)?,
         hash: Hash::like(diff),
     };
-    let mut unpacker = LayerUnpacker::open(folder, below)?;
+    let mut unpacker = LayerUnpacker::open(directory, below)?;
     let mut entries = TarReader::new(&mut reader, MAX_LAYER_ENTRIES).allow_unpadded_end();
     while let Some(mut entry) = entries.next_entry()? {
         unpacker.add(&mut entry)?;

@@ -1,6 +1,6 @@
-//! The staging area of a load or pull: numbered files in a temporary folder, with their digests.
+//! The staging area of a load or pull: numbered files in a temporary directory, with their digests.
 //!
-//! Owns: that folder, which is removed on drop. Its files are not part of the store until the store
+//! Owns: that directory, which is removed on drop. Its files are not part of the store until the store
 //! moves them.
 
 use crate::archive::{self, ArchiveKind, Kind};
@@ -33,7 +33,7 @@ pub(crate) struct StagedFile {
 /// All files of an archive, by name and by digest.
 #[derive(Debug)]
 pub(crate) struct StagingArea {
-    folder: PathBuf,
+    directory: PathBuf,
     names: BTreeMap<String, StagedFile>,
     links: BTreeMap<String, String>,
     digests: BTreeMap<String, StagedFile>,
@@ -44,17 +44,17 @@ pub(crate) struct StagingArea {
 
 impl Drop for StagingArea {
     fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.folder);
+        let _ = fs::remove_dir_all(&self.directory);
     }
 }
 
 impl StagingArea {
     /// Creates an empty staging area below `staging`.
     pub(crate) fn empty(staging: &Path) -> Result<Self> {
-        let folder = files::temporary(staging);
-        files::folder(&folder, 0o700)?;
+        let directory = files::temporary(staging);
+        files::directory(&directory, 0o700)?;
         Ok(Self {
-            folder,
+            directory,
             names: BTreeMap::new(),
             links: BTreeMap::new(),
             digests: BTreeMap::new(),
@@ -63,13 +63,13 @@ impl StagingArea {
         })
     }
 
-    /// Returns an unused path in the folder.
+    /// Returns an unused path in the directory.
     pub(crate) fn next_path(&self) -> PathBuf {
-        self.folder
+        self.directory
             .join(self.next.fetch_add(1, Ordering::Relaxed).to_string())
     }
 
-    /// Adds a file of this folder whose digest was already verified.
+    /// Adds a file of this directory whose digest was already verified.
     pub(crate) fn adopt(&mut self, path: PathBuf, digest: String, size: u64) {
         self.digests
             .insert(digest.clone(), StagedFile { path, digest, size });
@@ -81,13 +81,13 @@ impl StagingArea {
         archive::walk(reader, ArchiveKind::Images, |name, kind, content, size| {
             let name = archive::relative(&name)?;
             match kind {
-                Kind::Folder => return Ok(()),
+                Kind::Directory => return Ok(()),
                 Kind::Symlink(target) => {
                     this.links.insert(name, target);
                     return Ok(());
                 }
                 // The target of a hard link is relative to the archive's root, not to the link's
-                // folder.
+                // directory.
                 Kind::HardLink(target) => {
                     let up = "../".repeat(name.matches('/').count());
                     this.links.insert(name, format!("{up}{target}"));
@@ -106,7 +106,7 @@ impl StagingArea {
                     "archive: entry {name:?} has {size} MiB; at most {most} MiB of one are taken"
                 )));
             }
-            check_room(&this.folder, size)?;
+            check_room(&this.directory, size)?;
             let staged = this.stage(content)?;
             if staged.size != size {
                 return Err(archive::truncated());
@@ -229,7 +229,7 @@ impl StagingArea {
     }
 }
 
-/// Resolves the target of the link `name`, relative to the link's folder.
+/// Resolves the target of the link `name`, relative to the link's directory.
 fn follow(name: &str, target: &str) -> Result<String> {
     let mut parts: Vec<&str> = name.split('/').collect();
     parts.pop();

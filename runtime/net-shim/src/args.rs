@@ -7,8 +7,8 @@ use std::path::PathBuf;
 /// See each field.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Args {
-    /// Folder of the sockets.
-    pub folder: PathBuf,
+    /// Directory of the sockets.
+    pub directory: PathBuf,
     /// File of the router namespace; none on a node whose containers have no links.
     pub router: Option<PathBuf>,
     /// User that the process changes to; none to keep the current one.
@@ -32,26 +32,26 @@ pub enum Error {
     #[error("{0}: {1:?} is not {2}")]
     Value(String, String, &'static str),
     #[error("--folder is required")]
-    NoFolder,
+    NoDirectory,
 }
 
 /// Reads the arguments after the subcommand's name.
 pub fn parse(arguments: &[String]) -> Result<Args, Error> {
-    let (mut folder, mut router, mut user) = (None, None, None);
+    let (mut directory, mut router, mut user) = (None, None, None);
     let mut rest = arguments.iter();
     while let Some(name) = rest.next() {
         let value = rest.next().ok_or_else(|| Error::NoValue(name.clone()))?;
         let wrong = |expected| Error::Value(name.clone(), value.clone(), expected);
         match name.as_str() {
-            "--folder" => folder = Some(absolute(value).ok_or(wrong("an absolute path"))?),
+            "--folder" => directory = Some(absolute(value).ok_or(wrong("an absolute path"))?),
             "--router" => router = Some(absolute(value).ok_or(wrong("an absolute path"))?),
             "--user" => user = Some(parse_user(value).ok_or(wrong("UID:GID"))?),
             _ => return Err(Error::Unknown(name.clone())),
         }
     }
-    let folder = folder.ok_or(Error::NoFolder)?;
+    let directory = directory.ok_or(Error::NoDirectory)?;
     Ok(Args {
-        folder,
+        directory,
         router,
         user,
     })

@@ -63,8 +63,8 @@ pub fn main(arguments: &[String]) -> ExitCode {
 /// Opens what needs rights, gives them up, then serves.
 fn run(args: &Args) -> io::Result<()> {
     raise_descriptor_limit()?;
-    let control = listener::bind(&args.folder.join(SOCKET))?;
-    let handovers = listener::bind(&args.folder.join(format!("{SOCKET}{HANDOVER_SUFFIX}")))?;
+    let control = listener::bind(&args.directory.join(SOCKET))?;
+    let handovers = listener::bind(&args.directory.join(format!("{SOCKET}{HANDOVER_SUFFIX}")))?;
     let router = args.router.as_deref().map(RouterSockets::enter);
     let router = router.transpose()?;
     if !sandbox::enter(args.user, router.as_ref())? {

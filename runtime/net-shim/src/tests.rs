@@ -153,18 +153,18 @@ fn process() {
 struct Running {
     process: Child,
     socket: OwnedFd,
-    _folder: tempfile::TempDir,
+    _directory: tempfile::TempDir,
 }
 
 impl Running {
     fn start() -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join(SOCKET);
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(SOCKET);
         // A file that a dead shim has left.
         drop(listener::bind(&path).unwrap());
         let arguments = format!(
             "--folder {} --router /proc/self/ns/net --user 65534:65533",
-            folder.path().display()
+            directory.path().display()
         );
         let mut process = Program::new(std::env::current_exe().unwrap())
             .args(["--exact", "tests::process", "--nocapture"])
@@ -181,7 +181,7 @@ impl Running {
         Self {
             process,
             socket,
-            _folder: folder,
+            _directory: directory,
         }
     }
 

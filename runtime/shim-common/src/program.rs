@@ -2,7 +2,7 @@
 //!
 //! Owns: the environment of such a process: argv[0], no variables, its own session, no new
 //! privileges, no core dumps. The file is opened once, so a shim always runs the daemon's own build
-//! even if the file is replaced, and the other user needs no access to the folders above it.
+//! even if the file is replaced, and the other user needs no access to the directories above it.
 
 #![allow(unsafe_code)]
 

@@ -16,8 +16,8 @@ pub fn current() -> String {
 /// Finds a program by its name.
 pub fn find(path: &str, name: &str) -> Option<PathBuf> {
     path.split(':')
-        .filter(|folder| folder.starts_with('/'))
-        .map(|folder| Path::new(folder).join(name))
+        .filter(|directory| directory.starts_with('/'))
+        .map(|directory| Path::new(directory).join(name))
         .find(|file| is_program(file))
 }
 

@@ -20,7 +20,7 @@ const EXIT_LIMIT: Duration = Duration::from_millis(500);
 /// Length of the quoted end of its log if it fails to start.
 const LOG_TAIL: u64 = 2_048;
 
-/// Opens a shim's log without following links, because the folder belongs to the shims' user.
+/// Opens a shim's log without following links, because the directory belongs to the shims' user.
 pub fn open_log(path: &Path, create: bool) -> std::io::Result<File> {
     let flags = (rustix::fs::OFlags::NOFOLLOW | rustix::fs::OFlags::NONBLOCK).bits();
     OpenOptions::new()

@@ -155,12 +155,12 @@ impl Accounts {
     }
 }
 
-/// Says which folder keeps the shim's user from reaching `path`, before a shim fails on it with
+/// Says which directory keeps the shim's user from reaching `path`, before a shim fails on it with
 /// less to go by.
 pub fn check_reachable(what: &str, path: &Path, user: Option<User>) -> Result<()> {
     let Some(user) = user else { return Ok(()) };
-    for folder in path.ancestors().skip(1) {
-        let Ok(meta) = fs::metadata(folder) else {
+    for directory in path.ancestors().skip(1) {
+        let Ok(meta) = fs::metadata(directory) else {
             continue;
         };
         let mode = meta.permissions().mode();
@@ -170,10 +170,10 @@ pub fn check_reachable(what: &str, path: &Path, user: Option<User>) -> Result<()
             (false, false) => mode & 0o001 != 0,
         };
         if !passes {
-            let (path, folder, mode, uid) =
-                (path.display(), folder.display(), mode & 0o7777, user.uid);
+            let (path, directory, mode, uid) =
+                (path.display(), directory.display(), mode & 0o7777, user.uid);
             return Err(Error::Invalid(format!(
-                "{what} {path}: Wasm runs as user {uid}, which cannot pass {folder} (mode {mode:04o}); use another folder or run: chmod o+x {folder}"
+                "{what} {path}: Wasm runs as user {uid}, which cannot pass {directory} (mode {mode:04o}); use another directory or run: chmod o+x {directory}"
             )));
         }
     }
@@ -245,11 +245,11 @@ mod tests {
     }
 
     #[test]
-    fn names_the_inaccessible_folder() {
+    fn names_the_inaccessible_directory() {
         let dir = tempfile::tempdir().unwrap();
         let closed = dir.path().join("closed");
-        files::folder(&closed.join("root"), 0o711).unwrap();
-        files::folder(&closed, 0o700).unwrap();
+        files::directory(&closed.join("root"), 0o711).unwrap();
+        files::directory(&closed, 0o700).unwrap();
         let other_user = User {
             uid: 64_999,
             gid: 64_999,

@@ -92,12 +92,12 @@ async fn keeps_code_of_running_shims_after_an_update() {
     old.compile("sha256:ab", &module).await.unwrap();
     let loaded = old.artifact("sha256:ab");
     let update = |running: &[&str]| {
-        let folder = dir.path().join("compiled");
+        let directory = dir.path().join("compiled");
         let running = running.iter().map(|&key| key.to_owned()).collect();
         Compiler::open(
             old.program.clone(),
             None,
-            folder,
+            directory,
             engine("engine-2"),
             &running,
         )
@@ -172,9 +172,9 @@ async fn compiles_for_other_engines() {
     );
 
     let open = |key: &str| {
-        let folder = dir.path().join("compiled");
+        let directory = dir.path().join("compiled");
         let program = compiler.program.clone();
-        Compiler::open(program, None, folder, engine(key), &BTreeSet::new()).unwrap()
+        Compiler::open(program, None, directory, engine(key), &BTreeSet::new()).unwrap()
     };
     let again = open("engine-1");
     assert!(path.exists(), "the same version uses it after a restart");

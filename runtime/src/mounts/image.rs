@@ -21,25 +21,25 @@ impl Mounts {
     pub(super) fn add_image(&self, found: &mut Vec<ResolvedMount>, image: &Path) -> Result<()> {
         if !place::plan(found, Path::new(""))?
             .iter()
-            .any(|folder| is_root(&folder.target))
+            .any(|directory| is_root(&directory.target))
         {
-            found.push(self.own_folder(Path::new("/"), image.to_owned())?);
+            found.push(self.own_directory(Path::new("/"), image.to_owned())?);
         }
         Ok(())
     }
 }
 
-/// Completes the directories below `folder` in which single files are mounted.
+/// Completes the directories below `directory` in which single files are mounted.
 pub(super) fn fill_around_files(
     image: &Path,
     found: &[ResolvedMount],
-    folder: &Path,
+    directory: &Path,
 ) -> Result<()> {
     for (index, one) in found.iter().enumerate() {
         if matches!(one.what, MountSource::Tree { is_file: true, .. }) {
             let (first, parent, _) = place::file_place(found, &one.target)?;
             if first == index {
-                fill(image, &parent, &folder.join(index.to_string()))?;
+                fill(image, &parent, &directory.join(index.to_string()))?;
             }
         }
     }

@@ -1,10 +1,10 @@
 //! Mounts of a Wasm task: finds the sources, makes them safe, and mounts them below its shim's own
-//! folder.
+//! directory.
 //!
 //! With root each source becomes a detached copy (`kernel`) with mapped owners (`owners`), which is
-//! then mounted at `<bundle>/m/<i>`: the shim's sandbox only allows its own folder, and its user
+//! then mounted at `<bundle>/m/<i>`: the shim's sandbox only allows its own directory, and its user
 //! sees the service's files as its own. Without root nothing can be mounted, and the shim opens
-//! volumes and binds in place. Secrets and configs (`payloads`) are read-only folders of their own.
+//! volumes and binds in place. Secrets and configs (`payloads`) are read-only directories of their own.
 //!
 //! Invariants: a source is looked up once and held by descriptor from then on; all mounts are
 //! nosuid, nodev and noexec; read-only is enforced by the mount, not only by the guest; mounts are
@@ -21,10 +21,10 @@ mod trees;
 
 use crate::executor::TaskRequest;
 use crate::kernel;
-use crate::payloads::{PayloadFolder, Payloads, Readers};
+use crate::payloads::{PayloadDirectory, Payloads, Readers};
 use crate::volumes::{Kind, NewVolume, Volumes};
 use owners::Owners;
-pub(crate) use place::GuestFolder;
+pub(crate) use place::GuestDirectory;
 use source::Source;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
@@ -37,12 +37,12 @@ use wsw_api::spec::{Mount, MountKind};
 use wsw_archive::files;
 use wsw_shim_common::users::User;
 
-/// Folder of a bundle that contains its task's mounts.
-pub(crate) const FOLDER: &str = "m";
+/// Directory of a bundle that contains its task's mounts.
+pub(crate) const DIRECTORY: &str = "m";
 
-/// Folder outside its own that a shim may open.
+/// Directory outside its own that a shim may open.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct FolderAccess {
+pub(crate) struct DirectoryAccess {
     pub path: PathBuf,
     pub read_only: bool,
 }
@@ -55,7 +55,7 @@ pub(crate) struct ResolvedMount {
 }
 
 enum MountSource {
-    /// To be mounted: a folder or a file.
+    /// To be mounted: a directory or a file.
     Tree { tree: OwnedFd, is_file: bool },
     /// To be opened in place.
     Path(PathBuf),
@@ -125,11 +125,11 @@ impl Mounts {
             .iter()
             .map(|mount| self.find_one(request.task, mount, user))
             .collect::<Result<Vec<_>>>()?;
-        for folder in self.payloads.write(request, Readers::Shim(self.shim))? {
+        for directory in self.payloads.write(request, Readers::Shim(self.shim))? {
             if let Some(image) = image {
-                image::fill(image, &folder.target, &folder.source)?;
+                image::fill(image, &directory.target, &directory.source)?;
             }
-            found.push(self.payload_folder(folder, mounts)?);
+            found.push(self.payload_directory(directory, mounts)?);
         }
         if let Some(image) = image {
             self.add_image(&mut found, image)?;
@@ -137,10 +137,14 @@ impl Mounts {
         Ok(found)
     }
 
-    /// Prepares a folder with secrets or configs. A guest gets whole folders, so it cannot share one
+    /// Prepares a directory with secrets or configs. A guest gets whole directories, so it cannot share one
     /// with a mount.
-    fn payload_folder(&self, folder: PayloadFolder, mounts: &[Mount]) -> Result<ResolvedMount> {
-        let PayloadFolder { target, source, .. } = folder;
+    fn payload_directory(
+        &self,
+        directory: PayloadDirectory,
+        mounts: &[Mount],
+    ) -> Result<ResolvedMount> {
+        let PayloadDirectory { target, source, .. } = directory;
         if let Some(mount) = mounts
             .iter()
             .find(|mount| place::clean(&mount.target) == target)
@@ -150,11 +154,11 @@ impl Mounts {
                 mount.target
             )));
         }
-        self.own_folder(&target, source)
+        self.own_directory(&target, source)
     }
 
-    /// Prepares a folder of the daemon, which the guest may read.
-    fn own_folder(&self, target: &Path, source: PathBuf) -> Result<ResolvedMount> {
+    /// Prepares a directory of the daemon, which the guest may read.
+    fn own_directory(&self, target: &Path, source: PathBuf) -> Result<ResolvedMount> {
         let what = if self.shim.is_none() {
             MountSource::Path(source)
         } else {
@@ -290,7 +294,7 @@ impl Mounts {
                 return Err(source::invalid(
                     "bind",
                     format_args!(
-                        "{what} {} is a file: without root a task can have folders only",
+                        "{what} {} is a file: without root a task can have directories only",
                         path.display()
                     ),
                 ));
@@ -373,14 +377,14 @@ impl Mounts {
     }
 
     /// Paths at which `put` will mount the sources; needed for the bundle, which is written first.
-    pub(crate) fn plan(found: &[ResolvedMount], bundle: &Path) -> Result<Vec<GuestFolder>> {
-        place::plan(found, &bundle.join(FOLDER))
+    pub(crate) fn plan(found: &[ResolvedMount], bundle: &Path) -> Result<Vec<GuestDirectory>> {
+        place::plan(found, &bundle.join(DIRECTORY))
     }
 
-    /// Folders that the shim opens in place.
-    pub(crate) fn opened(found: &[ResolvedMount]) -> Vec<FolderAccess> {
+    /// Directories that the shim opens in place.
+    pub(crate) fn opened(found: &[ResolvedMount]) -> Vec<DirectoryAccess> {
         let opened = |one: &ResolvedMount| match &one.what {
-            MountSource::Path(path) => Some(FolderAccess {
+            MountSource::Path(path) => Some(DirectoryAccess {
                 path: path.clone(),
                 read_only: one.read_only,
             }),
@@ -399,10 +403,10 @@ impl Mounts {
             return Ok(());
         }
         files::blocking(move || {
-            let folder = bundle.join(FOLDER);
-            place::put(&found, &folder)?;
+            let directory = bundle.join(DIRECTORY);
+            place::put(&found, &directory)?;
             image.map_or(Ok(()), |image| {
-                image::fill_around_files(&image, &found, &folder)
+                image::fill_around_files(&image, &found, &directory)
             })
         })
         .await?
@@ -418,7 +422,7 @@ impl Mounts {
     pub(crate) async fn release(&self, task: TaskId, bundle: PathBuf) -> Result<()> {
         // Most tasks have none, and ten thousand of them may end at once.
         if self.volumes.used_by(task).is_empty()
-            && !bundle.join(FOLDER).exists()
+            && !bundle.join(DIRECTORY).exists()
             && !self.payloads.has(task)
         {
             return Ok(());
@@ -434,17 +438,17 @@ impl Mounts {
 
     /// Removes the mounts below a bundle.
     pub(crate) fn clear(bundle: &Path) -> Result<()> {
-        place::clear(&bundle.join(FOLDER))
+        place::clear(&bundle.join(DIRECTORY))
             .map_err(|e| Error::io(format_args!("unmount below {}", bundle.display()), &e))
     }
 
-    /// At the daemon's start: removes the mounts below `folder` of bundles that `keeps` does not
+    /// At the daemon's start: removes the mounts below `directory` of bundles that `keeps` does not
     /// know.
-    pub(crate) fn sweep(folder: &Path, keeps: impl Fn(&Path) -> bool) {
-        for point in kernel::mounted_below(folder) {
+    pub(crate) fn sweep(directory: &Path, keeps: impl Fn(&Path) -> bool) {
+        for point in kernel::mounted_below(directory) {
             let bundle = point
                 .ancestors()
-                .find(|path| path.file_name().is_some_and(|name| name == FOLDER))
+                .find(|path| path.file_name().is_some_and(|name| name == DIRECTORY))
                 .and_then(Path::parent);
             if bundle.is_some_and(&keeps) {
                 continue;

@@ -1,7 +1,7 @@
 //! Layout of a task's mounts below its bundle.
 //!
-//! Owns: the folders `m/<i>`. A file is mounted in a folder of its own, because a guest only
-//! receives folders; files with the same parent share it.
+//! Owns: the directories `m/<i>`. A file is mounted in a directory of its own, because a guest only
+//! receives directories; files with the same parent share it.
 
 use super::{MountSource, ResolvedMount};
 use crate::kernel;
@@ -11,9 +11,9 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use wsw_api::runtime::{Error, Result};
 
-/// Folder that is passed to the guest.
+/// Directory that is passed to the guest.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct GuestFolder {
+pub(crate) struct GuestDirectory {
     pub target: String,
     pub source: PathBuf,
     pub read_only: bool,
@@ -24,7 +24,7 @@ pub(super) fn clean(path: &str) -> PathBuf {
     Path::new(path).components().collect()
 }
 
-/// Returns the index of the folder for a file, the target's parent, and the file's name.
+/// Returns the index of the directory for a file, the target's parent, and the file's name.
 pub(super) fn file_place<'a>(
     found: &'a [ResolvedMount],
     target: &'a str,
@@ -43,18 +43,18 @@ pub(super) fn file_place<'a>(
     Ok((index, parent.to_owned(), name.to_owned()))
 }
 
-pub(super) fn plan(found: &[ResolvedMount], folder: &Path) -> Result<Vec<GuestFolder>> {
-    let mut ready: Vec<GuestFolder> = Vec::new();
+pub(super) fn plan(found: &[ResolvedMount], directory: &Path) -> Result<Vec<GuestDirectory>> {
+    let mut ready: Vec<GuestDirectory> = Vec::new();
     for (index, one) in found.iter().enumerate() {
         match &one.what {
-            MountSource::Path(path) => ready.push(GuestFolder {
+            MountSource::Path(path) => ready.push(GuestDirectory {
                 target: one.target.clone(),
                 source: path.clone(),
                 read_only: one.read_only,
             }),
-            MountSource::Tree { is_file: false, .. } => ready.push(GuestFolder {
+            MountSource::Tree { is_file: false, .. } => ready.push(GuestDirectory {
                 target: one.target.clone(),
-                source: folder.join(index.to_string()),
+                source: directory.join(index.to_string()),
                 read_only: one.read_only,
             }),
             MountSource::Tree { is_file: true, .. } => {
@@ -71,12 +71,12 @@ pub(super) fn plan(found: &[ResolvedMount], folder: &Path) -> Result<Vec<GuestFo
                     )));
                 }
                 let target = parent.to_string_lossy().into_owned();
-                let source = folder.join(first.to_string());
+                let source = directory.join(first.to_string());
                 match ready.iter_mut().find(|ready| ready.source == source) {
-                    // The folder is writable if any file in it is; the other files are read-only by
+                    // The directory is writable if any file in it is; the other files are read-only by
                     // their own mounts.
                     Some(ready) => ready.read_only &= one.read_only,
-                    None => ready.push(GuestFolder {
+                    None => ready.push(GuestDirectory {
                         target,
                         source,
                         read_only: one.read_only,
@@ -88,24 +88,24 @@ pub(super) fn plan(found: &[ResolvedMount], folder: &Path) -> Result<Vec<GuestFo
     Ok(ready)
 }
 
-/// Creates the folders and mounts on them. They belong to root, so that the guest's user can
+/// Creates the directories and mounts on them. They belong to root, so that the guest's user can
 /// neither move nor fill them.
-pub(super) fn put(found: &[ResolvedMount], folder: &Path) -> Result<()> {
+pub(super) fn put(found: &[ResolvedMount], directory: &Path) -> Result<()> {
     let doing = |place: &Path| format!("mount on {}", place.display());
     if found
         .iter()
         .any(|one| matches!(one.what, MountSource::Tree { .. }))
     {
-        make(folder).map_err(|e| Error::io(doing(folder), &e))?;
+        make(directory).map_err(|e| Error::io(doing(directory), &e))?;
     }
     for (index, one) in found.iter().enumerate() {
         let MountSource::Tree { tree, is_file } = &one.what else {
             continue;
         };
-        let mut place = folder.join(index.to_string());
+        let mut place = directory.join(index.to_string());
         if *is_file {
             let (first, _, name) = file_place(found, &one.target)?;
-            place = folder.join(first.to_string());
+            place = directory.join(first.to_string());
             make(&place).map_err(|e| Error::io(doing(&place), &e))?;
             place.push(name);
             fs::File::create_new(&place).map_err(|e| Error::io(doing(&place), &e))?;
@@ -117,22 +117,22 @@ pub(super) fn put(found: &[ResolvedMount], folder: &Path) -> Result<()> {
     Ok(())
 }
 
-fn make(folder: &Path) -> io::Result<()> {
-    match fs::create_dir(folder) {
+fn make(directory: &Path) -> io::Result<()> {
+    match fs::create_dir(directory) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         other => other,
     }
 }
 
 /// Removes all mounts below a bundle's `m`, if it exists.
-pub(super) fn clear(folder: &Path) -> io::Result<()> {
-    let entries = match fs::read_dir(folder) {
+pub(super) fn clear(directory: &Path) -> io::Result<()> {
+    let entries = match fs::read_dir(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         other => other?,
     };
     for entry in entries.collect::<io::Result<Vec<_>>>()? {
         kernel::detach(&entry.path())?;
-        // The remaining folder is ours: empty, or with mount points for files.
+        // The remaining directory is ours: empty, or with mount points for files.
         for file in fs::read_dir(entry.path())?.collect::<io::Result<Vec<_>>>()? {
             kernel::detach(&file.path())?;
         }

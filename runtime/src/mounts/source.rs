@@ -1,6 +1,6 @@
 //! Sources of mounts: looked up once, held by a descriptor from then on.
 //!
-//! Owns: the permitted kinds of sources (a folder; with root also a regular file), Docker's error
+//! Owns: the permitted kinds of sources (a directory; with root also a regular file), Docker's error
 //! texts, and the check of access rights.
 
 use crate::kernel;
@@ -27,7 +27,7 @@ impl Source {
     }
 }
 
-/// Opens the source of a bind mount; creates a missing folder if requested.
+/// Opens the source of a bind mount; creates a missing directory if requested.
 pub(super) fn bind(path: &Path, create: bool) -> Result<Source> {
     let mut found = kernel::open_source(path);
     if create
@@ -65,12 +65,12 @@ pub(super) fn bind(path: &Path, create: bool) -> Result<Source> {
         FileType::Fifo => "a FIFO",
         FileType::Socket => "a socket",
         FileType::BlockDevice | FileType::CharacterDevice => "a device",
-        _ => "no folder and no file",
+        _ => "no directory and no file",
     };
     Err(invalid(
         "bind",
         format_args!(
-            "bind source {} is {what}; a Wasm task can have folders and regular files only",
+            "bind source {} is {what}; a Wasm task can have directories and regular files only",
             path.display()
         ),
     ))
@@ -100,7 +100,7 @@ pub(crate) fn exists(path: &Path, create: bool) -> Result<()> {
     }
 }
 
-/// Opens a volume's folder, or a path in it.
+/// Opens a volume's directory, or a path in it.
 pub(crate) fn volume(name: &str, data: &Path, subpath: &str) -> Result<Source> {
     let failed = |error: io::Error| match error.kind() {
         io::ErrorKind::NotFound if !subpath.is_empty() => invalid(
@@ -131,8 +131,8 @@ pub(super) fn check_entry(
     shown_user: u32,
 ) -> Result<()> {
     let mode = status.st_mode;
-    let folder = FileType::from_raw_mode(mode) == FileType::Directory;
-    let wanted = if folder { 0o5 } else { 0o4 };
+    let directory = FileType::from_raw_mode(mode) == FileType::Directory;
+    let wanted = if directory { 0o5 } else { 0o4 };
     let shift = match (status.st_uid == runs_as.uid, status.st_gid == runs_as.gid) {
         (true, _) => 6,
         (false, true) => 3,
@@ -145,7 +145,7 @@ pub(super) fn check_entry(
     let owner = status.st_uid;
     let group = status.st_gid;
     let bits = mode & 0o7777;
-    let (verb, grant) = if folder {
+    let (verb, grant) = if directory {
         ("read and enter it", "o+rx")
     } else {
         ("read it", "o+r")
@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn accepts_only_folders_and_files_as_sources() {
+    fn accepts_only_directories_and_files_as_sources() {
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| dir.path().join(name);
         std::fs::write(path("file"), "x").unwrap();

@@ -41,13 +41,13 @@ impl Place {
     fn bundle(&self) -> PathBuf {
         self.dir.path().join("bundle")
     }
-    fn folder(&self, name: &str, mode: u32) -> String {
+    fn directory(&self, name: &str, mode: u32) -> String {
         let path = self.dir.path().join(name);
         fs::create_dir_all(&path).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(mode)).unwrap();
         path.to_str().unwrap().to_owned()
     }
-    async fn mounted(&self, user: &str, mounts: Vec<Mount>) -> Result<Vec<GuestFolder>> {
+    async fn mounted(&self, user: &str, mounts: Vec<Mount>) -> Result<Vec<GuestDirectory>> {
         let container = ContainerSpec {
             user: user.into(),
             mounts,
@@ -55,7 +55,7 @@ impl Place {
         };
         self.provided(payloads::request(container, &[])).await
     }
-    async fn provided(&self, request: TaskRequest) -> Result<Vec<GuestFolder>> {
+    async fn provided(&self, request: TaskRequest) -> Result<Vec<GuestDirectory>> {
         let request = TaskRequest {
             task: task(),
             ..request
@@ -114,7 +114,7 @@ async fn maps_the_services_user_to_the_shims() {
     require!(Root);
     for (user, uid) in [("", 0), ("1234:1235", 1_234)] {
         let place = Place::new(Some(SHIM));
-        let source = place.folder("src", 0o700);
+        let source = place.directory("src", 0o700);
         std::os::unix::fs::chown(&source, Some(uid), Some(0)).unwrap();
         let ready = place
             .mounted(user, vec![bind(&source, "/data"), named("vol", "/vol")])
@@ -152,8 +152,8 @@ async fn maps_the_services_user_to_the_shims() {
 async fn read_only_mounts_include_nested_mounts() {
     require!(Root);
     let place = Place::new(Some(SHIM));
-    let source = place.folder("src", 0o777);
-    let below = place.folder("src/below", 0o777);
+    let source = place.directory("src", 0o777);
+    let below = place.directory("src/below", 0o777);
     let tree = kernel::tmpfs(
         &kernel::Tmpfs {
             size: 1 << 20,
@@ -267,10 +267,10 @@ async fn tasks_share_a_tmpfs_volume() {
 }
 
 #[tokio::test]
-async fn mounts_files_in_separate_folders() {
+async fn mounts_files_in_separate_directories() {
     require!(Root);
     let place = Place::new(Some(SHIM));
-    let source = place.folder("src", 0o755);
+    let source = place.directory("src", 0o755);
     for name in ["a", "b"] {
         fs::write(format!("{source}/{name}"), name).unwrap();
     }
@@ -317,7 +317,7 @@ async fn mounts_files_in_separate_folders() {
 async fn failed_mounts_leave_no_volume_in_use() {
     require!(Root);
     let place = Place::new(Some(SHIM));
-    let closed = place.folder("closed", 0o700);
+    let closed = place.directory("closed", 0o700);
     for (user, mount, expected) in [
         (
             "",
@@ -361,14 +361,14 @@ async fn failed_mounts_leave_no_volume_in_use() {
 #[tokio::test]
 async fn opens_volumes_in_place_without_root() {
     let place = Place::new(None);
-    let source = place.folder("src", 0o755);
+    let source = place.directory("src", 0o755);
     let ready = place
         .mounted("", vec![bind(&source, "/data"), named("vol", "/vol")])
         .await
         .unwrap();
     assert_eq!(
         ready[0],
-        GuestFolder {
+        GuestDirectory {
             target: "/data".into(),
             source: source.clone().into(),
             read_only: false
@@ -400,7 +400,7 @@ async fn opens_volumes_in_place_without_root() {
 async fn sweep_unmounts_leftovers_of_dead_tasks() {
     require!(Root);
     let place = Place::new(Some(SHIM));
-    let source = place.folder("src", 0o755);
+    let source = place.directory("src", 0o755);
     place
         .mounted(
             "",

@@ -3,8 +3,8 @@
 //! Owns: checking the records against the shims, whose `State` decides. A task that was prepared
 //! and never created is prepared again by the worker, so its preparations are removed. One whose
 //! shim is dead has ended. One whose shim does not answer at once counts as running until the shim
-//! answers or is killed, and delays no other task. Folders, mounts, namespaces, links, control
-//! groups and shims without a record are removed.
+//! answers or is killed, and delays no other task. Directories, mounts, namespaces, links,
+//! cgroups and shims without a record are removed.
 //! Invariant: a standalone container keeps its files and volumes in each case.
 
 use crate::executor::{AdoptedState, AdoptedTask, Exit};
@@ -24,7 +24,7 @@ use std::time::Duration;
 use tokio::process::Command;
 use wsw_api::TaskId;
 
-/// Folder in which shims for runc keep its state, by namespace.
+/// Directory in which shims for runc keep its state, by namespace.
 const STATES: &str = "/run/containerd/runc";
 /// Time limit of runc's `delete`: it takes some 20 ms, on a busy machine a second.
 const DELETE_LIMIT: Duration = Duration::from_secs(10);
@@ -60,12 +60,12 @@ pub(super) async fn adopt(oci: &Arc<Containers>, ended: &BTreeSet<TaskId>) -> Ve
         .collect::<Vec<_>>()
         .await;
     oci.services.end_adoption();
-    for folder in debris {
-        for point in kernel::mounted_below(&folder) {
+    for directory in debris {
+        for point in kernel::mounted_below(&directory) {
             let _ = kernel::detach(&point);
         }
-        if let Err(error) = wsw_archive::files::remove_tree(&folder) {
-            tracing::warn!(path = %folder.display(), %error, "cannot remove leftovers of container");
+        if let Err(error) = wsw_archive::files::remove_tree(&directory) {
+            tracing::warn!(path = %directory.display(), %error, "cannot remove leftovers of container");
         }
     }
     let mut with_files = ended.clone();
@@ -91,7 +91,7 @@ async fn sweep(oci: &Arc<Containers>, kept: &BTreeSet<TaskId>, with_files: BTree
         cgroup::sweep(
             &own.tools,
             |name| names.contains(name),
-            |folder| own.wasm_cgroups.iter().any(|other| other == folder),
+            |directory| own.wasm_cgroups.iter().any(|other| other == directory),
         );
         let with_files = with_files
             .iter()

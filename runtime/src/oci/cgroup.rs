@@ -1,4 +1,4 @@
-//! Control groups of containers, as far as the shim does not handle them.
+//! Cgroups of containers, as far as the shim does not handle them.
 //!
 //! Owns: detecting a kill for lack of memory, removing groups that a crash left, and removing the
 //! parents of all groups with the last one.
@@ -14,7 +14,7 @@ use wsw_api::cgroup::MissingLimits;
 
 const ROOT: &str = "/sys/fs/cgroup";
 
-/// Control group of a task. `parent` is the one that its settings name; empty for that of all
+/// Cgroup of a task. `parent` is the one that its settings name; empty for that of all
 /// containers.
 pub(super) fn of(tools: &Tools, parent: &str, task: TaskId) -> String {
     match parent.trim_matches('/') {
@@ -123,13 +123,13 @@ fn bases(tools: &Tools) -> Vec<PathBuf> {
     hierarchies.filter(|path| path.is_dir()).collect()
 }
 
-fn remove(folder: &Path) {
-    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+fn remove(directory: &Path) {
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
         if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
             remove(&entry.path());
         }
     }
-    let _ = fs::remove_dir(folder);
+    let _ = fs::remove_dir(directory);
 }
 
 #[cfg(test)]

@@ -48,7 +48,7 @@ pub(super) struct Container {
     /// meanwhile.
     pub(super) stepping: tokio::sync::Mutex<()>,
     /// Shared by commands that are being started, exclusive to a pause: a runtime that enters a
-    /// frozen control group never returns and blocks its shim's calls.
+    /// frozen cgroup never returns and blocks its shim's calls.
     pub(super) entering: tokio::sync::RwLock<()>,
     pub(super) run_state: watch::Sender<RunState>,
     /// Tells the clients' inputs when the process reads.

@@ -17,7 +17,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use wsw_archive::{Child, FOLDER, Metadata, Root, proc_path};
+use wsw_archive::{Child, DIRECTORY, Metadata, Root, proc_path};
 
 /// Depth limit: each level holds two descriptors.
 const MAX_DEPTH: usize = 256;
@@ -31,7 +31,7 @@ static FILLING: [Mutex<()>; 61] = [const { Mutex::new(()) }; 61];
 
 /// Copies the directory at `target` of a container's root into a volume that is empty.
 pub(crate) fn fill(root: &Path, target: &Path, volume: BorrowedFd<'_>) -> io::Result<()> {
-    let to = File::from(rustix::fs::openat(volume, ".", FOLDER, Mode::empty())?);
+    let to = File::from(rustix::fs::openat(volume, ".", DIRECTORY, Mode::empty())?);
     let lock = FILLING.get((to.metadata()?.ino() % FILLING.len() as u64) as usize);
     let _permit = lock.map(|lock| lock.lock());
     for entry in Dir::read_from(&to)? {
@@ -121,8 +121,8 @@ impl Copier {
         };
         match FileType::from_raw_mode(status.st_mode) {
             FileType::Directory => {
-                let target = new.create_folder(0o700)?;
-                self.directory(&open(FOLDER)?, &target, &path.join(name))
+                let target = new.create_directory(0o700)?;
+                self.directory(&open(DIRECTORY)?, &target, &path.join(name))
             }
             FileType::RegularFile => {
                 let mut source = File::from(open(OFlags::RDONLY)?);
@@ -195,7 +195,7 @@ mod tests {
     use wsw_test_support::prerequisites::Prerequisite;
 
     #[test]
-    fn copies_extended_attributes_of_files_and_folders() {
+    fn copies_extended_attributes_of_files_and_directories() {
         // The attributes that every file system has need it.
         wsw_test_support::require!(Prerequisite::Root);
         let dir = tempfile::tempdir().unwrap();
@@ -210,7 +210,8 @@ mod tests {
         };
         set(from);
         set(&from.join("f"));
-        let open = |path: &std::path::Path| rustix::fs::open(path, FOLDER, Mode::empty()).unwrap();
+        let open =
+            |path: &std::path::Path| rustix::fs::open(path, DIRECTORY, Mode::empty()).unwrap();
         tree(open(from), open(to), 10).unwrap();
         for path in [to.clone(), to.join("f")] {
             let mut value = [0_u8; 8];
@@ -224,7 +225,7 @@ mod tests {
         let (image, volume) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         std::fs::create_dir_all(image.path().join("a/b/c")).unwrap();
         std::os::unix::fs::symlink("loop", image.path().join("loop")).unwrap();
-        let open = |path: &Path| rustix::fs::open(path, FOLDER, Mode::empty()).unwrap();
+        let open = |path: &Path| rustix::fs::open(path, DIRECTORY, Mode::empty()).unwrap();
         let fill =
             |target: &str| fill(image.path(), Path::new(target), open(volume.path()).as_fd());
         fill("/missing").unwrap();
@@ -244,7 +245,7 @@ mod tests {
         std::fs::write(from.join("a/b/f"), "x").unwrap();
         std::fs::set_permissions(from.join("a"), std::fs::Permissions::from_mode(0o750)).unwrap();
         std::os::unix::fs::symlink("/etc/passwd", from.join("link")).unwrap();
-        let open = |path| rustix::fs::open(path, FOLDER, Mode::empty()).unwrap();
+        let open = |path| rustix::fs::open(path, DIRECTORY, Mode::empty()).unwrap();
         tree(open(&from), open(&to), 10).unwrap();
         assert_eq!(std::fs::read(to.join("a/b/f")).unwrap(), b"x");
         assert_eq!(

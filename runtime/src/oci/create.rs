@@ -178,8 +178,8 @@ fn make(
         },
         &listed,
     )?;
-    let folders = oci.payloads.write(request, Readers::OfSpec)?;
-    mounts.extend(mounts::payloads(&folders));
+    let directories = oci.payloads.write(request, Readers::OfSpec)?;
+    mounts.extend(mounts::payloads(&directories));
     if request.standalone.is_some()
         && !request.networks.is_empty()
         && let Some(why) = oci.router.missing()

@@ -1,6 +1,6 @@
 //! Files of a new standalone container, which has not run yet.
 //!
-//! Owns: its writable layer with mount points and working folder, its volumes with the image's files,
+//! Owns: its writable layer with mount points and working directory, its volumes with the image's files,
 //! and the record from which files are copied. The root is mounted only if something has to be made
 //! in it.
 //! Invariant: a creation that fails leaves neither files nor volumes of its own.
@@ -24,8 +24,8 @@ use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::Mount;
 use wsw_archive::Root;
 
-/// Permissions of new folders.
-pub(super) const FOLDER_MODE: u32 = 0o755;
+/// Permissions of new directories.
+pub(super) const DIRECTORY_MODE: u32 = 0o755;
 /// Permissions of a tmpfs that sets none; the kernel's.
 const TMPFS_MODE: u32 = 0o1777;
 
@@ -66,7 +66,7 @@ fn build(
     let standalone = request.standalone.as_ref();
     let is_temporary = standalone.is_some_and(|one| one.settings.auto_remove);
     if has_plain_root(request, image, &listed) {
-        rootfs::make_folders(&writable)?;
+        rootfs::make_directories(&writable)?;
         let bundle = oci.bundles.path(request.task);
         ended_files::note(&writable, &image.digest, &[], None, &bundle, Vec::new())?;
         return if is_temporary {
@@ -77,7 +77,7 @@ fn build(
     }
     let bundle = oci.bundles.make(request.task)?;
     let root = bundle.join(bundle::ROOT);
-    // Volumes get files of the image, which the unmount syncs. Mount points and the working folder
+    // Volumes get files of the image, which the unmount syncs. Mount points and the working directory
     // alone need no sync: a runtime makes them as well.
     let has_volumes = !container.mounts.is_empty() || !image.volumes.is_empty();
     if has_volumes {
@@ -99,16 +99,16 @@ fn build(
         let images = image_mounts::find(&host.image_mounts, &layers.mounted, &bundle, &writable)?;
         found.extend(images);
     }
-    let failed = |e: io::Error| Error::io("make the folders of a container", &e);
+    let failed = |e: io::Error| Error::io("make the directories of a container", &e);
     let opened = kernel::open_source(&root).map_err(failed)?;
-    let folders = found.iter().filter(|mount| is_folder(mount));
-    let targets = folders.map(|mount| (mount.destination().clone(), mount_point_mode(mount)));
-    let working = (PathBuf::from(cwd(container, image)), FOLDER_MODE);
-    for (folder, mode) in targets.chain([working]) {
-        make_folders(opened.as_fd(), &folder, mode).map_err(|error| match error.kind() {
+    let directories = found.iter().filter(|mount| is_directory(mount));
+    let targets = directories.map(|mount| (mount.destination().clone(), mount_point_mode(mount)));
+    let working = (PathBuf::from(cwd(container, image)), DIRECTORY_MODE);
+    for (directory, mode) in targets.chain([working]) {
+        make_directories(opened.as_fd(), &directory, mode).map_err(|error| match error.kind() {
             io::ErrorKind::NotADirectory => Error::Invalid(format!(
                 "Cannot mkdir: {} is not a directory",
-                folder.display()
+                directory.display()
             )),
             _ => failed(error),
         })?;
@@ -132,7 +132,7 @@ fn build(
     oci.bundles.remove(request.task)
 }
 
-/// Returns true for a container without mounts, working folder and named user: nothing has to be made
+/// Returns true for a container without mounts, working directory and named user: nothing has to be made
 /// or read in its root before it runs.
 fn has_plain_root(request: &TaskRequest, image: &Image, mounts: &[Mount]) -> bool {
     let container = &request.spec.container;
@@ -145,15 +145,15 @@ fn has_plain_root(request: &TaskRequest, image: &Image, mounts: &[Mount]) -> boo
         && cwd(container, image).trim_matches('/').is_empty()
 }
 
-fn is_folder(mount: &SpecMount) -> bool {
+fn is_directory(mount: &SpecMount) -> bool {
     entries::has_type(mount, "tmpfs") || mount.source().as_deref().is_some_and(Path::is_dir)
 }
 
-/// Returns the permissions of a new mount point. runc gives those of an existing folder to the tmpfs
+/// Returns the permissions of a new mount point. runc gives those of an existing directory to the tmpfs
 /// that it mounts there.
 fn mount_point_mode(mount: &SpecMount) -> u32 {
     if !entries::has_type(mount, "tmpfs") {
-        return FOLDER_MODE;
+        return DIRECTORY_MODE;
     }
     let mut words = mount.options().iter().flatten().rev();
     let digits = words.find_map(|word| word.strip_prefix("mode="));
@@ -162,9 +162,9 @@ fn mount_point_mode(mount: &SpecMount) -> u32 {
         .unwrap_or(TMPFS_MODE)
 }
 
-/// Makes a folder, which gets the mode, and its parents in a container's root. Links are followed
+/// Makes a directory, which gets the mode, and its parents in a container's root. Links are followed
 /// within the root.
-pub(super) fn make_folders(root: BorrowedFd<'_>, path: &Path, mode: u32) -> io::Result<()> {
+pub(super) fn make_directories(root: BorrowedFd<'_>, path: &Path, mode: u32) -> io::Result<()> {
     let mut names = Vec::new();
     for part in path.components() {
         match part {
@@ -177,9 +177,13 @@ pub(super) fn make_folders(root: BorrowedFd<'_>, path: &Path, mode: u32) -> io::
     let mut place = PathBuf::from("/");
     let last = names.len().saturating_sub(1);
     for (position, name) in names.into_iter().enumerate() {
-        let mode = if position == last { mode } else { FOLDER_MODE };
+        let mode = if position == last {
+            mode
+        } else {
+            DIRECTORY_MODE
+        };
         place.push(name);
-        if let Some(new) = root.create_folder(place.as_os_str().as_bytes(), mode)? {
+        if let Some(new) = root.create_directory(place.as_os_str().as_bytes(), mode)? {
             // The umask has reduced the mode.
             rustix::fs::fchmod(new, Mode::from_raw_mode(mode))?;
         }
@@ -201,11 +205,11 @@ mod tests {
         };
         assert!(is_plain(ContainerSpec::default(), &[]));
         assert!(!is_plain(ContainerSpec::default(), &[Mount::default()]));
-        let in_folder = ContainerSpec {
+        let in_directory = ContainerSpec {
             dir: "/srv".into(),
             ..ContainerSpec::default()
         };
-        assert!(!is_plain(in_folder, &[]));
+        assert!(!is_plain(in_directory, &[]));
         let with_user = ContainerSpec {
             user: "www".into(),
             ..ContainerSpec::default()
@@ -214,16 +218,16 @@ mod tests {
     }
 
     #[test]
-    fn folders_stay_within_the_root() {
+    fn directories_stay_within_the_root() {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path().join("root");
         std::fs::create_dir_all(root.join("srv")).unwrap();
         symlink("/srv", root.join("data")).unwrap();
         let opened = kernel::open_source(&root).unwrap();
-        make_folders(opened.as_fd(), Path::new("/data/a/../b"), FOLDER_MODE).unwrap();
+        make_directories(opened.as_fd(), Path::new("/data/a/../b"), DIRECTORY_MODE).unwrap();
         assert!(root.join("srv/b").is_dir() && !root.join("srv/a").exists());
         std::fs::write(root.join("file"), "x").unwrap();
-        assert!(make_folders(opened.as_fd(), Path::new("/file/a"), FOLDER_MODE).is_err());
+        assert!(make_directories(opened.as_fd(), Path::new("/file/a"), DIRECTORY_MODE).is_err());
     }
 
     #[test]

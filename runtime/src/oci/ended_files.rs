@@ -6,7 +6,7 @@
 //!                                  images/<n>/  files that it wrote to a mounted image
 //! ```
 //! Invariants: the record is written before the container runs; a mount is removed before its
-//! folder; the layer that a container writes to belongs to one overlay, which a copy and the next
+//! directory; the layer that a container writes to belongs to one overlay, which a copy and the next
 //! run of a standalone container share.
 //! Never: keeps the image.
 
@@ -16,7 +16,7 @@ use crate::kernel;
 use crate::mounts::Roots;
 use crate::oci::bundle::entries;
 use crate::oci::bundle::rootfs;
-use crate::oci::created_files::{FOLDER_MODE, make_folders};
+use crate::oci::created_files::{DIRECTORY_MODE, make_directories};
 use crate::oci::{Containers, bundle};
 use crate::volumes::{Kind, Volumes};
 use oci_spec::runtime as oci;
@@ -54,7 +54,7 @@ struct Note {
     mounts: Vec<Mount>,
 }
 
-/// Volume or folder of the node that was mounted into the container.
+/// Volume or directory of the node that was mounted into the container.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Bind {
     source: PathBuf,
@@ -238,10 +238,10 @@ impl Containers {
             return Ok(inside);
         }
         let writable = self.writable.join(task.to_string());
-        let folder = writable.clone();
+        let directory = writable.clone();
         let volumes = self.volumes.clone();
         let note = files::blocking(move || {
-            let note = read(&folder).ok_or_else(|| no_note(&folder))?;
+            let note = read(&directory).ok_or_else(|| no_note(&directory))?;
             let binds = binds(&note, &volumes);
             Ok::<_, Error>(Note { binds, ..note })
         });
@@ -329,7 +329,7 @@ fn put(bind: &Bind, root: &OwnedFd, roots: &Roots) -> io::Result<()> {
     let source = File::from(source);
     if source.metadata()?.is_dir() {
         // Before the first run, a mount point within another mount is missing. A failure shows below.
-        let _ = make_folders(root.as_fd(), &bind.target, FOLDER_MODE);
+        let _ = make_directories(root.as_fd(), &bind.target, DIRECTORY_MODE);
     }
     let tree = roots.clone_tree(source.as_fd(), !bind.non_recursive)?;
     kernel::restrict(tree.as_fd(), bind.read_only, true)?;
@@ -385,7 +385,7 @@ mod tests {
         rootfs::mount(&[], dir.path(), &place).unwrap();
         let done = unmount_copies(dir.path());
         let left = kernel::mounted_below(dir.path());
-        // Before the checks: the folder cannot be removed with mounts in it.
+        // Before the checks: the directory cannot be removed with mounts in it.
         rootfs::unmount(dir.path()).unwrap();
         done.unwrap();
         assert_eq!(left, Vec::<PathBuf>::new());

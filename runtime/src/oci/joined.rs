@@ -159,7 +159,7 @@ pub(super) fn shm(oci: &Containers, host: &HostOptions, bundle: &Path) -> Result
 
 fn make_shm(host: &HostOptions, bundle: &Path) -> Result<PathBuf> {
     let place = bundle.join(SHM);
-    files::folder(&place, 0o755)?;
+    files::directory(&place, 0o755)?;
     let size = match host.shm_bytes {
         0 => SHM_BYTES,
         bytes => bytes,
@@ -195,7 +195,7 @@ mod tests {
         let place = held.unwrap();
         let inode = |path: &Path| std::fs::metadata(path).unwrap().ino();
         let found = inode(&place);
-        // Before the check: the folder cannot be removed with a mount in it.
+        // Before the check: the directory cannot be removed with a mount in it.
         kernel::detach(&place).unwrap();
         assert_eq!(found, inode(Path::new("/proc/self/ns/uts")));
     }

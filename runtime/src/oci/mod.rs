@@ -7,7 +7,7 @@
 //! wait      Wait → exit recorded → Delete → output complete (io/logs)
 //! ```
 //!
-//! Folders: `<data root>/containers/<task>` (files that a container writes), `<exec
+//! Directories: `<data root>/containers/<task>` (files that a container writes), `<exec
 //! root>/oci/{b,g,n}` (bundles, shims, network namespaces), `events.sock`.
 //! Invariants: containers outlive the daemon and are adopted from their bundles; all names on the
 //! machine include an id of the data root, so two daemons do not conflict; without root, shim, runc
@@ -88,7 +88,7 @@ pub(crate) struct Containers {
     volumes: Volumes,
     roots: Roots,
     payloads: Payloads,
-    /// Folders of the Wasm shims' control groups, which may be next to those of the containers.
+    /// Directories of the Wasm shims' cgroups, which may be next to those of the containers.
     wasm_cgroups: Vec<PathBuf>,
     tools: Arc<Tools>,
     bundles: Bundles,
@@ -101,7 +101,7 @@ pub(crate) struct Containers {
     defaults: ContainerDefaults,
     services: Arc<Services>,
     ports: Arc<Ports>,
-    /// Folder of the files that containers write.
+    /// Directory of the files that containers write.
     writable: PathBuf,
     /// Mounted roots of ended containers.
     ended_roots: EndedRoots,
@@ -118,15 +118,15 @@ pub(crate) struct Containers {
 }
 
 impl Containers {
-    /// Checks the machine and opens the folders; the error says why this node runs no containers.
+    /// Checks the machine and opens the directories; the error says why this node runs no containers.
     pub(crate) async fn open(
         config: &Config,
         stores: &Stores,
         wasm_cgroups: Vec<PathBuf>,
     ) -> Result<Arc<Self>, String> {
-        let folder = config.exec_root.join("oci");
-        let tools = find_tools(config, &folder, &stores.id).await?;
-        Self::with(config, stores, wasm_cgroups, &folder, tools)
+        let directory = config.exec_root.join("oci");
+        let tools = find_tools(config, &directory, &stores.id).await?;
+        Self::with(config, stores, wasm_cgroups, &directory, tools)
             .await
             .map_err(|error| error.to_string())
     }
@@ -135,15 +135,15 @@ impl Containers {
         config: &Config,
         stores: &Stores,
         wasm_cgroups: Vec<PathBuf>,
-        folder: &Path,
+        directory: &Path,
         tools: Tools,
     ) -> Result<Arc<Self>> {
         let events = events::serve(&tools.events).await?;
         let tools = Arc::new(tools);
-        let bundles = Bundles::open(folder.join("b"))?;
-        let groups = Groups::open(folder.join("g"), tools.clone())?;
+        let bundles = Bundles::open(directory.join("b"))?;
+        let groups = Groups::open(directory.join("g"), tools.clone())?;
         let network = Network::open(
-            folder,
+            directory,
             &stores.id,
             config.containers.pools.clone(),
             &config.containers.network,
@@ -407,12 +407,12 @@ impl Containers {
             };
             this.groups.end_idle(idle).await;
             if let Err(error) = this.tidy().await {
-                tracing::debug!(%error, "cannot remove unused control groups");
+                tracing::debug!(%error, "cannot remove unused cgroups");
             }
         });
     }
 
-    /// Removes the parents of all control groups with the last shim.
+    /// Removes the parents of all cgroups with the last shim.
     async fn tidy(&self) -> Result<()> {
         let Some(this) = self.me.upgrade() else {
             return Ok(());
@@ -422,7 +422,7 @@ impl Containers {
                 cgroup::sweep(
                     &this.tools,
                     |_| true,
-                    |folder| this.wasm_cgroups.iter().any(|other| other == folder),
+                    |directory| this.wasm_cgroups.iter().any(|other| other == directory),
                 )
             })
         })
@@ -446,22 +446,22 @@ impl Containers {
 }
 
 /// Finds the programs and kernel features that containers need; the error says what is missing.
-async fn find_tools(config: &Config, folder: &Path, id: &str) -> Result<Tools, String> {
+async fn find_tools(config: &Config, directory: &Path, id: &str) -> Result<Tools, String> {
     let writable = config.data_root.join("containers");
     let path = search_path::current();
     let search = path.clone();
     let shim = files::blocking(move || tools::probe(&writable, &search))
         .await
         .map_err(|error| error.to_string())??;
-    files::folder(folder, 0o700).map_err(|error| error.to_string())?;
+    files::directory(directory, 0o700).map_err(|error| error.to_string())?;
     let cgroups = format!("/wsw/{id}/oci");
     let request = |program: &Path| runtime_probe::ProbeRequest {
-        folder: folder.join("probe"),
+        directory: directory.join("probe"),
         program: program.to_owned(),
         path: path.clone(),
         cgroup: format!("{cgroups}/probe"),
     };
-    let oci_runtime = runtime_select::choose(folder, &path, async |program| {
+    let oci_runtime = runtime_select::choose(directory, &path, async |program| {
         runtime_probe::run_probe(&config.exe, &request(program)).await
     })
     .await?;
@@ -472,7 +472,7 @@ async fn find_tools(config: &Config, folder: &Path, id: &str) -> Result<Tools, S
     Ok(Tools {
         shim,
         exe: config.exe.clone(),
-        events: folder.join("events.sock"),
+        events: directory.join("events.sock"),
         namespace: format!("wsw-{id}"),
         path,
         oci_runtime,

@@ -1,7 +1,7 @@
 //! Pauses, restarts in place and stops a container.
 //!
 //! ```text
-//! pause     the shim freezes the control group                       unpause   and resumes it
+//! pause     the shim freezes the cgroup                       unpause   and resumes it
 //! restart   signal … SIGKILL → Delete → the root is mounted again → Create → Start
 //! ```
 //! Invariants: root, network and log stay the same; a signal that is meant to end a paused process

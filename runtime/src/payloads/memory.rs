@@ -1,9 +1,9 @@
-//! Folder in memory for the secrets and configs of a node's tasks.
+//! Directory in memory for the secrets and configs of a node's tasks.
 //!
 //! Owns: its path and the checks before each use. It is below the exec root if that is on a tmpfs,
 //! else below `/dev/shm`, with a name derived from the exec root, so that the next daemon process
 //! finds it.
-//! Invariant: the folder is on a tmpfs, belongs to the daemon's user, and no other user can enter
+//! Invariant: the directory is on a tmpfs, belongs to the daemon's user, and no other user can enter
 //! it.
 
 use sha2::{Digest, Sha256};
@@ -16,14 +16,14 @@ use wsw_api::runtime::{Error, Result};
 
 /// File system in memory that every Linux has and every user can write to.
 const SHARED_MEMORY: &str = "/dev/shm";
-/// Folder below the exec root.
+/// Directory below the exec root.
 const NAME: &str = "payloads";
 /// Digits of the exec root's digest in a name below [`SHARED_MEMORY`].
 const DIGITS: usize = 16;
 /// Type of a tmpfs in `statfs(2)`.
 const TMPFS: u32 = 0x0102_1994;
 
-/// Path of the folder for a daemon with this exec root. Nothing is created.
+/// Path of the directory for a daemon with this exec root. Nothing is created.
 pub(super) fn path(exec_root: &Path) -> PathBuf {
     if is_tmpfs(exec_root) {
         return exec_root.join(NAME);
@@ -33,35 +33,35 @@ pub(super) fn path(exec_root: &Path) -> PathBuf {
     Path::new(SHARED_MEMORY).join(format!("wsw-{digits}"))
 }
 
-/// Creates the folder if it is missing. Refuses one that is not in memory or not ours alone.
-pub(super) fn open(folder: &Path) -> Result<()> {
-    let parent = folder.parent().unwrap_or(folder);
+/// Creates the directory if it is missing. Refuses one that is not in memory or not ours alone.
+pub(super) fn open(directory: &Path) -> Result<()> {
+    let parent = directory.parent().unwrap_or(directory);
     if !is_tmpfs(parent) {
         return Err(Error::Unsupported(format!(
             "secrets and configs are kept in memory only, and {} is no tmpfs on this node; put the exec root on one (--exec-root)",
             parent.display()
         )));
     }
-    let failed = |error: io::Error| Error::io(format_args!("make {}", folder.display()), &error);
-    match DirBuilder::new().mode(0o700).create(folder) {
+    let failed = |error: io::Error| Error::io(format_args!("make {}", directory.display()), &error);
+    match DirBuilder::new().mode(0o700).create(directory) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(failed(error)),
         _ => {}
     }
-    if is_private(folder) && is_tmpfs(folder) {
+    if is_private(directory) && is_tmpfs(directory) {
         return Ok(());
     }
     Err(Error::Unsupported(format!(
-        "{} must be a folder in memory that only user {} can enter; remove it",
-        folder.display(),
+        "{} must be a directory in memory that only user {} can enter; remove it",
+        directory.display(),
         rustix::process::geteuid().as_raw()
     )))
 }
 
-/// Returns true for a folder that belongs to the daemon's user and that no other user can enter.
-/// Below `/dev/shm` other users can create a folder or link of this name first.
-pub(super) fn is_private(folder: &Path) -> bool {
+/// Returns true for a directory that belongs to the daemon's user and that no other user can enter.
+/// Below `/dev/shm` other users can create a directory or link of this name first.
+pub(super) fn is_private(directory: &Path) -> bool {
     let own = rustix::process::geteuid().as_raw();
-    fs::symlink_metadata(folder)
+    fs::symlink_metadata(directory)
         .is_ok_and(|status| status.is_dir() && status.uid() == own && status.mode() & 0o077 == 0)
 }
 
@@ -77,12 +77,12 @@ mod tests {
     #[test]
     fn uses_the_exec_root_if_in_memory() {
         let in_memory = tempfile::tempdir_in(SHARED_MEMORY).unwrap();
-        let folder = path(in_memory.path());
-        assert_eq!(folder, in_memory.path().join(NAME));
-        open(&folder).unwrap();
-        open(&folder).unwrap();
+        let directory = path(in_memory.path());
+        assert_eq!(directory, in_memory.path().join(NAME));
+        open(&directory).unwrap();
+        open(&directory).unwrap();
         assert_eq!(
-            fs::metadata(&folder).unwrap().permissions().mode() & 0o7777,
+            fs::metadata(&directory).unwrap().permissions().mode() & 0o7777,
             0o700
         );
         let elsewhere = path(Path::new("/proc/self"));
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_folders_that_are_not_private() {
+    fn refuses_directories_that_are_not_private() {
         let error = open(Path::new("/proc/self/payloads")).unwrap_err();
         assert!(
             error.to_string().contains("/proc/self is no tmpfs") && !error.is_temporary(),
@@ -106,8 +106,8 @@ mod tests {
         let target = dir.path().join("target");
         DirBuilder::new().mode(0o700).create(&target).unwrap();
         symlink(&target, &link).unwrap();
-        for folder in [readable, link] {
-            let error = open(&folder).unwrap_err();
+        for directory in [readable, link] {
+            let error = open(&directory).unwrap_err();
             assert!(error.to_string().contains("remove it"), "{error}");
         }
         open(&target).unwrap();

@@ -1,12 +1,12 @@
 //! Secrets and configs as files of tasks, for containers and Wasm tasks.
 //!
 //! ```text
-//! <memory>/<task id>/<i>/<name>    <i>: one folder for each folder of the task that has such files
+//! <memory>/<task id>/<i>/<name>    <i>: one directory for each directory of the task that has such files
 //!                    private/      files of the daemon that contain secrets
 //! ```
-//! Owns: these folders (`memory` has their place), the content of the files with its placeholders
+//! Owns: these directories (`memory` has their place), the content of the files with its placeholders
 //! replaced, and their owners.
-//! Invariants: content is written to a tmpfs only; a task's folder is complete before anything
+//! Invariants: content is written to a tmpfs only; a task's directory is complete before anything
 //! refers to it, stays while the task runs, with or without a daemon, and is removed with the task.
 //! Never: mounts anything; puts content into an error or a log.
 
@@ -34,7 +34,7 @@ use wsw_api::spec::ContainerSpec;
 use wsw_archive::files;
 use wsw_shim_common::users::User;
 
-/// Name of the folder of [`Payloads::private`].
+/// Name of the directory of [`Payloads::private`].
 const PRIVATE: &str = "private";
 
 /// Users that can read the files of a task.
@@ -47,9 +47,9 @@ pub(crate) enum Readers {
     Shim(Option<User>),
 }
 
-/// Folder with files of a task.
+/// Directory with files of a task.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct PayloadFolder {
+pub(crate) struct PayloadDirectory {
     /// Path in the task.
     pub target: PathBuf,
     /// Path on the node.
@@ -76,48 +76,48 @@ pub(crate) struct Payloads {
 }
 
 impl Payloads {
-    /// Chooses the folder in memory, which is created when a task needs it.
+    /// Chooses the directory in memory, which is created when a task needs it.
     pub(crate) fn new(exec_root: &Path) -> Self {
         Self {
             memory: memory::path(exec_root).into(),
         }
     }
 
-    fn folder(&self, task: TaskId) -> PathBuf {
+    fn directory(&self, task: TaskId) -> PathBuf {
         self.memory.join(task.to_string())
     }
 
-    /// Writes the files of a task and returns them by folder. Replaces those of an interrupted
+    /// Writes the files of a task and returns them by directory. Replaces those of an interrupted
     /// attempt. Blocking.
     pub(crate) fn write(
         &self,
         request: &TaskRequest,
         readers: Readers,
-    ) -> Result<Vec<PayloadFolder>> {
+    ) -> Result<Vec<PayloadDirectory>> {
         if request.spec.container.payloads.is_empty() {
             return Ok(Vec::new());
         }
         let targets = targets::resolve(&request.spec.container)?;
         memory::open(&self.memory)?;
         self.remove(request.task)?;
-        let written = write_all(&self.folder(request.task), request, &targets, readers);
+        let written = write_all(&self.directory(request.task), request, &targets, readers);
         if written.is_err() {
             self.remove(request.task)?;
         }
         written
     }
 
-    /// Makes a folder in memory for other files of a task that contain secrets. Blocking.
+    /// Makes a directory in memory for other files of a task that contain secrets. Blocking.
     pub(crate) fn private(&self, task: TaskId) -> Result<PathBuf> {
         memory::open(&self.memory)?;
-        let folder = self.folder(task).join(PRIVATE);
-        files::folder(&folder, 0o700)?;
-        Ok(folder)
+        let directory = self.directory(task).join(PRIVATE);
+        files::directory(&directory, 0o700)?;
+        Ok(directory)
     }
 
     /// Returns true if the task has files here.
     pub(crate) fn has(&self, task: TaskId) -> bool {
-        self.folder(task).exists()
+        self.directory(task).exists()
     }
 
     /// Removes the files of a task, if there are any. Blocking.
@@ -125,7 +125,7 @@ impl Payloads {
         if !memory::is_private(&self.memory) {
             return Ok(());
         }
-        files::remove_tree(&self.folder(task))
+        files::remove_tree(&self.directory(task))
             .map_err(|e| Error::io("remove the task's secrets and configs", &e))
     }
 
@@ -139,7 +139,7 @@ impl Payloads {
         }
     }
 
-    /// Removes the folder in memory before the daemon exits, unless a task has files in it.
+    /// Removes the directory in memory before the daemon exits, unless a task has files in it.
     pub(crate) fn close(&self) {
         // Fails if it is not empty.
         let _ = fs::remove_dir(&self.memory);
@@ -163,29 +163,29 @@ impl Payloads {
 }
 
 fn write_all(
-    folder: &Path,
+    directory: &Path,
     request: &TaskRequest,
     targets: &Targets<'_>,
     readers: Readers,
-) -> Result<Vec<PayloadFolder>> {
-    // Not recursive: the folder above was checked, and another user could replace a missing one.
+) -> Result<Vec<PayloadDirectory>> {
+    // Not recursive: the directory above was checked, and another user could replace a missing one.
     DirBuilder::new()
         .mode(0o700)
-        .create(folder)
-        .map_err(|e| Error::io(format_args!("make {}", folder.display()), &e))?;
-    let mut folders = BTreeMap::<&Path, PayloadFolder>::new();
+        .create(directory)
+        .map_err(|e| Error::io(format_args!("make {}", directory.display()), &e))?;
+    let mut directories = BTreeMap::<&Path, PayloadDirectory>::new();
     for (path, target) in targets {
         let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
             continue;
         };
         let content = content(request, target.reference)?;
-        let number = folders.len();
-        let found = match folders.entry(parent) {
+        let number = directories.len();
+        let found = match directories.entry(parent) {
             Entry::Occupied(found) => found.into_mut(),
             Entry::Vacant(place) => {
-                let source = folder.join(number.to_string());
-                make_folder(&source, readers)?;
-                place.insert(PayloadFolder {
+                let source = directory.join(number.to_string());
+                make_directory(&source, readers)?;
+                place.insert(PayloadDirectory {
                     target: parent.to_owned(),
                     source,
                     files: Vec::new(),
@@ -201,7 +201,7 @@ fn write_all(
         })?;
         found.files.push((path.clone(), source));
     }
-    Ok(folders.into_values().collect())
+    Ok(directories.into_values().collect())
 }
 
 /// Content of a task's file.
@@ -228,11 +228,11 @@ fn content<'a>(request: &'a TaskRequest, reference: &PayloadRef) -> Result<Cow<'
         .map_err(|why| Error::Invalid(format!("{}: {why}", name())))
 }
 
-fn make_folder(path: &Path, readers: Readers) -> Result<()> {
+fn make_directory(path: &Path, readers: Readers) -> Result<()> {
     let Readers::Shim(Some(user)) = readers else {
-        return files::folder(path, 0o700);
+        return files::directory(path, 0o700);
     };
-    files::folder(path, 0o750)?;
+    files::directory(path, 0o750)?;
     chown(path, None, Some(user.gid))
         .map_err(|e| Error::io(format_args!("chown {}", path.display()), &e))
 }

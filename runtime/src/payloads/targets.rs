@@ -1,6 +1,6 @@
 //! Targets of a task's secrets and configs: from their references to paths in the task.
 //!
-//! Owns: the default folders, owner and mode of each file, and the refusal of targets that collide.
+//! Owns: the default directories, owner and mode of each file, and the refusal of targets that collide.
 //! Pure.
 
 use std::collections::BTreeMap;
@@ -28,7 +28,7 @@ pub(super) type Targets<'a> = BTreeMap<PathBuf, Target<'a>>;
 pub(super) fn resolve(container: &ContainerSpec) -> Result<Targets<'_>> {
     let mut targets = Targets::new();
     for reference in &container.payloads {
-        let path = absolute(folder(reference.kind), &reference.file.target);
+        let path = absolute(directory(reference.kind), &reference.file.target);
         if path.file_name().is_none() {
             return Err(Error::Invalid(format!(
                 "{}: target {:?} names no file",
@@ -74,8 +74,8 @@ pub(super) fn name(reference: &PayloadRef) -> String {
     format!("{} {}", reference.kind.as_str(), reference.name)
 }
 
-/// Folder of relative targets.
-const fn folder(kind: PayloadKind) -> &'static str {
+/// Directory of relative targets.
+const fn directory(kind: PayloadKind) -> &'static str {
     match kind {
         PayloadKind::Secret => "/run/secrets",
         PayloadKind::Config => "/",
@@ -84,9 +84,9 @@ const fn folder(kind: PayloadKind) -> &'static str {
 
 /// Path without `.`, `..` and repeated slashes. Links are resolved by the container's runtime,
 /// within its root.
-fn absolute(folder: &str, target: &str) -> PathBuf {
+fn absolute(directory: &str, target: &str) -> PathBuf {
     let mut path = PathBuf::from("/");
-    for part in Path::new(folder).join(target).components() {
+    for part in Path::new(directory).join(target).components() {
         match part {
             Component::Normal(name) => path.push(name),
             Component::ParentDir => {
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn relative_targets_have_default_folders() {
+    fn relative_targets_have_default_directories() {
         let payloads = [
             secret("key"),
             secret("/etc/ssl/key"),

@@ -89,12 +89,14 @@ fn files_have_content_owner_and_mode() {
             (configs[1].clone(), b""),
         ],
     );
-    let folders = payloads.write(&request, Readers::OfSpec).unwrap();
-    let targets = folders.iter().map(|folder| folder.target.to_str().unwrap());
-    assert_eq!(targets.collect::<Vec<_>>(), ["/etc/app", "/run/secrets"]);
-    let files = folders
+    let directories = payloads.write(&request, Readers::OfSpec).unwrap();
+    let targets = directories
         .iter()
-        .flat_map(|folder| &folder.files)
+        .map(|directory| directory.target.to_str().unwrap());
+    assert_eq!(targets.collect::<Vec<_>>(), ["/etc/app", "/run/secrets"]);
+    let files = directories
+        .iter()
+        .flat_map(|directory| &directory.files)
         .map(|(target, source)| {
             assert_eq!(target.file_name(), source.file_name());
             let status = fs::metadata(source).unwrap();
@@ -161,7 +163,7 @@ async fn files_stay_until_their_task_is_removed() {
     let payloads = Payloads::new(dir.path());
     payloads.sweep(BTreeSet::from([one.task])).await;
     assert!(payloads.has(one.task) && !payloads.has(two.task));
-    let file = payloads.folder(one.task).join("0/key");
+    let file = payloads.directory(one.task).join("0/key");
     assert_eq!(fs::read(&file).unwrap(), b"new");
     assert_eq!(fs::metadata(&file).unwrap().mode() & 0o7777, 0o400);
     payloads.close();
@@ -173,7 +175,7 @@ async fn files_stay_until_their_task_is_removed() {
 }
 
 #[tokio::test]
-async fn sweep_ignores_folders_of_other_users() {
+async fn sweep_ignores_directories_of_other_users() {
     let dir = exec_root();
     let payloads = Payloads::new(dir.path());
     let target = dir.path().join("target");

@@ -1,4 +1,4 @@
-//! Volumes as folders, created and removed atomically.
+//! Volumes as directories, created and removed atomically.
 //!
 //! Owns: the names below `volumes/`. `.new-…` and `.gone-…` are interrupted steps; the name of a
 //! volume never begins with a dot.
@@ -14,14 +14,14 @@ use wsw_api::mount::volume_name;
 use wsw_api::volume::DAMAGED;
 use wsw_archive::files;
 
-/// Folder of the volume's files, which tasks mount.
+/// Directory of the volume's files, which tasks mount.
 pub(super) const DATA: &str = "_data";
 const META: &str = "volume.json";
 /// Size of `volume.json`. Labels and options come through the API, whose bodies have at most 1 MiB.
 const MAX_META: u64 = 2 << 20;
-/// Mode of a volume's top folder, as with Docker: readable by all who can reach it.
+/// Mode of a volume's top directory, as with Docker: readable by all who can reach it.
 const DATA_MODE: u32 = 0o755;
-/// Folders counted for a volume's size. In a larger volume, the size is a minimum.
+/// Directories counted for a volume's size. In a larger volume, the size is a minimum.
 const MAX_WALK: usize = 1_000_000;
 
 /// Metadata of a volume.
@@ -44,18 +44,18 @@ impl Meta {
 }
 
 /// Describes metadata that cannot be read, and the way out.
-pub(super) fn damage(folder: &Path, name: &str) -> String {
+pub(super) fn damage(directory: &Path, name: &str) -> String {
     format!(
         "{} is damaged, so the labels and options of the volume are unknown. Fix: run `wsw volume create {name}` with them, which keeps its files",
-        folder.join(name).join(META).display()
+        directory.join(name).join(META).display()
     )
 }
 
 /// Replaces the metadata of a volume.
-pub(super) fn repair(folder: &Path, name: &str, meta: &Meta) -> io::Result<()> {
-    fs::create_dir_all(folder.join(name).join(DATA))?;
+pub(super) fn repair(directory: &Path, name: &str, meta: &Meta) -> io::Result<()> {
+    fs::create_dir_all(directory.join(name).join(DATA))?;
     files::write_synced(
-        &folder.join(name).join(META),
+        &directory.join(name).join(META),
         &serde_json::to_vec(meta)?,
         0o600,
     )
@@ -66,11 +66,11 @@ pub(super) fn has_files(data: &Path) -> bool {
     fs::read_dir(data).is_ok_and(|mut entries| entries.next().is_some())
 }
 
-/// Reads all volumes and deletes the folders of interrupted steps. A volume whose metadata cannot
+/// Reads all volumes and deletes the directories of interrupted steps. A volume whose metadata cannot
 /// be read has none.
-pub(super) fn scan(folder: &Path) -> io::Result<Vec<(String, Option<Meta>)>> {
+pub(super) fn scan(directory: &Path) -> io::Result<Vec<(String, Option<Meta>)>> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let Ok(name) = entry.file_name().into_string() else {
             continue;
@@ -82,7 +82,7 @@ pub(super) fn scan(folder: &Path) -> io::Result<Vec<(String, Option<Meta>)>> {
             continue;
         }
         if volume_name(&name).is_err() || !entry.file_type()?.is_dir() {
-            tracing::warn!(path = %entry.path().display(), "ignoring a folder that is not a volume");
+            tracing::warn!(path = %entry.path().display(), "ignoring a directory that is not a volume");
             continue;
         }
         let meta = files::read_bounded(&entry.path().join(META), MAX_META)
@@ -90,7 +90,7 @@ pub(super) fn scan(folder: &Path) -> io::Result<Vec<(String, Option<Meta>)>> {
         match meta {
             Ok(meta) => found.push((name, Some(meta))),
             Err(error) => {
-                tracing::error!(%error, "{}", damage(folder, &name));
+                tracing::error!(%error, "{}", damage(directory, &name));
                 found.push((name, None));
             }
         }
@@ -98,9 +98,9 @@ pub(super) fn scan(folder: &Path) -> io::Result<Vec<(String, Option<Meta>)>> {
     Ok(found)
 }
 
-/// Creates a volume's folder. The name must not exist yet.
-pub(super) fn make(folder: &Path, name: &str, meta: &Meta) -> io::Result<()> {
-    let temp = folder.join(format!(".new-{name}"));
+/// Creates a volume's directory. The name must not exist yet.
+pub(super) fn make(directory: &Path, name: &str, meta: &Meta) -> io::Result<()> {
+    let temp = directory.join(format!(".new-{name}"));
     let made = (|| {
         fs::DirBuilder::new().mode(0o711).create(&temp)?;
         fs::set_permissions(&temp, fs::Permissions::from_mode(0o711))?;
@@ -108,8 +108,8 @@ pub(super) fn make(folder: &Path, name: &str, meta: &Meta) -> io::Result<()> {
         fs::create_dir(&data)?;
         fs::set_permissions(&data, fs::Permissions::from_mode(DATA_MODE))?;
         files::write_synced(&temp.join(META), &serde_json::to_vec(meta)?, 0o600)?;
-        fs::rename(&temp, folder.join(name))?;
-        files::sync_folder(folder)
+        fs::rename(&temp, directory.join(name))?;
+        files::sync_directory(directory)
     })();
     if made.is_err() {
         let _ = fs::remove_dir_all(&temp);
@@ -117,29 +117,29 @@ pub(super) fn make(folder: &Path, name: &str, meta: &Meta) -> io::Result<()> {
     made
 }
 
-/// Renames a removed volume. The caller deletes the returned folder.
-pub(super) fn rename_removed(folder: &Path, name: &str) -> io::Result<PathBuf> {
-    let gone = folder.join(format!(".gone-{name}"));
+/// Renames a removed volume. The caller deletes the returned directory.
+pub(super) fn rename_removed(directory: &Path, name: &str) -> io::Result<PathBuf> {
+    let gone = directory.join(format!(".gone-{name}"));
     if gone.exists() {
         fs::remove_dir_all(&gone)?;
     }
-    fs::rename(folder.join(name), &gone)?;
-    files::sync_folder(folder)?;
+    fs::rename(directory.join(name), &gone)?;
+    files::sync_directory(directory)?;
     Ok(gone)
 }
 
 /// Disk space of a volume's files. Files that are removed meanwhile are ignored.
 pub(super) fn size(data: &Path) -> u64 {
-    let (mut bytes, mut folders, mut seen) = (0, vec![data.to_owned()], 0);
-    while let Some(folder) = folders.pop() {
+    let (mut bytes, mut directories, mut seen) = (0, vec![data.to_owned()], 0);
+    while let Some(directory) = directories.pop() {
         seen += 1;
         if seen > MAX_WALK {
             break;
         }
-        for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
+        for entry in fs::read_dir(&directory).into_iter().flatten().flatten() {
             let Ok(meta) = entry.metadata() else { continue };
             if meta.is_dir() {
-                folders.push(entry.path());
+                directories.push(entry.path());
             } else {
                 bytes += meta.blocks() * 512;
             }

@@ -1,11 +1,11 @@
-//! The node's volumes: folders that outlive the tasks that use them (Docker's `local` driver).
+//! The node's volumes: directories that outlive the tasks that use them (Docker's `local` driver).
 //!
 //! ```text
 //! <data root>/volumes/<name>/_data         files that tasks see         volume.json   labels, options, creation time
 //! ```
 //!
 //! Owns: the list of volumes, their users and options.
-//! Invariants: a folder with a `volume.json` is a complete volume (it is created under another name
+//! Invariants: a directory with a `volume.json` is a complete volume (it is created under another name
 //! and renamed; a removal renames it first); a volume that a task uses is never removed; files in
 //! `_data` are changed only by the removal.
 //! Never: mounts a volume into a task (`mounts`).
@@ -62,7 +62,7 @@ impl State {
 /// All volumes of a node.
 #[derive(Clone)]
 pub struct Volumes {
-    folder: Arc<PathBuf>,
+    directory: Arc<PathBuf>,
     /// Also locked during file operations of single volumes (a few system calls), so that a use and
     /// a removal cannot overlap.
     state: Arc<Mutex<State>>,
@@ -71,10 +71,10 @@ pub struct Volumes {
 
 impl Volumes {
     /// Reads the existing volumes, completes interrupted removals and discards incomplete volumes.
-    pub(crate) fn open(folder: PathBuf, mode: u32) -> Result<Self> {
-        files::folder(&folder, mode)?;
-        let found = disk::scan(&folder)
-            .map_err(|e| Error::io(format_args!("read {}", folder.display()), &e))?;
+    pub(crate) fn open(directory: PathBuf, mode: u32) -> Result<Self> {
+        files::directory(&directory, mode)?;
+        let found = disk::scan(&directory)
+            .map_err(|e| Error::io(format_args!("read {}", directory.display()), &e))?;
         let mut state = State::default();
         for (name, meta) in found {
             state.damaged.extend(meta.is_none().then(|| name.clone()));
@@ -83,7 +83,7 @@ impl Volumes {
                 .insert(name, meta.unwrap_or_else(Meta::damaged));
         }
         Ok(Self {
-            folder: Arc::new(folder),
+            directory: Arc::new(directory),
             state: Arc::new(Mutex::new(state)),
             watch: Arc::default(),
         })
@@ -116,9 +116,9 @@ impl Volumes {
         }
     }
 
-    /// Folder of the volume's files.
+    /// Directory of the volume's files.
     pub(crate) fn data(&self, name: &str) -> PathBuf {
-        self.folder.join(name).join(disk::DATA)
+        self.directory.join(name).join(disk::DATA)
     }
 
     /// Lists all volumes by name.
@@ -133,7 +133,7 @@ impl Volumes {
 
     /// Returns a warning for each volume whose metadata cannot be read.
     pub fn problems(&self) -> Vec<String> {
-        let warning = |name: &String| format!("WARNING: {}", disk::damage(&self.folder, name));
+        let warning = |name: &String| format!("WARNING: {}", disk::damage(&self.directory, name));
         self.lock().damaged.iter().map(warning).collect()
     }
 
@@ -219,7 +219,7 @@ impl Volumes {
         let is_damaged = state.damaged.contains(&name);
         if is_damaged && user.is_some() && !disk::has_files(&self.data(&name)) {
             // Its files may be on a device that the lost options named.
-            return Err(Error::Invalid(disk::damage(&self.folder, &name)));
+            return Err(Error::Invalid(disk::damage(&self.directory, &name)));
         }
         let meta = match state.volumes.get(&name) {
             Some(meta) if !is_damaged || user.is_some() => meta.clone(),
@@ -237,7 +237,7 @@ impl Volumes {
                     options,
                 };
                 let write = if is_damaged { disk::repair } else { disk::make };
-                write(&self.folder, &name, &meta)
+                write(&self.directory, &name, &meta)
                     .map_err(|e| Error::io(format_args!("make volume {name}"), &e))?;
                 state.volumes.insert(name.clone(), meta.clone());
                 state.damaged.remove(&name);
@@ -408,7 +408,7 @@ impl Volumes {
                 });
             }
             self.deactivate(&state, name)?;
-            let gone = disk::rename_removed(&self.folder, name)
+            let gone = disk::rename_removed(&self.directory, name)
                 .map_err(|e| Error::io(format_args!("remove volume {name}"), &e))?;
             state.volumes.remove(name);
             state.damaged.remove(name);
@@ -432,16 +432,16 @@ impl Volumes {
         if !fresh {
             return Ok(());
         }
-        let folder = rustix::fs::open(
+        let directory = rustix::fs::open(
             data,
             rustix::fs::OFlags::DIRECTORY
                 | rustix::fs::OFlags::NOFOLLOW
                 | rustix::fs::OFlags::CLOEXEC,
             Mode::empty(),
         )?;
-        let status = rustix::fs::fstat(&folder)?;
+        let status = rustix::fs::fstat(&directory)?;
         if (status.st_uid, status.st_gid) != (uid, gid) {
-            std::os::unix::fs::fchown(&folder, Some(uid), Some(gid))?;
+            std::os::unix::fs::fchown(&directory, Some(uid), Some(gid))?;
         }
         Ok(())
     }
@@ -452,7 +452,7 @@ pub fn own_name(task: TaskId, target: &str) -> String {
     hex::encode(Sha256::digest(format!("{task}:{target}")))
 }
 
-/// True if a file system is mounted on the folder.
+/// True if a file system is mounted on the directory.
 fn is_mounted(data: &Path) -> bool {
     let device = |path: &Path| {
         std::fs::symlink_metadata(path)

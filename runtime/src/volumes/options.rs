@@ -1,4 +1,4 @@
-//! Options of the `local` driver (`type`, `device`, `o`). Supported are a tmpfs and a folder of the
+//! Options of the `local` driver (`type`, `device`, `o`). Supported are a tmpfs and a directory of the
 //! node.
 //!
 //! Owns: parsing them. Errors name the unsupported option. Pure.
@@ -28,7 +28,7 @@ const FLAGS: [(&str, &str, MountFlags); 8] = [
 /// Type of a volume, determined by its options.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Kind {
-    /// A folder in the data root.
+    /// A directory in the data root.
     Plain,
     /// Memory, kept while a task of the node uses it.
     Tmpfs {
@@ -36,7 +36,7 @@ pub enum Kind {
         /// Options of the file system, such as `size`.
         data: BTreeMap<String, String>,
     },
-    /// An existing folder of the node.
+    /// An existing directory of the node.
     Bind {
         device: PathBuf,
         flags: MountFlags,
@@ -166,7 +166,7 @@ fn bytes(text: &str) -> Option<u64> {
 fn bind(device: &str, flags: MountFlags, words: &[&str]) -> Result<Kind, String> {
     if !device.starts_with('/') {
         return Err(format!(
-            "option device={device}: a folder's path must be absolute"
+            "option device={device}: a directory's path must be absolute"
         ));
     }
     if let Some(word) = words

@@ -1,4 +1,4 @@
-//! One folder per task below its shim's own, with everything that the shim reads and the record
+//! One directory per task below its shim's own, with everything that the shim reads and the record
 //! from which a later daemon process adopts the task.
 //!
 //! ```text
@@ -7,12 +7,12 @@
 //!                    stdin, stdout, stderr   FIFOs of the shims' user, if the task's input is open
 //! ```
 //!
-//! Invariants: a folder with a record exists before the shim gets the task; a folder without
-//! one is a leftover. If the daemon runs as root, the folder and everything in it except
+//! Invariants: a directory with a record exists before the shim gets the task; a directory without
+//! one is a leftover. If the daemon runs as root, the directory and everything in it except
 //! `exit.json` belong to root, so that a shim can neither change records nor place a link where
 //! root mounts. Nothing is synced: neither the exec root nor the shims survive a reboot (the record
 //! contains the boot id).
-//! Never: removes what is mounted below a folder, trusts the contents of files that the shim wrote.
+//! Never: removes what is mounted below a directory, trusts the contents of files that the shim wrote.
 
 use crate::batch::Batch;
 use crate::mounts::Mounts;
@@ -57,19 +57,19 @@ pub(crate) struct Record {
     pub in_networks: bool,
 }
 
-/// Folder of all bundles.
+/// Directory of all bundles.
 pub(crate) struct Bundles {
-    folder: PathBuf,
+    directory: PathBuf,
     /// User of the shims; none without root.
     pub user: Option<User>,
     work: Batch,
 }
 
 impl Bundles {
-    /// `folder` contains the shims' own folders, which the pool creates.
-    pub(crate) fn open(folder: PathBuf, user: Option<User>) -> Self {
+    /// `directory` contains the shims' own directories, which the pool creates.
+    pub(crate) fn open(directory: PathBuf, user: Option<User>) -> Self {
         Self {
-            folder,
+            directory,
             user,
             work: Batch::default(),
         }
@@ -77,7 +77,7 @@ impl Bundles {
 
     /// Bundle of a task in a shim.
     pub(crate) fn path(&self, shim: u32, task: TaskId) -> PathBuf {
-        self.folder.join(shim.to_string()).join(task.to_string())
+        self.directory.join(shim.to_string()).join(task.to_string())
     }
 
     /// Writes a bundle. Replaces the leftover of an interrupted attempt.
@@ -113,27 +113,27 @@ impl Bundles {
             .flatten()
     }
 
-    /// Unmounts everything below folders that are no bundles or belong to another boot.
+    /// Unmounts everything below directories that are no bundles or belong to another boot.
     pub(crate) async fn unmount_debris(&self) {
-        let folder = self.folder.clone();
+        let directory = self.directory.clone();
         let done = self
             .work
-            .run(move || Mounts::sweep(&folder, |bundle| bundle.join(RECORD).is_file()))
+            .run(move || Mounts::sweep(&directory, |bundle| bundle.join(RECORD).is_file()))
             .await;
         if let Err(error) = done {
             tracing::warn!(%error, "cannot search for leftover mounts");
         }
     }
 
-    /// Returns all records with their exit reports. Removes folders without a valid record.
+    /// Returns all records with their exit reports. Removes directories without a valid record.
     pub(crate) async fn records(&self) -> Result<Vec<(Record, Option<ExitReport>)>> {
-        let folder = self.folder.clone();
-        self.work.run(move || scan(&folder)).await
+        let directory = self.directory.clone();
+        self.work.run(move || scan(&directory)).await
     }
 }
 
 fn make(path: &Path, config: &[u8], record: &[u8], user: Option<User>) -> std::io::Result<()> {
-    // Other users are kept out by the parent folder.
+    // Other users are kept out by the parent directory.
     let create = || fs::DirBuilder::new().mode(0o755).create(path);
     match create() {
         Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
@@ -160,12 +160,12 @@ fn read_json<T: serde::de::DeserializeOwned>(path: &Path) -> Option<T> {
     serde_json::from_slice(&files::read_bounded(path, MAX_FILE).ok()?).ok()
 }
 
-/// Reads all bundles. An interrupted removal leaves a folder with or without its record; one
+/// Reads all bundles. An interrupted removal leaves a directory with or without its record; one
 /// without is removed here.
-fn scan(folder: &Path) -> Vec<(Record, Option<ExitReport>)> {
+fn scan(directory: &Path) -> Vec<(Record, Option<ExitReport>)> {
     let mut found = Vec::new();
-    for shim in files::numbered(folder) {
-        for entry in fs::read_dir(folder.join(shim.to_string()))
+    for shim in files::numbered(directory) {
+        for entry in fs::read_dir(directory.join(shim.to_string()))
             .into_iter()
             .flatten()
             .flatten()

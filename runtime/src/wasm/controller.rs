@@ -60,7 +60,7 @@ struct State {
     lease: Option<Lease>,
     /// Keeps the compiled code until the task has ended.
     code: Option<CodeUse>,
-    /// Number of the shim whose folder contains the bundle.
+    /// Number of the shim whose directory contains the bundle.
     shim: Option<u32>,
     pid: Option<u32>,
     /// Number of the shim while connections are admitted.

@@ -7,7 +7,7 @@
 //! remove    Kill and Delete if needed → bundle removed
 //! ```
 //!
-//! Folders: `<data root>/{images,logs}`, `<exec root>/wasm/{s,x}`.
+//! Directories: `<data root>/{images,logs}`, `<exec root>/wasm/{s,x}`.
 //! Never: reads or writes a task's log (the shim writes it, the worker reads and removes it).
 
 mod adopt;
@@ -77,7 +77,7 @@ pub(crate) struct Wasm {
 }
 
 impl Wasm {
-    /// Makes the folders and reconnects to the shims of a previous daemon process.
+    /// Makes the directories and reconnects to the shims of a previous daemon process.
     pub async fn open(config: &Config, stores: &Stores) -> Result<Arc<Self>> {
         open::open(config, stores).await
     }
@@ -88,7 +88,7 @@ impl Wasm {
     }
 
     /// Path to which a shim writes a task's log, in the format of `wsw_api::log`. Each shim has a
-    /// folder of its own, because it can access everything in it.
+    /// directory of its own, because it can access everything in it.
     fn log_path(&self, shim: u32, task: TaskId) -> PathBuf {
         self.logs.join(shim.to_string()).join(format!("{task}.log"))
     }
@@ -168,9 +168,9 @@ impl Wasm {
         self.pool.set_dialer(dialer);
     }
 
-    /// Folders that contain the control groups of the shims.
-    pub(crate) fn cgroup_folders(&self) -> Vec<PathBuf> {
-        self.pool.cgroup_folders()
+    /// Directories that contain the cgroups of the shims.
+    pub(crate) fn cgroup_directories(&self) -> Vec<PathBuf> {
+        self.pool.cgroup_directories()
     }
 
     /// The shims.

@@ -1,4 +1,4 @@
-//! Opens the Wasm executor: shims' folders, control groups, sandbox check, shims of a previous
+//! Opens the Wasm executor: shims' directories, cgroups, sandbox check, shims of a previous
 //! daemon process.
 
 use super::bundle::{self, Bundles};
@@ -25,7 +25,7 @@ pub(super) async fn open(config: &Config, stores: &Stores) -> Result<Arc<Wasm>> 
     let pool = Pool::open(Settings {
         program: stores.program.clone(),
         user,
-        folder: stores.wasm.clone(),
+        directory: stores.wasm.clone(),
         logs: stores.logs.clone(),
         code: stores.code.clone(),
         cgroups,
@@ -54,17 +54,17 @@ pub(super) async fn open(config: &Config, stores: &Stores) -> Result<Arc<Wasm>> 
     }))
 }
 
-/// Determines which parts of the sandbox and which control groups this machine supports.
+/// Determines which parts of the sandbox and which cgroups this machine supports.
 async fn probe(stores: &Stores) -> Result<(Confinement, Option<Cgroups>)> {
     let program = stores.program.clone();
     let user = stores.users.shim;
     let code = stores.code.clone();
-    let folder = stores.wasm.clone();
+    let directory = stores.wasm.clone();
     let id = stores.id.clone();
     files::blocking(move || {
         let confinement = shim::check(&program, user, &code);
         let is_root = rustix::process::geteuid().is_root();
-        let cgroups = is_root.then(|| Cgroups::open(&folder, &id)).flatten();
+        let cgroups = is_root.then(|| Cgroups::open(&directory, &id)).flatten();
         (confinement, cgroups)
     })
     .await

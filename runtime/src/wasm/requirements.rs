@@ -7,16 +7,16 @@ use crate::executor::TaskRequest;
 use wsw_api::labels::{self, WasmLabels};
 use wsw_api::shim::{Kind, Network};
 
-/// Returns the requirements of a task. The folders that a shim may open are fixed at its start, so a
-/// task with such folders gets a shim of its own.
+/// Returns the requirements of a task. The directories that a shim may open are fixed at its start, so a
+/// task with such directories gets a shim of its own.
 pub(super) fn of(
     request: &TaskRequest,
     labels: &WasmLabels,
     kind: Option<Kind>,
-    opens_folders: bool,
+    opens_directories: bool,
 ) -> Requirements {
     let group = match labels.group {
-        _ if opens_folders => Group::Own(request.task),
+        _ if opens_directories => Group::Own(request.task),
         labels::Group::Shared => Group::Shared,
         labels::Group::Service => Group::Service(request.service),
         labels::Group::Own => Group::Own(request.task),

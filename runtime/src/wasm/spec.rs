@@ -4,7 +4,7 @@
 //! Never: reads or writes a file.
 
 use crate::executor::TaskRequest;
-use crate::mounts::GuestFolder;
+use crate::mounts::GuestDirectory;
 use crate::payloads;
 use crate::process_spec::{args, cwd, fields, hostname, merged};
 use oci_spec::runtime::{Linux, LinuxCpu, LinuxMemory, LinuxResources, Mount, Process, Root, Spec};
@@ -44,7 +44,7 @@ pub(crate) fn runtime_spec(
     image: &Image,
     labels: &WasmLabels,
     artifact: &Path,
-    mounts: &[GuestFolder],
+    mounts: &[GuestDirectory],
 ) -> Result<Vec<u8>> {
     let container = &request.spec.container;
     if let Some(field) = container.confinement.for_containers_only().first() {
@@ -90,9 +90,9 @@ pub(crate) fn runtime_spec(
     serde_json::to_vec(&spec).map_err(|error| Error::Invalid(format!("runtime spec: {error}")))
 }
 
-/// Folders as OCI bind mounts: the shim opens their sources.
-fn some_mounts(ready: &[GuestFolder]) -> Option<Vec<Mount>> {
-    let one = |ready: &GuestFolder| {
+/// Directories as OCI bind mounts: the shim opens their sources.
+fn some_mounts(ready: &[GuestDirectory]) -> Option<Vec<Mount>> {
+    let one = |ready: &GuestDirectory| {
         let mut mount = Mount::default();
         let access = if ready.read_only { "ro" } else { "rw" };
         mount

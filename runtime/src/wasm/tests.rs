@@ -60,7 +60,7 @@ impl Node {
         }
     }
 
-    /// Simulates a new daemon process on the same folders.
+    /// Simulates a new daemon process on the same directories.
     async fn restarted(&self, boot: &str) -> Arc<Wasm> {
         wasm(
             self.dir.path(),

@@ -16,15 +16,15 @@ const MAX_CAPACITY: u32 = 1_000_000;
 pub struct ShimArgs {
     /// Path of the Task API's socket; the hand-off socket is next to it.
     pub socket: PathBuf,
-    /// Folder that contains, directly or as mounts, everything that the tasks may access.
+    /// Directory that contains, directly or as mounts, everything that the tasks may access.
     pub tasks: PathBuf,
-    /// Folder of the tasks' logs.
+    /// Directory of the tasks' logs.
     pub logs: PathBuf,
-    /// Folder of compiled code, read-only.
+    /// Directory of compiled code, read-only.
     pub code: PathBuf,
-    /// Further folders of the task, with write access if true. Used without root, when nothing can
+    /// Further directories of the task, with write access if true. Used without root, when nothing can
     /// be mounted below `tasks`.
-    pub folders: Vec<(PathBuf, bool)>,
+    pub directories: Vec<(PathBuf, bool)>,
     /// Kinds of sockets that the shim may create while guests run.
     pub network: Network,
     /// Largest number of tasks that have not ended.
@@ -74,7 +74,7 @@ pub fn shim(args: &[String]) -> Result<ShimArgs, Error> {
         DEFAULT_CAPACITY,
         tracing::level_filters::LevelFilter::INFO,
     );
-    let mut folders = Vec::new();
+    let mut directories = Vec::new();
     let mut check = false;
     #[cfg(debug_assertions)]
     let (mut probe, mut bare) = (None, false);
@@ -85,8 +85,8 @@ pub fn shim(args: &[String]) -> Result<ShimArgs, Error> {
             "--tasks" => tasks = Some(absolute(value)?),
             "--logs" => logs = Some(absolute(value)?),
             "--code" => code = Some(absolute(value)?),
-            "--read" => folders.push((absolute(value)?, false)),
-            "--write" => folders.push((absolute(value)?, true)),
+            "--read" => directories.push((absolute(value)?, false)),
+            "--write" => directories.push((absolute(value)?, true)),
             "--check" => check = value.parse().ok()?,
             #[cfg(debug_assertions)]
             "--probe" => probe = Some(absolute(value)?),
@@ -105,15 +105,15 @@ pub fn shim(args: &[String]) -> Result<ShimArgs, Error> {
         Some(true)
     })?;
     let socket = socket.ok_or(Error::Missing("--socket (an absolute path)"))?;
-    let tasks = tasks.ok_or(Error::Missing("--tasks (a folder)"))?;
-    let logs = logs.ok_or(Error::Missing("--logs (a folder)"))?;
-    let code = code.ok_or(Error::Missing("--code (a folder)"))?;
+    let tasks = tasks.ok_or(Error::Missing("--tasks (a directory)"))?;
+    let logs = logs.ok_or(Error::Missing("--logs (a directory)"))?;
+    let code = code.ok_or(Error::Missing("--code (a directory)"))?;
     Ok(ShimArgs {
         socket,
         tasks,
         logs,
         code,
-        folders,
+        directories,
         network,
         capacity,
         log_level,
@@ -201,7 +201,10 @@ mod tests {
             (Some("/run/s/1.sock"), 7, Network::Inet)
         );
         let args = shim(&words(&format!("{needed} --read /a --write /b"))).unwrap();
-        assert_eq!(args.folders, [("/a".into(), false), ("/b".into(), true)]);
+        assert_eq!(
+            args.directories,
+            [("/a".into(), false), ("/b".into(), true)]
+        );
         let args = shim(&words(needed)).unwrap();
         assert_eq!(
             (args.capacity, args.network),

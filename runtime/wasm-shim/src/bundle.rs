@@ -6,7 +6,7 @@
 //! less than it requested.
 //! Never: writes `exit.json`; the log writer does.
 
-mod folders;
+mod directories;
 mod limits;
 mod workdir;
 
@@ -15,7 +15,7 @@ use crate::{
     net::NetSpec,
     preopens::{self, Preopens},
 };
-use folders::{assign, folders};
+use directories::{assign, directories};
 use oci_spec::runtime::Spec;
 use std::{
     collections::HashMap,
@@ -46,20 +46,20 @@ pub struct TaskSpec {
     pub reuse: Option<u32>,
     /// Configs, for `wasi:config`.
     pub configs: Vec<ConfigFile>,
-    /// Folder of the store for `wasi:keyvalue`.
+    /// Directory of the store for `wasi:keyvalue`.
     pub keyvalue: Option<PathBuf>,
     /// Size and number of its log files.
     pub log: LogLimits,
     pub net: NetSpec,
 }
 
-/// Arguments, environment and folders of a task, the same for all its instances.
+/// Arguments, environment and directories of a task, the same for all its instances.
 #[derive(Debug, Default)]
 pub struct Identity {
     pub args: Vec<String>,
     pub env: Vec<(String, String)>,
     pub cwd: Option<String>,
-    pub folders: Preopens,
+    pub directories: Preopens,
 }
 
 /// Config of a task: its name here, and its file on this machine.
@@ -87,7 +87,7 @@ pub enum Error {
         reason: &'static str,
     },
     #[error(transparent)]
-    Folder(#[from] preopens::Error),
+    Directory(#[from] preopens::Error),
     #[error("annotation {0}: unknown to this shim")]
     UnknownAnnotation(String),
     #[error("annotation {name}: {value:?} is not valid")]
@@ -107,10 +107,10 @@ pub fn read(bundle: &Path) -> Result<TaskSpec, Error> {
         source,
     })?;
     let mut task = interpret(&spec)?;
-    let mut folders = assign(folders(&spec)?, &spec, &mut task)?;
+    let mut directories = assign(directories(&spec)?, &spec, &mut task)?;
     let cwd = task.identity.cwd.as_ref();
-    let _open = cwd.and_then(|cwd| workdir::enter(&mut folders, cwd));
-    task.identity.folders = Preopens::open(folders)?;
+    let _open = cwd.and_then(|cwd| workdir::enter(&mut directories, cwd));
+    task.identity.directories = Preopens::open(directories)?;
     Ok(task)
 }
 
@@ -275,7 +275,7 @@ fn identity(spec: &Spec) -> Result<Identity, Error> {
         args,
         env,
         cwd,
-        folders: Preopens::default(),
+        directories: Preopens::default(),
     })
 }
 
@@ -346,7 +346,7 @@ pub(super) mod tests {
         });
         let read = |bytes: &[u8]| {
             serde_json::from_slice::<Spec>(bytes)
-                .map(|spec| (interpret(&spec).map(drop), folders(&spec).map(drop)))
+                .map(|spec| (interpret(&spec).map(drop), directories(&spec).map(drop)))
         };
         assert!(matches!(
             read(valid.to_string().as_bytes()),
@@ -361,9 +361,9 @@ pub(super) mod tests {
             };
             match read(&bytes) {
                 Ok((Ok(()), Ok(()))) => read_well += 1,
-                Ok((interpreted, folders)) => {
+                Ok((interpreted, directories)) => {
                     refused += 1;
-                    let messages = [interpreted, folders]
+                    let messages = [interpreted, directories]
                         .into_iter()
                         .filter_map(Result::err)
                         .map(|error| error.to_string());

@@ -63,9 +63,9 @@ mod tests {
 
     #[test]
     fn many_logs_share_few_descriptors() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let mut files = LogFiles::default();
-        let path = |id: u64| folder.path().join(format!("{id}.log"));
+        let path = |id: u64| directory.path().join(format!("{id}.log"));
         for round in 0..3 {
             (0..300).for_each(|id| {
                 files.append(
@@ -75,7 +75,7 @@ mod tests {
                     format!("{round}\n").as_bytes(),
                 )
             });
-            assert_eq!(open_below(folder.path()), MAX_OPEN);
+            assert_eq!(open_below(directory.path()), MAX_OPEN);
         }
         (0..300).for_each(|id| assert_eq!(std::fs::read_to_string(path(id)).unwrap(), "0\n1\n2\n"));
         (0..300).for_each(|id| files.forget(id));

@@ -301,7 +301,7 @@ impl Logs {
 }
 
 fn write_whole(path: &Path, text: &[u8]) -> io::Result<()> {
-    // Writes in place, because the shim may not create other files in this folder. Readers treat an
+    // Writes in place, because the shim may not create other files in this directory. Readers treat an
     // incomplete report as missing.
     OpenOptions::new()
         .write(true)
@@ -319,10 +319,15 @@ mod tests {
 
     #[test]
     fn writes_records_before_the_report() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let (logs, thread) = Logs::start().unwrap();
         let all: Vec<_> = (0..300)
-            .map(|n| logs.open(folder.path().join(format!("{n}.log")), LogLimits::default()))
+            .map(|n| {
+                logs.open(
+                    directory.path().join(format!("{n}.log")),
+                    LogLimits::default(),
+                )
+            })
             .collect();
         for round in 0..3 {
             all.iter().for_each(|log| {
@@ -333,7 +338,7 @@ mod tests {
                 })
             });
         }
-        logs.report(folder.path().join("exit.json"), b"{}".to_vec())
+        logs.report(directory.path().join("exit.json"), b"{}".to_vec())
             .blocking_recv()
             .unwrap();
         for log in &all {
@@ -341,7 +346,7 @@ mod tests {
             assert_eq!(log.pending.load(Ordering::Relaxed), 0);
         }
         assert_eq!(
-            std::fs::read_to_string(folder.path().join("exit.json")).unwrap(),
+            std::fs::read_to_string(directory.path().join("exit.json")).unwrap(),
             "{}"
         );
         logs.close();
@@ -352,7 +357,7 @@ mod tests {
     fn failed_writes_release_their_room() {
         let (logs, thread) = Logs::start().unwrap();
         let log = logs.open(
-            PathBuf::from("/nonexistent/folder/x.log"),
+            PathBuf::from("/nonexistent/directory/x.log"),
             LogLimits::default(),
         );
         logs.append(&log, |buffer| {
@@ -369,9 +374,9 @@ mod tests {
 
     #[test]
     fn writes_single_records_and_flushes_on_close() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let (logs, thread) = Logs::start().unwrap();
-        let log = logs.open(folder.path().join("x.log"), LogLimits::default());
+        let log = logs.open(directory.path().join("x.log"), LogLimits::default());
         logs.append(&log, |buffer| buffer.bytes.extend_from_slice(b"one\n"));
         while log.pending.load(Ordering::Relaxed) > 0 {
             std::thread::yield_now();

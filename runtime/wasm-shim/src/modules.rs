@@ -266,8 +266,8 @@ mod tests {
 
     #[test]
     fn links_code_after_its_removal() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("m.cwasm");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("m.cwasm");
         let wasm = wat::parse_str(r#"(module (func (export "_start")))"#).unwrap();
         let compiler = Compiler::new(&own_target()).unwrap();
         std::fs::write(&path, compiler.compile(&wasm).unwrap().1).unwrap();

@@ -1,6 +1,6 @@
-//! Folders of a guest: the bundle's mounts, opened once per task and shared by all its instances.
+//! Directories of a guest: the bundle's mounts, opened once per task and shared by all its instances.
 //!
-//! Owns: the descriptors of the mounts' root folders. Each instance gets a copy of the list, which
+//! Owns: the descriptors of the mounts' root directories. Each instance gets a copy of the list, which
 //! only increments reference counters, so a request needs no system call. wasmtime-wasi (with
 //! cap-std) prevents escapes by `..`, links and renames; `tests/it/volumes.rs` of the workspace
 //! tests that.
@@ -9,9 +9,9 @@
 use std::{fmt, io, path::PathBuf};
 use wasmtime_wasi::{FsPerms, WasiCtx, WasiView, filesystem::WasiFilesystemCtx, p1::WasiP1Ctx};
 
-/// Folder from the bundle's `mounts`.
+/// Directory from the bundle's `mounts`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Folder {
+pub struct Directory {
     /// Path on this machine.
     pub source: PathBuf,
     /// Path that the guest sees.
@@ -19,56 +19,56 @@ pub struct Folder {
     pub read_only: bool,
 }
 
-/// Open folders of a task.
+/// Open directories of a task.
 #[derive(Clone, Default)]
 pub struct Preopens {
     files: WasiFilesystemCtx,
-    folders: Vec<Folder>,
+    directories: Vec<Directory>,
 }
 
-/// Error from opening a folder.
+/// Error from opening a directory.
 #[derive(Debug, thiserror::Error)]
-#[error("mount {target}: cannot open {folder}: {source}")]
+#[error("mount {target}: cannot open {directory}: {source}")]
 pub struct Error {
     target: String,
-    folder: String,
+    directory: String,
     source: io::Error,
 }
 
 impl Preopens {
-    /// Opens all folders.
-    pub fn open(folders: Vec<Folder>) -> Result<Self, Error> {
-        if folders.is_empty() {
+    /// Opens all directories.
+    pub fn open(directories: Vec<Directory>) -> Result<Self, Error> {
+        if directories.is_empty() {
             return Ok(Self::default());
         }
         let mut builder = WasiCtx::builder();
-        for folder in &folders {
-            let permissions = if folder.read_only {
+        for directory in &directories {
+            let permissions = if directory.read_only {
                 FsPerms::ReadOnly
             } else {
                 FsPerms::ReadWrite
             };
-            let opened = builder.preopened_dir(&folder.source, &folder.target, permissions);
+            let opened = builder.preopened_dir(&directory.source, &directory.target, permissions);
             opened.map_err(|error| Error {
-                target: folder.target.clone(),
-                folder: folder.source.display().to_string(),
+                target: directory.target.clone(),
+                directory: directory.source.display().to_string(),
                 source: io_error(error),
             })?;
         }
         Ok(Self {
             files: builder.build().filesystem().clone(),
-            folders,
+            directories,
         })
     }
 
-    /// Adds the folders to the context of a component.
+    /// Adds the directories to the context of a component.
     pub fn give(&self, context: &mut WasiCtx) {
-        if !self.folders.is_empty() {
+        if !self.directories.is_empty() {
             *context.filesystem() = self.files.clone();
         }
     }
 
-    /// Adds the folders to the context of a module.
+    /// Adds the directories to the context of a module.
     pub fn give_module(&self, context: &mut WasiP1Ctx) {
         self.give(context.ctx().ctx);
     }
@@ -83,7 +83,7 @@ fn io_error(error: wasmtime::Error) -> io::Error {
 
 impl fmt::Debug for Preopens {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Preopens").field(&self.folders).finish()
+        f.debug_tuple("Preopens").field(&self.directories).finish()
     }
 }
 
@@ -92,16 +92,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn error_names_the_missing_folder() {
+    fn error_names_the_missing_directory() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = |source: PathBuf| Folder {
+        let directory = |source: PathBuf| Directory {
             source,
             target: "/data".to_owned(),
             read_only: true,
         };
-        assert!(Preopens::open(vec![folder(dir.path().to_owned())]).is_ok());
+        assert!(Preopens::open(vec![directory(dir.path().to_owned())]).is_ok());
         let missing = dir.path().join("no");
-        let error = Preopens::open(vec![folder(missing.clone())])
+        let error = Preopens::open(vec![directory(missing.clone())])
             .unwrap_err()
             .to_string();
         assert!(
@@ -111,7 +111,7 @@ mod tests {
         );
         std::fs::write(&missing, "x").unwrap();
         assert!(
-            Preopens::open(vec![folder(missing)])
+            Preopens::open(vec![directory(missing)])
                 .unwrap_err()
                 .to_string()
                 .contains("Not a directory")

@@ -3,7 +3,7 @@
 //! Owns: the order of startup and shutdown.
 //! Invariants: engines are created before the process enters its sandbox, guests start afterwards.
 //! A shim with tasks exits only on `Shutdown` with `now`, or when killed; a restart of the daemon
-//! does not affect it. The sandbox denies access to the sockets' folder, so the daemon removes the
+//! does not affect it. The sandbox denies access to the sockets' directory, so the daemon removes the
 //! socket files.
 
 use crate::{
@@ -97,13 +97,13 @@ fn run(args: &ShimArgs) -> io::Result<()> {
     if let Some(probe) = &args.probe {
         return sandbox::probe::run(args, probe);
     }
-    for folder in [&args.tasks, &args.logs, &args.code] {
-        std::fs::metadata(folder).map_err(|error| {
-            io::Error::new(error.kind(), format!("{}: {error}", folder.display()))
+    for directory in [&args.tasks, &args.logs, &args.code] {
+        std::fs::metadata(directory).map_err(|error| {
+            io::Error::new(error.kind(), format!("{}: {error}", directory.display()))
         })?;
     }
     let descriptors = raise_descriptors();
-    // Reads the control groups, which the sandbox makes inaccessible.
+    // Reads the cgroups, which the sandbox makes inaccessible.
     let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
     let ticker = Ticker::new();
     let engines = Arc::new(Engines::new(ticker.clone()));

@@ -96,7 +96,7 @@ impl TaskQuota {
         }))
     }
 
-    /// Reserves one open file or folder.
+    /// Reserves one open file or directory.
     pub fn file(&self) -> Result<Permit, LimitReached> {
         self.take(DescriptorKind::Files)
     }

@@ -265,8 +265,8 @@ mod tests {
 
     #[tokio::test]
     async fn fast_writers_wait_and_lose_nothing() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("task.log");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("task.log");
         let (logs, thread) = Logs::start().unwrap();
         let sink = Sink::new(
             logs.clone(),

@@ -95,14 +95,14 @@ pub struct Options {
     #[arg(long, value_name = "FILE")]
     #[serde(skip)]
     pub json: Option<PathBuf>,
-    /// Program of the managers and shims [default: `wsw` in the folder of this program]
+    /// Program of the managers and shims [default: `wsw` in the directory of this program]
     #[arg(long, value_name = "FILE")]
     #[serde(skip)]
     pub wsw: Option<PathBuf>,
-    /// Folder for the managers' data, removed at the end [default: a new one in $TMPDIR]
-    #[arg(long, value_name = "DIR")]
+    /// Directory for the managers' data, removed at the end [default: a new one in $TMPDIR]
+    #[arg(long = "folder", value_name = "DIR")]
     #[serde(skip)]
-    pub folder: Option<PathBuf>,
+    pub directory: Option<PathBuf>,
 }
 
 impl Options {

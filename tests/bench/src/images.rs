@@ -35,14 +35,14 @@ pub async fn prepare(
     options: &Options,
     program: &Path,
     manager: &Manager,
-    folder: &Path,
+    directory: &Path,
 ) -> Result<String> {
     if options.executor == Executor::Noop {
         return Ok(NONE.to_owned());
     }
     let guest = match &options.guest {
         Some(guest) => guest.clone(),
-        None => write_sleep(folder)?,
+        None => write_sleep(directory)?,
     };
     // The client packs the file as an image and loads it into the manager.
     let done = Command::new(program)
@@ -76,8 +76,8 @@ pub async fn prepare(
     image.context("the service of the guest has no image")
 }
 
-fn write_sleep(folder: &Path) -> Result<PathBuf> {
-    let path = folder.join("sleep.wasm");
+fn write_sleep(directory: &Path) -> Result<PathBuf> {
+    let path = directory.join("sleep.wasm");
     std::fs::write(&path, wat::parse_str(SLEEP)?)
         .with_context(|| format!("cannot write {}", path.display()))?;
     Ok(path)
@@ -89,8 +89,8 @@ mod tests {
 
     #[test]
     fn the_sleeping_guest_is_a_module() {
-        let folder = tempfile::tempdir().unwrap();
-        let module = std::fs::read(write_sleep(folder.path()).unwrap()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let module = std::fs::read(write_sleep(directory.path()).unwrap()).unwrap();
         assert!(module.starts_with(b"\0asm\x01\0\0\0"));
     }
 }

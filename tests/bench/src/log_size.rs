@@ -16,9 +16,9 @@ pub struct LogSize(BTreeMap<u64, u64>);
 impl LogSize {
     /// Reads the current lengths.
     pub fn read(data_root: &Path) -> Result<Self> {
-        let folder = data_root.join("raft");
-        let entries = std::fs::read_dir(&folder)
-            .with_context(|| format!("cannot read {}", folder.display()))?;
+        let directory = data_root.join("raft");
+        let entries = std::fs::read_dir(&directory)
+            .with_context(|| format!("cannot read {}", directory.display()))?;
         let mut segments = BTreeMap::new();
         for entry in entries {
             let entry = entry?;
@@ -64,10 +64,10 @@ mod tests {
     #[test]
     fn reads_the_segments_of_a_data_root() {
         let root = tempfile::tempdir().unwrap();
-        let folder = root.path().join("raft");
-        std::fs::create_dir(&folder).unwrap();
-        std::fs::write(folder.join("000000000000000a.log"), "12345").unwrap();
-        std::fs::write(folder.join("lock"), "").unwrap();
+        let directory = root.path().join("raft");
+        std::fs::create_dir(&directory).unwrap();
+        std::fs::write(directory.join("000000000000000a.log"), "12345").unwrap();
+        std::fs::write(directory.join("lock"), "").unwrap();
         let expected = LogSize(BTreeMap::from([(10, 5)]));
         assert_eq!(LogSize::read(root.path()).unwrap(), expected);
     }

@@ -1,4 +1,4 @@
-//! The managers: real daemons, each a process with a folder and an address of its own.
+//! The managers: real daemons, each a process with a directory and an address of its own.
 //!
 //! Owns: their start, the swarm's creation, and their end.
 //! Invariants: managers run no tasks, so that their processor time is that of the managers alone. A
@@ -42,7 +42,7 @@ pub struct Setup {
 /// A manager's process.
 #[derive(Debug)]
 pub struct Manager {
-    folder: PathBuf,
+    directory: PathBuf,
     pub address: SocketAddr,
     /// Its node's id; empty until it is part of the swarm.
     pub node: String,
@@ -51,11 +51,12 @@ pub struct Manager {
 }
 
 impl Manager {
-    /// Starts a daemon in a new folder and waits until it answers.
-    async fn start(folder: PathBuf, address: SocketAddr, setup: &Setup) -> Result<Self> {
-        create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
+    /// Starts a daemon in a new directory and waits until it answers.
+    async fn start(directory: PathBuf, address: SocketAddr, setup: &Setup) -> Result<Self> {
+        create_dir_all(&directory)
+            .with_context(|| format!("cannot create {}", directory.display()))?;
         let mut manager = Self {
-            folder,
+            directory,
             address,
             node: String::new(),
             setup: setup.clone(),
@@ -71,7 +72,7 @@ impl Manager {
             .create(true)
             .append(true)
             .open(self.log())?;
-        let path = |name: &str| self.folder.join(name);
+        let path = |name: &str| self.directory.join(name);
         let mut command = Command::new(OWN_PROGRAM);
         command
             .arg("manager")
@@ -111,11 +112,11 @@ impl Manager {
 
     /// Path of its API socket.
     pub fn socket(&self) -> PathBuf {
-        self.folder.join("s")
+        self.directory.join("s")
     }
 
     fn log(&self) -> PathBuf {
-        self.folder.join("log")
+        self.directory.join("log")
     }
 
     /// Last line of its log.
@@ -132,7 +133,7 @@ impl Manager {
 
     /// Size of its log.
     pub fn log_size(&self) -> Result<LogSize> {
-        LogSize::read(&self.folder.join("d"))
+        LogSize::read(&self.directory.join("d"))
     }
 
     /// Resources that its process has used; none while it does not run.
@@ -169,12 +170,12 @@ pub struct Managers {
 impl Managers {
     /// Starts the managers and makes a swarm of them.
     pub async fn start(
-        folder: &Path,
+        directory: &Path,
         addresses: Addresses,
         count: u8,
         setup: &Setup,
     ) -> Result<Self> {
-        let first = Manager::start(folder.join("m0"), addresses.manager(0), setup).await?;
+        let first = Manager::start(directory.join("m0"), addresses.manager(0), setup).await?;
         let mut client = Client::new(&first.socket());
         let _id: Value = client
             .post("/swarm/init", &json!({"Availability": "drain"}))
@@ -195,7 +196,7 @@ impl Managers {
             token: token("Worker")?,
         };
         for number in 1..count {
-            let path = folder.join(format!("m{number}"));
+            let path = directory.join(format!("m{number}"));
             let manager = Manager::start(path, addresses.manager(number), setup).await?;
             let _none: Value = Client::new(&manager.socket())
                 .post("/swarm/join", &join)

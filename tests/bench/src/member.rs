@@ -66,14 +66,14 @@ impl Member {
             hostname: hostname(number),
             ..shared.host.clone()
         };
-        let folder = shared.order.folder.join(number.to_string());
-        std::fs::create_dir_all(&folder)
-            .with_context(|| format!("cannot create {}", folder.display()))?;
+        let directory = shared.order.directory.join(number.to_string());
+        std::fs::create_dir_all(&directory)
+            .with_context(|| format!("cannot create {}", directory.display()))?;
         let paths = Paths {
-            socket: folder.join("socket"),
-            exec_root: folder.join("run"),
-            pidfile: folder.join("pid"),
-            data_root: folder,
+            socket: directory.join("socket"),
+            exec_root: directory.join("run"),
+            pidfile: directory.join("pid"),
+            data_root: directory,
         };
         let Admission {
             identity,

@@ -2,7 +2,7 @@
 //!
 //! Invariant: it is killed when its handle is dropped.
 
-use crate::folder;
+use crate::directory;
 use crate::managers::without_registries;
 use crate::orders::{Order, Report, Request};
 use crate::progress::within;
@@ -25,7 +25,7 @@ const OWN_PAGES: (&str, &str) = ("MALLOC_MMAP_THRESHOLD_", "131072");
 pub struct NodeProcess {
     /// Number of its first node.
     pub first: u32,
-    folder: PathBuf,
+    directory: PathBuf,
     child: Child,
     input: ChildStdin,
     reports: Lines<BufReader<ChildStdout>>,
@@ -34,8 +34,9 @@ pub struct NodeProcess {
 impl NodeProcess {
     /// Starts a process and sends it the order. Its nodes join while this program does other things.
     pub async fn start(order: &Order) -> Result<Self> {
-        let folder = order.folder.clone();
-        create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
+        let directory = order.directory.clone();
+        create_dir_all(&directory)
+            .with_context(|| format!("cannot create {}", directory.display()))?;
         let own = std::env::current_exe().context("cannot find this program's own file")?;
         let mut command = Command::new(own);
         without_registries(&mut command);
@@ -45,7 +46,7 @@ impl NodeProcess {
             .env(setting, bytes)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(File::create(folder.join("log"))?);
+            .stderr(File::create(directory.join("log"))?);
         let mut child = tokio::process::Command::from(command)
             .kill_on_drop(true)
             .spawn()
@@ -54,7 +55,7 @@ impl NodeProcess {
         let output = child.stdout.take().context("it has no standard output")?;
         let mut process = Self {
             first: order.first,
-            folder,
+            directory,
             child,
             input,
             reports: BufReader::new(output).lines(),
@@ -90,12 +91,12 @@ impl NodeProcess {
     /// Ends its nodes and their tasks as a power failure does.
     pub async fn kill(mut self) -> Result<()> {
         self.child.kill().await?;
-        folder::end_helpers(&self.folder);
+        directory::end_helpers(&self.directory);
         Ok(())
     }
 
     fn end_of_log(&self) -> String {
-        let log = read_to_string(self.folder.join("log")).unwrap_or_default();
+        let log = read_to_string(self.directory.join("log")).unwrap_or_default();
         let line = log.lines().last().unwrap_or("its log is empty");
         line.to_owned()
     }

@@ -86,17 +86,17 @@ async fn join_all(shared: &Arc<Shared>) -> Result<Vec<Member>> {
 
 /// Opens the runtime that the nodes of this process share.
 async fn open_runtime(order: &Order, program: &Path) -> Result<Arc<Runtime>> {
-    let folder = order.folder.join("shared");
+    let directory = order.directory.join("shared");
     let runtime = Runtime::open(wsw_runtime::Config {
-        data_root: folder.join("d"),
-        exec_root: folder.join("e"),
+        data_root: directory.join("d"),
+        exec_root: directory.join("e"),
         exe: program.to_owned(),
         engine: wsw_wasm_shim::engine(),
         node: None,
         shim_capacity: capacity::of_shim(&capacity::Limits::read()),
         insecure_registries: Vec::new(),
         registry_mirrors: Vec::new(),
-        registry_certs: folder.join("certs"),
+        registry_certs: directory.join("certs"),
         runtimes: std::collections::BTreeMap::new(),
         containers: ContainerDefaults::default(),
         budget: wsw_node::budget(),

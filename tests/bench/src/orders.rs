@@ -21,8 +21,8 @@ pub struct Order {
     pub count: u32,
     /// Number of its nodes that join at a time.
     pub joining: u32,
-    /// Folder of its nodes' data.
-    pub folder: PathBuf,
+    /// Directory of its nodes' data.
+    pub directory: PathBuf,
     /// Program of the Wasm shims; none if tasks run nothing.
     pub shims: Option<PathBuf>,
 }
@@ -73,7 +73,7 @@ mod tests {
             first: 0,
             count: 1,
             joining: 1,
-            folder: PathBuf::new(),
+            directory: PathBuf::new(),
             shims: None,
         };
         assert!(!format!("{order:?}").contains("SWMTKN"));

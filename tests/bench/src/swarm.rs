@@ -1,16 +1,16 @@
 //! `wsw-bench swarm`: one run from the first process to the last.
 //!
 //! Owns: the order of the parts, the output, and the end on a signal.
-//! Invariant: handles are dropped before the folders of their processes, so nothing writes to a folder
+//! Invariant: handles are dropped before the directories of their processes, so nothing writes to a directory
 //! that is being removed.
 
 use crate::address::Addresses;
 use crate::args::Options;
 use crate::bench::Bench;
 use crate::client::Client;
+use crate::directory::Directory;
 use crate::events::LostNodes;
 use crate::figures::Figures;
-use crate::folder::Folder;
 use crate::images;
 use crate::limits::{self, Comparison};
 use crate::managers::{Manager, Managers, Setup};
@@ -28,8 +28,8 @@ use wsw_node::host::Host;
 pub async fn run(options: Options) -> Result<()> {
     options.check()?;
     let mut signals = Signals::listen()?;
-    let managers = Folder::create(options.folder.as_deref())?;
-    let nodes = Folder::in_memory(options.nodes)?;
+    let managers = Directory::create(options.directory.as_deref())?;
+    let nodes = Directory::in_memory(options.nodes)?;
     let figures = Figures::default();
     let measured = Box::pin(measure(
         options.clone(),

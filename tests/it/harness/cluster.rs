@@ -1,4 +1,4 @@
-//! Several nodes of one swarm on this machine: real daemons, each with its own folders and loopback
+//! Several nodes of one swarm on this machine: real daemons, each with its own directories and loopback
 //! address.
 
 use super::containers::infinite;
@@ -38,7 +38,7 @@ pub fn load_everywhere<'a>(nodes: impl IntoIterator<Item = &'a Node>, name: &str
             "load",
             "-q",
             "-i",
-            &image_tar(node.folder(), name, wasm).to_string_lossy(),
+            &image_tar(node.directory(), name, wasm).to_string_lossy(),
         ])
         .ok();
     }
@@ -105,7 +105,7 @@ impl Cluster {
 
     /// Loads the image `eon01/infinite` on all nodes.
     pub fn load_infinite(&self) {
-        let file = infinite(self.manager.folder());
+        let file = infinite(self.manager.directory());
         for node in self.nodes() {
             node.wsw(&["load", "-q", "-i", &file.to_string_lossy()])
                 .ok();

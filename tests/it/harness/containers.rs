@@ -65,14 +65,14 @@ pub fn system() -> Vec<u8> {
         .iter()
         .find_map(|path| std::fs::read(path).ok())
         .expect("busybox-static is installed: run scripts/setup");
-    let folder = |name: &str, mode| entry(name, EntryType::Directory, mode, "", b"");
+    let directory = |name: &str, mode| entry(name, EntryType::Directory, mode, "", b"");
     let file =
         |name: &str, mode, content: &[u8]| entry(name, EntryType::Regular, mode, "", content);
     let mut entries = vec![
-        folder("bin/", 0o755),
-        folder("etc/", 0o755),
-        folder("tmp/", 0o1777),
-        folder("www/", 0o755),
+        directory("bin/", 0o755),
+        directory("etc/", 0o755),
+        directory("tmp/", 0o1777),
+        directory("www/", 0o755),
         file("bin/busybox", 0o755, &busybox),
     ];
     entries.extend(PROGRAMS.iter().map(|name| {
@@ -139,16 +139,16 @@ pub fn docker_save(name: &str, layers: &[Vec<u8>], config: &Value) -> Vec<u8> {
 }
 
 /// Writes the image `eon01/infinite` to a file.
-pub fn infinite(folder: &Path) -> PathBuf {
+pub fn infinite(directory: &Path) -> PathBuf {
     let layers = [system()];
     let settings =
         json!({"Cmd": ["tail", "-f", "/dev/null"], "Env": ["PATH=/bin"], "StopSignal": "SIGKILL"});
-    let file = folder.join("infinite.tar");
+    let file = directory.join("infinite.tar");
     std::fs::write(
         &file,
         layout(INFINITE, &layers, &config(&layers, &settings)),
     )
-    .expect("the folder is writable");
+    .expect("the directory is writable");
     file
 }
 
@@ -161,7 +161,7 @@ fn digits(data_root: &Path) -> String {
         .collect()
 }
 
-/// Processes in the control groups of a node's containers, without those that have exited and wait
+/// Processes in the cgroups of a node's containers, without those that have exited and wait
 /// for their parent, since the first process of a machine may be slow to reap them.
 pub fn contained(data_root: &Path) -> Vec<i32> {
     let wanted = format!("/wsw/{}/oci/", digits(data_root));
@@ -182,7 +182,7 @@ pub fn contained(data_root: &Path) -> Vec<i32> {
         .collect()
 }
 
-/// Traces of a node's containers on the machine: processes, mounts, links, control groups and
+/// Traces of a node's containers on the machine: processes, mounts, links, cgroups and
 /// runc's state. Empty after a complete cleanup.
 pub fn traces(data_root: &Path, exec_root: &Path) -> Vec<String> {
     let id = digits(data_root);
@@ -203,7 +203,7 @@ pub fn traces(data_root: &Path, exec_root: &Path) -> Vec<String> {
             .into_iter()
             .map(|group| format!("group {}", group.display())),
     );
-    for folder in [
+    for directory in [
         exec_root.join("oci/b"),
         exec_root.join("oci/g"),
         exec_root.join("oci/n"),
@@ -211,7 +211,7 @@ pub fn traces(data_root: &Path, exec_root: &Path) -> Vec<String> {
         PathBuf::from(format!("/run/containerd/runc/wsw-{id}")),
     ] {
         found.extend(
-            std::fs::read_dir(folder)
+            std::fs::read_dir(directory)
                 .into_iter()
                 .flatten()
                 .flatten()
@@ -225,7 +225,7 @@ pub fn traces(data_root: &Path, exec_root: &Path) -> Vec<String> {
 #[track_caller]
 pub fn wait_gone(node: &Node) {
     until("all traces of containers to go", || {
-        match traces(node.data_root(), &node.folder().join("e")) {
+        match traces(node.data_root(), &node.directory().join("e")) {
             left if left.is_empty() => Ok(()),
             left => Err(format!("{left:?}")),
         }
@@ -236,7 +236,7 @@ pub fn wait_gone(node: &Node) {
 pub fn node_with_image() -> Node {
     let node = Node::swarm();
     let loaded = node
-        .wsw(&["load", "-i", &infinite(node.folder()).to_string_lossy()])
+        .wsw(&["load", "-i", &infinite(node.directory()).to_string_lossy()])
         .ok();
     assert_eq!(loaded, format!("Loaded image: {INFINITE}\n"));
     node
@@ -283,13 +283,13 @@ pub fn shims_of(node: &Node, service: &str) -> Vec<i32> {
             && !words.ends_with("start ")
             && !words.ends_with("delete ")
     };
-    processes_below(node.folder())
+    processes_below(node.directory())
         .into_iter()
         .filter(|pid| is_shim(&words(*pid)))
         .collect()
 }
 
-/// Base control groups of a node's containers, one for each mounted hierarchy.
+/// Base cgroups of a node's containers, one for each mounted hierarchy.
 pub fn group_bases(data_root: &Path) -> Vec<PathBuf> {
     let root = Path::new("/sys/fs/cgroup");
     let own = |base: PathBuf| base.join("wsw").join(digits(data_root));
@@ -323,11 +323,11 @@ pub fn bridge(data_root: &Path) -> PathBuf {
     ))
 }
 
-/// Control groups of a node's containers, innermost first.
+/// Cgroups of a node's containers, innermost first.
 fn groups(id: &str) -> Vec<PathBuf> {
     let root = Path::new("/sys/fs/cgroup");
-    let below = |folder: &Path| {
-        std::fs::read_dir(folder)
+    let below = |directory: &Path| {
+        std::fs::read_dir(directory)
             .into_iter()
             .flatten()
             .flatten()

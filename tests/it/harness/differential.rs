@@ -108,7 +108,7 @@ pub fn compare(name: &str, differences: &[Difference<'_>], cases: impl FnOnce(&E
     let mode = std::env::var("WSW_DOCKERD").unwrap_or_default();
     if mode.is_empty() {
         let node = Node::start();
-        let results = cases(&Engine::new(node.folder(), node.pid()));
+        let results = cases(&Engine::new(node.directory(), node.pid()));
         return check(&file, &results, differences);
     }
     let dockerd = Dockerd::start();

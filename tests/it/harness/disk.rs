@@ -9,38 +9,38 @@ const SIZE: &str = "size=48m";
 
 /// tmpfs that is unmounted on drop.
 pub struct SmallDisk {
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
 }
 
 impl SmallDisk {
     /// Mounts the file system.
     pub fn mount() -> Self {
-        let folder = tempfile::Builder::new()
+        let directory = tempfile::Builder::new()
             .prefix("w")
             .tempdir()
-            .expect("there is a temporary folder");
+            .expect("there is a temporary directory");
         let options = std::ffi::CString::new(SIZE).expect("no zero byte in it");
         let flags = rustix::mount::MountFlags::empty();
         rustix::mount::mount(
             "tmpfs",
-            folder.path(),
+            directory.path(),
             "tmpfs",
             flags,
             Some(options.as_c_str()),
         )
         .expect("root can mount a tmpfs");
-        Self { folder }
+        Self { directory }
     }
 
     /// Mount point.
     pub fn path(&self) -> &Path {
-        self.folder.path()
+        self.directory.path()
     }
 
     /// Fills the remaining space with a file. Removing it frees the space.
     pub fn fill(&self) -> PathBuf {
-        let path = self.folder.path().join("filler");
-        let mut file = std::fs::File::create(&path).expect("the folder is writable");
+        let path = self.directory.path().join("filler");
+        let mut file = std::fs::File::create(&path).expect("the directory is writable");
         // Large blocks first, then down to the last byte.
         for size in [1 << 20, 4096, 1] {
             let piece = vec![0x55; size];
@@ -52,6 +52,6 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        unmount_below(self.folder.path());
+        unmount_below(self.directory.path());
     }
 }

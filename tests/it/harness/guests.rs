@@ -6,8 +6,8 @@ use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
 use wsw_tidy::root;
 
-/// Folder with the built guests: `WSW_GUESTS`, or that of the checkout.
-fn folder() -> PathBuf {
+/// Directory with the built guests: `WSW_GUESTS`, or that of the checkout.
+fn directory() -> PathBuf {
     let default = || root().join("guest-examples/target");
     std::env::var_os("WSW_GUESTS").map_or_else(default, PathBuf::from)
 }
@@ -35,7 +35,7 @@ pub fn module(name: &str) -> PathBuf {
 }
 
 fn built(target: &str, name: &str) -> PathBuf {
-    let file = folder().join(format!("{target}/release/{name}.wasm"));
+    let file = directory().join(format!("{target}/release/{name}.wasm"));
     assert!(
         file.is_file(),
         "{} is missing: run `make guests`",
@@ -46,7 +46,7 @@ fn built(target: &str, name: &str) -> PathBuf {
 
 /// Guest of another toolchain (`c_hello`, `c_foreign_import`, `python`, `javascript`).
 pub fn foreign_guest(name: &str) -> PathBuf {
-    folder().join(format!("foreign/{name}.wasm"))
+    directory().join(format!("foreign/{name}.wasm"))
 }
 
 /// Prerequisite of tests that use [`foreign_guest`]. Fetching the toolchains takes long.
@@ -54,20 +54,20 @@ pub fn foreign(name: &str) -> Prerequisite<'static> {
     Prerequisite::Path(foreign_guest(name), "run scripts/guests-foreign")
 }
 
-/// Assembles `guest-examples/limits/<name>.wat` into `folder`.
-pub fn wat(folder: &Path, name: &str) -> PathBuf {
+/// Assembles `guest-examples/limits/<name>.wat` into `directory`.
+pub fn wat(directory: &Path, name: &str) -> PathBuf {
     let source = root().join(format!("guest-examples/limits/{name}.wat"));
-    let file = folder.join(format!("{name}.wasm"));
+    let file = directory.join(format!("{name}.wasm"));
     std::fs::write(
         &file,
         wat::parse_file(&source).expect("the example is valid WAT"),
     )
-    .expect("the folder is writable");
+    .expect("the directory is writable");
     file
 }
 
 /// The guest `tick` with an unused, incompressible section of `bytes` bytes.
-pub fn large_guest(folder: &Path, bytes: usize, seed: u64) -> PathBuf {
+pub fn large_guest(directory: &Path, bytes: usize, seed: u64) -> PathBuf {
     let mut module = std::fs::read(guest("tick")).expect("the guest is readable");
     let mut body = vec![4, b'f', b'i', b'l', b'l'];
     let mut state = seed;
@@ -86,13 +86,13 @@ pub fn large_guest(folder: &Path, bytes: usize, seed: u64) -> PathBuf {
     }
     module.push(length as u8);
     module.extend_from_slice(&body);
-    let path = folder.join("large.wasm");
-    std::fs::write(&path, module).expect("the folder is writable");
+    let path = directory.join("large.wasm");
+    std::fs::write(&path, module).expect("the directory is writable");
     path
 }
 
 /// OCI layout archive of one CNCF Wasm artifact named `name:latest`, as `docker save` writes it.
-pub fn image_tar(folder: &Path, name: &str, wasm: &Path) -> PathBuf {
+pub fn image_tar(directory: &Path, name: &str, wasm: &Path) -> PathBuf {
     let module = std::fs::read(wasm).expect("the guest is readable");
     let component = module.get(4..8) == Some(&[0x0d, 0, 1, 0]);
     let os = if component { "wasip2" } else { "wasip1" };
@@ -126,9 +126,9 @@ pub fn image_tar(folder: &Path, name: &str, wasm: &Path) -> PathBuf {
         br#"{"imageLayoutVersion":"1.0.0"}"#.to_vec(),
     ));
 
-    let path = folder.join(format!("{name}.tar"));
+    let path = directory.join(format!("{name}.tar"));
     let mut archive =
-        tar::Builder::new(std::fs::File::create(&path).expect("the folder is writable"));
+        tar::Builder::new(std::fs::File::create(&path).expect("the directory is writable"));
     for (name, bytes) in &files {
         let mut header = tar::Header::new_gnu();
         header.set_size(bytes.len() as u64);

@@ -1,9 +1,9 @@
-//! Temporary folder for processes that a test starts by itself.
+//! Temporary directory for processes that a test starts by itself.
 
 use super::leftovers::kill_below;
 use std::path::Path;
 
-/// Folder whose processes are killed on drop.
+/// Directory whose processes are killed on drop.
 pub struct Home(tempfile::TempDir);
 
 impl Home {
@@ -13,7 +13,7 @@ impl Home {
                 .prefix("w")
                 .rand_bytes(5)
                 .tempdir()
-                .expect("there is a temporary folder"),
+                .expect("there is a temporary directory"),
         )
     }
 

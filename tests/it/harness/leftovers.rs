@@ -1,5 +1,5 @@
 //! Cleanup after a killed node, whose shims and mounts persist by design. Processes are found by
-//! the node's folder and killed by process ID.
+//! the node's directory and killed by process ID.
 
 use super::registry::digest;
 use rustix::event::{PollFd, PollFlags, poll};
@@ -7,9 +7,9 @@ use rustix::process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, pidfd_s
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// IDs of the processes whose command line contains a path below `folder`.
-pub fn processes_below(folder: &Path) -> Vec<i32> {
-    let wanted = folder.to_string_lossy().into_owned();
+/// IDs of the processes whose command line contains a path below `directory`.
+pub fn processes_below(directory: &Path) -> Vec<i32> {
+    let wanted = directory.to_string_lossy().into_owned();
     let mut pids: Vec<i32> = std::fs::read_dir("/proc")
         .expect("procfs is there")
         .flatten()
@@ -25,21 +25,21 @@ pub fn processes_below(folder: &Path) -> Vec<i32> {
 }
 
 /// Wasm shims among these processes.
-pub fn shims_below(folder: &Path) -> Vec<i32> {
+pub fn shims_below(directory: &Path) -> Vec<i32> {
     let is_shim = |pid: &i32| {
         std::fs::read(format!("/proc/{pid}/cmdline"))
             .is_ok_and(|line| String::from_utf8_lossy(&line).contains("wasm-shim"))
     };
-    processes_below(folder)
+    processes_below(directory)
         .into_iter()
         .filter(is_shim)
         .collect()
 }
 
 /// Kills these processes, including those that they start in the meantime.
-pub fn kill_below(folder: &Path) {
+pub fn kill_below(directory: &Path) {
     for _ in 0..200 {
-        let pids = processes_below(folder);
+        let pids = processes_below(directory);
         if pids.is_empty() {
             return;
         }
@@ -69,9 +69,9 @@ pub fn kill_and_wait(pid: i32) -> bool {
     true
 }
 
-/// Folders in memory for the secrets and configs of a node's tasks. The second one is used if the
+/// Directories in memory for the secrets and configs of a node's tasks. The second one is used if the
 /// exec root is on a disk.
-pub fn payload_folders(exec_root: &Path) -> [PathBuf; 2] {
+pub fn payload_directories(exec_root: &Path) -> [PathBuf; 2] {
     let hash = digest(exec_root.as_os_str().as_encoded_bytes());
     let digits: String = hash
         .trim_start_matches("sha256:")
@@ -84,7 +84,7 @@ pub fn payload_folders(exec_root: &Path) -> [PathBuf; 2] {
     ]
 }
 
-/// Removes the control groups that a stopped node recorded below its exec root.
+/// Removes the cgroups that a stopped node recorded below its exec root.
 pub fn remove_groups(exec_root: &Path) {
     let note = std::fs::read_to_string(exec_root.join("wasm/cgroups")).unwrap_or_default();
     for base in note
@@ -102,7 +102,7 @@ pub fn remove_groups(exec_root: &Path) {
     }
 }
 
-/// Removes a control group, once the kernel has released the processes killed in it.
+/// Removes a cgroup, once the kernel has released the processes killed in it.
 pub fn remove_group(group: &Path) {
     for _ in 0..200 {
         match std::fs::remove_dir(group) {
@@ -114,13 +114,13 @@ pub fn remove_group(group: &Path) {
     }
 }
 
-/// Unmounts everything below `folder`, innermost first.
-pub fn unmount_below(folder: &Path) {
+/// Unmounts everything below `directory`, innermost first.
+pub fn unmount_below(directory: &Path) {
     let table = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let mut points: Vec<&str> = table
         .lines()
         .filter_map(|line| line.split(' ').nth(4))
-        .filter(|point| Path::new(point).starts_with(folder))
+        .filter(|point| Path::new(point).starts_with(directory))
         .collect();
     points.sort_unstable();
     for point in points.into_iter().rev() {

@@ -1,4 +1,4 @@
-//! Harness of the whole-program tests: nodes in temporary folders, clients, guests, and functions
+//! Harness of the whole-program tests: nodes in temporary directories, clients, guests, and functions
 //! that wait for a state.
 //!
 //! Owns: starting, stopping and cleaning up real processes.
@@ -78,7 +78,7 @@ pub static WSW: LazyLock<&str> = LazyLock::new(|| {
     path.display().to_string().leak()
 });
 
-/// Cache folder of `scripts/setup`.
+/// Cache directory of `scripts/setup`.
 pub fn cache() -> Option<std::path::PathBuf> {
     std::env::var_os("WSW_CACHE")
         .map(std::path::PathBuf::from)
@@ -95,42 +95,42 @@ pub fn cache() -> Option<std::path::PathBuf> {
 
 /// Shim of containerd 2, which implements version 3 of the Task API.
 pub fn newer_shim() -> std::path::PathBuf {
-    let folder = cache().expect("HOME is set");
-    folder.join("containerd-2/containerd-shim-runc-v2")
+    let directory = cache().expect("HOME is set");
+    directory.join("containerd-2/containerd-shim-runc-v2")
 }
 
 /// Docker's plugin for builds, with which the stock `docker build` speaks BuildKit's protocol.
 pub fn buildx() -> std::path::PathBuf {
-    let folder = cache().expect("HOME is set");
-    folder.join("docker-buildx/docker-buildx")
+    let directory = cache().expect("HOME is set");
+    directory.join("docker-buildx/docker-buildx")
 }
 
 /// Docker Compose: the plugin, which also is a program of its own.
 pub fn docker_compose() -> std::path::PathBuf {
-    let folder = cache().expect("HOME is set");
-    folder.join("docker-compose/docker-compose")
+    let directory = cache().expect("HOME is set");
+    directory.join("docker-compose/docker-compose")
 }
 
-/// Prometheus, with `promtool` in the same folder.
+/// Prometheus, with `promtool` in the same directory.
 pub fn prometheus() -> std::path::PathBuf {
-    let folder = cache().expect("HOME is set");
-    folder.join("prometheus/prometheus")
+    let directory = cache().expect("HOME is set");
+    directory.join("prometheus/prometheus")
 }
 
-/// Makes Docker's plugins for builds and Compose available to clients whose files are in this folder.
+/// Makes Docker's plugins for builds and Compose available to clients whose files are in this directory.
 pub fn link_plugins(files: &std::path::Path, plugins: &[std::path::PathBuf]) {
-    let folder = files.join("cli-plugins");
-    std::fs::create_dir_all(&folder).expect("the folder is writable");
+    let directory = files.join("cli-plugins");
+    std::fs::create_dir_all(&directory).expect("the directory is writable");
     for plugin in plugins {
         let name = plugin.file_name().expect("it is a file");
-        std::os::unix::fs::symlink(plugin, folder.join(name)).expect("the folder is new");
+        std::os::unix::fs::symlink(plugin, directory.join(name)).expect("the directory is new");
     }
 }
 
 /// Python interpreter with Docker's SDK.
 pub fn docker_python() -> std::path::PathBuf {
-    let folder = cache().expect("HOME is set");
-    folder.join("docker-python/bin/python")
+    let directory = cache().expect("HOME is set");
+    directory.join("docker-python/bin/python")
 }
 
 /// Stock docker clients of this machine: the one on the search path, Debian's, and one of version
@@ -140,13 +140,13 @@ pub fn docker_clients() -> Vec<std::path::PathBuf> {
     let on_path = std::env::var_os("PATH")
         .into_iter()
         .flat_map(|path| std::env::split_paths(&path).collect::<Vec<_>>())
-        .map(|folder| folder.join("docker"));
+        .map(|directory| directory.join("docker"));
     let mut found: Vec<_> = on_path.filter(|file| file.is_file()).take(1).collect();
     for fetched in ["docker-debian", "docker-newest"] {
         found.extend(
             cache
                 .iter()
-                .map(|folder| folder.join(fetched).join("usr/bin/docker"))
+                .map(|directory| directory.join(fetched).join("usr/bin/docker"))
                 .filter(|file| file.is_file()),
         );
     }

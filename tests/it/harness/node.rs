@@ -1,4 +1,4 @@
-//! Node under test: a real `wsw daemon` with all its folders in one temporary folder with a short
+//! Node under test: a real `wsw daemon` with all its directories in one temporary directory with a short
 //! path.
 //!
 //! Invariant: drop removes everything: daemon, shims, mounts and files. After a failed test it
@@ -8,7 +8,7 @@ use super::WAN;
 use super::WSW;
 use super::command::{Run, run, wait, words_of};
 use super::http::{Response, over_unix};
-use super::leftovers::{kill, payload_folders};
+use super::leftovers::{kill, payload_directories};
 use super::net::Host;
 use super::ports::free_udp_port;
 use super::remains::Remains;
@@ -25,7 +25,7 @@ use std::process::{Child, Command, Stdio};
 /// Settings that differ from the default.
 #[derive(Default)]
 pub struct Setup {
-    /// Data root outside the node's folder.
+    /// Data root outside the node's directory.
     pub data_root: Option<PathBuf>,
     /// Additional flags of `wsw daemon`.
     pub flags: Vec<String>,
@@ -52,7 +52,7 @@ pub struct Setup {
 
 /// Node whose daemon runs or has been killed.
 pub struct Node {
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
     data_root: PathBuf,
     flags: Vec<String>,
     proxy: String,
@@ -90,23 +90,25 @@ impl Node {
 
     /// Starts a node with other settings.
     pub fn start_with(setup: Setup) -> Self {
-        let folder = tempfile::Builder::new()
+        let directory = tempfile::Builder::new()
             .prefix("w")
             .rand_bytes(5)
             .tempdir()
-            .expect("there is a temporary folder");
-        // Shims may run as another user, who must be able to enter the folder.
+            .expect("there is a temporary directory");
+        // Shims may run as another user, who must be able to enter the directory.
         let open = std::os::unix::fs::PermissionsExt::from_mode(0o755);
-        std::fs::set_permissions(folder.path(), open).expect("the folder is writable");
-        let data_root = setup.data_root.unwrap_or_else(|| folder.path().join("d"));
+        std::fs::set_permissions(directory.path(), open).expect("the directory is writable");
+        let data_root = setup
+            .data_root
+            .unwrap_or_else(|| directory.path().join("d"));
         let (binary, user) = if setup.ordinary_user {
-            ordinary_user(folder.path())
+            ordinary_user(directory.path())
         } else {
             let current = || PathBuf::from(*WSW);
             (setup.binary.unwrap_or_else(current), None)
         };
         if setup.ordinary_user {
-            give_to_ordinary_user(folder.path());
+            give_to_ordinary_user(directory.path());
         }
         // No request leaves the machine: registries outside loopback are behind a proxy address
         // where nothing listens.
@@ -124,8 +126,8 @@ impl Node {
             setup.port.unwrap_or_else(free_udp_port),
         );
         let mut node = Self {
-            remains: Remains::of(folder.path(), &data_root),
-            folder,
+            remains: Remains::of(directory.path(), &data_root),
+            directory,
             data_root,
             flags,
             proxy,
@@ -143,15 +145,15 @@ impl Node {
         node
     }
 
-    /// Folder for files of the test.
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    /// Directory for files of the test.
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
     }
     pub fn data_root(&self) -> &Path {
         &self.data_root
     }
     pub fn socket(&self) -> PathBuf {
-        self.folder.path().join("s")
+        self.directory.path().join("s")
     }
     /// Address for other nodes and for published ports.
     pub fn addr(&self) -> IpAddr {
@@ -174,12 +176,12 @@ impl Node {
     pub fn host(&self) -> String {
         format!("unix://{}", self.socket().display())
     }
-    /// Folders in memory for the secrets and configs of this node's tasks.
-    pub fn payload_folders(&self) -> [PathBuf; 2] {
-        payload_folders(&self.folder.path().join("e"))
+    /// Directories in memory for the secrets and configs of this node's tasks.
+    pub fn payload_directories(&self) -> [PathBuf; 2] {
+        payload_directories(&self.directory.path().join("e"))
     }
     fn log_file(&self) -> PathBuf {
-        self.folder.path().join("log")
+        self.directory.path().join("log")
     }
     /// Complete log of the daemon.
     pub fn log(&self) -> String {
@@ -218,7 +220,7 @@ impl Node {
         if let Some(library) = slow_disk.filter(|file| !file.is_empty()) {
             command.env("LD_PRELOAD", library);
         }
-        let path = |name: &str| self.folder.path().join(format!("{name}{suffix}"));
+        let path = |name: &str| self.directory.path().join(format!("{name}{suffix}"));
         command
             .arg("daemon")
             .arg("-H")
@@ -263,7 +265,7 @@ impl Node {
             .create(true)
             .append(true)
             .open(self.log_file())
-            .expect("the folder is writable");
+            .expect("the directory is writable");
         let errors = log.try_clone().expect("a file can be shared");
         let child = self
             .daemon_command()
@@ -319,13 +321,13 @@ impl Node {
     /// Command line of a client program that connects to this node.
     pub fn client(&self, program: &Path, arguments: &[&str]) -> Command {
         let mut command = Command::new(program);
-        // Fixed terminal width and separate configuration folder, so that the user's settings do
+        // Fixed terminal width and separate configuration directory, so that the user's settings do
         // not change the output.
         command
             .args(arguments)
             .env("WSW_HOST", self.host())
             .env("DOCKER_HOST", self.host())
-            .env("DOCKER_CONFIG", self.folder.path().join("docker"));
+            .env("DOCKER_CONFIG", self.directory.path().join("docker"));
         command
             .env_remove("DOCKER_CONTEXT")
             .env_remove("DOCKER_API_VERSION")

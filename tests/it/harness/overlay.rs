@@ -66,7 +66,7 @@ pub fn net_shim(node: &Node) -> Option<i32> {
                 .any(|word| word == b"net-shim")
         })
     };
-    processes_below(node.folder()).into_iter().find(is_shim)
+    processes_below(node.directory()).into_iter().find(is_shim)
 }
 
 /// Running container of a service, or a standalone one.

@@ -8,13 +8,13 @@ use super::{Prerequisite, cache};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
-fn folder() -> PathBuf {
+fn directory() -> PathBuf {
     cache().expect("HOME is set").join("programs")
 }
 
 /// Prerequisite of tests that use [`program_images`].
 pub fn programs() -> Prerequisite<'static> {
-    Prerequisite::Path(folder(), "run scripts/programs")
+    Prerequisite::Path(directory(), "run scripts/programs")
 }
 
 /// Writes the images to files.
@@ -29,12 +29,12 @@ pub fn program_images(to: &Path) -> [PathBuf; 3] {
 
 fn image(to: &Path, name: &str, mut settings: Value) -> PathBuf {
     settings["Env"] = json!(["PATH=/usr/sbin:/usr/bin:/bin"]);
-    let packed = std::fs::read(folder().join(format!("{name}.tar")));
+    let packed = std::fs::read(directory().join(format!("{name}.tar")));
     let program = packed.expect("scripts/programs has packed it");
     let layers = [system(), program];
     let config = config(&layers, &settings);
     let file = to.join(format!("{name}.tar"));
     let archive = docker_save(&format!("shop/{name}:latest"), &layers, &config);
-    std::fs::write(&file, archive).expect("the folder is writable");
+    std::fs::write(&file, archive).expect("the directory is writable");
     file
 }

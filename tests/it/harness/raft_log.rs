@@ -4,7 +4,7 @@ use super::Node;
 use std::sync::Arc;
 use wsw_manager::AdaptiveRuntime;
 use wsw_manager::identity::Identity;
-use wsw_manager::raft::disk::Folder;
+use wsw_manager::raft::disk::Directory;
 use wsw_manager::raft::log::LogStore;
 use wsw_manager::raft::space::Space;
 use wsw_manager::raft::types::Payload;
@@ -18,9 +18,10 @@ pub fn encodings(stopped: &Node) -> Vec<Encoding> {
     let root = stopped.data_root();
     let identity = Identity::load(root, None).expect("the keys are not sealed");
     let key = identity.expect("the node is in a swarm").data_key;
-    let folder = Folder::of_machine(root.join("raft"), key);
-    let space = Arc::new(Space::open(&folder));
-    let (log, writer) = LogStore::<AdaptiveRuntime>::open(&folder, space).expect("the log opens");
+    let directory = Directory::of_machine(root.join("raft"), key);
+    let space = Arc::new(Space::open(&directory));
+    let (log, writer) =
+        LogStore::<AdaptiveRuntime>::open(&directory, space).expect("the log opens");
     let entries = log.read(0, u64::MAX, usize::MAX).expect("it is readable");
     drop(log);
     writer.join();

@@ -1,4 +1,4 @@
-//! Image registry (Debian's `docker-registry`) on a free loopback port with its own storage folder,
+//! Image registry (Debian's `docker-registry`) on a free loopback port with its own storage directory,
 //! and functions that push to it.
 
 use super::Prerequisite;
@@ -13,7 +13,7 @@ use std::process::{Child, Command, Stdio};
 
 /// Running registry, stopped on drop.
 pub struct Registry {
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
     port: u16,
     /// Base64 of `user:password`, if the registry requires a login.
     basic: Option<&'static str>,
@@ -37,15 +37,15 @@ impl Registry {
     }
 
     fn with(basic: Option<&'static str>) -> Self {
-        let folder = tempfile::Builder::new()
+        let directory = tempfile::Builder::new()
             .prefix("r")
             .rand_bytes(5)
             .tempdir()
-            .expect("there is a temporary folder");
+            .expect("there is a temporary directory");
         let port = free_tcp_port();
         let registry = Self {
-            child: Self::spawn(folder.path(), port, basic, ""),
-            folder,
+            child: Self::spawn(directory.path(), port, basic, ""),
+            directory,
             port,
             basic,
         };
@@ -55,30 +55,33 @@ impl Registry {
         registry
     }
 
-    fn spawn(folder: &Path, port: u16, basic: Option<&str>, tls: &str) -> Child {
+    fn spawn(directory: &Path, port: u16, basic: Option<&str>, tls: &str) -> Child {
         let mut config = format!(
             "version: 0.1\nlog:\n  level: error\nstorage:\n  filesystem:\n    rootdirectory: {}/data\n  delete:\n    enabled: true\nhttp:\n  addr: 127.0.0.1:{port}\n{tls}",
-            folder.display()
+            directory.display()
         );
         if basic.is_some() {
             let made = Command::new("htpasswd")
                 .args(["-Bbn", "wendy", "s3cret-pass"])
                 .output()
                 .expect("htpasswd is installed: run scripts/setup");
-            let file = folder.join("users");
-            std::fs::write(&file, made.stdout).expect("the folder is writable");
+            let file = directory.join("users");
+            std::fs::write(&file, made.stdout).expect("the directory is writable");
             config += &format!(
                 "auth:\n  htpasswd:\n    realm: here\n    path: {}\n",
                 file.display()
             );
         }
-        let path = folder.join("config.yml");
-        std::fs::write(&path, config).expect("the folder is writable");
+        let path = directory.join("config.yml");
+        std::fs::write(&path, config).expect("the directory is writable");
         let child = Command::new("docker-registry")
             .arg("serve")
             .arg(&path)
             .stdin(Stdio::null())
-            .stdout(std::fs::File::create(folder.join("requests")).expect("the folder is writable"))
+            .stdout(
+                std::fs::File::create(directory.join("requests"))
+                    .expect("the directory is writable"),
+            )
             .stderr(Stdio::null())
             .spawn();
         child.expect("docker-registry is installed: run scripts/setup")
@@ -97,7 +100,7 @@ impl Registry {
 
     /// Number of lines of the access log that contain a text.
     pub fn requests(&self, text: &str) -> usize {
-        let log = std::fs::read_to_string(self.folder.path().join("requests"));
+        let log = std::fs::read_to_string(self.directory.path().join("requests"));
         log.expect("the log exists").matches(text).count()
     }
 
@@ -105,13 +108,13 @@ impl Registry {
     pub fn with_certificate(mut self, certificate: &str, key: &str, clients: Option<&str>) -> Self {
         let _ = self.child.kill();
         let _ = self.child.wait();
-        let path = |name: &str| self.folder.path().join(name);
+        let path = |name: &str| self.directory.path().join(name);
         for (name, text) in [
             ("tls.crt", certificate),
             ("tls.key", key),
             ("ca.crt", clients.unwrap_or_default()),
         ] {
-            std::fs::write(path(name), text).expect("the folder is writable");
+            std::fs::write(path(name), text).expect("the directory is writable");
         }
         let wants = if clients.is_some() {
             format!("    clientcas:\n      - {}\n", path("ca.crt").display())
@@ -123,7 +126,7 @@ impl Registry {
             path("tls.crt").display(),
             path("tls.key").display()
         );
-        self.child = Self::spawn(self.folder.path(), self.port, self.basic, &tls);
+        self.child = Self::spawn(self.directory.path(), self.port, self.basic, &tls);
         until("the registry to listen", || {
             TcpStream::connect(("127.0.0.1", self.port))
                 .map(drop)

@@ -1,7 +1,7 @@
 //! The released versions that later ones stay compatible with: their programs, and data roots that
 //! they wrote.
 //!
-//! They are no part of the source tree: `WSW_RELEASES` names their folder, by default
+//! They are no part of the source tree: `WSW_RELEASES` names their directory, by default
 //! `../shared/releases` beside the checkout. Invariant: nothing is written there.
 
 use super::{Net, Node, Prerequisite, Setup, WAN};
@@ -40,7 +40,7 @@ macro_rules! for_each_release {
 pub(crate) use for_each_release;
 
 impl Version {
-    /// Folder with the files of the release, named after its commit.
+    /// Directory with the files of the release, named after its commit.
     fn source(self) -> PathBuf {
         let default = || wsw_tidy::root().join("../shared/releases");
         let releases = std::env::var_os("WSW_RELEASES").map_or_else(default, PathBuf::from);
@@ -52,7 +52,7 @@ impl Version {
 
     /// Prerequisite of tests with this version, whose files a checkout alone does not have.
     pub fn is_present(self) -> Prerequisite<'static> {
-        let remedy = "set WSW_RELEASES to the folder of the releases";
+        let remedy = "set WSW_RELEASES to the directory of the releases";
         Prerequisite::Path(self.source(), remedy)
     }
 
@@ -66,34 +66,34 @@ impl Version {
 /// A copy of a release's files, removed with this value.
 pub struct Release {
     version: Version,
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
 }
 
 impl Release {
     /// Unpacks the data roots of an archive.
     pub fn unpack(version: Version, archive: &str) -> Self {
-        let folder = tempfile::Builder::new()
+        let directory = tempfile::Builder::new()
             .prefix("r")
             .rand_bytes(5)
             .tempdir()
-            .expect("the temporary folder is writable");
+            .expect("the temporary directory is writable");
         // Shims run as another user.
         let open = std::os::unix::fs::PermissionsExt::from_mode(0o755);
-        std::fs::set_permissions(folder.path(), open).expect("the folder is the test's own");
+        std::fs::set_permissions(directory.path(), open).expect("the directory is the test's own");
         let packed = version.source().join(format!("{archive}.tar.zst"));
         let mut tar = Command::new("tar");
         succeed(
             tar.args(["--zstd", "--xattrs", "--xattrs-include=*", "-xf"])
                 .arg(packed)
                 .arg("-C")
-                .arg(folder.path()),
+                .arg(directory.path()),
         );
-        Self { version, folder }
+        Self { version, directory }
     }
 
     /// Unpacks the released program.
     pub fn program(&self) -> PathBuf {
-        let file = self.folder.path().join("wsw");
+        let file = self.directory.path().join("wsw");
         let mut zstd = Command::new("zstd");
         let packed = self.version.source().join("wsw-x86_64.zst");
         succeed(zstd.args(["-q", "-d"]).arg(packed).arg("-o").arg(&file));
@@ -104,7 +104,7 @@ impl Release {
 
     /// Data root of the manager with this number, from 1.
     pub fn data_root(&self, number: u8) -> PathBuf {
-        self.folder.path().join(format!("m{number}.d"))
+        self.directory.path().join(format!("m{number}.d"))
     }
 
     /// Address of the node with this number. All nodes have loopback addresses of the same host:

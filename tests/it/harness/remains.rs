@@ -5,7 +5,7 @@
 
 use super::containers::remove_containers;
 use super::http::over_unix_within;
-use super::leftovers::{kill_below, payload_folders, remove_groups, unmount_below};
+use super::leftovers::{kill_below, payload_directories, remove_groups, unmount_below};
 use parking_lot::{Mutex, MutexGuard};
 use std::path::{Path, PathBuf};
 use std::sync::Once;
@@ -93,7 +93,7 @@ impl Remains {
         remove_groups(&exec_root);
         remove_containers(&self.data_root);
         unmount_below(&self.directory);
-        for directory in payload_folders(&exec_root) {
+        for directory in payload_directories(&exec_root) {
             let _ = std::fs::remove_dir_all(directory);
         }
         present().retain(|other| other != self);

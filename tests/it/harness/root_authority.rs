@@ -82,9 +82,9 @@ impl RootAuthority {
 
     /// Writes certificate and key to files for `--ca-cert` and `--ca-key`.
     pub fn files(&self, node: &Node) -> (String, String) {
-        let path = |name: &str| node.folder().join(name).display().to_string();
-        std::fs::write(path("given.crt"), &self.pem).expect("the folder is writable");
-        std::fs::write(path("given.key"), &self.key).expect("the folder is writable");
+        let path = |name: &str| node.directory().join(name).display().to_string();
+        std::fs::write(path("given.crt"), &self.pem).expect("the directory is writable");
+        std::fs::write(path("given.key"), &self.key).expect("the directory is writable");
         (path("given.crt"), path("given.key"))
     }
 
@@ -127,12 +127,12 @@ impl CertificateSpec {
     }
 }
 
-/// File in a node's identity folder.
+/// File in a node's identity directory.
 pub fn identity_file(node: &Node, name: &str) -> PathBuf {
     node.data_root().join("identity").join(name)
 }
 
-/// Text of a file in a node's identity folder.
+/// Text of a file in a node's identity directory.
 pub fn identity_text(node: &Node, name: &str) -> String {
     std::fs::read_to_string(identity_file(node, name)).expect("it exists")
 }

@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 /// Numeric ID of `nobody`, a user without rights and groups.
 const NOBODY: u32 = 65_534;
 
-/// Copy of `wsw` that an ordinary user can execute, because the build folder is often closed to
+/// Copy of `wsw` that an ordinary user can execute, because the build directory is often closed to
 /// others, and that user's ID. None if the tests run as an ordinary user already.
-pub fn ordinary_user(folder: &Path) -> (PathBuf, Option<u32>) {
+pub fn ordinary_user(directory: &Path) -> (PathBuf, Option<u32>) {
     let built = PathBuf::from(*WSW);
     if !rustix::process::geteuid().is_root() {
         return (built, None);
     }
-    let copy = folder.join("wsw");
+    let copy = directory.join("wsw");
     if !copy.exists() {
         // Copied by another process: a file that this process has open for writing may also be open
         // in a child of another test ("text file busy").
@@ -22,18 +22,21 @@ pub fn ordinary_user(folder: &Path) -> (PathBuf, Option<u32>) {
             .arg(&copy)
             .status()
             .expect("cp is there");
-        assert!(done.success(), "{} is ours", folder.display());
+        assert!(done.success(), "{} is ours", directory.display());
     }
     (copy, Some(NOBODY))
 }
 
-/// Makes an ordinary user the owner of a folder and its contents.
-pub fn give_to_ordinary_user(folder: &Path) {
+/// Makes an ordinary user the owner of a directory and its contents.
+pub fn give_to_ordinary_user(directory: &Path) {
     if !rustix::process::geteuid().is_root() {
         return;
     }
-    std::os::unix::fs::chown(folder, Some(NOBODY), Some(NOBODY)).expect("we are root");
-    for entry in std::fs::read_dir(folder).expect("it is readable").flatten() {
+    std::os::unix::fs::chown(directory, Some(NOBODY), Some(NOBODY)).expect("we are root");
+    for entry in std::fs::read_dir(directory)
+        .expect("it is readable")
+        .flatten()
+    {
         match entry.file_type() {
             Ok(kind) if kind.is_dir() => give_to_ordinary_user(&entry.path()),
             _ => std::os::unix::fs::chown(entry.path(), Some(NOBODY), Some(NOBODY))

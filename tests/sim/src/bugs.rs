@@ -49,7 +49,7 @@ pub enum Bug {
     OlderSnapshotWins,
 }
 
-/// Final name of a snapshot that is discarded because the folder has a newer one.
+/// Final name of a snapshot that is discarded because the directory has a newer one.
 pub fn discarded(path: &Path, others: impl Iterator<Item = PathBuf>) -> Option<PathBuf> {
     let name = path.file_name()?.to_str()?.strip_suffix(".tmp")?;
     let older = path.with_file_name(format!("{}.snapshot", name.split_once('.')?.0));

@@ -18,7 +18,7 @@ use wsw_api::session::{ManagerFrame, WorkerFrame};
 use wsw_api::{NodeId, ServiceId, TaskId, labels};
 use wsw_manager::identity::token::Token;
 use wsw_manager::raft::crypto::DataKey;
-use wsw_manager::raft::disk::{Disk, Folder, Sizes};
+use wsw_manager::raft::disk::{Directory, Disk, Sizes};
 use wsw_manager::raft::log::LogStore;
 use wsw_manager::raft::snapshot::{Reader, newest};
 use wsw_manager::raft::space::Space;
@@ -171,21 +171,22 @@ fn log_and_snapshot_are_reported_or_read() {
                 .write_at(&bytes, 0)
                 .unwrap();
         }
-        let folder = Folder {
+        let directory = Directory {
             disk: Arc::new(disk),
             path: PathBuf::from("/raft"),
             key: DataKey::new(1, [7; 32]),
             sizes: Sizes::default(),
         };
         crate::runtime::block_on(async {
-            let space = Arc::new(Space::open(&folder));
-            if let Ok((log, _writing)) = LogStore::<crate::runtime::Simulated>::open(&folder, space)
+            let space = Arc::new(Space::open(&directory));
+            if let Ok((log, _writing)) =
+                LogStore::<crate::runtime::Simulated>::open(&directory, space)
             {
                 let mut log = log;
                 let _ = openraft::RaftLogReader::try_get_log_entries(&mut log, ..).await;
             }
-            if let Ok(Some(file)) = newest(&folder) {
-                let _ = Reader::open(&folder, &file.path)
+            if let Ok(Some(file)) = newest(&directory) {
+                let _ = Reader::open(&directory, &file.path)
                     .and_then(Reader::state::<Snapshot>)
                     .map(wsw_planner::Store::from_snapshot);
             }

@@ -21,7 +21,7 @@ pub enum Prerequisite<'a> {
     Root,
     /// A program on the search path.
     Program(&'a str),
-    /// A file or folder, and the command that creates it.
+    /// A file or directory, and the command that creates it.
     Path(PathBuf, &'a str),
     /// A feature of kernel or machine, and whether it is there.
     Feature(&'a str, bool),
@@ -35,9 +35,9 @@ impl Prerequisite<'_> {
                 (!rustix::process::geteuid().is_root()).then(|| "must run as root".to_owned())
             }
             Self::Program(name) => {
-                let folders = std::env::var_os("PATH").unwrap_or_default();
-                let found =
-                    std::env::split_paths(&folders).any(|folder| folder.join(name).is_file());
+                let directories = std::env::var_os("PATH").unwrap_or_default();
+                let found = std::env::split_paths(&directories)
+                    .any(|directory| directory.join(name).is_file());
                 (!found).then(|| format!("{name} is not installed: run scripts/setup"))
             }
             Self::Path(path, remedy) => {

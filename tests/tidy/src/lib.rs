@@ -36,10 +36,10 @@ pub fn root() -> &'static Path {
 
 /// Text files of the repository, without build output, by their path relative to its root.
 pub fn files(keep: impl Fn(&str) -> bool) -> Vec<(String, String)> {
-    let mut folders: Vec<PathBuf> = vec![root().to_owned()];
+    let mut directories: Vec<PathBuf> = vec![root().to_owned()];
     let mut found = Vec::new();
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(&folder)
+    while let Some(directory) = directories.pop() {
+        for entry in std::fs::read_dir(&directory)
             .expect("the checkout is readable")
             .flatten()
         {
@@ -47,7 +47,7 @@ pub fn files(keep: impl Fn(&str) -> bool) -> Vec<(String, String)> {
             let path = entry.path();
             if path.is_dir() {
                 if name != "target" && name != ".git" {
-                    folders.push(path);
+                    directories.push(path);
                 }
             } else if keep(&name)
                 && let Ok(text) = std::fs::read_to_string(&path)

@@ -21,8 +21,8 @@ fn paths_and_links_exist() {
                 offences.push(format!("{name}: {path}"));
             }
         }
-        let folder = root.join(&name).parent().map(PathBuf::from);
-        let folder = folder.expect("a page is in a folder");
+        let directory = root.join(&name).parent().map(PathBuf::from);
+        let directory = directory.expect("a page is in a directory");
         for link in text.split("](").skip(1).filter_map(|rest| {
             let (link, _) = rest.split_once(')')?;
             (!link.contains(':')).then_some(link)
@@ -31,7 +31,7 @@ fn paths_and_links_exist() {
             let target = if file.is_empty() {
                 root.join(&name)
             } else {
-                folder.join(file)
+                directory.join(file)
             };
             let found = std::fs::read(target).is_ok_and(|bytes| {
                 let text = String::from_utf8_lossy(&bytes);

@@ -174,9 +174,9 @@ fn dependencies(manifest: &str) -> Vec<String> {
     names
 }
 
-fn manifest(folder: &str) -> String {
-    std::fs::read_to_string(root().join(folder).join("Cargo.toml"))
-        .unwrap_or_else(|error| panic!("{folder}: {error}"))
+fn manifest(directory: &str) -> String {
+    std::fs::read_to_string(root().join(directory).join("Cargo.toml"))
+        .unwrap_or_else(|error| panic!("{directory}: {error}"))
 }
 
 #[test]
@@ -210,15 +210,15 @@ fn deciding_crates_are_pure() {
         "println!",
     ];
     let mut offences = Vec::new();
-    for folder in PURE {
-        for name in dependencies(&manifest(folder))
+    for directory in PURE {
+        for name in dependencies(&manifest(directory))
             .iter()
             .filter(|name| banned.contains(&name.as_str()))
         {
-            offences.push(format!("{folder}/Cargo.toml: {name}"));
+            offences.push(format!("{directory}/Cargo.toml: {name}"));
         }
         for (name, text) in rust_files().iter().filter(|(name, _)| {
-            name.starts_with(&format!("{folder}/src/")) && !name.contains("test")
+            name.starts_with(&format!("{directory}/src/")) && !name.contains("test")
         }) {
             // Code after the marker belongs to tests.
             let code = text.split("#[cfg(test)]").next().unwrap_or_default();

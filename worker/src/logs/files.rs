@@ -142,8 +142,8 @@ mod tests {
 
     #[test]
     fn iterates_over_files_newest_first() {
-        let folder = tempfile::tempdir().unwrap();
-        let current = folder.path().join("t.log");
+        let directory = tempfile::tempdir().unwrap();
+        let current = directory.path().join("t.log");
         let seen = || {
             newest_first(&current)
                 .map(|part| part.map(|part| (part.number, part.head[18])))
@@ -172,8 +172,8 @@ mod tests {
 
     #[test]
     fn detects_changes_without_opening_the_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let current = folder.path().join("t.log");
+        let directory = tempfile::tempdir().unwrap();
+        let current = directory.path().join("t.log");
         assert_eq!(file_state(&current), None);
         std::fs::write(&current, "x").unwrap();
         let first = file_state(&current);

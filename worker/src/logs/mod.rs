@@ -49,7 +49,7 @@ pub type Logs = ReceiverStream<Result<Line>>;
 #[derive(Debug)]
 pub struct Readers {
     pub node: NodeId,
-    pub folder: PathBuf,
+    pub directory: PathBuf,
     pub board: Arc<Board>,
     slots: Arc<Semaphore>,
     /// Bytes that a query reads at a time.
@@ -57,11 +57,11 @@ pub struct Readers {
 }
 
 impl Readers {
-    /// Creates the readers for logs below this folder.
-    pub fn new(node: NodeId, folder: PathBuf, board: Arc<Board>) -> Self {
+    /// Creates the readers for logs below this directory.
+    pub fn new(node: NodeId, directory: PathBuf, board: Arc<Board>) -> Self {
         Self {
             node,
-            folder,
+            directory,
             board,
             slots: Arc::new(Semaphore::new(MAX_READERS)),
             round: reader::LARGEST_ROUND,

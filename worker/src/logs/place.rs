@@ -1,10 +1,10 @@
-//! Location of log files: one folder per shim, the only one that the shim can access.
+//! Location of log files: one directory per shim, the only one that the shim can access.
 //!
 //! ```text
 //! <data root>/logs/<shim>/<task id>.log      and older parts: <task id>.log.1, <task id>.log.2, …
 //! ```
 //! Owns: finding a log by the task's id alone, because the number of its shim is forgotten before
-//! the log is. Files directly in the folder take precedence.
+//! the log is. Files directly in the directory take precedence.
 //! Never: follows a link that a shim could have created in place of a log.
 
 use super::files;
@@ -18,15 +18,15 @@ use std::path::{Path, PathBuf};
 use wsw_api::TaskId;
 use wsw_api::log::MAX_LOG_FILES;
 
-/// Returns the path of a task's log as if it were directly in the folder.
-pub fn log_path(folder: &Path, task: TaskId) -> PathBuf {
-    folder.join(format!("{task}.log"))
+/// Returns the path of a task's log as if it were directly in the directory.
+pub fn log_path(directory: &Path, task: TaskId) -> PathBuf {
+    directory.join(format!("{task}.log"))
 }
 
-/// Returns the folders that may contain logs.
-pub fn folders(folder: &Path) -> Vec<PathBuf> {
-    let mut all = vec![folder.to_owned()];
-    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+/// Returns the directories that may contain logs.
+pub fn directories(directory: &Path) -> Vec<PathBuf> {
+    let mut all = vec![directory.to_owned()];
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     all.extend(
         entries
             .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
@@ -35,12 +35,12 @@ pub fn folders(folder: &Path) -> Vec<PathBuf> {
     all
 }
 
-/// Returns the folder that contains a file with one of these names; none if there is no such file
+/// Returns the directory that contains a file with one of these names; none if there is no such file
 /// yet.
-pub fn find(folder: &Path, names: &[&OsStr]) -> Option<PathBuf> {
-    folders(folder)
+pub fn find(directory: &Path, names: &[&OsStr]) -> Option<PathBuf> {
+    directories(directory)
         .into_iter()
-        .find(|folder| names.iter().any(|name| is_file(&folder.join(name))))
+        .find(|directory| names.iter().any(|name| is_file(&directory.join(name))))
 }
 
 /// Returns true for regular files only, not for links or pipes.
@@ -57,7 +57,7 @@ pub fn open(path: &Path) -> io::Result<File> {
         .open(path)
 }
 
-/// Deletes logs with their older parts in all subfolders. Missing files are ignored.
+/// Deletes logs with their older parts in all subdirectories. Missing files are ignored.
 pub fn remove(logs: &[PathBuf]) {
     let parents = logs
         .iter()
@@ -69,9 +69,9 @@ pub fn remove(logs: &[PathBuf]) {
                 .filter(|path| path.parent() == Some(parent))
                 .filter_map(|path| path.file_name())
         };
-        folders(parent)
+        directories(parent)
             .iter()
-            .flat_map(|folder| names().map(|name| folder.join(name)))
+            .flat_map(|directory| names().map(|name| directory.join(name)))
             .for_each(|path| remove_one(&path));
     }
 }
@@ -92,11 +92,11 @@ fn remove_one(current: &Path) {
     }
 }
 
-/// Deletes all logs but those that `is_kept` names. The folders stay, because running shims are
+/// Deletes all logs but those that `is_kept` names. The directories stay, because running shims are
 /// confined to them by inode.
-pub fn remove_all(folder: &Path, is_kept: impl Fn(&OsStr) -> bool) -> io::Result<()> {
-    for folder in folders(folder) {
-        let entries = match std::fs::read_dir(&folder) {
+pub fn remove_all(directory: &Path, is_kept: impl Fn(&OsStr) -> bool) -> io::Result<()> {
+    for directory in directories(directory) {
+        let entries = match std::fs::read_dir(&directory) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             entries => entries?,
         };
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn finds_and_deletes_logs_in_all_folders() {
+    fn finds_and_deletes_logs_in_all_directories() {
         let dir = tempfile::tempdir().unwrap();
         let file = |shim: &str, name: &str| dir.path().join(shim).join(name);
         ["1", "2"]

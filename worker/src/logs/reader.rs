@@ -128,7 +128,7 @@ impl Reader {
     }
 
     fn open(&self, id: TaskId, query: &Query) -> io::Result<Source> {
-        Source::open(log_path(&self.readers.folder, id), query)
+        Source::open(log_path(&self.readers.directory, id), query)
     }
 
     /// Returns lines without an end, after the last round.

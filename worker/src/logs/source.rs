@@ -82,7 +82,7 @@ impl Source {
         Ok(source)
     }
 
-    /// Looks for the log in all folders: until it exists, its shim is unknown.
+    /// Looks for the log in all directories: until it exists, its shim is unknown.
     fn find_file(&mut self) {
         let (Some(parent), Some(name)) = (self.current.parent(), self.current.file_name()) else {
             return;
@@ -91,8 +91,8 @@ impl Source {
             .file_name()
             .map(OsString::from)
             .unwrap_or_default();
-        if let Some(folder) = place::find(parent, &[name, &older]) {
-            self.current = folder.join(name);
+        if let Some(directory) = place::find(parent, &[name, &older]) {
+            self.current = directory.join(name);
         }
     }
 

@@ -125,7 +125,7 @@ impl Shared {
             let mut starting = Vec::new();
             for (container, was_lost) in idle {
                 if was_lost {
-                    container.save(&shared.folder).await;
+                    container.save(&shared.directory).await;
                 }
                 if shared.settle(&container).await {
                     starting.push(container);

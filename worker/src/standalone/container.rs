@@ -121,43 +121,43 @@ impl Container {
 
     /// Writes the current record. The container goes on after an error, and the record is written
     /// again until it is on disk.
-    pub async fn save(self: &Arc<Self>, folder: &Path) {
-        if let Err(error) = self.try_save(folder).await {
+    pub async fn save(self: &Arc<Self>, directory: &Path) {
+        if let Err(error) = self.try_save(directory).await {
             tracing::warn!(container = %self.id, %error, "cannot write the record of a container; trying again");
-            self.save_later(folder.to_owned());
+            self.save_later(directory.to_owned());
         }
     }
 
     /// Writes the current record.
-    pub async fn try_save(self: &Arc<Self>, folder: &Path) -> io::Result<()> {
+    pub async fn try_save(self: &Arc<Self>, directory: &Path) -> io::Result<()> {
         // A task of its own: a write continues even if the request that caused it is cancelled.
-        let write = tokio::spawn(Arc::clone(self).write(folder.to_owned()));
+        let write = tokio::spawn(Arc::clone(self).write(directory.to_owned()));
         write.await.unwrap_or_else(|error| Err(error.into()))
     }
 
     /// Writes the record as it will be once the container runs. Done during the start, so that the
     /// answer to the client does not wait for the disk. [`Self::save`] has to follow.
-    pub async fn save_ahead(self: &Arc<Self>, folder: &Path) {
+    pub async fn save_ahead(self: &Arc<Self>, directory: &Path) {
         // The record of a container that removes itself is not synced.
         if self.record().settings.auto_remove {
             return;
         }
-        let write = tokio::spawn(Arc::clone(self).write_ahead(folder.to_owned()));
+        let write = tokio::spawn(Arc::clone(self).write_ahead(directory.to_owned()));
         // The write that follows reports an error, and is repeated.
         let _ = write.await;
     }
 
-    async fn write_ahead(self: Arc<Self>, folder: PathBuf) -> io::Result<()> {
+    async fn write_ahead(self: Arc<Self>, directory: PathBuf) -> io::Result<()> {
         let _permit = self.writing.lock().await;
         let mut record = self.record();
         Arc::make_mut(&mut record).last_run = Some(LastRun {
             started: Some(clock::now()),
             ..LastRun::default()
         });
-        tokio::task::spawn_blocking(move || store::save(&folder, &record)).await?
+        tokio::task::spawn_blocking(move || store::save(&directory, &record)).await?
     }
 
-    fn save_later(self: &Arc<Self>, folder: PathBuf) {
+    fn save_later(self: &Arc<Self>, directory: PathBuf) {
         if self.is_save_due.swap(true, Ordering::AcqRel) {
             return;
         }
@@ -167,7 +167,7 @@ impl Container {
                 tokio::time::sleep(SAVE_PAUSE).await;
                 // Before the write: a change during it may need one more.
                 container.is_save_due.store(false, Ordering::Release);
-                let is_saved = container.try_save(&folder).await.is_ok();
+                let is_saved = container.try_save(&directory).await.is_ok();
                 if is_saved || container.is_save_due.swap(true, Ordering::AcqRel) {
                     return;
                 }
@@ -175,24 +175,24 @@ impl Container {
         });
     }
 
-    async fn write(self: Arc<Self>, folder: PathBuf) -> io::Result<()> {
+    async fn write(self: Arc<Self>, directory: PathBuf) -> io::Result<()> {
         let _permit = self.writing.lock().await;
         let state = self.state.borrow().clone();
         if matches!(state.activity, Activity::Removing | Activity::Removed) {
             return Ok(());
         }
         let record = state.record;
-        tokio::task::spawn_blocking(move || store::save(&folder, &record)).await?
+        tokio::task::spawn_blocking(move || store::save(&directory, &record)).await?
     }
 
     /// Notes on disk that the removal has begun, so that a later daemon process completes it.
-    pub async fn begin_removal(&self, folder: &Path, volumes: bool) {
+    pub async fn begin_removal(&self, directory: &Path, volumes: bool) {
         if self.record().settings.auto_remove {
             // It is removed after a restart anyway.
             return;
         }
-        let (id, folder) = (self.id, folder.to_owned());
-        let note = move || store::begin_removal(&folder, id, volumes);
+        let (id, directory) = (self.id, directory.to_owned());
+        let note = move || store::begin_removal(&directory, id, volumes);
         let noted = tokio::task::spawn_blocking(note).await;
         if let Err(error) = noted.unwrap_or_else(|error| Err(error.into())) {
             // A full disk must not prevent a removal.
@@ -201,10 +201,10 @@ impl Container {
     }
 
     /// Deletes the record on disk. The container's activity is `Removing`, so none is written again.
-    pub async fn delete_record(&self, folder: &Path) -> io::Result<()> {
+    pub async fn delete_record(&self, directory: &Path) -> io::Result<()> {
         let _permit = self.writing.lock().await;
-        let (id, folder) = (self.id, folder.to_owned());
-        tokio::task::spawn_blocking(move || store::remove(&folder, id)).await?
+        let (id, directory) = (self.id, directory.to_owned());
+        tokio::task::spawn_blocking(move || store::remove(&directory, id)).await?
     }
 }
 

@@ -14,7 +14,7 @@ use wsw_api::event::What;
 use wsw_api::standalone::{RestartPolicy, Settings, Standalone, names};
 use wsw_api::{Error, Result, TaskId};
 
-/// Containers of one node, running or not. Each takes a few kilobytes of memory and a folder; a client
+/// Containers of one node, running or not. Each takes a few kilobytes of memory and a directory; a client
 /// that creates them in a loop without removing any meets this before the disk is full.
 const MAX_CONTAINERS: usize = 20_000;
 
@@ -85,11 +85,11 @@ impl Shared {
             registry.names.insert(name.clone(), id);
             self.set_name(container, &name);
         }
-        if let Err(error) = container.try_save(&self.folder).await {
+        if let Err(error) = container.try_save(&self.directory).await {
             self.set_name(container, &old);
             self.registry().free(&name, id);
             // The write may have failed after it had replaced the record.
-            container.save(&self.folder).await;
+            container.save(&self.directory).await;
             return Err(unwritten(&error));
         }
         self.registry().free(&old, id);
@@ -128,16 +128,16 @@ impl Shared {
     }
 
     async fn create(&self, record: Standalone) -> Result<()> {
-        let (id, folder) = (record.id, self.folder.clone());
+        let (id, directory) = (record.id, self.directory.clone());
         let record = Arc::new(record);
         let first = Arc::clone(&record);
-        let place = folder.clone();
+        let place = directory.clone();
         let written = blocking(move || store::create(&place, &first)).await;
         let made = match written {
             Ok(()) => {
                 let first = Arc::clone(&record);
                 let (synced, made) = tokio::join!(
-                    blocking(move || store::sync_first(&folder, &first)),
+                    blocking(move || store::sync_first(&directory, &first)),
                     self.executor.create_files(self.request(&record)),
                 );
                 made.map_err(Error::from).and(synced)
@@ -160,9 +160,9 @@ impl Shared {
             tracing::warn!(container = %id, %error, "cannot remove the files of a failed creation");
         }
         self.executor.forget(id, true).await;
-        let folder = self.folder.clone();
-        // The next start of the daemon removes a folder without a record.
-        let _ = tokio::task::spawn_blocking(move || store::remove(&folder, id)).await;
+        let directory = self.directory.clone();
+        // The next start of the daemon removes a directory without a record.
+        let _ = tokio::task::spawn_blocking(move || store::remove(&directory, id)).await;
         self.registry().remove(id);
     }
 }

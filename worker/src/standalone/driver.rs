@@ -191,11 +191,11 @@ impl Driver {
         let _ = attach::connect(controller, &mut clients).await;
         let (started, ()) = tokio::join!(
             self.attempt(controller, Step::Start),
-            self.container.save_ahead(&self.shared.folder),
+            self.container.save_ahead(&self.shared.directory),
         );
         if started.is_err() {
             // The record on disk says that it runs.
-            self.container.save(&self.shared.folder).await;
+            self.container.save(&self.shared.directory).await;
         }
         let started = started?;
         self.record_start(started);
@@ -258,8 +258,8 @@ impl Driver {
         });
         board.emit(container.id, What::Started);
         // Nobody waits for it: the record on disk says already that the container runs.
-        let (container, folder) = (Arc::clone(container), self.shared.folder.clone());
-        tokio::spawn(async move { container.save(&folder).await });
+        let (container, directory) = (Arc::clone(container), self.shared.directory.clone());
+        tokio::spawn(async move { container.save(&directory).await });
     }
 
     /// Follows a running container and its restarts until it stays ended.
@@ -374,7 +374,7 @@ impl Driver {
             run.started.map_or(0, |started| at.since(started))
         });
         // Before the release: after a crash the runtime still knows the exit, or the record has it.
-        container.save(&self.shared.folder).await;
+        container.save(&self.shared.directory).await;
         self.release(controller).await;
         ran_for
     }
@@ -415,7 +415,7 @@ impl Driver {
             state.activity = Activity::None;
         });
         self.shared.detach();
-        self.container.save(&self.shared.folder).await;
+        self.container.save(&self.shared.directory).await;
     }
 
     /// Ends an attempt to start. The state of the container stays as it was before.
@@ -442,7 +442,7 @@ impl Driver {
         if is_removed {
             self.remove().await;
         } else {
-            self.container.save(&self.shared.folder).await;
+            self.container.save(&self.shared.directory).await;
         }
     }
 

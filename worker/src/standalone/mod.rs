@@ -49,7 +49,7 @@ use wsw_runtime::{Executor, TaskRequest};
 pub use networks::SwarmNetworks;
 pub use stop::Request as StopRequest;
 
-/// Subfolder of the data root with the logs of all tasks.
+/// Subdirectory of the data root with the logs of all tasks.
 const LOGS: &str = "logs";
 
 /// Containers of this node and their names.
@@ -86,8 +86,8 @@ struct Shared {
     board: Arc<Board>,
     readers: Arc<Readers>,
     limits: CallLimits,
-    /// Folder of the records.
-    folder: PathBuf,
+    /// Directory of the records.
+    directory: PathBuf,
     logs: PathBuf,
     hostname: String,
     registry: Mutex<Registry>,
@@ -129,8 +129,8 @@ impl Standalones {
         hostname: String,
         executor: Arc<dyn Executor>,
     ) -> io::Result<Self> {
-        let folder = data_root.join(store::FOLDER);
-        let records = folder.clone();
+        let directory = data_root.join(store::DIRECTORY);
+        let records = directory.clone();
         let loaded = tokio::task::spawn_blocking(move || store::load(&records)).await??;
         let board = Arc::new(Board::default());
         let logs = data_root.join(LOGS);
@@ -144,7 +144,7 @@ impl Standalones {
             readers: Arc::new(readers.with_round(crate::memory::budget().log_round)),
             board,
             limits: CallLimits::default(),
-            folder,
+            directory,
             logs,
             hostname,
             registry: Mutex::new(registry),

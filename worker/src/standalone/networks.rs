@@ -116,12 +116,17 @@ impl Standalones {
     }
 
     /// Serves published ports from now on; called before containers are adopted. `address` is for
-    /// ports that name none, `folder` keeps the chosen ports until the machine boots.
-    pub fn publish(&self, handover: Arc<dyn Handover>, address: Option<IpAddr>, folder: PathBuf) {
+    /// ports that name none, `directory` keeps the chosen ports until the machine boots.
+    pub fn publish(
+        &self,
+        handover: Arc<dyn Handover>,
+        address: Option<IpAddr>,
+        directory: PathBuf,
+    ) {
         let shared = &self.0;
         let budget = crate::memory::budget();
         let ingress = ports::Shared::new(handover, shared.board.clone(), None, &budget);
-        let ports = ContainerPorts::new(Arc::new(ingress), address, folder);
+        let ports = ContainerPorts::new(Arc::new(ingress), address, directory);
         // A second call changes nothing.
         drop(shared.ports.set(ports));
     }

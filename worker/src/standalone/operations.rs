@@ -235,7 +235,7 @@ impl Standalones {
     /// Returns a warning for each record that cannot be read.
     pub fn problems(&self) -> Vec<String> {
         let warning =
-            |id: &TaskId| format!("WARNING: {}", super::store::damage(&self.0.folder, *id));
+            |id: &TaskId| format!("WARNING: {}", super::store::damage(&self.0.directory, *id));
         self.0.unreadable.keys().map(warning).collect()
     }
 

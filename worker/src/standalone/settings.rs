@@ -69,7 +69,7 @@ impl Standalones {
         if let Some(error) = refusal {
             return Err(error);
         }
-        container.save(&shared.folder).await;
+        container.save(&shared.directory).await;
         Ok(())
     }
 }

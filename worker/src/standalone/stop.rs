@@ -60,7 +60,7 @@ impl Shared {
         if !was_live {
             return false;
         }
-        container.save(&self.folder).await;
+        container.save(&self.directory).await;
         let mut state = container.state.subscribe();
         let mut next = Some(request);
         loop {
@@ -120,7 +120,7 @@ impl Shared {
         if !is_running {
             return Err(not_running(container));
         }
-        container.save(&self.folder).await;
+        container.save(&self.directory).await;
         controllers::signal(&self.board, container.id, signal).await
     }
 
@@ -227,14 +227,14 @@ impl Shared {
             let name = container_id(id);
             Error::internal(format!("cannot remove container {name}: {why}"))
         };
-        container.begin_removal(&self.folder, volumes).await;
+        container.begin_removal(&self.directory, volumes).await;
         self.executor
             .discard(id)
             .await
             .map_err(|error| failed(error.to_string()))?;
         self.executor.forget(id, volumes).await;
         container
-            .delete_record(&self.folder)
+            .delete_record(&self.directory)
             .await
             .map_err(|error| failed(error.to_string()))?;
         self.registry().remove(id);

@@ -18,11 +18,11 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use wsw_api::TaskId;
 use wsw_api::standalone::Standalone;
-use wsw_archive::files::sync_folder;
+use wsw_archive::files::sync_directory;
 use wsw_archive::{AtomicFile, Durability};
 
-/// Folder in the data root.
-pub const FOLDER: &str = "standalone";
+/// Directory in the data root.
+pub const DIRECTORY: &str = "standalone";
 const RECORD: &str = "container.json";
 const TEMPORARY: &str = "container.json.new";
 /// Exists once the removal of the container has begun.
@@ -46,13 +46,13 @@ pub struct StoredContainers {
 }
 
 /// Reads all records.
-pub fn load(folder: &Path) -> io::Result<StoredContainers> {
+pub fn load(directory: &Path) -> io::Result<StoredContainers> {
     DirBuilder::new()
         .recursive(true)
         .mode(0o700)
-        .create(folder)?;
+        .create(directory)?;
     let mut loaded = StoredContainers::default();
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let name = entry.file_name();
         let Some(id) = name.to_str().and_then(|name| name.parse::<TaskId>().ok()) else {
@@ -63,13 +63,13 @@ pub fn load(folder: &Path) -> io::Result<StoredContainers> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             // One bad record must not keep the daemon from starting.
             Err(error) => {
-                tracing::error!(%error, "{}", damage(folder, id));
+                tracing::error!(%error, "{}", damage(directory, id));
                 loaded.unreadable.insert(id, BTreeSet::new());
                 continue;
             }
             Ok(bytes) => bytes,
         };
-        if bytes.is_empty() && !has_data(folder, id) {
+        if bytes.is_empty() && !has_data(directory, id) {
             tracing::info!(path = %path.display(), "deleting a container that has no record and no data to keep");
             fs::remove_dir_all(entry.path())?;
             continue;
@@ -86,7 +86,7 @@ pub fn load(folder: &Path) -> io::Result<StoredContainers> {
                 loaded.unreadable.insert(id, digests(&bytes));
             }
             Err(error) => {
-                tracing::error!(%error, "{}", damage(folder, id));
+                tracing::error!(%error, "{}", damage(directory, id));
                 loaded.unreadable.insert(id, digests(&bytes));
             }
         }
@@ -95,26 +95,26 @@ pub fn load(folder: &Path) -> io::Result<StoredContainers> {
 }
 
 /// Returns true if a container has files or a log, and nobody asked for their removal.
-fn has_data(folder: &Path, id: TaskId) -> bool {
-    let own = place(folder, id);
+fn has_data(directory: &Path, id: TaskId) -> bool {
+    let own = place(directory, id);
     let name = format!("{id}.log");
-    let log = crate::logs::place::find(&folder.with_file_name(super::LOGS), &[name.as_ref()]);
+    let log = crate::logs::place::find(&directory.with_file_name(super::LOGS), &[name.as_ref()]);
     let is_wanted = !own.join(AUTO_REMOVE).exists() && !own.join(REMOVAL).exists();
-    is_wanted && (files(folder, id).exists() || log.is_some())
+    is_wanted && (files(directory, id).exists() || log.is_some())
 }
 
 /// Directory in which the runtime keeps the files that a container wrote.
-fn files(folder: &Path, id: TaskId) -> PathBuf {
-    place(&folder.with_file_name("containers"), id).join("upper")
+fn files(directory: &Path, id: TaskId) -> PathBuf {
+    place(&directory.with_file_name("containers"), id).join("upper")
 }
 
 /// Describes a record that cannot be read, and the way out.
-pub fn damage(folder: &Path, id: TaskId) -> String {
-    let own = place(folder, id);
+pub fn damage(directory: &Path, id: TaskId) -> String {
+    let own = place(directory, id);
     format!(
         "{} is damaged, so its container is not listed; its files, log and volumes are kept. Fix: restore the file, or copy what you need from {} and delete {}; then restart the daemon",
         own.join(RECORD).display(),
-        files(folder, id).display(),
+        files(directory, id).display(),
         own.display()
     )
 }
@@ -133,8 +133,8 @@ fn digests(record: &[u8]) -> BTreeSet<String> {
 }
 
 /// Writes the first record of a container. [`sync_first`] has to follow.
-pub fn create(folder: &Path, record: &Standalone) -> io::Result<()> {
-    let own = place(folder, record.id);
+pub fn create(directory: &Path, record: &Standalone) -> io::Result<()> {
+    let own = place(directory, record.id);
     DirBuilder::new().mode(0o700).create(&own)?;
     let marked = if is_durable(record) {
         Ok(())
@@ -150,19 +150,19 @@ pub fn create(folder: &Path, record: &Standalone) -> io::Result<()> {
 }
 
 /// Lets the first record of a container outlast a failure of the machine.
-pub fn sync_first(folder: &Path, record: &Standalone) -> io::Result<()> {
+pub fn sync_first(directory: &Path, record: &Standalone) -> io::Result<()> {
     if !is_durable(record) {
         return Ok(());
     }
-    let own = place(folder, record.id);
-    sync_folder(&own.join(RECORD))?;
-    sync_folder(&own)?;
-    sync_folder(folder)
+    let own = place(directory, record.id);
+    sync_directory(&own.join(RECORD))?;
+    sync_directory(&own)?;
+    sync_directory(directory)
 }
 
 /// Replaces the record of a container; fails when the container was removed.
-pub fn save(folder: &Path, record: &Standalone) -> io::Result<()> {
-    write(&place(folder, record.id), record, is_durable(record))
+pub fn save(directory: &Path, record: &Standalone) -> io::Result<()> {
+    write(&place(directory, record.id), record, is_durable(record))
 }
 
 fn write(own: &Path, record: &Standalone, is_synced: bool) -> io::Result<()> {
@@ -183,34 +183,34 @@ fn is_durable(record: &Standalone) -> bool {
 
 /// Notes that the removal of a container has begun. Not synced: file systems write it before later
 /// deletions.
-pub fn begin_removal(folder: &Path, id: TaskId, volumes: bool) -> io::Result<()> {
+pub fn begin_removal(directory: &Path, id: TaskId, volumes: bool) -> io::Result<()> {
     let note: &[u8] = if volumes { WITH_VOLUMES } else { b"" };
-    fs::write(place(folder, id).join(REMOVAL), note)
+    fs::write(place(directory, id).join(REMOVAL), note)
 }
 
 /// Deletes the record of a container. One that is gone already is no error.
-pub fn remove(folder: &Path, id: TaskId) -> io::Result<()> {
-    let own = place(folder, id);
-    // First, so that an interrupted removal leaves a folder without a record.
+pub fn remove(directory: &Path, id: TaskId) -> io::Result<()> {
+    let own = place(directory, id);
+    // First, so that an interrupted removal leaves a directory without a record.
     ignore_missing(fs::remove_file(own.join(RECORD)))?;
     ignore_missing(fs::remove_dir_all(&own))
 }
 
 /// Returns true for the log of a standalone container, which stays when the node leaves a swarm.
-/// `logs` is the folder of all logs.
+/// `logs` is the directory of all logs.
 pub fn owns_log(logs: &Path, name: &OsStr) -> bool {
     let id = name
         .to_str()
         .and_then(|name| name.split('.').next())
         .and_then(|id| id.parse::<TaskId>().ok());
-    let folder = logs.parent().map(|root| root.join(FOLDER));
-    folder
+    let directory = logs.parent().map(|root| root.join(DIRECTORY));
+    directory
         .zip(id)
-        .is_some_and(|(folder, id)| place(&folder, id).is_dir())
+        .is_some_and(|(directory, id)| place(&directory, id).is_dir())
 }
 
-fn place(folder: &Path, id: TaskId) -> PathBuf {
-    folder.join(id.to_string())
+fn place(directory: &Path, id: TaskId) -> PathBuf {
+    directory.join(id.to_string())
 }
 
 fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
@@ -243,81 +243,81 @@ mod tests {
     #[test]
     fn keeps_records_until_they_are_removed() {
         let root = tempfile::tempdir().unwrap();
-        let folder = root.path().join(FOLDER);
-        assert!(load(&folder).unwrap().containers.is_empty());
-        create(&folder, &record(1)).unwrap();
-        create(&folder, &record(2)).unwrap();
-        sync_first(&folder, &record(2)).unwrap();
+        let directory = root.path().join(DIRECTORY);
+        assert!(load(&directory).unwrap().containers.is_empty());
+        create(&directory, &record(1)).unwrap();
+        create(&directory, &record(2)).unwrap();
+        sync_first(&directory, &record(2)).unwrap();
         let changed = Standalone {
             restarts: 3,
             ..record(2)
         };
-        save(&folder, &changed).unwrap();
-        remove(&folder, task_id(1)).unwrap();
-        remove(&folder, task_id(1)).unwrap();
-        assert!(save(&folder, &record(1)).is_err(), "it was removed");
-        assert!(sync_first(&folder, &record(1)).is_err());
-        assert_eq!(load(&folder).unwrap().containers, [changed]);
+        save(&directory, &changed).unwrap();
+        remove(&directory, task_id(1)).unwrap();
+        remove(&directory, task_id(1)).unwrap();
+        assert!(save(&directory, &record(1)).is_err(), "it was removed");
+        assert!(sync_first(&directory, &record(1)).is_err());
+        assert_eq!(load(&directory).unwrap().containers, [changed]);
     }
 
     #[test]
-    fn deletes_folders_without_a_record() {
+    fn deletes_directories_without_a_record() {
         let root = tempfile::tempdir().unwrap();
-        let folder = root.path().join(FOLDER);
-        load(&folder).unwrap();
-        create(&folder, &record(1)).unwrap();
-        fs::remove_file(place(&folder, task_id(1)).join(RECORD)).unwrap();
-        create(&folder, &record(2)).unwrap();
-        fs::write(place(&folder, task_id(2)).join(RECORD), "").unwrap();
-        assert!(load(&folder).unwrap().containers.is_empty());
-        assert_eq!(fs::read_dir(&folder).unwrap().count(), 0);
+        let directory = root.path().join(DIRECTORY);
+        load(&directory).unwrap();
+        create(&directory, &record(1)).unwrap();
+        fs::remove_file(place(&directory, task_id(1)).join(RECORD)).unwrap();
+        create(&directory, &record(2)).unwrap();
+        fs::write(place(&directory, task_id(2)).join(RECORD), "").unwrap();
+        assert!(load(&directory).unwrap().containers.is_empty());
+        assert_eq!(fs::read_dir(&directory).unwrap().count(), 0);
     }
 
     #[test]
     fn keeps_the_files_of_containers_with_empty_or_missing_records() {
         let root = tempfile::tempdir().unwrap();
-        let folder = root.path().join(FOLDER);
-        load(&folder).unwrap();
+        let directory = root.path().join(DIRECTORY);
+        load(&directory).unwrap();
         for number in 1..=3 {
             let mut record = record(number);
             Arc::make_mut(&mut record.settings).auto_remove = number == 3;
-            create(&folder, &record).unwrap();
-            fs::create_dir_all(files(&folder, record.id)).unwrap();
-            fs::write(place(&folder, record.id).join(RECORD), "").unwrap();
+            create(&directory, &record).unwrap();
+            fs::create_dir_all(files(&directory, record.id)).unwrap();
+            fs::write(place(&directory, record.id).join(RECORD), "").unwrap();
         }
-        fs::remove_file(place(&folder, task_id(2)).join(RECORD)).unwrap();
-        let kept: Vec<_> = load(&folder).unwrap().unreadable.into_keys().collect();
+        fs::remove_file(place(&directory, task_id(2)).join(RECORD)).unwrap();
+        let kept: Vec<_> = load(&directory).unwrap().unreadable.into_keys().collect();
         assert_eq!(kept, [task_id(1), task_id(2)]);
     }
 
     #[test]
     fn leaves_unreadable_records_alone() {
         let root = tempfile::tempdir().unwrap();
-        let folder = root.path().join(FOLDER);
-        load(&folder).unwrap();
-        create(&folder, &record(1)).unwrap();
-        let path = place(&folder, task_id(1)).join(RECORD);
+        let directory = root.path().join(DIRECTORY);
+        load(&directory).unwrap();
+        create(&directory, &record(1)).unwrap();
+        let path = place(&directory, task_id(1)).join(RECORD);
         let image = format!("sha256:{}", "a1".repeat(32));
         let text = format!("{{\"id\": 7, \"image\": \"{image}\", \"other\": \"sha256:a1\"");
         fs::write(&path, &text).unwrap();
-        let loaded = load(&folder).unwrap();
+        let loaded = load(&directory).unwrap();
         let unreadable = BTreeMap::from([(task_id(1), BTreeSet::from([image]))]);
         assert_eq!(loaded.unreadable, unreadable);
         assert_eq!(fs::read(&path).unwrap(), text.as_bytes());
 
-        // A damaged disk reports an error instead of content, as a folder does.
+        // A damaged disk reports an error instead of content, as a directory does.
         fs::remove_file(&path).unwrap();
         fs::create_dir(&path).unwrap();
         let unreadable = BTreeMap::from([(task_id(1), BTreeSet::new())]);
-        assert_eq!(load(&folder).unwrap().unreadable, unreadable);
+        assert_eq!(load(&directory).unwrap().unreadable, unreadable);
     }
 
     #[test]
     fn recognizes_logs_of_its_containers() {
         let root = tempfile::tempdir().unwrap();
-        let folder = root.path().join(FOLDER);
-        load(&folder).unwrap();
-        create(&folder, &record(1)).unwrap();
+        let directory = root.path().join(DIRECTORY);
+        load(&directory).unwrap();
+        create(&directory, &record(1)).unwrap();
         let logs = root.path().join("logs");
         let owns = |name: String| owns_log(&logs, OsStr::new(&name));
         assert!(owns(format!("{}.log", task_id(1))) && owns(format!("{}.log.2", task_id(1))));

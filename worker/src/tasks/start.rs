@@ -70,8 +70,8 @@ impl Tasks {
             if !self.set.tasks.contains_key(&task)
                 && matches!(adopted.state, AdoptedState::Running(_))
             {
-                let folder = self.disk.folder().display();
-                tracing::warn!(%task, %folder, "a running task is missing from the file of assignments; it runs on until a manager decides");
+                let directory = self.disk.directory().display();
+                tracing::warn!(%task, %directory, "a running task is missing from the file of assignments; it runs on until a manager decides");
                 self.unlisted.push(adopted);
                 continue;
             }

@@ -31,17 +31,17 @@ const FOLLOW: Query = Query {
 
 /// Writes a log like a shim: increasing times, and rotation that renames the oldest file first.
 struct Writer {
-    _folder: tempfile::TempDir,
+    _directory: tempfile::TempDir,
     path: PathBuf,
     next: u64,
 }
 
 impl Writer {
     fn new() -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("t.log");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("t.log");
         Self {
-            _folder: folder,
+            _directory: directory,
             path,
             next: 0,
         }
@@ -318,11 +318,11 @@ fn reads_random_histories_without_loss() {
 
 #[tokio::test]
 async fn reads_only_files_within_the_requested_times() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let board = Arc::new(Board::default());
     board.add(&assigned(1, DesiredState::Running), true);
-    let readers = Arc::new(Readers::new(node_id(1), folder.path().to_owned(), board));
-    let path = log_path(folder.path(), task_id(1));
+    let readers = Arc::new(Readers::new(node_id(1), directory.path().to_owned(), board));
+    let path = log_path(directory.path(), task_id(1));
     let write = |number: u32, hour: u32| {
         let text: String = (0..3)
             .map(|minute| {

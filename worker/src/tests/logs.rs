@@ -26,11 +26,11 @@ const BOTH: Query = Query {
 const SERVICE: fn() -> LogSelector = || LogSelector::Service(service_id(1));
 
 fn readers(tasks: u8) -> (TempDir, Arc<Readers>) {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let board = Arc::new(Board::default());
     (1..=tasks).for_each(|n| board.add(&assigned(n, DesiredState::Running), true));
-    let readers = Readers::new(node_id(1), folder.path().to_owned(), board);
-    (folder, Arc::new(readers))
+    let readers = Readers::new(node_id(1), directory.path().to_owned(), board);
+    (directory, Arc::new(readers))
 }
 
 /// Creates a record with a time `second` seconds after the start.
@@ -64,13 +64,13 @@ async fn all(logs: Logs) -> Vec<String> {
 
 #[tokio::test]
 async fn merges_and_filters_lines_of_a_service() {
-    let (folder, readers) = readers(3);
+    let (directory, readers) = readers(3);
     append(
-        &log_path(folder.path(), task_id(1)),
+        &log_path(directory.path(), task_id(1)),
         &(record(1, "stdout F a") + &record(4, "stderr F d") + &record(5, "stdout P e")),
     );
     append(
-        &log_path(folder.path(), task_id(2)),
+        &log_path(directory.path(), task_id(2)),
         &(record(2, "stdout F b") + "garbage\n" + &record(3, "stdout F c")),
     );
     assert_eq!(
@@ -123,13 +123,13 @@ async fn merges_and_filters_lines_of_a_service() {
 
 #[tokio::test]
 async fn small_rounds_return_all_lines_in_order() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let board = Arc::new(Board::default());
     (1..=2).for_each(|n| board.add(&assigned(n, DesiredState::Running), true));
-    let readers = Readers::new(node_id(1), folder.path().to_owned(), board);
+    let readers = Readers::new(node_id(1), directory.path().to_owned(), board);
     let readers = Arc::new(readers.with_round(1));
     for second in 0..20 {
-        let path = log_path(folder.path(), task_id(1 + (second % 2) as u8));
+        let path = log_path(directory.path(), task_id(1 + (second % 2) as u8));
         append(&path, &record(second, &format!("stdout F {second}")));
     }
     let want: Vec<_> = (0..20).map(|second| format!("{second}\n")).collect();
@@ -138,10 +138,10 @@ async fn small_rounds_return_all_lines_in_order() {
 
 #[tokio::test]
 async fn tail_counts_lines_across_chunks_and_files() {
-    let (folder, readers) = readers(1);
+    let (directory, readers) = readers(1);
     let (path, rotated) = (
-        log_path(folder.path(), task_id(1)),
-        numbered(&log_path(folder.path(), task_id(1)), 1),
+        log_path(directory.path(), task_id(1)),
+        numbered(&log_path(directory.path(), task_id(1)), 1),
     );
     let line = |n: u32| {
         record(n % 3_600, &format!("stdout P {n}:{}", "x".repeat(500)))
@@ -185,8 +185,8 @@ async fn tail_counts_lines_across_chunks_and_files() {
 
 #[tokio::test]
 async fn follows_new_lines_tasks_and_rotations() {
-    let (folder, readers) = readers(1);
-    let path = log_path(folder.path(), task_id(1));
+    let (directory, readers) = readers(1);
+    let path = log_path(directory.path(), task_id(1));
     append(
         &path,
         &(record(1, "stdout F old") + &record(2, "stdout F last")),
@@ -205,12 +205,12 @@ async fn follows_new_lines_tasks_and_rotations() {
     assert_eq!(next(&mut logs).await, "more\n");
     readers.board.add(&assigned(2, DesiredState::Running), true);
     append(
-        &log_path(folder.path(), task_id(2)),
+        &log_path(directory.path(), task_id(2)),
         &record(4, "stdout F joined"),
     );
     assert_eq!(next(&mut logs).await, "joined\n");
     append(&path, &record(5, "stdout F before"));
-    std::fs::rename(&path, numbered(&log_path(folder.path(), task_id(1)), 1)).unwrap();
+    std::fs::rename(&path, numbered(&log_path(directory.path(), task_id(1)), 1)).unwrap();
     append(&path, &record(6, "stdout F after"));
     assert_eq!(
         [next(&mut logs).await, next(&mut logs).await],
@@ -220,8 +220,8 @@ async fn follows_new_lines_tasks_and_rotations() {
 
 #[tokio::test]
 async fn stops_following_when_the_task_ends() {
-    let (folder, readers) = readers(1);
-    let path = log_path(folder.path(), task_id(1));
+    let (directory, readers) = readers(1);
+    let path = log_path(directory.path(), task_id(1));
     append(&path, &record(1, "stdout F first"));
     let mut logs = readers.read(
         LogSelector::Task(task_id(1)),
@@ -241,8 +241,8 @@ async fn stops_following_when_the_task_ends() {
 
 #[tokio::test]
 async fn follows_a_task_that_ends_while_reading() {
-    let (folder, readers) = readers(1);
-    let path = log_path(folder.path(), task_id(1));
+    let (directory, readers) = readers(1);
+    let path = log_path(directory.path(), task_id(1));
     // More than one round, and more than the channel holds.
     let history: String = (0..3_000)
         .map(|second| record(second, &format!("stdout F {}", "y".repeat(3_000))))
@@ -270,7 +270,7 @@ async fn follows_a_task_that_ends_while_reading() {
 
 #[tokio::test]
 async fn stops_following_at_until() {
-    let (_folder, readers) = readers(1);
+    let (_directory, readers) = readers(1);
     let logs = readers.read(
         SERVICE(),
         Query {
@@ -284,9 +284,9 @@ async fn stops_following_at_until() {
 
 #[tokio::test]
 async fn keeps_the_order_of_a_large_history() {
-    let (folder, readers) = readers(2);
+    let (directory, readers) = readers(2);
     for n in 1..=2_u8 {
-        let mut file = File::create(log_path(folder.path(), task_id(n))).unwrap();
+        let mut file = File::create(log_path(directory.path(), task_id(n))).unwrap();
         for second in 0..3_000 {
             let text = "y".repeat(1_000);
             file.write_all(record(second, &format!("stdout F {text}")).as_bytes())
@@ -304,7 +304,7 @@ async fn keeps_the_order_of_a_large_history() {
 
 #[tokio::test]
 async fn refuses_too_many_readers() {
-    let (_folder, readers) = readers(1);
+    let (_directory, readers) = readers(1);
     let open: Vec<_> = (0..128)
         .map(|_| {
             readers.read(

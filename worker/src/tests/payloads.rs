@@ -40,9 +40,9 @@ fn is_waiting(leader: &Leader, task: TaskId) -> bool {
     status.is_some_and(|status| &*status.err == WAITING)
 }
 
-/// Reads all files below a folder.
-fn contents(folder: &Path) -> Vec<Vec<u8>> {
-    let entries = std::fs::read_dir(folder).unwrap();
+/// Reads all files below a directory.
+fn contents(directory: &Path) -> Vec<Vec<u8>> {
+    let entries = std::fs::read_dir(directory).unwrap();
     let paths = entries.map(|entry| entry.unwrap().path());
     paths
         .flat_map(|path| {

@@ -361,9 +361,9 @@ async fn repeats_failed_writes_of_a_record() {
         ..Settings::default()
     };
     let id = create(&containers, "web", settings).await;
-    // No file can be written under the name of a folder.
-    let folder = root.path().join("standalone");
-    let obstacle = folder.join(format!("{id}/container.json.new"));
+    // No file can be written under the name of a directory.
+    let directory = root.path().join("standalone");
+    let obstacle = directory.join(format!("{id}/container.json.new"));
     std::fs::create_dir(&obstacle).unwrap();
     containers.start(id).await.unwrap();
     let refused = containers.rename(id, "other").await.unwrap_err();
@@ -374,7 +374,7 @@ async fn repeats_failed_writes_of_a_record() {
     );
     containers.stop(id, StopRequest::default()).await.unwrap();
     std::fs::remove_dir(&obstacle).unwrap();
-    let is_stopped = || store::load(&folder).unwrap().containers[0].is_stopped;
+    let is_stopped = || store::load(&directory).unwrap().containers[0].is_stopped;
     while !is_stopped() {
         // The clock of the test jumps to the next attempt.
         tokio::time::sleep(Duration::from_secs(1)).await;

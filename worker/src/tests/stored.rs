@@ -70,17 +70,17 @@ fn golden() -> PathBuf {
 
 #[test]
 fn reads_assignments_of_an_earlier_build() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("assignments");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("assignments");
     if std::env::var_os("WSW_GOLDEN").is_some() && !golden().exists() {
-        let (mut store, _) = Store::open(folder.path()).unwrap();
+        let (mut store, _) = Store::open(directory.path()).unwrap();
         records()
             .iter()
             .for_each(|record| store.append(record, true).unwrap());
         std::fs::copy(&path, golden()).unwrap();
     }
     std::fs::copy(golden(), &path).unwrap();
-    let (_, loaded) = Store::open(folder.path()).unwrap();
+    let (_, loaded) = Store::open(directory.path()).unwrap();
     assert_eq!(loaded.tasks.into_values().collect::<Vec<_>>(), [stored(1)]);
     let set = loaded.set;
     assert_eq!(
@@ -126,8 +126,8 @@ struct Older {
 }
 
 fn loaded<T: Serialize>(tasks: Vec<T>) -> StoredState {
-    let folder = tempfile::tempdir().unwrap();
-    let (mut store, _) = Store::open(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let (mut store, _) = Store::open(directory.path()).unwrap();
     store.append(&records()[0], true).unwrap();
     drop(store);
     let body = rmp_serde::to_vec_named(&OtherRecord { tasks }).unwrap();
@@ -137,10 +137,10 @@ fn loaded<T: Serialize>(tasks: Vec<T>) -> StoredState {
         &body,
     ]
     .concat();
-    let path = folder.path().join("assignments");
+    let path = directory.path().join("assignments");
     let whole = [std::fs::read(&path).unwrap(), frame].concat();
     std::fs::write(&path, &whole).unwrap();
-    let (_, loaded) = Store::open(folder.path()).unwrap();
+    let (_, loaded) = Store::open(directory.path()).unwrap();
     assert_eq!(std::fs::read(&path).unwrap(), whole, "nothing is cut off");
     loaded
 }

@@ -43,16 +43,16 @@ pub fn absolute(given: &str) -> Result<String, Error> {
     Ok(path::with_trailing_part_of(&path::clean(&full), given))
 }
 
-/// Refuses a destination that cannot be a file or folder.
+/// Refuses a destination that cannot be a file or directory.
 pub fn check_output(to: &str) -> Result<(), Error> {
-    let folder = path::parent(&path::clean(to));
-    if folder != "."
-        && Path::new(&folder)
+    let directory = path::parent(&path::clean(to));
+    if directory != "."
+        && Path::new(&directory)
             .metadata()
             .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
     {
         return Err(Error::Plain(format!(
-            "invalid output path: directory {folder:?} does not exist"
+            "invalid output path: directory {directory:?} does not exist"
         )));
     }
     match fs::metadata(to) {
@@ -109,10 +109,10 @@ pub fn source(given: &str, follows: bool) -> Result<Info, Error> {
     let (resolved, rebase) = if follows {
         plan::rebased(given, &resolved(given)?)
     } else {
-        let (folder, name) = given
+        let (directory, name) = given
             .rsplit_once('/')
-            .map_or(("", given), |(folder, name)| (folder, name));
-        let found = resolved(&format!("{folder}/"))?;
+            .map_or(("", given), |(directory, name)| (directory, name));
+        let found = resolved(&format!("{directory}/"))?;
         let found = format!("{}/{name}", if found == "/" { "" } else { &found });
         let rebase = if given.ends_with('/') && path::base(given) != path::base(&found) {
             path::base(given)
@@ -124,11 +124,11 @@ pub fn source(given: &str, follows: bool) -> Result<Info, Error> {
     };
     let status =
         fs::symlink_metadata(&resolved).map_err(|error| failed("lstat", &resolved, &error))?;
-    let is_folder = status.is_dir();
+    let is_directory = status.is_dir();
     Ok(Info {
         path: resolved,
         exists: true,
-        is_folder,
+        is_directory,
         rebase,
     })
 }
@@ -141,9 +141,9 @@ fn destination(given: &str) -> Result<Info, Error> {
         let status = match fs::symlink_metadata(&place) {
             Ok(status) => status,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                let folder = path::split(&place).0;
+                let directory = path::split(&place).0;
                 let parent =
-                    fs::metadata(&folder).map_err(|error| failed("stat", &folder, &error))?;
+                    fs::metadata(&directory).map_err(|error| failed("stat", &directory, &error))?;
                 if !parent.is_dir() {
                     return Err(Error::plain("not a directory"));
                 }
@@ -158,7 +158,7 @@ fn destination(given: &str) -> Result<Info, Error> {
             return Ok(Info {
                 path: place,
                 exists: true,
-                is_folder: status.is_dir(),
+                is_directory: status.is_dir(),
                 rebase: String::new(),
             });
         }
@@ -179,7 +179,7 @@ pub async fn unpack(body: Incoming, source: Info, to: String, bytes: Counter) ->
     };
     let done = tokio::task::spawn_blocking(move || {
         let renames = Renames(plan::renames(&source, &plan));
-        wsw_archive::local::unpack(&plan.folder, &renames, &mut reader)
+        wsw_archive::local::unpack(&plan.directory, &renames, &mut reader)
             .map_err(|error| Error::Plain(error.to_string()))?;
         io::copy(&mut reader, &mut io::sink())
             .map(drop)
@@ -189,7 +189,7 @@ pub async fn unpack(body: Incoming, source: Info, to: String, bytes: Counter) ->
         .map_err(|error| Error::Plain(error.to_string()))?
 }
 
-/// Packs a file or folder under this name while the request is sent.
+/// Packs a file or directory under this name while the request is sent.
 pub fn pack(source: String, name: String, bytes: Counter) -> (JoinHandle<io::Result<()>>, Body) {
     upload::written(move |out| {
         wsw_archive::local::pack(&source, &name, CountedStream { inner: out, bytes })

@@ -1,6 +1,6 @@
-//! `cp`: copies files and folders between a container and this machine, by docker's rules.
+//! `cp`: copies files and directories between a container and this machine, by docker's rules.
 //!
-//! The API only transfers archives and describes paths. `plan` decides the folder and the names of
+//! The API only transfers archives and describes paths. `plan` decides the directory and the names of
 //! the copies from source and destination. Archives are streamed; `wsw_archive::local` packs and
 //! unpacks them and changes nothing outside the destination.
 
@@ -85,7 +85,7 @@ impl Copy<'_> {
         let info = Info {
             path: source,
             exists: true,
-            is_folder: found.is_folder(),
+            is_directory: found.is_directory(),
             rebase,
         };
         let progress = Progress::start(self.quiet, "Copying from container - ");
@@ -104,7 +104,7 @@ impl Copy<'_> {
         let info = self.destination(container, destination).await?;
         let shown = format!("{container}:{}", info.path);
         if from == "-" {
-            if !info.is_folder {
+            if !info.is_directory {
                 return Err(Error::Plain(format!(
                     "destination \"{container}:{destination}\" must be a directory"
                 )));
@@ -126,7 +126,8 @@ impl Copy<'_> {
         let progress = Progress::start(self.quiet, "Copying to container - ");
         let name = plan.name.unwrap_or_else(|| source.name());
         let (packing, body) = local::pack(source.path, name, progress.counter());
-        let done = remote::extract(self.session, container, &plan.folder, self.archive, body).await;
+        let done =
+            remote::extract(self.session, container, &plan.directory, self.archive, body).await;
         // An error while packing is the reason why the daemon received an incomplete archive.
         let done = match (
             packing
@@ -163,7 +164,7 @@ impl Copy<'_> {
                     "destination \"{container}:{destination}\" must be a directory or a regular file: got a device"
                 )));
             }
-            (info.exists, info.is_folder) = (true, found.is_folder());
+            (info.exists, info.is_directory) = (true, found.is_directory());
         }
         Ok(info)
     }

@@ -1,4 +1,4 @@
-//! Destination folder and names of a copy: docker's rules, as pure functions.
+//! Destination directory and names of a copy: docker's rules, as pure functions.
 
 use wsw_archive::path;
 
@@ -9,35 +9,35 @@ use crate::errors::Error;
 pub struct Info {
     pub path: String,
     pub exists: bool,
-    pub is_folder: bool,
+    pub is_directory: bool,
     /// Name of the source in its archive, if it differs because a link was followed.
     pub rebase: String,
 }
 
-/// Folder in which the archive is unpacked.
+/// Directory in which the archive is unpacked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Plan {
-    pub folder: String,
+    pub directory: String,
     /// New name of the archive's first entry; none keeps it.
     pub name: Option<String>,
 }
 
 pub fn prepare(source: &Info, destination: &Info) -> Result<Plan, Error> {
-    let (folder, name) = path::split(&destination.path);
-    if destination.exists && destination.is_folder {
+    let (directory, name) = path::split(&destination.path);
+    if destination.exists && destination.is_directory {
         return Ok(Plan {
-            folder: destination.path.clone(),
+            directory: destination.path.clone(),
             name: None,
         });
     }
-    if destination.exists && source.is_folder {
+    if destination.exists && source.is_directory {
         return Err(Error::plain("cannot copy directory"));
     }
-    if !destination.exists && !source.is_folder && path::names_folder(&destination.path) {
+    if !destination.exists && !source.is_directory && path::names_directory(&destination.path) {
         return Err(Error::plain("no such directory"));
     }
     Ok(Plan {
-        folder,
+        directory,
         name: Some(name),
     })
 }
@@ -106,7 +106,7 @@ mod tests {
         Info {
             path: path.into(),
             exists: !kind.is_empty(),
-            is_folder: kind == "folder",
+            is_directory: kind == "directory",
             rebase: String::new(),
         }
     }
@@ -131,34 +131,34 @@ mod tests {
             ),
             (
                 info("/a/f", "file"),
-                info("/b/g", "folder"),
+                info("/b/g", "directory"),
                 Ok(("/b/g", None)),
             ),
             (
-                info("/a", "folder"),
+                info("/a", "directory"),
                 info("/b/g", ""),
                 Ok(("/b", Some("g"))),
             ),
             (
-                info("/a", "folder"),
+                info("/a", "directory"),
                 info("/b/g/", ""),
                 Ok(("/b", Some("g"))),
             ),
             (
-                info("/a", "folder"),
+                info("/a", "directory"),
                 info("/b/g", "file"),
                 Err("cannot copy directory"),
             ),
             (
-                info("/a/.", "folder"),
-                info("/b/g", "folder"),
+                info("/a/.", "directory"),
+                info("/b/g", "directory"),
                 Ok(("/b/g", None)),
             ),
         ] {
             let plan = prepare(&source, &destination).map_err(|error| error.to_string());
             let plan = plan
                 .as_ref()
-                .map(|plan| (plan.folder.as_str(), plan.name.as_deref()))
+                .map(|plan| (plan.directory.as_str(), plan.name.as_deref()))
                 .map_err(String::as_str);
             assert_eq!(plan, wanted, "{source:?} {destination:?}");
         }
@@ -170,7 +170,7 @@ mod tests {
             renames(
                 &source,
                 &Plan {
-                    folder: String::new(),
+                    directory: String::new(),
                     name: Some(name.into()),
                 },
             )
@@ -180,11 +180,11 @@ mod tests {
             [("f".to_owned(), "g".to_owned())]
         );
         assert_eq!(
-            renamed(info("/", "folder"), "g"),
+            renamed(info("/", "directory"), "g"),
             [(String::new(), "g".to_owned())]
         );
         assert_eq!(
-            renamed(info("/a/.", "folder"), "g"),
+            renamed(info("/a/.", "directory"), "g"),
             [(".".to_owned(), "g".to_owned())]
         );
         let link = Info {

@@ -17,7 +17,7 @@ use crate::{
 
 const STAT: &str = "x-docker-container-path-stat";
 /// Bits of Go's file modes.
-const FOLDER: u64 = 1 << 31;
+const DIRECTORY: u64 = 1 << 31;
 const LINK: u64 = 1 << 27;
 const DEVICE: u64 = 1 << 26;
 
@@ -28,8 +28,8 @@ pub struct Stat {
 }
 
 impl Stat {
-    pub fn is_folder(&self) -> bool {
-        self.mode & FOLDER != 0
+    pub fn is_directory(&self) -> bool {
+        self.mode & DIRECTORY != 0
     }
     pub fn is_link(&self) -> bool {
         self.mode & LINK != 0
@@ -108,12 +108,12 @@ pub async fn print(body: Incoming) -> Result<(), Error> {
 pub async fn extract(
     session: &Session,
     container: &str,
-    folder: &str,
+    directory: &str,
     archive: bool,
     body: Body,
 ) -> Result<(), Error> {
     let mut query = vec![
-        ("path", folder.to_owned()),
+        ("path", directory.to_owned()),
         ("noOverwriteDirNonDir", "true".to_owned()),
     ];
     if archive {

@@ -58,8 +58,8 @@ mod tests {
 
     #[test]
     fn is_removed_without_an_id() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("id").to_string_lossy().into_owned();
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("id").to_string_lossy().into_owned();
         drop(IdFile::create(&path).unwrap());
         assert!(!std::path::Path::new(&path).exists());
         IdFile::create(&path).unwrap().write("abc").unwrap();

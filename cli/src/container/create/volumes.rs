@@ -47,7 +47,7 @@ fn absolute(source: &str) -> String {
         return source.to_owned();
     }
     wsw_archive::path::clean(&match std::env::current_dir() {
-        Ok(folder) => folder.join(source).to_string_lossy().into_owned(),
+        Ok(directory) => directory.join(source).to_string_lossy().into_owned(),
         Err(_) => source.to_owned(),
     })
 }

@@ -1,4 +1,4 @@
-//! Context of a build: the folder's files as a tar archive, without those of `.dockerignore`.
+//! Context of a build: the directory's files as a tar archive, without those of `.dockerignore`.
 //!
 //! Invariants: the Dockerfile and the ignore file are always sent, since the daemon reads them. All
 //! files belong to root, as with docker, so that the same files give the same image for every user.
@@ -20,26 +20,26 @@ use crate::{
 const IGNORE_FILE: &str = ".dockerignore";
 pub const DOCKERFILE: &str = "Dockerfile";
 
-/// Folder with its Dockerfile.
+/// Directory with its Dockerfile.
 #[derive(Debug)]
 pub struct Context {
-    folder: PathBuf,
+    directory: PathBuf,
     ignored: IgnoreFile,
     /// Name of the Dockerfile in the archive.
     pub dockerfile: String,
-    /// Content of a Dockerfile from outside of the folder.
+    /// Content of a Dockerfile from outside of the directory.
     outside: Option<Vec<u8>>,
 }
 
 impl Context {
-    /// Opens the folder. `dockerfile` is the value of `--file`; `-` reads standard input.
-    pub fn open(folder: &str, dockerfile: &str) -> Result<Self, String> {
-        let missing = |_| format!("unable to prepare context: path {folder:?} not found");
-        let folder = fs::canonicalize(folder).map_err(missing)?;
-        if !folder.is_dir() {
+    /// Opens the directory. `dockerfile` is the value of `--file`; `-` reads standard input.
+    pub fn open(directory: &str, dockerfile: &str) -> Result<Self, String> {
+        let missing = |_| format!("unable to prepare context: path {directory:?} not found");
+        let directory = fs::canonicalize(directory).map_err(missing)?;
+        if !directory.is_dir() {
             return Err(format!(
                 "unable to prepare context: context must be a directory: {}",
-                folder.display()
+                directory.display()
             ));
         }
         let random = || format!(".dockerfile.{:020x}", rand::random::<u64>());
@@ -52,7 +52,7 @@ impl Context {
             }
             given => {
                 let path = match given {
-                    "" => folder.join(DOCKERFILE),
+                    "" => directory.join(DOCKERFILE),
                     given => std::path::absolute(given).unwrap_or_else(|_| given.into()),
                 };
                 let path = fs::canonicalize(&path).map_err(|error| {
@@ -62,7 +62,7 @@ impl Context {
                         os_text(&error)
                     )
                 })?;
-                match path.strip_prefix(&folder) {
+                match path.strip_prefix(&directory) {
                     Ok(inside) => (slashed(inside), None),
                     Err(_) => {
                         let content = fs::read(&path).map_err(|error| {
@@ -73,13 +73,13 @@ impl Context {
                 }
             }
         };
-        let mut ignored = ignored(&folder, &name)?;
+        let mut ignored = ignored(&directory, &name)?;
         if outside.is_none() {
             ignored.except(&name);
         }
         ignored.except(IGNORE_FILE);
         Ok(Self {
-            folder,
+            directory,
             ignored,
             dockerfile: name,
             outside,
@@ -89,14 +89,14 @@ impl Context {
     /// Writes the archive.
     pub fn pack(&self, out: &mut dyn Write) -> io::Result<()> {
         let mut archive = Builder::new(out);
-        let mut folders = vec![PathBuf::new()];
-        while let Some(folder) = folders.pop() {
-            let mut names: Vec<PathBuf> = fs::read_dir(self.folder.join(&folder))?
-                .map(|entry| entry.map(|entry| folder.join(entry.file_name())))
+        let mut directories = vec![PathBuf::new()];
+        while let Some(directory) = directories.pop() {
+            let mut names: Vec<PathBuf> = fs::read_dir(self.directory.join(&directory))?
+                .map(|entry| entry.map(|entry| directory.join(entry.file_name())))
                 .collect::<io::Result<_>>()?;
             names.sort();
             for name in names {
-                self.pack_one(&mut archive, &mut folders, name)?;
+                self.pack_one(&mut archive, &mut directories, name)?;
             }
         }
         if let Some(content) = &self.outside {
@@ -105,19 +105,19 @@ impl Context {
         archive.finish()
     }
 
-    /// Packs one entry of a folder, and adds a folder to those that are still to be read.
+    /// Packs one entry of a directory, and adds a directory to those that are still to be read.
     fn pack_one(
         &self,
         archive: &mut Builder<&mut dyn Write>,
-        folders: &mut Vec<PathBuf>,
+        directories: &mut Vec<PathBuf>,
         name: PathBuf,
     ) -> io::Result<()> {
-        let path = self.folder.join(&name);
+        let path = self.directory.join(&name);
         let status = path.symlink_metadata()?;
         let shown = slashed(&name);
         let is_ignored = self.ignored.excludes(&shown);
         if status.is_dir() && !self.ignored.excludes_content(&shown) {
-            folders.push(name.clone());
+            directories.push(name.clone());
         }
         if is_ignored {
             return Ok(());
@@ -146,7 +146,7 @@ impl Context {
     }
 }
 
-/// Appends a file that is no file of the folder.
+/// Appends a file that is no file of the directory.
 pub fn append(archive: &mut Builder<impl Write>, name: &str, content: &[u8]) -> io::Result<()> {
     let mut header = Header::new_gnu();
     header.set_mode(0o600);
@@ -156,10 +156,10 @@ pub fn append(archive: &mut Builder<impl Write>, name: &str, content: &[u8]) -> 
     archive.append_data(&mut header, name, content)
 }
 
-/// Reads the ignore file: that of the Dockerfile (`web.Dockerfile.dockerignore`), or the folder's.
-fn ignored(folder: &Path, dockerfile: &str) -> Result<IgnoreFile, String> {
+/// Reads the ignore file: that of the Dockerfile (`web.Dockerfile.dockerignore`), or the directory's.
+fn ignored(directory: &Path, dockerfile: &str) -> Result<IgnoreFile, String> {
     for name in [format!("{dockerfile}{IGNORE_FILE}"), IGNORE_FILE.to_owned()] {
-        let path = folder.join(name);
+        let path = directory.join(name);
         // Anything else with this name is an error: without its patterns too much would be sent.
         if !path.exists() {
             continue;
@@ -219,8 +219,8 @@ mod tests {
 
     #[test]
     fn sends_what_is_not_ignored() {
-        let folder = tempfile::tempdir().unwrap();
-        let at = |name: &str| folder.path().join(name);
+        let directory = tempfile::tempdir().unwrap();
+        let at = |name: &str| directory.path().join(name);
         for name in ["sub", "other"] {
             fs::create_dir(at(name)).unwrap();
         }
@@ -234,7 +234,7 @@ mod tests {
         ] {
             fs::write(at(name), text).unwrap();
         }
-        let path = folder.path().to_string_lossy();
+        let path = directory.path().to_string_lossy();
         let context = Context::open(&path, "").unwrap();
         assert_eq!(context.dockerfile, "Dockerfile");
         assert_eq!(
@@ -245,11 +245,11 @@ mod tests {
 
     #[test]
     fn sends_a_dockerfile_from_elsewhere() {
-        let (folder, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (directory, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let file = other.path().join("web");
         fs::write(&file, "FROM scratch").unwrap();
         let context =
-            Context::open(&folder.path().to_string_lossy(), &file.to_string_lossy()).unwrap();
+            Context::open(&directory.path().to_string_lossy(), &file.to_string_lossy()).unwrap();
         assert!(context.dockerfile.starts_with(".dockerfile."));
         assert_eq!(packed(&context), std::slice::from_ref(&context.dockerfile));
         let missing = Context::open("/nosuch", "").unwrap_err();

@@ -167,7 +167,7 @@ pub fn check_demotion(view: &Store, seen: &RaftMembers, write: &Write) -> Result
     Ok(())
 }
 
-/// Registers a manager that is new, or returns with another Raft id (its folder was lost) or
+/// Registers a manager that is new, or returns with another Raft id (its directory was lost) or
 /// address. The leader then adds it to Raft.
 pub(super) fn enroll(view: &Store, id: &NodeId, raft_id: u64, addr: &str) -> Result<Decision> {
     let old = find(view, id)?;

@@ -11,7 +11,7 @@ use wsw_api::payload::{PayloadKind, PayloadRef};
 
 /// Maximum secrets and configs of one service: limits what one request makes a node keep in memory.
 const MAX_REFERENCES: usize = 256;
-/// Components of the default folder of secrets; that of configs is the root.
+/// Components of the default directory of secrets; that of configs is the root.
 const SECRETS: [&str; 2] = ["run", "secrets"];
 
 /// Checks everything that does not depend on the state.
@@ -25,7 +25,7 @@ pub(super) fn check(references: &[PayloadRef]) -> Result<()> {
     let mut files: Vec<(Vec<&str>, &PayloadRef)> = Vec::new();
     for reference in references {
         let path = path(reference)?;
-        // A file cannot be the folder of another one either.
+        // A file cannot be the directory of another one either.
         let other = files
             .iter()
             .find(|(taken, _)| taken.starts_with(&path) || path.starts_with(taken));
@@ -62,11 +62,14 @@ fn path(reference: &PayloadRef) -> Result<Vec<&str>> {
             format!("target '{target}' must not contain '..'"),
         ));
     }
-    let is_in_folder = reference.kind == PayloadKind::Secret && !target.starts_with('/');
-    let folder = if is_in_folder { &SECRETS[..] } else { &[] };
-    let path: Vec<&str> = folder.iter().copied().chain(parts).collect();
+    let is_in_directory = reference.kind == PayloadKind::Secret && !target.starts_with('/');
+    let directory = if is_in_directory { &SECRETS[..] } else { &[] };
+    let path: Vec<&str> = directory.iter().copied().chain(parts).collect();
     if SECRETS.starts_with(&path) {
-        return Err(wrong(reference, format!("target '{target}' is a folder")));
+        return Err(wrong(
+            reference,
+            format!("target '{target}' is a directory"),
+        ));
     }
     Ok(path)
 }
@@ -185,8 +188,8 @@ mod tests {
             rpc error: code = InvalidArgument desc = config reference 'a' and secret reference 'b' have a conflicting target: 'x'
             rpc error: code = InvalidArgument desc = secret reference 'a': target '../x' must not contain '..'
             rpc error: code = InvalidArgument desc = config reference 'a': target '/etc/../../x' must not contain '..'
-            rpc error: code = InvalidArgument desc = secret reference 'a': target '.' is a folder
-            rpc error: code = InvalidArgument desc = config reference 'a': target '/' is a folder
+            rpc error: code = InvalidArgument desc = secret reference 'a': target '.' is a directory
+            rpc error: code = InvalidArgument desc = config reference 'a': target '/' is a directory
             rpc error: code = InvalidArgument desc = secret reference 'a': invalid mode 10000; use at most 7777
             rpc error: code = InvalidArgument desc = secret reference 'a': UID "root" is not a number from 0 to 2147483647
             rpc error: code = InvalidArgument desc = secret reference 'a': GID "+5" is not a number from 0 to 2147483647

@@ -3,7 +3,7 @@
 //! Invariant: a reader returns no byte of a damaged chunk, and no state without its last chunk.
 
 use crate::raft::crypto::FileKey;
-use crate::raft::disk::{Folder, Handle};
+use crate::raft::disk::{Directory, Handle};
 use crate::raft::file_header::{self, FILE_HEADER_BYTES};
 use crate::raft::record::{self, HEADER_BYTES, Header, Kind};
 use crate::raft::stored::{self, Members, StoredId};
@@ -59,15 +59,19 @@ pub(super) struct Chunks {
 }
 
 impl Chunks {
-    pub(super) fn begin(folder: &Folder, path: &Path, meta: &SnapshotMeta) -> io::Result<Self> {
-        let file = folder.disk.create(path)?;
-        let (header, file_key) = file_header::make(MAGIC, 0, &folder.key, PURPOSE)?;
+    pub(super) fn begin(
+        directory: &Directory,
+        path: &Path,
+        meta: &SnapshotMeta,
+    ) -> io::Result<Self> {
+        let file = directory.disk.create(path)?;
+        let (header, file_key) = file_header::make(MAGIC, 0, &directory.key, PURPOSE)?;
         file.write_at(&header, 0)?;
         let mut chunks = Self {
             file,
             length: header.len() as u64,
             key: file_key,
-            key_id: folder.key.id,
+            key_id: directory.key.id,
             plain: Vec::new(),
             number: 0,
             sealed: Vec::new(),
@@ -133,12 +137,12 @@ pub struct Reader {
 
 impl Reader {
     /// Opens a snapshot and reads its metadata.
-    pub fn open(folder: &Folder, path: &Path) -> io::Result<Self> {
-        let file = folder.disk.open(path)?;
+    pub fn open(directory: &Directory, path: &Path) -> io::Result<Self> {
+        let file = directory.disk.open(path)?;
         let mut header = [0; FILE_HEADER_BYTES];
         file.read_at(&mut header, 0)?;
         let (_, key) =
-            file_header::check(&header, MAGIC, &folder.key, PURPOSE).map_err(|what| {
+            file_header::check(&header, MAGIC, &directory.key, PURPOSE).map_err(|what| {
                 io::Error::new(
                     io::ErrorKind::InvalidData,
                     format!("snapshot {}: {what}", path.display()),

@@ -7,13 +7,13 @@ use openraft::Vote;
 
 #[tokio::test]
 async fn everything_acknowledged_survives_a_crash() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let vote = Vote {
         leader_id: id(3, 0).leader_id,
         committed: true,
     };
     {
-        let (mut log, writer) = open(folder.path());
+        let (mut log, writer) = open(directory.path());
         append(&mut log, (0..50).map(|n| entry(1, n, 3)))
             .await
             .unwrap();
@@ -26,7 +26,7 @@ async fn everything_acknowledged_survives_a_crash() {
         drop_log(log, writer).await;
     }
     for _ in 0..2 {
-        let (mut log, writer) = open(folder.path());
+        let (mut log, writer) = open(directory.path());
         assert_eq!(
             log.get_log_state().await.unwrap().last_log_id,
             Some(id(3, 60))
@@ -45,8 +45,8 @@ async fn everything_acknowledged_survives_a_crash() {
 
 #[tokio::test]
 async fn closing_the_log_writes_the_committed_index() {
-    let folder = tempfile::tempdir().unwrap();
-    let (mut log, writer) = open(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let (mut log, writer) = open(directory.path());
     append(&mut log, [entry(1, 0, 1)]).await.unwrap();
     log.save_committed(Some(id(1, 0))).await.unwrap();
     log.close().await.unwrap();
@@ -55,15 +55,15 @@ async fn closing_the_log_writes_the_committed_index() {
         "a closed log takes nothing"
     );
     drop_log(log, writer).await;
-    let (mut log, writer) = open(folder.path());
+    let (mut log, writer) = open(directory.path());
     assert_eq!(log.read_committed().await.unwrap(), Some(id(1, 0)));
     drop_log(log, writer).await;
 }
 
 #[tokio::test]
 async fn truncated_entries_stay_removed_across_segments() {
-    let folder = tempfile::tempdir().unwrap();
-    let (mut log, writer) = open(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let (mut log, writer) = open(directory.path());
     // 576 kB per entry, which fills several segments.
     append(&mut log, (0..20).map(|n| entry(1, n, 36_000)))
         .await
@@ -74,7 +74,7 @@ async fn truncated_entries_stay_removed_across_segments() {
     append(&mut log, (40..45).map(|n| entry(1, n, 36_000)))
         .await
         .unwrap();
-    assert!(segments(folder.path()).len() > 2);
+    assert!(segments(directory.path()).len() > 2);
     log.truncate_after(Some(id(1, 9))).await.unwrap();
     append(&mut log, (10..12).map(|n| entry(2, n, 5)))
         .await
@@ -85,7 +85,7 @@ async fn truncated_entries_stay_removed_across_segments() {
         .collect();
     assert_eq!(log.try_get_log_entries(..).await.unwrap(), expected);
     drop_log(log, writer).await;
-    let (mut log, writer) = open(folder.path());
+    let (mut log, writer) = open(directory.path());
     assert_eq!(
         log.get_log_state().await.unwrap().last_log_id,
         Some(id(2, 11))
@@ -96,20 +96,20 @@ async fn truncated_entries_stay_removed_across_segments() {
 
 #[tokio::test]
 async fn purge_deletes_segments_and_survives_a_restart() {
-    let folder = tempfile::tempdir().unwrap();
-    let (mut log, writer) = open(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let (mut log, writer) = open(directory.path());
     for first in (0..40).step_by(10) {
         append(&mut log, (first..first + 10).map(|n| entry(1, n, 60_000)))
             .await
             .unwrap();
     }
-    let before = segments(folder.path()).len();
+    let before = segments(directory.path()).len();
     let upto = log.before_newest(16 * 1024 * 1024).unwrap();
     assert!(upto > 10 && log.purge_is_worth(upto));
     log.purge(id(1, upto)).await.unwrap();
-    assert!(segments(folder.path()).len() < before);
+    assert!(segments(directory.path()).len() < before);
     drop_log(log, writer).await;
-    let (mut log, writer) = open(folder.path());
+    let (mut log, writer) = open(directory.path());
     let state = log.get_log_state().await.unwrap();
     assert_eq!(
         (state.last_purged_log_id, state.last_log_id),
@@ -128,7 +128,7 @@ async fn purge_deletes_segments_and_survives_a_restart() {
     log.purge(id(4, 100)).await.unwrap();
     append(&mut log, [entry(4, 101, 1)]).await.unwrap();
     drop_log(log, writer).await;
-    let (mut log, writer) = open(folder.path());
+    let (mut log, writer) = open(directory.path());
     assert_eq!(
         log.try_get_log_entries(..).await.unwrap(),
         [entry(4, 101, 1)]
@@ -142,8 +142,8 @@ async fn purge_deletes_segments_and_survives_a_restart() {
 
 #[tokio::test]
 async fn limited_reads_return_at_least_one_entry() {
-    let folder = tempfile::tempdir().unwrap();
-    let (mut log, writer) = open(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let (mut log, writer) = open(directory.path());
     append(&mut log, (0..12).map(|n| entry(1, n, 60_000)))
         .await
         .unwrap();
@@ -164,18 +164,20 @@ async fn limited_reads_return_at_least_one_entry() {
 
 #[tokio::test]
 async fn a_log_has_one_writer() {
-    let folder = tempfile::tempdir().unwrap();
-    let (log, writer) = open(folder.path());
-    assert!(try_open(folder.path(), &key()).is_err_and(|err| err.to_string().contains("in use")));
+    let directory = tempfile::tempdir().unwrap();
+    let (log, writer) = open(directory.path());
+    assert!(
+        try_open(directory.path(), &key()).is_err_and(|err| err.to_string().contains("in use"))
+    );
     drop_log(log, writer).await;
-    let (log, writer) = open(folder.path());
+    let (log, writer) = open(directory.path());
     drop_log(log, writer).await;
 }
 
 #[tokio::test]
 async fn entries_are_readable_before_they_are_synced() {
-    let folder = tempfile::tempdir().unwrap();
-    let (mut log, writer) = open(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let (mut log, writer) = open(directory.path());
     for n in 0..200 {
         log.append([entry(1, n, 10)], IOFlushed::noop())
             .await
@@ -194,8 +196,8 @@ async fn entries_are_readable_before_they_are_synced() {
     drop_log(log, writer).await;
 }
 
-pub(super) fn segments(folder: &Path) -> Vec<std::path::PathBuf> {
-    let mut paths: Vec<_> = std::fs::read_dir(folder)
+pub(super) fn segments(directory: &Path) -> Vec<std::path::PathBuf> {
+    let mut paths: Vec<_> = std::fs::read_dir(directory)
         .unwrap()
         .map(|entry| entry.unwrap().path())
         .filter(|path| path.extension().is_some_and(|e| e == "log"))

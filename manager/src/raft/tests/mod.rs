@@ -7,7 +7,7 @@ mod node;
 mod suite;
 
 use super::crypto::DataKey;
-use super::disk::Folder;
+use super::disk::Directory;
 use super::log::{LogStore, WriterHandle};
 use super::space::Space;
 use super::stored::StoredId;
@@ -27,13 +27,13 @@ fn key() -> DataKey {
     DataKey::new(1, [9; 32])
 }
 
-fn open(folder: &Path) -> (Log, WriterThread) {
-    try_open(folder, &key()).unwrap()
+fn open(directory: &Path) -> (Log, WriterThread) {
+    try_open(directory, &key()).unwrap()
 }
 
-fn try_open(folder: &Path, key: &DataKey) -> std::io::Result<(Log, WriterThread)> {
-    let folder = Folder::of_machine(folder.to_owned(), key.clone());
-    LogStore::open(&folder, Arc::new(Space::open(&folder)))
+fn try_open(directory: &Path, key: &DataKey) -> std::io::Result<(Log, WriterThread)> {
+    let directory = Directory::of_machine(directory.to_owned(), key.clone());
+    LogStore::open(&directory, Arc::new(Space::open(&directory)))
 }
 
 fn id(term: u64, index: u64) -> LogId {

@@ -2,7 +2,7 @@
 
 use super::key;
 use super::log::segments;
-use crate::raft::disk::{Folder, Sizes};
+use crate::raft::disk::{Directory, Sizes};
 use crate::raft::machine::View;
 use crate::raft::network::Network;
 use crate::raft::node::{Node, RaftConfig, Timing, mint, read_id};
@@ -25,24 +25,28 @@ const PURGE_LIMIT: Duration = Duration::from_secs(60);
 
 pub(super) type TokioNode = Node<TokioRuntime>;
 
-fn place(folder: &Path) -> RaftConfig {
+fn place(directory: &Path) -> RaftConfig {
     RaftConfig {
-        folder: Folder::of_machine(folder.to_owned(), key()),
-        id: read_id(folder).unwrap().unwrap(),
+        directory: Directory::of_machine(directory.to_owned(), key()),
+        id: read_id(directory).unwrap().unwrap(),
         cluster: "test".into(),
         timing: Timing::Lan,
     }
 }
 
-pub(super) async fn open(folder: &Path) -> (TokioNode, Arc<View>) {
-    open_place(place(folder)).await
+pub(super) async fn open(directory: &Path) -> (TokioNode, Arc<View>) {
+    open_place(place(directory)).await
 }
 
 async fn open_place(place: RaftConfig) -> (TokioNode, Arc<View>) {
     let view = Arc::new(View::default());
-    let node = TokioNode::open(&place, view.clone(), Network::alone(place.folder.clone()))
-        .await
-        .unwrap();
+    let node = TokioNode::open(
+        &place,
+        view.clone(),
+        Network::alone(place.directory.clone()),
+    )
+    .await
+    .unwrap();
     node.initialize("127.0.0.1:2377").await.unwrap();
     assert!(node.stand_if_alone().await.unwrap());
     node.lead().await.unwrap();
@@ -116,24 +120,24 @@ pub(super) async fn write(node: &TokioNode, entry: Entry) -> ApplyResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_and_later_log_restore_the_state() {
-    let folder = tempfile::tempdir().unwrap();
-    mint(folder.path()).unwrap();
-    let (node, view) = open(folder.path()).await;
+    let directory = tempfile::tempdir().unwrap();
+    mint(directory.path()).unwrap();
+    let (node, view) = open(directory.path()).await;
     for n in 0..30 {
         assert_eq!(write(&node, put(n, 700_000)).await, ApplyResult::Done);
     }
     let last = *view.applied().borrow();
-    let before = segments(folder.path()).len();
+    let before = segments(directory.path()).len();
     snapshot(&node, last).await;
     for n in 30..35 {
         assert_eq!(write(&node, put(n, 10)).await, ApplyResult::Done);
     }
     let expected = view.store().to_snapshot();
     node.close().await.unwrap();
-    assert!(segments(folder.path()).len() < before);
+    assert!(segments(directory.path()).len() < before);
 
     for _ in 0..2 {
-        let (node, view) = open(folder.path()).await;
+        let (node, view) = open(directory.path()).await;
         let mut found = view.store().to_snapshot();
         found.index = expected.index; // the new leader's blank entry
         assert!(found == expected);
@@ -148,11 +152,11 @@ async fn snapshot_and_later_log_restore_the_state() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn growing_log_is_compacted_automatically() {
-    let folder = tempfile::tempdir().unwrap();
-    mint(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    mint(directory.path()).unwrap();
     let kept = 1024 * 1024;
-    let mut place = place(folder.path());
-    place.folder.sizes = Sizes {
+    let mut place = place(directory.path());
+    place.directory.sizes = Sizes {
         kept,
         ..Sizes::default()
     };
@@ -170,27 +174,27 @@ async fn growing_log_is_compacted_automatically() {
         .unwrap();
     let expected = view.store().to_snapshot();
     node.close().await.unwrap();
-    let left: u64 = segments(folder.path())
+    let left: u64 = segments(directory.path())
         .iter()
         .map(|path| path.metadata().unwrap().len())
         .sum();
     assert!(left < 20 * 1024 * 1024, "{left} bytes");
-    let (node, view) = open(folder.path()).await;
+    let (node, view) = open(directory.path()).await;
     assert!(view.store().to_snapshot().nodes == expected.nodes);
     node.close().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn purged_log_without_snapshot_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    mint(folder.path()).unwrap();
-    let (node, view) = open(folder.path()).await;
+    let directory = tempfile::tempdir().unwrap();
+    mint(directory.path()).unwrap();
+    let (node, view) = open(directory.path()).await;
     write(&node, put(1, 10)).await;
     let last = *view.applied().borrow();
     snapshot(&node, last).await;
     write(&node, put(2, 10)).await;
     node.close().await.unwrap();
-    for entry in std::fs::read_dir(folder.path()).unwrap() {
+    for entry in std::fs::read_dir(directory.path()).unwrap() {
         let path = entry.unwrap().path();
         if path
             .extension()
@@ -200,9 +204,9 @@ async fn purged_log_without_snapshot_is_refused() {
         }
     }
     let refused = TokioNode::open(
-        &place(folder.path()),
+        &place(directory.path()),
         Arc::new(View::default()),
-        Network::alone(place(folder.path()).folder),
+        Network::alone(place(directory.path()).directory),
     )
     .await
     .err()
@@ -211,7 +215,7 @@ async fn purged_log_without_snapshot_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn raft_id_is_created_once_per_folder() {
+async fn raft_id_is_created_once_per_directory() {
     let (one, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     assert_eq!(read_id(one.path()).unwrap(), None);
     let id = mint(one.path()).unwrap();

@@ -1,7 +1,7 @@
 //! openraft's storage test suite on our log and state machine.
 
 use super::{Log, key};
-use crate::raft::disk::Folder;
+use crate::raft::disk::Directory;
 use crate::raft::machine::{Machine, View};
 use crate::raft::types::Types;
 use openraft::StorageError;
@@ -16,14 +16,14 @@ impl StoreBuilder<Types<TokioRuntime>, Log, Machine<TokioRuntime>, TempDir> for 
     async fn build(
         &self,
     ) -> Result<(TempDir, Log, Machine<TokioRuntime>), StorageError<Types<TokioRuntime>>> {
-        let folder = tempfile::tempdir().unwrap();
-        let (log, _writer) = super::open(folder.path());
+        let directory = tempfile::tempdir().unwrap();
+        let (log, _writer) = super::open(directory.path());
         let machine = Machine::open(
-            Folder::of_machine(folder.path().to_owned(), key()),
+            Directory::of_machine(directory.path().to_owned(), key()),
             Arc::new(View::default()),
         )
         .unwrap();
-        Ok((folder, log, machine))
+        Ok((directory, log, machine))
     }
 }
 

@@ -7,7 +7,7 @@ use wsw_api::files::PathStat;
 
 /// File types: the kernel's bits and Go's (`os.FileMode`).
 const KINDS: [(u32, u32); 6] = [
-    (0o040_000, 1 << 31),           // folder
+    (0o040_000, 1 << 31),           // directory
     (0o120_000, 1 << 27),           // symbolic link
     (0o060_000, 1 << 26),           // block device
     (0o020_000, 1 << 26 | 1 << 21), // character device

@@ -274,7 +274,7 @@ impl Container<'_> {
         }
     }
 
-    /// Returns the default mode of the control groups' namespace.
+    /// Returns the default mode of the cgroups' namespace.
     fn cgroup_namespace(&self) -> &'static str {
         if self.local.cgroup_version == Some(1) {
             HOST
@@ -402,9 +402,9 @@ fn texts(list: &[&str]) -> Vec<String> {
     list.iter().map(|text| (*text).to_owned()).collect()
 }
 
-/// Returns the folders of the root file system under Docker's names for an overlay.
+/// Returns the directories of the root file system under Docker's names for an overlay.
 fn graph_driver(sandbox: Option<&Sandbox>) -> wsw_engine_types::image::GraphDriver {
-    let folders = |sandbox: &Sandbox| {
+    let directories = |sandbox: &Sandbox| {
         let Sandbox {
             bundle, writable, ..
         } = sandbox;
@@ -417,7 +417,7 @@ fn graph_driver(sandbox: Option<&Sandbox>) -> wsw_engine_types::image::GraphDriv
         .into()
     };
     wsw_engine_types::image::GraphDriver {
-        data: sandbox.map(folders),
+        data: sandbox.map(directories),
         name: STORE.into(),
     }
 }

@@ -60,7 +60,7 @@ pub fn info(local: &LocalNode, store: Option<&Store>, trouble: Option<&str>) -> 
         oom_kill_disable: !local.missing_limits.memory_tuning,
         system_time: time::rfc3339(local.now),
         logging_driver: local.defaults.log_name().to_owned(),
-        cdi_folders: local.defaults.cdi_directories.clone(),
+        cdi_directories: local.defaults.cdi_directories.clone(),
         cgroup_driver: cgroup_driver.into(),
         cgroup_version: if local.cgroup_version == Some(1) {
             "1".into()

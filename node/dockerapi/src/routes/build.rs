@@ -28,7 +28,7 @@ use tokio_util::sync::CancellationToken;
 use wsw_api::registry::{MAX_REGISTRY_AUTH, RegistryAuth};
 use wsw_builder::files::context;
 use wsw_builder::git::Repository;
-use wsw_builder::{Build, BuildFolder, Builder, BuiltImage, Client, Error, Progress, Prune};
+use wsw_builder::{Build, BuildDirectory, Builder, BuiltImage, Client, Error, Progress, Prune};
 use wsw_engine_types::image::{CachePruneReport, CacheRecord};
 
 const LOGINS_HEADER: &str = "x-registry-config";
@@ -166,21 +166,21 @@ fn without_stalls(
     pieces.boxed()
 }
 
-/// Unpacks the body of a request into the folder.
-async fn receive(call: &mut Call, folder: BuildFolder) -> Result<BuildFolder, ApiError> {
+/// Unpacks the body of a request into the directory.
+async fn receive(call: &mut Call, directory: BuildDirectory) -> Result<BuildDirectory, ApiError> {
     let slot = CONTEXTS.acquire().await;
     let slot = slot.map_err(|error| wsw_api::Error::internal(error.to_string()))?;
     let body = without_stalls(call.stream().boxed(), UPLOAD_PAUSE);
     let body = SyncIoBridge::new(StreamReader::new(body));
     blocking(move || {
         let _slot = slot;
-        context::unpack(body, folder.path())?;
-        Ok(folder)
+        context::unpack(body, directory.path())?;
+        Ok(directory)
     })
     .await
 }
 
-/// Runs work on the files of a context. Its thread owns their folder, so that the folder is removed
+/// Runs work on the files of a context. Its thread owns their directory, so that the directory is removed
 /// only when nothing writes to it any more.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
@@ -198,7 +198,7 @@ fn repository(address: &str) -> Result<Option<Repository>, ApiError> {
     if !Repository::is_context(address) {
         return Err(ApiError::missing(
             &format!("a build with the remote context {address:?}"),
-            "download it, and build the folder",
+            "download it, and build the directory",
         ));
     }
     Repository::parse(address).map(Some).map_err(refused)
@@ -222,29 +222,29 @@ pub async fn start(mut call: Call) -> Answer {
     let options = build::options(&call.query)?;
     let client: Arc<dyn Client> = Arc::new(Logins::read(&call.headers)?);
     let builder = call.backend.builder().await?;
-    let folder = builder.new_folder().map_err(refused)?;
-    let (folder, context) = match repository {
+    let directory = builder.new_directory().map_err(refused)?;
+    let (directory, context) = match repository {
         Some(repository) => {
-            let target = folder.path().join("repository");
-            let keeps_git_folder = options.keeps_git_folder();
-            let loading = builder.check_out(repository, keeps_git_folder, &client, &target);
+            let target = directory.path().join("repository");
+            let keeps_git_directory = options.keeps_git_directory();
+            let loading = builder.check_out(repository, keeps_git_directory, &client, &target);
             let loaded = tokio::select! {
                 loaded = loading => loaded,
                 () = cancel.token.cancelled() => Err(Error::Cancelled),
             };
             let context = loaded.map_err(refused)?;
-            (folder, context)
+            (directory, context)
         }
         None => {
-            let folder = receive(&mut call, folder).await?;
-            let context = folder.path().to_owned();
-            (folder, context)
+            let directory = receive(&mut call, directory).await?;
+            let context = directory.path().to_owned();
+            (directory, context)
         }
     };
-    let (folder, context, content) = blocking(move || {
+    let (directory, context, content) = blocking(move || {
         let content = context::dockerfile(&context, &dockerfile)?;
         context::remove_excluded(&context, &dockerfile)?;
-        Ok((folder, context, content))
+        Ok((directory, context, content))
     })
     .await?;
     let build = Build {
@@ -253,7 +253,7 @@ pub async fn start(mut call: Call) -> Answer {
         options,
     };
     let lines = build::Lines::new(&call.query);
-    let running = run(builder, build, client, cancel, folder);
+    let running = run(builder, build, client, cancel, directory);
     answer(running, lines).await
 }
 
@@ -269,7 +269,7 @@ fn run(
     build: Build,
     client: Arc<dyn Client>,
     cancel: Cancel,
-    folder: BuildFolder,
+    directory: BuildDirectory,
 ) -> mpsc::Receiver<Item> {
     let (sender, items) = mpsc::channel(1);
     tokio::spawn(async move {
@@ -295,7 +295,7 @@ fn run(
             }
             () = sender.closed() => {}
         }
-        drop(folder);
+        drop(directory);
     });
     items
 }

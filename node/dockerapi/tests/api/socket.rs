@@ -18,7 +18,7 @@ pub struct Server {
     pub path: PathBuf,
     stop: oneshot::Sender<()>,
     done: JoinHandle<()>,
-    _folder: tempfile::TempDir,
+    _directory: tempfile::TempDir,
 }
 
 pub fn start(fixture: &Arc<Fixture>) -> Server {
@@ -26,8 +26,8 @@ pub fn start(fixture: &Arc<Fixture>) -> Server {
 }
 
 fn serve(router: axum::Router) -> Server {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("api.sock");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("api.sock");
     let listener = UnixListener::bind(&path).unwrap();
     let (stop, stopped) = oneshot::channel::<()>();
     let shutdown = async {
@@ -38,7 +38,7 @@ fn serve(router: axum::Router) -> Server {
         path,
         stop,
         done,
-        _folder: folder,
+        _directory: directory,
     }
 }
 

@@ -24,7 +24,7 @@ use wsw_api::{NodeId, PayloadId, TaskId};
 use wsw_builder::Error;
 use wsw_builder::host::{HostMount, Layer, OutputSender, Process, WrittenFiles};
 use wsw_builder::platform::Platform;
-use wsw_images::{self as store, TemporaryImage, WrittenFolder};
+use wsw_images::{self as store, TemporaryImage, WrittenDirectory};
 use wsw_runtime::{Controller, Executor, Runtime, TaskRequest};
 
 /// Parts of the node that a container needs.
@@ -42,7 +42,7 @@ pub(super) struct Container {
     steps: Arc<Mutex<()>>,
     id: TaskId,
     below: Vec<store::Layer>,
-    /// Targets of its mounts, which the runtime creates as empty files and folders.
+    /// Targets of its mounts, which the runtime creates as empty files and directories.
     targets: Vec<String>,
     controller: Arc<dyn Controller>,
     _image: TemporaryImage,
@@ -151,7 +151,10 @@ impl WrittenFiles for Container {
             .data_root
             .join(format!("containers/{}/upper", self.id));
         let images = self.place.runtime.images();
-        let below = images.layer_folders(&self.below).await.map_err(failed)?;
+        let below = images
+            .layer_directories(&self.below)
+            .await
+            .map_err(failed)?;
         let (written, targets) = (path.clone(), self.targets.clone());
         let cleaned = tokio::task::spawn_blocking(move || {
             wsw_builder::files::remove_mount_points(&written, &below, &targets);
@@ -159,12 +162,12 @@ impl WrittenFiles for Container {
         cleaned
             .await
             .map_err(|error| Error::Failed(error.to_string()))?;
-        let folder = WrittenFolder {
+        let directory = WrittenDirectory {
             path,
             had_container: true,
         };
         let key = format!("{KEYS}{key}");
-        let layers = images.add_layer(&key, &self.below, folder).await;
+        let layers = images.add_layer(&key, &self.below, directory).await;
         layers.map(from_store).map_err(failed)
     }
 }
@@ -256,7 +259,7 @@ fn request(id: TaskId, hostname: &str, image: &str, process: Process) -> TaskReq
         image: image.to_owned(),
         command: process.arguments,
         env: process.env,
-        dir: process.folder,
+        dir: process.directory,
         user: process.user,
         hostname: process.hostname,
         ..ContainerSpec::default()

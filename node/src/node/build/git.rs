@@ -26,7 +26,7 @@ const LIST_LIMIT: Duration = Duration::from_secs(60);
 const LOAD_LIMIT: Duration = Duration::from_secs(1_800);
 /// Size of one repository on disk with its submodules, as much as any other context.
 const MAX_REPOSITORY: u64 = 64 << 30;
-/// Pause between two measurements of a growing repository, which read all of its folders.
+/// Pause between two measurements of a growing repository, which read all of its directories.
 const MEASURE_PAUSE: Duration = Duration::from_secs(2);
 /// Part of git's output that is read. A server may send any number of messages.
 const MAX_OUTPUT: u64 = 1 << 20;
@@ -46,7 +46,7 @@ const KEPT_VARIABLES: [&str; 9] = [
     "GIT_SSL_CAINFO",
 ];
 const VARIABLES: [(&str, &str); 6] = [
-    // No folder: with an unset variable git and curl would read the files of the daemon's user.
+    // No directory: with an unset variable git and curl would read the files of the daemon's user.
     ("HOME", "/dev/null"),
     ("GIT_CONFIG_NOSYSTEM", "1"),
     ("GIT_ATTR_NOSYSTEM", "1"),
@@ -108,13 +108,13 @@ fn login(repository: &Repository) -> Vec<(&'static str, String)> {
     ]
 }
 
-/// Runs git in a folder and returns its output.
-async fn run(repository: &Repository, folder: &Path, words: &[&str]) -> Result<String, Error> {
+/// Runs git in a directory and returns its output.
+async fn run(repository: &Repository, directory: &Path, words: &[&str]) -> Result<String, Error> {
     let mut command = Command::new(PROGRAM);
     for setting in SETTINGS {
         command.args(["-c", setting]);
     }
-    command.args(words).current_dir(folder).env_clear();
+    command.args(words).current_dir(directory).env_clear();
     for name in KEPT_VARIABLES {
         if let Some(value) = std::env::var_os(name) {
             command.env(name, value);
@@ -204,8 +204,8 @@ pub(super) async fn commit(repository: &Repository) -> Result<String, Error> {
 fn find_commit(listed: &str, reference: &str) -> Option<String> {
     let lines = listed.lines().filter_map(|line| line.split_once('\t'));
     let ids: BTreeMap<&str, &str> = lines.map(|(id, name)| (name, id)).collect();
-    for folder in ["", "refs/", "refs/tags/", "refs/heads/"] {
-        let name = format!("{folder}{reference}");
+    for directory in ["", "refs/", "refs/tags/", "refs/heads/"] {
+        let name = format!("{directory}{reference}");
         let commit_of_tag = format!("{name}^{{}}");
         let id = ids
             .get(commit_of_tag.as_str())
@@ -217,42 +217,42 @@ fn find_commit(listed: &str, reference: &str) -> Option<String> {
     None
 }
 
-/// Writes the files of a commit to a new folder, with those of its submodules.
+/// Writes the files of a commit to a new directory, with those of its submodules.
 pub(super) async fn check_out(
     repository: &Repository,
     commit: &str,
-    keeps_git_folder: bool,
-    folder: &Path,
+    keeps_git_directory: bool,
+    directory: &Path,
 ) -> Result<(), Error> {
     let failed = |error: std::io::Error| Error::Failed(format!("{repository}: {error}"));
-    tokio::fs::create_dir(folder).await.map_err(failed)?;
+    tokio::fs::create_dir(directory).await.map_err(failed)?;
     tokio::select! {
-        loaded = tokio::time::timeout(LOAD_LIMIT, load(repository, commit, folder)) => {
+        loaded = tokio::time::timeout(LOAD_LIMIT, load(repository, commit, directory)) => {
             loaded.map_err(|_| {
                 let seconds = LOAD_LIMIT.as_secs();
                 Error::Failed(format!("{repository}: not loaded within {seconds} s"))
             })??;
         }
-        () = exceeds_limit(folder.to_owned()) => {
+        () = exceeds_limit(directory.to_owned()) => {
             let limit = MAX_REPOSITORY >> 30;
             return Err(Error::Failed(format!("{repository}: it is larger than {limit} GiB")));
         }
     }
-    if keeps_git_folder {
+    if keeps_git_directory {
         return Ok(());
     }
-    let folder = folder.to_owned();
-    let removed = tokio::task::spawn_blocking(move || remove_git_files(folder)).await;
+    let directory = directory.to_owned();
+    let removed = tokio::task::spawn_blocking(move || remove_git_files(directory)).await;
     removed
         .unwrap_or_else(|error| Err(std::io::Error::other(error)))
         .map_err(failed)
 }
 
-async fn load(repository: &Repository, commit: &str, folder: &Path) -> Result<(), Error> {
+async fn load(repository: &Repository, commit: &str, directory: &Path) -> Result<(), Error> {
     let url = repository.url.as_str();
-    run(repository, folder, &["init", "--quiet", "--template="]).await?;
+    run(repository, directory, &["init", "--quiet", "--template="]).await?;
     // Addresses of submodules may be relative to this one.
-    run(repository, folder, &["config", "remote.origin.url", url]).await?;
+    run(repository, directory, &["config", "remote.origin.url", url]).await?;
     let one = [
         "fetch",
         "--quiet",
@@ -261,7 +261,7 @@ async fn load(repository: &Repository, commit: &str, folder: &Path) -> Result<()
         "origin",
         commit,
     ];
-    if run(repository, folder, &one).await.is_err() {
+    if run(repository, directory, &one).await.is_err() {
         // Some servers send neither a part of the history nor a commit without a name.
         let all = [
             "fetch",
@@ -270,11 +270,11 @@ async fn load(repository: &Repository, commit: &str, folder: &Path) -> Result<()
             "+refs/heads/*:refs/remotes/origin/*",
             "+refs/tags/*:refs/tags/*",
         ];
-        run(repository, folder, &all).await?;
+        run(repository, directory, &all).await?;
     }
     let words = ["checkout", "--quiet", "--force", "--detach", commit];
-    run(repository, folder, &words).await?;
-    if folder.join(".gitmodules").symlink_metadata().is_err() {
+    run(repository, directory, &words).await?;
+    if directory.join(".gitmodules").symlink_metadata().is_err() {
         return Ok(());
     }
     let words = [
@@ -285,37 +285,37 @@ async fn load(repository: &Repository, commit: &str, folder: &Path) -> Result<()
         "--recursive",
         "--depth=1",
     ];
-    if run(repository, folder, &words).await.is_err() {
+    if run(repository, directory, &words).await.is_err() {
         let with_history = words.get(..5).unwrap_or_default();
-        run(repository, folder, with_history).await?;
+        run(repository, directory, with_history).await?;
     }
     Ok(())
 }
 
-/// Ends when the folder is larger than [`MAX_REPOSITORY`].
-async fn exceeds_limit(folder: PathBuf) {
+/// Ends when the directory is larger than [`MAX_REPOSITORY`].
+async fn exceeds_limit(directory: PathBuf) {
     loop {
         tokio::time::sleep(MEASURE_PAUSE).await;
-        let folder = folder.clone();
-        let size = tokio::task::spawn_blocking(move || files::size(&folder)).await;
+        let directory = directory.clone();
+        let size = tokio::task::spawn_blocking(move || files::size(&directory)).await;
         if size.is_ok_and(|size| size > MAX_REPOSITORY) {
             return;
         }
     }
 }
 
-/// Removes `.git` from the top folder and from those of submodules. No commit can have files of this
+/// Removes `.git` from the top directory and from those of submodules. No commit can have files of this
 /// name. Blocking.
 fn remove_git_files(top: PathBuf) -> std::io::Result<()> {
-    let mut folders = vec![top];
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(folder)? {
+    let mut directories = vec![top];
+    while let Some(directory) = directories.pop() {
+        for entry in std::fs::read_dir(directory)? {
             let entry = entry?;
-            let is_folder = entry.file_type()?.is_dir();
-            match (entry.file_name() == ".git", is_folder) {
+            let is_directory = entry.file_type()?.is_dir();
+            match (entry.file_name() == ".git", is_directory) {
                 (true, true) => std::fs::remove_dir_all(entry.path())?,
                 (true, false) => std::fs::remove_file(entry.path())?,
-                (false, true) => folders.push(entry.path()),
+                (false, true) => directories.push(entry.path()),
                 (false, false) => {}
             }
         }

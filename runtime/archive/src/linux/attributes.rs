@@ -11,7 +11,7 @@ const OVERLAY_OF_USER: &str = "user.overlay.";
 /// Total size of one file's attributes: they have to fit into an extension record of the archive.
 const MAX_BYTES: usize = 192 << 10;
 
-/// Reads the attributes of a file or folder that an image keeps, sorted by name.
+/// Reads the attributes of a file or directory that an image keeps, sorted by name.
 pub fn kept_attributes(node: &OwnedFd) -> io::Result<Vec<(String, Vec<u8>)>> {
     let path = proc_path(node.as_fd());
     // The file system has no attributes.

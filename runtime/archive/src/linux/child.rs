@@ -6,7 +6,7 @@
 //! devices are never opened.
 
 use super::metadata::{Metadata, WriteError};
-use super::node::{FOLDER, Node, file_type, proc_path};
+use super::node::{DIRECTORY, Node, file_type, proc_path};
 use rustix::fs::{AtFlags, FileType, Mode, OFlags};
 use rustix::io::Errno;
 use std::fs::File;
@@ -48,21 +48,21 @@ impl<'a, Parent: AsFd> Child<'a, Parent> {
     }
 
     /// Creates and opens a directory. The umask applies to `mode`.
-    pub fn create_folder(&self, mode: u32) -> Result<OwnedFd, Errno> {
+    pub fn create_directory(&self, mode: u32) -> Result<OwnedFd, Errno> {
         rustix::fs::mkdirat(&self.parent, self.name, Mode::from_raw_mode(mode))?;
-        self.open_folder()
+        self.open_directory()
     }
 
     /// Opens a directory, which is created if it is missing. Returns true if it is new.
-    pub fn open_or_create_folder(&self) -> Result<(OwnedFd, bool), Errno> {
-        match self.create_folder(0o700) {
-            Err(Errno::EXIST) => Ok((self.open_folder()?, false)),
+    pub fn open_or_create_directory(&self) -> Result<(OwnedFd, bool), Errno> {
+        match self.create_directory(0o700) {
+            Err(Errno::EXIST) => Ok((self.open_directory()?, false)),
             created => Ok((created?, true)),
         }
     }
 
-    pub(super) fn open_folder(&self) -> Result<OwnedFd, Errno> {
-        let flags = FOLDER | OFlags::NOFOLLOW;
+    pub(super) fn open_directory(&self) -> Result<OwnedFd, Errno> {
+        let flags = DIRECTORY | OFlags::NOFOLLOW;
         rustix::fs::openat(&self.parent, self.name, flags, Mode::empty())
     }
 
@@ -103,9 +103,9 @@ impl<'a, Parent: AsFd> Child<'a, Parent> {
         set.map_err(WriteError::during("chmod"))
     }
 
-    /// Makes this a further name of the file `name` in `folder`.
-    pub(super) fn create_hard_link(&self, folder: &OwnedFd, name: &[u8]) -> Result<(), Errno> {
-        rustix::fs::linkat(folder, name, &self.parent, self.name, AtFlags::empty())
+    /// Makes this a further name of the file `name` in `directory`.
+    pub(super) fn create_hard_link(&self, directory: &OwnedFd, name: &[u8]) -> Result<(), Errno> {
+        rustix::fs::linkat(directory, name, &self.parent, self.name, AtFlags::empty())
     }
 
     /// Removes anything but a directory.
@@ -114,7 +114,7 @@ impl<'a, Parent: AsFd> Child<'a, Parent> {
     }
 
     /// Removes an empty directory.
-    pub fn remove_folder(&self) -> Result<(), Errno> {
+    pub fn remove_directory(&self) -> Result<(), Errno> {
         rustix::fs::unlinkat(&self.parent, self.name, AtFlags::REMOVEDIR)
     }
 
@@ -157,7 +157,7 @@ mod tests {
         link.create_symlink(b"target", &Metadata::modified_at(7))
             .unwrap();
         assert_ne!(fs::metadata(&target).unwrap().mtime(), 7);
-        assert!(link.open_or_create_folder().is_err());
+        assert!(link.open_or_create_directory().is_err());
         assert!(link.set_mode(FileType::Directory, Mode::empty()).is_err());
         fs::remove_dir(&target).unwrap();
         assert_eq!(link.create_file().unwrap_err(), Errno::EXIST);

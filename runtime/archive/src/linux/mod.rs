@@ -2,7 +2,7 @@
 //! a container, a layer, a build context, a volume, or the calling user's own directories.
 //!
 //! Invariants: nothing outside the root is read, created, changed or removed, whatever links, pipes
-//! and devices the tree has and however they are moved during the copy; only folders and regular
+//! and devices the tree has and however they are moved during the copy; only directories and regular
 //! files are opened; pseudo file systems are never entered; memory use does not grow with the tree
 //! or the archive.
 
@@ -21,7 +21,7 @@ mod unpack;
 pub use attributes::kept_attributes;
 pub use child::Child;
 pub use metadata::{Metadata, WriteError};
-pub use node::{FOLDER, HANDLE, Node, proc_path};
+pub use node::{DIRECTORY, HANDLE, Node, proc_path};
 pub use open::open_resolved;
 pub use pack::Packer;
 pub use remove::remove_tree;

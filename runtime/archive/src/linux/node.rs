@@ -10,7 +10,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 /// Flags for a handle on a path of any kind. Links are not followed.
 pub const HANDLE: OFlags = OFlags::PATH.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 /// Flags for reading a directory.
-pub const FOLDER: OFlags = OFlags::RDONLY
+pub const DIRECTORY: OFlags = OFlags::RDONLY
     .union(OFlags::DIRECTORY)
     .union(OFlags::CLOEXEC);
 
@@ -35,7 +35,7 @@ impl Node {
         file_type(&self.status)
     }
 
-    pub fn is_folder(&self) -> bool {
+    pub fn is_directory(&self) -> bool {
         self.kind() == FileType::Directory
     }
 
@@ -60,15 +60,15 @@ impl Node {
         Ok(content)
     }
 
-    /// Opens a folder for reading.
-    pub fn folder(&self) -> Result<OwnedFd, Errno> {
-        rustix::fs::openat(&self.fd, ".", FOLDER, Mode::empty())
+    /// Opens a directory for reading.
+    pub fn directory(&self) -> Result<OwnedFd, Errno> {
+        rustix::fs::openat(&self.fd, ".", DIRECTORY, Mode::empty())
     }
 
-    /// Names in a folder, sorted by their bytes.
+    /// Names in a directory, sorted by their bytes.
     pub fn names(&self) -> Result<Vec<CString>, Errno> {
         let mut names = Vec::new();
-        for entry in Dir::new(self.folder()?)? {
+        for entry in Dir::new(self.directory()?)? {
             let entry = entry?;
             if !matches!(entry.file_name().to_bytes(), b"." | b"..") {
                 names.push(entry.file_name().to_owned());
@@ -78,7 +78,7 @@ impl Node {
         Ok(names)
     }
 
-    /// Opens an entry of a folder. A link is opened itself.
+    /// Opens an entry of a directory. A link is opened itself.
     pub fn entry(&self, name: &CStr) -> Result<Self, Errno> {
         Self::open(&self.fd, name.to_bytes())
     }

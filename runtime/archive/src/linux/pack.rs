@@ -1,12 +1,12 @@
-//! Packs a file, or a folder with its content, as docker does.
+//! Packs a file, or a directory with its content, as docker does.
 //!
 //! Owns: the walk through the tree.
-//! Invariants: each name is first opened as a handle, and only folders and regular files are then
-//! opened through it; the names of a folder are read during the walk, never collected; a file has as
+//! Invariants: each name is first opened as a handle, and only directories and regular files are then
+//! opened through it; the names of a directory are read during the walk, never collected; a file has as
 //! many bytes in the archive as its header says, even if it changes meanwhile; pseudo file systems
-//! and the folder of devices are packed as empty folders. Sockets are left out, as with docker.
+//! and the directory of devices are packed as empty directories. Sockets are left out, as with docker.
 
-use super::node::{FOLDER, HANDLE, file_type, proc_path};
+use super::node::{DIRECTORY, HANDLE, file_type, proc_path};
 use super::root::Root;
 use crate::error::go_error_text;
 use crate::header::{BLOCK, EntryHeader, write_padding};
@@ -18,7 +18,7 @@ use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use tar::EntryType;
 
-/// Nested folders. Each one holds a descriptor during the walk.
+/// Nested directories. Each one holds a descriptor during the walk.
 const MAX_DEPTH: usize = 512;
 /// Total length of the names remembered for files with several hard links. Beyond it, such a file is
 /// packed again under each name.
@@ -31,7 +31,7 @@ const MAX_CAPABILITY: usize = 256;
 pub struct Packer<'a, W> {
     root: &'a Root,
     out: W,
-    device_folder: Option<(u64, u64)>,
+    device_directory: Option<(u64, u64)>,
     /// Name in the archive of each packed file with several hard links, by device and inode.
     links: HashMap<(u64, u64), Vec<u8>>,
     link_bytes: usize,
@@ -39,7 +39,7 @@ pub struct Packer<'a, W> {
     has_user_attributes: bool,
 }
 
-/// A folder whose entries are being packed.
+/// A directory whose entries are being packed.
 struct Level {
     entries: Dir,
     device: u64,
@@ -51,7 +51,7 @@ impl<'a, W: Write> Packer<'a, W> {
         Self {
             root,
             out,
-            device_folder: root.device_folder(),
+            device_directory: root.device_directory(),
             links: HashMap::new(),
             link_bytes: 0,
             buffer: vec![0; BUFFER],
@@ -65,7 +65,7 @@ impl<'a, W: Write> Packer<'a, W> {
         self
     }
 
-    /// Packs the file or folder behind a handle under this name. The name is empty for the root of a
+    /// Packs the file or directory behind a handle under this name. The name is empty for the root of a
     /// tree.
     pub fn pack(&mut self, node: OwnedFd, name: &[u8]) -> io::Result<()> {
         let mut path = name.to_vec();
@@ -90,7 +90,7 @@ impl<'a, W: Write> Packer<'a, W> {
             if let Some(inner) = self.pack_node(node, &path, Some(device))? {
                 if levels.len() >= MAX_DEPTH {
                     return Err(io::Error::other(format!(
-                        "more than {MAX_DEPTH} folders within each other"
+                        "more than {MAX_DEPTH} directories within each other"
                     )));
                 }
                 levels.push(inner);
@@ -106,7 +106,7 @@ impl<'a, W: Write> Packer<'a, W> {
         Ok(self.out)
     }
 
-    /// Packs one file, or the entry of a folder. Returns the folder if its content is to be packed.
+    /// Packs one file, or the entry of a directory. Returns the directory if its content is to be packed.
     fn pack_node(
         &mut self,
         node: OwnedFd,
@@ -150,7 +150,7 @@ impl<'a, W: Write> Packer<'a, W> {
         Ok(None)
     }
 
-    /// Opens a folder for the walk, unless its content is excluded.
+    /// Opens a directory for the walk, unless its content is excluded.
     fn enter(
         &self,
         node: &OwnedFd,
@@ -163,13 +163,13 @@ impl<'a, W: Write> Packer<'a, W> {
             return Ok(None);
         }
         let is_top = parent_device.is_none();
-        if !is_top && self.device_folder == Some((status.st_dev, status.st_ino)) {
+        if !is_top && self.device_directory == Some((status.st_dev, status.st_ino)) {
             return Ok(None);
         }
-        let folder = rustix::fs::openat(node, ".", FOLDER, Mode::empty())
+        let directory = rustix::fs::openat(node, ".", DIRECTORY, Mode::empty())
             .map_err(|error| open_failed(path, error))?;
         Ok(Some(Level {
-            entries: Dir::new(folder)?,
+            entries: Dir::new(directory)?,
             device: status.st_dev,
             path_length: path.len(),
         }))
@@ -236,7 +236,7 @@ impl<'a, W: Write> Packer<'a, W> {
     }
 }
 
-/// Opens a handle on an entry of a folder; `None` if it was removed meanwhile.
+/// Opens a handle on an entry of a directory; `None` if it was removed meanwhile.
 fn open_handle(level: &Level, name: &CStr) -> io::Result<Option<OwnedFd>> {
     match rustix::fs::openat(level.entries.fd()?, name, HANDLE, Mode::empty()) {
         Ok(node) => Ok(Some(node)),

@@ -1,4 +1,4 @@
-//! Removing folders with all their content, but nothing that is mounted in them.
+//! Removing directories with all their content, but nothing that is mounted in them.
 
 use rustix::fs::{AtFlags, Mode, OFlags, ResolveFlags};
 use rustix::io::Errno;
@@ -8,46 +8,46 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-const FOLDER: OFlags = OFlags::RDONLY
+const DIRECTORY: OFlags = OFlags::RDONLY
     .union(OFlags::DIRECTORY)
     .union(OFlags::NOFOLLOW)
     .union(OFlags::CLOEXEC);
 /// Levels of one descent. Each one holds a descriptor and a stack frame.
 const MAX_DEPTH: u32 = 48;
 
-/// Removes a folder with its content. Fails if something is mounted in it: the files of another
-/// folder that are visible there must not be deleted. Something that is missing, or that another
+/// Removes a directory with its content. Fails if something is mounted in it: the files of another
+/// directory that are visible there must not be deleted. Something that is missing, or that another
 /// removal takes away at the same time, is no error.
 pub fn remove_tree(path: &Path) -> io::Result<()> {
-    let folder = match rustix::fs::open(path, FOLDER, Mode::empty()) {
-        Ok(folder) => folder,
+    let directory = match rustix::fs::open(path, DIRECTORY, Mode::empty()) {
+        Ok(directory) => directory,
         Err(Errno::NOENT) => return Ok(()),
         Err(error) => return Err(error.into()),
     };
-    empty_folder(&folder)?;
+    empty_directory(&directory)?;
     match fs::remove_dir(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other,
     }
 }
 
-/// Removes the content of a folder, by the rules of [`remove_tree`]. Folders that are too deep for
+/// Removes the content of a directory, by the rules of [`remove_tree`]. Directories that are too deep for
 /// one descent are moved up and removed by the next one.
-pub(super) fn empty_folder(folder: &OwnedFd) -> io::Result<()> {
-    while empty_level(folder, folder, MAX_DEPTH)? {}
+pub(super) fn empty_directory(directory: &OwnedFd) -> io::Result<()> {
+    while empty_level(directory, directory, MAX_DEPTH)? {}
     Ok(())
 }
 
 /// Returns true if something was moved up to `top`.
-fn empty_level(top: &OwnedFd, folder: &OwnedFd, levels_left: u32) -> io::Result<bool> {
+fn empty_level(top: &OwnedFd, directory: &OwnedFd, levels_left: u32) -> io::Result<bool> {
     let mut moved = false;
-    for entry in rustix::fs::Dir::read_from(folder)? {
+    for entry in rustix::fs::Dir::read_from(directory)? {
         let entry = entry?;
         let name = entry.file_name();
         if matches!(name.to_bytes(), b"." | b"..") {
             continue;
         }
-        match rustix::fs::unlinkat(folder, name, AtFlags::empty()) {
+        match rustix::fs::unlinkat(directory, name, AtFlags::empty()) {
             Err(Errno::ISDIR | Errno::PERM) => {}
             Err(Errno::NOENT) => continue,
             other => {
@@ -56,11 +56,12 @@ fn empty_level(top: &OwnedFd, folder: &OwnedFd, levels_left: u32) -> io::Result<
             }
         }
         if levels_left == 0 {
-            moved |= unless_gone(rustix::fs::renameat(folder, name, top, unique_name()))?.is_some();
+            moved |=
+                unless_gone(rustix::fs::renameat(directory, name, top, unique_name()))?.is_some();
             continue;
         }
         let resolve = ResolveFlags::NO_XDEV | ResolveFlags::NO_SYMLINKS;
-        let inner = super::open_resolved(folder, name, FOLDER, resolve);
+        let inner = super::open_resolved(directory, name, DIRECTORY, resolve);
         let inner = unless_gone(inner).map_err(|error| match error {
             Errno::XDEV => io::Error::new(
                 io::ErrorKind::ResourceBusy,
@@ -70,7 +71,7 @@ fn empty_level(top: &OwnedFd, folder: &OwnedFd, levels_left: u32) -> io::Result<
         })?;
         if let Some(inner) = inner {
             moved |= empty_level(top, &inner, levels_left - 1)?;
-            unless_gone(rustix::fs::unlinkat(folder, name, AtFlags::REMOVEDIR))?;
+            unless_gone(rustix::fs::unlinkat(directory, name, AtFlags::REMOVEDIR))?;
         }
     }
     Ok(moved)
@@ -115,9 +116,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         for round in 0..20 {
             let tree = dir.path().join(round.to_string());
-            for folder in 0..50 {
-                fs::create_dir_all(tree.join(format!("{folder}/a/b"))).unwrap();
-                fs::write(tree.join(format!("{folder}/a/f")), b"x").unwrap();
+            for directory in 0..50 {
+                fs::create_dir_all(tree.join(format!("{directory}/a/b"))).unwrap();
+                fs::write(tree.join(format!("{directory}/a/f")), b"x").unwrap();
             }
             std::thread::scope(|threads| {
                 let removals = [0; 3].map(|_| threads.spawn(|| remove_tree(&tree)));
@@ -139,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_to_remove_mounted_folders() {
+    fn refuses_to_remove_mounted_directories() {
         wsw_test_support::require!(wsw_test_support::prerequisites::Prerequisite::Root);
         let dir = tempfile::tempdir().unwrap();
         let (tree, other) = (dir.path().join("t"), dir.path().join("other"));

@@ -7,8 +7,8 @@
 //! Never: creates a file by a path. It opens the parent directory and leaves the rest to [`Child`].
 
 use super::child::Child;
-use super::node::{FOLDER, HANDLE, Node, file_type};
-use super::remove::empty_folder;
+use super::node::{DIRECTORY, HANDLE, Node, file_type};
+use super::remove::empty_directory;
 use crate::error::CopyError;
 use crate::path;
 use rustix::fs::{FileType, Mode, OFlags, ResolveFlags};
@@ -68,9 +68,9 @@ impl Root {
     }
 
     /// Opens the directory at a trusted path as an [untrusted](Self::untrusted) tree.
-    pub fn open(folder: &Path) -> io::Result<Self> {
+    pub fn open(directory: &Path) -> io::Result<Self> {
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        let fd = rustix::fs::open(folder, flags, Mode::empty())?;
+        let fd = rustix::fs::open(directory, flags, Mode::empty())?;
         Ok(Self::untrusted(fd))
     }
 
@@ -136,12 +136,12 @@ impl Root {
     /// Opens the parent directory of a path, to create or remove its last component.
     pub fn child<'a>(&self, path: &'a [u8]) -> Result<Child<'a, OwnedFd>, Errno> {
         let (parent, name) = path::split_bytes(path);
-        Child::new(self.folder(parent)?, name)
+        Child::new(self.directory(parent)?, name)
     }
 
     /// Creates and opens one directory; none if anything has its name. The umask applies to `mode`.
-    pub fn create_folder(&self, path: &[u8], mode: u32) -> Result<Option<OwnedFd>, Errno> {
-        match self.child(path)?.create_folder(mode) {
+    pub fn create_directory(&self, path: &[u8], mode: u32) -> Result<Option<OwnedFd>, Errno> {
+        match self.child(path)?.create_directory(mode) {
             Err(Errno::EXIST) => Ok(None),
             created => created.map(Some),
         }
@@ -150,7 +150,7 @@ impl Root {
     /// Gives a file of this tree a further name. A symbolic link is linked itself.
     pub fn hard_link(&self, existing: &[u8], new: &Child<'_, impl AsFd>) -> Result<(), Errno> {
         let (parent, name) = path::split_bytes(existing);
-        new.create_hard_link(&self.folder(parent)?, name)
+        new.create_hard_link(&self.directory(parent)?, name)
     }
 
     /// Removes a file of the type that [`Child::existing`] has found, a directory with its content.
@@ -158,20 +158,20 @@ impl Root {
         if kind != FileType::Directory {
             return Ok(child.remove_file()?);
         }
-        empty_folder(&self.unless_excluded(child.open_folder()?)?)?;
-        Ok(child.remove_folder()?)
+        empty_directory(&self.unless_excluded(child.open_directory()?)?)?;
+        Ok(child.remove_directory()?)
     }
 
     /// Opens a directory and follows symbolic links. Those of an excluded file system are refused.
-    pub fn folder(&self, path: impl AsRef<[u8]>) -> Result<OwnedFd, Errno> {
-        self.unless_excluded(self.open_path(path, FOLDER)?)
+    pub fn directory(&self, path: impl AsRef<[u8]>) -> Result<OwnedFd, Errno> {
+        self.unless_excluded(self.open_path(path, DIRECTORY)?)
     }
 
-    pub(super) fn unless_excluded(&self, folder: OwnedFd) -> Result<OwnedFd, Errno> {
-        if self.is_excluded(folder.as_fd())? {
+    pub(super) fn unless_excluded(&self, directory: OwnedFd) -> Result<OwnedFd, Errno> {
+        if self.is_excluded(directory.as_fd())? {
             Err(Errno::ACCESS)
         } else {
-            Ok(folder)
+            Ok(directory)
         }
     }
 
@@ -191,7 +191,7 @@ impl Root {
 
     /// Device and inode of `/dev` if it is a mount: the device files that the runtime puts there do
     /// not belong to the tree.
-    pub(super) fn device_folder(&self) -> Option<(u64, u64)> {
+    pub(super) fn device_directory(&self) -> Option<(u64, u64)> {
         if !self.excludes_pseudo_file_systems || self.is_on_root_file_system("dev") {
             return None;
         }
@@ -202,7 +202,7 @@ impl Root {
     /// Returns the status of a path (in the form of [`path::absolute`]) and a handle on it.
     pub fn stat(&self, path: &str) -> Result<(OwnedFd, PathStat), CopyError> {
         let failed = |error: Errno| CopyError::from_io("lstat", path, error);
-        let flags = if path::names_folder(path) {
+        let flags = if path::names_directory(path) {
             OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC
         } else {
             HANDLE
@@ -306,7 +306,7 @@ mod tests {
     #[test]
     fn writes_files_with_their_metadata() {
         let (dir, root) = tree();
-        root.create_folder(b"a", 0o700).unwrap();
+        root.create_directory(b"a", 0o700).unwrap();
         root.child(b"a/b").unwrap().create_file().unwrap();
         root.hard_link(b"a/b", &root.child(b"c").unwrap()).unwrap();
         let mut file = root.reopen("a/b").unwrap();

@@ -35,8 +35,8 @@ fn unpacked(root: &Root, to: &str, bytes: &[u8], keeps_kinds: bool) -> Result<()
     unpack(
         root,
         UnpackOptions {
-            folder: to,
-            shown_folder: to,
+            directory: to,
+            shown_directory: to,
             owner: Owner::Caller,
             keeps_kinds,
         },
@@ -142,7 +142,7 @@ fn never_follows_links_out_of_the_root() {
     assert_eq!(fs::read(outside.join("secret")).unwrap(), b"secret");
 }
 
-/// A second thread keeps exchanging a folder and a link that leads out of the tree.
+/// A second thread keeps exchanging a directory and a link that leads out of the tree.
 #[test]
 fn stays_in_the_root_while_links_are_moved() {
     let dir = tempfile::tempdir().unwrap();
@@ -190,7 +190,7 @@ fn refuses_to_change_kinds_and_reports_damage() {
     fs::create_dir_all(dir.path().join("d/e")).unwrap();
     fs::write(dir.path().join("f"), "f").unwrap();
     let root = root(dir.path());
-    let (file, folder) = (
+    let (file, directory) = (
         packed(&root, "f", "d").unwrap(),
         packed(&root, "d", "f").unwrap(),
     );
@@ -200,7 +200,7 @@ fn refuses_to_change_kinds_and_reports_damage() {
         "cannot overwrite directory \"/d\" with non-directory \"/\""
     );
     assert_eq!(
-        message(unpacked(&root, "/", &folder, true)),
+        message(unpacked(&root, "/", &directory, true)),
         "cannot overwrite non-directory \"/f\" with directory \"/\""
     );
     assert_eq!(

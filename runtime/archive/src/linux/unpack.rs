@@ -1,8 +1,8 @@
-//! Unpacks a tar below a folder of a tree that another user may change at the same time, as docker
+//! Unpacks a tar below a directory of a tree that another user may change at the same time, as docker
 //! does.
 //!
 //! Owns: Docker's rules and error texts for the entries of an archive.
-//! Invariants: the kernel resolves each parent folder below the root; every file is newly created in
+//! Invariants: the kernel resolves each parent directory below the root; every file is newly created in
 //! it and gets its metadata through a handle; no pipe, device or existing file is opened for writing;
 //! `trusted.*` attributes are never set; nothing is written to a pseudo file system.
 
@@ -18,9 +18,9 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
-/// Total length of the folder names remembered until the end. A folder's time is set then, because
-/// each new entry in the folder changes it. Beyond this limit it is set at once.
-const MAX_FOLDER_BYTES: usize = 16 << 20;
+/// Total length of the directory names remembered until the end. A directory's time is set then, because
+/// each new entry in the directory changes it. Beyond this limit it is set at once.
+const MAX_DIRECTORY_BYTES: usize = 16 << 20;
 const BUFFER: usize = 128 << 10;
 
 /// Error texts of moby.
@@ -40,12 +40,12 @@ pub enum Owner {
 
 #[derive(Debug, Clone, Copy)]
 pub struct UnpackOptions<'a> {
-    /// Folder of the root to unpack in. It has to exist.
-    pub folder: &'a str,
-    /// The same folder as error messages name it.
-    pub shown_folder: &'a str,
+    /// Directory of the root to unpack in. It has to exist.
+    pub directory: &'a str,
+    /// The same directory as error messages name it.
+    pub shown_directory: &'a str,
     pub owner: Owner,
-    /// Refuse to replace a folder by another kind of file, and the other way round.
+    /// Refuse to replace a directory by another kind of file, and the other way round.
     pub keeps_kinds: bool,
 }
 
@@ -56,21 +56,23 @@ pub fn unpack(
     renames: &Renames,
     archive: &mut impl Read,
 ) -> Result<(), CopyError> {
-    let folder = root.folder(options.folder).map_err(|error| match error {
-        Errno::NOENT => CopyError::NotFound,
-        Errno::NOTDIR => CopyError::Invalid("extraction point is not a directory".into()),
-        error => CopyError::from_io("open", options.folder, error),
-    })?;
-    let mount = rustix::fs::fstatvfs(&folder);
+    let directory = root
+        .directory(options.directory)
+        .map_err(|error| match error {
+            Errno::NOENT => CopyError::NotFound,
+            Errno::NOTDIR => CopyError::Invalid("extraction point is not a directory".into()),
+            error => CopyError::from_io("open", options.directory, error),
+        })?;
+    let mount = rustix::fs::fstatvfs(&directory);
     if mount.is_ok_and(|mount| mount.f_flag.contains(StatVfsMountFlags::RDONLY)) {
-        return Err(read_only(root, options.folder));
+        return Err(read_only(root, options.directory));
     }
     let mut target = Target {
         root,
         options,
         last_parent: None,
-        folder_times: Vec::new(),
-        folder_bytes: 0,
+        directory_times: Vec::new(),
+        directory_bytes: 0,
     };
     let mut reader = TarReader::new(archive, u64::MAX).allow_unpadded_end();
     while let Some(mut entry) = reader.next_entry()? {
@@ -80,7 +82,7 @@ pub fn unpack(
         }
         target.add(&name, &mut entry)?;
     }
-    target.set_folder_times();
+    target.set_directory_times();
     Ok(())
 }
 
@@ -100,22 +102,22 @@ fn read_only(root: &Root, path: &str) -> CopyError {
     })
 }
 
-/// The folder that an archive is unpacked in.
+/// The directory that an archive is unpacked in.
 struct Target<'a> {
     root: &'a Root,
     options: UnpackOptions<'a>,
     /// Parent of the previous entry, by name. Most entries have the same parent.
     last_parent: Option<(String, OwnedFd)>,
-    /// Folders whose modification time is set at the end.
-    folder_times: Vec<(String, i64)>,
-    folder_bytes: usize,
+    /// Directories whose modification time is set at the end.
+    directory_times: Vec<(String, i64)>,
+    directory_bytes: usize,
 }
 
 /// Names of one entry.
 #[derive(Clone, Copy)]
 struct Place<'a> {
     child: Child<'a>,
-    /// Name below the target folder.
+    /// Name below the target directory.
     name: &'a str,
     /// Full path for error messages.
     shown: &'a str,
@@ -130,20 +132,20 @@ impl Place<'_> {
 impl Target<'_> {
     fn add(&mut self, name: &str, entry: &mut Entry<'_>) -> Result<(), CopyError> {
         let name = path::clean(name);
-        let shown = path::join(self.options.shown_folder, &name);
+        let shown = path::join(self.options.shown_directory, &name);
         if leads_out(&name) {
             return Err(CopyError::Invalid(format!(
                 "{name:?} is outside of {:?}",
-                self.options.shown_folder
+                self.options.shown_directory
             )));
         }
         let name = name.trim_start_matches('/');
         if matches!(name, "." | "") {
-            // The target folder itself keeps its metadata.
+            // The target directory itself keeps its metadata.
             return Ok(());
         }
-        let (folder, file) = name.rsplit_once('/').unwrap_or(("", name));
-        let parent = self.parent(folder)?;
+        let (directory, file) = name.rsplit_once('/').unwrap_or(("", name));
+        let parent = self.parent(directory)?;
         let place = Place {
             child: Child::new(parent.as_fd(), file.as_bytes())
                 .map_err(|error| CopyError::from_io("lstat", &shown, error))?,
@@ -151,53 +153,53 @@ impl Target<'_> {
             shown: &shown,
         };
         self.create(place, entry)
-            .map_err(|error| self.explain(error, folder))
+            .map_err(|error| self.explain(error, directory))
     }
 
     /// Replaces the text of an error by docker's if the cause is a read-only mount.
-    fn explain(&self, error: CopyError, folder: &str) -> CopyError {
+    fn explain(&self, error: CopyError, directory: &str) -> CopyError {
         match error {
             CopyError::Failed(text) if text.ends_with("read-only file system") => {
-                read_only(self.root, &path::join(self.options.folder, folder))
+                read_only(self.root, &path::join(self.options.directory, directory))
             }
             CopyError::NotFound => {
-                CopyError::Failed("a file or folder was taken away meanwhile".into())
+                CopyError::Failed("a file or directory was taken away meanwhile".into())
             }
             other => other,
         }
     }
 
-    /// Opens a folder below the target folder. Missing folders are created.
-    fn parent(&mut self, folder: &str) -> Result<OwnedFd, CopyError> {
+    /// Opens a directory below the target directory. Missing directories are created.
+    fn parent(&mut self, directory: &str) -> Result<OwnedFd, CopyError> {
         if let Some((name, fd)) = &self.last_parent
-            && name == folder
+            && name == directory
         {
             return fd
                 .try_clone()
-                .map_err(|error| CopyError::from_io("open", folder, error));
+                .map_err(|error| CopyError::from_io("open", directory, error));
         }
-        let full = path::join(self.options.folder, folder);
-        let fd = match self.root.folder(&full) {
-            Err(Errno::NOENT) => self.create_folders(folder)?,
+        let full = path::join(self.options.directory, directory);
+        let fd = match self.root.directory(&full) {
+            Err(Errno::NOENT) => self.create_directories(directory)?,
             other => other.map_err(|error| CopyError::from_io("mkdir", &full, error))?,
         };
         let copy = fd
             .try_clone()
             .map_err(|error| CopyError::from_io("open", &full, error))?;
-        self.last_parent = Some((folder.to_owned(), copy));
+        self.last_parent = Some((directory.to_owned(), copy));
         Ok(fd)
     }
 
-    fn create_folders(&self, folder: &str) -> Result<OwnedFd, CopyError> {
-        let mut created = self.options.folder.to_owned();
-        for part in folder.split('/') {
+    fn create_directories(&self, directory: &str) -> Result<OwnedFd, CopyError> {
+        let mut created = self.options.directory.to_owned();
+        for part in directory.split('/') {
             let failed = |error: io::Error| {
                 let reason = go_error_text(&error);
                 let error = CopyError::Failed(format!("mkdir {created}/{part}: {reason}"));
                 self.explain(error, "")
             };
             let next = path::join(&created, part);
-            let new = self.root.create_folder(next.as_bytes(), 0o755);
+            let new = self.root.create_directory(next.as_bytes(), 0o755);
             if let Some(new) = new.map_err(|error| failed(error.into()))?
                 && let Owner::Fixed(uid, gid) = self.options.owner
             {
@@ -209,7 +211,7 @@ impl Target<'_> {
             }
             created = next;
         }
-        self.root.folder(&created).map_err(|error| {
+        self.root.directory(&created).map_err(|error| {
             let reason = go_error_text(&error.into());
             CopyError::Failed(format!("mkdir {created}: {reason}"))
         })
@@ -220,14 +222,14 @@ impl Target<'_> {
         let (child, metadata) = (place.child, self.metadata(entry));
         let created = match &entry.kind {
             EntryKind::File => return create_file(place, entry, &metadata),
-            EntryKind::Folder => return self.create_folder(place, entry.modified, &metadata),
+            EntryKind::Directory => return self.create_directory(place, entry.modified, &metadata),
             EntryKind::HardLink(to) => return self.create_hard_link(place, utf8(to)?),
             EntryKind::Symlink(to) => {
                 let to = utf8(to)?;
                 // Docker's rule with its error text. Safety does not depend on it: nothing is ever
                 // opened through a link that leads out of the root.
                 let target = path::join(&path::parent(place.shown), to);
-                if !target.starts_with(self.options.shown_folder) {
+                if !target.starts_with(self.options.shown_directory) {
                     return Err(CopyError::Invalid(format!(
                         "invalid symlink {:?} -> {to:?}",
                         place.shown
@@ -245,7 +247,7 @@ impl Target<'_> {
         created.map_err(|error| place.failed(error.operation, error))
     }
 
-    /// Removes what exists under the entry's name, except a folder that the entry is to update.
+    /// Removes what exists under the entry's name, except a directory that the entry is to update.
     fn clear(&self, place: Place<'_>, new: &EntryKind) -> Result<(), CopyError> {
         let existing = place.child.existing();
         let Some(existing) = existing.map_err(|error| place.failed("lstat", error))? else {
@@ -254,10 +256,13 @@ impl Target<'_> {
         let refused = |existing: &str, new: &str| {
             CopyError::Invalid(format!(
                 "cannot overwrite {existing} {:?} with {new} {:?}",
-                place.shown, self.options.shown_folder
+                place.shown, self.options.shown_directory
             ))
         };
-        match (existing == FileType::Directory, *new == EntryKind::Folder) {
+        match (
+            existing == FileType::Directory,
+            *new == EntryKind::Directory,
+        ) {
             (true, true) => Ok(()),
             (true, false) if self.options.keeps_kinds => Err(refused("directory", "non-directory")),
             (false, true) if self.options.keeps_kinds => Err(refused("non-directory", "directory")),
@@ -268,7 +273,7 @@ impl Target<'_> {
         }
     }
 
-    /// Links to a file below the target folder, from the archive or there before.
+    /// Links to a file below the target directory, from the archive or there before.
     fn create_hard_link(&self, place: Place<'_>, to: &str) -> Result<(), CopyError> {
         let shown = place.shown;
         let name = path::clean(to);
@@ -277,7 +282,7 @@ impl Target<'_> {
                 "invalid hardlink {shown:?} -> {to:?}"
             )));
         }
-        let target = path::join(self.options.folder, &name);
+        let target = path::join(self.options.directory, &name);
         let linked = self.root.hard_link(target.as_bytes(), &place.child);
         linked.map_err(|error| {
             let reason = go_error_text(&error.into());
@@ -286,26 +291,26 @@ impl Target<'_> {
     }
 
     /// Creates or updates a directory, and remembers its time for the end.
-    fn create_folder(
+    fn create_directory(
         &mut self,
         place: Place<'_>,
         modified: i64,
         metadata: &Metadata,
     ) -> Result<(), CopyError> {
-        let folder = match place.child.create_folder(0o700) {
+        let directory = match place.child.create_directory(0o700) {
             Err(Errno::EXIST) => place
                 .child
-                .open_folder()
+                .open_directory()
                 .map_err(|error| place.failed("open", error))?,
             created => created.map_err(|error| place.failed("mkdir", error))?,
         };
-        let folder = self.root.unless_excluded(folder);
-        let folder = folder.map_err(|error| place.failed("chmod", error))?;
-        set_metadata(folder.as_fd(), place, metadata)?;
-        if self.folder_bytes + place.name.len() <= MAX_FOLDER_BYTES {
-            self.folder_bytes += place.name.len();
-            let path = path::join(self.options.folder, place.name);
-            self.folder_times.push((path, modified));
+        let directory = self.root.unless_excluded(directory);
+        let directory = directory.map_err(|error| place.failed("chmod", error))?;
+        set_metadata(directory.as_fd(), place, metadata)?;
+        if self.directory_bytes + place.name.len() <= MAX_DIRECTORY_BYTES {
+            self.directory_bytes += place.name.len();
+            let path = path::join(self.options.directory, place.name);
+            self.directory_times.push((path, modified));
         }
         Ok(())
     }
@@ -323,18 +328,18 @@ impl Target<'_> {
         }
     }
 
-    /// Sets the modification times of all unpacked folders, the innermost first. Folders that were
+    /// Sets the modification times of all unpacked directories, the innermost first. Directories that were
     /// removed meanwhile are skipped.
-    fn set_folder_times(self) {
-        for (folder, modified) in self.folder_times.iter().rev() {
-            if let Ok(folder) = self.root.folder(folder) {
-                let _ = Metadata::modified_at(*modified).apply(folder);
+    fn set_directory_times(self) {
+        for (directory, modified) in self.directory_times.iter().rev() {
+            if let Ok(directory) = self.root.directory(directory) {
+                let _ = Metadata::modified_at(*modified).apply(directory);
             }
         }
     }
 }
 
-/// True if a cleaned name is not below the folder that it is unpacked in.
+/// True if a cleaned name is not below the directory that it is unpacked in.
 fn leads_out(name: &str) -> bool {
     name == ".." || name.starts_with("../") || name.contains('\0')
 }

@@ -1,7 +1,7 @@
-//! Cache mounts: folders that later builds find again.
+//! Cache mounts: directories that later builds find again.
 //!
-//! Owns: the folders `mounts/<hash>/`, their locks and their sizes.
-//! Invariant: a folder in use is not removed.
+//! Owns: the directories `mounts/<hash>/`, their locks and their sizes.
+//! Invariant: a directory in use is not removed.
 
 use super::{Cache, Record, lock};
 use crate::language::Sharing;
@@ -12,8 +12,8 @@ use std::sync::Arc;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
 use wsw_api::Time;
 
-/// Folder of a cache mount, locked as its instruction says.
-pub(crate) struct MountFolder {
+/// Directory of a cache mount, locked as its instruction says.
+pub(crate) struct MountDirectory {
     pub path: PathBuf,
     pub is_new: bool,
     _lock: MountLock,
@@ -27,8 +27,8 @@ enum MountLock {
 impl Cache {
     /// Returns a record of each cache mount with its current size.
     pub(super) async fn mount_records(&self) -> Result<Vec<Record>, Error> {
-        let folder = self.folder.join("mounts");
-        let read = tokio::task::spawn_blocking(move || read_records(&folder));
+        let directory = self.directory.join("mounts");
+        let read = tokio::task::spawn_blocking(move || read_records(&directory));
         let records = read
             .await
             .map_err(|error| Error::Failed(error.to_string()))?;
@@ -45,15 +45,15 @@ impl Cache {
         lock.is_some_and(|lock| lock.try_write().is_err())
     }
 
-    /// Removes the folder of a cache mount. Returns false if it stays.
+    /// Removes the directory of a cache mount. Returns false if it stays.
     pub(super) async fn remove_mount(&self, name: &str) -> bool {
         let Ok(permit) = self.mount_lock(name).try_write_owned() else {
             return false;
         };
-        let folder = self.folder.join("mounts").join(name);
+        let directory = self.directory.join("mounts").join(name);
         let removed = tokio::task::spawn_blocking(move || {
             let _permit = permit;
-            wsw_archive::remove_tree(&folder)
+            wsw_archive::remove_tree(&directory)
         });
         let removed = removed
             .await
@@ -69,16 +69,16 @@ impl Cache {
         shared.mounts.entry(name.to_owned()).or_default().clone()
     }
 
-    /// Opens the folder of a cache mount, as soon as its other users permit.
-    pub(crate) async fn mount(&self, id: &str, sharing: Sharing) -> Result<MountFolder, Error> {
+    /// Opens the directory of a cache mount, as soon as its other users permit.
+    pub(crate) async fn mount(&self, id: &str, sharing: Sharing) -> Result<MountDirectory, Error> {
         let name = hex::encode(Sha256::digest(id));
         let users = self.mount_lock(&name);
         let lock = match sharing {
             Sharing::Shared => MountLock::Shared(users.read_owned().await),
-            // BuildKit gives a second user of a private one a folder of its own; here it waits.
+            // BuildKit gives a second user of a private one a directory of its own; here it waits.
             Sharing::Private | Sharing::Locked => MountLock::Alone(users.write_owned().await),
         };
-        let place = self.folder.join("mounts").join(name);
+        let place = self.directory.join("mounts").join(name);
         let path = place.join("files");
         let failed = |error| files::at("mkdir", "cache mount", error);
         tokio::fs::create_dir_all(&place).await.map_err(failed)?;
@@ -87,9 +87,9 @@ impl Cache {
             Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => false,
             Err(error) => return Err(failed(error)),
         };
-        // Changes the folder's time, which is the time of its last use.
+        // Changes the directory's time, which is the time of its last use.
         let _ = tokio::fs::write(place.join("id"), id).await;
-        Ok(MountFolder {
+        Ok(MountDirectory {
             path,
             is_new,
             _lock: lock,
@@ -97,8 +97,8 @@ impl Cache {
     }
 }
 
-fn read_records(folder: &Path) -> Vec<Record> {
-    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+fn read_records(directory: &Path) -> Vec<Record> {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     let record = |entry: std::fs::DirEntry| {
         let path = entry.path();
         let id = std::fs::read_to_string(path.join("id")).unwrap_or_default();

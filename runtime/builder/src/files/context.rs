@@ -1,6 +1,6 @@
 //! A build context that arrives as a tar, compressed or not.
 //!
-//! Owns: unpacking it below one folder with its limit, and reading the Dockerfile and the ignore file
+//! Owns: unpacking it below one directory with its limit, and reading the Dockerfile and the ignore file
 //! from it.
 
 use crate::Error;
@@ -15,8 +15,8 @@ use wsw_archive::{Owner, Renames, Root, UnpackOptions, path};
 /// unpack to any size.
 pub const MAX_CONTEXT: u64 = 64 << 30;
 
-/// Unpacks a context into an existing folder. Blocking.
-pub fn unpack(archive: impl Read + Send + 'static, folder: &Path) -> Result<(), Error> {
+/// Unpacks a context into an existing directory. Blocking.
+pub fn unpack(archive: impl Read + Send + 'static, directory: &Path) -> Result<(), Error> {
     let unreadable = |error: &dyn std::fmt::Display| {
         Error::Failed(format!("failed to read the build context: {error}"))
     };
@@ -24,10 +24,10 @@ pub fn unpack(archive: impl Read + Send + 'static, folder: &Path) -> Result<(), 
         .open(archive)
         .map_err(|error| unreadable(&error))?;
     let mut limited = Limited::new(archive);
-    let root = Root::open(folder).map_err(|error| unreadable(&error))?;
+    let root = Root::open(directory).map_err(|error| unreadable(&error))?;
     let options = UnpackOptions {
-        folder: "/",
-        shown_folder: "/",
+        directory: "/",
+        shown_directory: "/",
         owner: Owner::Caller,
         keeps_kinds: false,
     };
@@ -66,9 +66,9 @@ impl<R: Read> Read for Limited<R> {
 }
 
 /// Reads the Dockerfile of a context. `name` is the client's; empty for the default. Blocking.
-pub fn dockerfile(folder: &Path, name: &str) -> Result<Vec<u8>, Error> {
+pub fn dockerfile(directory: &Path, name: &str) -> Result<Vec<u8>, Error> {
     let missing = |name: &str| Error::Failed(format!("Cannot locate specified Dockerfile: {name}"));
-    let tree = Root::open(folder).map_err(|error| super::at("open", "context", error))?;
+    let tree = Root::open(directory).map_err(|error| super::at("open", "context", error))?;
     let names = match name {
         "" => vec!["Dockerfile", "dockerfile"],
         name => vec![name],
@@ -109,8 +109,8 @@ pub fn ignore_file_names(dockerfile: &str) -> [String; 2] {
 }
 
 /// Reads the ignore file of a context; an empty one if there is none. Blocking.
-pub fn ignore_file(folder: &Path, dockerfile: &str) -> Result<IgnoreFile, Error> {
-    let tree = Root::open(folder).map_err(|error| super::at("open", "context", error))?;
+pub fn ignore_file(directory: &Path, dockerfile: &str) -> Result<IgnoreFile, Error> {
+    let tree = Root::open(directory).map_err(|error| super::at("open", "context", error))?;
     let names = ignore_file_names(dockerfile);
     let bytes = names
         .iter()
@@ -120,8 +120,8 @@ pub fn ignore_file(folder: &Path, dockerfile: &str) -> Result<IgnoreFile, Error>
 
 /// Removes the Dockerfile and the ignore file if the latter excludes them. Clients apply all other
 /// patterns themselves and send these two in any case. Blocking.
-pub fn remove_excluded(folder: &Path, dockerfile: &str) -> Result<(), Error> {
-    let ignore = ignore_file(folder, dockerfile)?;
+pub fn remove_excluded(directory: &Path, dockerfile: &str) -> Result<(), Error> {
+    let ignore = ignore_file(directory, dockerfile)?;
     let dockerfile = match dockerfile {
         "" => "Dockerfile",
         name => name,
@@ -130,7 +130,7 @@ pub fn remove_excluded(folder: &Path, dockerfile: &str) -> Result<(), Error> {
     for name in [dockerfile.trim_start_matches('/'), ".dockerignore"] {
         let is_plain = !name.contains('/');
         if is_plain && ignore.excludes(name) {
-            match std::fs::remove_file(folder.join(name)) {
+            match std::fs::remove_file(directory.join(name)) {
                 Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(super::at("remove", name, error)),
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn unpacks_a_context_below_its_folder() {
+    fn unpacks_a_context_below_its_directory() {
         let dir = tempfile::tempdir().unwrap();
         let context = dir.path().join("context");
         fs::create_dir(&context).unwrap();

@@ -4,7 +4,7 @@
 //! Invariants: an existing file is replaced, never written through; the parent of each new file is a
 //! descriptor in the target's tree; sockets are left out.
 
-use super::folders::{NewFolders, ignored_owner_errors};
+use super::directories::{NewDirectories, ignored_owner_errors};
 use super::select::{CopySource, MAX_DEPTH, is_left_out};
 use super::{Chmod, at};
 use crate::Error;
@@ -45,12 +45,12 @@ impl Ownership {
 #[derive(Debug)]
 pub(crate) struct Target<'a> {
     pub tree: &'a Root,
-    /// Absolute path; it names a folder if it ends with a slash.
+    /// Absolute path; it names a directory if it ends with a slash.
     pub path: String,
     pub owner: Ownership,
     pub chmod: Option<Chmod>,
     pub exclude: IgnoreFile,
-    /// Keeps the folders in front of the sources (`--parents`).
+    /// Keeps the directories in front of the sources (`--parents`).
     pub keeps_parents: bool,
 }
 
@@ -64,20 +64,20 @@ pub(crate) fn copy(source: &CopySource, target: &Target<'_>) -> Result<(), Error
     if target.keeps_parents {
         let parent = path::parent(&format!("/{}", source.kept_path));
         place = format!("{place}/{parent}/");
-        if source.node.is_folder() {
+        if source.node.is_directory() {
             place = format!("{}/{}/", target.path, source.kept_path);
         }
     }
-    if source.node.is_folder() {
-        let folder = copier.open_target(&place)?;
-        return copier.copy_content(&source.node, &folder, "", &path::clean(&place), 0);
+    if source.node.is_directory() {
+        let directory = copier.open_target(&place)?;
+        return copier.copy_content(&source.node, &directory, "", &path::clean(&place), 0);
     }
-    let is_existing_folder = || {
+    let is_existing_directory = || {
         let existing = target.tree.find(&place);
-        existing.is_ok_and(|node| node.is_folder())
+        existing.is_ok_and(|node| node.is_directory())
     };
     let source_name = path::base(&source.path);
-    let (folder, name) = if path::names_folder(&place) || is_existing_folder() {
+    let (directory, name) = if path::names_directory(&place) || is_existing_directory() {
         (place.clone(), source_name.to_owned())
     } else {
         let resolved = target.tree.resolve(&place);
@@ -86,8 +86,8 @@ pub(crate) fn copy(source: &CopySource, target: &Target<'_>) -> Result<(), Error
     if target.exclude.excludes(source_name) {
         return Ok(());
     }
-    let parent = copier.open_target(&folder)?;
-    let full = path::join(&folder, &name);
+    let parent = copier.open_target(&directory)?;
+    let full = path::join(&directory, &name);
     let name = CString::new(name).map_err(|_| Error::Failed("a name contains a NUL".into()))?;
     let place = Place::new(parent.as_fd(), &name, &full)?;
     copier.copy_node(&source.node, place, "", 0)
@@ -147,29 +147,29 @@ impl<'a> Place<'a> {
 
 impl Copier<'_> {
     /// Opens the directory that the copies are put in. New ones get `--chown` and an octal `--chmod`.
-    fn open_target(&self, folder: &str) -> Result<OwnedFd, Error> {
-        let new = NewFolders {
+    fn open_target(&self, directory: &str) -> Result<OwnedFd, Error> {
+        let new = NewDirectories {
             owner: self.target.owner.fixed(),
             mode: match self.target.chmod {
                 Some(Chmod::Fixed(mode)) => Some(mode),
                 Some(Chmod::Symbolic(_)) | None => None,
             },
         };
-        let made = new.create(self.target.tree, folder);
-        made.map_err(|error| at("mkdir", folder, error))
+        let made = new.create(self.target.tree, directory);
+        made.map_err(|error| at("mkdir", directory, error))
     }
 
     fn copy_content(
         &mut self,
         source: &Node,
-        folder: &OwnedFd,
+        directory: &OwnedFd,
         below: &str,
-        folder_path: &str,
+        directory_path: &str,
         depth: usize,
     ) -> Result<(), Error> {
         if depth == MAX_DEPTH {
             return Err(Error::Failed(format!(
-                "{folder_path}: more than {MAX_DEPTH} folders within each other"
+                "{directory_path}: more than {MAX_DEPTH} directories within each other"
             )));
         }
         let failed = |error| at("read", below, error);
@@ -183,11 +183,11 @@ impl Copier<'_> {
             if is_left_out(&self.target.exclude, &inner, &entry) {
                 continue;
             }
-            let full = match folder_path {
+            let full = match directory_path {
                 "/" => format!("/{text}"),
-                folder_path => format!("{folder_path}/{text}"),
+                directory_path => format!("{directory_path}/{text}"),
             };
-            let place = Place::new(folder.as_fd(), &name, &full)?;
+            let place = Place::new(directory.as_fd(), &name, &full)?;
             self.copy_node(&entry, place, &inner, depth)?;
         }
         Ok(())
@@ -202,14 +202,16 @@ impl Copier<'_> {
     ) -> Result<(), Error> {
         let kind = source.kind();
         if kind == FileType::Directory {
-            let (folder, is_new) = self.folder(place)?;
-            self.copy_content(source, &folder, below, place.path, depth + 1)?;
+            let (directory, is_new) = self.directory(place)?;
+            self.copy_content(source, &directory, below, place.path, depth + 1)?;
             // An excluded directory stays only if an exception has put something into it.
-            if is_new && self.target.exclude.excludes(below) && place.child.remove_folder().is_ok()
+            if is_new
+                && self.target.exclude.excludes(below)
+                && place.child.remove_directory().is_ok()
             {
                 return Ok(());
             }
-            return self.finish(source, folder.as_fd(), place);
+            return self.finish(source, directory.as_fd(), place);
         }
         if kind == FileType::Socket {
             return Ok(());
@@ -232,13 +234,13 @@ impl Copier<'_> {
         }
     }
 
-    /// Opens a folder of this name, which may exist already, also as a link to a folder.
+    /// Opens a directory of this name, which may exist already, also as a link to a directory.
     /// Returns true if it is new.
-    fn folder(&self, place: Place<'_>) -> Result<(OwnedFd, bool), Error> {
-        match place.child.open_or_create_folder() {
+    fn directory(&self, place: Place<'_>) -> Result<(OwnedFd, bool), Error> {
+        match place.child.open_or_create_directory() {
             Err(Errno::NOTDIR | Errno::LOOP) => {
                 let linked = self.target.tree.find(place.path);
-                let linked = linked.and_then(|node| Ok((node.folder()?, false)));
+                let linked = linked.and_then(|node| Ok((node.directory()?, false)));
                 linked.map_err(|_| {
                     Error::Failed(format!("cannot copy to non-directory: {}", place.path))
                 })
@@ -282,7 +284,7 @@ impl Copier<'_> {
                 Ownership::Fixed(uid, gid) => (uid, gid),
             }),
             mode: Some(match &self.target.chmod {
-                Some(chmod) => chmod.apply(mode, source.is_folder()),
+                Some(chmod) => chmod.apply(mode, source.is_directory()),
                 None => mode,
             }),
             ignored_owner_errors: ignored_owner_errors(),
@@ -291,7 +293,7 @@ impl Copier<'_> {
         }
     }
 
-    /// Sets owner, extended attributes, mode and time of an open file or folder.
+    /// Sets owner, extended attributes, mode and time of an open file or directory.
     fn finish(&self, source: &Node, file: BorrowedFd<'_>, place: Place<'_>) -> Result<(), Error> {
         let attributes = wsw_archive::kept_attributes(&source.fd);
         let attributes = attributes.map_err(|error| at("lgetxattr", place.path, error))?;
@@ -300,7 +302,7 @@ impl Copier<'_> {
     }
 }
 
-/// Removes a file of this name. A folder is not replaced by a file.
+/// Removes a file of this name. A directory is not replaced by a file.
 fn clear(place: Place<'_>) -> Result<(), Error> {
     match place.child.remove_file() {
         Ok(()) | Err(Errno::NOENT) => Ok(()),

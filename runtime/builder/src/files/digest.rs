@@ -40,7 +40,7 @@ impl Hasher {
         hex::encode(self.0.finalize())
     }
 
-    /// Adds a file, or a folder with its content. With `owners` the owners count, too.
+    /// Adds a file, or a directory with its content. With `owners` the owners count, too.
     pub(crate) fn add_files(
         &mut self,
         file: &CopySource,
@@ -48,8 +48,8 @@ impl Hasher {
         owners: bool,
     ) -> Result<(), Error> {
         let name = wsw_archive::path::base(&file.path);
-        // The name of a folder does not matter: its content is copied.
-        if !file.node.is_folder() {
+        // The name of a directory does not matter: its content is copied.
+        if !file.node.is_directory() {
             self.add(name.as_bytes());
         }
         self.add(file.kept_path.as_bytes());
@@ -66,9 +66,9 @@ impl Hasher {
         links: &mut HashMap<(u64, u64), String>,
     ) -> Result<(), Error> {
         let failed = |error| super::at("read", path, error);
-        // A copied folder gives only its content.
-        let is_source_folder = depth == 0 && node.is_folder();
-        if !is_source_folder {
+        // A copied directory gives only its content.
+        let is_source_directory = depth == 0 && node.is_directory();
+        if !is_source_directory {
             self.add(&node.status.st_mode.to_le_bytes());
             self.add(&node.status.st_rdev.to_le_bytes());
             let attributes = wsw_archive::kept_attributes(&node.fd);
@@ -78,7 +78,7 @@ impl Hasher {
             }
             self.add(b"");
         }
-        if !node.is_folder() {
+        if !node.is_directory() {
             // The first name of a file with several tells hard links from equal files.
             let inode = (node.status.st_dev, node.status.st_ino);
             self.add(links.get(&inode).map_or("", String::as_str).as_bytes());
@@ -86,7 +86,7 @@ impl Hasher {
                 links.entry(inode).or_insert_with(|| path.to_owned());
             }
         }
-        if owners && !is_source_folder {
+        if owners && !is_source_directory {
             self.add(&node.status.st_uid.to_le_bytes());
             self.add(&node.status.st_gid.to_le_bytes());
         }
@@ -97,7 +97,7 @@ impl Hasher {
                 Ok(())
             }
             FileType::Directory if depth == MAX_DEPTH => Err(Error::Failed(format!(
-                "{path}: more than {MAX_DEPTH} folders within each other"
+                "{path}: more than {MAX_DEPTH} directories within each other"
             ))),
             FileType::Directory => {
                 for name in node.names().map_err(failed)? {
@@ -113,7 +113,7 @@ impl Hasher {
                     self.add(name.as_bytes());
                     self.add_node(&entry, &inner, exclude, owners, depth + 1, links)?;
                 }
-                // Marks the end: the next file is not one of this folder.
+                // Marks the end: the next file is not one of this directory.
                 self.add(b"");
                 Ok(())
             }
@@ -148,8 +148,8 @@ mod tests {
     use std::path::Path;
     use wsw_archive::Root;
 
-    fn digest(folder: &Path, exclude: &[&str]) -> String {
-        let tree = Root::open(folder).unwrap();
+    fn digest(directory: &Path, exclude: &[&str]) -> String {
+        let tree = Root::open(directory).unwrap();
         let exclude = IgnoreFile::of_patterns(exclude.iter().copied()).unwrap();
         let mut hasher = Hasher::new("parent");
         for file in select(&tree, ".", false).unwrap().open(&tree) {
@@ -180,9 +180,9 @@ mod tests {
     fn content_and_names_count_but_not_times() {
         let dir = tempfile::tempdir().unwrap();
         let (a, b) = (dir.path().join("a"), dir.path().join("b"));
-        for folder in [&a, &b] {
-            fs::create_dir_all(folder.join("sub")).unwrap();
-            fs::write(folder.join("sub/f"), "x").unwrap();
+        for directory in [&a, &b] {
+            fs::create_dir_all(directory.join("sub")).unwrap();
+            fs::write(directory.join("sub/f"), "x").unwrap();
         }
         let old = std::time::SystemTime::UNIX_EPOCH;
         fs::File::open(b.join("sub/f"))

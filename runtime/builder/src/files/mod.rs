@@ -1,19 +1,19 @@
 //! Files on their way from a context, stage or archive into an image.
 //!
 //! ```text
-//! folders    missing directories of a target                  select    names with wildcards → files
+//! directories    missing directories of a target                  select    names with wildcards → files
 //! digest     files → part of a cache key                      copy      files → another tree
-//! users      `--chown` → IDs                                  context   a received tar → folder
+//! users      `--chown` → IDs                                  context   a received tar → directory
 //! ```
 //!
 //! Invariants: no link leads out of a tree, neither while reading nor while writing; nothing is
-//! opened but folders and regular files.
+//! opened but directories and regular files.
 //! Everything here blocks.
 
 pub mod context;
 mod copy;
 mod digest;
-mod folders;
+mod directories;
 mod mode;
 mod mount_points;
 mod select;
@@ -22,7 +22,7 @@ mod users;
 
 pub(crate) use copy::{Ownership, Target, copy, duplicate};
 pub(crate) use digest::Hasher;
-pub(crate) use folders::NewFolders;
+pub(crate) use directories::NewDirectories;
 pub(crate) use mode::Chmod;
 pub use mount_points::remove_mount_points;
 pub(crate) use select::{select, single};

@@ -13,7 +13,7 @@ pub(crate) struct Clause {
     users: u32,
     operation: char,
     permissions: u32,
-    /// `X`: execution for folders, and for files that someone may execute.
+    /// `X`: execution for directories, and for files that someone may execute.
     has_conditional: bool,
     /// `g=u`: position of the three bits that are copied.
     copied: Option<u32>,
@@ -38,13 +38,13 @@ impl Chmod {
     }
 
     /// Returns the new permissions of a file that has these.
-    pub(crate) fn apply(&self, mode: u32, is_folder: bool) -> u32 {
+    pub(crate) fn apply(&self, mode: u32, is_directory: bool) -> u32 {
         let clauses = match self {
             Self::Fixed(mode) => return *mode,
             Self::Symbolic(clauses) => clauses,
         };
         clauses.iter().fold(mode & 0o7777, |mode, clause| {
-            let executes = clause.has_conditional && (is_folder || mode & 0o111 != 0);
+            let executes = clause.has_conditional && (is_directory || mode & 0o111 != 0);
             let wanted = clause.permissions | if executes { 0o111 } else { 0 };
             let copied = clause.copied.map_or(0, |at| ((mode >> at) & 0o7) * 0o111);
             let wanted = (wanted | copied) & clause.users;
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn changes_permissions_like_chmod() {
-        for (text, mode, is_folder, expected) in [
+        for (text, mode, is_directory, expected) in [
             ("755", 0o600, false, 0o755),
             ("0644", 0o755, true, 0o644),
             ("u+x", 0o644, false, 0o744),
@@ -117,7 +117,7 @@ mod tests {
             ("u+s", 0o755, false, 0o4755),
         ] {
             let chmod = Chmod::parse(text).unwrap();
-            assert_eq!(chmod.apply(mode, is_folder), expected, "{text}");
+            assert_eq!(chmod.apply(mode, is_directory), expected, "{text}");
         }
         for bad in ["", "9", "77777", "z+x", "u", "u+q"] {
             assert!(Chmod::parse(bad).is_err(), "{bad}");

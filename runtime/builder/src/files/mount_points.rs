@@ -1,4 +1,4 @@
-//! Empty files and folders that a container runtime has created as places for mounts.
+//! Empty files and directories that a container runtime has created as places for mounts.
 //!
 //! Invariant: no link is followed: the process could have put one in their way.
 
@@ -6,8 +6,8 @@ use std::io;
 use std::path::Path;
 use wsw_archive::Root;
 
-fn open(folder: &Path) -> io::Result<Root> {
-    Root::open(folder).map(Root::without_symlinks)
+fn open(directory: &Path) -> io::Result<Root> {
+    Root::open(directory).map(Root::without_symlinks)
 }
 
 /// Removes the mount points of a process from the files that it has written, and their new parents.
@@ -30,8 +30,8 @@ pub fn remove_mount_points(written: &Path, below: &[impl AsRef<Path>], targets: 
 fn remove_empty(written: &Path, path: &str) -> io::Result<()> {
     let root = open(written)?;
     let (node, child) = (root.find_link(path)?, root.child(path.as_bytes())?);
-    if node.is_folder() {
-        return Ok(child.remove_folder()?);
+    if node.is_directory() {
+        return Ok(child.remove_directory()?);
     }
     if node.status.st_size > 0 {
         return Err(io::Error::other("it is not empty"));
@@ -48,14 +48,14 @@ mod tests {
     fn removes_only_new_and_empty_places() {
         let dir = tempfile::tempdir().unwrap();
         let (written, below) = (dir.path().join("written"), dir.path().join("below"));
-        for folder in [
+        for directory in [
             "written/a/b/c",
             "written/kept/x",
             "written/old",
             "below/old",
             "outside/x",
         ] {
-            fs::create_dir_all(dir.path().join(folder)).unwrap();
+            fs::create_dir_all(dir.path().join(directory)).unwrap();
         }
         fs::write(written.join("kept/file"), "x").unwrap();
         fs::write(written.join("empty"), "").unwrap();

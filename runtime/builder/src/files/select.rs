@@ -11,10 +11,10 @@ use wsw_archive::{Node, Root, path};
 
 /// Files that match one name with wildcards.
 const MAX_MATCHES: usize = 100_000;
-/// Folders within each other.
+/// Directories within each other.
 pub(super) const MAX_DEPTH: usize = 512;
 
-/// One file or folder that is copied, opened.
+/// One file or directory that is copied, opened.
 #[derive(Debug)]
 pub(crate) struct CopySource {
     /// Path below the top of its tree, without a slash at its begin.
@@ -81,7 +81,7 @@ pub(crate) fn select(tree: &Root, source: &str, keeps_parents: bool) -> Result<S
         pattern = pattern.replace("**", "*");
     }
     let glob = Glob::path(&pattern).map_err(bad)?;
-    // Folders that cannot match are not read: the walk begins below the part without wildcards.
+    // Directories that cannot match are not read: the walk begins below the part without wildcards.
     let fixed = name.split('/').take_while(|part| !has_wildcards(part));
     let fixed: Vec<String> = fixed.map(unescaped).collect();
     let start = fixed.join("/");
@@ -124,21 +124,21 @@ fn missing(name: &str, error: Errno) -> Error {
 }
 
 fn matching(
-    folder: &Node,
-    folder_path: &str,
+    directory: &Node,
+    directory_path: &str,
     glob: &Glob,
     levels: usize,
     found: &mut Vec<String>,
 ) -> Result<(), Error> {
-    if levels == 0 || !folder.is_folder() {
+    if levels == 0 || !directory.is_directory() {
         return Ok(());
     }
-    let failed = |error| super::at("open", folder_path, error);
-    for name in folder.names().map_err(failed)? {
+    let failed = |error| super::at("open", directory_path, error);
+    for name in directory.names().map_err(failed)? {
         let text = name.to_string_lossy();
-        let full = match folder_path {
+        let full = match directory_path {
             "" => text.clone().into_owned(),
-            folder_path => format!("{folder_path}/{text}"),
+            directory_path => format!("{directory_path}/{text}"),
         };
         if glob.matches(&full) {
             if found.len() == MAX_MATCHES {
@@ -147,10 +147,10 @@ fn matching(
                 )));
             }
             found.push(full);
-            // A folder is copied with its content.
+            // A directory is copied with its content.
             continue;
         }
-        let Ok(inner) = folder.entry(&name) else {
+        let Ok(inner) = directory.entry(&name) else {
             continue;
         };
         matching(&inner, &full, glob, levels - 1, found)?;
@@ -158,10 +158,10 @@ fn matching(
     Ok(())
 }
 
-/// Returns true if a file below a source is left out, with all of its content. An excluded folder
+/// Returns true if a file below a source is left out, with all of its content. An excluded directory
 /// stays if exceptions may bring back a part of it.
 pub(super) fn is_left_out(exclude: &IgnoreFile, path: &str, node: &Node) -> bool {
-    if node.is_folder() {
+    if node.is_directory() {
         exclude.excludes_content(path)
     } else {
         exclude.excludes(path)

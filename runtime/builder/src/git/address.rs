@@ -1,4 +1,4 @@
-//! Addresses of git repositories: `https://host/repository.git#reference:folder`. Pure.
+//! Addresses of git repositories: `https://host/repository.git#reference:directory`. Pure.
 //!
 //! Owns: the forms that docker reads as a repository and not as a file, and the checks of their parts.
 //! Invariant: `git` can read no part of an address as an option, a pattern or a range.
@@ -22,13 +22,13 @@ const COMMIT_DIGITS: usize = 40;
 /// Repository with the part of it that an address names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Repository {
-    /// Address without login, reference and folder.
+    /// Address without login, reference and directory.
     pub url: String,
     pub login: Option<Login>,
     /// Branch, tag or id of a commit; empty for the default branch.
     pub reference: String,
-    /// Folder below the top one; empty for all files.
-    pub folder: String,
+    /// Directory below the top one; empty for all files.
+    pub directory: String,
 }
 
 /// User and password of an address, or a token.
@@ -122,17 +122,17 @@ impl Repository {
                 Some(login.ok_or_else(|| invalid("the login is not valid UTF-8"))?)
             }
         };
-        let (reference, folder) = fragment.split_once(':').unwrap_or((fragment, ""));
+        let (reference, directory) = fragment.split_once(':').unwrap_or((fragment, ""));
         if !is_reference(reference) {
             let why = format!("{reference:?} is not the name of a branch, tag or commit");
             return Err(invalid(&why));
         }
-        let folder = path::clean(&format!("/{folder}"));
+        let directory = path::clean(&format!("/{directory}"));
         Ok(Self {
             url: shown.clone(),
             login,
             reference: reference.to_owned(),
-            folder: folder.trim_start_matches('/').to_owned(),
+            directory: directory.trim_start_matches('/').to_owned(),
         })
     }
 
@@ -152,10 +152,10 @@ impl Repository {
 impl fmt::Display for Repository {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.url)?;
-        match (self.reference.as_str(), self.folder.as_str()) {
+        match (self.reference.as_str(), self.directory.as_str()) {
             ("", "") => Ok(()),
             (reference, "") => write!(f, "#{reference}"),
-            (reference, folder) => write!(f, "#{reference}:{folder}"),
+            (reference, directory) => write!(f, "#{reference}:{directory}"),
         }
     }
 }
@@ -194,8 +194,8 @@ mod tests {
     }
 
     #[test]
-    fn parses_references_and_folders() {
-        for (address, url, reference, folder) in [
+    fn parses_references_and_directories() {
+        for (address, url, reference, directory) in [
             (
                 "https://example.org/a.git",
                 "https://example.org/a.git",
@@ -225,9 +225,9 @@ mod tests {
             let parts = (
                 found.url.as_str(),
                 found.reference.as_str(),
-                found.folder.as_str(),
+                found.directory.as_str(),
             );
-            assert_eq!(parts, (url, reference, folder), "{address}");
+            assert_eq!(parts, (url, reference, directory), "{address}");
         }
     }
 

@@ -1,10 +1,10 @@
 //! Git repositories as build contexts and as sources of `ADD`.
 //!
 //! ```text
-//! address    https://host/repository.git#reference:folder → Repository
+//! address    https://host/repository.git#reference:directory → Repository
 //! ```
 //!
-//! Owns: addresses of repositories, tokens of the client, the folder that an address names.
+//! Owns: addresses of repositories, tokens of the client, the directory that an address names.
 //! Invariants: no link of a repository leads out of it; a login is never shown.
 //! Never: runs `git`: the node does ([`crate::host::Host::check_out`]).
 
@@ -40,17 +40,17 @@ pub(crate) async fn with_login(mut repository: Repository, client: &dyn Client) 
     repository
 }
 
-/// Returns a folder of the files of a repository. Nobody else may change them meanwhile.
-pub(crate) fn folder_within(top: &Path, folder: &str) -> Result<PathBuf, Error> {
-    let failed = |error: std::io::Error| files::at("open", &format!("/{folder}"), error);
+/// Returns a directory of the files of a repository. Nobody else may change them meanwhile.
+pub(crate) fn directory_within(top: &Path, directory: &str) -> Result<PathBuf, Error> {
+    let failed = |error: std::io::Error| files::at("open", &format!("/{directory}"), error);
     let top = top.canonicalize().map_err(failed)?;
-    let found = top.join(folder).canonicalize().map_err(failed)?;
+    let found = top.join(directory).canonicalize().map_err(failed)?;
     if !found.starts_with(&top) {
-        let text = format!("{folder} leads out of the git repository");
+        let text = format!("{directory} leads out of the git repository");
         return Err(Error::Failed(text));
     }
     if !found.is_dir() {
-        let text = format!("{folder} is not a folder of the git repository");
+        let text = format!("{directory} is not a directory of the git repository");
         return Err(Error::Failed(text));
     }
     Ok(found)
@@ -61,23 +61,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn folders_stay_within_the_repository() {
+    fn directories_stay_within_the_repository() {
         let dir = tempfile::tempdir().unwrap();
         let top = dir.path().join("top");
         std::fs::create_dir_all(top.join("a/b")).unwrap();
         std::fs::write(top.join("file"), "").unwrap();
         std::os::unix::fs::symlink("a/b", top.join("inner")).unwrap();
         std::os::unix::fs::symlink("../..", top.join("outer")).unwrap();
-        let found = |folder: &str| folder_within(&top, folder);
+        let found = |directory: &str| directory_within(&top, directory);
         let real = top.canonicalize().unwrap();
         assert_eq!(found("").unwrap(), real);
         assert_eq!(found("inner").unwrap(), real.join("a/b"));
-        for (folder, reason) in [
+        for (directory, reason) in [
             ("outer", "leads out of the git repository"),
-            ("file", "not a folder"),
+            ("file", "not a directory"),
             ("none", "no such file or directory"),
         ] {
-            let error = found(folder).unwrap_err().to_string();
+            let error = found(directory).unwrap_err().to_string();
             assert!(error.contains(reason), "{error}");
         }
     }

@@ -76,7 +76,7 @@ pub struct Copy {
     pub from: String,
     pub chown: String,
     pub chmod: String,
-    /// Keeps the folders of the sources.
+    /// Keeps the directories of the sources.
     pub parents: bool,
     pub exclude: Vec<String>,
     pub checksum: String,

@@ -35,20 +35,20 @@ impl Drop for AgentSocket {
 }
 
 impl AgentSocket {
-    /// Opens the socket in a new folder. `id` names the client's agent.
+    /// Opens the socket in a new directory. `id` names the client's agent.
     pub(super) fn open(
-        folder: &Path,
+        directory: &Path,
         access: Access,
         id: String,
         client: Arc<dyn Client>,
     ) -> Result<Self, Error> {
         let failed = |error| files::at("open", "ssh agent", error);
-        std::fs::create_dir(folder).map_err(failed)?;
-        let opened = std::fs::File::open(folder).map_err(failed)?;
-        // The address of a socket has at most 107 bytes, which the folder's path may exceed.
+        std::fs::create_dir(directory).map_err(failed)?;
+        let opened = std::fs::File::open(directory).map_err(failed)?;
+        // The address of a socket has at most 107 bytes, which the directory's path may exceed.
         let address = format!("/proc/self/fd/{}/agent", opened.as_raw_fd());
         let listener = UnixListener::bind(address).map_err(failed)?;
-        let path = folder.join("agent");
+        let path = directory.join("agent");
         let mode = std::fs::Permissions::from_mode(access.mode);
         std::fs::set_permissions(&path, mode)
             .and_then(|()| chown(&path, Some(access.uid), Some(access.gid)))
@@ -103,14 +103,15 @@ mod tests {
     #[tokio::test]
     async fn connects_processes_until_the_step_ends() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = dir.path().join("a".repeat(120));
+        let directory = dir.path().join("a".repeat(120));
         let access = Access {
             uid: rustix::process::getuid().as_raw(),
             gid: rustix::process::getgid().as_raw(),
             mode: 0o600,
         };
-        let socket = AgentSocket::open(&folder, access, "default".into(), Arc::new(Echo)).unwrap();
-        let opened = std::fs::File::open(&folder).unwrap();
+        let socket =
+            AgentSocket::open(&directory, access, "default".into(), Arc::new(Echo)).unwrap();
+        let opened = std::fs::File::open(&directory).unwrap();
         let address = format!("/proc/self/fd/{}/agent", opened.as_raw_fd());
         let mut first = UnixStream::connect(&address).await.unwrap();
         let mut second = UnixStream::connect(&address).await.unwrap();

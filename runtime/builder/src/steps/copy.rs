@@ -7,7 +7,7 @@ use super::sources::{Input, OpenOrigin, Origin};
 use super::{Session, State, blocking};
 use crate::Error;
 use crate::config::timestamp;
-use crate::files::{self, Chmod, Hasher, NewFolders, Ownership, Target};
+use crate::files::{self, Chmod, Hasher, NewDirectories, Ownership, Target};
 use crate::git::Repository;
 use crate::host::Layer;
 use crate::ignore::IgnoreFile;
@@ -37,7 +37,7 @@ pub(super) fn absolute(working_dir: &str, given: &str) -> String {
         false => format!("/{working_dir}/{given}"),
     };
     let cleaned = path::clean(&full);
-    match path::names_folder(given) && cleaned != "/" {
+    match path::names_directory(given) && cleaned != "/" {
         true => format!("{cleaned}/"),
         false => cleaned,
     }
@@ -178,7 +178,7 @@ impl Session {
             ));
         }
         Ok(Input {
-            own_folder: None,
+            own_directory: None,
             pattern: path,
             is_download: false,
             commit: None,
@@ -204,13 +204,13 @@ impl Session {
             key.add(&[u8::from(flag)]);
         }
         let (job, content) = match origin {
-            Origin::Folder(_) => job.digest(self.open_origin(origin).await?).await?,
+            Origin::Directory(_) => job.digest(self.open_origin(origin).await?).await?,
             Origin::State(from) => {
                 // The same layers have the same files, which are read once.
                 let mut id = Hasher::new(&from.files_key());
                 id.add(selection.as_bytes());
                 let id = id.finish();
-                let is_known = job.inputs.iter().all(|input| input.own_folder.is_none());
+                let is_known = job.inputs.iter().all(|input| input.own_directory.is_none());
                 match self.uses.content(&id).filter(|_| is_known) {
                     Some(content) => (job, content),
                     None => {
@@ -253,21 +253,21 @@ impl Session {
         &mut self,
         state: &mut State,
         instruction: &Instruction,
-        folder: &str,
+        directory: &str,
     ) -> Result<bool, Error> {
         let expand = Expand {
             state,
             escape: self.plan.escape,
             line: instruction.line,
         };
-        let given = expand.word(folder)?;
+        let given = expand.word(directory)?;
         let full = absolute(&state.config.config.working_dir, &given);
-        let folder = path::clean(&full);
+        let directory = path::clean(&full);
         let config = &mut state.config.config;
         config.working_dir = if given.starts_with('/') {
             given
         } else {
-            folder.clone()
+            directory.clone()
         };
         let (text, user) = (
             format!("WORKDIR {}", config.working_dir),
@@ -276,8 +276,8 @@ impl Session {
         let mut hasher = Hasher::new(&state.key);
         hasher.add(text.as_bytes());
         let key = hasher.finish();
-        // A guest of WebAssembly has no folders but those of its module.
-        if folder == "/" || state.config.os == "wasi" {
+        // A guest of WebAssembly has no directories but those of its module.
+        if directory == "/" || state.config.os == "wasi" {
             return self.settle(state, key, &text).await;
         }
         if self.uses_cache()
@@ -292,12 +292,12 @@ impl Session {
         let (root, written) = self.host.open(&state.layers).await?;
         let (is_new, written) = blocking(move || {
             let tree = Root::untrusted(root);
-            if tree.find(&folder).is_ok_and(|node| node.is_folder()) {
+            if tree.find(&directory).is_ok_and(|node| node.is_directory()) {
                 return Ok((false, written));
             }
             let owner = files::owner(&tree, &user).ok().filter(|_| !user.is_empty());
-            let made = NewFolders { owner, mode: None }.create(&tree, &folder);
-            made.map_err(|error| files::at("mkdir", &folder, error))?;
+            let made = NewDirectories { owner, mode: None }.create(&tree, &directory);
+            made.map_err(|error| files::at("mkdir", &directory, error))?;
             Ok((true, written))
         })
         .await?;
@@ -379,20 +379,20 @@ impl Job {
     }
 }
 
-/// Opens the folder that only this input has.
+/// Opens the directory that only this input has.
 fn own_tree(input: &Input) -> Result<Option<Root>, Error> {
-    let opened = input.own_folder.as_deref().map(Root::open).transpose();
+    let opened = input.own_directory.as_deref().map(Root::open).transpose();
     opened.map_err(|error| files::at("open", "source", error))
 }
 
-/// Unpacks an archive into the target, which is a folder then.
+/// Unpacks an archive into the target, which is a directory then.
 fn unpack(archive: &Node, target: &Target<'_>) -> Result<(), Error> {
     let failed = |error: &dyn std::fmt::Display| Error::Failed(format!("unpack: {error}"));
-    let folder = path::clean(&target.path);
+    let directory = path::clean(&target.path);
     let owner = target.owner.fixed();
-    NewFolders { owner, mode: None }
-        .create(target.tree, &folder)
-        .map_err(|error| files::at("mkdir", &folder, error))?;
+    NewDirectories { owner, mode: None }
+        .create(target.tree, &directory)
+        .map_err(|error| files::at("mkdir", &directory, error))?;
     let file = archive
         .read()
         .map_err(|error| failed(&std::io::Error::from(error)))?;
@@ -401,8 +401,8 @@ fn unpack(archive: &Node, target: &Target<'_>) -> Result<(), Error> {
         .map_err(|error| failed(&error))?;
     let mut reader = files::context::Limited::new(reader);
     let options = UnpackOptions {
-        folder: &folder,
-        shown_folder: "/",
+        directory: &directory,
+        shown_directory: "/",
         owner: owner.map_or(Owner::Archive, |(uid, gid)| Owner::Fixed(uid, gid)),
         keeps_kinds: false,
     };
@@ -415,8 +415,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn targets_are_relative_to_the_working_folder() {
-        for (folder, given, expected) in [
+    fn targets_are_relative_to_the_working_directory() {
+        for (directory, given, expected) in [
             ("", ".", "/"),
             ("/app", ".", "/app/"),
             ("/app", "./", "/app/"),
@@ -425,7 +425,7 @@ mod tests {
             ("/app", "/a/b", "/a/b"),
             ("/app", "/", "/"),
         ] {
-            assert_eq!(absolute(folder, given), expected, "{folder} {given}");
+            assert_eq!(absolute(directory, given), expected, "{directory} {given}");
         }
     }
 }

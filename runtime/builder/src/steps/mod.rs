@@ -28,7 +28,9 @@ use crate::host::{FinishedImage, Host, Layer};
 use crate::language::{Copy, Dockerfile, Instruction, Kind, Source};
 use crate::plan::{Base, Plan};
 use crate::platform::Platform;
-use crate::{Build, BuildFolder, BuiltFiles, BuiltImage, Client, Error, Progress, ProgressSender};
+use crate::{
+    Build, BuildDirectory, BuiltFiles, BuiltImage, Client, Error, Progress, ProgressSender,
+};
 use bytes::Bytes;
 use sources::Origin;
 use std::collections::BTreeMap;
@@ -57,20 +59,20 @@ pub(crate) struct Session {
     /// Number of the current step.
     step: u32,
     stage: usize,
-    /// Folder for files of this build alone.
+    /// Directory for files of this build alone.
     scratch: Scratch,
 }
 
-/// Files of one build, in a folder that is removed with it.
+/// Files of one build, in a directory that is removed with it.
 pub(crate) struct Scratch {
-    folder: BuildFolder,
+    directory: BuildDirectory,
     next: AtomicU64,
 }
 
 impl Scratch {
-    pub(crate) fn create(folder: BuildFolder) -> Self {
+    pub(crate) fn create(directory: BuildDirectory) -> Self {
         Self {
-            folder,
+            directory,
             next: AtomicU64::new(0),
         }
     }
@@ -78,7 +80,7 @@ impl Scratch {
     /// Returns an unused path.
     fn next_path(&self) -> PathBuf {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
-        self.folder.path().join(number.to_string())
+        self.directory.path().join(number.to_string())
     }
 }
 
@@ -254,13 +256,13 @@ impl Session {
         };
         self.begin_step(total, &stage.from).await?;
         let mut state = self.base(&stage.base, &stage.platform).await?;
-        if let Base::Folder(folder) = &stage.base {
+        if let Base::Directory(directory) = &stage.base {
             let all = Copy {
                 sources: vec![Source::Path("/".into())],
                 target: "/".into(),
                 ..Copy::default()
             };
-            let origin = Some(Origin::Folder(folder.clone()));
+            let origin = Some(Origin::Directory(directory.clone()));
             self.copy(&mut state, &stage.from, &all, origin).await?;
         }
         state.is_cmd_set = false;
@@ -298,7 +300,7 @@ impl Session {
     /// First state of a stage, or the files that a copy comes from.
     async fn base(&mut self, base: &Base, platform: &Platform) -> Result<State, Error> {
         match base {
-            Base::Scratch | Base::Folder(_) => Ok(State::scratch(platform)),
+            Base::Scratch | Base::Directory(_) => Ok(State::scratch(platform)),
             Base::Stage(number) => self
                 .stages
                 .get(number)
@@ -337,7 +339,7 @@ impl Session {
         match &instruction.kind {
             Kind::Copy(copy) => self.copy(state, instruction, copy, None).await,
             Kind::Run(run) => self.run_command(state, instruction, run).await,
-            Kind::WorkDir(folder) => self.work_dir(state, instruction, folder).await,
+            Kind::WorkDir(directory) => self.work_dir(state, instruction, directory).await,
             _ => {
                 let escape = self.plan.escape;
                 let created_by = settings::apply(state, instruction, self, escape)?;

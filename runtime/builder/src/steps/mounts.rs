@@ -7,7 +7,7 @@ use super::settings::Expand;
 use super::sources::Origin;
 use super::{Session, State, blocking, copy};
 use crate::Error;
-use crate::cache::MountFolder;
+use crate::cache::MountDirectory;
 use crate::files;
 use crate::host::HostMount;
 use crate::language::{Mount, MountFlag, MountKind};
@@ -28,7 +28,7 @@ pub(super) struct Mounts {
     /// Variables with secrets.
     pub secrets: Vec<PayloadData>,
     /// Locks of the caches.
-    _caches: Vec<MountFolder>,
+    _caches: Vec<MountDirectory>,
     _agents: Vec<AgentSocket>,
 }
 
@@ -111,22 +111,22 @@ impl Session {
             let Some(first) = mounts.first() else {
                 continue;
             };
-            let folder = self.cache.mount(&id, first.sharing).await?;
-            if folder.is_new
-                && let Err(error) = self.fill_cache(first, folder.path.clone()).await
+            let directory = self.cache.mount(&id, first.sharing).await?;
+            if directory.is_new
+                && let Err(error) = self.fill_cache(first, directory.path.clone()).await
             {
                 // The next build must not take the empty directory for a filled one.
-                let _ = tokio::fs::remove_dir(&folder.path).await;
+                let _ = tokio::fs::remove_dir(&directory.path).await;
                 return Err(error);
             }
             for mount in mounts {
                 prepared.mounts.push(HostMount::Path {
-                    source: folder.path.clone(),
+                    source: directory.path.clone(),
                     target: mount.target.clone(),
                     read_only: mount.read_only == Some(true),
                 });
             }
-            prepared._caches.push(folder);
+            prepared._caches.push(directory);
         }
         Ok(prepared)
     }
@@ -199,7 +199,7 @@ impl Session {
     /// change, are copied first: the changes are not kept.
     async fn bind_source(&mut self, mount: &Mount, is_read_only: bool) -> Result<PathBuf, Error> {
         let origin = self.origin(&mount.from).await?;
-        let is_direct = is_read_only && matches!(origin, Origin::Folder(_));
+        let is_direct = is_read_only && matches!(origin, Origin::Directory(_));
         let (owner, opened) = (origin.ownership(), self.open_origin(&origin).await?);
         let (name, place) = (mount.source.clone(), self.scratch.next_path());
         // The thread owns the origin, which stays mounted as long as it works.
@@ -227,7 +227,7 @@ impl Session {
         if !mount.from.is_empty() {
             let from = match self.origin(&mount.from).await? {
                 Origin::State(state) => state.files_key(),
-                Origin::Folder(_) => mount.from.clone(),
+                Origin::Directory(_) => mount.from.clone(),
             };
             id += &format!(",from={from},source={}", mount.source);
         }
@@ -235,13 +235,13 @@ impl Session {
     }
 
     /// Gives a new cache the content of `from`, or else its owner and mode.
-    async fn fill_cache(&mut self, mount: &Mount, folder: PathBuf) -> Result<(), Error> {
+    async fn fill_cache(&mut self, mount: &Mount, directory: PathBuf) -> Result<(), Error> {
         let filled = if mount.from.is_empty() {
             let mode = std::fs::Permissions::from_mode(mount.mode.unwrap_or(0o755));
-            std::os::unix::fs::chown(&folder, mount.uid, mount.gid)
-                .and_then(|()| std::fs::set_permissions(&folder, mode))
+            std::os::unix::fs::chown(&directory, mount.uid, mount.gid)
+                .and_then(|()| std::fs::set_permissions(&directory, mode))
         } else {
-            tokio::fs::rename(self.bind_source(mount, false).await?, folder).await
+            tokio::fs::rename(self.bind_source(mount, false).await?, directory).await
         };
         filled.map_err(|error| files::at("create", "cache mount", error))
     }

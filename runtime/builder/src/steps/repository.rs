@@ -19,16 +19,16 @@ const MIN_CHECKSUM: usize = 7;
 pub(super) struct Commit {
     pub repository: Repository,
     id: String,
-    keeps_git_folder: bool,
+    keeps_git_directory: bool,
 }
 
 impl Commit {
     /// Adds everything that the copied files depend on.
     pub(super) fn add_to(&self, key: &mut Hasher, exclude: &IgnoreFile) {
-        for field in ["git", self.id.as_str(), self.repository.folder.as_str()] {
+        for field in ["git", self.id.as_str(), self.repository.directory.as_str()] {
             key.add(field.as_bytes());
         }
-        key.add(&[u8::from(self.keeps_git_folder)]);
+        key.add(&[u8::from(self.keeps_git_directory)]);
         for line in exclude.lines() {
             key.add(line.as_bytes());
         }
@@ -42,15 +42,15 @@ impl Session {
         let repository = git::with_login(repository, &*self.client).await;
         let id = self.host.commit(&repository).await?;
         check(&copy.checksum, &id)?;
-        let pattern = crate::glob::escaped(&repository.folder);
+        let pattern = crate::glob::escaped(&repository.directory);
         Ok(Input {
-            own_folder: Some(self.scratch.next_path()),
+            own_directory: Some(self.scratch.next_path()),
             pattern,
             is_download: true,
             commit: Some(Commit {
                 repository,
                 id,
-                keeps_git_folder: copy.keep_git_dir,
+                keeps_git_directory: copy.keep_git_dir,
             }),
         })
     }
@@ -58,15 +58,15 @@ impl Session {
     /// Loads the files of all repositories among the sources.
     pub(super) async fn load_repositories(&self, inputs: &[Input]) -> Result<(), Error> {
         for input in inputs {
-            if let (Some(commit), Some(folder)) = (&input.commit, &input.own_folder) {
+            if let (Some(commit), Some(directory)) = (&input.commit, &input.own_directory) {
                 let Commit {
                     repository,
                     id,
-                    keeps_git_folder,
+                    keeps_git_directory,
                 } = commit;
                 let loaded = self
                     .host
-                    .check_out(repository, id, *keeps_git_folder, folder);
+                    .check_out(repository, id, *keeps_git_directory, directory);
                 loaded.await?;
             }
         }

@@ -18,7 +18,7 @@ use wsw_archive::Root;
 
 /// Pieces of output that wait for a slow client.
 const OUTPUT_QUEUE: usize = 16;
-/// Folder of scripts that a heredoc contains, as in BuildKit.
+/// Directory of scripts that a heredoc contains, as in BuildKit.
 const SCRIPTS: &str = "/dev/pipes";
 /// Host name of the process, as in BuildKit.
 const HOSTNAME: &str = "buildkitsandbox";
@@ -109,7 +109,7 @@ impl Session {
             env: self.environment(state),
             hostname: self.hostname().to_owned(),
             secrets: std::mem::take(&mut prepared.secrets),
-            folder: wsw_archive::path::clean(&format!("/{}", config.working_dir)),
+            directory: wsw_archive::path::clean(&format!("/{}", config.working_dir)),
             user: config.user.clone(),
             network: self.network(run).to_owned(),
             mounts: std::mem::take(&mut prepared.mounts),
@@ -174,10 +174,10 @@ impl Session {
             }
             match self.origin(&mount.from).await? {
                 Origin::State(from) => hasher.add(from.files_key().as_bytes()),
-                Origin::Folder(folder) => {
+                Origin::Directory(directory) => {
                     let source = mount.source.clone();
                     hasher = blocking(move || {
-                        let tree = Root::open(&folder)
+                        let tree = Root::open(&directory)
                             .map_err(|error| files::at("open", "build context", error))?;
                         let file = files::single(&tree, &source)?;
                         hasher.add_files(&file, &IgnoreFile::default(), false)?;
@@ -192,8 +192,8 @@ impl Session {
 
     async fn script(&self, name: &str, content: String) -> Result<HostMount, Error> {
         let input = self.heredoc(name, content).await?;
-        let folder = input.own_folder.unwrap_or_default();
-        let source = folder.join(name);
+        let directory = input.own_directory.unwrap_or_default();
+        let source = directory.join(name);
         let file = source.clone();
         blocking(move || {
             use std::os::unix::fs::PermissionsExt;

@@ -14,8 +14,8 @@ use wsw_archive::Root;
 /// Tree that a copy or a mount comes from.
 #[derive(Debug, Clone)]
 pub(super) enum Origin {
-    /// Folder of this node.
-    Folder(PathBuf),
+    /// Directory of this node.
+    Directory(PathBuf),
     State(Box<State>),
 }
 
@@ -23,7 +23,7 @@ impl Origin {
     /// Files of a context belong to root, those of an image keep their owners.
     pub(super) fn ownership(&self) -> Ownership {
         match self {
-            Self::Folder(_) => Ownership::Root,
+            Self::Directory(_) => Ownership::Root,
             Self::State(_) => Ownership::Source,
         }
     }
@@ -38,11 +38,11 @@ pub(super) struct OpenOrigin {
 /// One source of a copy.
 #[derive(Debug, Clone)]
 pub(super) struct Input {
-    /// Folder that only this build uses; none for the origin of the instruction.
-    pub own_folder: Option<PathBuf>,
+    /// Directory that only this build uses; none for the origin of the instruction.
+    pub own_directory: Option<PathBuf>,
     pub pattern: String,
     pub is_download: bool,
-    /// Commit whose files are loaded into the own folder when they are needed.
+    /// Commit whose files are loaded into the own directory when they are needed.
     pub commit: Option<Commit>,
 }
 
@@ -50,11 +50,11 @@ impl Session {
     /// Finds what `--from` names; the build's context without it.
     pub(super) async fn origin(&mut self, from: &str) -> Result<Origin, Error> {
         if from.is_empty() {
-            return Ok(Origin::Folder(self.build.context.clone()));
+            return Ok(Origin::Directory(self.build.context.clone()));
         }
         let base = self.plan.source(from, self.stage, &self.build.options)?;
-        if let Base::Folder(folder) = base {
-            return Ok(Origin::Folder(folder));
+        if let Base::Directory(directory) = base {
+            return Ok(Origin::Directory(directory));
         }
         let platform = self
             .plan
@@ -67,8 +67,8 @@ impl Session {
 
     pub(super) async fn open_origin(&self, origin: &Origin) -> Result<OpenOrigin, Error> {
         match origin {
-            Origin::Folder(folder) => Ok(OpenOrigin {
-                tree: Root::open(folder)
+            Origin::Directory(directory) => Ok(OpenOrigin {
+                tree: Root::open(directory)
                     .map_err(|error| crate::files::at("open", "build context", error))?,
                 _files: None,
             }),
@@ -84,9 +84,9 @@ impl Session {
 
     /// Stores a heredoc as a file with its name.
     pub(super) async fn heredoc(&self, name: &str, content: String) -> Result<Input, Error> {
-        let folder = self.scratch.next_path();
-        let file = folder.join(safe_name(name)?);
-        let made = folder.clone();
+        let directory = self.scratch.next_path();
+        let file = directory.join(safe_name(name)?);
+        let made = directory.clone();
         blocking(move || {
             let written = std::fs::create_dir(&made).and_then(|()| std::fs::write(&file, content));
             written
@@ -95,7 +95,7 @@ impl Session {
         })
         .await?;
         Ok(Input {
-            own_folder: Some(folder),
+            own_directory: Some(directory),
             pattern: crate::glob::escaped(name),
             is_download: false,
             commit: None,
@@ -112,9 +112,9 @@ impl Session {
             "." | "/" => "__unnamed__",
             name => name,
         };
-        let folder = self.scratch.next_path();
-        let file = folder.join(safe_name(name)?);
-        std::fs::create_dir(&folder)
+        let directory = self.scratch.next_path();
+        let file = directory.join(safe_name(name)?);
+        std::fs::create_dir(&directory)
             .map_err(|error| crate::files::at("mkdir", "download", error))?;
         let downloaded = self.host.download(url, &file).await?;
         let (checksum, url) = (checksum.to_owned(), url.to_owned());
@@ -130,7 +130,7 @@ impl Session {
         })
         .await?;
         Ok(Input {
-            own_folder: Some(folder),
+            own_directory: Some(directory),
             pattern: crate::glob::escaped(name),
             is_download: true,
             commit: None,

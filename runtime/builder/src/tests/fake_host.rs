@@ -1,4 +1,4 @@
-//! Node for tests: each layer is a folder with all files up to it, and processes are a few words.
+//! Node for tests: each layer is a directory with all files up to it, and processes are a few words.
 
 use crate::files::{self, Ownership, Target};
 use crate::git::Repository;
@@ -21,7 +21,7 @@ use wsw_archive::Root;
 
 #[derive(Default)]
 struct Store {
-    folder: PathBuf,
+    directory: PathBuf,
     next: AtomicU64,
     kept: Mutex<BTreeMap<String, Vec<Layer>>>,
 }
@@ -38,7 +38,7 @@ pub(super) struct FakeHost {
 /// Copy of the files below, which a step changes.
 struct ChangedCopy {
     store: Arc<Store>,
-    folder: PathBuf,
+    directory: PathBuf,
     below: Vec<Layer>,
 }
 
@@ -50,14 +50,14 @@ impl Drop for Running<'_> {
     }
 }
 
-/// Names and contents of all files of a folder.
-fn list(folder: &Path) -> Vec<(String, Vec<u8>)> {
+/// Names and contents of all files of a directory.
+fn list(directory: &Path) -> Vec<(String, Vec<u8>)> {
     let mut all = Vec::new();
-    let mut waiting = vec![folder.to_owned()];
+    let mut waiting = vec![directory.to_owned()];
     while let Some(next) = waiting.pop() {
         for entry in fs::read_dir(&next).unwrap().flatten() {
             let path = entry.path();
-            let name = path.strip_prefix(folder).unwrap().display().to_string();
+            let name = path.strip_prefix(directory).unwrap().display().to_string();
             if path.is_dir() {
                 all.push((format!("{name}/"), Vec::new()));
                 waiting.push(path);
@@ -70,27 +70,27 @@ fn list(folder: &Path) -> Vec<(String, Vec<u8>)> {
     all
 }
 
-fn digest(folder: &Path) -> String {
+fn digest(directory: &Path) -> String {
     format!(
         "sha256:{}",
-        hex::encode(Sha256::digest(format!("{:?}", list(folder))))
+        hex::encode(Sha256::digest(format!("{:?}", list(directory))))
     )
 }
 
 impl Store {
-    fn folder_of(&self, layer: &Layer) -> PathBuf {
-        self.folder.join(&layer.digest)
+    fn directory_of(&self, layer: &Layer) -> PathBuf {
+        self.directory.join(&layer.digest)
     }
 
     fn copy(self: &Arc<Self>, layers: &[Layer]) -> ChangedCopy {
-        let folder = self
-            .folder
+        let directory = self
+            .directory
             .join(format!("new{}", self.next.fetch_add(1, Ordering::SeqCst)));
-        fs::create_dir_all(&folder).unwrap();
+        fs::create_dir_all(&directory).unwrap();
         if let Some(top) = layers.last() {
             let (from, to) = (
-                Root::open(&self.folder_of(top)).unwrap(),
-                Root::open(&folder).unwrap(),
+                Root::open(&self.directory_of(top)).unwrap(),
+                Root::open(&directory).unwrap(),
             );
             let target = Target {
                 tree: &to,
@@ -106,7 +106,7 @@ impl Store {
         }
         ChangedCopy {
             store: self.clone(),
-            folder,
+            directory,
             below: layers.to_vec(),
         }
     }
@@ -114,18 +114,18 @@ impl Store {
 
 impl Drop for ChangedCopy {
     fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.folder);
+        let _ = fs::remove_dir_all(&self.directory);
     }
 }
 
 #[async_trait]
 impl WrittenFiles for ChangedCopy {
     async fn keep(self: Box<Self>, key: &str) -> Result<Vec<Layer>, Error> {
-        let digest = digest(&self.folder);
+        let digest = digest(&self.directory);
         let mut layers = self.below.clone();
         let is_changed = match layers.last() {
             Some(last) => last.digest != digest,
-            None => !list(&self.folder).is_empty(),
+            None => !list(&self.directory).is_empty(),
         };
         if is_changed {
             let layer = Layer {
@@ -133,9 +133,9 @@ impl WrittenFiles for ChangedCopy {
                 digest,
                 size: 1,
             };
-            let place = self.store.folder_of(&layer);
+            let place = self.store.directory_of(&layer);
             if !place.exists() {
-                fs::rename(&self.folder, place).unwrap();
+                fs::rename(&self.directory, place).unwrap();
             }
             layers.push(layer);
         }
@@ -146,11 +146,11 @@ impl WrittenFiles for ChangedCopy {
 }
 
 impl FakeHost {
-    pub(super) fn new(folder: PathBuf) -> Self {
-        fs::create_dir_all(&folder).unwrap();
+    pub(super) fn new(directory: PathBuf) -> Self {
+        fs::create_dir_all(&directory).unwrap();
         Self {
             store: Arc::new(Store {
-                folder,
+                directory,
                 ..Store::default()
             }),
             images: Mutex::default(),
@@ -164,11 +164,11 @@ impl FakeHost {
         self.images.lock()[digest].config.clone()
     }
 
-    /// Names of an image's files without its folders.
+    /// Names of an image's files without its directories.
     pub(super) fn files(&self, digest: &str) -> Vec<String> {
         let images = self.images.lock();
         let top = images[digest].layers.last().unwrap();
-        let files = list(&self.store.folder_of(top)).into_iter();
+        let files = list(&self.store.directory_of(top)).into_iter();
         let names = files.map(|(name, _)| name);
         names.filter(|name| !name.ends_with('/')).collect()
     }
@@ -217,7 +217,7 @@ impl Host for FakeHost {
 
     async fn open(&self, layers: &[Layer]) -> Result<(OwnedFd, Box<dyn WrittenFiles>), Error> {
         let files = self.store.copy(layers);
-        let root = std::fs::File::open(&files.folder).unwrap().into();
+        let root = std::fs::File::open(&files.directory).unwrap().into();
         Ok((root, Box::new(files)))
     }
 
@@ -239,12 +239,14 @@ impl Host for FakeHost {
         for (name, value) in process.env.iter().filter_map(|line| line.split_once('=')) {
             command = command.replace(&format!("${name}"), value);
         }
-        let folder = files.folder.join(process.folder.trim_start_matches('/'));
+        let directory = files
+            .directory
+            .join(process.directory.trim_start_matches('/'));
         self.processes.lock().push(process);
         let words: Vec<&str> = command.split(' ').collect();
         let code = match words[..] {
             ["write", name, content] => {
-                fs::write(folder.join(name), content).unwrap();
+                fs::write(directory.join(name), content).unwrap();
                 0
             }
             ["exit", code] => code.parse().unwrap(),
@@ -302,16 +304,16 @@ impl Host for FakeHost {
         &self,
         repository: &Repository,
         commit: &str,
-        keeps_git_folder: bool,
-        folder: &Path,
+        keeps_git_directory: bool,
+        directory: &Path,
     ) -> Result<(), Error> {
         self.checkouts.fetch_add(1, Ordering::SeqCst);
-        fs::create_dir_all(folder.join("docs")).unwrap();
-        fs::write(folder.join("docs/page"), commit).unwrap();
-        fs::write(folder.join("url"), &repository.url).unwrap();
-        if keeps_git_folder {
-            fs::create_dir(folder.join(".git")).unwrap();
-            fs::write(folder.join(".git/HEAD"), commit).unwrap();
+        fs::create_dir_all(directory.join("docs")).unwrap();
+        fs::write(directory.join("docs/page"), commit).unwrap();
+        fs::write(directory.join("url"), &repository.url).unwrap();
+        if keeps_git_directory {
+            fs::create_dir(directory.join(".git")).unwrap();
+            fs::write(directory.join(".git/HEAD"), commit).unwrap();
         }
         Ok(())
     }

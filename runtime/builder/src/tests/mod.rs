@@ -1,4 +1,4 @@
-//! Whole builds on a node that keeps its layers as plain folders.
+//! Whole builds on a node that keeps its layers as plain directories.
 
 mod fake_host;
 
@@ -167,8 +167,10 @@ async fn cache_survives_restarts_until_it_is_pruned() {
     wsw_test_support::require!(Prerequisite::Root);
     let mut machine = Machine::start().await;
     machine.build(STAGES).await;
-    let folder = machine.dir.path().join("build");
-    machine.builder = Builder::open(folder, machine.host.clone()).await.unwrap();
+    let directory = machine.dir.path().join("build");
+    machine.builder = Builder::open(directory, machine.host.clone())
+        .await
+        .unwrap();
     assert!(machine.cached(STAGES).await[4]);
     let all = Prune {
         all: true,
@@ -227,7 +229,7 @@ async fn process_gets_arguments_mounts_and_secrets() {
     let secrets: Vec<&[u8]> = process.secrets.iter().map(|line| line.reveal()).collect();
     assert_eq!(secrets, [b"TOKEN=hidden"]);
     assert_eq!(
-        (process.folder.as_str(), process.user.as_str()),
+        (process.directory.as_str(), process.user.as_str()),
         ("/w", "web")
     );
     let mounts = format!("{:?}", process.mounts);

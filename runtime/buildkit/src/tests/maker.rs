@@ -1,6 +1,6 @@
 //! Builder of the tests: records what it gets, and ends as its test wants.
 
-use crate::{Files, Folder, ImageBuilder, Server};
+use crate::{Directory, Files, ImageBuilder, Server};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use std::net::IpAddr;
@@ -89,8 +89,8 @@ impl Drop for End<'_> {
     }
 }
 
-fn files(folder: &Path, name: &str, found: &mut Vec<(String, String)>) {
-    let mut entries: Vec<_> = std::fs::read_dir(folder.join(name))
+fn files(directory: &Path, name: &str, found: &mut Vec<(String, String)>) {
+    let mut entries: Vec<_> = std::fs::read_dir(directory.join(name))
         .unwrap()
         .map(|entry| entry.unwrap())
         .collect();
@@ -98,17 +98,17 @@ fn files(folder: &Path, name: &str, found: &mut Vec<(String, String)>) {
     for entry in entries {
         let path = format!("{name}{}", entry.file_name().to_string_lossy());
         if entry.path().is_dir() {
-            files(folder, &format!("{path}/"), found);
+            files(directory, &format!("{path}/"), found);
         } else {
             found.push((path, std::fs::read_to_string(entry.path()).unwrap()));
         }
     }
 }
 
-/// Opened folder, which is removed afterwards.
-struct TemporaryFolder(std::fs::File, #[allow(dead_code)] tempfile::TempDir);
+/// Opened directory, which is removed afterwards.
+struct TemporaryDirectory(std::fs::File, #[allow(dead_code)] tempfile::TempDir);
 
-impl AsFd for TemporaryFolder {
+impl AsFd for TemporaryDirectory {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.0.as_fd()
     }
@@ -124,21 +124,21 @@ impl ImageBuilder for Work {
         Some(IpAddr::from([172, 17, 0, 1]))
     }
 
-    fn new_folder(&self) -> Result<Folder, Error> {
+    fn new_directory(&self) -> Result<Directory, Error> {
         Ok(Arc::new(tempfile::tempdir().unwrap()))
     }
 
     async fn check_out(
         &self,
         repository: Repository,
-        _keeps_git_folder: bool,
+        _keeps_git_directory: bool,
         _client: Arc<dyn Client>,
-        folder: &Path,
+        directory: &Path,
     ) -> Result<PathBuf, Error> {
-        std::fs::create_dir(folder).unwrap();
-        std::fs::write(folder.join("Dockerfile"), "FROM repository\n").unwrap();
-        std::fs::write(folder.join("url"), repository.to_string()).unwrap();
-        Ok(folder.to_owned())
+        std::fs::create_dir(directory).unwrap();
+        std::fs::write(directory.join("Dockerfile"), "FROM repository\n").unwrap();
+        std::fs::write(directory.join("url"), repository.to_string()).unwrap();
+        Ok(directory.to_owned())
     }
 
     async fn build(
@@ -203,12 +203,12 @@ impl ImageBuilder for Work {
         progress: ProgressSender,
     ) -> Result<Files, Error> {
         self.build(build, client, progress).await?;
-        let folder = tempfile::tempdir().unwrap();
-        std::fs::create_dir(folder.path().join("bin")).unwrap();
-        std::fs::write(folder.path().join("bin/app"), "code").unwrap();
-        std::os::unix::fs::symlink("bin/app", folder.path().join("link")).unwrap();
-        let opened = std::fs::File::open(folder.path()).unwrap();
-        Ok(Box::new(TemporaryFolder(opened, folder)))
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::create_dir(directory.path().join("bin")).unwrap();
+        std::fs::write(directory.path().join("bin/app"), "code").unwrap();
+        std::os::unix::fs::symlink("bin/app", directory.path().join("link")).unwrap();
+        let opened = std::fs::File::open(directory.path()).unwrap();
+        Ok(Box::new(TemporaryDirectory(opened, directory)))
     }
 
     async fn records(&self) -> Result<Vec<Record>, Error> {

@@ -32,11 +32,11 @@ const CONTROL_SOLVE: &str = "/moby.buildkit.v1.Control/Solve";
 const CONTROL_STATUS: &str = "/moby.buildkit.v1.Control/Status";
 const SOLVE: &str = "/moby.buildkit.v1.frontend.LLBBridge/Solve";
 const RETURN: &str = "/moby.buildkit.v1.frontend.LLBBridge/Return";
-const GO_FOLDER: u32 = 1 << 31;
+const GO_DIRECTORY: u32 = 1 << 31;
 
 type RequestLog = Arc<Mutex<Vec<String>>>;
 
-/// Folder, path and content.
+/// Directory, path and content.
 type File = (&'static str, &'static str, &'static str);
 
 pub struct Flags {
@@ -251,7 +251,7 @@ async fn answer(files: &[File], target: &RequestLog, request: Request<Incoming>)
     }
 }
 
-/// Receives an archive, or a folder whose files it requests.
+/// Receives an archive, or a directory whose files it requests.
 async fn receive(mut messages: Messages, answers: mpsc::Sender<Bytes>, target: RequestLog) {
     let mut files = Vec::new();
     let mut archive = Vec::new();
@@ -314,7 +314,7 @@ fn select(files: &[File], headers: &HeaderMap) -> Vec<(&'static str, &'static st
             .map(|value| value.to_str().unwrap().to_owned())
             .collect()
     };
-    let (folder, only, exclude) = (
+    let (directory, only, exclude) = (
         values("dir-name"),
         values("followpaths"),
         values("exclude-patterns"),
@@ -325,7 +325,7 @@ fn select(files: &[File], headers: &HeaderMap) -> Vec<(&'static str, &'static st
     };
     files
         .iter()
-        .filter(|file| folder == [file.0])
+        .filter(|file| directory == [file.0])
         .filter(|file| only.is_empty() || only.iter().any(|one| one == file.1))
         .filter(|file| !exclude.iter().any(|pattern| matches(pattern, file.1)))
         .map(|file| (file.1, file.2))
@@ -340,10 +340,10 @@ async fn send(
 ) {
     let mut contents = Vec::new();
     for (path, content) in files {
-        let folder = path
+        let directory = path
             .rsplit_once('/')
-            .map(|(folder, _)| (folder, GO_FOLDER | 0o755, ""));
-        for (path, mode, content) in folder.into_iter().chain([(path, 0o644, content)]) {
+            .map(|(directory, _)| (directory, GO_DIRECTORY | 0o755, ""));
+        for (path, mode, content) in directory.into_iter().chain([(path, 0o644, content)]) {
             contents.push(content);
             let stat = Stat {
                 path: path.into(),

@@ -2,7 +2,7 @@
 //! for a client: `FileSend/DiffCopy`.
 //!
 //! Owns: the calls with their metadata, and the threads that write the files.
-//! Invariants: files are written only below the given folder; a transfer that is over its limits is
+//! Invariants: files are written only below the given directory; a transfer that is over its limits is
 //! ended, and its error names the limit.
 
 mod receive;
@@ -10,10 +10,10 @@ mod send;
 mod upload;
 
 pub use receive::{Limits, TransferSummary};
-pub use send::{send_archive, send_folder};
+pub use send::{send_archive, send_directory};
 pub use upload::unpack;
 
-use crate::Folder;
+use crate::Directory;
 use crate::grpc::{Channel, Code, Status, encode};
 use crate::messages::session::Packet;
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -31,7 +31,7 @@ const QUEUE: usize = 32;
 /// Files to transfer.
 #[derive(Debug, Clone, Copy)]
 pub struct Selection<'a> {
-    /// Name of a folder that the client offers.
+    /// Name of a directory that the client offers.
     pub source: &'a str,
     /// The only files to send, with the targets of links among them; empty for all files.
     pub only: &'a [String],
@@ -40,11 +40,11 @@ pub struct Selection<'a> {
     pub limits: Limits,
 }
 
-/// Transfers files into the folder `target`, which is created below `parent`.
+/// Transfers files into the directory `target`, which is created below `parent`.
 pub async fn fetch(
     channel: &Channel,
     selection: Selection<'_>,
-    parent: &Folder,
+    parent: &Directory,
     target: PathBuf,
 ) -> Result<TransferSummary, Status> {
     let metadata = metadata(selection)?;
@@ -53,10 +53,10 @@ pub async fn fetch(
     let (replies, sent) = mpsc::channel(WINDOW + 1);
     let (parent, limits) = (parent.clone(), selection.limits);
     let writer = tokio::task::spawn_blocking(move || -> Result<TransferSummary, String> {
-        // Keeps the folder as long as this thread writes to it.
+        // Keeps the directory as long as this thread writes to it.
         let _parent = parent;
         let tree = std::fs::create_dir(&target).and_then(|()| Root::open(&target));
-        let tree = tree.map_err(|error| format!("build folder: {error}"))?;
+        let tree = tree.map_err(|error| format!("build directory: {error}"))?;
         let mut receiver = Receiver::new(tree, limits);
         let mut answers = Vec::new();
         while let Some(packet) = received.blocking_recv() {

@@ -16,10 +16,10 @@ use wsw_archive::{Metadata, Root};
 pub const WINDOW: usize = 32;
 
 /// Bits of Go's file modes.
-pub(super) const GO_FOLDER: u32 = 1 << 31;
+pub(super) const GO_DIRECTORY: u32 = 1 << 31;
 pub(super) const GO_LINK: u32 = 1 << 27;
-/// All kinds of files but regular ones: folder, link, device, pipe, socket, irregular.
-const GO_KINDS: u32 = GO_FOLDER | GO_LINK | 1 << 26 | 1 << 25 | 1 << 24 | 1 << 21 | 1 << 19;
+/// All kinds of files but regular ones: directory, link, device, pipe, socket, irregular.
+const GO_KINDS: u32 = GO_DIRECTORY | GO_LINK | 1 << 26 | 1 << 25 | 1 << 24 | 1 << 21 | 1 << 19;
 const GO_SET_USER: u32 = 1 << 23;
 const GO_SET_GROUP: u32 = 1 << 22;
 const GO_STICKY: u32 = 1 << 20;
@@ -80,7 +80,7 @@ pub struct Receiver {
     wanted: VecDeque<FileRequest>,
     downloads: BTreeMap<u32, Download>,
     /// Their modes and times are set at the end, because new files change them.
-    folders: Vec<(String, ModeAndTime)>,
+    directories: Vec<(String, ModeAndTime)>,
     is_listed: bool,
     has_finished: bool,
     received: TransferSummary,
@@ -94,7 +94,7 @@ impl Receiver {
             next: 0,
             wanted: VecDeque::new(),
             downloads: BTreeMap::new(),
-            folders: Vec::new(),
+            directories: Vec::new(),
             is_listed: false,
             has_finished: false,
             received: TransferSummary::default(),
@@ -141,7 +141,7 @@ impl Receiver {
         }
         let id = self.next;
         self.next += 1;
-        if !matches!(stat.mode & GO_KINDS, 0 | GO_FOLDER | GO_LINK) {
+        if !matches!(stat.mode & GO_KINDS, 0 | GO_DIRECTORY | GO_LINK) {
             self.received.special_files += 1;
             return Ok(());
         }
@@ -161,9 +161,9 @@ impl Receiver {
         let attributes = attributes.filter(|(name, _)| name.starts_with("user."));
         let attributes = Metadata::default().with_attributes(attributes);
         match stat.mode & GO_KINDS {
-            GO_FOLDER => {
-                attributes.apply(child.create_folder(0o700)?)?;
-                self.folders.push((path, metadata));
+            GO_DIRECTORY => {
+                attributes.apply(child.create_directory(0o700)?)?;
+                self.directories.push((path, metadata));
             }
             GO_LINK => child.create_symlink(link, &metadata.into())?,
             _ if link.is_empty() => {
@@ -214,11 +214,11 @@ impl Receiver {
         Ok(())
     }
 
-    /// Completes the folders, the innermost first.
+    /// Completes the directories, the innermost first.
     fn end(&mut self) -> Result<TransferSummary, String> {
-        for (path, metadata) in self.folders.drain(..).rev() {
-            let folder = self.tree.folder(&path).map_err(|e| failed(&path, e))?;
-            let set = Metadata::from(metadata).apply(folder);
+        for (path, metadata) in self.directories.drain(..).rev() {
+            let directory = self.tree.directory(&path).map_err(|e| failed(&path, e))?;
+            let set = Metadata::from(metadata).apply(directory);
             set.map_err(|error| failed(&path, error))?;
         }
         Ok(self.received)
@@ -253,9 +253,9 @@ mod tests {
     };
 
     fn receiver() -> (tempfile::TempDir, Receiver) {
-        let folder = tempfile::tempdir().unwrap();
-        let tree = Root::open(folder.path()).unwrap();
-        (folder, Receiver::new(tree, LIMITS))
+        let directory = tempfile::tempdir().unwrap();
+        let tree = Root::open(directory.path()).unwrap();
+        (directory, Receiver::new(tree, LIMITS))
     }
 
     fn stat(path: &str, mode: u32, link: &str) -> Packet {
@@ -297,10 +297,10 @@ mod tests {
     }
 
     #[test]
-    fn receives_folders_files_and_links() {
-        let (folder, mut receiver) = receiver();
+    fn receives_directories_files_and_links() {
+        let (directory, mut receiver) = receiver();
         let listed = [
-            stat("bin", GO_FOLDER | 0o500, ""),
+            stat("bin", GO_DIRECTORY | 0o500, ""),
             stat("bin/run", GO_SET_USER | 0o750, ""),
             stat("bin/same", 0o750, "bin/run"),
             stat("link", GO_LINK | 0o777, "bin/run"),
@@ -320,24 +320,24 @@ mod tests {
         assert_eq!(end, Some(expected));
         for name in ["bin/run", "bin/same", "link"] {
             assert_eq!(
-                std::fs::read(folder.path().join(name)).unwrap(),
+                std::fs::read(directory.path().join(name)).unwrap(),
                 b"#!/bin/sh"
             );
         }
         let mode = |name| {
-            let status = std::fs::metadata(folder.path().join(name)).unwrap();
+            let status = std::fs::metadata(directory.path().join(name)).unwrap();
             status.permissions().mode() & 0o7777
         };
         assert_eq!((mode("bin"), mode("bin/same")), (0o500, 0o4750));
-        assert!(!folder.path().join("socket").exists());
+        assert!(!directory.path().join("socket").exists());
         // Other users than root could not remove the files otherwise.
         let writable = std::fs::Permissions::from_mode(0o700);
-        std::fs::set_permissions(folder.path().join("bin"), writable).unwrap();
+        std::fs::set_permissions(directory.path().join("bin"), writable).unwrap();
     }
 
     #[test]
     fn requests_few_files_at_a_time() {
-        let (_folder, mut receiver) = receiver();
+        let (_directory, mut receiver) = receiver();
         let files = WINDOW as u32 + 2;
         let mut listed: Vec<_> = (0..files)
             .map(|id| stat(&format!("{id}"), 0o644, ""))
@@ -349,8 +349,8 @@ mod tests {
     }
 
     #[test]
-    fn accepts_an_empty_folder() {
-        let (_folder, mut receiver) = receiver();
+    fn accepts_an_empty_directory() {
+        let (_directory, mut receiver) = receiver();
         let replies = pass(&mut receiver, &[Packet::default()]).unwrap();
         assert_eq!(replies, [(Packet::FINISH, 0)]);
         let end = receiver.handle(finish(), &mut Vec::new());
@@ -373,18 +373,18 @@ mod tests {
             (&[file.clone(), data(0, large)], "more than 1000 bytes"),
             (&[file.clone(), file.clone()], "\"a\""),
             (&[stat("../a", 0o644, "")], "\"../a\""),
-            (&[stat("/a/b", GO_FOLDER, "")], "\"/a/b\""),
+            (&[stat("/a/b", GO_DIRECTORY, "")], "\"/a/b\""),
             (&[stat("a", 0o644, "/etc/passwd")], "\"a\""),
             (&[Packet::default(), file], "after the end"),
         ];
         for (packets, text) in cases {
-            let (_folder, mut receiver) = receiver();
+            let (_directory, mut receiver) = receiver();
             let error = pass(&mut receiver, packets).unwrap_err();
             assert!(error.contains(text), "{error}");
         }
-        let (_folder, mut receiver) = receiver();
+        let (_directory, mut receiver) = receiver();
         let many: Vec<_> = (0..=LIMITS.files)
-            .map(|id| stat(&format!("{id}"), GO_FOLDER | 0o755, ""))
+            .map(|id| stat(&format!("{id}"), GO_DIRECTORY | 0o755, ""))
             .collect();
         let error = pass(&mut receiver, &many).unwrap_err();
         assert_eq!(error, "more than 100 files");

@@ -1,9 +1,9 @@
 //! Files of a finished build on their way to the client: `--output type=local` and `type=tar`.
 //!
 //! Owns: the list of files, and their content as the client asks for it.
-//! Invariant: only files, folders and symbolic links are listed; none is followed.
+//! Invariant: only files, directories and symbolic links are listed; none is followed.
 
-use super::receive::{GO_FOLDER, GO_LINK, go_mode};
+use super::receive::{GO_DIRECTORY, GO_LINK, go_mode};
 use crate::Files;
 use crate::grpc::{Channel, Code, Status, encode};
 use crate::messages::session::{Packet, Piece, Stat};
@@ -26,7 +26,7 @@ const FILE_SEND: &str = "/moby.filesync.v1.FileSend/DiffCopy";
 const QUEUE: usize = 16;
 /// Content of a file in one message, as BuildKit sends it.
 const PIECE: usize = 32 << 10;
-/// Folders within each other, as many as an archive of them may have.
+/// Directories within each other, as many as an archive of them may have.
 const MAX_DEPTH: usize = 512;
 
 type Frames = mpsc::Sender<Bytes>;
@@ -64,8 +64,8 @@ pub async fn send_archive(channel: &Channel, files: Files) -> Result<u64, Status
     join(sent.await, packing).await
 }
 
-/// Sends all files to a folder of the client. Returns the size of their content.
-pub async fn send_folder(channel: &Channel, files: Files) -> Result<u64, Status> {
+/// Sends all files to a directory of the client. Returns the size of their content.
+pub async fn send_directory(channel: &Channel, files: Files) -> Result<u64, Status> {
     let (frames, queue) = mpsc::channel(QUEUE);
     let (requests, asked) = mpsc::channel(QUEUE);
     let sending = tokio::task::spawn_blocking(move || {
@@ -137,9 +137,9 @@ fn send(frames: &Frames, frame: Bytes) -> io::Result<()> {
     frames.blocking_send(frame).map_err(gone)
 }
 
-/// Returns the sorted names in a folder.
-fn names(folder: &Path) -> io::Result<Vec<OsString>> {
-    let entries = fs::read_dir(folder)?;
+/// Returns the sorted names in a directory.
+fn names(directory: &Path) -> io::Result<Vec<OsString>> {
+    let entries = fs::read_dir(directory)?;
     let mut names = entries
         .map(|entry| entry.map(|entry| entry.file_name()))
         .collect::<io::Result<Vec<_>>>()?;
@@ -147,24 +147,24 @@ fn names(folder: &Path) -> io::Result<Vec<OsString>> {
     Ok(names)
 }
 
-/// Lists a folder's content in the protocol's order: each folder before its files, by name.
+/// Lists a directory's content in the protocol's order: each directory before its files, by name.
 fn list(
     root: &Path,
-    folder: &Path,
+    directory: &Path,
     depth: usize,
     listed: &mut Vec<(PathBuf, Stat)>,
 ) -> io::Result<()> {
     if depth == MAX_DEPTH {
-        let text = format!("more than {MAX_DEPTH} folders within each other");
+        let text = format!("more than {MAX_DEPTH} directories within each other");
         return Err(io::Error::other(text));
     }
-    for name in names(&root.join(folder))? {
-        let path = folder.join(name);
+    for name in names(&root.join(directory))? {
+        let path = directory.join(name);
         let status = fs::symlink_metadata(root.join(&path))?;
         let (kind, link) = if status.is_symlink() {
             (GO_LINK, fs::read_link(root.join(&path))?)
         } else if status.is_dir() {
-            (GO_FOLDER, PathBuf::new())
+            (GO_DIRECTORY, PathBuf::new())
         } else if status.is_file() {
             (0, PathBuf::new())
         } else {

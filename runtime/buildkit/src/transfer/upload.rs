@@ -1,6 +1,6 @@
 //! Archive from the standard input of a client: `docker build - < context.tar`.
 
-use crate::Folder;
+use crate::Directory;
 use crate::grpc::{Channel, Code, Status};
 use crate::messages::session::Piece;
 use bytes::{Buf, Bytes};
@@ -15,11 +15,11 @@ const PULL: &str = "/moby.upload.v1.Upload/Pull";
 /// Pieces that are not unpacked yet; clients send at most 3 MiB in each.
 const QUEUE: usize = 4;
 
-/// Unpacks an archive into the folder `target`, which is created below `parent`. Returns its size.
+/// Unpacks an archive into the directory `target`, which is created below `parent`. Returns its size.
 pub async fn unpack(
     channel: &Channel,
     path: &str,
-    parent: &Folder,
+    parent: &Directory,
     target: PathBuf,
 ) -> Result<u64, Status> {
     let invalid = |_| Status::failed("the name of the archive is not valid");
@@ -28,9 +28,9 @@ pub async fn unpack(
     let (sender, receiver) = mpsc::channel(QUEUE);
     let parent = parent.clone();
     let writer = tokio::task::spawn_blocking(move || {
-        // Keeps the folder as long as this thread writes to it.
+        // Keeps the directory as long as this thread writes to it.
         let _parent = parent;
-        std::fs::create_dir(&target).map_err(|error| format!("build folder: {error}"))?;
+        std::fs::create_dir(&target).map_err(|error| format!("build directory: {error}"))?;
         let archive = Archive {
             receiver,
             piece: Bytes::new(),

@@ -262,19 +262,19 @@ mod tests {
 
     #[test]
     fn hosts_follow_the_networks() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join(HOSTS);
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(HOSTS);
         std::fs::write(&path, "127.0.0.1\tlocalhost\n").unwrap();
         let mut joined = joined();
         let first = joined.own_lines();
-        replace_lines(folder.path(), &[], &first).unwrap();
+        replace_lines(directory.path(), &[], &first).unwrap();
         let text = std::fs::read_to_string(&path).unwrap();
         assert!(text.ends_with("172.18.0.8\tprimary\n172.17.0.5\tprimary\n172.18.0.9\tprimary\n"));
         std::fs::write(&path, text + "1.2.3.4\town\n").unwrap();
         joined.members.remove(0);
         let link = link_line(Ipv4Addr::new(172, 17, 0, 7), "sql", &joined);
         replace_lines(
-            folder.path(),
+            directory.path(),
             &first,
             &[joined.own_lines(), vec![link]].concat(),
         )
@@ -287,9 +287,9 @@ mod tests {
 
     #[test]
     fn records_are_read_again() {
-        let folder = tempfile::tempdir().unwrap();
-        assert_eq!(ContainerRecord::read(folder.path()), None);
-        joined().write(folder.path()).unwrap();
-        assert_eq!(ContainerRecord::read(folder.path()), Some(joined()));
+        let directory = tempfile::tempdir().unwrap();
+        assert_eq!(ContainerRecord::read(directory.path()), None);
+        joined().write(directory.path()).unwrap();
+        assert_eq!(ContainerRecord::read(directory.path()), Some(joined()));
     }
 }

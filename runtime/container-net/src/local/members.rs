@@ -18,7 +18,7 @@ use wsw_api::standalone::{Endpoint, LocalNetwork};
 use wsw_api::{NetworkId, TaskId};
 
 impl LocalNetworks {
-    /// Registers a container before its first place. `bundle` is the folder of its files, `namespace`
+    /// Registers a container before its first place. `bundle` is the directory of its files, `namespace`
     /// that of its network.
     pub fn begin(
         &self,

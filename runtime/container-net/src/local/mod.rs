@@ -55,7 +55,7 @@ const MAX_NETWORKS: usize = 1_000;
 pub struct LocalNetworks {
     /// Digits of the data root.
     id: String,
-    folder: PathBuf,
+    directory: PathBuf,
     firewall: Arc<Firewall>,
     pools: Vec<Pool>,
     router: Arc<Router>,
@@ -114,8 +114,8 @@ impl LocalNetworks {
         pools: Vec<Pool>,
         router: Arc<Router>,
     ) -> Result<Self> {
-        let folder = data.join("networks");
-        let networks = store::read(&folder)?.into_iter();
+        let directory = data.join("networks");
+        let networks = store::read(&directory)?.into_iter();
         let networks = networks.map(|network| (network.id, Arc::new(network)));
         let state = State {
             networks: networks.collect(),
@@ -123,7 +123,7 @@ impl LocalNetworks {
         };
         Ok(Self {
             id: id.to_owned(),
-            folder,
+            directory,
             firewall,
             pools,
             router,
@@ -231,13 +231,13 @@ impl LocalNetworks {
         }
         let network = Arc::new(self.plan(id, created, spec)?);
         // The record first: a daemon that is killed here leaves no bridge without a network.
-        let made = store::write(&self.folder, &network).and_then(|()| {
+        let made = store::write(&self.directory, &network).and_then(|()| {
             links::make_bridge(&network)
                 .map_err(|e| failed(format_args!("create {}", network.link), &e))
         });
         if let Err(error) = made {
             let _ = self.remove_link(&network);
-            let _ = store::remove(&self.folder, id);
+            let _ = store::remove(&self.directory, id);
             return Err(error);
         }
         let mut state = self.lock();
@@ -288,7 +288,7 @@ impl LocalNetworks {
         // The record last: an interrupted removal can be repeated.
         self.remove_link(&network)
             .map_err(|e| failed("remove a bridge", &e))?;
-        store::remove(&self.folder, id)?;
+        store::remove(&self.directory, id)?;
         {
             let mut state = self.lock();
             state.networks.remove(&id);

@@ -12,18 +12,18 @@ use wsw_archive::files;
 const MAX_FILE: u64 = 4 << 20;
 const EXTENSION: &str = "json";
 
-fn path(folder: &Path, id: NetworkId) -> PathBuf {
-    folder.join(format!("{id}.{EXTENSION}"))
+fn path(directory: &Path, id: NetworkId) -> PathBuf {
+    directory.join(format!("{id}.{EXTENSION}"))
 }
 
-/// Reads all networks; none without the folder.
-pub(super) fn read(folder: &Path) -> Result<Vec<LocalNetwork>> {
-    if !folder.exists() {
+/// Reads all networks; none without the directory.
+pub(super) fn read(directory: &Path) -> Result<Vec<LocalNetwork>> {
+    if !directory.exists() {
         return Ok(Vec::new());
     }
-    files::sweep_temporary(folder);
-    let entries = std::fs::read_dir(folder)
-        .map_err(|e| Error::io(format_args!("read {}", folder.display()), &e))?;
+    files::sweep_temporary(directory);
+    let entries = std::fs::read_dir(directory)
+        .map_err(|e| Error::io(format_args!("read {}", directory.display()), &e))?;
     let paths = entries.flatten().map(|entry| entry.path());
     let documents = paths.filter(|path| path.extension().is_some_and(|ext| ext == EXTENSION));
     Ok(documents.filter_map(|path| read_one(&path)).collect())
@@ -43,9 +43,9 @@ fn read_one(path: &Path) -> Option<LocalNetwork> {
 }
 
 /// Writes a network durably.
-pub(super) fn write(folder: &Path, network: &LocalNetwork) -> Result<()> {
-    files::folder(folder, 0o700)?;
-    let path = path(folder, network.id);
+pub(super) fn write(directory: &Path, network: &LocalNetwork) -> Result<()> {
+    files::directory(directory, 0o700)?;
+    let path = path(directory, network.id);
     let bytes = serde_json::to_vec(network)
         .map_err(|error| Error::Invalid(format!("network {}: {error}", network.name())))?;
     files::write_synced(&path, &bytes, 0o600)
@@ -53,9 +53,9 @@ pub(super) fn write(folder: &Path, network: &LocalNetwork) -> Result<()> {
 }
 
 /// Removes the file of a network.
-pub(super) fn remove(folder: &Path, id: NetworkId) -> Result<()> {
-    let path = path(folder, id);
+pub(super) fn remove(directory: &Path, id: NetworkId) -> Result<()> {
+    let path = path(directory, id);
     files::remove(&path)
-        .and_then(|()| files::sync_folder(folder))
+        .and_then(|()| files::sync_directory(directory))
         .map_err(|e| Error::io(format_args!("remove {}", path.display()), &e))
 }

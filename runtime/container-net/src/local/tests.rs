@@ -20,13 +20,13 @@ const PORT: u16 = 80;
 const LIMIT: Duration = Duration::from_secs(10);
 
 struct Node {
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
     networks: LocalNetworks,
 }
 
 impl Drop for Node {
     fn drop(&mut self) {
-        for entry in std::fs::read_dir(self.folder.path()).unwrap().flatten() {
+        for entry in std::fs::read_dir(self.directory.path()).unwrap().flatten() {
             if namespace::exists(&entry.path()) {
                 let _ = namespace::remove(&entry.path());
             }
@@ -36,10 +36,17 @@ impl Drop for Node {
 
 const ID: &str = "0123456789ab";
 
-fn open(folder: &Path, id: &str) -> LocalNetworks {
+fn open(directory: &Path, id: &str) -> LocalNetworks {
     let shim = Shim::start(CONTRACT, Vec::new()).client();
-    let router = Router::open(folder.join("net"), None, shim, &ShimState::default());
-    LocalNetworks::open(folder, id, Firewall::new(id, folder), Vec::new(), router).unwrap()
+    let router = Router::open(directory.join("net"), None, shim, &ShimState::default());
+    LocalNetworks::open(
+        directory,
+        id,
+        Firewall::new(id, directory),
+        Vec::new(),
+        router,
+    )
+    .unwrap()
 }
 
 fn spec(name: &str, subnet: &str) -> NetworkSpec {
@@ -78,10 +85,13 @@ impl Node {
     }
 
     fn run_with(id: &str, test: impl FnOnce(&Self) + Send + 'static) {
-        let folder = tempfile::tempdir().unwrap();
-        let networks = open(folder.path(), id);
-        let node = Self { folder, networks };
-        let path = node.folder.path().join("node");
+        let directory = tempfile::tempdir().unwrap();
+        let networks = open(directory.path(), id);
+        let node = Self {
+            directory,
+            networks,
+        };
+        let path = node.directory.path().join("node");
         drop(namespace::make(&path).unwrap());
         namespace::enter(&path, move || {
             test(&node);
@@ -98,7 +108,7 @@ impl Node {
     /// Starts a container without any network.
     fn container(&self, number: u8, name: &str) -> TaskId {
         let task = TaskId::from_bytes([number; 16]);
-        let bundle = self.folder.path().join(format!("bundle{number}"));
+        let bundle = self.directory.path().join(format!("bundle{number}"));
         std::fs::create_dir(&bundle).unwrap();
         std::fs::write(bundle.join("hosts"), "127.0.0.1\tlocalhost\n").unwrap();
         let path = self.namespace(task);
@@ -114,7 +124,7 @@ impl Node {
     }
 
     fn namespace(&self, task: TaskId) -> PathBuf {
-        self.folder.path().join(format!("container-{task}"))
+        self.directory.path().join(format!("container-{task}"))
     }
 
     fn join(&self, task: TaskId, endpoint: &Endpoint) -> Ipv4Addr {
@@ -223,7 +233,7 @@ async fn networks_survive_a_boot() {
     Node::run(|node| {
         let network = node.create(1, spec("front", "10.7.0.0/24"));
         links::remove_bridge(&network).unwrap();
-        let again = store::read(&node.networks.folder).unwrap();
+        let again = store::read(&node.networks.directory).unwrap();
         assert_eq!(again, [LocalNetwork::clone(&network)]);
         node.networks.restore();
         assert!(links::exists(&network.link).unwrap());
@@ -305,7 +315,8 @@ async fn links_follow_the_address_of_their_target() {
             };
             node.join(web, &endpoint);
         }
-        let hosts = || std::fs::read_to_string(node.folder.path().join("bundle1/hosts")).unwrap();
+        let hosts =
+            || std::fs::read_to_string(node.directory.path().join("bundle1/hosts")).unwrap();
         assert!(!hosts().contains("sql"));
         let db = node.container(2, "db");
         node.join(db, &Endpoint::on("back"));

@@ -204,8 +204,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_missing_answer_ends_the_connection() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("shim.sock");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("shim.sock");
         let kind = SocketType::SEQPACKET;
         let silent = rustix::net::socket(AddressFamily::UNIX, kind, None).unwrap();
         rustix::net::bind(&silent, &SocketAddrUnix::new(&path).unwrap()).unwrap();

@@ -75,12 +75,12 @@ struct Running {
 }
 
 impl NetShim {
-    /// `folder` is `<exec root>/net`. Starts nothing.
-    pub fn new(program: Arc<Program>, user: Option<User>, folder: PathBuf) -> Arc<Self> {
+    /// `directory` is `<exec root>/net`. Starts nothing.
+    pub fn new(program: Arc<Program>, user: Option<User>, directory: PathBuf) -> Arc<Self> {
         Arc::new_cyclic(|me| Self {
             program,
             user,
-            place: Place { folder },
+            place: Place { directory },
             slot: tokio::sync::Mutex::default(),
             process: watch::Sender::new(0),
             me: me.clone(),

@@ -1,6 +1,6 @@
 //! Starts the net shim's process.
 //!
-//! Owns: its folder, its arguments, and the wait until it listens.
+//! Owns: its directory, its arguments, and the wait until it listens.
 
 use super::client::Control;
 use crate::kernel::namespace;
@@ -23,20 +23,20 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_m
 #[derive(Debug, Clone)]
 pub(super) struct Place {
     /// `<exec root>/net`
-    pub folder: PathBuf,
+    pub directory: PathBuf,
 }
 
 impl Place {
     pub(super) fn socket(&self) -> PathBuf {
-        self.folder.join(SOCKET)
+        self.directory.join(SOCKET)
     }
 
     pub(super) fn handover(&self) -> PathBuf {
-        self.folder.join(format!("{SOCKET}{HANDOVER_SUFFIX}"))
+        self.directory.join(format!("{SOCKET}{HANDOVER_SUFFIX}"))
     }
 
     fn log(&self) -> PathBuf {
-        self.folder.join("shim.log")
+        self.directory.join("shim.log")
     }
 
     /// Last lines of the log, for an error text.
@@ -46,7 +46,7 @@ impl Place {
 
     /// Path of the router namespace.
     fn router(&self) -> PathBuf {
-        self.folder.join("router")
+        self.directory.join("router")
     }
 
     pub(super) fn remove_sockets(&self) {
@@ -65,7 +65,7 @@ pub(super) async fn start(
 ) -> Result<(Control, Process)> {
     let own = place.clone();
     files::blocking(move || -> Result<()> {
-        files::folder(&own.folder, 0o700)?;
+        files::directory(&own.directory, 0o700)?;
         own.remove_sockets();
         let _ = files::remove(&own.log());
         namespace::ensure(&own.router())
@@ -101,7 +101,7 @@ fn spawn(program: &Program, user: Option<User>, place: &Place) -> Result<Process
     let mut command = program.command(SUBCOMMAND, None, None);
     command
         .arg("--folder")
-        .arg(&place.folder)
+        .arg(&place.directory)
         .arg("--router")
         .arg(place.router());
     if let Some(User { uid, gid }) = user {

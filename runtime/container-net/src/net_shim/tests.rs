@@ -39,7 +39,7 @@ pub(crate) struct Shim {
     state: Arc<Mutex<State>>,
     commands: Arc<Mutex<Vec<Command>>>,
     connections: Arc<Mutex<Vec<Arc<OwnedFd>>>>,
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
 }
 
 impl Shim {
@@ -53,7 +53,7 @@ impl Shim {
             state: Arc::new(Mutex::new(state)),
             commands: Arc::default(),
             connections: Arc::default(),
-            folder: tempfile::tempdir().unwrap(),
+            directory: tempfile::tempdir().unwrap(),
         };
         shim.open();
         shim
@@ -99,7 +99,7 @@ impl Shim {
         let kind = SocketType::SEQPACKET;
         let flags = SocketFlags::CLOEXEC;
         let socket = rustix::net::socket_with(AddressFamily::UNIX, kind, flags, None).unwrap();
-        let path = SocketAddrUnix::new(self.folder.path().join(name)).unwrap();
+        let path = SocketAddrUnix::new(self.directory.path().join(name)).unwrap();
         rustix::net::bind(&socket, &path).unwrap();
         rustix::net::listen(&socket, 16).unwrap();
         let (answer, connections) = (Arc::new(answer), self.connections.clone());
@@ -133,7 +133,7 @@ impl Shim {
     pub(crate) fn client(&self) -> Arc<NetShim> {
         // No test starts a process.
         let program = Program::script(Path::new("/nonexistent"));
-        NetShim::new(Arc::new(program), None, self.folder.path().to_owned())
+        NetShim::new(Arc::new(program), None, self.directory.path().to_owned())
     }
 
     /// Commands since the last call, without questions for the state.

@@ -13,15 +13,15 @@ fn task(number: u16) -> TaskId {
 
 /// Runs a test in a network namespace of its own, which stands for the node.
 fn on_node(test: impl FnOnce(&Network) + Send + 'static) {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let network = Network::open(
-        folder.path(),
+        directory.path(),
         "0123456789ab",
         Vec::new(),
         &Default::default(),
     )
     .unwrap();
-    let node = folder.path().join("node");
+    let node = directory.path().join("node");
     drop(namespace::make(&node).unwrap());
     let tested = namespace::enter(&node, move || {
         test(&network);
@@ -94,16 +94,21 @@ fn links_of_earlier_versions_are_adopted() {
 #[tokio::test]
 async fn internal_containers_never_join_the_bridge() {
     require!(Root);
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let network = Network::open(
-        folder.path(),
+        directory.path(),
         "0123456789ab",
         Vec::new(),
         &Default::default(),
     )
     .unwrap();
     let shim = Shim::start(CONTRACT, Vec::new()).client();
-    let router = Router::open(folder.path().join("net"), None, shim, &ShimState::default());
+    let router = Router::open(
+        directory.path().join("net"),
+        None,
+        shim,
+        &ShimState::default(),
+    );
     let task = task(1);
     // As on a node without overlay networks.
     let links = Attachments::default();

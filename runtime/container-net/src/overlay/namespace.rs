@@ -59,9 +59,9 @@ static MAKING: Mutex<()> = Mutex::new(());
 /// Prepares the router namespace for containers. A second call changes nothing. Blocking.
 pub(super) fn prepare_router(path: &Path) -> Result<()> {
     let _making = MAKING.lock();
-    // The folder of the net shim, which may not have started yet.
-    if let Some(folder) = path.parent() {
-        files::folder(folder, 0o700)?;
+    // The directory of the net shim, which may not have started yet.
+    if let Some(directory) = path.parent() {
+        files::directory(directory, 0o700)?;
     }
     namespace::ensure(path)
         .and_then(|()| namespace::enter(path, configure))

@@ -28,7 +28,7 @@ use wsw_api::runtime::{Error, Result};
 use wsw_api::{NetworkId, NodeId, TaskId};
 use wsw_archive::files;
 
-/// Namespace in the folder of the net shim.
+/// Namespace in the directory of the net shim.
 const NAMESPACE: &str = "router";
 /// Time limit for the rules and names of a new container: a first load of the largest table takes
 /// some seconds on a busy machine.
@@ -37,7 +37,7 @@ const READY_LIMIT: Duration = Duration::from_secs(30);
 /// See the module's documentation.
 pub struct Router {
     /// `<exec root>/net`
-    pub(super) folder: PathBuf,
+    pub(super) directory: PathBuf,
     pub(super) namespace: PathBuf,
     pub(super) shim: Arc<NetShim>,
     state: Mutex<State>,
@@ -53,16 +53,16 @@ pub struct Router {
 }
 
 impl Router {
-    /// Opens the overlay networks. `folder` is that of the net shim, `adopted` the state of one that
+    /// Opens the overlay networks. `directory` is that of the net shim, `adopted` the state of one that
     /// an earlier daemon process started.
     pub fn open(
-        folder: PathBuf,
+        directory: PathBuf,
         node: Option<NodeId>,
         shim: Arc<NetShim>,
         adopted: &ShimState,
     ) -> Arc<Self> {
-        let namespace = folder.join(NAMESPACE);
-        let shared_port = shim_record::shared_port(&folder, adopted);
+        let namespace = directory.join(NAMESPACE);
+        let shared_port = shim_record::shared_port(&directory, adopted);
         let kernel = Kernel::new(namespaces::exists(&namespace), shared_port, adopted);
         let is_earlier_version = adopted.contract != 0 && adopted.bypass.is_none();
         let state = State {
@@ -80,7 +80,7 @@ impl Router {
             ..State::default()
         };
         let router = Arc::new(Self {
-            folder,
+            directory,
             namespace,
             shim,
             state: Mutex::new(state),
@@ -203,7 +203,7 @@ impl Router {
         self.shim.close().await;
         let (namespace, port) = (
             self.namespace.clone(),
-            self.folder.join(shim_record::PORT_FILE),
+            self.directory.join(shim_record::PORT_FILE),
         );
         let removed = files::blocking(move || {
             namespaces::remove(&namespace)

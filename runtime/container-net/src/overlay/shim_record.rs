@@ -42,9 +42,9 @@ pub(super) struct ShimRecord {
 }
 
 /// Node and address of the port that an adopted net shim shares; none if it shares none.
-pub(super) fn shared_port(folder: &Path, adopted: &ShimState) -> Option<(NodeId, SocketAddr)> {
+pub(super) fn shared_port(directory: &Path, adopted: &ShimState) -> Option<(NodeId, SocketAddr)> {
     let node = adopted.carries?;
-    let text = std::fs::read_to_string(folder.join(PORT_FILE)).ok()?;
+    let text = std::fs::read_to_string(directory.join(PORT_FILE)).ok()?;
     let (noted, addr) = text.trim().split_once(' ')?;
     let addr = addr.parse().ok()?;
     (noted == node.to_string()).then_some((node, addr))
@@ -182,7 +182,7 @@ impl ShimRecord {
             return Ok(());
         }
         let namespace = router.namespace.clone();
-        let path = router.folder.join(PORT_FILE);
+        let path = router.directory.join(PORT_FILE);
         let opened = files::blocking(move || -> io::Result<_> {
             // A node without overlay networks has not done that yet.
             prepare_router(&namespace).map_err(io::Error::other)?;

@@ -30,7 +30,7 @@ const LIMIT: Duration = Duration::from_secs(20);
 
 /// A node with containers.
 struct Node {
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
     networks: Vec<Arc<NetworkRow>>,
     table: Table,
     containers: Containers,
@@ -40,7 +40,7 @@ struct Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        for entry in std::fs::read_dir(self.folder.path()).unwrap().flatten() {
+        for entry in std::fs::read_dir(self.directory.path()).unwrap().flatten() {
             let _ = namespaces::remove(&entry.path());
         }
     }
@@ -50,7 +50,7 @@ impl Node {
     /// A node with network 10.0.1.0/24 and service 3.
     fn new() -> Self {
         let node = Self {
-            folder: tempfile::tempdir().unwrap(),
+            directory: tempfile::tempdir().unwrap(),
             networks: vec![network(), numbered(2)],
             table: Table::default(),
             containers: Containers::new(),
@@ -73,12 +73,12 @@ impl Node {
     }
 
     fn router(&self) -> PathBuf {
-        self.folder.path().join("router")
+        self.directory.path().join("router")
     }
 
     /// Connects a container that runs a task of service 3.
     fn connect(&mut self, number: u8, network: &Arc<NetworkRow>, address: Ipv4Addr) -> PathBuf {
-        let path = self.folder.path().join(format!("c{number}"));
+        let path = self.directory.path().join(format!("c{number}"));
         let inside = namespaces::make(&path).unwrap();
         inside.up(1).unwrap();
         let attachments = Attachments {

@@ -13,8 +13,8 @@ use wsw_api::shim::HandoverOutcome;
 async fn adopted(shim: &Shim) -> Arc<Services> {
     let client = shim.client();
     let state = client.adopt().await.unwrap();
-    let folder = tempfile::tempdir().unwrap();
-    let network = Network::open(folder.path(), "test", Vec::new(), &Default::default()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let network = Network::open(directory.path(), "test", Vec::new(), &Default::default()).unwrap();
     Services::new(client, Ports::new(&network, 0, false, &[]), &state.targets)
 }
 

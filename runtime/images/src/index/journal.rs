@@ -85,7 +85,7 @@ impl IndexFiles {
         let bytes = index.write(&self.directory.join(INDEX))?;
         if self.has_journal {
             files::remove(&self.directory.join(JOURNAL))
-                .and_then(|()| files::sync_folder(&self.directory))
+                .and_then(|()| files::sync_directory(&self.directory))
                 .map_err(|e| Error::io("remove the journal of the image index", &e))?;
             self.has_journal = false;
         }
@@ -130,7 +130,7 @@ impl IndexFiles {
         file.write_all(&line)?;
         file.sync_data()?;
         if !existed {
-            files::sync_folder(&self.directory)?;
+            files::sync_directory(&self.directory)?;
         }
         Ok(true)
     }

@@ -369,8 +369,8 @@ mod tests {
             "module_digest":"sha256:m","entrypoint":["/a"],"cmd":["b"],"env":["C=d"],"working_dir":"/","manifest_media_type":"t","manifest_size":9,"layers":["sha256:l"]"#;
         let later = r#","repo_digests":["a@sha256:i"],"config_digest":"sha256:c","diff_ids":["sha256:d"],"author":"me","user":"1","stop_signal":"SIGINT","volumes":["/v"],
             "healthcheck":{"test":["CMD","true"],"interval":1,"timeout":2,"start_period":3,"start_interval":4,"retries":5},"shell":["sh"],"tagged_at":8"#;
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("index.json");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("index.json");
         let read = |more: &str, version: u32| {
             let image = format!(r#"{{"image":{early}{more}}},"blobs":["sha256:l"]}}"#);
             std::fs::write(&path, format!(r#"{{"version":{version},"names":{{"docker.io/library/app:1":"sha256:i"}},"images":{{"sha256:i":{image}}}}}"#))

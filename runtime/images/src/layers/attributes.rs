@@ -1,4 +1,4 @@
-//! Extended attributes of files in an overlay's writable folder.
+//! Extended attributes of files in an overlay's writable directory.
 //!
 //! Invariant: files are read through handles, so no link is followed.
 
@@ -7,9 +7,9 @@ pub(super) use wsw_archive::kept_attributes as kept;
 
 /// Linux's own attribute of programs, the only one outside of `user.` that a layer keeps.
 pub(super) const CAPABILITY: &str = "security.capability";
-/// Set by overlayfs on a renamed folder, whose content stays in the lower layers.
+/// Set by overlayfs on a renamed directory, whose content stays in the lower layers.
 pub(super) const REDIRECT: &str = "trusted.overlay.redirect";
-/// Set by overlayfs on a file of which only the metadata is in the writable folder.
+/// Set by overlayfs on a file of which only the metadata is in the writable directory.
 pub(super) const METACOPY: &str = "trusted.overlay.metacopy";
 
 /// Path that leads to the file behind a handle.
@@ -22,9 +22,9 @@ pub(super) fn has(node: &OwnedFd, name: &str) -> bool {
     rustix::fs::getxattr_query(handle_path(node), name).is_ok()
 }
 
-/// Value of one attribute of a file in a folder; none if the file lacks it.
-pub(super) fn value_in(folder: &OwnedFd, file: &[u8], name: &str) -> Option<Vec<u8>> {
-    let path = [handle_path(folder).as_bytes(), b"/", file].concat();
+/// Value of one attribute of a file in a directory; none if the file lacks it.
+pub(super) fn value_in(directory: &OwnedFd, file: &[u8], name: &str) -> Option<Vec<u8>> {
+    let path = [handle_path(directory).as_bytes(), b"/", file].concat();
     let mut value = vec![0; rustix::fs::lgetxattr_query(&path, name).ok()?];
     let length = rustix::fs::lgetxattr(&path, name, value.as_mut_slice()).ok()?;
     value.truncate(length);

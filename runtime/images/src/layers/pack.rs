@@ -1,15 +1,15 @@
-//! Writes layers: the tar of an overlay's writable folder by the rules of the OCI, compressed with
+//! Writes layers: the tar of an overlay's writable directory by the rules of the OCI, compressed with
 //! gzip.
 //!
 //! Owns: the entries and their order, which follows from names alone, and the digests of a new layer.
-//! Invariants: the same folder gives the same bytes; a file has as many bytes in the archive as its
+//! Invariants: the same directory gives the same bytes; a file has as many bytes in the archive as its
 //! header says, even if it changes meanwhile; nothing is collected but the names of hard links.
 //! Sockets are left out. Holes are written as zeros, which unpacking turns into holes again: not
 //! every tool can read and repeat the sparse forms of tar.
 
 use super::attributes::{self, handle_path};
 use super::unpack::{OPAQUE, WHITEOUT, shown};
-use super::written::{Item, Present, Purpose, WrittenFolder, walk};
+use super::written::{Item, Present, Purpose, WrittenDirectory, walk};
 use crate::limits::{MAX_LAYER, MAX_UNPACKED_LAYER, check_room};
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -43,16 +43,16 @@ pub struct Layer {
     pub diff_id: String,
 }
 
-/// Writes the layer of a writable folder to a new file. `below` has the folders of the layers below
-/// it, the topmost first. Returns none if the folder changes nothing. Blocking.
+/// Writes the layer of a writable directory to a new file. `below` has the directories of the layers below
+/// it, the topmost first. Returns none if the directory changes nothing. Blocking.
 pub(crate) fn pack(
-    folder: &WrittenFolder,
+    directory: &WrittenDirectory,
     below: &[PathBuf],
     path: &Path,
 ) -> Result<Option<Layer>> {
     let mut blob = LayerBlob::create(path)?;
     let mut writer = LayerWriter::new(&mut blob);
-    walk(folder, below, Purpose::Layer, &mut |path, item| {
+    walk(directory, below, Purpose::Layer, &mut |path, item| {
         writer.add(path, item)
     })?;
     let is_empty = writer.is_empty;
@@ -179,7 +179,7 @@ impl<W: Write> LayerWriter<W> {
 
     /// Writes one difference as an entry.
     pub(super) fn add(&mut self, path: &[u8], item: Item<'_>) -> Result<()> {
-        let (folder, name) = split_bytes(path);
+        let (directory, name) = split_bytes(path);
         if name.starts_with(WHITEOUT) {
             return Err(Error::Invalid(format!(
                 "file {:?}: it cannot be in an image, because names that begin with \".wh.\" stand for removed files",
@@ -187,7 +187,7 @@ impl<W: Write> LayerWriter<W> {
             )));
         }
         let written = match item {
-            Item::Removed => self.mark(folder, &[WHITEOUT, name].concat()),
+            Item::Removed => self.mark(directory, &[WHITEOUT, name].concat()),
             Item::Present(present) => self.present(path, &present),
         };
         written.map_err(|error| match error.kind() {
@@ -206,11 +206,11 @@ impl<W: Write> LayerWriter<W> {
     }
 
     /// Writes an empty file that stands for a removal.
-    fn mark(&mut self, folder: &[u8], name: &[u8]) -> io::Result<()> {
-        let path = if folder.is_empty() {
+    fn mark(&mut self, directory: &[u8], name: &[u8]) -> io::Result<()> {
+        let path = if directory.is_empty() {
             name.to_vec()
         } else {
-            [folder, b"/", name].concat()
+            [directory, b"/", name].concat()
         };
         self.write_header(&EntryHeader {
             name: &path,
@@ -231,7 +231,7 @@ impl<W: Write> LayerWriter<W> {
         header.write(&mut self.out)
     }
 
-    /// Writes a file, or the entry of a folder.
+    /// Writes a file, or the entry of a directory.
     pub(super) fn present(&mut self, path: &[u8], found: &Present<'_>) -> io::Result<()> {
         let status = found.status;
         let mut header = header_of(status, path);

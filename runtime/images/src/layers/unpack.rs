@@ -1,10 +1,10 @@
-//! Unpacks the tar of one layer to a folder for overlayfs: files with owners, modes, times and
+//! Unpacks the tar of one layer to a directory for overlayfs: files with owners, modes, times and
 //! attributes. Whiteouts are applied last ([`super::whiteouts`]). Names are bytes in any encoding.
 //!
-//! Invariants: nothing outside the layer's folder is created, changed or linked, whatever names and
+//! Invariants: nothing outside the layer's directory is created, changed or linked, whatever names and
 //! links the archive has (all of it is written through a [`Root`]); `trusted.*` attributes of
 //! an archive are never set; entries, names, extension records and bytes are limited.
-//! Never: gives a folder its final name.
+//! Never: gives a directory its final name.
 
 use super::copy::{copy_exactly, copy_up, write_pieces};
 use super::whiteouts::{LowerLayers, ParentCache, Removal, Whiteouts, hide, make_opaque};
@@ -15,41 +15,41 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use wsw_api::runtime::{Error, Result};
 use wsw_archive::path::{prefixes, split_bytes};
-use wsw_archive::{Child, Entry, EntryKind, FOLDER, Metadata, Root};
+use wsw_archive::{Child, DIRECTORY, Entry, EntryKind, Metadata, Root};
 
 pub(super) const WHITEOUT: &[u8] = b".wh.";
 pub(super) const OPAQUE: &[u8] = b".wh..wh..opq";
 /// Internal files of aufs, which some old images contain.
 const AUFS: &[u8] = b".wh..wh.";
-/// Folders of a layer. They are remembered until the end, when their times are set.
-const MAX_FOLDERS: usize = 500_000;
+/// Directories of a layer. They are remembered until the end, when their times are set.
+const MAX_DIRECTORIES: usize = 500_000;
 
 /// A layer that is being unpacked into `root`.
 pub(crate) struct LayerUnpacker<'a> {
     root: Root,
     /// The same tree as overlayfs merges it: no symbolic link is followed.
     literal: Root,
-    /// Folders of the lower layers, the topmost first.
+    /// Directories of the lower layers, the topmost first.
     below: &'a [PathBuf],
     /// Parent of the previous entry, by name. Most entries have the same parent.
     last: Option<(Vec<u8>, OwnedFd)>,
-    folders: Vec<(Vec<u8>, i64)>,
+    directories: Vec<(Vec<u8>, i64)>,
     whiteouts: Whiteouts,
 }
 
 impl<'a> LayerUnpacker<'a> {
     pub(crate) fn open(root: &Path, below: &'a [PathBuf]) -> Result<Self> {
         let open = || {
-            rustix::fs::open(root, FOLDER, Mode::empty())
+            rustix::fs::open(root, DIRECTORY, Mode::empty())
                 .map(Root::untrusted)
-                .map_err(|e| Error::io("open the layer's folder", &e.into()))
+                .map_err(|e| Error::io("open the layer's directory", &e.into()))
         };
         Ok(Self {
             root: open()?.without_mounts(),
             literal: open()?.without_symlinks(),
             below,
             last: None,
-            folders: Vec::new(),
+            directories: Vec::new(),
             whiteouts: Whiteouts::default(),
         })
     }
@@ -59,14 +59,14 @@ impl<'a> LayerUnpacker<'a> {
         let path = relative(&entry.name)?;
         if path.is_empty() {
             // The root itself.
-            let top = self.root.folder("").map_err(io::Error::from);
+            let top = self.root.directory("").map_err(io::Error::from);
             return top
-                .and_then(|top| self.finish_folder(&top, &path, entry))
+                .and_then(|top| self.finish_directory(&top, &path, entry))
                 .map_err(|error| failed(&path, &error));
         }
-        let (folder, name) = split_bytes(&path);
+        let (directory, name) = split_bytes(&path);
         if name == OPAQUE {
-            return self.whiteouts.add(folder.to_vec(), Removal::Content);
+            return self.whiteouts.add(directory.to_vec(), Removal::Content);
         }
         if name.starts_with(AUFS) {
             return Ok(());
@@ -78,14 +78,16 @@ impl<'a> LayerUnpacker<'a> {
                     shown(&path)
                 )));
             }
-            let hidden = if folder.is_empty() {
+            let hidden = if directory.is_empty() {
                 hidden.to_vec()
             } else {
-                [folder, b"/", hidden].concat()
+                [directory, b"/", hidden].concat()
             };
             return self.whiteouts.add(hidden, Removal::Whole);
         }
-        let parent = self.parent(folder).map_err(|error| failed(&path, &error))?;
+        let parent = self
+            .parent(directory)
+            .map_err(|error| failed(&path, &error))?;
         let child = cleared(&self.root, &parent, name, &entry.kind);
         self.create(child.map_err(|error| failed(&path, &error))?, &path, entry)
     }
@@ -102,9 +104,13 @@ impl<'a> LayerUnpacker<'a> {
                 }
                 metadata.apply(file)
             }
-            EntryKind::Folder => {
-                let (folder, _) = child.open_or_create_folder().map_err(|e| doing(e.into()))?;
-                return self.finish_folder(&folder, path, entry).map_err(doing);
+            EntryKind::Directory => {
+                let (directory, _) = child
+                    .open_or_create_directory()
+                    .map_err(|e| doing(e.into()))?;
+                return self
+                    .finish_directory(&directory, path, entry)
+                    .map_err(doing);
             }
             EntryKind::HardLink(to) => return self.create_hard_link(child, path, to),
             EntryKind::Symlink(to) => child.create_symlink(to, &metadata),
@@ -118,35 +124,35 @@ impl<'a> LayerUnpacker<'a> {
         created.map_err(|error| doing(error.cause))
     }
 
-    /// Opens a folder of the layer. Folders without an entry of their own are created with owner
+    /// Opens a directory of the layer. Directories without an entry of their own are created with owner
     /// and mode of the lower layers, or as root's with mode 0755.
-    fn parent(&mut self, folder: &[u8]) -> io::Result<OwnedFd> {
+    fn parent(&mut self, directory: &[u8]) -> io::Result<OwnedFd> {
         if let Some((known, fd)) = &self.last
-            && known == folder
+            && known == directory
         {
             return fd.try_clone();
         }
-        let fd = match self.root.folder(folder) {
+        let fd = match self.root.directory(directory) {
             Ok(fd) => fd,
             Err(Errno::NOENT) => {
-                for path in prefixes(folder) {
-                    let new = self.root.create_folder(path, 0o700);
+                for path in prefixes(directory) {
+                    let new = self.root.create_directory(path, 0o700);
                     if let Some(new) = new.map_err(leads_nowhere)? {
                         self.inherit(&new, path)?;
                     }
                 }
-                self.root.folder(folder).map_err(leads_nowhere)?
+                self.root.directory(directory).map_err(leads_nowhere)?
             }
             Err(error) => return Err(error.into()),
         };
-        self.last = Some((folder.to_owned(), fd.try_clone()?));
+        self.last = Some((directory.to_owned(), fd.try_clone()?));
         Ok(fd)
     }
 
-    /// Copies owner and mode of a folder from the lower layers.
-    fn inherit(&self, folder: &OwnedFd, path: &[u8]) -> io::Result<()> {
+    /// Copies owner and mode of a directory from the lower layers.
+    fn inherit(&self, directory: &OwnedFd, path: &[u8]) -> io::Result<()> {
         let (mut owner, mut mode) = ((0, 0), 0o755);
-        if let Some(found) = LowerLayers::new(self.below).folders(path)?.first() {
+        if let Some(found) = LowerLayers::new(self.below).directories(path)?.first() {
             let status = rustix::fs::fstat(found)?;
             (owner, mode) = ((status.st_uid, status.st_gid), status.st_mode & 0o7777);
         }
@@ -155,7 +161,7 @@ impl<'a> LayerUnpacker<'a> {
             mode: Some(mode),
             ..Metadata::default()
         };
-        Ok(metadata.apply(folder)?)
+        Ok(metadata.apply(directory)?)
     }
 
     /// Applies the layer's whiteouts after all of its entries are unpacked.
@@ -179,21 +185,21 @@ impl<'a> LayerUnpacker<'a> {
         path: &[u8],
         mark: Removal,
     ) -> io::Result<()> {
-        match self.literal.folder(path) {
-            Ok(folder) => make_opaque(&folder),
+        match self.literal.directory(path) {
+            Ok(directory) => make_opaque(&directory),
             // A file or link at the path or at one of its parents hides all lower layers.
             Err(Errno::NOTDIR | Errno::LOOP) => Ok(()),
             Err(Errno::NOENT) => {
                 let Some(lower) = parent.shown(below, path)? else {
                     return Ok(());
                 };
-                let is_folder = FileType::from_raw_mode(lower.st_mode) == FileType::Directory;
+                let is_directory = FileType::from_raw_mode(lower.st_mode) == FileType::Directory;
                 match mark {
                     Removal::Whole => {
-                        let (folder, name) = split_bytes(path);
-                        hide(&self.parent(folder)?, name)
+                        let (directory, name) = split_bytes(path);
+                        hide(&self.parent(directory)?, name)
                     }
-                    Removal::Content if is_folder => make_opaque(&self.parent(path)?),
+                    Removal::Content if is_directory => make_opaque(&self.parent(path)?),
                     Removal::Content => Ok(()),
                 }
             }
@@ -221,32 +227,32 @@ impl<'a> LayerUnpacker<'a> {
         }
     }
 
-    /// Sets owner, mode and attributes of a folder now, and its time at the end.
-    fn finish_folder(
+    /// Sets owner, mode and attributes of a directory now, and its time at the end.
+    fn finish_directory(
         &mut self,
-        folder: &OwnedFd,
+        directory: &OwnedFd,
         path: &[u8],
         entry: &Entry<'_>,
     ) -> io::Result<()> {
-        Metadata::of_entry(entry).apply(folder)?;
-        if self.folders.len() >= MAX_FOLDERS {
+        Metadata::of_entry(entry).apply(directory)?;
+        if self.directories.len() >= MAX_DIRECTORIES {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                format!("more than {MAX_FOLDERS} folders in a layer"),
+                format!("more than {MAX_DIRECTORIES} directories in a layer"),
             ));
         }
-        self.folders.push((path.to_owned(), entry.modified));
+        self.directories.push((path.to_owned(), entry.modified));
         Ok(())
     }
 
-    /// Applies the whiteouts, sets the times of the folders (which each entry in them changed), and
+    /// Applies the whiteouts, sets the times of the directories (which each entry in them changed), and
     /// writes everything to disk.
     pub(crate) fn finish(mut self) -> Result<()> {
         self.remove_lower()?;
-        for (path, modified) in self.folders.iter().rev() {
-            // Folders that a later entry replaced are skipped.
-            if let Ok(folder) = self.root.folder(path) {
-                let _ = Metadata::modified_at(*modified).apply(folder);
+        for (path, modified) in self.directories.iter().rev() {
+            // Directories that a later entry replaced are skipped.
+            if let Ok(directory) = self.root.directory(path) {
+                let _ = Metadata::modified_at(*modified).apply(directory);
             }
         }
         rustix::fs::syncfs(&self.root)
@@ -278,12 +284,12 @@ pub(crate) fn failed(path: &[u8], error: &io::Error) -> Error {
     Error::io(format_args!("unpack {shown:?}"), error)
 }
 
-/// All parents exist at this point, so a missing folder means a broken link.
+/// All parents exist at this point, so a missing directory means a broken link.
 fn leads_nowhere(error: Errno) -> io::Error {
     match error {
         Errno::NOENT => io::Error::new(
             io::ErrorKind::InvalidData,
-            "its folder is a link that leads nowhere in the image",
+            "its directory is a link that leads nowhere in the image",
         ),
         other => other.into(),
     }
@@ -309,7 +315,7 @@ pub(crate) fn relative(name: &[u8]) -> Result<Vec<u8>> {
     Ok(parts.join(&b'/'))
 }
 
-/// Removes an earlier entry of the same name. A folder is kept if the new entry is a folder, too.
+/// Removes an earlier entry of the same name. A directory is kept if the new entry is a directory, too.
 fn cleared<'a>(
     root: &Root,
     parent: &'a OwnedFd,
@@ -318,7 +324,7 @@ fn cleared<'a>(
 ) -> io::Result<Child<'a>> {
     let child = Child::new(parent.as_fd(), name)?;
     match (child.existing()?, new) {
-        (None, _) | (Some(FileType::Directory), EntryKind::Folder) => {}
+        (None, _) | (Some(FileType::Directory), EntryKind::Directory) => {}
         (Some(earlier), _) => root.remove(&child, earlier)?,
     }
     Ok(child)

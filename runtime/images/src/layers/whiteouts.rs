@@ -3,7 +3,7 @@
 //! Owns: whiteouts (`.wh.NAME`) and opaque markers (`.wh..wh..opq`) of the OCI layer format. They
 //! are collected while a layer is unpacked and applied after its last entry, so their position in
 //! the archive does not matter: they hide files of lower layers, never those of the layer itself.
-//! Invariant: a whiteout is created only where lower layers have something to hide. In a folder
+//! Invariant: a whiteout is created only where lower layers have something to hide. In a directory
 //! that is not merged, overlayfs would show the whiteout itself.
 
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat};
@@ -13,7 +13,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use wsw_api::runtime::{Error, Result};
-use wsw_archive::FOLDER;
+use wsw_archive::DIRECTORY;
 use wsw_archive::path::split_bytes;
 
 const OPAQUE_ATTRIBUTE: &str = "trusted.overlay.opaque";
@@ -25,11 +25,11 @@ const MAX_NAME_BYTES: usize = 64 << 20;
 pub(super) enum Removal {
     /// The path with everything below it.
     Whole,
-    /// Everything below a folder, but not the folder.
+    /// Everything below a directory, but not the directory.
     Content,
 }
 
-/// The removals of one layer. Sorted, so that a folder precedes its content.
+/// The removals of one layer. Sorted, so that a directory precedes its content.
 #[derive(Debug, Default)]
 pub(super) struct Whiteouts {
     marks: BTreeSet<(Vec<u8>, Removal)>,
@@ -63,8 +63,8 @@ impl Whiteouts {
         let mut removed = BTreeSet::new();
         let mut effective = Vec::new();
         for (path, mark) in marks {
-            let covered =
-                removed.contains(&path) || ancestors(&path).any(|folder| removed.contains(folder));
+            let covered = removed.contains(&path)
+                || ancestors(&path).any(|directory| removed.contains(directory));
             if !covered {
                 removed.insert(path.clone());
                 effective.push((path, mark));
@@ -74,7 +74,7 @@ impl Whiteouts {
     }
 }
 
-/// All parent folders of a path except the root.
+/// All parent directories of a path except the root.
 fn ancestors(path: &[u8]) -> impl Iterator<Item = &[u8]> {
     path.iter()
         .enumerate()
@@ -93,20 +93,20 @@ pub(super) fn hide(parent: &OwnedFd, name: &[u8]) -> io::Result<()> {
     )?)
 }
 
-/// Hides the content that lower layers have in a folder.
-pub(super) fn make_opaque(folder: &OwnedFd) -> io::Result<()> {
+/// Hides the content that lower layers have in a directory.
+pub(super) fn make_opaque(directory: &OwnedFd) -> io::Result<()> {
     Ok(rustix::fs::fsetxattr(
-        folder,
+        directory,
         OPAQUE_ATTRIBUTE,
         b"y",
         rustix::fs::XattrFlags::empty(),
     )?)
 }
 
-/// True if a folder hides the content that lower layers have in it.
-pub(super) fn is_opaque(folder: &OwnedFd) -> bool {
+/// True if a directory hides the content that lower layers have in it.
+pub(super) fn is_opaque(directory: &OwnedFd) -> bool {
     let mut value = [0_u8; 1];
-    rustix::fs::fgetxattr(folder, OPAQUE_ATTRIBUTE, &mut value[..])
+    rustix::fs::fgetxattr(directory, OPAQUE_ATTRIBUTE, &mut value[..])
         .is_ok_and(|length| length == 1 && value == *b"y")
 }
 
@@ -121,20 +121,25 @@ impl<'a> LowerLayers<'a> {
         Self { layers }
     }
 
-    /// Opens the folders that are merged at a path, the topmost first. Returns none if the path is
-    /// not a folder.
-    pub(super) fn folders(&self, path: &[u8]) -> io::Result<Vec<OwnedFd>> {
+    /// Opens the directories that are merged at a path, the topmost first. Returns none if the path is
+    /// not a directory.
+    pub(super) fn directories(&self, path: &[u8]) -> io::Result<Vec<OwnedFd>> {
         let mut merged = Vec::new();
         for layer in self.layers {
-            merged.push(rustix::fs::open(layer, FOLDER, Mode::empty())?);
+            merged.push(rustix::fs::open(layer, DIRECTORY, Mode::empty())?);
         }
         for part in path
             .split(|byte| *byte == b'/')
             .filter(|part| !part.is_empty())
         {
             let mut next = Vec::new();
-            for folder in &merged {
-                match rustix::fs::openat(folder, part, FOLDER | OFlags::NOFOLLOW, Mode::empty()) {
+            for directory in &merged {
+                match rustix::fs::openat(
+                    directory,
+                    part,
+                    DIRECTORY | OFlags::NOFOLLOW,
+                    Mode::empty(),
+                ) {
                     Ok(found) => {
                         let opaque = is_opaque(&found);
                         next.push(found);
@@ -143,7 +148,7 @@ impl<'a> LowerLayers<'a> {
                         }
                     }
                     Err(Errno::NOENT) => {}
-                    // A file, a link or a whiteout hides the folders below it.
+                    // A file, a link or a whiteout hides the directories below it.
                     Err(Errno::NOTDIR | Errno::LOOP) => break,
                     Err(error) => return Err(error.into()),
                 }
@@ -153,7 +158,7 @@ impl<'a> LowerLayers<'a> {
         Ok(merged)
     }
 
-    /// Names in the root folders of all layers.
+    /// Names in the root directories of all layers.
     fn names(&self) -> io::Result<BTreeSet<Vec<u8>>> {
         let mut names = BTreeSet::new();
         for layer in self.layers {
@@ -167,17 +172,17 @@ impl<'a> LowerLayers<'a> {
     }
 }
 
-/// Returns the folder that shows a name among merged folders, with the name's status there; none if
+/// Returns the directory that shows a name among merged directories, with the name's status there; none if
 /// it is hidden.
 pub(super) fn find<'f>(
     merged: &'f [OwnedFd],
     name: &[u8],
 ) -> io::Result<Option<(&'f OwnedFd, Stat)>> {
-    for folder in merged {
-        match rustix::fs::statat(folder, name, AtFlags::SYMLINK_NOFOLLOW) {
+    for directory in merged {
+        match rustix::fs::statat(directory, name, AtFlags::SYMLINK_NOFOLLOW) {
             Err(Errno::NOENT) => {}
             Ok(found) if is_whiteout(&found) => return Ok(None),
-            Ok(found) => return Ok(Some((folder, found))),
+            Ok(found) => return Ok(Some((directory, found))),
             Err(error) => return Err(error.into()),
         }
     }
@@ -189,11 +194,11 @@ pub(super) fn is_whiteout(status: &Stat) -> bool {
     FileType::from_raw_mode(status.st_mode) == FileType::CharacterDevice && status.st_rdev == 0
 }
 
-/// Returns the names that merged folders show.
+/// Returns the names that merged directories show.
 pub(super) fn names_in(merged: &[OwnedFd]) -> io::Result<BTreeSet<Vec<u8>>> {
     let mut names = BTreeSet::new();
-    for folder in merged {
-        for entry in Dir::read_from(folder)? {
+    for directory in merged {
+        for entry in Dir::read_from(directory)? {
             names.insert(entry?.file_name().to_bytes().to_vec());
         }
     }
@@ -206,8 +211,8 @@ pub(super) fn names_in(merged: &[OwnedFd]) -> io::Result<BTreeSet<Vec<u8>>> {
     Ok(shown)
 }
 
-/// Caches the merged folders of the previous path's parent, because removed files are often in the
-/// same folder.
+/// Caches the merged directories of the previous path's parent, because removed files are often in the
+/// same directory.
 #[derive(Default)]
 pub(super) struct ParentCache {
     path: Option<Vec<u8>>,
@@ -215,15 +220,15 @@ pub(super) struct ParentCache {
 }
 
 impl ParentCache {
-    /// Returns the folders that are merged at a path.
+    /// Returns the directories that are merged at a path.
     pub(super) fn merged(
         &mut self,
         below: &LowerLayers<'_>,
-        folder: &[u8],
+        directory: &[u8],
     ) -> io::Result<&[OwnedFd]> {
-        if self.path.as_deref() != Some(folder) {
-            self.merged = below.folders(folder)?;
-            self.path = Some(folder.to_vec());
+        if self.path.as_deref() != Some(directory) {
+            self.merged = below.directories(directory)?;
+            self.path = Some(directory.to_vec());
         }
         Ok(&self.merged)
     }
@@ -234,8 +239,8 @@ impl ParentCache {
         below: &LowerLayers<'_>,
         path: &[u8],
     ) -> io::Result<Option<Stat>> {
-        let (folder, name) = split_bytes(path);
-        let found = find(self.merged(below, folder)?, name)?;
+        let (directory, name) = split_bytes(path);
+        let found = find(self.merged(below, directory)?, name)?;
         Ok(found.map(|(_, status)| status))
     }
 }

@@ -1,9 +1,9 @@
-//! Certificates of single registries in docker's `certs.d`. A folder `<host[:port]>` contains
+//! Certificates of single registries in docker's `certs.d`. A directory `<host[:port]>` contains
 //! authorities (`*.crt`), trusted for that registry in addition to those of the system, and client
 //! certificates (`*.cert`, `*.key`).
 //!
 //! Owns: reading them. They are read for each session, so a change needs no restart.
-//! Invariant: a certificate is used only for the registry whose folder it is in.
+//! Invariant: a certificate is used only for the registry whose directory it is in.
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -54,17 +54,17 @@ impl Certs {
         Ok(config)
     }
 
-    /// Reads the folder of a registry (`host[:port]`). Most registries have none.
-    pub(crate) fn read(folder: &Path, registry: &str) -> Result<Self> {
-        let folder = folder.join(registry);
+    /// Reads the directory of a registry (`host[:port]`). Most registries have none.
+    pub(crate) fn read(directory: &Path, registry: &str) -> Result<Self> {
+        let directory = directory.join(registry);
         let wrong = |path: &Path, why: &dyn std::fmt::Display| {
             Error::Invalid(format!(
                 "certificates of registry {registry}: {}: {why}",
                 path.display()
             ))
         };
-        let entries = match std::fs::read_dir(&folder) {
-            // A node without root privileges may not be allowed to read the system's folder.
+        let entries = match std::fs::read_dir(&directory) {
+            // A node without root privileges may not be allowed to read the system's directory.
             Err(error)
                 if matches!(
                     error.kind(),
@@ -73,7 +73,7 @@ impl Certs {
             {
                 return Ok(Self::default());
             }
-            other => other.map_err(|error| wrong(&folder, &error))?,
+            other => other.map_err(|error| wrong(&directory, &error))?,
         };
         let names = entries
             .flatten()
@@ -81,13 +81,13 @@ impl Certs {
             .filter_map(|entry| entry.file_name().into_string().ok())
             .collect::<BTreeSet<_>>();
         if names.len() > MAX_FILES {
-            return Err(wrong(&folder, &format!("more than {MAX_FILES} files")));
+            return Err(wrong(&directory, &format!("more than {MAX_FILES} files")));
         }
         let read =
             |path: &Path| files::read_bounded(path, MAX_FILE).map_err(|error| wrong(path, &error));
         let mut certs = Self::default();
         for name in &names {
-            let path = folder.join(name);
+            let path = directory.join(name);
             if name.ends_with(".crt") {
                 let found = CertificateDer::pem_slice_iter(&read(&path)?)
                     .collect::<std::result::Result<Vec<_>, _>>();
@@ -105,7 +105,7 @@ impl Certs {
                     return Err(Error::Invalid(text));
                 }
                 certs.identity = Some(
-                    identity(&read(&path)?, &read(&folder.join(&key))?)
+                    identity(&read(&path)?, &read(&directory.join(&key))?)
                         .map_err(|why| wrong(&path, &why))?,
                 );
             } else if let Some(stem) = name.strip_suffix(".key")
@@ -143,8 +143,8 @@ impl Trust {
         if insecure || self.certs.as_os_str().is_empty() {
             return Ok(Certs::default());
         }
-        let (folder, registry) = (self.certs.clone(), registry.to_owned());
-        files::blocking(move || Certs::read(&folder, &registry)).await?
+        let (directory, registry) = (self.certs.clone(), registry.to_owned());
+        files::blocking(move || Certs::read(&directory, &registry)).await?
     }
 }
 

@@ -47,18 +47,18 @@ pub(crate) struct BlobSpec {
 #[derive(Debug)]
 pub(crate) struct Downloads {
     pub(crate) manifests: super::manifests::ManifestCache,
-    folder: PathBuf,
+    directory: PathBuf,
     active: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
     pub(crate) slots: Semaphore,
 }
 
 impl Downloads {
-    /// Opens the folder and deletes expired partial downloads.
+    /// Opens the directory and deletes expired partial downloads.
     pub(crate) fn open(images: &Path) -> Result<Self> {
-        let folder = images.join("downloads");
-        files::folder(&folder, 0o700)?;
+        let directory = images.join("downloads");
+        files::directory(&directory, 0o700)?;
         let this = Self {
-            folder,
+            directory,
             manifests: super::manifests::ManifestCache::open(images)?,
             active: Mutex::default(),
             slots: Semaphore::new(AT_ONCE),
@@ -71,7 +71,7 @@ impl Downloads {
     /// Marks complete downloads of a previous daemon process as partial. After a power failure
     /// their content may not have reached the disk, so they are verified again.
     fn recheck_complete(&self) -> Result<()> {
-        for path in std::fs::read_dir(&self.folder)
+        for path in std::fs::read_dir(&self.directory)
             .into_iter()
             .flatten()
             .flatten()
@@ -87,7 +87,7 @@ impl Downloads {
 
     /// Deletes expired partial downloads.
     pub(crate) fn expire(&self) {
-        for entry in std::fs::read_dir(&self.folder)
+        for entry in std::fs::read_dir(&self.directory)
             .into_iter()
             .flatten()
             .flatten()
@@ -118,7 +118,7 @@ impl Downloads {
     }
 
     pub(crate) fn path(&self, digest: &str) -> PathBuf {
-        self.folder.join(digest.trim_start_matches("sha256:"))
+        self.directory.join(digest.trim_start_matches("sha256:"))
     }
 
     /// Downloads one blob to `target`, which becomes a hard link.
@@ -183,7 +183,7 @@ impl Downloads {
     }
 
     pub(crate) fn check_room(&self, size: u64) -> Result<()> {
-        check_room(&self.folder, size)
+        check_room(&self.directory, size)
     }
 
     async fn download(

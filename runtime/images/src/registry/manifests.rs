@@ -28,7 +28,7 @@ pub(crate) struct ManifestCache(PathBuf);
 impl ManifestCache {
     pub(super) fn open(images: &Path) -> Result<Self> {
         let directory = images.join("manifests");
-        files::folder(&directory, 0o700)?;
+        files::directory(&directory, 0o700)?;
         Ok(Self(directory))
     }
 

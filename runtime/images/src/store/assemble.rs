@@ -11,7 +11,7 @@ use crate::decompress::buffered;
 use crate::index::held::diff_ids;
 use crate::layers::pack::{Layer, LayerBlob, pack, unwritten};
 use crate::layers::unpack::relative;
-use crate::layers::written::WrittenFolder;
+use crate::layers::written::WrittenDirectory;
 use crate::layout::{
     ArchiveImage, MAX_LAYERS, OCI_CONFIG, OCI_LAYER, OCI_LAYER_GZIP, OCI_MANIFEST, parse,
 };
@@ -82,48 +82,48 @@ impl Images {
         Ok(parse(&config, "configuration")?)
     }
 
-    /// Returns the unpacked folders of these layers, the lowest first, for the mount of an overlay.
+    /// Returns the unpacked directories of these layers, the lowest first, for the mount of an overlay.
     /// Missing ones are unpacked.
-    pub async fn layer_folders(&self, layers: &[Layer]) -> wsw_api::Result<Vec<PathBuf>> {
+    pub async fn layer_directories(&self, layers: &[Layer]) -> wsw_api::Result<Vec<PathBuf>> {
         let digests: Vec<String> = layers.iter().map(|layer| layer.digest.clone()).collect();
         let ids = diff_ids(layers);
-        let folders = self
+        let directories = self
             .with_snapshots(move |snapshots, blobs| snapshots.ensure_layers(blobs, &digests, &ids));
-        Ok(folders.await??)
+        Ok(directories.await??)
     }
 
-    /// Makes a layer of what an overlay's writable folder changes in the layers `parent`. Returns
+    /// Makes a layer of what an overlay's writable directory changes in the layers `parent`. Returns
     /// none if it changes nothing.
     pub async fn pack_layer(
         &self,
         parent: &[Layer],
-        folder: WrittenFolder,
+        directory: WrittenDirectory,
     ) -> wsw_api::Result<Option<NewLayer>> {
-        let mut below = self.layer_folders(parent).await?;
+        let mut below = self.layer_directories(parent).await?;
         below.reverse();
         let staging = self.staging();
         let packed = files::blocking(move || {
             let area = StagingArea::empty(&staging)?;
             let path = area.next_path();
-            let layer = pack(&folder, &below, &path)?;
+            let layer = pack(&directory, &below, &path)?;
             Ok::<_, Error>(layer.map(|layer| NewLayer { area, path, layer }))
         });
         Ok(packed.await??)
     }
 
-    /// Adds the layer of a writable folder to `parent`, and returns them all. They are kept under
+    /// Adds the layer of a writable directory to `parent`, and returns them all. They are kept under
     /// `key` until [`Self::release_layers`], whatever images are removed.
     ///
-    /// The folder is taken over as the unpacked layer, so nothing may be mounted on it any more. It
+    /// The directory is taken over as the unpacked layer, so nothing may be mounted on it any more. It
     /// stays where it is if it changes nothing or is on another file system than the images.
     pub async fn add_layer(
         &self,
         key: &str,
         parent: &[Layer],
-        folder: WrittenFolder,
+        directory: WrittenDirectory,
     ) -> wsw_api::Result<Vec<Layer>> {
-        let written = folder.path.clone();
-        let new = self.pack_layer(parent, folder).await?;
+        let written = directory.path.clone();
+        let new = self.pack_layer(parent, directory).await?;
         let mut layers = parent.to_vec();
         let Some(new) = new else {
             self.hold_layers(key, layers.clone()).await?;

@@ -29,7 +29,7 @@ use wsw_api::runtime::{Error, Result};
 use wsw_archive::files;
 use wsw_archive::{EntryKind, MAX_LAYER_ENTRIES, Metadata, Root, TarReader};
 
-const FOLDER_MODE: u32 = 0o755;
+const DIRECTORY_MODE: u32 = 0o755;
 const FILE_MODE: u32 = 0o644;
 
 impl Images {
@@ -88,7 +88,7 @@ fn unpack(blobs: &Blobs, image: &Image, root: &Path) -> Result<()> {
     // As in overlayfs, the parent of an entry is a directory, whatever lower layers have there.
     let mut directories = BTreeSet::new();
     for (path, entry) in &tree {
-        let own = usize::from(*entry != Entry::Folder);
+        let own = usize::from(*entry != Entry::Directory);
         directories.extend(Path::new(path).ancestors().skip(own));
         if directories.len() > MAX_NAMES {
             return Err(Error::Invalid(format!(
@@ -96,17 +96,17 @@ fn unpack(blobs: &Blobs, image: &Image, root: &Path) -> Result<()> {
             )));
         }
     }
-    files::folder(root, FOLDER_MODE)?;
-    let confined = Root::open(root).map_err(|e| Error::io("open the layer's folder", &e))?;
+    files::directory(root, DIRECTORY_MODE)?;
+    let confined = Root::open(root).map_err(|e| Error::io("open the layer's directory", &e))?;
     let confined = confined.without_symlinks();
     directories.remove(Path::new(""));
     for directory in directories {
-        create_folder(&confined, directory).map_err(|e| {
+        create_directory(&confined, directory).map_err(|e| {
             let path = root.join(directory);
-            Error::io(format_args!("make folder {}", path.display()), &e)
+            Error::io(format_args!("make directory {}", path.display()), &e)
         })?;
     }
-    tree.retain(|path, _| !confined.find(path).is_ok_and(|node| node.is_folder()));
+    tree.retain(|path, _| !confined.find(path).is_ok_and(|node| node.is_directory()));
     for (at, layer) in layers.iter().enumerate() {
         write_files(open(layer)?, &confined, |path| {
             tree.get(path) == Some(&Entry::File(at))
@@ -123,13 +123,13 @@ fn unpack(blobs: &Blobs, image: &Image, root: &Path) -> Result<()> {
         .map_err(|e| Error::io("write the image's files to the disk", &e))
 }
 
-fn create_folder(root: &Root, path: &Path) -> io::Result<()> {
+fn create_directory(root: &Root, path: &Path) -> io::Result<()> {
     let child = root.child(path.as_os_str().as_bytes())?;
     let metadata = Metadata {
-        mode: Some(FOLDER_MODE),
+        mode: Some(DIRECTORY_MODE),
         ..Metadata::default()
     };
-    Ok(metadata.apply(child.open_or_create_folder()?.0)?)
+    Ok(metadata.apply(child.open_or_create_directory()?.0)?)
 }
 
 fn create_symlink(root: &Root, path: &str, target: &Path) -> io::Result<()> {

@@ -267,7 +267,7 @@ impl Images {
     ) -> Result<Self> {
         let staging = root.join("tmp");
         let _ = std::fs::remove_dir_all(&staging);
-        files::folder(&staging, 0o700)?;
+        files::directory(&staging, 0o700)?;
         let (blobs, (disk, index)) = (Blobs::open(root)?, IndexFiles::open(root)?);
         let swept = blobs.sweep(&index.blobs());
         if swept > 0 {

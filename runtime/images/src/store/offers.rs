@@ -204,7 +204,7 @@ impl Images {
     }
 
     /// Returns the file of a module: that of an image on this node, or a verified copy in a
-    /// temporary folder.
+    /// temporary directory.
     async fn module(
         &self,
         digest: &str,

@@ -55,8 +55,8 @@ impl Images {
             .and_then(|text| time::PrimitiveDateTime::parse(text.trim(), HTTP_DATE).ok())
             .and_then(|date| u64::try_from(date.assume_utc().unix_timestamp()).ok())
             .map(|seconds| Time(seconds.saturating_mul(SECOND)));
-        let folder = path.parent().unwrap_or(path);
-        check_room(folder, answer.content_length().unwrap_or_default())?;
+        let directory = path.parent().unwrap_or(path);
+        check_room(directory, answer.content_length().unwrap_or_default())?;
         let failed = |error: std::io::Error| Error::io("store a download", &error);
         let mut file = tokio::fs::File::create_new(path).await.map_err(failed)?;
         let (mut stream, mut size) = (answer.bytes_stream(), 0_u64);

@@ -1,11 +1,11 @@
 //! Layers of real overlays, images that are made of them, and imported archives.
 //!
 //! Invariant of the random histories: whatever is done in an overlay, the layer of it shows the same
-//! files, taken over from the writable folder or unpacked from its archive.
+//! files, taken over from the writable directory or unpacked from its archive.
 
 use crate::fixture::*;
 use crate::layers::pack::Layer;
-use crate::{NewImage, WrittenFolder, changes, export};
+use crate::{NewImage, WrittenDirectory, changes, export};
 use rustix::fs::XattrFlags;
 use rustix::mount::{MountFlags, UnmountFlags};
 use serde_json::json;
@@ -35,12 +35,12 @@ struct Overlay {
 }
 
 impl Overlay {
-    /// Mounts the layers, the lowest first, with a writable folder.
+    /// Mounts the layers, the lowest first, with a writable directory.
     fn mount(layers: &[PathBuf], place: &Path) -> Self {
         let names = ["root", "upper", "work", "empty"];
         let [root, upper, work, empty] = names.map(|name| place.join(name));
-        for folder in [&root, &upper, &work, &empty] {
-            fs::create_dir_all(folder).unwrap();
+        for directory in [&root, &upper, &work, &empty] {
+            fs::create_dir_all(directory).unwrap();
         }
         let lower: Vec<String> = layers
             .iter()
@@ -66,8 +66,8 @@ impl Overlay {
         Self { root, upper }
     }
 
-    fn written(&self) -> WrittenFolder {
-        WrittenFolder {
+    fn written(&self) -> WrittenDirectory {
+        WrittenDirectory {
             path: self.upper.clone(),
             had_container: false,
         }
@@ -80,13 +80,13 @@ impl Drop for Overlay {
     }
 }
 
-/// Describes all files of a tree. A folder's time changes with each removed entry and is left out.
+/// Describes all files of a tree. A directory's time changes with each removed entry and is left out.
 fn listing(root: &Path) -> BTreeMap<PathBuf, String> {
     let mut all = BTreeMap::new();
     let mut files = BTreeMap::new();
-    let mut folders = vec![root.to_owned()];
-    while let Some(folder) = folders.pop() {
-        let entries = fs::read_dir(&folder).unwrap();
+    let mut directories = vec![root.to_owned()];
+    while let Some(directory) = directories.pop() {
+        let entries = fs::read_dir(&directory).unwrap();
         let mut paths: Vec<PathBuf> = entries.map(|entry| entry.unwrap().path()).collect();
         paths.sort();
         for path in paths {
@@ -101,7 +101,7 @@ fn listing(root: &Path) -> BTreeMap<PathBuf, String> {
                 }
             }
             if status.is_dir() {
-                folders.push(path);
+                directories.push(path);
             } else {
                 text += &format!(" at {}", status.mtime());
             }
@@ -149,7 +149,7 @@ fn change(root: &Path, random: &mut Mutator) {
             }
         }
         5 => drop(fs::create_dir(&path)),
-        // Never out of the folder: this test runs as root.
+        // Never out of the directory: this test runs as root.
         6 => drop(symlink(["a", "b"][random.below(2)], &path)),
         7 => drop(fs::hard_link(place(root, random), &path)),
         8 => drop(fs::remove_file(&path)),
@@ -170,8 +170,8 @@ fn change(root: &Path, random: &mut Mutator) {
     }
 }
 
-async fn folders(store: &Store, layers: &[Layer]) -> Vec<PathBuf> {
-    store.images.layer_folders(layers).await.unwrap()
+async fn directories(store: &Store, layers: &[Layer]) -> Vec<PathBuf> {
+    store.images.layer_directories(layers).await.unwrap()
 }
 
 #[tokio::test]
@@ -183,7 +183,7 @@ async fn layers_show_what_was_done_in_overlays() {
         let mut layers = Vec::new();
         for number in 0..4 {
             let place = tempfile::tempdir_in(store.dir.path()).unwrap();
-            let overlay = Overlay::mount(&folders(&store, &layers).await, place.path());
+            let overlay = Overlay::mount(&directories(&store, &layers).await, place.path());
             for _ in 0..25 {
                 change(&overlay.root, &mut random);
             }
@@ -199,7 +199,7 @@ async fn layers_show_what_was_done_in_overlays() {
 
             let check = async |store: &Store, how: &str| {
                 let place = tempfile::tempdir_in(store.dir.path()).unwrap();
-                let overlay = Overlay::mount(&folders(store, &layers).await, place.path());
+                let overlay = Overlay::mount(&directories(store, &layers).await, place.path());
                 let found = listing(&overlay.root);
                 assert_eq!(found, wanted, "seed {seed}, layer {number}, {how}");
             };
@@ -209,7 +209,7 @@ async fn layers_show_what_was_done_in_overlays() {
             check(&store, "unpacked").await;
 
             let mut archive = Vec::new();
-            let mut merged = folders(&store, &layers).await;
+            let mut merged = directories(&store, &layers).await;
             merged.reverse();
             export(&merged, &mut archive).unwrap();
             let imported = store
@@ -230,7 +230,7 @@ async fn layers_show_what_was_done_in_overlays() {
             let image = store.images.resolve(&image).unwrap();
             let only = store.images.layers_of(&image).await.unwrap();
             let place = tempfile::tempdir_in(store.dir.path()).unwrap();
-            let overlay = Overlay::mount(&folders(&store, &only).await, place.path());
+            let overlay = Overlay::mount(&directories(&store, &only).await, place.path());
             let found = listing(&overlay.root);
             assert_eq!(found, wanted, "seed {seed}, layer {number}, exported");
         }
@@ -243,8 +243,8 @@ async fn lists_changes_like_docker() {
     let store = Store::new();
     let place = tempfile::tempdir_in(store.dir.path()).unwrap();
     let base = place.path().join("base");
-    for folder in ["d/sub", "e", "same"] {
-        fs::create_dir_all(base.join(folder)).unwrap();
+    for directory in ["d/sub", "e", "same"] {
+        fs::create_dir_all(base.join(directory)).unwrap();
     }
     for file in ["d/f", "e/g", "h", "same/i"] {
         fs::write(base.join(file), file).unwrap();
@@ -263,11 +263,11 @@ async fn lists_changes_like_docker() {
             .append(true)
             .open(root.join("same/i")),
     );
-    for folder in ["proc", "etc"] {
-        fs::create_dir(root.join(folder)).unwrap();
+    for directory in ["proc", "etc"] {
+        fs::create_dir(root.join(directory)).unwrap();
     }
     fs::write(root.join("etc/hosts"), "").unwrap();
-    let written = WrittenFolder {
+    let written = WrittenDirectory {
         had_container: true,
         ..overlay.written()
     };
@@ -290,14 +290,14 @@ async fn lists_changes_like_docker() {
 }
 
 #[tokio::test]
-async fn unchanged_folders_make_no_layer() {
+async fn unchanged_directories_make_no_layer() {
     let store = Store::new();
     let place = tempfile::tempdir_in(store.dir.path()).unwrap();
-    for folder in ["proc", "sys", "etc"] {
-        fs::create_dir(place.path().join(folder)).unwrap();
+    for directory in ["proc", "sys", "etc"] {
+        fs::create_dir(place.path().join(directory)).unwrap();
     }
     fs::write(place.path().join("etc/resolv.conf"), "").unwrap();
-    let written = |had_container| WrittenFolder {
+    let written = |had_container| WrittenDirectory {
         path: place.path().to_owned(),
         had_container,
     };
@@ -316,7 +316,7 @@ async fn refuses_files_that_would_remove_others() {
     let store = Store::new();
     let place = tempfile::tempdir_in(store.dir.path()).unwrap();
     fs::write(place.path().join(".wh.passwd"), "").unwrap();
-    let written = WrittenFolder {
+    let written = WrittenDirectory {
         path: place.path().to_owned(),
         had_container: false,
     };
@@ -332,22 +332,26 @@ async fn held_layers_survive_other_removals() {
     let written = place.path().join("upper");
     fs::create_dir(&written).unwrap();
     fs::write(written.join("f"), "f").unwrap();
-    let folder = WrittenFolder {
+    let directory = WrittenDirectory {
         path: written.clone(),
         had_container: false,
     };
-    let layers = store.images.add_layer("step", &[], folder).await.unwrap();
+    let layers = store
+        .images
+        .add_layer("step", &[], directory)
+        .await
+        .unwrap();
     assert!(!written.exists(), "it is the unpacked layer now");
     store.load(artifact("app:1", &module("app"))).await.unwrap();
     let removed = store.images.remove("app:1", false, BTreeMap::new).await;
     removed.unwrap();
     let store = store.reopen();
     assert_eq!(store.images.held_layers("step"), Some(layers.clone()));
-    let [folder] = folders(&store, &layers).await.try_into().unwrap();
-    assert_eq!(fs::read(folder.join("f")).unwrap(), b"f");
+    let [directory] = directories(&store, &layers).await.try_into().unwrap();
+    assert_eq!(fs::read(directory.join("f")).unwrap(), b"f");
     let released = store.images.release_layers(vec!["step".into()]).await;
     released.unwrap();
-    assert!(!folder.exists() && store.files().is_empty());
+    assert!(!directory.exists() && store.files().is_empty());
     let again = store.images.hold_layers("step", layers).await;
     assert!(again.unwrap_err().message.contains("was removed"));
 }
@@ -439,8 +443,8 @@ async fn imports_what_tar_writes() {
         let image = store.images.assemble_with(Some(imported), image).await;
         let image = store.images.resolve(&image.unwrap()).unwrap();
         let layers = store.images.layers_of(&image).await.unwrap();
-        let [folder] = folders(&store, &layers).await.try_into().unwrap();
-        assert_eq!(listing(&folder), listing(place.path()), "seed {seed}");
+        let [directory] = directories(&store, &layers).await.try_into().unwrap();
+        assert_eq!(listing(&directory), listing(place.path()), "seed {seed}");
     }
 }
 

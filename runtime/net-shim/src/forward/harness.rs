@@ -85,7 +85,7 @@ pub(super) struct Container {
     pub port: u16,
     pub socket: PathBuf,
     channel: Channel,
-    _folder: tempfile::TempDir,
+    _directory: tempfile::TempDir,
 }
 
 impl Container {
@@ -99,8 +99,8 @@ impl Container {
         router: Option<RouterSockets>,
         target: Target,
     ) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("shim.sock.fd");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("shim.sock.fd");
         let services = Services::new(router);
         tokio::spawn(services.clone().serve(listener::bind(&path).unwrap()));
         services.admit(target);
@@ -110,7 +110,7 @@ impl Container {
             listener,
             channel: Channel::open(&path),
             socket: path,
-            _folder: folder,
+            _directory: directory,
         }
     }
 

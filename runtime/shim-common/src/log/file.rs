@@ -191,8 +191,8 @@ mod tests {
 
     #[test]
     fn rotation_limits_files_and_keeps_records_whole() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("t.log");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("t.log");
         let mut file = LogFile::new(path.clone(), SMALL);
         file.append(b"one\ntwo\nthree\n", &mut 0);
         assert_eq!(
@@ -214,8 +214,8 @@ mod tests {
 
     #[test]
     fn replaces_a_full_log_without_rotated_files() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("t.log");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("t.log");
         let limits = LogLimits {
             max_files: 1,
             ..SMALL
@@ -226,8 +226,8 @@ mod tests {
 
     #[test]
     fn rotates_despite_a_missing_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("t.log");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("t.log");
         std::fs::write(&path, "one\ntwo\n").unwrap();
         std::fs::write(rotated(&path, 2), "old\n").unwrap();
         let mut file = LogFile::new(path.clone(), SMALL);
@@ -240,14 +240,14 @@ mod tests {
 
     #[test]
     fn reports_lost_records_after_a_disk_failure() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("later").join("t.log");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("later").join("t.log");
         let mut file = LogFile::new(path.clone(), LogLimits::default());
         let mut dropped = 0;
         file.append(b"one\ntwo\n", &mut dropped);
         file.append(b"three\n", &mut dropped);
         assert_eq!(dropped, 3);
-        std::fs::create_dir(folder.path().join("later")).unwrap();
+        std::fs::create_dir(directory.path().join("later")).unwrap();
         let four = "2026-01-01T00:00:00.000000000Z stdout F four";
         file.append(format!("{four}\n").as_bytes(), &mut dropped);
         let text = std::fs::read_to_string(&path).unwrap();

@@ -1,4 +1,4 @@
-//! Tests of secrets and configs in mounted folders.
+//! Tests of secrets and configs in mounted directories.
 
 use super::*;
 
@@ -27,11 +27,11 @@ async fn only_shims_can_read_secrets() {
     require!(Root);
     let place = Place::new(Some(SHIM));
     let ready = place.provided(with_payloads(Vec::new())).await.unwrap();
-    let folders = ready
+    let directories = ready
         .iter()
         .map(|ready| (ready.target.as_str(), ready.read_only));
     assert_eq!(
-        folders.collect::<Vec<_>>(),
+        directories.collect::<Vec<_>>(),
         [("/etc/app", true), ("/run/secrets", true)]
     );
     let at = ready[1].source.display();
@@ -69,9 +69,9 @@ async fn opens_secrets_in_place_without_root() {
 }
 
 #[tokio::test]
-async fn secrets_and_mounts_need_separate_folders() {
+async fn secrets_and_mounts_need_separate_directories() {
     let place = Place::new(None);
-    let source = place.folder("src", 0o755);
+    let source = place.directory("src", 0o755);
     let error = place
         .provided(with_payloads(vec![bind(&source, "/run/secrets/")]))
         .await

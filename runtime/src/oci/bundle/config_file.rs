@@ -30,11 +30,11 @@ pub(crate) fn write(
     if request.secret_env.is_empty() {
         return super::write(bundle, CONFIG, &spec);
     }
-    let folder = payloads.private(request.task)?;
-    super::write(&folder, CONFIG, &spec)?;
+    let directory = payloads.private(request.task)?;
+    super::write(&directory, CONFIG, &spec)?;
     let place = bundle.join(CONFIG);
     fs::write(&place, b"")
-        .and_then(|()| Ok(rustix::mount::mount_bind(folder.join(CONFIG), &place)?))
+        .and_then(|()| Ok(rustix::mount::mount_bind(directory.join(CONFIG), &place)?))
         .map_err(|e| Error::io(format_args!("mount {}", place.display()), &e))
 }
 
@@ -102,7 +102,7 @@ mod tests {
         process.set_env(Some(vec!["KEY=hidden".into()]));
         let written = write(&payloads, &request, bundle.path(), &spec);
         let read = read_process(bundle.path());
-        // Before the checks: the folder cannot be removed with a mount in it.
+        // Before the checks: the directory cannot be removed with a mount in it.
         rootfs::unmount(bundle.path()).unwrap();
         written.unwrap();
         assert_eq!(&read.ok(), spec.process());

@@ -1,10 +1,10 @@
 //! Images that are mounted into a container (`--mount type=image`).
 //!
 //! ```text
-//! <bundle>/images/<n>/    an image's files        <n>-part/   a folder of them, if the mount names one
+//! <bundle>/images/<n>/    an image's files        <n>-part/   a directory of them, if the mount names one
 //! ```
 //! Owns: their mounts, which are removed with the bundle.
-//! Never: changes an image: what a container writes is in its own folder.
+//! Never: changes an image: what a container writes is in its own directory.
 
 use crate::kernel;
 use crate::mounts::source;
@@ -19,8 +19,8 @@ use wsw_api::standalone::ImageMount;
 use wsw_archive::files;
 use wsw_images::Images;
 
-/// Folder in a bundle, and in the folder of a container's own files.
-const FOLDER: &str = "images";
+/// Directory in a bundle, and in the directory of a container's own files.
+const DIRECTORY: &str = "images";
 
 /// Returns the unpacked layers of each image.
 pub(crate) async fn layers(images: &Images, mounts: &[ImageMount]) -> Result<Vec<Vec<PathBuf>>> {
@@ -45,13 +45,13 @@ pub(crate) fn find(
 ) -> Result<Vec<Mount>> {
     let one = |(index, (mount, layers)): (usize, (&ImageMount, &Vec<PathBuf>))| {
         let name = index.to_string();
-        let root = bundle.join(FOLDER).join(&name);
-        rootfs::mount(layers, &writable.join(FOLDER).join(&name), &root)?;
+        let root = bundle.join(DIRECTORY).join(&name);
+        rootfs::mount(layers, &writable.join(DIRECTORY).join(&name), &root)?;
         let shown = if mount.subpath.is_empty() {
             root
         } else {
-            let part = bundle.join(FOLDER).join(format!("{name}-part"));
-            files::folder(&part, 0o755)?;
+            let part = bundle.join(DIRECTORY).join(format!("{name}-part"));
+            files::directory(&part, 0o755)?;
             show_part(&root, &mount.subpath, &part).map_err(|error| {
                 let path = &mount.subpath;
                 source::invalid("image", format!("cannot access path {path}: {error}"))
@@ -68,7 +68,7 @@ pub(crate) fn find(
     mounts.iter().zip(layers).enumerate().map(one).collect()
 }
 
-/// Mounts a folder of an image. Links cannot lead out of the image.
+/// Mounts a directory of an image. Links cannot lead out of the image.
 fn show_part(root: &Path, subpath: &str, place: &Path) -> io::Result<()> {
     let root = kernel::open_source(root)?;
     let part = kernel::open_in_root(root.as_fd(), Path::new(subpath))?;

@@ -25,7 +25,7 @@ fn try_add(root: &Path) -> io::Result<()> {
         Err(Errno::EXIST) => {}
         marker => public.apply(marker?)?,
     }
-    let (etc, is_new) = Child::new(&root, b"etc")?.open_or_create_folder()?;
+    let (etc, is_new) = Child::new(&root, b"etc")?.open_or_create_directory()?;
     if is_new {
         public.apply(&etc)?;
     }

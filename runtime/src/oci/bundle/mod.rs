@@ -1,4 +1,4 @@
-//! One folder per container with everything that the shim reads, and the record from which a later
+//! One directory per container with everything that the shim reads, and the record from which a later
 //! daemon process adopts the container.
 //!
 //! ```text
@@ -6,7 +6,7 @@
 //!             rootfs/      mounted root         stdin stdout stderr   FIFOs     hosts hostname resolv.conf
 //! ```
 //!
-//! Invariants: a folder with a record exists before the shim gets the task; one without is a
+//! Invariants: a directory with a record exists before the shim gets the task; one without is a
 //! leftover.
 //! Never: mounts anything.
 
@@ -93,7 +93,7 @@ pub(crate) struct Record {
     /// The container's input ends with that of the first client that closes its own.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stdin_once: bool,
-    /// Parent of its control group; empty for that of all containers.
+    /// Parent of its cgroup; empty for that of all containers.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cgroup_parent: String,
 }
@@ -125,25 +125,25 @@ struct End {
     at: Time,
 }
 
-/// Folder of all bundles.
+/// Directory of all bundles.
 #[derive(Debug)]
 pub(crate) struct Bundles {
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl Bundles {
-    pub(crate) fn open(folder: PathBuf) -> Result<Self> {
-        files::folder(&folder, 0o700)?;
-        Ok(Self { folder })
+    pub(crate) fn open(directory: PathBuf) -> Result<Self> {
+        files::directory(&directory, 0o700)?;
+        Ok(Self { directory })
     }
 
     pub(crate) fn path(&self, task: TaskId) -> PathBuf {
-        self.folder.join(task.to_string())
+        self.directory.join(task.to_string())
     }
 
     /// Returns true when no container is left, not even an ended one.
     pub(crate) fn is_empty(&self) -> bool {
-        fs::read_dir(&self.folder).is_ok_and(|mut entries| entries.next().is_none())
+        fs::read_dir(&self.directory).is_ok_and(|mut entries| entries.next().is_none())
     }
 
     /// Process id of a task's first process, as runc's shim recorded it; 0 if unknown.
@@ -170,14 +170,14 @@ impl Bundles {
         }
     }
 
-    /// Makes an empty folder for a task and replaces the leftover of an interrupted attempt.
+    /// Makes an empty directory for a task and replaces the leftover of an interrupted attempt.
     /// Nothing may be mounted in it.
     pub(crate) fn make(&self, task: TaskId) -> Result<PathBuf> {
         let path = self.path(task);
         let failed =
             |e: std::io::Error| Error::io(format_args!("make bundle {}", path.display()), &e);
         files::remove_tree(&path).map_err(failed)?;
-        files::folder(&path, 0o700)?;
+        files::directory(&path, 0o700)?;
         Ok(path)
     }
 
@@ -188,11 +188,15 @@ impl Bundles {
             .map_err(|e| Error::io(format_args!("remove bundle {}", path.display()), &e))
     }
 
-    /// Returns all records with their exits, if known, and the folders without a record.
+    /// Returns all records with their exits, if known, and the directories without a record.
     pub(crate) fn scan(&self) -> (Vec<(Record, Option<Exit>)>, Vec<PathBuf>) {
         let mut found = Vec::new();
         let mut debris = Vec::new();
-        for entry in fs::read_dir(&self.folder).into_iter().flatten().flatten() {
+        for entry in fs::read_dir(&self.directory)
+            .into_iter()
+            .flatten()
+            .flatten()
+        {
             let path = entry.path();
             let ours =
                 |record: &Record| entry.file_name().to_str() == Some(&record.task.to_string());

@@ -10,10 +10,10 @@
 use crate::executor::TaskRequest;
 use crate::kernel;
 use crate::mounts::source::{self, Source};
-use crate::mounts::{FOLDER, Roots};
+use crate::mounts::{DIRECTORY, Roots};
 use crate::oci::bundle::entries;
 use crate::oci::{bundle, copy};
-use crate::payloads::PayloadFolder;
+use crate::payloads::PayloadDirectory;
 use crate::volumes::{Kind, NewVolume, Volumes, own_name};
 use oci_spec::runtime as oci;
 use std::io;
@@ -99,8 +99,8 @@ pub(crate) fn find(place: &MountInputs<'_>, mounts: &[Mount]) -> Result<Vec<oci:
 
 /// Returns a read-only mount for each secret and config. The runtime follows links in the image
 /// within its root only.
-pub(crate) fn payloads(folders: &[PayloadFolder]) -> Vec<oci::Mount> {
-    let files = folders.iter().flat_map(|folder| &folder.files);
+pub(crate) fn payloads(directories: &[PayloadDirectory]) -> Vec<oci::Mount> {
+    let files = directories.iter().flat_map(|directory| &directory.files);
     files
         .map(|(target, source)| entries::bind(target, source, &["bind", "ro", "rprivate"]))
         .collect()
@@ -170,7 +170,7 @@ impl MountInputs<'_> {
         }
         if !options.subpath.is_empty() {
             binding.non_recursive = true;
-            path = self.bundle.join(FOLDER).join(index.to_string());
+            path = self.bundle.join(DIRECTORY).join(index.to_string());
             hold(&source, &path).map_err(|e| {
                 Error::io(
                     format_args!("mount {} of volume {}", options.subpath, volume.name),
@@ -214,7 +214,7 @@ impl MountInputs<'_> {
             if is_possible && (self.has_rro)() {
                 words.push("rro");
             } else if is_possible && options.propagation.is_private() {
-                let copy = self.bundle.join(FOLDER).join(index.to_string());
+                let copy = self.bundle.join(DIRECTORY).join(index.to_string());
                 self.copy_read_only(&path, &copy).map_err(|e| {
                     Error::io(format_args!("mount {} read-only", path.display()), &e)
                 })?;
@@ -337,8 +337,8 @@ mod tests {
     #[test]
     fn binds_and_tmpfs_have_dockers_options() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = dir.path().to_str().unwrap();
-        let (bind, bind_more) = read_bind(&format!("{folder}:/data:private")).unwrap();
+        let directory = dir.path().to_str().unwrap();
+        let (bind, bind_more) = read_bind(&format!("{directory}:/data:private")).unwrap();
         let (tmpfs, tmpfs_more) = read_tmpfs("/run", "exec,mode=700").unwrap();
         let host = HostOptions {
             mount_options: [
@@ -370,7 +370,7 @@ mod tests {
             json!(["nosuid", "nodev", "exec", "mode=700", "rw"])
         );
         let missing = Mount {
-            source: format!("{folder}/nosuch"),
+            source: format!("{directory}/nosuch"),
             target: "/x".into(),
             ..Mount::default()
         };
@@ -386,10 +386,10 @@ mod tests {
             (tests::config("/etc/app.conf"), b"hidden"),
         ];
         let request = tests::request(ContainerSpec::default(), &given);
-        let folders = Payloads::new(dir.path())
+        let directories = Payloads::new(dir.path())
             .write(&request, Readers::Shim(None))
             .unwrap();
-        let mounts = json!(payloads(&folders));
+        let mounts = json!(payloads(&directories));
         let mounts = mounts.as_array().unwrap();
         let targets = mounts.iter().map(|mount| &mount["destination"]);
         assert_eq!(

@@ -1,7 +1,7 @@
-//! Limits and devices of a container's control group, by Docker's rules.
+//! Limits and devices of a container's cgroup, by Docker's rules.
 //!
 //! Owns: their form in the runtime spec, for a new container and for a change of a running one. Pure.
-//! Never: writes to a control group (the runtime does).
+//! Never: writes to a cgroup (the runtime does).
 
 use crate::executor::TaskRequest;
 use crate::oci::bundle::entries::{allow_device, invalid, non_empty};

@@ -2,7 +2,7 @@
 //!
 //! Owns: the overlay mounts.
 //! Invariants: files that a container writes are in `containers/<task id>/` of the data root and
-//! are removed with the task; a mount is removed before its folders.
+//! are removed with the task; a mount is removed before its directories.
 //! Never: changes a layer.
 
 use crate::kernel;
@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use wsw_api::runtime::{Error, Result};
 use wsw_archive::files;
 
-/// Folder in the working folder of an overlay with which the kernel marks a mount that was not synced.
+/// Directory in the working directory of an overlay with which the kernel marks a mount that was not synced.
 const UNSYNCED: &str = "work/incompat";
 /// Length limit of the options of `mount(2)`: one page.
 const MAX_OPTIONS: usize = 4_000;
@@ -32,25 +32,25 @@ pub(crate) fn mount_unsynced(layers: &[PathBuf], writable: &Path, root: &Path) -
     mount_with(layers, writable, root, true)
 }
 
-/// Makes the folders of a writable layer, one for its files and one for the kernel, and returns them.
-pub(crate) fn make_folders(writable: &Path) -> Result<[PathBuf; 2]> {
-    files::folder(writable, 0o700)?;
-    let folders = ["upper", "work"].map(|name| writable.join(name));
-    for folder in &folders {
-        files::folder(folder, 0o755)?;
+/// Makes the directories of a writable layer, one for its files and one for the kernel, and returns them.
+pub(crate) fn make_directories(writable: &Path) -> Result<[PathBuf; 2]> {
+    files::directory(writable, 0o700)?;
+    let directories = ["upper", "work"].map(|name| writable.join(name));
+    for directory in &directories {
+        files::directory(directory, 0o755)?;
     }
-    Ok(folders)
+    Ok(directories)
 }
 
 fn mount_with(layers: &[PathBuf], writable: &Path, root: &Path, is_unsynced: bool) -> Result<()> {
-    let [upper, work] = make_folders(writable)?;
-    files::folder(root, 0o755)?;
+    let [upper, work] = make_directories(writable)?;
+    files::directory(root, 0o755)?;
     let mounted = match layers {
         // An image without layers: the root only contains what the container writes.
         [] => rustix::mount::mount_bind(&upper, root).map_err(io::Error::from),
         layers => {
             let mount = |option: &str| {
-                // The kernel refuses to mount the folder again while it is marked.
+                // The kernel refuses to mount the directory again while it is marked.
                 files::remove_tree(&work.join(UNSYNCED))?;
                 overlay(layers, &upper, &work, root, option)
             };
@@ -85,7 +85,7 @@ fn overlay(
     };
     let (upper, work) = (text(upper)?, text(work)?);
     let options = |lower: Vec<String>| {
-        // Renamed folders and changed files are complete in the writable folder, which becomes a
+        // Renamed directories and changed files are complete in the writable directory, which becomes a
         // layer of an image, whatever the kernel's defaults are.
         let options = format!(
             "{option},redirect_dir=off,metacopy=off,lowerdir={},upperdir={upper},workdir={work}",
@@ -118,7 +118,7 @@ fn overlay(
     )?)
 }
 
-/// True if a root is mounted on the folder.
+/// True if a root is mounted on the directory.
 pub(crate) fn is_mounted(root: &Path) -> bool {
     let device = |path: &Path| {
         fs::symlink_metadata(path)
@@ -132,7 +132,7 @@ pub(crate) fn is_mounted(root: &Path) -> bool {
 /// Mounts a root that is mounted elsewhere at a second place. A second overlay with the same writable
 /// layer would have undefined contents.
 pub(crate) fn share(mounted: &Path, root: &Path) -> Result<()> {
-    files::folder(root, 0o755)?;
+    files::directory(root, 0o755)?;
     let shared = kernel::clone_of(mounted).and_then(|tree| {
         kernel::isolate(tree.as_fd())?;
         kernel::attach(tree.as_fd(), root)
@@ -140,14 +140,14 @@ pub(crate) fn share(mounted: &Path, root: &Path) -> Result<()> {
     shared.map_err(|error| Error::Temporary(format!("cannot share the root file system: {error}")))
 }
 
-/// Removes all mounts below a folder.
-pub(crate) fn unmount(folder: &Path) -> Result<()> {
+/// Removes all mounts below a directory.
+pub(crate) fn unmount(directory: &Path) -> Result<()> {
     // Each start does this for what an interrupted one may have left. Reading the table of mounts is
     // slow if many containers run.
-    if !folder.exists() {
+    if !directory.exists() {
         return Ok(());
     }
-    for point in kernel::mounted_below(folder) {
+    for point in kernel::mounted_below(directory) {
         kernel::detach(&point)
             .map_err(|e| Error::io(format_args!("unmount {}", point.display()), &e))?;
     }
@@ -172,10 +172,10 @@ pub(crate) fn remove(writable: &Path) -> Result<()> {
         .map_err(|e| Error::io(format_args!("remove {}", writable.display()), &e))
 }
 
-/// Checks whether overlays work in this folder.
-pub(crate) fn probe(folder: &Path) -> Result<()> {
-    files::folder(folder, 0o700)?;
-    let scratch = folder.join(".probe");
+/// Checks whether overlays work in this directory.
+pub(crate) fn probe(directory: &Path) -> Result<()> {
+    files::directory(directory, 0o700)?;
+    let scratch = directory.join(".probe");
     files::remove_tree(&scratch)
         .and_then(|()| fs::create_dir_all(scratch.join("lower")))
         .map_err(|e| Error::io("try overlayfs", &e))?;
@@ -202,7 +202,7 @@ mod tests {
             .and_then(|()| share(&place("root"), &place("copy")));
         let written = fs::write(place("copy/file"), "x");
         let read = fs::read(place("root/file"));
-        // Before the checks: the folder cannot be removed with mounts in it.
+        // Before the checks: the directory cannot be removed with mounts in it.
         unmount(dir.path()).unwrap();
         done.unwrap();
         written.unwrap();
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn unsynced_folders_are_mounted_again() {
+    fn unsynced_directories_are_mounted_again() {
         wsw_test_support::require!(Prerequisite::Root);
         let dir = tempfile::tempdir().unwrap();
         let layer = dir.path().join("layer");
@@ -220,7 +220,7 @@ mod tests {
         for mount in [mount_unsynced, mount_unsynced, mount] {
             let done = mount(&layers, &own, &root);
             let written = fs::write(root.join("file"), "x");
-            // Before the checks: the folder cannot be removed with mounts in it.
+            // Before the checks: the directory cannot be removed with mounts in it.
             unmount(dir.path()).unwrap();
             done.unwrap();
             written.unwrap();
@@ -245,7 +245,7 @@ mod tests {
         let top = fs::read_to_string(root.join("top"));
         let count = fs::read_dir(&root).map(Iterator::count);
         let table = fs::read_to_string("/proc/self/mountinfo");
-        // Before the checks: the folder cannot be removed with mounts in it.
+        // Before the checks: the directory cannot be removed with mounts in it.
         unmount(dir.path()).unwrap();
         done.unwrap();
         assert_eq!((top.unwrap().as_str(), count.unwrap()), ("128", 129));

@@ -1,7 +1,7 @@
 //! Builds the OCI runtime spec from an image and a task's spec, by Docker's rules.
 //!
 //! Owns: masked and read-only paths, namespaces, command and environment; the additional settings of
-//! standalone containers. Pure: values that depend on the node (user, mounts, folders) are passed in.
+//! standalone containers. Pure: values that depend on the node (user, mounts, directories) are passed in.
 
 use crate::executor::TaskRequest;
 use crate::oci::bundle::entries::{self, has_option, mount, non_empty};
@@ -30,7 +30,7 @@ pub(crate) struct BundleInputs<'a> {
     pub root: PathBuf,
     /// Binds, volumes, tmpfs.
     pub mounts: Vec<Mount>,
-    /// Folder of `hosts`, `hostname` and `resolv.conf`.
+    /// Directory of `hosts`, `hostname` and `resolv.conf`.
     pub files: &'a Path,
     /// Its network namespace; none in the network of the node.
     pub netns: Option<PathBuf>,
@@ -198,7 +198,7 @@ fn mounts(host: &HostOptions, read_only: bool, inputs: &BundleInputs<'_>) -> Vec
         mounts.iter_mut().for_each(protect);
     }
     mounts.extend_from_slice(&inputs.mounts);
-    // A mount has to follow those of its parent folders.
+    // A mount has to follow those of its parent directories.
     mounts.sort_by_key(|mount| target(mount).matches('/').count());
     mounts
 }

@@ -5,8 +5,8 @@
 //! /etc/cdi  /var/run/cdi   *.json *.yaml   kind: vendor.com/class   devices: names with their edits
 //! ```
 //! Owns: the files' format, the choice of devices, the changes to a container's runtime spec.
-//! Invariants: a device in the second folder replaces one of the same name in the first; a name that
-//! two files of one folder have is not usable; an invalid file hides no other.
+//! Invariants: a device in the second directory replaces one of the same name in the first; a name that
+//! two files of one directory have is not usable; an invalid file hides no other.
 
 use crate::oci::bundle::entries::{constant, mount, non_empty};
 use crate::oci::devices::yaml;
@@ -93,7 +93,7 @@ struct Hook {
 /// Files of a node.
 #[derive(Debug, Default)]
 pub(crate) struct Registry {
-    /// With the position of their folder.
+    /// With the position of their directory.
     specs: Vec<(usize, Spec)>,
 }
 
@@ -102,10 +102,10 @@ type Choice<'a> = (&'a Spec, &'a SpecDevice);
 
 impl Registry {
     /// Reads all files. Blocking.
-    pub(crate) fn read(folders: &[PathBuf]) -> Self {
+    pub(crate) fn read(directories: &[PathBuf]) -> Self {
         let mut specs = Vec::new();
-        for (position, folder) in folders.iter().enumerate() {
-            for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+        for (position, directory) in directories.iter().enumerate() {
+            for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
                 let path = entry.path();
                 match read(&path) {
                     Ok(Some(spec)) => specs.push((position, spec)),
@@ -153,12 +153,12 @@ impl Registry {
         edits.into_iter().try_for_each(|edits| edits.apply(spec))
     }
 
-    /// Finds a device by its full name. The last folder that has it counts.
+    /// Finds a device by its full name. The last directory that has it counts.
     fn find(&self, name: &str) -> Option<Choice<'_>> {
         let (kind, name) = name.split_once('=')?;
         let mut found: Option<(usize, Choice<'_>)> = None;
         let mut is_unique = true;
-        // In the order of the folders.
+        // In the order of the directories.
         for (position, spec) in self.specs.iter().filter(|(_, spec)| spec.kind == kind) {
             for device in spec.devices.iter().filter(|device| device.name == name) {
                 is_unique = found.is_none_or(|(last, _)| last != *position);
@@ -226,7 +226,7 @@ fn read(path: &Path) -> Result<Option<Spec>, String> {
     if !matches!(kind, Some("json" | "yaml")) {
         return Ok(None);
     }
-    // The folders belong to root, and their files may be links.
+    // The directories belong to root, and their files may be links.
     let path = path.canonicalize().map_err(|error| error.to_string())?;
     let bytes = files::read_bounded(&path, MAX_FILE).map_err(|error| error.to_string())?;
     let value: serde_json::Value = if kind == Some("json") {
@@ -373,14 +373,14 @@ devices:
 
     fn registry(files: &[(&str, &str)]) -> (tempfile::TempDir, Registry) {
         let dir = tempfile::tempdir().unwrap();
-        let folders = ["etc", "run"].map(|name| dir.path().join(name));
-        folders
+        let directories = ["etc", "run"].map(|name| dir.path().join(name));
+        directories
             .iter()
-            .for_each(|folder| std::fs::create_dir(folder).unwrap());
+            .for_each(|directory| std::fs::create_dir(directory).unwrap());
         for (name, text) in files {
             std::fs::write(dir.path().join(name), text).unwrap();
         }
-        let registry = Registry::read(&folders);
+        let registry = Registry::read(&directories);
         (dir, registry)
     }
 
@@ -457,7 +457,7 @@ devices:
     }
 
     #[test]
-    fn later_folder_replaces_devices_of_earlier_one() {
+    fn later_directory_replaces_devices_of_earlier_one() {
         let file = |value: &str| {
             format!(
                 r#"{{"kind":"a.com/b","devices":[{{"name":"x","containerEdits":{{"env":["V={value}"]}}}}]}}"#

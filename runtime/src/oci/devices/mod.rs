@@ -18,9 +18,9 @@ use std::path::Path;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::{Device, DeviceLimit, DeviceLimitKind, HostOptions};
 
-/// Folder of the node's devices.
+/// Directory of the node's devices.
 const DEV: &str = "/dev";
-/// Entries of the folder that each container has of its own.
+/// Entries of the directory that each container has of its own.
 const OWN: [&str; 8] = [
     "pts",
     "shm",
@@ -38,7 +38,7 @@ const MAX_DEVICES: usize = 65_536;
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Devices {
     pub nodes: Vec<LinuxDevice>,
-    /// Rules of its control group.
+    /// Rules of its cgroup.
     pub rules: Vec<LinuxDeviceCgroup>,
     /// Limits for block devices.
     pub weights: Vec<LinuxWeightDevice>,
@@ -126,7 +126,7 @@ fn rule(node: &LinuxDevice, access: &str) -> LinuxDeviceCgroup {
     rule
 }
 
-/// Adds a device, or all devices in a folder.
+/// Adds a device, or all devices in a directory.
 fn add(found: &mut Devices, device: &Device) -> Result<()> {
     // Error text of moby.
     let wrong = |why: &str| {
@@ -165,9 +165,13 @@ fn add(found: &mut Devices, device: &Device) -> Result<()> {
 /// Devices in the tree `source`, without links, with their paths below `target`.
 fn below(source: &Path, target: &Path) -> Vec<LinuxDevice> {
     let mut found = Vec::new();
-    let mut folders = vec![source.to_owned()];
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(&folder).into_iter().flatten().flatten() {
+    let mut directories = vec![source.to_owned()];
+    while let Some(directory) = directories.pop() {
+        for entry in std::fs::read_dir(&directory)
+            .into_iter()
+            .flatten()
+            .flatten()
+        {
             let name = entry.file_name();
             if OWN.iter().any(|own| name == *own) || found.len() >= MAX_DEVICES {
                 continue;
@@ -178,7 +182,7 @@ fn below(source: &Path, target: &Path) -> Vec<LinuxDevice> {
                 continue;
             };
             if FileType::from_raw_mode(status.st_mode) == FileType::Directory {
-                folders.push(path);
+                directories.push(path);
             } else {
                 let relative = path.strip_prefix(source).unwrap_or(&path);
                 found.extend(node(&target.join(relative), &status));
@@ -247,14 +251,14 @@ mod tests {
     #[test]
     fn refuses_missing_and_ordinary_files() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = dir.path().to_str().unwrap();
+        let directory = dir.path().to_str().unwrap();
         for (path, permissions, expected) in [
             (
                 "/dev/nosuch",
                 "rwm",
                 "adding custom device \"/dev/nosuch\": no such file or directory",
             ),
-            (folder, "rwm", "not a device node"),
+            (directory, "rwm", "not a device node"),
             ("/dev/null", "rx", "invalid device mode: rx"),
         ] {
             let error = find(&device(path, "", permissions)).unwrap_err();
@@ -278,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_rules_of_control_groups() {
+    fn reads_rules_of_cgroups() {
         assert_eq!(
             json!(read_rule("c 13:* rw").unwrap()),
             json!({"allow": true, "type": "c", "major": 13, "access": "rw"})

@@ -3,7 +3,7 @@
 //! ```text
 //! x/<exec id>/record.json   the command; written before the shim is called
 //!             stdin stdout stderr   FIFOs: client ⇄ worker ⇄ these ⇄ shim ⇄ process
-//! Exec, Start … Wait → output complete → Delete → folder removed
+//! Exec, Start … Wait → output complete → Delete → directory removed
 //! ```
 //! Invariants: a command belongs to its container's bundle and is removed with it; it outlives the
 //! daemon, and a later daemon process adopts it (its output is discarded then); a client that reads
@@ -31,8 +31,8 @@ use wsw_api::exec::{Command, Size};
 use wsw_api::runtime::{Error, Result};
 use wsw_archive::files;
 
-/// Folder of commands in a bundle.
-const FOLDER: &str = "x";
+/// Directory of commands in a bundle.
+const DIRECTORY: &str = "x";
 const RECORD: &str = "record.json";
 const MAX_RECORD: u64 = 4 << 20;
 /// Exit code of a command whose end was not observed.
@@ -52,7 +52,7 @@ pub(crate) struct ContainerExec {
     shim: Arc<Shim>,
     task: String,
     id: String,
-    folder: PathBuf,
+    directory: PathBuf,
     command: Command,
     pid: u32,
     ends: Mutex<Option<StreamEnds>>,
@@ -77,13 +77,13 @@ impl ContainerExec {
         let name = id.to_owned();
         let made =
             files::blocking(move || make(&own, &task, &bundle, &name, &wanted, size)).await??;
-        let (task, (folder, process, pending)) = (record.task.to_string(), made);
+        let (task, (directory, process, pending)) = (record.task.to_string(), made);
         let failed = |refusal: Refusal| {
             error_text::of_exec(command.args.first().map_or("", String::as_str), refusal)
         };
         let stream = |wanted: bool, name: &str| {
             if wanted {
-                folder.join(name).to_string_lossy().into_owned()
+                directory.join(name).to_string_lossy().into_owned()
             } else {
                 String::new()
             }
@@ -106,12 +106,12 @@ impl ContainerExec {
         let pid = match begun.await {
             Ok(pid) => pid,
             Err(error) => {
-                remove(folder).await;
+                remove(directory).await;
                 return Err(error);
             }
         };
         write(
-            &folder,
+            &directory,
             &ExecRecord {
                 id: id.to_owned(),
                 command: command.clone(),
@@ -125,7 +125,7 @@ impl ContainerExec {
                 shim,
                 task,
                 id: id.to_owned(),
-                folder,
+                directory,
                 command: command.clone(),
                 pid,
                 ends: Mutex::new(Some(ends)),
@@ -172,7 +172,7 @@ impl Exec for ContainerExec {
                 tracing::warn!(task = self.task, exec = self.id, error = %Error::from(refusal), "cannot delete ended command")
             }
         }
-        remove(self.folder.clone()).await;
+        remove(self.directory.clone()).await;
     }
 
     async fn close_stdin(&self) {
@@ -202,20 +202,20 @@ pub(crate) async fn adopt(
     task: &str,
 ) -> Vec<(String, Arc<dyn Exec>)> {
     let mut found: Vec<(String, Arc<dyn Exec>)> = Vec::new();
-    for entry in std::fs::read_dir(bundle.join(FOLDER))
+    for entry in std::fs::read_dir(bundle.join(DIRECTORY))
         .into_iter()
         .flatten()
         .flatten()
     {
-        let folder = entry.path();
-        let record = files::read_bounded(&folder.join(RECORD), MAX_RECORD)
+        let directory = entry.path();
+        let record = files::read_bounded(&directory.join(RECORD), MAX_RECORD)
             .ok()
             .and_then(|bytes| serde_json::from_slice::<ExecRecord>(&bytes).ok());
         let Some(record) = record else {
-            remove(folder).await;
+            remove(directory).await;
             continue;
         };
-        let pending = PendingStreams::open(&folder, &record.command)
+        let pending = PendingStreams::open(&directory, &record.command)
             .ok()
             .map(PendingStreams::pump);
         let (ends, input_over) = pending
@@ -228,7 +228,7 @@ pub(crate) async fn adopt(
             shim,
             task,
             id,
-            folder,
+            directory,
             command: record.command,
             pid: record.pid,
             ends: Mutex::new(ends),
@@ -260,29 +260,29 @@ fn make(
     };
     let process = process::build_process(first, command, user, size, oci.tools.capabilities)?;
     let process = serde_json::to_vec(&process).map_err(bundle::entries::invalid)?;
-    let parent = bundle.join(FOLDER);
-    files::folder(&parent, 0o700)?;
-    let folder = parent.join(id);
-    files::folder(&folder, 0o700)?;
+    let parent = bundle.join(DIRECTORY);
+    files::directory(&parent, 0o700)?;
+    let directory = parent.join(id);
+    files::directory(&directory, 0o700)?;
     write(
-        &folder,
+        &directory,
         &ExecRecord {
             id: id.to_owned(),
             command: command.clone(),
             pid: 0,
         },
     )?;
-    let pending = PendingStreams::open(&folder, command)?;
-    Ok((folder, process, pending))
+    let pending = PendingStreams::open(&directory, command)?;
+    Ok((directory, process, pending))
 }
 
-fn write(folder: &Path, record: &ExecRecord) -> Result<()> {
-    bundle::write(folder, RECORD, record)
+fn write(directory: &Path, record: &ExecRecord) -> Result<()> {
+    bundle::write(directory, RECORD, record)
 }
 
-async fn remove(folder: PathBuf) {
-    let shown = folder.clone();
-    let done = files::blocking(move || files::remove_tree(&folder)).await;
+async fn remove(directory: PathBuf) {
+    let shown = directory.clone();
+    let done = files::blocking(move || files::remove_tree(&directory)).await;
     if let Ok(Err(error)) = done {
         tracing::warn!(path = %shown.display(), %error, "cannot remove files of ended command");
     }

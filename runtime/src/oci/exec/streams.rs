@@ -49,11 +49,11 @@ pub(crate) struct StreamEnds {
 }
 
 impl PendingStreams {
-    pub(crate) fn open(folder: &Path, command: &Command) -> Result<Self> {
+    pub(crate) fn open(directory: &Path, command: &Command) -> Result<Self> {
         let failed =
             |name: &str, e: io::Error| Error::io(format_args!("open {name} of a command"), &e);
         let stdin = if command.stdin {
-            let path = bundle::fifo(folder, "stdin")?;
+            let path = bundle::fifo(directory, "stdin")?;
             let opening = tokio::spawn(fifo::once_read(path));
             Some(AbortOnDropHandle::new(opening))
         } else {
@@ -64,7 +64,7 @@ impl PendingStreams {
             if stream == Stream::Stderr && command.tty {
                 continue;
             }
-            let path = bundle::fifo(folder, name)?;
+            let path = bundle::fifo(directory, name)?;
             let holder = OpenOptions::new()
                 .read_write(true)
                 .open_receiver(&path)

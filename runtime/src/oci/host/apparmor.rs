@@ -43,7 +43,7 @@ profile wsw-default flags=(attach_disconnected,mediate_deleted) {
 
   deny mount,
 
-  # Of /sys only control groups.
+  # Of /sys only cgroups.
   deny /sys/[^f]*/** wklx,
   deny /sys/f[^s]*/** wklx,
   deny /sys/fs/[^c]*/** wklx,

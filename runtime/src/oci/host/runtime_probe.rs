@@ -31,10 +31,10 @@ const REAP_PAUSE: Duration = Duration::from_millis(2);
 const MAX_ERROR: usize = 400;
 const MAX_OUTPUT: u64 = 64 << 10;
 
-/// Program to probe, and the folder and control group to use.
+/// Program to probe, and the directory and cgroup to use.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ProbeRequest {
-    pub folder: PathBuf,
+    pub directory: PathBuf,
     pub program: PathBuf,
     pub path: String,
     pub cgroup: String,
@@ -115,17 +115,21 @@ fn reap_all() {
 /// Creates a container and removes it; returns the time that creating it took.
 pub(crate) async fn probe(
     ProbeRequest {
-        folder,
+        directory,
         program,
         path,
         cgroup,
     }: &ProbeRequest,
 ) -> Result<Duration, ProbeError> {
     let failed =
-        |error: std::io::Error| ProbeError::Failed(format!("{}: {error}", folder.display()));
-    files::remove_tree(folder).map_err(failed)?;
-    let root = folder.join("rootfs");
-    for made in [&root.join("proc"), &root.join("dev"), &folder.join("state")] {
+        |error: std::io::Error| ProbeError::Failed(format!("{}: {error}", directory.display()));
+    files::remove_tree(directory).map_err(failed)?;
+    let root = directory.join("rootfs");
+    for made in [
+        &root.join("proc"),
+        &root.join("dev"),
+        &directory.join("state"),
+    ] {
         std::fs::create_dir_all(made).map_err(failed)?;
     }
     // The runtime checks that the program exists; it never runs.
@@ -140,36 +144,41 @@ pub(crate) async fn probe(
         "mounts": [{"destination": "/proc", "type": "proc", "source": "proc"}, {"destination": "/dev", "type": "tmpfs", "source": "tmpfs"}],
         "linux": {"namespaces": spaces, "cgroupsPath": cgroup, "resources": {"devices": [{"allow": false, "access": "rwm"}]}},
     });
-    std::fs::write(folder.join("config.json"), config.to_string()).map_err(failed)?;
+    std::fs::write(directory.join("config.json"), config.to_string()).map_err(failed)?;
     let id = format!("probe{}", std::process::id());
     let begin = Instant::now();
     let made = run(
-        folder,
+        directory,
         program,
         path,
-        &["create", "--bundle", &folder.to_string_lossy(), &id],
+        &["create", "--bundle", &directory.to_string_lossy(), &id],
     )
     .await;
     let took = begin.elapsed();
-    let gone = run(folder, program, path, &["delete", "--force", &id]).await;
-    let removed = files::remove_tree(folder).map_err(failed);
+    let gone = run(directory, program, path, &["delete", "--force", &id]).await;
+    let removed = files::remove_tree(directory).map_err(failed);
     made.and(gone).and(removed).map(|()| took)
 }
 
 /// Runs one step. Output goes to a file, because the container's first process inherits it and
 /// would keep a pipe open.
-async fn run(folder: &Path, program: &Path, path: &str, words: &[&str]) -> Result<(), ProbeError> {
-    let log = folder.join("output");
+async fn run(
+    directory: &Path,
+    program: &Path,
+    path: &str,
+    words: &[&str],
+) -> Result<(), ProbeError> {
+    let log = directory.join("output");
     let output =
         std::fs::File::create(&log).map_err(|error| format!("{}: {error}", log.display()))?;
     let mut command = Command::new(program);
     command
         .arg("--root")
-        .arg(folder.join("state"))
+        .arg(directory.join("state"))
         .args(words)
         .env_clear()
         .env("PATH", path)
-        .current_dir(folder);
+        .current_dir(directory);
     command
         .stdin(Stdio::null())
         .stdout(Stdio::null())
@@ -211,10 +220,10 @@ esac
     #[test]
     fn reaps_all_processes_of_a_probe() {
         // The test runs itself as the subcommand.
-        if let Ok(folder) = std::env::var("WSW_PROBE") {
+        if let Ok(directory) = std::env::var("WSW_PROBE") {
             let request = ProbeRequest {
-                folder: Path::new(&folder).join("probe"),
-                program: Path::new(&folder).join("runc"),
+                directory: Path::new(&directory).join("probe"),
+                program: Path::new(&directory).join("runc"),
                 path: "/usr/bin:/bin".into(),
                 cgroup: "/x".into(),
             };

@@ -3,7 +3,7 @@
 //!
 //! Owns: the choice. Each installed program creates and removes one empty container
 //! ([`super::runtime_probe`]), and the fastest is taken. A program that fails (crun refuses
-//! machines with control groups of both versions) is skipped, and its error is reported if none is
+//! machines with cgroups of both versions) is skipped, and its error is reported if none is
 //! left. The result is stored next to the shims and stays valid while the programs are the same
 //! files, unless a probe was too slow: then the next daemon process chooses again.
 //! Never: runs a container itself.
@@ -71,7 +71,7 @@ fn knows_rro(version: &str) -> bool {
 /// Returns the fastest working program, or why none works. `probe` tries a program and returns the
 /// time it took.
 pub(crate) async fn choose(
-    folder: &Path,
+    directory: &Path,
     path: &str,
     probe: impl AsyncFn(&Path) -> Result<Duration, ProbeError>,
 ) -> Result<OciRuntime, String> {
@@ -87,7 +87,7 @@ pub(crate) async fn choose(
         .map(|(_, program)| stamp(program))
         .collect::<Vec<_>>()
         .join(" ");
-    let remembered = folder.join(CHOICE);
+    let remembered = directory.join(CHOICE);
     let known = files::read_bounded(&remembered, MAX_CHOICE)
         .ok()
         .and_then(|bytes| serde_json::from_slice::<OciRuntime>(&bytes).ok());
@@ -149,8 +149,8 @@ mod tests {
     use crate::oci::host::runtime_probe::{ProbeRequest, probe};
     use std::os::unix::fs::PermissionsExt;
 
-    fn program(folder: &Path, name: &str, text: &str) {
-        let file = folder.join(name);
+    fn program(directory: &Path, name: &str, text: &str) {
+        let file = directory.join(name);
         std::fs::write(&file, format!("#!/bin/sh\n{text}\n")).unwrap();
         std::fs::set_permissions(&file, PermissionsExt::from_mode(0o755)).unwrap();
     }
@@ -163,7 +163,7 @@ mod tests {
         let text = path.to_str().unwrap();
         let search = format!("{text}:/bin:/usr/bin");
         let request = |program: &Path| ProbeRequest {
-            folder: dir.path().join("probe"),
+            directory: dir.path().join("probe"),
             program: program.to_owned(),
             path: search.clone(),
             cgroup: "/wsw/x/probe".into(),

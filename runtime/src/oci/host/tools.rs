@@ -27,7 +27,7 @@ pub(crate) struct Tools {
     pub oci_runtime: OciRuntime,
     /// Additional shims from the daemon's flags, by name.
     pub added: BTreeMap<String, PathBuf>,
-    /// Parent of the control groups of all containers of this daemon.
+    /// Parent of the cgroups of all containers of this daemon.
     pub cgroups: String,
     /// The unified hierarchy has the controllers.
     pub cgroup2: bool,
@@ -99,8 +99,8 @@ pub(crate) fn probe(writable: &Path, path: &str) -> Result<PathBuf, String> {
     let shim = program(path, RUNTIME).map_err(|_| {
         "containerd-shim-runc-v2 is not installed (Debian: package containerd)".to_owned()
     })?;
-    if cgroup_folder().is_none() {
-        return Err("no control groups are mounted at /sys/fs/cgroup".into());
+    if cgroup_directory().is_none() {
+        return Err("no cgroups are mounted at /sys/fs/cgroup".into());
     }
     rootfs::probe(writable)
         .map_err(|error| format!("overlayfs does not work at {}: {error}", writable.display()))?;
@@ -108,8 +108,8 @@ pub(crate) fn probe(writable: &Path, path: &str) -> Result<PathBuf, String> {
 }
 
 /// True if the unified hierarchy has the controllers, false for version 1 with or without version 2
-/// next to it, none without control groups.
-fn cgroup_folder() -> Option<bool> {
+/// next to it, none without cgroups.
+fn cgroup_directory() -> Option<bool> {
     let root = Path::new("/sys/fs/cgroup");
     if root.join("cgroup.controllers").is_file() {
         return Some(true);
@@ -142,7 +142,7 @@ pub(crate) fn thermal_counters() -> Vec<String> {
 }
 
 pub(crate) fn is_cgroup2() -> bool {
-    cgroup_folder() == Some(true)
+    cgroup_directory() == Some(true)
 }
 
 #[cfg(test)]

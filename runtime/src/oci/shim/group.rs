@@ -1,4 +1,4 @@
-//! One shim: its process and its folder `g/<group>/` (the shim's working directory: `config.json`
+//! One shim: its process and its directory `g/<group>/` (the shim's working directory: `config.json`
 //! names the group, `log` is a FIFO, `shim.json` holds its address and process).
 //!
 //! Invariant: a shim is started by one caller at a time, and none while tasks are created in
@@ -31,7 +31,7 @@ const MAX_LINE: usize = 4_096;
 /// One shim, which runs while it has tasks; one of standalone containers stays a little longer.
 pub(crate) struct Group {
     pub name: String,
-    pub(super) folder: PathBuf,
+    pub(super) directory: PathBuf,
     pub(super) tools: Arc<Tools>,
     /// Held while the shim is started, while tasks are created, and while it ends.
     pub(super) live: tokio::sync::RwLock<Option<LiveShim>>,
@@ -74,9 +74,9 @@ impl Group {
         if let Some(live) = live.as_ref() {
             return Some(live.shim.clone());
         }
-        let record = read_record(&self.folder)?;
+        let record = read_record(&self.directory)?;
         let shim = Arc::new(Shim::reconnect(&record.address).await.ok()?);
-        let log = read_log(&self.folder).ok()?;
+        let log = read_log(&self.directory).ok()?;
         *live = Some(self.watch(&shim, self.tools.shim.clone(), record.process, log));
         Some(shim)
     }
@@ -132,7 +132,7 @@ impl Group {
             return Ok(live.shim.clone());
         }
         // The socket of a dead shim would delay its successor by a second.
-        if let Some(dead) = read_record(&self.folder) {
+        if let Some(dead) = read_record(&self.directory) {
             let _ = files::remove(Path::new(&dead.address.socket));
         }
         *current = None;
@@ -143,7 +143,7 @@ impl Group {
     }
 
     async fn start(&self, runtime: &Path) -> Result<LiveShim> {
-        let log = self.make_folder()?;
+        let log = self.make_directory()?;
         let mut command = Command::new(runtime);
         command
             .args([
@@ -158,7 +158,7 @@ impl Group {
             .arg("-publish-binary")
             .arg(&self.tools.exe)
             .arg("start")
-            .current_dir(&self.folder)
+            .current_dir(&self.directory)
             .env_clear();
         command
             .env("PATH", &self.tools.path)
@@ -187,7 +187,7 @@ impl Group {
         };
         self.write_record(&record)?;
         let shim = Arc::new(Shim::connect(&record.address).await.map_err(Error::from)?);
-        record.process = Process::of(shim.pid(), &self.folder);
+        record.process = Process::of(shim.pid(), &self.directory);
         record.address.api = shim.api();
         self.write_record(&record)?;
         tracing::debug!(
@@ -201,27 +201,27 @@ impl Group {
 
     fn write_record(&self, record: &ShimRecord) -> Result<()> {
         let json = serde_json::json!(record).to_string();
-        files::write_unsynced(&self.folder.join(RECORD), json.as_bytes())
+        files::write_unsynced(&self.directory.join(RECORD), json.as_bytes())
             .map_err(|e| Error::io("write the shim's address", &e))
     }
 
-    fn make_folder(&self) -> Result<AbortOnDropHandle<()>> {
+    fn make_directory(&self) -> Result<AbortOnDropHandle<()>> {
         let failed =
-            |e: std::io::Error| Error::io(format_args!("make {}", self.folder.display()), &e);
-        files::remove_tree(&self.folder).map_err(failed)?;
-        files::folder(&self.folder, 0o700)?;
+            |e: std::io::Error| Error::io(format_args!("make {}", self.directory.display()), &e);
+        files::remove_tree(&self.directory).map_err(failed)?;
+        files::directory(&self.directory, 0o700)?;
         let config =
             serde_json::json!({"ociVersion": "1.0.2", "annotations": {ANNOTATION: self.name}});
-        std::fs::write(self.folder.join("config.json"), config.to_string()).map_err(failed)?;
+        std::fs::write(self.directory.join("config.json"), config.to_string()).map_err(failed)?;
         rustix::fs::mknodat(
             rustix::fs::CWD,
-            self.folder.join("log"),
+            self.directory.join("log"),
             FileType::Fifo,
             Mode::RUSR | Mode::WUSR,
             0,
         )
         .map_err(|e| failed(e.into()))?;
-        read_log(&self.folder)
+        read_log(&self.directory)
     }
 }
 
@@ -259,16 +259,16 @@ pub(crate) async fn clean_up(
     Ok(())
 }
 
-pub(super) fn read_record(folder: &Path) -> Option<ShimRecord> {
-    serde_json::from_slice(&files::read_bounded(&folder.join(RECORD), MAX_RECORD).ok()?).ok()
+pub(super) fn read_record(directory: &Path) -> Option<ShimRecord> {
+    serde_json::from_slice(&files::read_bounded(&directory.join(RECORD), MAX_RECORD).ok()?).ok()
 }
 
 /// Logs the shim's output. Opened for writing as well, so that the FIFO never reports an end of
 /// file.
-fn read_log(folder: &Path) -> Result<AbortOnDropHandle<()>> {
+fn read_log(directory: &Path) -> Result<AbortOnDropHandle<()>> {
     let opened = tokio::net::unix::pipe::OpenOptions::new()
         .read_write(true)
-        .open_receiver(folder.join("log"));
+        .open_receiver(directory.join("log"));
     let mut lines = BufReader::new(opened.map_err(|e| Error::io("open a shim's log", &e))?);
     Ok(AbortOnDropHandle::new(tokio::spawn(async move {
         let mut line = Vec::new();

@@ -2,7 +2,7 @@
 //! standalone containers.
 //!
 //! Owns: the number of tasks in each shim, and when a shim ends. [`super::group`] starts them.
-//! Invariants: the folder exists for as long as the shim; creating tasks and ending the shim
+//! Invariants: the directory exists for as long as the shim; creating tasks and ending the shim
 //! exclude each other, so no task is created in a shim that ends; a shim without tasks ends, and
 //! one that does not is killed. One of standalone containers ends [`IDLE_TIME`] after its last task.
 //! Never: decides what a dead shim means for a task.
@@ -37,7 +37,7 @@ pub(crate) const STANDALONE: &str = "standalone";
 
 /// All container shims of the node.
 pub(crate) struct Groups {
-    folder: PathBuf,
+    directory: PathBuf,
     tools: Arc<Tools>,
     groups: Mutex<BTreeMap<String, Arc<Group>>>,
     /// Number of tasks by service that are being prepared and have no shim yet.
@@ -119,10 +119,10 @@ pub(crate) struct IdleShim {
 }
 
 impl Groups {
-    pub(crate) fn open(folder: PathBuf, tools: Arc<Tools>) -> Result<Self> {
-        files::folder(&folder, 0o700)?;
+    pub(crate) fn open(directory: PathBuf, tools: Arc<Tools>) -> Result<Self> {
+        files::directory(&directory, 0o700)?;
         Ok(Self {
-            folder,
+            directory,
             tools,
             groups: Mutex::default(),
             expected: Arc::default(),
@@ -180,7 +180,7 @@ impl Groups {
         let make = || {
             Arc::new(Group {
                 name: name.to_owned(),
-                folder: self.folder.join(name),
+                directory: self.directory.join(name),
                 tools: self.tools.clone(),
                 live: tokio::sync::RwLock::default(),
                 members: Mutex::default(),
@@ -243,7 +243,7 @@ impl Groups {
         }
         // A task that joins meanwhile waits for the lock and then starts a new shim.
         let mut live = group.live.write().await;
-        // A later group of the same name has the same folder.
+        // A later group of the same name has the same directory.
         let known = lock(&self.groups).get(&group.name).cloned();
         let is_current = known.is_some_and(|known| Arc::ptr_eq(&known, group));
         if is_used() || !is_current {
@@ -253,11 +253,11 @@ impl Groups {
             end(&live.shim, live.process, &group.name).await;
         }
         // A killed shim leaves its socket.
-        if let Some(record) = read_record(&group.folder) {
+        if let Some(record) = read_record(&group.directory) {
             let _ = files::remove(Path::new(&record.address.socket));
         }
-        if let Err(error) = files::remove_tree(&group.folder) {
-            tracing::warn!(group = group.name, %error, "cannot remove shim folder");
+        if let Err(error) = files::remove_tree(&group.directory) {
+            tracing::warn!(group = group.name, %error, "cannot remove shim directory");
         }
         let mut groups = lock(&self.groups);
         if !is_used() {
@@ -280,7 +280,7 @@ impl Groups {
 
     /// Ends shims of a previous daemon process that have no known task, and removes their files.
     pub(crate) async fn sweep(&self) {
-        for entry in std::fs::read_dir(&self.folder)
+        for entry in std::fs::read_dir(&self.directory)
             .into_iter()
             .flatten()
             .flatten()

@@ -2,7 +2,7 @@
 //!
 //! Owns: finding the process and ending it.
 //! Invariants: another process that reuses the id is never signalled, nor one whose working
-//! directory is not the shim's folder, whatever the shim reports; ending takes at most
+//! directory is not the shim's directory, whatever the shim reports; ending takes at most
 //! [`KILL_LIMIT`].
 //! Never: calls the shim.
 
@@ -27,10 +27,10 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// Identifies the process with this id if its working directory is `folder`, as a shim's is.
-    pub(crate) fn of(pid: u32, folder: &Path) -> Option<Self> {
+    /// Identifies the process with this id if its working directory is `directory`, as a shim's is.
+    pub(crate) fn of(pid: u32, directory: &Path) -> Option<Self> {
         let works = std::fs::read_link(format!("/proc/{pid}/cwd")).ok()?;
-        let ours = std::fs::canonicalize(folder).ok()? == works;
+        let ours = std::fs::canonicalize(directory).ok()? == works;
         Some(Self {
             pid,
             began: began(pid)?,

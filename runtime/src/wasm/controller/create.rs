@@ -75,7 +75,7 @@ impl TaskController {
             self.lock().shim = Some(number);
             match wasm.bundles.write(record, config).await {
                 Ok(()) => {}
-                // The shim died meanwhile, and its folder was removed.
+                // The shim died meanwhile, and its directory was removed.
                 Err(error) if lease.shim.life().is_over() => {
                     last = Error::Temporary(error.to_string());
                     continue;

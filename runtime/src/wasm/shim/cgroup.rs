@@ -1,4 +1,4 @@
-//! Control group of each Wasm shim: limits enforced by the kernel in case the shim's own accounting
+//! Cgroup of each Wasm shim: limits enforced by the kernel in case the shim's own accounting
 //! fails.
 //!
 //! ```text
@@ -89,7 +89,7 @@ impl Kind {
     }
 }
 
-/// Control groups of one data root.
+/// Cgroups of one data root.
 #[derive(Debug)]
 pub(crate) struct Cgroups {
     bases: Vec<(Kind, PathBuf)>,
@@ -108,8 +108,8 @@ struct PendingLimits {
 impl Cgroups {
     /// Finds or creates the groups; `id` distinguishes the data roots of one machine. None if there
     /// is no usable hierarchy.
-    pub(crate) fn open(folder: &Path, id: &str) -> Option<Self> {
-        let memory = folder.join(MEMORY);
+    pub(crate) fn open(directory: &Path, id: &str) -> Option<Self> {
+        let memory = directory.join(MEMORY);
         let known = fs::read_to_string(&memory)
             .map(|text| read(&text))
             .unwrap_or_default();
@@ -119,7 +119,7 @@ impl Cgroups {
             return None;
         }
         if !kept && let Err(error) = fs::write(&memory, write(&bases)) {
-            tracing::warn!(path = %memory.display(), %error, "cannot store location of control groups");
+            tracing::warn!(path = %memory.display(), %error, "cannot store location of cgroups");
         }
         Some(Self {
             bases,
@@ -134,7 +134,7 @@ impl Cgroups {
     /// Group of a shim, which may not exist yet.
     pub(super) fn at(&self, number: u32) -> Cgroup {
         Cgroup {
-            folders: self
+            directories: self
                 .bases
                 .iter()
                 .map(|(kind, path)| (*kind, path.join(format!("shim-{number}"))))
@@ -152,7 +152,7 @@ impl Cgroups {
             return;
         }
         let group = self.at(number);
-        let Some((_, key)) = group.folders.first().cloned() else {
+        let Some((_, key)) = group.directories.first().cloned() else {
             return;
         };
         let start = {
@@ -190,12 +190,12 @@ impl Cgroups {
         }
     }
 
-    /// Folders that contain all groups, one per hierarchy.
-    pub(crate) fn folders(&self) -> Vec<PathBuf> {
+    /// Directories that contain all groups, one per hierarchy.
+    pub(crate) fn directories(&self) -> Vec<PathBuf> {
         self.bases.iter().map(|(_, base)| base.clone()).collect()
     }
 
-    /// Removes empty folders before the daemon exits.
+    /// Removes empty directories before the daemon exits.
     pub(crate) fn close(&self) {
         for (_, base) in &self.bases {
             let _ = fs::remove_dir(base);
@@ -222,14 +222,14 @@ fn write_limits(pending: &Mutex<PendingLimits>) {
 /// Group of one shim in each hierarchy.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Cgroup {
-    folders: Vec<(Kind, PathBuf)>,
+    directories: Vec<(Kind, PathBuf)>,
 }
 
 impl Cgroup {
     /// Creates the group and moves the process into it, with everything that it starts.
     pub(super) fn enter(&self, pid: u32) {
-        for (kind, folder) in &self.folders {
-            let made = fs::create_dir(folder).or_else(|error| {
+        for (kind, directory) in &self.directories {
+            let made = fs::create_dir(directory).or_else(|error| {
                 if error.kind() == io::ErrorKind::AlreadyExists {
                     Ok(())
                 } else {
@@ -240,61 +240,61 @@ impl Cgroup {
                 if *kind == Kind::Memory {
                     Ok(())
                 } else {
-                    fs::write(folder.join("pids.max"), MAX_THREADS.to_string())
+                    fs::write(directory.join("pids.max"), MAX_THREADS.to_string())
                 }
             };
             // The process is moved even if the limit cannot be set.
             let limited = limit();
             let entered =
-                made.and_then(|()| fs::write(folder.join("cgroup.procs"), pid.to_string()));
+                made.and_then(|()| fs::write(directory.join("cgroup.procs"), pid.to_string()));
             if let Err(error) = entered.and(limited) {
-                tracing::warn!(path = %folder.display(), %error, "Wasm shim runs without control group");
+                tracing::warn!(path = %directory.display(), %error, "Wasm shim runs without cgroup");
             }
         }
     }
 
     fn memory(&self) -> impl Iterator<Item = (Kind, &Path)> {
-        self.folders
+        self.directories
             .iter()
             .filter(|(kind, _)| kind.has_memory())
             .map(|(kind, path)| (*kind, path.as_path()))
     }
 
     fn set_memory(&self, limit: Option<u64>) {
-        for (kind, folder) in self.memory() {
+        for (kind, directory) in self.memory() {
             let (file, usage, none) = match kind {
                 Kind::Unified => ("memory.max", "memory.current", "max"),
                 _ => ("memory.limit_in_bytes", "memory.usage_in_bytes", "-1"),
             };
-            let used = number(&folder.join(usage)).unwrap_or(0);
+            let used = number(&directory.join(usage)).unwrap_or(0);
             // Below the current usage the kernel would kill. The next change of tasks tries again.
             if limit.is_some_and(|limit| limit < used) {
                 continue;
             }
             if let Err(error) = fs::write(
-                folder.join(file),
+                directory.join(file),
                 limit.map_or_else(|| none.to_owned(), |limit| limit.to_string()),
             ) {
-                tracing::debug!(path = %folder.display(), %error, "memory limit not set");
+                tracing::debug!(path = %directory.display(), %error, "memory limit not set");
             }
         }
     }
 
     /// Reason text if the kernel killed the shim at its memory limit.
     pub(super) fn killed(&self) -> Option<String> {
-        self.memory().find_map(|(kind, folder)| {
+        self.memory().find_map(|(kind, directory)| {
             let (events, limit) = match kind {
                 Kind::Unified => ("memory.events", "memory.max"),
                 _ => ("memory.oom_control", "memory.limit_in_bytes"),
             };
-            let text = fs::read_to_string(folder.join(events)).ok()?;
+            let text = fs::read_to_string(directory.join(events)).ok()?;
             let kills = text
                 .lines()
                 .find_map(|line| line.strip_prefix("oom_kill ")?.trim().parse::<u64>().ok())?;
-            let limit = fs::read_to_string(folder.join(limit)).unwrap_or_default();
+            let limit = fs::read_to_string(directory.join(limit)).unwrap_or_default();
             (kills > 0).then(|| {
                 format!(
-                    "out of memory: its control group's limit is {} bytes",
+                    "out of memory: its cgroup's limit is {} bytes",
                     limit.trim()
                 )
             })
@@ -303,14 +303,16 @@ impl Cgroup {
 
     /// Removes the group of a process that is gone.
     pub(super) fn remove(&self) {
-        self.folders.iter().for_each(|(_, folder)| remove(folder));
+        self.directories
+            .iter()
+            .for_each(|(_, directory)| remove(directory));
     }
 }
 
-fn remove(folder: &Path) {
-    match fs::remove_dir(folder) {
+fn remove(directory: &Path) {
+    match fs::remove_dir(directory) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            tracing::debug!(path = %folder.display(), %error, "control group not removed")
+            tracing::debug!(path = %directory.display(), %error, "cgroup not removed")
         }
         _ => {}
     }

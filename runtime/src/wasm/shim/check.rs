@@ -13,7 +13,7 @@ use wsw_shim_common::users::User;
 /// Runs `wsw wasm-shim --check`. Blocking; takes as long as starting a process.
 pub(crate) fn check(program: &Program, user: Option<User>, code: &Path) -> Confinement {
     let mut command = program.command("wasm-shim", user, None);
-    // The folders are not accessed; those of a shim do not exist yet.
+    // The directories are not accessed; those of a shim do not exist yet.
     for name in ["--socket", "--tasks", "--logs", "--code"] {
         command.arg(name).arg(code);
     }

@@ -1,9 +1,9 @@
 //! Starts a Wasm shim's process.
 //!
-//! Owns: sockets, folders and arguments of a shim.
+//! Owns: sockets, directories and arguments of a shim.
 
 use super::cgroup::Cgroup;
-use crate::mounts::FolderAccess;
+use crate::mounts::DirectoryAccess;
 use std::path::{Path, PathBuf};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{HANDOVER_SUFFIX, Network};
@@ -12,7 +12,7 @@ use wsw_shim_common::program::Program;
 use wsw_shim_common::shim_process::{Process, log_tail, open_log};
 use wsw_shim_common::users::User;
 
-/// Folders below `<exec root>/wasm`: the sockets, and the shims' own folders.
+/// Directories below `<exec root>/wasm`: the sockets, and the shims' own directories.
 pub(crate) const SOCKETS: &str = "s";
 pub(crate) const HOMES: &str = "x";
 
@@ -21,7 +21,7 @@ pub(crate) const HOMES: &str = "x";
 pub(crate) struct Place {
     pub socket: PathBuf,
     pub log: PathBuf,
-    /// Folder that contains everything its tasks may access, directly or as mounts.
+    /// Directory that contains everything its tasks may access, directly or as mounts.
     pub home: PathBuf,
     /// Logs of its tasks; kept after its exit while they are needed.
     pub logs: PathBuf,
@@ -30,22 +30,22 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// `folder` is `<exec root>/wasm`, `logs` the folder of all tasks' logs.
-    pub(crate) fn new(folder: &Path, logs: &Path, number: u32) -> Self {
-        let file = |ending| folder.join(SOCKETS).join(format!("{number}.{ending}"));
+    /// `directory` is `<exec root>/wasm`, `logs` the directory of all tasks' logs.
+    pub(crate) fn new(directory: &Path, logs: &Path, number: u32) -> Self {
+        let file = |ending| directory.join(SOCKETS).join(format!("{number}.{ending}"));
         Self {
             socket: file("sock"),
             log: file("log"),
-            home: folder.join(HOMES).join(number.to_string()),
+            home: directory.join(HOMES).join(number.to_string()),
             logs: logs.join(number.to_string()),
             cgroup: Cgroup::default(),
         }
     }
 
-    /// Creates the folders. The shim may create files in that of its logs, and read its own.
+    /// Creates the directories. The shim may create files in that of its logs, and read its own.
     pub(crate) fn make(&self, user: Option<User>) -> Result<()> {
-        files::folder(&self.home, if user.is_some() { 0o750 } else { 0o700 })?;
-        files::folder(&self.logs, 0o700)?;
+        files::directory(&self.home, if user.is_some() { 0o750 } else { 0o700 })?;
+        files::directory(&self.logs, 0o700)?;
         let Some(user) = user else { return Ok(()) };
         let own = |path: &Path, uid| {
             std::os::unix::fs::chown(path, uid, Some(user.gid))
@@ -55,7 +55,7 @@ impl Place {
         own(&self.logs, Some(user.uid))
     }
 
-    /// Removes the folders of a shim that is gone, once they are empty.
+    /// Removes the directories of a shim that is gone, once they are empty.
     pub(crate) fn remove_empty(&self) {
         for path in [&self.home, &self.logs] {
             let _ = std::fs::remove_dir(path);
@@ -85,11 +85,11 @@ impl Place {
 
 /// Arguments for a new shim besides its files.
 pub(crate) struct ShimArgs<'a> {
-    /// Folder of compiled code.
+    /// Directory of compiled code.
     pub code: &'a Path,
     pub network: Network,
     pub capacity: u32,
-    pub folders: &'a [FolderAccess],
+    pub directories: &'a [DirectoryAccess],
 }
 
 /// Starts a shim that will listen on `place`.
@@ -122,7 +122,7 @@ pub(crate) fn start(
         .arg(args.network.as_str())
         .arg("--capacity")
         .arg(args.capacity.to_string());
-    for FolderAccess { path, read_only } in args.folders {
+    for DirectoryAccess { path, read_only } in args.directories {
         command
             .arg(if *read_only { "--read" } else { "--write" })
             .arg(path);

@@ -1,5 +1,5 @@
 //! Persistent record of a shim for a later daemon process: `<exec root>/wasm/<n>.shim.json`, in a
-//! folder that the shims cannot write to.
+//! directory that the shims cannot write to.
 //!
 //! Owns: that file. Written before the process is started, removed when it is gone.
 
@@ -29,13 +29,13 @@ pub(crate) struct Record {
     pub boot: String,
 }
 
-fn path(folder: &Path, number: u32) -> PathBuf {
-    folder.join(format!("{number}{SUFFIX}"))
+fn path(directory: &Path, number: u32) -> PathBuf {
+    directory.join(format!("{number}{SUFFIX}"))
 }
 
 impl Record {
-    pub(crate) fn write(&self, folder: &Path) -> Result<()> {
-        let target = path(folder, self.number);
+    pub(crate) fn write(&self, directory: &Path) -> Result<()> {
+        let target = path(directory, self.number);
         let bytes = serde_json::to_vec(self)
             .map_err(|error| Error::Invalid(format!("shim record: {error}")))?;
         files::write_unsynced(&target, &bytes)
@@ -43,15 +43,15 @@ impl Record {
     }
 }
 
-pub(crate) fn remove(folder: &Path, number: u32) {
-    let _ = files::remove(&path(folder, number));
+pub(crate) fn remove(directory: &Path, number: u32) {
+    let _ = files::remove(&path(directory, number));
 }
 
 /// Reads all records in the order of their numbers. Removes unreadable ones: their tasks will not
 /// find a shim.
-pub(crate) fn read_all(folder: &Path) -> Vec<Record> {
+pub(crate) fn read_all(directory: &Path) -> Vec<Record> {
     let mut records = Vec::new();
-    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
         let name = entry.file_name();
         let Some(number) = name
             .to_str()
@@ -65,7 +65,7 @@ pub(crate) fn read_all(folder: &Path) -> Vec<Record> {
             .filter(|record| record.number == number)
         {
             Some(record) => records.push(record),
-            None => remove(folder, number),
+            None => remove(directory, number),
         }
     }
     records.sort_by_key(|record| record.number);
@@ -73,8 +73,8 @@ pub(crate) fn read_all(folder: &Path) -> Vec<Record> {
 }
 
 /// Returns the keys of the engines of all recorded shims. Some of these shims may have ended.
-pub(crate) fn engines(folder: &Path) -> BTreeSet<String> {
-    let records = read_all(folder).into_iter();
+pub(crate) fn engines(directory: &Path) -> BTreeSet<String> {
+    let records = read_all(directory).into_iter();
     records.map(|record| record.engine).collect()
 }
 
@@ -113,11 +113,11 @@ mod tests {
                 );
             }
         }
-        let folder = tempfile::tempdir().unwrap();
-        fs::write(path(folder.path(), 7), text(r#""Shared""#, "")).unwrap();
-        fs::write(path(folder.path(), 8), "{").unwrap();
-        assert_eq!(read_all(folder.path()), [record(Group::Shared)]);
-        assert_eq!(engines(folder.path()), BTreeSet::from(["48".to_owned()]));
-        assert!(!path(folder.path(), 8).exists());
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(path(directory.path(), 7), text(r#""Shared""#, "")).unwrap();
+        fs::write(path(directory.path(), 8), "{").unwrap();
+        assert_eq!(read_all(directory.path()), [record(Group::Shared)]);
+        assert_eq!(engines(directory.path()), BTreeSet::from(["48".to_owned()]));
+        assert!(!path(directory.path(), 8).exists());
     }
 }

@@ -204,7 +204,7 @@ fn spec_contains_only_documented_annotations() {
     spec.resources.limits.memory_bytes = 1 << 20;
     spec.resources.limits.nano_cpus = 200_000_000;
     request.spec = Arc::new(spec);
-    let mounts = [GuestFolder {
+    let mounts = [GuestDirectory {
         target: "/data".into(),
         source: "/x/1/m/0".into(),
         read_only: true,

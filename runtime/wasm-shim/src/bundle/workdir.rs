@@ -6,7 +6,7 @@
 //! then gets one by one.
 //! Invariant: links are not followed out of a mount.
 
-use crate::preopens::Folder;
+use crate::preopens::Directory;
 use rustix::fs::{Mode, OFlags, ResolveFlags};
 use std::{
     fs::{self, File},
@@ -20,27 +20,33 @@ const MAX_TOP_LEVEL: usize = 64;
 /// Attempts to open a path: the kernel gives up on `..` while anything is renamed or mounted.
 const ATTEMPTS: usize = 1_000;
 
-/// Adds the working directory to the folders, if it can be one. The sources of the new folders are
+/// Adds the working directory to the directories, if it can be one. The sources of the new directories are
 /// valid while the returned descriptors are open.
-pub(super) fn enter(folders: &mut Vec<Folder>, cwd: &str) -> Option<Vec<OwnedFd>> {
+pub(super) fn enter(directories: &mut Vec<Directory>, cwd: &str) -> Option<Vec<OwnedFd>> {
     let mut held = Vec::new();
-    let containing = folders
-        .iter()
-        .filter_map(|folder| Some((folder, Path::new(cwd).strip_prefix(&folder.target).ok()?)));
+    let containing = directories.iter().filter_map(|directory| {
+        Some((
+            directory,
+            Path::new(cwd).strip_prefix(&directory.target).ok()?,
+        ))
+    });
     let (mount, rest) = containing.min_by_key(|(_, rest)| rest.components().count())?;
     let current = below(mount, rest, ".".to_owned(), &mut held)?;
-    let Some(at) = folders.iter().position(|folder| is_root(&folder.target)) else {
-        folders.push(current);
+    let Some(at) = directories
+        .iter()
+        .position(|directory| is_root(&directory.target))
+    else {
+        directories.push(current);
         return Some(held);
     };
-    let root = folders.get(at).filter(|root| root.read_only)?;
+    let root = directories.get(at).filter(|root| root.read_only)?;
     let mut parts = vec![current];
     for entry in fs::read_dir(&root.source).ok()? {
         let name = entry.ok()?.file_name().into_string().ok()?;
         let target = format!("/{name}");
-        if !folders
+        if !directories
             .iter()
-            .any(|folder| Path::new(&folder.target) == Path::new(&target))
+            .any(|directory| Path::new(&directory.target) == Path::new(&target))
         {
             parts.push(below(root, Path::new(&name), target, &mut held)?);
         }
@@ -48,12 +54,17 @@ pub(super) fn enter(folders: &mut Vec<Folder>, cwd: &str) -> Option<Vec<OwnedFd>
             return None;
         }
     }
-    folders.splice(at..=at, parts);
+    directories.splice(at..=at, parts);
     Some(held)
 }
 
-/// Opens a directory in a mount as a folder of its own.
-fn below(mount: &Folder, path: &Path, target: String, held: &mut Vec<OwnedFd>) -> Option<Folder> {
+/// Opens a directory in a mount as a directory of its own.
+fn below(
+    mount: &Directory,
+    path: &Path,
+    target: String,
+    held: &mut Vec<OwnedFd>,
+) -> Option<Directory> {
     let (top, path) = (File::open(&mount.source).ok()?, Path::new(".").join(path));
     let flags = OFlags::DIRECTORY | OFlags::CLOEXEC;
     let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
@@ -63,7 +74,7 @@ fn below(mount: &Folder, path: &Path, target: String, held: &mut Vec<OwnedFd>) -
         .ok()?;
     let source = format!("/proc/self/fd/{}", directory.as_raw_fd()).into();
     held.push(directory);
-    Some(Folder {
+    Some(Directory {
         source,
         target,
         read_only: mount.read_only,

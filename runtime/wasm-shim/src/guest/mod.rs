@@ -1,7 +1,7 @@
 //! Data of a guest's store: the WASI contexts and the memory limiter.
 //!
 //! Owns: the default permissions. A guest gets its arguments, its environment, standard streams
-//! and the folders mounted for it. It has no other files, and only its task's network access
+//! and the directories mounted for it. It has no other files, and only its task's network access
 //! (`net`).
 //! Never: inherits anything from this process.
 
@@ -91,7 +91,7 @@ pub struct ModuleGuest {
 impl ModuleGuest {
     pub fn new(task: &Task) -> Self {
         let mut wasi = context(task).build_p1();
-        task.spec.identity.folders.give_module(&mut wasi);
+        task.spec.identity.directories.give_module(&mut wasi);
         wasi.ctx().table.set_max_capacity(MAX_RESOURCES);
         Self {
             wasi,
@@ -132,7 +132,7 @@ impl ComponentGuest {
             piece: BODY_PIECE,
         };
         let mut wasi = context.build();
-        task.spec.identity.folders.give(&mut wasi);
+        task.spec.identity.directories.give(&mut wasi);
         let mut http = WasiHttpCtx::new();
         http.set_field_size_limit(MAX_FIELDS);
         Self {

@@ -107,9 +107,9 @@ mod tests {
 
     #[test]
     fn reads_configs_that_are_text() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let file = |name: &str, content: &[u8]| {
-            let path = folder.path().join(name);
+            let path = directory.path().join(name);
             std::fs::write(&path, content).unwrap();
             let name = name.to_owned();
             ConfigFile { name, path }

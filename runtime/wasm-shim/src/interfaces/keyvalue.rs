@@ -78,14 +78,14 @@ type Pairs = Vec<Option<(String, Vec<u8>)>>;
 
 /// Opens a bucket, if the task has a store.
 fn open(guest: &mut ComponentGuest, name: &str) -> Answer<Bucket> {
-    let Some(folder) = &guest.task.spec.keyvalue else {
+    let Some(directory) = &guest.task.spec.keyvalue else {
         guest.net.note("wasi:keyvalue", || {
             let label = labels::KEYVALUE;
             format!("wsw: wasi:keyvalue was refused: to allow it, name a volume for it in the label {label} of the service")
         });
         return Ok((Err(Error::AccessDenied),));
     };
-    match store::Bucket::new(folder, name) {
+    match store::Bucket::new(directory, name) {
         Ok(bucket) => Ok((Ok(guest.ctx().table.push(bucket)?),)),
         Err(error) => Ok((Err(error.into()),)),
     }
@@ -354,8 +354,8 @@ mod tests {
 
     #[test]
     fn numbered_pages_continue_where_they_ended() {
-        let folder = tempfile::tempdir().unwrap();
-        let bucket = store::Bucket::new(folder.path(), "b").unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let bucket = store::Bucket::new(directory.path(), "b").unwrap();
         for number in 0..1_500 {
             bucket.set(&number.to_string(), b"").unwrap();
         }

@@ -5,7 +5,7 @@
 //! links only to exactly the draft that it was built for.
 
 mod config;
-mod folder;
+mod directory;
 mod keyvalue;
 mod logging;
 pub mod store;

@@ -1,20 +1,20 @@
-//! Key-value store in a folder, the storage behind `wasi:keyvalue`.
+//! Key-value store in a directory, the storage behind `wasi:keyvalue`.
 //!
 //! ```text
-//! <folder>/lock           locked by each change; contains the number and total size of the values
-//! <folder>/counted        its modification time is that of the last count of a full store
-//! <folder>/b/<bucket>/<key>    both are digests of the names; the file begins with the key itself
+//! <directory>/lock           locked by each change; contains the number and total size of the values
+//! <directory>/counted        its modification time is that of the last count of a full store
+//! <directory>/b/<bucket>/<key>    both are digests of the names; the file begins with the key itself
 //! ```
 //! Owns: the files and their limits.
 //! Invariants: a value is replaced as a whole, by renaming, so a reader sees the old or the new one.
 //! Changes lock the store, because tasks of one service may be in different processes. The totals
 //! of a full store are counted again now and then, so a crash between two steps does not take space
 //! forever. A damaged file stays, and affects no other key. The volume may also be mounted in other
-//! tasks, so no link in it is followed (`folder`).
+//! tasks, so no link in it is followed (`directory`).
 //! Never: waits for the disk to have written a value: after a power failure the last ones may be
 //! missing.
 
-use super::folder::Folder;
+use super::directory::Directory;
 use sha2::{Digest, Sha256};
 use std::{
     fs::File,
@@ -34,7 +34,7 @@ pub const MAX_VALUES: u64 = 100_000;
 pub const MAX_STORE: u64 = 1 << 30;
 /// Keys that one call lists.
 const PAGE: usize = 1_000;
-/// Folder with the buckets.
+/// Directory with the buckets.
 const BUCKETS: &str = "b";
 /// File that becomes the next value.
 const NEW: &str = "new";
@@ -134,7 +134,7 @@ fn digest(name: &str) -> Result<String> {
     Ok(hex::encode(Sha256::digest(name)))
 }
 
-/// Returns `None` for a file or folder that does not exist.
+/// Returns `None` for a file or directory that does not exist.
 fn existing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Ok(found) => Ok(Some(found)),
@@ -192,26 +192,26 @@ impl Bucket {
         }
     }
 
-    /// Opens the folder with all buckets; none before the store's first value.
-    fn buckets(&self) -> io::Result<Option<Folder>> {
-        let store = Folder::open(&self.store)?;
-        existing(store.folder(BUCKETS))
+    /// Opens the directory with all buckets; none before the store's first value.
+    fn buckets(&self) -> io::Result<Option<Directory>> {
+        let store = Directory::open(&self.store)?;
+        existing(store.directory(BUCKETS))
     }
 
-    /// Opens the folder of the bucket, if it has a value.
-    fn folder(&self) -> io::Result<Option<Folder>> {
+    /// Opens the directory of the bucket, if it has a value.
+    fn directory(&self) -> io::Result<Option<Directory>> {
         match self.buckets()? {
-            Some(buckets) => existing(buckets.folder(&self.name)),
+            Some(buckets) => existing(buckets.directory(&self.name)),
             None => Ok(None),
         }
     }
 
     pub fn get(&self, key: &str) -> Result<Option<Vec<u8>>> {
         let name = digest(key)?;
-        let Some(folder) = self.folder()? else {
+        let Some(directory) = self.directory()? else {
             return Ok(None);
         };
-        let Some(mut file) = existing(folder.read(&name))? else {
+        let Some(mut file) = existing(directory.read(&name))? else {
             return Ok(None);
         };
         self.key(&name, &mut file)?;
@@ -235,18 +235,18 @@ impl Bucket {
     pub fn delete(&self, key: &str) -> Result<()> {
         let name = digest(key)?;
         let mut lock = self.lock()?;
-        let Some(folder) = self.folder()? else {
+        let Some(directory) = self.directory()? else {
             return Ok(());
         };
-        let Some(old) = folder.size(&name)? else {
+        let Some(old) = directory.size(&name)? else {
             return Ok(());
         };
         let totals = self.totals(&mut lock)?.after(Some(old), None);
-        folder.remove(&name)?;
+        directory.remove(&name)?;
         store_totals(&mut lock, totals)?;
         if let Some(buckets) = self.buckets()? {
             // Fails while the bucket has other values.
-            let _ = buckets.remove_folder(&self.name);
+            let _ = buckets.remove_directory(&self.name);
         }
         Ok(())
     }
@@ -286,13 +286,13 @@ impl Bucket {
 
     /// Lists keys in a fixed order, from a position that an earlier call returned.
     pub fn list(&self, from: Option<&str>) -> Result<Keys> {
-        let Some(folder) = self.folder()? else {
+        let Some(directory) = self.directory()? else {
             return Ok(Keys {
                 keys: Vec::new(),
                 next: None,
             });
         };
-        let mut names = folder.names()?;
+        let mut names = directory.names()?;
         names.retain(|name| from.is_none_or(|from| name.as_str() >= from));
         names.sort_unstable();
         let next = names.get(PAGE).cloned();
@@ -300,7 +300,7 @@ impl Bucket {
         let mut keys = Vec::new();
         for name in names {
             // A value may have been deleted meanwhile.
-            if let Some(mut file) = existing(folder.read(&name))? {
+            if let Some(mut file) = existing(directory.read(&name))? {
                 match self.key(&name, &mut file) {
                     Err(Error::Damaged(_)) => {}
                     key => keys.push(key?),
@@ -312,15 +312,15 @@ impl Bucket {
 
     /// Returns the size of a value's file.
     fn size(&self, name: &str) -> io::Result<Option<u64>> {
-        match self.folder()? {
-            Some(folder) => folder.size(name),
+        match self.directory()? {
+            Some(directory) => directory.size(name),
             None => Ok(None),
         }
     }
 
     /// Locks the store until the file is closed.
     fn lock(&self) -> io::Result<File> {
-        let file = Folder::open(&self.store)?.write("lock")?;
+        let file = Directory::open(&self.store)?.write("lock")?;
         file.lock()?;
         Ok(file)
     }
@@ -343,7 +343,7 @@ impl Bucket {
 
     /// Returns true at most once in [`RECOUNT`], for all processes that use the store.
     fn may_recount(&self) -> io::Result<bool> {
-        let mut file = Folder::open(&self.store)?.write(COUNTED)?;
+        let mut file = Directory::open(&self.store)?.write(COUNTED)?;
         let data = file.metadata()?;
         if data.len() > 0 && data.modified()?.elapsed().is_ok_and(|age| age < RECOUNT) {
             return Ok(false);
@@ -359,12 +359,12 @@ impl Bucket {
             return Ok(totals);
         };
         for bucket in buckets.names()? {
-            let folder = match buckets.folder(&bucket) {
+            let directory = match buckets.directory(&bucket) {
                 Err(error) if error.kind() == ErrorKind::NotADirectory => continue,
-                folder => folder?,
+                directory => directory?,
             };
-            for value in folder.names()? {
-                totals = totals.after(None, folder.size(&value)?);
+            for value in directory.names()? {
+                totals = totals.after(None, directory.size(&value)?);
             }
         }
         Ok(totals)
@@ -383,13 +383,15 @@ impl Bucket {
             Err(_) if self.may_recount()? => self.recount(lock)?.after(old, Some(new)).check()?,
             totals => totals?,
         };
-        let store = Folder::open(&self.store)?;
+        let store = Directory::open(&self.store)?;
         let mut file = store.write(NEW)?;
         // An earlier process may have been interrupted before it renamed the file.
         file.set_len(0)?;
         file.write_all(&content)?;
-        let folder = store.create_folder(BUCKETS)?.create_folder(&self.name)?;
-        store.rename(NEW, &folder, &name)?;
+        let directory = store
+            .create_directory(BUCKETS)?
+            .create_directory(&self.name)?;
+        store.rename(NEW, &directory, &name)?;
         store_totals(lock, totals)?;
         Ok(())
     }

@@ -21,7 +21,7 @@ use wasmtime_wasi_http::{Error, RequestOptions, WasiBody};
 use wsw_api::shim::{GuestCall, GuestRequest, GuestResult, MAX_HANDOVER};
 use wsw_shim_common::seqpacket;
 
-/// Creates a task with this allow list; the folder contains its log.
+/// Creates a task with this allow list; the directory contains its log.
 fn task(
     list: &str,
     tls: Tls,
@@ -39,12 +39,12 @@ fn task_with(
     tls: Tls,
     look: impl Fn(&str) -> io::Result<Vec<IpAddr>> + Send + Sync + 'static,
 ) -> (Arc<TaskNet>, tempfile::TempDir) {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let (logs, _) = Logs::start().unwrap();
     let sink = Sink::new(
         logs.clone(),
         logs.open(
-            folder.path().join("log"),
+            directory.path().join("log"),
             wsw_api::log::LogLimits::default(),
         ),
     );
@@ -65,7 +65,7 @@ fn task_with(
             TaskQuota::new(&Descriptors::new(1_000)),
             Arc::default(),
         ),
-        folder,
+        directory,
     )
 }
 
@@ -75,7 +75,7 @@ fn address(text: &str) -> SocketAddr {
 
 #[tokio::test]
 async fn allowed_names_do_not_open_guarded_addresses() {
-    let (net, _folder) = task("*.example:80", Tls::none(), |name| {
+    let (net, _directory) = task("*.example:80", Tls::none(), |name| {
         Ok(vec![match name {
             "good.example" => [198, 51, 100, 7].into(),
             "loop.example" => [127, 0, 0, 1].into(),
@@ -112,7 +112,7 @@ async fn allowed_names_do_not_open_guarded_addresses() {
 
 #[tokio::test]
 async fn accepts_only_relays_and_known_flows() {
-    let (net, _folder) = task("", Tls::none(), |_| Ok(vec![]));
+    let (net, _directory) = task("", Tls::none(), |_| Ok(vec![]));
     let (ours, other) = (address("127.0.0.1:1000"), address("127.0.0.1:1001"));
     lock(&net.relays).insert(ours);
     assert!(
@@ -140,7 +140,7 @@ async fn listening_streams_outlive_their_socket() {
         service: Some(service),
         ..NetSpec::default()
     };
-    let (net, _folder) = task_with(spec, Tls::none(), |_| Ok(vec![]));
+    let (net, _directory) = task_with(spec, Tls::none(), |_| Ok(vec![]));
     let mut sockets = sockets::Sockets::default();
     let mut listen = |number| {
         let stream = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -230,7 +230,7 @@ async fn https_requires_a_trusted_certificate() {
             .body(nothing())
             .unwrap()
     };
-    let (net, _folder) = task("localhost", Tls::with_roots(roots), localhost);
+    let (net, _directory) = task("localhost", Tls::with_roots(roots), localhost);
     let (answer, io) = http::send(net.clone(), get("/page"), None).await.unwrap();
     assert_eq!(
         (answer.status(), answer.version()),
@@ -242,7 +242,7 @@ async fn https_requires_a_trusted_certificate() {
     driving.await.unwrap().unwrap();
     let all: Vec<_> = (0..MAX_SOCKETS).filter_map(|_| net.socket()).collect();
     assert_eq!(all.len(), MAX_SOCKETS as usize, "its place is free again");
-    let (untrusting, _folder) = task(
+    let (untrusting, _directory) = task(
         "localhost",
         Tls::with_roots(RootCertStore::empty()),
         localhost,
@@ -257,7 +257,7 @@ async fn https_requires_a_trusted_certificate() {
 async fn requests_time_out() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
-    let (net, _folder) = task("localhost", Tls::none(), localhost);
+    let (net, _directory) = task("localhost", Tls::none(), localhost);
     let request = || {
         Request::get(format!("http://localhost:{port}/"))
             .body(nothing())
@@ -335,7 +335,7 @@ async fn own_networks_need_no_entry_in_the_list() {
         networks: Ranges::parse("10.0.1.0/24").unwrap(),
         ..NetSpec::default()
     };
-    let (net, _folder) = task_with(spec, Tls::none(), |name| panic!("{name} was forwarded"));
+    let (net, _directory) = task_with(spec, Tls::none(), |name| panic!("{name} was forwarded"));
     let flags = SocketFlags::CLOEXEC;
     let (own, daemons) =
         rustix::net::socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, flags, None).unwrap();

@@ -26,7 +26,7 @@ pub const PROCESS: &[c_long] = &[
     libc::SYS_seccomp,
 ];
 
-/// Files below the folders that Landlock permits, descriptors, waiting.
+/// Files below the directories that Landlock permits, descriptors, waiting.
 #[rustfmt::skip]
 pub const FILES: &[c_long] = &[
     libc::SYS_read, libc::SYS_write, libc::SYS_readv, libc::SYS_writev, libc::SYS_pread64, libc::SYS_pwrite64, libc::SYS_preadv, libc::SYS_pwritev,

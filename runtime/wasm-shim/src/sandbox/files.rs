@@ -2,9 +2,9 @@
 //! other processes.
 //!
 //! Owns: the rules.
-//! Invariants: everything that is not listed is denied, including parent folders and links that
-//! lead out of listed folders. Rules belong to inodes: a file system mounted later below a listed
-//! folder is accessible, a file that replaces a listed one is not.
+//! Invariants: everything that is not listed is denied, including parent directories and links that
+//! lead out of listed directories. Rules belong to inodes: a file system mounted later below a listed
+//! directory is accessible, a file that replaces a listed one is not.
 
 use super::Error;
 use landlock::{
@@ -32,19 +32,19 @@ const NAME_FILES: [&str; 7] = [
 /// Parts of the file system that stay accessible; none by default.
 #[derive(Debug, Default)]
 pub struct AccessRules<'a> {
-    /// Folders with full access, except for devices, sockets and programs.
+    /// Directories with full access, except for devices, sockets and programs.
     pub write: Vec<&'a Path>,
-    /// Folders for regular files directly below them.
+    /// Directories for regular files directly below them.
     pub keep: Vec<&'a Path>,
-    /// Folders to read.
+    /// Directories to read.
     pub read: Vec<&'a Path>,
-    /// Existing files, or folders that contain them, to read.
+    /// Existing files, or directories that contain them, to read.
     pub names: Vec<PathBuf>,
     pub network: Network,
 }
 
 /// Returns the files of name resolution. A service that keeps `resolv.conf` outside of `/etc`
-/// replaces it by renaming, so its folder is returned instead.
+/// replaces it by renaming, so its directory is returned instead.
 pub fn names() -> Vec<PathBuf> {
     let real = |path: &&str| {
         let real = Path::new(path).canonicalize().ok()?;
@@ -74,12 +74,12 @@ pub fn restrict(rules: &AccessRules<'_>) -> Result<bool, Error> {
         ruleset = ruleset.handle_access(AccessNet::from_all(NEWEST))?;
     }
     let mut created = ruleset.create()?;
-    let folders = [
+    let directories = [
         (&rules.write, write),
         (&rules.keep, keep),
         (&rules.read, read),
     ];
-    for (path, access) in folders
+    for (path, access) in directories
         .iter()
         .flat_map(|(paths, access)| paths.iter().map(move |path| (*path, *access)))
     {

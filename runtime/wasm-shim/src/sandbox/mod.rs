@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! privileges   no new ones, no capabilities, not dumpable, no core       on every kernel
-//! files        Landlock: a few folders, no abstract sockets, no signals  if the kernel has it; newer kernels enforce more
+//! files        Landlock: a few directories, no abstract sockets, no signals  if the kernel has it; newer kernels enforce more
 //! calls        seccomp: an allow list and a deny list                    if the kernel has it
 //! ```
 //! Owns: the order of the steps and the report of what took effect.
@@ -61,8 +61,8 @@ pub fn enter_shim(args: &ShimArgs) -> Result<Confinement, Error> {
         names,
         network: args.network,
     };
-    // Without root a shim has one task and opens that task's folders at their original paths.
-    for (path, writes) in &args.folders {
+    // Without root a shim has one task and opens that task's directories at their original paths.
+    for (path, writes) in &args.directories {
         if *writes {
             rules.write.push(path)
         } else {

@@ -48,7 +48,7 @@ fn attempt(word: &str, rest: &str) -> io::Result<()> {
             .open(path)
             .and_then(|_| std::fs::remove_file(path)),
         "link" => std::os::unix::fs::symlink("/", path).and_then(|()| std::fs::remove_file(path)),
-        "folder" => std::fs::create_dir(path).and_then(|()| std::fs::remove_dir(path)),
+        "directory" => std::fs::create_dir(path).and_then(|()| std::fs::remove_dir(path)),
         "connect" => std::os::unix::net::UnixStream::connect(path).map(drop),
         "memory" => OpenOptions::new()
             .read(true)

@@ -8,7 +8,7 @@ use std::{
     path::Path,
 };
 
-/// Creates a guest that opens `name` in its folder `times` times and closes every fourth. Exits
+/// Creates a guest that opens `name` in its directory `times` times and closes every fourth. Exits
 /// with the error number, or 0.
 fn opener(name: &str, times: u32) -> String {
     format!(
@@ -30,18 +30,18 @@ fn opener(name: &str, times: u32) -> String {
     )
 }
 
-fn with_folder(folder: &Path) -> impl FnOnce(&mut Value) {
-    let source = folder.to_str().unwrap().to_owned();
+fn with_directory(directory: &Path) -> impl FnOnce(&mut Value) {
+    let source = directory.to_str().unwrap().to_owned();
     move |config| config["mounts"] = json!([{ "destination": "/data", "type": "bind", "source": source, "options": ["rbind", "rw"] }])
 }
 
 #[tokio::test]
 async fn limits_open_files_and_rejects_fifos() {
     let shim = Shim::start(10).await;
-    let folder = shim.folder.path().join("data");
-    fs::create_dir(&folder).unwrap();
-    fs::write(folder.join("x"), "x").unwrap();
-    let fifo = folder.join("fifo");
+    let directory = shim.directory.path().join("data");
+    fs::create_dir(&directory).unwrap();
+    fs::write(directory.join("x"), "x").unwrap();
+    let fifo = directory.join("fifo");
     rustix::fs::mknodat(
         rustix::fs::CWD,
         &fifo,
@@ -66,7 +66,7 @@ async fn limits_open_files_and_rejects_fifos() {
         shim.run(
             id,
             &shim.program(&opener(name, times)),
-            with_folder(&folder),
+            with_directory(&directory),
         )
         .await;
         let end = shim.wait(id).await;
@@ -82,13 +82,13 @@ async fn limits_open_files_and_rejects_fifos() {
     shim.run(
         "again",
         &shim.program(&opener("x", 1_300)),
-        with_folder(&folder),
+        with_directory(&directory),
     )
     .await;
     assert_eq!(shim.wait("again").await.code, 0);
 }
 
-/// Writes the file `key` in its folder to stdout. Traps if the file can be opened for writing.
+/// Writes the file `key` in its directory to stdout. Traps if the file can be opened for writing.
 const READER: &str = r#"(module
   (import "wasi_snapshot_preview1" "path_open" (func $path_open (param i32 i32 i32 i32 i32 i64 i64 i32 i32) (result i32)))
   (import "wasi_snapshot_preview1" "fd_read" (func $read (param i32 i32 i32 i32) (result i32)))
@@ -109,10 +109,10 @@ const READER: &str = r#"(module
 #[tokio::test]
 async fn guests_read_secrets_but_cannot_write_them() {
     let shim = Shim::start(10).await;
-    let folder = shim.folder.path().join("secrets");
-    fs::create_dir(&folder).unwrap();
-    fs::write(folder.join("key"), "hidden\n").unwrap();
-    let source = folder.to_str().unwrap();
+    let directory = shim.directory.path().join("secrets");
+    fs::create_dir(&directory).unwrap();
+    fs::write(directory.join("key"), "hidden\n").unwrap();
+    let source = directory.to_str().unwrap();
     shim.run("reader", &shim.program(READER), |config| {
         config["mounts"] = json!([{ "destination": "/run/secrets", "type": "bind", "source": source, "options": ["bind", "ro"] }])
     })
@@ -157,13 +157,13 @@ impl LeasedFile {
 async fn blocked_file_calls_delay_no_other_guest() {
     const HANGING: usize = 40;
     let shim = Shim::start(100).await;
-    let folder = shim.folder.path().join("data");
-    fs::create_dir(&folder).unwrap();
-    let leased = LeasedFile::new(&folder.join("leased"));
-    fs::write(folder.join("free"), "x").unwrap();
+    let directory = shim.directory.path().join("data");
+    fs::create_dir(&directory).unwrap();
+    let leased = LeasedFile::new(&directory.join("leased"));
+    fs::write(directory.join("free"), "x").unwrap();
     let hang = shim.program(&opener("leased", 1));
     for n in 0..HANGING {
-        shim.run(&format!("hang{n}"), &hang, with_folder(&folder))
+        shim.run(&format!("hang{n}"), &hang, with_directory(&directory))
             .await;
     }
     // Each blocked guest occupies a thread in the kernel.
@@ -185,7 +185,7 @@ async fn blocked_file_calls_delay_no_other_guest() {
     shim.run(
         "free",
         &shim.program(&opener("free", 1)),
-        with_folder(&folder),
+        with_directory(&directory),
     )
     .await;
     assert_eq!(shim.wait("free").await.code, 0);

@@ -91,7 +91,7 @@ pub struct TaskExit {
 
 /// A running shim.
 pub struct Shim {
-    pub folder: TempDir,
+    pub directory: TempDir,
     pub child: Child,
     pub client: TaskClient,
     pub handover: OwnedFd,
@@ -112,10 +112,10 @@ impl Shim {
     }
 
     pub async fn start_with(capacity: u32, network: Network) -> Self {
-        let folder = tempfile::Builder::new().prefix("shim").tempdir().unwrap();
-        let socket = folder.path().join("1.sock");
-        let log = std::fs::File::create(folder.path().join("shim.log")).unwrap();
-        let all = folder.path().to_str().unwrap();
+        let directory = tempfile::Builder::new().prefix("shim").tempdir().unwrap();
+        let socket = directory.path().join("1.sock");
+        let log = std::fs::File::create(directory.path().join("shim.log")).unwrap();
+        let all = directory.path().to_str().unwrap();
         let mut words = vec![
             "wasm-shim",
             "--socket",
@@ -140,7 +140,7 @@ impl Shim {
             assert!(
                 child.try_wait().unwrap().is_none(),
                 "{}",
-                std::fs::read_to_string(folder.path().join("shim.log")).unwrap()
+                std::fs::read_to_string(directory.path().join("shim.log")).unwrap()
             );
             std::os::unix::net::UnixStream::connect(&socket).ok()
         })
@@ -148,7 +148,7 @@ impl Shim {
         let client = connect(&socket).await;
         let handover = open_handover(&socket);
         Self {
-            folder,
+            directory,
             child,
             client,
             handover,
@@ -157,7 +157,7 @@ impl Shim {
     }
 
     pub fn socket(&self) -> PathBuf {
-        self.folder.path().join("1.sock")
+        self.directory.path().join("1.sock")
     }
 
     /// Compiles a guest in text format; returns the path of its artefact and its kind.
@@ -166,13 +166,13 @@ impl Shim {
         let CompileReport::Ok { kind } = compiled.report else {
             panic!("{:?}", compiled.report)
         };
-        let path = self.folder.path().join(format!("{:x}.cwasm", wat.len()));
+        let path = self.directory.path().join(format!("{:x}.cwasm", wat.len()));
         std::fs::write(&path, compiled.artefact).unwrap();
         (path, kind)
     }
 
     pub fn bundle(&self, id: &str) -> PathBuf {
-        self.folder.path().join("b").join(id)
+        self.directory.path().join("b").join(id)
     }
 
     /// Writes a bundle and calls `Create`.
@@ -276,7 +276,7 @@ impl Shim {
     }
 
     fn log_path(&self, id: &str) -> PathBuf {
-        self.folder.path().join(format!("{id}.log"))
+        self.directory.path().join(format!("{id}.log"))
     }
 
     /// Returns stream, tag and text of each record in the task's log.

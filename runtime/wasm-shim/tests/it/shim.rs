@@ -76,11 +76,11 @@ async fn rejected_bundles_leave_no_task() {
     assert_eq!(code, Code::FAILED_PRECONDITION);
     assert!(text.contains("/nonexistent.cwasm"), "{text}");
     std::fs::write(
-        shim.folder.path().join("bad.cwasm"),
+        shim.directory.path().join("bad.cwasm"),
         b"\x7fELF but no artefact",
     )
     .unwrap();
-    let bad = shim.folder.path().join("bad.cwasm");
+    let bad = shim.directory.path().join("bad.cwasm");
     let (code, _) = refusal(
         shim.create("a", &program, |config| {
             config["annotations"][shim::COMPILED] = json!(bad)
@@ -184,7 +184,7 @@ async fn immediate_shutdown_ends_a_shim_with_tasks() {
     request.now = true;
     shim.client.shutdown(context(), &request).await.unwrap();
     assert!(shim.child.wait().unwrap().success());
-    // The socket files remain, because the sandbox denies the shim access to their folder; the
+    // The socket files remain, because the sandbox denies the shim access to their directory; the
     // daemon removes them.
     assert!(std::os::unix::net::UnixStream::connect(shim.socket()).is_err());
 }

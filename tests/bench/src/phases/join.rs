@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 const JOINING: u32 = 64;
 
 /// Starts the processes of all nodes and waits until every node is ready.
-pub async fn run(bench: &mut Bench, addresses: Addresses, folder: &Path) -> Result<()> {
+pub async fn run(bench: &mut Bench, addresses: Addresses, directory: &Path) -> Result<()> {
     let options = &bench.options;
     step(&format!("{} nodes join", options.nodes));
     let shims = match options.executor {
@@ -38,7 +38,7 @@ pub async fn run(bench: &mut Bench, addresses: Addresses, folder: &Path) -> Resu
             first,
             count,
             joining: joining.max(1),
-            folder: folder.join(format!("n{number}")),
+            directory: directory.join(format!("n{number}")),
             shims: shims.clone(),
         };
         bench.nodes.push(NodeProcess::start(&order).await?);

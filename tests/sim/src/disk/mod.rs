@@ -424,7 +424,7 @@ impl Disk for SimDisk {
         Ok(())
     }
 
-    fn sync_folder(&self, _: &Path) -> io::Result<()> {
+    fn sync_directory(&self, _: &Path) -> io::Result<()> {
         let mut inner = self.call()?;
         if self.bug != Some(Bug::LosesNames) || chance::below(2) == 0 {
             inner.synced_names = inner.names.clone();

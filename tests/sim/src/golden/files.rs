@@ -13,7 +13,7 @@ use openraft::type_config::TypeConfigExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use wsw_manager::raft::crypto::DataKey;
-use wsw_manager::raft::disk::{Disk, Folder, Sizes};
+use wsw_manager::raft::disk::{Directory, Disk, Sizes};
 use wsw_manager::raft::log::LogStore;
 use wsw_manager::raft::snapshot::{self, Newest, Reader};
 use wsw_manager::raft::space::Space;
@@ -24,12 +24,12 @@ use wsw_planner::store::Snapshot;
 
 type Log = LogStore<Simulated>;
 
-fn folder(disk: SimDisk) -> Folder {
+fn directory(disk: SimDisk) -> Directory {
     let sizes = Sizes {
         segment: 4 << 10,
         ..Sizes::default()
     };
-    Folder {
+    Directory {
         disk: Arc::new(disk),
         path: PathBuf::from("/raft"),
         key: DataKey::new(1, [7; 32]),
@@ -50,8 +50,8 @@ fn log_entries() -> Vec<RaftEntry> {
 }
 
 /// Writes the files onto an empty disk.
-async fn write(folder: &Folder) {
-    let (mut log, writing) = Log::open(folder, Arc::new(Space::open(folder))).unwrap();
+async fn write(directory: &Directory) {
+    let (mut log, writing) = Log::open(directory, Arc::new(Space::open(directory))).unwrap();
     log.save_vote(&StoredVote(3, 9, true).vote()).await.unwrap();
     for entry in log_entries() {
         let (done, written) = Types::<Simulated>::oneshot();
@@ -64,10 +64,15 @@ async fn write(folder: &Folder) {
     log.close().await.unwrap();
     drop(log);
     writing.end().await.unwrap();
-    let snapshot =
-        snapshot::write(folder, &snapshot_meta(), &store().to_snapshot(), Positional).unwrap();
+    let snapshot = snapshot::write(
+        directory,
+        &snapshot_meta(),
+        &store().to_snapshot(),
+        Positional,
+    )
+    .unwrap();
     Newest::default()
-        .publish(folder, &snapshot_meta(), snapshot)
+        .publish(directory, &snapshot_meta(), snapshot)
         .unwrap();
 }
 
@@ -80,7 +85,7 @@ fn files_of_an_earlier_build_are_opened() {
     block_on(async {
         if std::env::var_os("WSW_GOLDEN").is_some() && !golden().exists() {
             let disk = SimDisk::new(None).start(|| {});
-            write(&folder(disk.clone())).await;
+            write(&directory(disk.clone())).await;
             std::fs::create_dir_all(golden()).unwrap();
             for (path, bytes) in disk.files() {
                 std::fs::write(golden().join(Path::new(&path).file_name().unwrap()), bytes)
@@ -98,12 +103,12 @@ fn files_of_an_earlier_build_are_opened() {
                 .write_at(&bytes, 0)
                 .unwrap();
         }
-        let folder = folder(disk);
+        let directory = directory(disk);
         assert!(
-            folder.with_extension("log").unwrap().len() > 1,
+            directory.with_extension("log").unwrap().len() > 1,
             "some segments are sealed"
         );
-        let (mut log, writing) = Log::open(&folder, Arc::new(Space::open(&folder))).unwrap();
+        let (mut log, writing) = Log::open(&directory, Arc::new(Space::open(&directory))).unwrap();
         assert_eq!(
             log.read_vote().await.unwrap(),
             Some(StoredVote(3, 9, true).vote())
@@ -114,10 +119,10 @@ fn files_of_an_earlier_build_are_opened() {
         );
         drop(log);
         writing.end().await.unwrap();
-        let newest = snapshot::newest(&folder)
+        let newest = snapshot::newest(&directory)
             .unwrap()
             .expect("a snapshot is there");
-        let reader = Reader::open(&folder, &newest.path).unwrap();
+        let reader = Reader::open(&directory, &newest.path).unwrap();
         assert_eq!(
             (
                 reader.meta.last_log_id,

@@ -36,7 +36,7 @@ use wsw_api::time::Time;
 use wsw_api::trust::Trust;
 use wsw_manager::identity::{Identity, ca};
 use wsw_manager::raft::crypto::DataKey;
-use wsw_manager::raft::disk::{Folder, Sizes};
+use wsw_manager::raft::disk::{Directory, Sizes};
 use wsw_manager::raft::machine::View;
 use wsw_manager::raft::node::RaftConfig;
 use wsw_manager::raft::types::RaftId;
@@ -326,7 +326,7 @@ impl Host {
             checks: self.common.checks.clone(),
             bug,
         };
-        let folder = Folder {
+        let directory = Directory {
             disk: Arc::new(disk),
             path: PathBuf::from("/raft"),
             key: DataKey::new(1, [7; 32]),
@@ -337,7 +337,7 @@ impl Host {
             cluster: self.common.cluster,
             addr: OwnAddr::new(self.addr),
             raft_config: RaftConfig {
-                folder,
+                directory,
                 id: raft,
                 cluster: self.common.cluster.to_string(),
                 timing: self.common.timing,

@@ -29,8 +29,8 @@ pub struct ContainerPorts {
     shared: Arc<Shared>,
     /// Address for ports that name none; none for all addresses.
     default: Option<IpAddr>,
-    /// Folder of the chosen ports. It need not survive a boot of the machine.
-    folder: PathBuf,
+    /// Directory of the chosen ports. It need not survive a boot of the machine.
+    directory: PathBuf,
     open: Mutex<BTreeMap<TaskId, PublishedPorts>>,
 }
 
@@ -55,11 +55,11 @@ struct BoundPort {
 
 impl ContainerPorts {
     /// Creates the set without any port. `shared` needs no relay.
-    pub fn new(shared: Arc<Shared>, default: Option<IpAddr>, folder: PathBuf) -> Self {
+    pub fn new(shared: Arc<Shared>, default: Option<IpAddr>, directory: PathBuf) -> Self {
         Self {
             shared,
             default,
-            folder,
+            directory,
             open: Mutex::default(),
         }
     }
@@ -158,7 +158,7 @@ impl ContainerPorts {
     }
 
     fn file(&self, container: TaskId) -> PathBuf {
-        self.folder.join(container.to_string())
+        self.directory.join(container.to_string())
     }
 
     fn read(&self, container: TaskId) -> Vec<PortBinding> {
@@ -170,7 +170,7 @@ impl ContainerPorts {
         std::fs::DirBuilder::new()
             .recursive(true)
             .mode(0o700)
-            .create(&self.folder)?;
+            .create(&self.directory)?;
         let bytes = serde_json::to_vec(ports).map_err(io::Error::other)?;
         // A file that is cut off only loses the preference.
         std::fs::write(self.file(container), bytes)

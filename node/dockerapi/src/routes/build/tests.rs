@@ -83,8 +83,8 @@ impl Host for SmallHost {
         &self,
         _repository: &Repository,
         _commit: &str,
-        _keeps_git_folder: bool,
-        _folder: &Path,
+        _keeps_git_directory: bool,
+        _directory: &Path,
     ) -> Result<(), Error> {
         missing()
     }
@@ -95,15 +95,15 @@ async fn built(dockerfile: &str, is_quiet: bool) -> Result<String, ApiError> {
     let dir = tempfile::tempdir().unwrap();
     let builder = Builder::open(dir.path().to_owned(), Arc::new(SmallHost)).await;
     let builder = Arc::new(builder.unwrap());
-    let folder = builder.new_folder().unwrap();
+    let directory = builder.new_directory().unwrap();
     let build = Build {
-        context: folder.path().to_owned(),
+        context: directory.path().to_owned(),
         dockerfile: dockerfile.into(),
         options: Default::default(),
     };
     let lines = build::Lines::new(&call::Query(vec![("q".into(), is_quiet.to_string())]));
     let client = Arc::new(Logins(Map::new()));
-    let items = run(builder, build, client, Cancel::register(""), folder);
+    let items = run(builder, build, client, Cancel::register(""), directory);
     let body = answer(items, lines).await?.into_body();
     let bytes = body.collect().await.unwrap().to_bytes();
     Ok(String::from_utf8(bytes.to_vec()).unwrap())

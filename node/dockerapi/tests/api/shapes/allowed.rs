@@ -48,23 +48,20 @@ pub const DIFFERENCES: &[(&str, &str)] = &[
     ),
     (
         "GraphDriver.Data",
-        "the folders of a container's root, as Docker's older image store names them; its newer one says null",
+        "the directories of a container's root, as Docker's older image store names them; its newer one says null",
     ),
     (
         "SizeRw",
         "what containers write is not measured yet: zero, which Docker leaves out",
     ),
-    (
-        "blkio_stats.",
-        "null, as Docker has it on control groups of version 2",
-    ),
+    ("blkio_stats.", "null, as Docker has it on cgroup v2"),
     (
         "cpu_usage.percpu_usage",
-        "left out, as Docker does it on control groups of version 2",
+        "left out, as Docker does it on cgroup v2",
     ),
     (
         "memory_stats.max_usage",
-        "left out, as Docker does it on control groups of version 2",
+        "left out, as Docker does it on cgroup v2",
     ),
     (
         "missing pids_stats.limit",

@@ -58,7 +58,7 @@ fn run(
 }
 
 #[test]
-fn target_decides_between_name_and_folder() {
+fn target_decides_between_name_and_directory() {
     let trees = trees();
     run(&trees, "a", "/x/y", |_| ()).unwrap();
     run(&trees, "a", "/x/", |_| ()).unwrap();
@@ -120,7 +120,7 @@ fn links_in_the_target_stay_inside() {
 }
 
 #[test]
-fn replaces_files_but_not_folders() {
+fn replaces_files_but_not_directories() {
     let trees = trees();
     fs::write(trees.to.join("kept"), "old").unwrap();
     symlink("kept", trees.to.join("a")).unwrap();

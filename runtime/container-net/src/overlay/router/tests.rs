@@ -19,8 +19,12 @@ fn keys() -> ReceiveKeys {
 }
 
 /// Router of a daemon that adopted this net shim, which shares its port.
-async fn adopted(shim: &Shim, folder: &Path, addr: SocketAddr) -> Arc<Router> {
-    std::fs::write(folder.join(shim_record::PORT_FILE), format!("{OWN} {addr}")).unwrap();
+async fn adopted(shim: &Shim, directory: &Path, addr: SocketAddr) -> Arc<Router> {
+    std::fs::write(
+        directory.join(shim_record::PORT_FILE),
+        format!("{OWN} {addr}"),
+    )
+    .unwrap();
     let client = shim.client();
     client.adopt().await.unwrap();
     let state = ShimState {
@@ -28,17 +32,17 @@ async fn adopted(shim: &Shim, folder: &Path, addr: SocketAddr) -> Arc<Router> {
         carries: Some(OWN),
         ..ShimState::default()
     };
-    Router::open(folder.to_owned(), Some(OWN), client, &state)
+    Router::open(directory.to_owned(), Some(OWN), client, &state)
 }
 
 #[tokio::test]
 async fn nothing_is_left_of_the_swarm_after_closing() {
-    let (shim, folder) = (
+    let (shim, directory) = (
         Shim::start(CONTRACT, Vec::new()),
         tempfile::tempdir().unwrap(),
     );
     let addr = SocketAddr::from(([127, 0, 0, 1], 2_377));
-    let router = adopted(&shim, folder.path(), addr).await;
+    let router = adopted(&shim, directory.path(), addr).await;
     assert!(router.shares_port(addr));
     router.receive(keys()).await.unwrap();
     router.close().await;

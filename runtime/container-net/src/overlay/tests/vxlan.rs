@@ -9,7 +9,7 @@ use std::os::fd::AsFd;
 /// Connects two nodes by a wire with 192.0.2.1 and 192.0.2.2, and makes their devices for plain
 /// networks. Returns the namespaces that have the ends of the wire.
 fn wire(nodes: [&Node; 2]) -> [PathBuf; 2] {
-    let paths = nodes.map(|node| node.folder.path().join("node"));
+    let paths = nodes.map(|node| node.directory.path().join("node"));
     let sockets = [&paths[0], &paths[1]].map(|path| namespaces::make(path).unwrap());
     let far = std::fs::File::open(&paths[1]).unwrap();
     let pair = Pair {

@@ -126,8 +126,8 @@ async fn tries_the_next_container_after_a_refusal() {
 struct Namespace(PathBuf);
 
 impl Namespace {
-    fn make(folder: &Path) -> Self {
-        let path = folder.join("router");
+    fn make(directory: &Path) -> Self {
+        let path = directory.join("router");
         std::fs::File::create(&path).unwrap();
         let mut making = Command::new("unshare");
         making.arg(format!("--net={}", path.display()));
@@ -150,8 +150,8 @@ async fn connects_from_the_router_namespace() {
         Prerequisite::Program("unshare"),
         Prerequisite::Program("ip"),
     );
-    let folder = tempfile::tempdir().unwrap();
-    let namespace = Namespace::make(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let namespace = Namespace::make(directory.path());
     let router = RouterSockets::enter(&namespace.0).unwrap();
     let inside = target(TASK);
     let socket = router.tcp(inside.address).unwrap();

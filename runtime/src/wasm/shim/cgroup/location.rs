@@ -1,4 +1,4 @@
-//! Location of the control groups: the hierarchies that this daemon can write, and the groups of
+//! Location of the cgroups: the hierarchies that this daemon can write, and the groups of
 //! one data root in them.
 //!
 //! Owns: reading the tables of mounts and groups, and making room for groups if the daemon runs in a
@@ -51,7 +51,7 @@ pub(super) fn make_bases(id: &str) -> Vec<(Kind, PathBuf)> {
     let usable = |(kind, parent): &(Kind, PathBuf)| match make_base(*kind, parent, id) {
         Ok(path) => Some((*kind, path)),
         Err(error) => {
-            tracing::warn!(path = %parent.display(), %error, "cannot create control groups for Wasm shims");
+            tracing::warn!(path = %parent.display(), %error, "cannot create cgroups for Wasm shims");
             None
         }
     };
@@ -77,8 +77,8 @@ fn make_base(kind: Kind, parent: &Path, id: &str) -> io::Result<PathBuf> {
 }
 
 /// Enables the controllers for the groups below one of version 2.
-fn enable_controllers(folder: &Path) -> io::Result<()> {
-    fs::write(folder.join("cgroup.subtree_control"), "+memory +pids")
+fn enable_controllers(directory: &Path) -> io::Result<()> {
+    fs::write(directory.join("cgroup.subtree_control"), "+memory +pids")
 }
 
 /// Moves the processes of the topmost visible group into a group of their own, as systemd and
@@ -100,11 +100,11 @@ fn vacate_group(top: &Path) -> io::Result<()> {
             .into_iter()
             .for_each(|pid| drop(fs::write(own.join("cgroup.procs"), pid)));
     }
-    tracing::info!(path = %own.display(), "the processes of this control group have moved to one of their own, so that others can be below it");
+    tracing::info!(path = %own.display(), "the processes of this cgroup have moved to one of their own, so that others can be below it");
     Ok(())
 }
 
-/// Determines the folders for the groups from the tables of mounts and of this process's groups.
+/// Determines the directories for the groups from the tables of mounts and of this process's groups.
 fn locate(mounts: &str, own: &str, controllers: impl Fn(&Path) -> String) -> Vec<(Kind, PathBuf)> {
     let mut old = Vec::new();
     for line in mounts.lines() {

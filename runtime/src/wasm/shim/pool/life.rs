@@ -3,7 +3,7 @@
 
 use super::table::Entry;
 use super::{Group, Pool, Settings};
-use crate::mounts::FolderAccess;
+use crate::mounts::DirectoryAccess;
 use crate::wasm::shim::cgroup::Budget;
 use crate::wasm::shim::client::Shim;
 use crate::wasm::shim::process::{self, HOMES, ShimArgs};
@@ -19,13 +19,13 @@ impl Pool {
     /// Reconnects to the shims of a previous daemon process and forgets those that do not answer.
     pub(crate) async fn reconnect(self: &Arc<Self>) {
         // Numbers with existing files are not reused: a new shim must not find tasks or logs of an
-        // older one in its folders.
-        for folder in [&self.settings.folder.join(HOMES), &self.settings.logs] {
-            files::numbered(folder)
+        // older one in its directories.
+        for directory in [&self.settings.directory.join(HOMES), &self.settings.logs] {
+            files::numbered(directory)
                 .into_iter()
                 .for_each(|number| self.skip_number(number));
         }
-        for record in record::read_all(&self.settings.folder) {
+        for record in record::read_all(&self.settings.directory) {
             let place = self.place(record.number);
             let expected = self
                 .settings
@@ -46,7 +46,7 @@ impl Pool {
                     "shim of previous daemon process is gone"
                 );
                 place.remove_sockets();
-                record::remove(&self.settings.folder, number);
+                record::remove(&self.settings.directory, number);
                 continue;
             };
             let current = record.engine == self.settings.engine_key && record.contract == CONTRACT;
@@ -72,16 +72,16 @@ impl Pool {
         }
     }
 
-    /// Removes the files of a process that is gone. Its folders stay until they are empty.
+    /// Removes the files of a process that is gone. Its directories stay until they are empty.
     pub(super) fn forget(&self, number: u32) {
-        record::remove(&self.settings.folder, number);
+        record::remove(&self.settings.directory, number);
         self.place(number).remove_empty();
     }
 
-    /// Removes the empty folders of shims that are gone.
+    /// Removes the empty directories of shims that are gone.
     pub(crate) fn sweep(&self) {
-        let numbers = [&self.settings.folder.join(HOMES), &self.settings.logs]
-            .map(|folder| files::numbered(folder))
+        let numbers = [&self.settings.directory.join(HOMES), &self.settings.logs]
+            .map(|directory| files::numbered(directory))
             .concat();
         numbers
             .into_iter()
@@ -91,7 +91,7 @@ impl Pool {
         }
     }
 
-    /// Removes the folders of one shim if it is gone and they are empty.
+    /// Removes the directories of one shim if it is gone and they are empty.
     pub(crate) fn sweep_one(&self, number: u32) {
         // The table also contains shims that are being started.
         if !self.lock().shims.contains_key(&number) {
@@ -109,12 +109,12 @@ impl Pool {
         number: u32,
         group: Group,
         network: Network,
-        folders: &[FolderAccess],
+        directories: &[DirectoryAccess],
     ) -> Result<Arc<Shim>> {
         let Settings {
             program,
             user,
-            folder,
+            directory,
             code,
             engine_key,
             capacity,
@@ -131,7 +131,7 @@ impl Pool {
             network,
             boot: boot.clone(),
         };
-        record.write(folder)?;
+        record.write(directory)?;
         let place = self.place(number);
         let process = process::start(
             program,
@@ -141,7 +141,7 @@ impl Pool {
                 code,
                 network,
                 capacity,
-                folders,
+                directories,
             },
         )?;
         let shim = Shim::await_start(number, place, process).await?;

@@ -16,7 +16,7 @@ use super::cgroup::{Budget, Cgroups};
 use super::client::Shim;
 use super::guests::SharedDialer;
 use super::process::{HOMES, Place, SOCKETS};
-use crate::mounts::FolderAccess;
+use crate::mounts::DirectoryAccess;
 pub(crate) use lease::Lease;
 use lease::Reservation;
 use parking_lot::{Mutex, MutexGuard};
@@ -56,11 +56,11 @@ pub(crate) struct Requirements {
 pub(crate) struct Settings {
     pub program: Arc<Program>,
     pub user: Option<User>,
-    /// `<exec root>/wasm`: records. Sockets are in `s/` below it, the shims' own folders in `x/`.
-    pub folder: PathBuf,
-    /// Logs of the tasks, one folder per shim.
+    /// `<exec root>/wasm`: records. Sockets are in `s/` below it, the shims' own directories in `x/`.
+    pub directory: PathBuf,
+    /// Logs of the tasks, one directory per shim.
     pub logs: PathBuf,
-    /// Folder of compiled code.
+    /// Directory of compiled code.
     pub code: PathBuf,
     /// None without root, and if the machine has no usable hierarchy.
     pub cgroups: Option<Cgroups>,
@@ -81,12 +81,12 @@ pub(crate) struct Pool {
 }
 
 impl Pool {
-    /// Creates the folders. The sockets' folder belongs to the shims' user, that of the records
+    /// Creates the directories. The sockets' directory belongs to the shims' user, that of the records
     /// does not.
     pub(crate) fn open(settings: Settings) -> Result<Arc<Self>> {
-        files::folder(&settings.folder.join(HOMES), 0o711)?;
-        let sockets = settings.folder.join(SOCKETS);
-        files::folder(&sockets, 0o700)?;
+        files::directory(&settings.directory.join(HOMES), 0o711)?;
+        let sockets = settings.directory.join(SOCKETS);
+        files::directory(&sockets, 0o700)?;
         if let Some(user) = settings.user {
             std::os::unix::fs::chown(&sockets, Some(user.uid), Some(user.gid))
                 .map_err(|e| Error::io(format_args!("chown {}", sockets.display()), &e))?;
@@ -103,7 +103,7 @@ impl Pool {
     }
 
     fn place(&self, number: u32) -> Place {
-        let mut place = Place::new(&self.settings.folder, &self.settings.logs, number);
+        let mut place = Place::new(&self.settings.directory, &self.settings.logs, number);
         if let Some(cgroups) = &self.settings.cgroups {
             place.cgroup = cgroups.at(number);
         }
@@ -156,17 +156,17 @@ impl Pool {
     }
 
     /// Returns a place for a new task and starts a shim if none has room; all tasks that wait for
-    /// the same start share its result. `folders` are those outside its own that the new shim may
+    /// the same start share its result. `directories` are those outside its own that the new shim may
     /// open for its whole life, so the group must be the task's own.
     pub(crate) async fn take_with(
         self: &Arc<Self>,
         requirements: Requirements,
-        folders: Vec<FolderAccess>,
+        directories: Vec<DirectoryAccess>,
     ) -> Result<Lease> {
         let Requirements {
             service, memory, ..
         } = requirements;
-        let (number, cell) = self.choose(requirements, folders);
+        let (number, cell) = self.choose(requirements, directories);
         // This guard returns the place until the lease exists, because the caller may be cancelled.
         let guard = Reservation {
             pool: self,
@@ -182,7 +182,7 @@ impl Pool {
     fn choose(
         self: &Arc<Self>,
         requirements: Requirements,
-        folders: Vec<FolderAccess>,
+        directories: Vec<DirectoryAccess>,
     ) -> (u32, Starting) {
         let Requirements {
             group,
@@ -224,7 +224,7 @@ impl Pool {
                 // Spawned, because the process exists even if all waiting callers are cancelled.
                 let pool = self.clone();
                 tokio::spawn(async move {
-                    let started = pool.start(number, group, network, &folders).await;
+                    let started = pool.start(number, group, network, &directories).await;
                     if started.is_err() {
                         pool.lock().shims.remove(&number);
                         pool.forget(number);
@@ -252,7 +252,7 @@ impl Pool {
     }
 
     fn adjust(&self, number: u32, entry: &Entry) {
-        // A shim that is being started has no control group yet; its limit is set afterwards.
+        // A shim that is being started has no cgroup yet; its limit is set afterwards.
         if let Some(cgroups) = self
             .settings
             .cgroups
@@ -263,10 +263,10 @@ impl Pool {
         }
     }
 
-    /// Folders that contain the control groups of the shims.
-    pub(crate) fn cgroup_folders(&self) -> Vec<PathBuf> {
+    /// Directories that contain the cgroups of the shims.
+    pub(crate) fn cgroup_directories(&self) -> Vec<PathBuf> {
         let cgroups = self.settings.cgroups.as_ref();
-        cgroups.map(Cgroups::folders).unwrap_or_default()
+        cgroups.map(Cgroups::directories).unwrap_or_default()
     }
 
     /// Number of the shims, and of those that died with tasks.

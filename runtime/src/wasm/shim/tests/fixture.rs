@@ -211,7 +211,7 @@ impl shim_async::Task for Api {
     }
 }
 
-/// Fake shim that listens in a folder as shim `number`.
+/// Fake shim that listens in a directory as shim `number`.
 pub(crate) struct ListeningShim {
     pub fake: Arc<Fake>,
     pub place: Place,
@@ -223,10 +223,10 @@ pub(crate) struct ListeningShim {
 type Streams = Arc<Mutex<Vec<OwnedFd>>>;
 
 impl ListeningShim {
-    pub async fn new(folder: &Path, number: u32) -> Self {
-        std::fs::create_dir_all(folder.join("s")).unwrap();
+    pub async fn new(directory: &Path, number: u32) -> Self {
+        std::fs::create_dir_all(directory.join("s")).unwrap();
         let fake = Arc::new(Fake::default());
-        let place = Place::new(folder, &folder.join("logs"), number);
+        let place = Place::new(directory, &directory.join("logs"), number);
         place.make(None).unwrap();
         let service = shim_async::create_task(Arc::new(Api(fake.clone())));
         let listener = tokio::net::UnixListener::bind(&place.socket).unwrap();
@@ -307,7 +307,12 @@ fn answer(channel: &OwnedFd) -> Option<()> {
 }
 
 /// Writes the record of a shim of a previous daemon process.
-pub(crate) fn record(folder: &Path, number: u32, group: Group, change: impl FnOnce(&mut Record)) {
+pub(crate) fn record(
+    directory: &Path,
+    number: u32,
+    group: Group,
+    change: impl FnOnce(&mut Record),
+) {
     let mut record = Record {
         number,
         engine: ENGINE.into(),
@@ -318,23 +323,23 @@ pub(crate) fn record(folder: &Path, number: u32, group: Group, change: impl FnOn
         boot: BOOT.into(),
     };
     change(&mut record);
-    record.write(folder).unwrap();
+    record.write(directory).unwrap();
 }
 
-/// Pool on `folder` that starts this script instead of shims.
-pub(crate) fn pool(folder: &Path, script: &str) -> Arc<Pool> {
+/// Pool on `directory` that starts this script instead of shims.
+pub(crate) fn pool(directory: &Path, script: &str) -> Arc<Pool> {
     use std::os::unix::fs::PermissionsExt;
-    let path = folder.join("program");
+    let path = directory.join("program");
     std::fs::write(&path, format!("#!/bin/sh\n{script}\n")).unwrap();
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
     let program = Arc::new(Program::script(&path));
-    let logs = folder.join("logs");
-    let code = folder.join("code");
+    let logs = directory.join("logs");
+    let code = directory.join("code");
     let confinement = Confinement::default();
     Pool::open(Settings {
         program,
         user: None,
-        folder: folder.to_owned(),
+        directory: directory.to_owned(),
         logs,
         code,
         cgroups: None,

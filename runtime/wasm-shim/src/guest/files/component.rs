@@ -52,7 +52,7 @@ fn settle<T>(result: FsResult<T>) -> wasmtime::Result<(Result<T, ErrorCode>,)> {
 impl ComponentGuest {
     async fn open_at(
         &mut self,
-        folder: Resource<Descriptor>,
+        directory: Resource<Descriptor>,
         path_flags: PathFlags,
         path: String,
         open_flags: OpenFlags,
@@ -63,7 +63,7 @@ impl ComponentGuest {
             .open()
             .map_err(|_| FsError::from(ErrorCode::InsufficientMemory))?;
         let _call = files.call_permit().await;
-        let borrowed = Resource::new_borrow(folder.rep());
+        let borrowed = Resource::new_borrow(directory.rep());
         // wasmtime-wasi reports a FIFO or a socket as an unknown type. The file could change before
         // it is opened; that would only occupy one call permit of the task.
         let found =
@@ -79,7 +79,7 @@ impl ComponentGuest {
         }
         let opened = HostDescriptor::open_at(
             &mut self.filesystem(),
-            folder,
+            directory,
             path_flags,
             path,
             open_flags,
@@ -90,7 +90,7 @@ impl ComponentGuest {
         Ok(opened)
     }
 
-    /// Returns the permit of an open file. The task's mounted folders have none.
+    /// Returns the permit of an open file. The task's mounted directories have none.
     pub(super) fn permit(
         &self,
         file: &Resource<Descriptor>,
@@ -155,29 +155,29 @@ pub fn add_to_linker(linker: &mut Linker<ComponentGuest>) -> wasmtime::Result<()
         "set-times" set_times(file, accessed, modified);
         "read" read(file, length, offset);
         "write" write(file, bytes, offset);
-        "read-directory" read_directory(folder);
+        "read-directory" read_directory(directory);
         "sync" sync(file);
-        "create-directory-at" create_directory_at(folder, path);
+        "create-directory-at" create_directory_at(directory, path);
         "stat" stat(file);
-        "stat-at" stat_at(folder, flags, path);
-        "set-times-at" set_times_at(folder, flags, path, accessed, modified);
-        "link-at" link_at(folder, flags, path, other, name);
-        "readlink-at" readlink_at(folder, path);
-        "remove-directory-at" remove_directory_at(folder, path);
-        "rename-at" rename_at(folder, path, other, name);
-        "symlink-at" symlink_at(folder, target, path);
-        "unlink-file-at" unlink_file_at(folder, path);
+        "stat-at" stat_at(directory, flags, path);
+        "set-times-at" set_times_at(directory, flags, path, accessed, modified);
+        "link-at" link_at(directory, flags, path, other, name);
+        "readlink-at" readlink_at(directory, path);
+        "remove-directory-at" remove_directory_at(directory, path);
+        "rename-at" rename_at(directory, path, other, name);
+        "symlink-at" symlink_at(directory, target, path);
+        "unlink-file-at" unlink_file_at(directory, path);
         "metadata-hash" metadata_hash(file);
-        "metadata-hash-at" metadata_hash_at(folder, flags, path);
+        "metadata-hash-at" metadata_hash_at(directory, flags, path);
     }
     types.func_wrap_async(
         "[method]descriptor.open-at",
-        |mut store: Store<'_>, (folder, path_flags, path, open_flags, flags)| {
+        |mut store: Store<'_>, (directory, path_flags, path, open_flags, flags)| {
             Box::new(async move {
                 settle(
                     store
                         .data_mut()
-                        .open_at(folder, path_flags, path, open_flags, flags)
+                        .open_at(directory, path_flags, path, open_flags, flags)
                         .await,
                 )
             })

@@ -4,7 +4,7 @@
 //! component ── wasi:filesystem ──► component, wasi3 (limited) ► wasmtime-wasi ► blocking threads ► kernel
 //! module ───── fd_*, path_open ──► module (limited) ─────────────┘
 //! ```
-//! Never: resolves a path; wasmtime-wasi keeps a guest inside its folders.
+//! Never: resolves a path; wasmtime-wasi keeps a guest inside its directories.
 
 pub mod component;
 pub mod module;

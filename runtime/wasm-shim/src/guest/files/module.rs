@@ -19,7 +19,7 @@ const SUCCESS: i32 = 0;
 const MFILE: i32 = 33;
 const NFILE: i32 = 41;
 const NOTSUP: i32 = 58;
-/// Size of a `filestat`, offset of its file type, and the type of anything except a file, folder,
+/// Size of a `filestat`, offset of its file type, and the type of anything except a file, directory,
 /// link or device.
 const FILESTAT: usize = 64;
 const FILETYPE: usize = 16;
@@ -34,7 +34,7 @@ type Open = (i32, i32, i32, i32, i32, i64, i64, i32, i32);
 
 async fn open(
     caller: &mut Caller<'_, ModuleGuest>,
-    (folder, look_up, path, length, flags, base, inheriting, fd_flags, out): Open,
+    (directory, look_up, path, length, flags, base, inheriting, fd_flags, out): Open,
 ) -> wasmtime::Result<i32> {
     let permit = match caller.data().files.open() {
         Ok(permit) => permit,
@@ -47,14 +47,14 @@ async fn open(
     };
     let (bytes, guest) = memory.data_and_store_mut(&mut *caller);
     guest.wasi.set_hostcall_fuel(fuel);
-    if is_special(guest, bytes, (folder, look_up, path, length)).await {
+    if is_special(guest, bytes, (directory, look_up, path, length)).await {
         return Ok(NOTSUP);
     }
     guest.wasi.set_hostcall_fuel(fuel);
     let errno = wasi::path_open(
         &mut guest.wasi,
         &mut GuestMemory::Unshared(bytes),
-        folder,
+        directory,
         look_up,
         path,
         length,
@@ -80,7 +80,7 @@ async fn open(
 async fn is_special(
     guest: &mut ModuleGuest,
     bytes: &[u8],
-    (folder, look_up, path, length): (i32, i32, i32, i32),
+    (directory, look_up, path, length): (i32, i32, i32, i32),
 ) -> bool {
     let (Ok(start), Ok(size)) = (
         usize::try_from(path.cast_unsigned()),
@@ -100,7 +100,7 @@ async fn is_special(
     let found = wasi::path_filestat_get(
         &mut guest.wasi,
         &mut GuestMemory::Unshared(&mut own),
-        folder,
+        directory,
         look_up,
         at,
         length,

@@ -1,7 +1,7 @@
 //! `wasi:filesystem` 0.3 for components, with the limits of 0.2 (`component`).
 //!
 //! Owns: the streams of file contents. They are the limited streams of 0.2 (`streams`), because
-//! wasmtime-wasi's own ones for 0.3 would occupy any number of the shim's blocking threads. Folders
+//! wasmtime-wasi's own ones for 0.3 would occupy any number of the shim's blocking threads. Directories
 //! are listed as in 0.2, too, for the same reason.
 //! Invariant: each function that may block first waits for a call permit of its task.
 
@@ -292,13 +292,13 @@ fn kind(kind: older::DescriptorType) -> DescriptorType {
 
 async fn list(
     store: &mut Store<'_>,
-    folder: Resource<Descriptor>,
+    directory: Resource<Descriptor>,
 ) -> wasmtime::Result<(StreamReader<DirectoryEntry>, FutureReader<TransferResult>)> {
     let (mut outcome, result) = outcome(store)?;
     let guest = store.data_mut();
     let files = guest.task_files.clone();
     let call = files.call_permit().await;
-    let listing = older::HostDescriptor::read_directory(&mut guest.filesystem(), folder).await;
+    let listing = older::HostDescriptor::read_directory(&mut guest.filesystem(), directory).await;
     drop(call);
     let mut found = Vec::new();
     match listing {
@@ -323,7 +323,7 @@ async fn list(
 
 async fn open(
     store: &Accessor<ComponentGuest>,
-    folder: Resource<Descriptor>,
+    directory: Resource<Descriptor>,
     path_flags: PathFlags,
     path: String,
     open_flags: OpenFlags,
@@ -333,7 +333,7 @@ async fn open(
     let permit = files.open().map_err(|_| ErrorCode::InsufficientMemory)?;
     let _call = files.call_permit().await;
     let system = store.with_getter::<WasiFilesystem>(ComponentGuest::filesystem);
-    let same = Resource::new_borrow(folder.rep());
+    let same = Resource::new_borrow(directory.rep());
     // As in 0.2, opening a FIFO or a socket would wait for the other end.
     let found = <WasiFilesystem as HostDescriptorWithStore<ComponentGuest>>::stat_at(
         &system,
@@ -351,7 +351,7 @@ async fn open(
         return Err(ErrorCode::Unsupported.into());
     }
     let opened = <WasiFilesystem as HostDescriptorWithStore<ComponentGuest>>::open_at(
-        &system, folder, path_flags, path, open_flags, flags,
+        &system, directory, path_flags, path, open_flags, flags,
     )
     .await?;
     store.with(|mut access| access.data_mut().open_files.add(opened.rep(), permit));
@@ -383,24 +383,24 @@ pub(super) fn add_to_linker(linker: &mut Linker<ComponentGuest>) -> wasmtime::Re
         "set-size" set_size(file, size);
         "set-times" set_times(file, accessed, modified);
         "sync" sync(file);
-        "create-directory-at" create_directory_at(folder, path);
+        "create-directory-at" create_directory_at(directory, path);
         "stat" stat(file);
-        "stat-at" stat_at(folder, flags, path);
-        "set-times-at" set_times_at(folder, flags, path, accessed, modified);
-        "link-at" link_at(folder, flags, path, other, name);
-        "readlink-at" readlink_at(folder, path);
-        "remove-directory-at" remove_directory_at(folder, path);
-        "rename-at" rename_at(folder, path, other, name);
-        "symlink-at" symlink_at(folder, target, path);
-        "unlink-file-at" unlink_file_at(folder, path);
+        "stat-at" stat_at(directory, flags, path);
+        "set-times-at" set_times_at(directory, flags, path, accessed, modified);
+        "link-at" link_at(directory, flags, path, other, name);
+        "readlink-at" readlink_at(directory, path);
+        "remove-directory-at" remove_directory_at(directory, path);
+        "rename-at" rename_at(directory, path, other, name);
+        "symlink-at" symlink_at(directory, target, path);
+        "unlink-file-at" unlink_file_at(directory, path);
         "metadata-hash" metadata_hash(file);
-        "metadata-hash-at" metadata_hash_at(folder, flags, path);
+        "metadata-hash-at" metadata_hash_at(directory, flags, path);
     }
     types.func_wrap_concurrent(
         "[method]descriptor.open-at",
-        |store: &Accessor<ComponentGuest>, (folder, path_flags, path, open_flags, flags)| {
+        |store: &Accessor<ComponentGuest>, (directory, path_flags, path, open_flags, flags)| {
             Box::pin(async move {
-                settle(open(store, folder, path_flags, path, open_flags, flags).await)
+                settle(open(store, directory, path_flags, path, open_flags, flags).await)
             })
         },
     )?;
@@ -425,8 +425,8 @@ pub(super) fn add_to_linker(linker: &mut Linker<ComponentGuest>) -> wasmtime::Re
     )?;
     types.func_wrap_async(
         "[method]descriptor.read-directory",
-        |mut store: Store<'_>, (folder,): (Resource<Descriptor>,)| {
-            Box::new(async move { wasmtime::Result::Ok((list(&mut store, folder).await?,)) })
+        |mut store: Store<'_>, (directory,): (Resource<Descriptor>,)| {
+            Box::new(async move { wasmtime::Result::Ok((list(&mut store, directory).await?,)) })
         },
     )?;
     types.resource(

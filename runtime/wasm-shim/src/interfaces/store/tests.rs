@@ -5,8 +5,8 @@ use std::{fs, os::unix::fs::symlink};
 
 #[test]
 fn values_survive_in_their_buckets() {
-    let folder = tempfile::tempdir().unwrap();
-    let open = |name| Bucket::new(folder.path(), name).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let open = |name| Bucket::new(directory.path(), name).unwrap();
     let (one, two) = (open("one"), open("../two"));
     assert_eq!(one.get("a").unwrap(), None);
     one.set("a", b"1").unwrap();
@@ -17,17 +17,20 @@ fn values_survive_in_their_buckets() {
     one.delete("a").unwrap();
     one.delete("a").unwrap();
     assert_eq!(one.get("a").unwrap(), None);
-    assert!(one.folder().unwrap().is_none());
+    assert!(one.directory().unwrap().is_none());
     assert_eq!(two.get("a").unwrap().as_deref(), Some(&b"2"[..]));
-    let totals = two.totals(&mut two.lock()).unwrap();
+    let totals = two.totals(&mut two.lock().unwrap()).unwrap();
     assert_eq!(totals, two.count().unwrap());
     assert_eq!(totals.values, 1);
 }
 
 #[test]
 fn links_in_the_store_lead_nowhere() {
-    let folder = tempfile::tempdir().unwrap();
-    let (place, other) = (folder.path().join("store"), folder.path().join("other"));
+    let directory = tempfile::tempdir().unwrap();
+    let (place, other) = (
+        directory.path().join("store"),
+        directory.path().join("other"),
+    );
     fs::create_dir(&place).unwrap();
     // Has the form of a value with an empty key.
     fs::write(&other, b"\0\0\0\0secret").unwrap();
@@ -44,8 +47,8 @@ fn links_in_the_store_lead_nowhere() {
 
 #[test]
 fn lists_every_key_once() {
-    let folder = tempfile::tempdir().unwrap();
-    let bucket = Bucket::new(folder.path(), "").unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let bucket = Bucket::new(directory.path(), "").unwrap();
     let all: Vec<String> = (0..=PAGE).map(|number| format!("key {number}")).collect();
     for key in &all {
         bucket.set(key, b"").unwrap();
@@ -63,8 +66,8 @@ fn lists_every_key_once() {
 
 #[test]
 fn numbers_and_swaps_are_atomic() {
-    let folder = tempfile::tempdir().unwrap();
-    let bucket = Bucket::new(folder.path(), "n").unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let bucket = Bucket::new(directory.path(), "n").unwrap();
     let count = |bucket: Bucket| {
         move || {
             for _ in 0..50 {
@@ -91,8 +94,8 @@ fn numbers_and_swaps_are_atomic() {
 
 #[test]
 fn refuses_what_exceeds_its_limits() {
-    let folder = tempfile::tempdir().unwrap();
-    let bucket = Bucket::new(folder.path(), "b").unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let bucket = Bucket::new(directory.path(), "b").unwrap();
     let long = "k".repeat(MAX_KEY + 1);
     assert!(matches!(bucket.set(&long, b""), Err(Error::KeyTooLong)));
     let large = vec![0; MAX_VALUE + 1];
@@ -102,7 +105,7 @@ fn refuses_what_exceeds_its_limits() {
         values: MAX_VALUES,
         bytes: MAX_STORE,
     };
-    store_totals(&mut bucket.lock(), full).unwrap();
+    store_totals(&mut bucket.lock().unwrap(), full).unwrap();
     bucket.set("k", b"v").unwrap();
     assert!(full.after(None, Some(1)).check().is_err());
     assert!(full.after(Some(5), Some(5)).check().is_ok());
@@ -110,22 +113,24 @@ fn refuses_what_exceeds_its_limits() {
 
 #[test]
 fn a_full_store_is_not_counted_for_each_refusal() {
-    let folder = tempfile::tempdir().unwrap();
-    let bucket = Bucket::new(folder.path(), "b").unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let bucket = Bucket::new(directory.path(), "b").unwrap();
     bucket.set("large", b"v").unwrap();
-    let large = folder.path().join(bucket.path(&digest("large").unwrap()));
+    let large = directory
+        .path()
+        .join(bucket.path(&digest("large").unwrap()));
     File::options()
         .write(true)
         .open(&large)
         .unwrap()
         .set_len(MAX_STORE)
         .unwrap();
-    fs::write(folder.path().join("lock"), "").unwrap();
+    fs::write(directory.path().join("lock"), "").unwrap();
     assert!(matches!(bucket.set("k", b"v"), Err(Error::Full)));
     // Only counting would notice this.
     fs::remove_file(large).unwrap();
     assert!(matches!(bucket.set("k", b"v"), Err(Error::Full)));
-    let counted = File::open(folder.path().join(COUNTED)).unwrap();
+    let counted = File::open(directory.path().join(COUNTED)).unwrap();
     counted
         .set_modified(std::time::SystemTime::now() - RECOUNT)
         .unwrap();
@@ -143,18 +148,18 @@ fn damaged_files_affect_their_own_keys_only() {
         &[0xff; 9],
         huge.as_bytes(),
     ] {
-        let folder = tempfile::tempdir().unwrap();
-        let bucket = Bucket::new(folder.path(), "b").unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let bucket = Bucket::new(directory.path(), "b").unwrap();
         bucket.set("good", b"1").unwrap();
         bucket.set("bad", b"2").unwrap();
         let path = bucket.path(&digest("bad").unwrap());
         for name in [path.as_str(), "lock", "b/stray"] {
-            fs::write(folder.path().join(name), content).unwrap();
+            fs::write(directory.path().join(name), content).unwrap();
         }
         assert_eq!(bucket.list(None).unwrap().keys, ["good"], "{content:?}");
         assert!(bucket.damage().unwrap().contains(&path));
         assert!(bucket.get("bad").unwrap_err().to_string().contains(&path));
-        assert_eq!(fs::read(folder.path().join(&path)).unwrap(), content);
+        assert_eq!(fs::read(directory.path().join(&path)).unwrap(), content);
         bucket.set("bad", b"3").unwrap();
         assert_eq!(bucket.list(None).unwrap().keys.len(), 2);
     }

@@ -1,7 +1,7 @@
-//! Folders of a run, and everything that its processes leave behind.
+//! Directories of a run, and everything that its processes leave behind.
 //!
 //! Owns: their creation and removal.
-//! Invariants: a folder is new, so nothing that others made is removed. Shims outlive their daemon by
+//! Invariants: a directory is new, so nothing that others made is removed. Shims outlive their daemon by
 //! design; they are found by the paths in their arguments and ended by process id.
 
 use crate::progress::say;
@@ -14,7 +14,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Folder in memory on most machines. A thousand nodes have a thousand disks; one disk for all of their
+/// Directory in memory on most machines. A thousand nodes have a thousand disks; one disk for all of their
 /// stores would be the only thing that is measured.
 const MEMORY: &str = "/dev/shm";
 /// Room that a node needs in it: the addresses of all nodes, assignments, and files of 50 tasks.
@@ -23,17 +23,17 @@ const ROOM_OF_NODE: u64 = 4 << 20;
 /// containers has.
 const HELPER: &str = "wsw";
 const HELPERS: [&str; 2] = ["wasm-shim", "wasm-compile"];
-/// Attempts to end all processes and to remove a control group, and the pause between them. The kernel
+/// Attempts to end all processes and to remove a cgroup, and the pause between them. The kernel
 /// needs a moment for processes that were killed.
 const ATTEMPTS: u32 = 200;
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// New folder, removed on drop.
+/// New directory, removed on drop.
 #[derive(Debug)]
-pub struct Folder(PathBuf);
+pub struct Directory(PathBuf);
 
-impl Folder {
-    /// Creates a folder for the managers: the one that the user named, or one for temporary files.
+impl Directory {
+    /// Creates a directory for the managers: the one that the user named, or one for temporary files.
     pub fn create(named: Option<&Path>) -> Result<Self> {
         let path = match named {
             Some(path) => std::path::absolute(path).context("--folder")?,
@@ -42,7 +42,7 @@ impl Folder {
         Self::new(path)
     }
 
-    /// Creates a folder for so many nodes: in memory if the machine has such a file system, with room
+    /// Creates a directory for so many nodes: in memory if the machine has such a file system, with room
     /// for them.
     pub fn in_memory(nodes: u32) -> Result<Self> {
         let mounts = fs::read_to_string("/proc/mounts").unwrap_or_default();
@@ -59,29 +59,29 @@ impl Folder {
 
     fn new(path: PathBuf) -> Result<Self> {
         fs::create_dir(&path)
-            .with_context(|| format!("cannot create the new folder {}", path.display()))?;
-        let folder = Self(path);
-        // Shims may run as another user, who must be able to enter the folder.
-        fs::set_permissions(&folder.0, fs::Permissions::from_mode(0o755))?;
-        Ok(folder)
+            .with_context(|| format!("cannot create the new directory {}", path.display()))?;
+        let directory = Self(path);
+        // Shims may run as another user, who must be able to enter the directory.
+        fs::set_permissions(&directory.0, fs::Permissions::from_mode(0o755))?;
+        Ok(directory)
     }
 
-    /// Path of the folder.
+    /// Path of the directory.
     pub fn path(&self) -> &Path {
         &self.0
     }
 }
 
-impl Drop for Folder {
+impl Drop for Directory {
     fn drop(&mut self) {
         end_helpers(&self.0);
-        for member in subfolders(&self.0) {
-            remove_control_groups(&member);
+        for member in subdirectories(&self.0) {
+            remove_cgroups(&member);
         }
         unmount_below(&self.0);
         if let Err(error) = remove(&self.0) {
-            let folder = self.0.display();
-            say(&format!("wsw-bench: cannot remove {folder}: {error}"));
+            let directory = self.0.display();
+            say(&format!("wsw-bench: cannot remove {directory}: {error}"));
         }
     }
 }
@@ -99,33 +99,33 @@ fn is_in_memory(mounts: &str) -> bool {
     newest.is_some_and(|options| options.split(',').all(|option| option != "noexec"))
 }
 
-/// Removes a folder. Processes that were killed a moment ago may still be writing to it.
-fn remove(folder: &Path) -> io::Result<()> {
+/// Removes a directory. Processes that were killed a moment ago may still be writing to it.
+fn remove(directory: &Path) -> io::Result<()> {
     for _ in 0..ATTEMPTS {
-        match fs::remove_dir_all(folder) {
+        match fs::remove_dir_all(directory) {
             Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => {
                 std::thread::sleep(PAUSE);
             }
             done => return done,
         }
     }
-    fs::remove_dir_all(folder)
+    fs::remove_dir_all(directory)
 }
 
 fn name() -> String {
     format!("wsw-bench-{}", std::process::id())
 }
 
-fn subfolders(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+fn subdirectories(directory: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let paths = entries.map(|entry| entry.path());
     paths.filter(|path| path.is_dir()).collect()
 }
 
-/// Ends the helper processes whose arguments name a path below the folder.
-pub fn end_helpers(folder: &Path) {
+/// Ends the helper processes whose arguments name a path below the directory.
+pub fn end_helpers(directory: &Path) {
     for _ in 0..ATTEMPTS {
-        let found = helpers(folder);
+        let found = helpers(directory);
         if found.is_empty() {
             return;
         }
@@ -137,8 +137,8 @@ pub fn end_helpers(folder: &Path) {
     }
 }
 
-fn helpers(folder: &Path) -> Vec<Pid> {
-    let below = format!("{}/", folder.display());
+fn helpers(directory: &Path) -> Vec<Pid> {
+    let below = format!("{}/", directory.display());
     let is_helper = |pid: &Pid| {
         let line = fs::read(format!("/proc/{}/cmdline", pid.as_raw_nonzero()));
         line.is_ok_and(|line| is_helper_of(&String::from_utf8_lossy(&line), &below))
@@ -159,15 +159,15 @@ fn is_helper_of(line: &str, below: &str) -> bool {
         && words.any(|word| word.starts_with(below))
 }
 
-/// Removes the control groups that a daemon recorded in its exec root, if it could make any.
-fn remove_control_groups(member: &Path) {
+/// Removes the cgroups that a daemon recorded in its exec root, if it could make any.
+fn remove_cgroups(member: &Path) {
     let exec_roots = [member.join("e"), member.join("shared/e")];
     for exec_root in exec_roots {
         let note = fs::read_to_string(exec_root.join("wasm/cgroups")).unwrap_or_default();
         let groups = note.lines().filter_map(|line| line.split_once(' '));
         for (_, group) in groups {
             let group = Path::new(group);
-            subfolders(group)
+            subdirectories(group)
                 .iter()
                 .for_each(|inner| remove_group(inner));
             remove_group(group);
@@ -187,11 +187,11 @@ fn remove_group(group: &Path) {
 }
 
 /// Unmounts what a daemon of root has mounted, innermost first.
-fn unmount_below(folder: &Path) {
+fn unmount_below(directory: &Path) {
     let table = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let points = table.lines().filter_map(|line| line.split(' ').nth(4));
     let mut points: Vec<&str> = points
-        .filter(|point| Path::new(point).starts_with(folder))
+        .filter(|point| Path::new(point).starts_with(directory))
         .collect();
     points.sort_unstable();
     for point in points.into_iter().rev() {
@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_helpers_of_the_folder_are_ended() {
+    fn only_helpers_of_the_directory_are_ended() {
         let below = "/tmp/wsw-bench-1/";
         let shim = "wsw\0wasm-shim\0--socket\0/tmp/wsw-bench-1/n0/e/wasm/s/1.sock\0";
         assert!(is_helper_of(shim, below));
@@ -229,13 +229,13 @@ mod tests {
     }
 
     #[test]
-    fn existing_folders_are_not_taken() {
+    fn existing_directories_are_not_taken() {
         let parent = tempfile::tempdir().unwrap();
         let path = parent.path().join("run");
-        let folder = Folder::create(Some(&path)).unwrap();
-        let message = Folder::create(Some(&path)).unwrap_err().to_string();
+        let directory = Directory::create(Some(&path)).unwrap();
+        let message = Directory::create(Some(&path)).unwrap_err().to_string();
         assert!(message.contains(&*path.to_string_lossy()), "{message}");
-        drop(folder);
+        drop(directory);
         assert!(!path.exists());
     }
 }

@@ -2,22 +2,22 @@
 
 use std::path::{Path, PathBuf};
 
-/// Folder of one build; removed when dropped.
+/// Directory of one build; removed when dropped.
 #[derive(Debug)]
-pub struct BuildFolder(pub(crate) PathBuf);
+pub struct BuildDirectory(pub(crate) PathBuf);
 
-impl BuildFolder {
+impl BuildDirectory {
     pub fn path(&self) -> &Path {
         &self.0
     }
 }
 
-impl Drop for BuildFolder {
+impl Drop for BuildDirectory {
     fn drop(&mut self) {
-        let folder = std::mem::take(&mut self.0);
+        let directory = std::mem::take(&mut self.0);
         let remove = move || {
-            if let Err(error) = wsw_archive::remove_tree(&folder) {
-                tracing::warn!(%error, "cannot remove the folder of a build");
+            if let Err(error) = wsw_archive::remove_tree(&directory) {
+                tracing::warn!(%error, "cannot remove the directory of a build");
             }
         };
         // A context may have many files, so no thread of the runtime waits for it.

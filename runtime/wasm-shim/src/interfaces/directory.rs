@@ -1,4 +1,4 @@
-//! Folder to which other tasks may write, too.
+//! Directory to which other tasks may write, too.
 //!
 //! Owns: the flags with which its files are opened.
 //! Invariants: no call follows a link, which could lead to the files of another task, or waits for the
@@ -10,31 +10,31 @@ use rustix::{
 };
 use std::{fs::File, io, os::fd::OwnedFd, path::Path};
 
-const FOLDER: OFlags = OFlags::DIRECTORY.union(OFlags::CLOEXEC);
+const DIRECTORY: OFlags = OFlags::DIRECTORY.union(OFlags::CLOEXEC);
 const FILE: OFlags = OFlags::NOFOLLOW
     .union(OFlags::NONBLOCK)
     .union(OFlags::CLOEXEC);
 
-/// Open folder.
-pub(super) struct Folder(OwnedFd);
+/// Open directory.
+pub(super) struct Directory(OwnedFd);
 
-impl Folder {
-    /// Opens a folder by a path that the daemon has chosen.
+impl Directory {
+    /// Opens a directory by a path that the daemon has chosen.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
-        Ok(Self(rustix::fs::open(path, FOLDER, Mode::empty())?))
+        Ok(Self(rustix::fs::open(path, DIRECTORY, Mode::empty())?))
     }
 
-    /// Opens a folder in this one.
-    pub(super) fn folder(&self, name: &str) -> io::Result<Self> {
-        let flags = FOLDER | OFlags::NOFOLLOW;
-        let folder = rustix::fs::openat(&self.0, name, flags, Mode::empty())?;
-        Ok(Self(folder))
+    /// Opens a directory in this one.
+    pub(super) fn directory(&self, name: &str) -> io::Result<Self> {
+        let flags = DIRECTORY | OFlags::NOFOLLOW;
+        let directory = rustix::fs::openat(&self.0, name, flags, Mode::empty())?;
+        Ok(Self(directory))
     }
 
-    /// Opens a folder in this one, and creates it first if it is missing.
-    pub(super) fn create_folder(&self, name: &str) -> io::Result<Self> {
+    /// Opens a directory in this one, and creates it first if it is missing.
+    pub(super) fn create_directory(&self, name: &str) -> io::Result<Self> {
         match rustix::fs::mkdirat(&self.0, name, Mode::RWXU) {
-            Ok(()) | Err(Errno::EXIST) => self.folder(name),
+            Ok(()) | Err(Errno::EXIST) => self.directory(name),
             Err(error) => Err(error.into()),
         }
     }
@@ -63,7 +63,7 @@ impl Folder {
         }
     }
 
-    /// Returns the names of its files and folders, in no certain order.
+    /// Returns the names of its files and directories, in no certain order.
     pub(super) fn names(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in Dir::read_from(&self.0)? {
@@ -75,9 +75,9 @@ impl Folder {
         Ok(names)
     }
 
-    /// Moves a file to another folder, where it replaces one of the new name.
-    pub(super) fn rename(&self, name: &str, folder: &Self, new: &str) -> io::Result<()> {
-        Ok(rustix::fs::renameat(&self.0, name, &folder.0, new)?)
+    /// Moves a file to another directory, where it replaces one of the new name.
+    pub(super) fn rename(&self, name: &str, directory: &Self, new: &str) -> io::Result<()> {
+        Ok(rustix::fs::renameat(&self.0, name, &directory.0, new)?)
     }
 
     /// Removes a file.
@@ -85,8 +85,8 @@ impl Folder {
         Ok(rustix::fs::unlinkat(&self.0, name, AtFlags::empty())?)
     }
 
-    /// Removes a folder that is empty.
-    pub(super) fn remove_folder(&self, name: &str) -> io::Result<()> {
+    /// Removes a directory that is empty.
+    pub(super) fn remove_directory(&self, name: &str) -> io::Result<()> {
         Ok(rustix::fs::unlinkat(&self.0, name, AtFlags::REMOVEDIR)?)
     }
 }

@@ -1,8 +1,8 @@
-//! Folders of a task: what the guest gets, the store of `wasi:keyvalue`, and the files of its
+//! Directories of a task: what the guest gets, the store of `wasi:keyvalue`, and the files of its
 //! configs.
 
 use super::{Error, TaskSpec};
-use crate::{bundle::ConfigFile, preopens::Folder};
+use crate::{bundle::ConfigFile, preopens::Directory};
 use oci_spec::runtime::{Mount, Spec};
 use std::{
     collections::HashMap,
@@ -10,21 +10,21 @@ use std::{
 };
 use wsw_api::shim;
 
-/// Largest number of folders of a task: the planner accepts 64 mounts, and each secret or config
-/// may be in a folder of its own.
-const MAX_FOLDERS: usize = 512;
+/// Largest number of directories of a task: the planner accepts 64 mounts, and each secret or config
+/// may be in a directory of its own.
+const MAX_DIRECTORIES: usize = 512;
 
-/// Returns the folders that the daemon provides for the task.
-pub(super) fn folders(spec: &Spec) -> Result<Vec<Folder>, Error> {
+/// Returns the directories that the daemon provides for the task.
+pub(super) fn directories(spec: &Spec) -> Result<Vec<Directory>, Error> {
     let refused = |reason| Error::Refused {
         field: "mounts",
         reason,
     };
     let mounts = spec.mounts().as_deref().unwrap_or_default();
-    if mounts.len() > MAX_FOLDERS {
+    if mounts.len() > MAX_DIRECTORIES {
         return Err(refused("too many"));
     }
-    let folder = |mount: &Mount| {
+    let directory = |mount: &Mount| {
         if mount.typ().as_deref() != Some("bind") {
             return Err(refused("a Wasm task has mounts of type bind only"));
         }
@@ -44,21 +44,21 @@ pub(super) fn folders(spec: &Spec) -> Result<Vec<Folder>, Error> {
         {
             return Err(refused("of the options bind, rbind, ro and rw are known"));
         }
-        Ok(Folder {
+        Ok(Directory {
             source,
             target: target.to_owned(),
             read_only: options.iter().any(|option| option == "ro"),
         })
     };
-    mounts.iter().map(folder).collect()
+    mounts.iter().map(directory).collect()
 }
 
-/// Finds the store and the configs in the folders; returns the folders that the guest gets.
+/// Finds the store and the configs in the directories; returns the directories that the guest gets.
 pub(super) fn assign(
-    mut folders: Vec<Folder>,
+    mut directories: Vec<Directory>,
     spec: &Spec,
     task: &mut TaskSpec,
-) -> Result<Vec<Folder>, Error> {
+) -> Result<Vec<Directory>, Error> {
     let none = HashMap::new();
     let annotations = spec.annotations().as_ref().unwrap_or(&none);
     let invalid = |name, value: &str| Error::Annotation {
@@ -68,27 +68,29 @@ pub(super) fn assign(
     if let Some(text) = annotations.get(shim::CONFIGS) {
         let paths: Vec<PathBuf> =
             serde_json::from_str(text).map_err(|_| invalid(shim::CONFIGS, text))?;
-        let configs = paths.iter().map(|path| config(path, &folders));
+        let configs = paths.iter().map(|path| config(path, &directories));
         let configs: Option<Vec<_>> = configs.collect();
         task.configs = configs.ok_or_else(|| invalid(shim::CONFIGS, text))?;
     }
     if let Some(target) = annotations.get(shim::KEYVALUE) {
-        let place = folders.iter().position(|folder| folder.target == *target);
+        let place = directories
+            .iter()
+            .position(|directory| directory.target == *target);
         let place = place.ok_or_else(|| invalid(shim::KEYVALUE, target))?;
-        task.keyvalue = Some(folders.remove(place).source);
+        task.keyvalue = Some(directories.remove(place).source);
     }
-    Ok(folders)
+    Ok(directories)
 }
 
 /// Finds the file of a config by its path in the task.
-fn config(path: &Path, folders: &[Folder]) -> Option<ConfigFile> {
+fn config(path: &Path, directories: &[Directory]) -> Option<ConfigFile> {
     let (parent, file) = (path.parent()?, path.file_name()?);
-    let folder = folders
+    let directory = directories
         .iter()
-        .find(|folder| Path::new(&folder.target) == parent)?;
+        .find(|directory| Path::new(&directory.target) == parent)?;
     Some(ConfigFile {
         name: path.strip_prefix("/").ok()?.to_str()?.to_owned(),
-        path: folder.source.join(file),
+        path: directory.source.join(file),
     })
 }
 
@@ -102,16 +104,22 @@ mod tests {
     fn reads_bind_mounts_and_rejects_others() {
         let read = |mount: Value| {
             let config = json!({ "ociVersion": "1.2.0", "mounts": [mount] });
-            folders(&serde_json::from_value(config).unwrap()).map_err(|error| error.to_string())
+            directories(&serde_json::from_value(config).unwrap()).map_err(|error| error.to_string())
         };
-        let folder = |read_only| Folder {
+        let directory = |read_only| Directory {
             source: "/x".into(),
             target: "/data".to_owned(),
             read_only,
         };
         let bind = |options: Value| json!({ "destination": "/data", "source": "/x", "type": "bind", "options": options });
-        assert_eq!(read(bind(json!(["bind", "ro"]))).unwrap(), [folder(true)]);
-        assert_eq!(read(bind(json!(["rbind", "rw"]))).unwrap(), [folder(false)]);
+        assert_eq!(
+            read(bind(json!(["bind", "ro"]))).unwrap(),
+            [directory(true)]
+        );
+        assert_eq!(
+            read(bind(json!(["rbind", "rw"]))).unwrap(),
+            [directory(false)]
+        );
         for wrong in [
             bind(json!(["shared"])),
             json!({ "destination": "/data", "source": "/x", "type": "tmpfs" }),
@@ -137,7 +145,7 @@ mod tests {
             let oci =
                 json!({ "ociVersion": "1.2.0", "mounts": mounts, "annotations": annotations });
             let oci = serde_json::from_value(oci).unwrap();
-            let given = assign(folders(&oci).unwrap(), &oci, &mut spec);
+            let given = assign(directories(&oci).unwrap(), &oci, &mut spec);
             given
                 .map(|given| (given.len(), spec))
                 .map_err(|error| error.to_string())

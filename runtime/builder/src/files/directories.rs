@@ -7,24 +7,24 @@ use wsw_archive::{Metadata, Root, path};
 
 /// Owner and mode of directories that are created on the way to a target.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct NewFolders {
+pub(crate) struct NewDirectories {
     /// None for root, with the group of a set-group-ID parent.
     pub owner: Option<(u32, u32)>,
     /// None for 0755.
     pub mode: Option<u32>,
 }
 
-impl NewFolders {
+impl NewDirectories {
     /// Opens a directory for writing in it. Missing ones are created, also behind symbolic links.
-    pub(crate) fn create(self, tree: &Root, folder: &str) -> io::Result<OwnedFd> {
+    pub(crate) fn create(self, tree: &Root, directory: &str) -> io::Result<OwnedFd> {
         let mut mode = self.mode.unwrap_or(0o755) & 0o777;
         if !rustix::process::geteuid().is_root() {
             // Only root can fill a directory without these.
             mode |= 0o700;
         }
-        let folder = tree.resolve(folder)?;
-        for prefix in path::prefixes(folder.as_bytes()) {
-            if let Some(new) = tree.create_folder(prefix, 0o700)? {
+        let directory = tree.resolve(directory)?;
+        for prefix in path::prefixes(directory.as_bytes()) {
+            if let Some(new) = tree.create_directory(prefix, 0o700)? {
                 let inherited = rustix::fs::fstat(&new)?.st_mode & 0o2000;
                 let metadata = Metadata {
                     owner: self.owner,
@@ -35,7 +35,7 @@ impl NewFolders {
                 metadata.apply(new)?;
             }
         }
-        Ok(tree.folder(folder)?)
+        Ok(tree.directory(directory)?)
     }
 }
 
