@@ -192,13 +192,13 @@ pub const ATTACH: Command = Command::leaf(
 pub const CP: Command = Command::leaf(
     "cp",
     "[OPTIONS] CONTAINER:SRC_PATH DEST_PATH|-\n\twsw cp [OPTIONS] SRC_PATH|- CONTAINER:DEST_PATH",
-    "Copy files/directories between a container and the local filesystem",
+    "Copy files/folders between a container and the local filesystem",
     Arity::Exact(2),
     go!(super::cp),
 )
 .flags(&[flags::CP])
 .long(
-    "Copy files/directories between a container and the local filesystem\n\n\
+    "Copy files/folders between a container and the local filesystem\n\n\
      Use '-' as the source to read a tar archive from stdin\n\
      and extract it to a directory destination in a container.\n\
      Use '-' as the destination to stream a tar archive of a\n\
