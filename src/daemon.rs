@@ -21,8 +21,8 @@ use wsw_node::{DaemonBackend, Flags, Node, PidFile};
 use wsw_settings::{Args, DEFAULT_PORT, Paths, RaftTiming, address};
 
 /// Interval at which unused code is unmapped; code that is needed again is mapped within a
-/// millisecond of processor time.
-const UNMAP_EVERY: std::time::Duration = std::time::Duration::from_secs(30);
+/// millisecond of CPU time.
+const UNMAP_INTERVAL: std::time::Duration = std::time::Duration::from_secs(30);
 
 /// Runs the daemon until SIGTERM or SIGINT.
 pub fn run(args: Args) -> Result<()> {
@@ -55,9 +55,9 @@ pub fn run(args: Args) -> Result<()> {
     raise_descriptor_limit();
     hide();
     let budget = wsw_node::budget();
-    let processors = std::thread::available_parallelism().map_or(1, |found| found.get());
+    let cpus = std::thread::available_parallelism().map_or(1, |found| found.get());
     let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(budget.event_threads(processors))
+        .worker_threads(budget.event_threads(cpus))
         .max_blocking_threads(budget.blocking_threads)
         .enable_all()
         .thread_name("wsw")
@@ -182,14 +182,14 @@ async fn serve(paths: Paths, sockets: Sockets, flags: Flags) -> Result<()> {
 }
 
 async fn until_stopped(mut stopped: watch::Receiver<bool>) {
-    // An error means that the daemon ends, too.
+    // An error means that the daemon exits, too.
     let _ = stopped.wait_for(|stopped| *stopped).await;
 }
 
 /// Unmaps code that only the start or a rare request has needed.
 async fn unmap_unused_code() {
     loop {
-        tokio::time::sleep(UNMAP_EVERY).await;
+        tokio::time::sleep(UNMAP_INTERVAL).await;
         if let Err(error) = wsw_runtime::code::unmap_unused() {
             return tracing::debug!(%error, "cannot unmap unused code");
         }

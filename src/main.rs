@@ -1,4 +1,4 @@
-//! The `wsw` binary: the client, `wsw daemon`, and the internal programs that the daemon starts
+//! The `wsw` binary: the client, `wsw daemon`, and the internal subcommands that the daemon starts
 //! (shim, compiler, probe of a runtime), all in one file.
 //!
 //! Owns: the choice between them. The internal subcommands are checked first and never reach the

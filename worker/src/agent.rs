@@ -31,12 +31,12 @@ use wsw_ingress::ports::{self, Ingress, Problem};
 use wsw_runtime::Executor;
 
 /// Time limit for sending the last frame to a leader that does not read.
-const GOODBYE_LIMIT: Duration = Duration::from_secs(1);
+const GOODBYE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time limit for stopping all tasks when the node leaves: SIGKILL takes effect at once or not at
 /// all.
-const LEAVE_LIMIT: Duration = Duration::from_secs(30);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time limit for the last write when the daemon stops.
-const LAST_WRITE_LIMIT: Duration = Duration::from_secs(5);
+const LAST_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before ports published in host mode follow a change of task states.
 const HOST_PORT_DELAY: Duration = Duration::from_millis(50);
 /// Minimum interval between two batches of statuses. A single change is sent immediately. When
@@ -45,15 +45,15 @@ const HOST_PORT_DELAY: Duration = Duration::from_millis(50);
 const STATUS_INTERVAL: Duration = Duration::from_millis(10);
 /// Time limit for the leader's welcome. After it the session is closed and the caller connects
 /// again.
-const WELCOME_LIMIT: Duration = Duration::from_secs(10);
+const WELCOME_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Request from the worker's handle.
 pub enum Command {
-    /// End the loop; tasks keep running.
+    /// Stop the loop; tasks keep running.
     Stop(oneshot::Sender<()>),
-    /// Stop all tasks, then end the loop.
+    /// Stop all tasks, then stop the loop.
     Leave(oneshot::Sender<()>),
-    /// Remove an ended container from the node.
+    /// Remove an exited container from the node.
     RemoveContainer(TaskId, Removal),
     /// Report this address to the leader.
     Announce(String),
@@ -66,7 +66,7 @@ pub enum Command {
 pub struct PendingSession {
     next: Mutex<Option<SessionChannels>>,
     arrived: Notify,
-    /// The agent has ended: channels of later sessions are dropped at once.
+    /// The agent has stopped: channels of later sessions are dropped at once.
     closed: AtomicBool,
 }
 
@@ -132,7 +132,7 @@ pub struct Agent {
     pub adopted: watch::Sender<bool>,
     pub next_session: Arc<PendingSession>,
     pub commands: mpsc::Receiver<Command>,
-    /// Measurements of the load; they end with the agent.
+    /// Measurements of the load; they stop with the agent.
     pub _meter: AbortOnDropHandle<()>,
 }
 
@@ -169,7 +169,7 @@ enum Event {
 }
 
 impl Agent {
-    /// Adopts running tasks, then processes events until a command ends the loop.
+    /// Adopts running tasks, then processes events until a command stops the loop.
     pub async fn run(self) {
         let next_session = Arc::clone(&self.next_session);
         let problems = self.ingress.problems();
@@ -281,7 +281,7 @@ impl AgentLoop {
             Event::PauseOver | Event::Demand => {}
             Event::Statuses => self.statuses(),
             Event::Problems => self.problems(),
-            // Handled by the caller, because it may end the loop.
+            // Handled by the caller, because it may stop the loop.
             Event::Command(_) => {}
         }
     }
@@ -293,7 +293,7 @@ impl AgentLoop {
             session,
             tx,
             rx,
-            deadline: Instant::now() + WELCOME_LIMIT,
+            deadline: Instant::now() + WELCOME_TIMEOUT,
             next_statuses: Instant::now(),
         });
     }
@@ -314,7 +314,7 @@ impl AgentLoop {
             SessionEvent::Nothing => {}
             SessionEvent::Opened => {
                 link.deadline =
-                    Instant::now() + link.session.heartbeat_interval().unwrap_or(WELCOME_LIMIT);
+                    Instant::now() + link.session.heartbeat_interval().unwrap_or(WELCOME_TIMEOUT);
                 self.agent.connected.send_replace(true);
             }
             SessionEvent::Set(set) => {
@@ -415,7 +415,7 @@ impl AgentLoop {
 
     async fn goodbye(&mut self, why: Goodbye) {
         let Some(link) = self.link.take() else { return };
-        if tokio::time::timeout(GOODBYE_LIMIT, link.tx.send(WorkerFrame::Goodbye(why)))
+        if tokio::time::timeout(GOODBYE_TIMEOUT, link.tx.send(WorkerFrame::Goodbye(why)))
             .await
             .is_err()
         {
@@ -427,7 +427,7 @@ impl AgentLoop {
     async fn stop(mut self, done: oneshot::Sender<()>) {
         self.goodbye(Goodbye::Restarting).await;
         // A failed write is repaired by the next daemon process with its first change.
-        let _ = tokio::time::timeout(LAST_WRITE_LIMIT, self.last_write()).await;
+        let _ = tokio::time::timeout(LAST_WRITE_TIMEOUT, self.last_write()).await;
         self.agent.ingress.stop().await;
         let _ = done.send(());
     }
@@ -459,10 +459,10 @@ impl AgentLoop {
             }
             tasks.reaped().await;
         };
-        if tokio::time::timeout(LEAVE_LIMIT, ending).await.is_err() {
+        if tokio::time::timeout(LEAVE_TIMEOUT, ending).await.is_err() {
             tracing::error!("tasks did not exit in time; the next start stops them");
         }
-        let _ = tokio::time::timeout(LAST_WRITE_LIMIT, self.last_write()).await;
+        let _ = tokio::time::timeout(LAST_WRITE_TIMEOUT, self.last_write()).await;
         self.agent.ingress.stop().await;
         self.agent.tasks.wipe().await;
         let _ = done.send(());

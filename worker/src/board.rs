@@ -66,7 +66,7 @@ pub struct Board {
     pub waking: Arc<Waking>,
     /// Load of this node's tasks for the leader.
     pub loads: Arc<LoadReports>,
-    /// Times that running tasks took to end on request, with their open connections.
+    /// Times that running tasks took to exit on request, with their open connections.
     pub stops: Histogram,
     /// Id of this node, for events.
     pub node: NodeId,
@@ -227,7 +227,7 @@ impl Board {
         }
     }
 
-    /// Queues current statuses again when a session ended before the leader confirmed them.
+    /// Queues current statuses again when a session closed before the leader confirmed them.
     pub fn requeue(&self, ids: impl IntoIterator<Item = TaskId>) {
         let mut inner = self.lock();
         ids.into_iter().for_each(|id| inner.queue(id));
@@ -285,7 +285,7 @@ impl Board {
         batch
     }
 
-    /// Returns the records to store after the leader has committed these statuses: running or ended
+    /// Returns the records to store after the leader has committed these statuses: running or exited
     /// tasks without a newer status.
     pub fn committed(&self, sent: &[(TaskId, Time)]) -> Vec<TaskRecord> {
         let inner = self.lock();
@@ -356,14 +356,14 @@ impl Board {
         states
     }
 
-    /// Counts the running tasks that have to end.
+    /// Counts the running tasks that have to exit.
     pub fn ending(&self) -> u64 {
         let inner = self.lock();
         let rows = inner.rows.values();
         rows.filter(|row| row.ends_since.is_some()).count() as u64
     }
 
-    /// Returns the tasks of a service, each with whether it has ended.
+    /// Returns the tasks of a service, each with whether it has exited.
     pub fn of_service(&self, service: ServiceId) -> Vec<(TaskId, bool)> {
         self.lock()
             .rows
@@ -421,7 +421,7 @@ impl Board {
             .collect()
     }
 
-    /// Marks an ended container as removed by a user. Returns false when there is none.
+    /// Marks an exited container as removed by a user. Returns false when there is none.
     pub fn remove_container(&self, id: TaskId) -> bool {
         let mut inner = self.lock();
         let Some(row) = inner

@@ -9,7 +9,7 @@ use wsw_runtime::Controller;
 
 /// Time for which an operation on a task waits for the adoption after a restart of the daemon. Shims
 /// that do not answer delay it by some seconds.
-pub const ADOPTION_LIMIT: Duration = Duration::from_secs(30);
+pub const ADOPTION_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of preparations in progress, and of starts. The limits are separate, so that a
 /// prepared task is not queued behind 10,000 preparations. 64 keeps every core and the shims'
 /// sockets busy without 10,000 half-written bundles.
@@ -20,9 +20,9 @@ const MAX_STOPS: usize = 256;
 /// Attempts of a call that fails with a temporary error: half a minute with the pauses below. A call
 /// that waits for other nodes is repeated without limit.
 pub const MAX_ATTEMPTS: u32 = 8;
-/// First pause between attempts; doubled up to [`MAX_PAUSE`].
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const MAX_PAUSE: Duration = Duration::from_secs(8);
+/// First pause between attempts; doubled up to [`MAX_BACKOFF`].
+const FIRST_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(8);
 
 /// Limits on concurrent executor calls, shared by all drivers of the node.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ impl Default for CallLimits {
 }
 
 impl CallLimits {
-    /// Releases a task's resources and retries temporary errors. With `stays` the ended container
+    /// Releases a task's resources and retries temporary errors. With `stays` the exited container
     /// remains with its files. A permanent error is logged; the runtime removes the rest at its
     /// next start.
     pub async fn release(&self, task: TaskId, controller: &dyn Controller, stays: bool) {
@@ -72,7 +72,7 @@ impl CallLimits {
 }
 
 pub fn pause(attempt: u32) -> Duration {
-    FIRST_PAUSE
+    FIRST_BACKOFF
         .saturating_mul(1 << attempt.saturating_sub(1).min(10))
-        .min(MAX_PAUSE)
+        .min(MAX_BACKOFF)
 }

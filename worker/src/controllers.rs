@@ -1,7 +1,7 @@
 //! Operations on single tasks of this node that users request, past the cluster's state.
 //!
-//! Owns: signals, restarts, streams, usage, and waiting for a task to end.
-//! Invariants: a task that is signalled here counts as ended by itself, and the planner decides on a
+//! Owns: signals, restarts, streams, usage, and waiting for a task to exit.
+//! Invariants: a task that is signalled here counts as exited by itself, and the planner decides on a
 //! replacement; one that is restarted stays the same task and keeps running for its
 //! service; a signal is reported before the exit that it causes.
 //! Never: changes a desired state.

@@ -8,7 +8,7 @@
 //! per second.
 //! Never: blocks the agent's loop.
 
-use crate::logs::place;
+use crate::logs::paths;
 use crate::store::{Error, Record, Store};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -18,7 +18,7 @@ use wsw_api::{NodeId, ServiceId, TaskId};
 use wsw_ingress::RouteChange;
 
 /// Interval between attempts while writing fails.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Records of one write, and the actions that follow it.
 #[derive(Debug, Default)]
@@ -26,7 +26,7 @@ pub struct Batch {
     pub record: Record,
     /// Tasks to start after the write.
     pub start: Vec<TaskId>,
-    /// Ended tasks whose resources may be released after the write.
+    /// Exited tasks whose resources may be released after the write.
     pub release: Vec<TaskId>,
     /// Log files of forgotten tasks, deleted after the write.
     pub delete: Vec<PathBuf>,
@@ -164,7 +164,7 @@ impl Disk {
                 self.finish(batch, result)
             }
             Err(error) => {
-                self.retry_at = Some(Instant::now() + RETRY);
+                self.retry_at = Some(Instant::now() + RETRY_INTERVAL);
                 WriteResult {
                     start: Vec::new(),
                     release: Vec::new(),
@@ -186,7 +186,7 @@ impl Disk {
                 }
             }
             Err(error) => {
-                self.retry_at = Some(Instant::now() + RETRY);
+                self.retry_at = Some(Instant::now() + RETRY_INTERVAL);
                 // The record is not kept: the rewrite that repairs the file contains everything.
                 self.next.release.append(&mut batch.release);
                 self.next.delete.append(&mut batch.delete);
@@ -226,7 +226,7 @@ fn write(
         None => store.append(&batch.record, batch.must_sync()),
     };
     if result.is_ok() {
-        place::remove(&batch.delete);
+        paths::remove(&batch.delete);
     }
     (Some(store), batch, result)
 }

@@ -7,7 +7,7 @@
 //! are in progress. A stop never waits for a start.
 //! Never: decides what to do next, writes to disk, communicates with the leader.
 
-mod end;
+mod exit;
 mod start;
 
 use crate::board::Board;
@@ -26,7 +26,7 @@ use wsw_api::{DesiredState, TaskId, TaskState, TaskStatus};
 use wsw_runtime::{Controller, Error, Exit};
 
 /// Time after which SIGKILL is sent again.
-const KILL_PAUSE: Duration = Duration::from_secs(10);
+const KILL_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Desired state of a task, set by the agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,7 +80,7 @@ struct Run {
 }
 
 impl Driver {
-    /// Runs the task until it has ended and releases its resources. Returns the task's id, which
+    /// Runs the task until it has exited and releases its resources. Returns the task's id, which
     /// the agent uses to remove the driver.
     pub async fn run(self) -> TaskId {
         let task = self.task;
@@ -130,7 +130,7 @@ impl Run {
                 Action::Prepare => self.prepare().await,
                 Action::Start => self.start().await,
                 Action::Shutdown => self.stop(Stop::Requested, self.driver.grace).await,
-                Action::Terminate => self.stop(Stop::Killed, KILL_PAUSE).await,
+                Action::Terminate => self.stop(Stop::Killed, KILL_RETRY_INTERVAL).await,
                 Action::Retry => self.pause().await,
                 Action::Wait => self.wait().await,
                 Action::End(state, message) => return self.end(state, message).await,
@@ -259,7 +259,7 @@ impl Run {
     }
 }
 
-/// Waits for a new desired state; pending for ever when the agent has ended, because tasks outlive
+/// Waits for a new desired state; pending for ever when the agent has stopped, because tasks outlive
 /// it.
 async fn changed(target: &mut watch::Receiver<Target>) {
     if target.changed().await.is_err() {

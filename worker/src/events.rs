@@ -1,5 +1,5 @@
 //! Recent events of this node's tasks, for `docker events` and for callers that wait until a task
-//! has ended.
+//! has exited.
 //!
 //! Owns: a ring of the latest events and their broadcast.
 //! Invariants: adding an event costs a few copies and never waits; a receiver that falls behind

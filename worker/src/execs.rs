@@ -21,7 +21,7 @@ const ID_BYTES: usize = 32;
 const NOT_STARTED: u32 = 126;
 
 /// Time to wait for a command to start before its terminal is resized; the same as moby's.
-const START_LIMIT: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Joins the arguments the way Docker shows a command.
 fn line(command: &Command) -> String {
@@ -176,11 +176,11 @@ pub async fn kill(board: &Board, id: &str) {
 /// Sets the terminal size of a command.
 pub async fn resize(board: &Board, id: &str, size: Size) -> Result<()> {
     // Clients send the size as soon as they are connected, before the command runs.
-    let exec = tokio::time::timeout(START_LIMIT, board.execs.started(id)).await;
+    let exec = tokio::time::timeout(START_TIMEOUT, board.execs.started(id)).await;
     let exec = exec.map_err(|_| {
         Error::conflict(format!(
             "exec process {id} was not started within {} s",
-            START_LIMIT.as_secs()
+            START_TIMEOUT.as_secs()
         ))
     })??;
     exec.resize(size).await.map_err(Error::from)

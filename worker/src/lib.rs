@@ -48,6 +48,6 @@ mod worker;
 pub use containers::{Container, Containers};
 pub use description::describe_node;
 pub use events::Ring;
-pub use logs::place::log_path;
+pub use logs::paths::log_path;
 pub use standalone::{Standalones, StopRequest, SwarmNetworks};
 pub use worker::{Config, Error, Worker};

@@ -1,8 +1,8 @@
-//! Load of the services with a scaling rule on this node: requests, connections and processor time of
+//! Load of the services with a scaling rule on this node: requests, connections and CPU time of
 //! their tasks, measured at intervals.
 //!
 //! ```text
-//! shims ── Stats (processor time, requests of Wasm tasks) ──┐
+//! shims ── Stats (CPU time, requests of Wasm tasks) ────────┐
 //! net shim ── connections to containers ────────────────────┴─► Meter ──► LoadReports ──► session
 //! ```
 //! Owns: the previous measurement of each task.
@@ -27,19 +27,18 @@ use wsw_ingress::Handover;
 use wsw_ingress::relay::Relay;
 
 /// Interval between two measurements. Ten times the load has to have an effect within three seconds.
-const INTERVAL: Duration = Duration::from_secs(1);
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// Least ratio of a pause to the measurement before it, which takes longer with many tasks: it may
 /// use a twentieth of the time.
 const REST: u32 = 20;
-/// Longest pause. The leader ignores a report after 20 s, and a shim that hangs uses no time of the
-/// processor.
-const MAX_PAUSE: Duration = Duration::from_secs(10);
+/// Longest pause. The leader ignores a report after 20 s, and a shim that hangs uses no CPU time.
+const MAX_INTERVAL: Duration = Duration::from_secs(10);
 /// Tasks measured at a time: each is a call to a shim.
 const MAX_CALLS: usize = 16;
 /// Time limits of a call and of a measurement: a shim that hangs must not delay the report of the
 /// other tasks. Those without an answer are left out.
-const CALL_LIMIT: Duration = Duration::from_secs(3);
-const MEASUREMENT_LIMIT: Duration = Duration::from_secs(5);
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+const MEASUREMENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Packets that a container without clients receives at most between two measurements: neighbours are
 /// looked up now and then.
@@ -123,7 +122,7 @@ impl Meter {
     /// Measures and reports for ever.
     pub async fn run(self) {
         let (mut last, mut measured_at) = (Sample::default(), Instant::now());
-        let mut pause = INTERVAL;
+        let mut pause = MIN_INTERVAL;
         loop {
             tokio::time::sleep(pause).await;
             let services = self.relay.routes().measured();
@@ -139,7 +138,7 @@ impl Meter {
             let loads = grown.map(|(service, totals)| (service, totals.load(elapsed)));
             self.board.loads.add(loads.collect());
             (last, measured_at) = (sample, begun);
-            pause = (begun.elapsed() * REST).clamp(INTERVAL, MAX_PAUSE);
+            pause = (begun.elapsed() * REST).clamp(MIN_INTERVAL, MAX_INTERVAL);
         }
     }
 
@@ -154,13 +153,13 @@ impl Meter {
         let usages = stream::iter(running).map(|(service, task)| {
             let board = Arc::clone(&self.board);
             async move {
-                // A task that has just ended has no usage.
-                let usage = timeout(CALL_LIMIT, controllers::usage(&board, task)).await;
+                // A task that has just exited has no usage.
+                let usage = timeout(CALL_TIMEOUT, controllers::usage(&board, task)).await;
                 Some((task, (service, usage.ok()?.ok()?)))
             }
         });
         let usages = usages.buffer_unordered(MAX_CALLS);
-        let tasks = usages.take_until(tokio::time::sleep(MEASUREMENT_LIMIT));
+        let tasks = usages.take_until(tokio::time::sleep(MEASUREMENT_TIMEOUT));
         Sample {
             running: ids,
             tasks: tasks.filter_map(std::future::ready).collect().await,

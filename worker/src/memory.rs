@@ -12,7 +12,7 @@ use wsw_api::budget::Budget;
 
 /// Time for which values are used again. Otherwise each of thousands of tasks that start together
 /// would read several files, twice.
-const LIFETIME: Duration = Duration::from_millis(10);
+const CACHE_TTL: Duration = Duration::from_millis(10);
 
 /// Last values that this process has read.
 static LAST: Mutex<Reading> = Mutex::new(Reading(None));
@@ -31,7 +31,7 @@ struct Reading(Option<(Instant, Option<Memory>)>);
 impl Reading {
     fn get(&mut self, now: Instant, read: impl FnOnce() -> Option<Memory>) -> Option<Memory> {
         if let Some((at, known)) = self.0
-            && now.saturating_duration_since(at) < LIFETIME
+            && now.saturating_duration_since(at) < CACHE_TTL
         {
             return known;
         }
@@ -125,9 +125,9 @@ mod tests {
         let memory = |free: u64| Some(Memory { total: MIB, free });
         let (mut reading, start) = (Reading(None), Instant::now());
         assert_eq!(reading.get(start, || memory(3)), memory(3));
-        let soon = start + LIFETIME / 2;
+        let soon = start + CACHE_TTL / 2;
         assert_eq!(reading.get(soon, || memory(2)), memory(3));
-        let later = start + LIFETIME;
+        let later = start + CACHE_TTL;
         assert_eq!(reading.get(later, || memory(1)), memory(1));
     }
 

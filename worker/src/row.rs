@@ -17,7 +17,7 @@ pub struct TaskRecord {
     pub created: Time,
     pub started: Option<Time>,
     pub finished: Option<Time>,
-    /// True after a user removed the ended container. The task remains in its service's history.
+    /// True after a user removed the exited container. The task remains in its service's history.
     pub container_removed: bool,
     /// Template that the task runs, once it is known.
     pub template: Option<Arc<Template>>,
@@ -34,13 +34,13 @@ impl TaskRecord {
 #[derive(Debug)]
 pub struct Row {
     pub record: TaskRecord,
-    /// Its creation was announced as an event, so its end and removal are announced too.
+    /// Its creation was announced as an event, so its exit and removal are announced too.
     pub announced: bool,
     /// Its desired state is running, so connections may wait for it.
     pub wanted: bool,
     /// It is in `pending`.
     pub queued: bool,
-    /// Time since which the running task has to end.
+    /// Time since which the running task has to stop.
     pub ends_since: Option<Instant>,
 }
 

@@ -8,7 +8,7 @@
 //! of assignments.
 //! Invariants: a status counts as delivered only when `Committed` names its batch. One batch is in
 //! flight at a time; later statuses form the next one. Only the hello is sent before the welcome. A
-//! missing frame of assignments ends the session.
+//! missing frame of assignments closes the session.
 //! Never: reads a channel or a clock. A new session is a new value, so [`crate::agent`] cannot
 //! process frames of the old one.
 
@@ -24,7 +24,7 @@ use wsw_api::{NodeId, ServiceId, SessionId, TaskId, Time};
 /// Maximum number of tasks in a set of assignments that is split over several frames.
 const MAX_SET: usize = 250_000;
 /// Accepted range of the heartbeat period requested by the leader.
-const HEARTBEAT: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(60));
+const HEARTBEAT_PERIOD: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(60));
 
 /// Smallest limit of a batch, and its growth with each confirmed one. With texts of maximum length
 /// such a batch takes two seconds at 128 kbit/s; the leader waits three for a frame.
@@ -188,13 +188,17 @@ impl Session {
                 ..
             } => {
                 self.scales = feature_level >= Feature::Scaling.level();
-                self.period =
-                    Some(Duration::from_nanos(heartbeat_ns).clamp(HEARTBEAT.0, HEARTBEAT.1));
+                self.period = Some(
+                    Duration::from_nanos(heartbeat_ns)
+                        .clamp(HEARTBEAT_PERIOD.0, HEARTBEAT_PERIOD.1),
+                );
                 SessionEvent::Opened
             }
             ManagerFrame::Heartbeat { heartbeat_ns } => {
-                self.period =
-                    Some(Duration::from_nanos(heartbeat_ns).clamp(HEARTBEAT.0, HEARTBEAT.1));
+                self.period = Some(
+                    Duration::from_nanos(heartbeat_ns)
+                        .clamp(HEARTBEAT_PERIOD.0, HEARTBEAT_PERIOD.1),
+                );
                 // Send one immediately: the next one at the old interval may be too late for the
                 // new period.
                 self.heartbeat = true;
@@ -255,7 +259,7 @@ impl Session {
         SessionEvent::Set(Box::new(whole))
     }
 
-    /// Returns the limit of the first batch in the next session. It is smaller when this one ended
+    /// Returns the limit of the first batch in the next session. It is smaller when this one closed
     /// with a batch in flight: on a slow link a large frame takes longer than the leader waits, and
     /// every session would end with the same frame.
     pub fn next_batch(&self) -> usize {
@@ -266,7 +270,7 @@ impl Session {
         }
     }
 
-    /// Returns the tasks whose statuses were sent but not confirmed when the session ended.
+    /// Returns the tasks whose statuses were sent but not confirmed when the session closed.
     pub fn unconfirmed(self) -> impl Iterator<Item = TaskId> {
         self.in_flight
             .into_iter()

@@ -3,7 +3,7 @@
 //!
 //! Owns: the effect of assignment frames on the set.
 //! Invariants: a desired state only moves forward. A task that the leader no longer lists stays as
-//! `removed` until it has ended. A template is kept as long as a task uses it, a secret or config as
+//! `removed` until it has exited. A template is kept as long as a task uses it, a secret or config as
 //! long as a template refers to it.
 //! Never: knows the current state of a task ([`crate::board`] does).
 
@@ -182,7 +182,7 @@ impl Set {
         }
     }
 
-    /// Removes an ended task, and what no other task needs.
+    /// Removes an exited task, and what no other task needs.
     pub fn forget(&mut self, id: TaskId) {
         let Some(entry) = self.tasks.remove(&id) else {
             return;

@@ -7,7 +7,7 @@
 //!                     ├→ rejected  an error before starting        (SIGTERM, grace period, SIGKILL)
 //!                     └→ shutdown  stopped on request before it was started
 //! ```
-//! Invariants: states only move forward; an ended task stays ended; SIGTERM is sent once, followed
+//! Invariants: states only move forward; an exited task stays exited; SIGTERM is sent once, followed
 //! by SIGKILL. A task with a health check stays `starting` until it is healthy, and gets
 //! connections only while it is `running`.
 //! Never: calls an executor, reads a clock. [`crate::driver`] executes the actions.

@@ -56,7 +56,7 @@ pub struct StoredTask {
     pub task: AssignedTask,
     #[serde(default)]
     pub removed: bool,
-    /// Latest committed status, if the task was running or had ended.
+    /// Latest committed status, if the task was running or had exited.
     #[serde(default)]
     pub status: Option<TaskStatus>,
     pub created: Time,

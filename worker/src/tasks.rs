@@ -1,10 +1,10 @@
 //! Tasks of this node: their assignments, drivers and file.
 //!
-//! Owns: the reaction to a changed assignment and an ended driver. `start` starts the drivers.
+//! Owns: the reaction to a changed assignment and a stopped driver. `start` starts the drivers.
 //! Invariants: stops are passed to the drivers immediately, starts once the assignment is on disk.
-//! A task is started once, even if it is assigned repeatedly, and an ended task is never started
+//! A task is started once, even if it is assigned repeatedly, and an exited task is never started
 //! again, not even after a restart of the daemon. A removed task is forgotten (row, record and log)
-//! once it has ended.
+//! once it has exited.
 //! Never: communicates with the leader. [`crate::agent`] is the only owner and caller.
 
 mod start;
@@ -13,7 +13,7 @@ use crate::board::Board;
 use crate::call_limits::CallLimits;
 use crate::disk::{Disk, WriteResult};
 use crate::driver::Target;
-use crate::logs::place::{self, log_path};
+use crate::logs::paths::{self, log_path};
 use crate::session::SentStatuses;
 use crate::set::{Set, TaskEntry};
 use crate::standalone;
@@ -72,7 +72,7 @@ pub struct Tasks {
     unlisted: Vec<AdoptedTask>,
     /// Removals of bundles without a driver.
     reapers: JoinSet<()>,
-    /// Ended containers that a user removes, with the waiting callers.
+    /// Exited containers that a user removes, with the waiting callers.
     removals: BTreeMap<TaskId, Vec<Removal>>,
     /// Tasks that are forgotten once their logs have been read.
     read: JoinSet<TaskId>,
@@ -80,7 +80,7 @@ pub struct Tasks {
     leaving: bool,
 }
 
-/// Request of a user to remove an ended container.
+/// Request of a user to remove an exited container.
 #[derive(Debug)]
 pub struct Removal {
     /// Also remove the volumes that were created for it alone.
@@ -141,7 +141,7 @@ impl Tasks {
         }
     }
 
-    /// Releases a bundle without a driver. With `stays` the ended container remains with its files
+    /// Releases a bundle without a driver. With `stays` the exited container remains with its files
     /// and volumes.
     fn reap(&mut self, task: TaskId, controller: Arc<dyn Controller>, stays: bool) {
         let (limits, executor) = (Arc::clone(&self.limits), Arc::clone(&self.executor));
@@ -153,13 +153,13 @@ impl Tasks {
         });
     }
 
-    /// Removes the files of an ended task, releases its volumes and notifies the waiting callers.
+    /// Removes the files of an exited task, releases its volumes and notifies the waiting callers.
     fn discard(&mut self, task: TaskId, removals: Vec<Removal>) {
         while self.reapers.try_join_next().is_some() {}
         let executor = Arc::clone(&self.executor);
         self.reapers.spawn(async move {
             if let Err(error) = executor.discard(task).await {
-                tracing::warn!(%task, %error, "cannot remove the files of an ended task");
+                tracing::warn!(%task, %error, "cannot remove the files of an exited task");
             }
             // Volumes created for the task alone are removed with its history, or on request of a
             // user.
@@ -271,7 +271,7 @@ impl Tasks {
         )
     }
 
-    /// Stores statuses that the leader has committed. Ended tasks release their bundles after that.
+    /// Stores statuses that the leader has committed. Exited tasks release their bundles after that.
     pub fn committed(&mut self, sent: &SentStatuses) {
         for row in self.board.committed(sent) {
             if let Some(stored) = self.stored(row.id) {
@@ -290,7 +290,7 @@ impl Tasks {
         self.disk.batch().record.tasks.extend(stored);
     }
 
-    /// Removes an ended container on request of a user. `removal.done` is notified once its files
+    /// Removes an exited container on request of a user. `removal.done` is notified once its files
     /// are deleted and its volumes are free.
     pub fn remove_container(&mut self, id: TaskId, removal: Removal) {
         if !self.targets.contains_key(&id) {
@@ -332,7 +332,7 @@ impl Tasks {
         }
     }
 
-    /// Cleans up after a driver that has ended.
+    /// Cleans up after a driver that has stopped.
     pub fn driver_done(&mut self, id: TaskId) {
         self.targets.remove(&id);
         self.board.controllers.take(id);
@@ -346,7 +346,7 @@ impl Tasks {
         self.start_write();
     }
 
-    /// Forgets an ended and removed task once all followers of its log have received the last line.
+    /// Forgets an exited and removed task once all followers of its log have received the last line.
     fn forget_after_reading(&mut self, id: TaskId) {
         let Some(entry) = self.set.tasks.get(&id).filter(|entry| entry.removed) else {
             return;
@@ -409,7 +409,7 @@ impl Tasks {
             .and_then(|entry| stored(&self.board, entry))
     }
 
-    /// Stops all tasks without a grace period; [`Self::is_idle`] returns true when they have ended.
+    /// Stops all tasks without a grace period; [`Self::is_idle`] returns true when they have exited.
     pub fn kill_all(&mut self) {
         self.leaving = true;
         self.resolve_unlisted();
@@ -437,7 +437,7 @@ impl Tasks {
         drop(self);
         let removal = tokio::task::spawn_blocking(move || {
             let is_kept = |name: &OsStr| standalone::store::owns_log(&logs, name);
-            remove_dir_all(&assignments).and_then(|()| place::remove_all(&logs, is_kept))
+            remove_dir_all(&assignments).and_then(|()| paths::remove_all(&logs, is_kept))
         });
         match removal.await {
             Ok(Ok(())) => {}

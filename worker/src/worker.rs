@@ -7,7 +7,7 @@
 
 use crate::agent::{Agent, Command, PendingSession};
 use crate::board::Board;
-use crate::call_limits::ADOPTION_LIMIT;
+use crate::call_limits::ADOPTION_TIMEOUT;
 use crate::description::describe_node;
 use crate::disk::Disk;
 use crate::events::Ring;
@@ -193,7 +193,7 @@ impl Worker {
         })
     }
 
-    /// Starts a session with a leader at the other ends of these channels and ends an older one.
+    /// Starts a session with a leader at the other ends of these channels and closes an older one.
     /// When the session is over, the agent drops both ends and waits for the next call.
     pub fn connect(&self, tx: mpsc::Sender<WorkerFrame>, rx: mpsc::Receiver<ManagerFrame>) {
         self.next_session.put((tx, rx));
@@ -209,7 +209,7 @@ impl Worker {
     pub(crate) async fn ready(&self) -> wsw_api::Result<()> {
         let mut adopted = self.adopted.clone();
         let adoption = adopted.wait_for(|adopted| *adopted);
-        if timeout(ADOPTION_LIMIT, adoption).await.is_err() {
+        if timeout(ADOPTION_TIMEOUT, adoption).await.is_err() {
             return Err(wsw_api::Error::unavailable(
                 "the daemon was restarted and has not found all of its tasks again; try again",
             ));
@@ -253,7 +253,7 @@ impl Worker {
         }
     }
 
-    /// Removes an ended container, with `volumes` also the volumes created for it alone. The task
+    /// Removes an exited container, with `volumes` also the volumes created for it alone. The task
     /// remains in its service's history.
     pub(crate) async fn remove_container(&self, task: TaskId, volumes: bool) {
         let (done, over) = oneshot::channel();
@@ -263,14 +263,14 @@ impl Worker {
             .await
             .is_ok()
         {
-            // An error means that the agent has ended; the container stays.
+            // An error means that the agent has stopped; the container stays.
             let _ = over.await;
         }
     }
 
     /// Reports a new certificate or root to the leader.
     pub async fn trust(&self, root: String, issuer: Issuer) {
-        // An error means that the agent has ended.
+        // An error means that the agent has stopped.
         let _ = self.commands.send(Command::Trust(root, issuer)).await;
     }
 
@@ -296,7 +296,7 @@ impl Worker {
 
     /// Reports a new address of this node to the leader.
     pub async fn announce(&self, addr: String) {
-        // An error means that the agent has ended.
+        // An error means that the agent has stopped.
         let _ = self.commands.send(Command::Announce(addr)).await;
     }
 
@@ -315,7 +315,7 @@ impl Worker {
         self.board.states()
     }
 
-    /// Returns the number of running tasks that have to end, and the times that earlier ones took.
+    /// Returns the number of running tasks that have to stop, and the times that earlier ones took.
     pub fn task_stops(&self) -> (u64, &Histogram) {
         (self.board.ending(), &self.board.stops)
     }
@@ -330,12 +330,12 @@ impl Worker {
         self.readers.read(selector, query)
     }
 
-    /// Ends the session and the agent; tasks keep running.
+    /// Closes the session and stops the agent; tasks keep running.
     pub async fn stop(self) {
         self.end(Command::Stop).await;
     }
 
-    /// Stops all tasks, deletes assignments and logs, and ends the agent.
+    /// Stops all tasks, deletes assignments and logs, and stops the agent.
     pub async fn leave(self) {
         self.end(Command::Leave).await;
     }
@@ -343,7 +343,7 @@ impl Worker {
     async fn end(self, command: impl FnOnce(oneshot::Sender<()>) -> Command) {
         let (done, ended) = oneshot::channel();
         if self.commands.send(command(done)).await.is_ok() {
-            // An error means that the agent has already ended.
+            // An error means that the agent has already stopped.
             let _ = ended.await;
         }
     }

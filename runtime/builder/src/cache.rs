@@ -14,7 +14,7 @@ pub(crate) use mounts::MountDirectory;
 
 use crate::host::{Host, Layer};
 use crate::{Error, files};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -89,13 +89,9 @@ pub(crate) struct Uses {
 
 impl Drop for Uses {
     fn drop(&mut self) {
-        let keys = std::mem::take(&mut *lock(&self.keys));
+        let keys = std::mem::take(&mut *self.keys.lock());
         keys.iter().for_each(|key| self.cache.release(key));
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }
 
 impl Cache {
@@ -115,7 +111,7 @@ impl Cache {
             host,
             trimming: tokio::sync::Mutex::default(),
         };
-        let is_unknown = |key: &String| !lock(&this.shared).records.contains_key(key);
+        let is_unknown = |key: &String| !this.shared.lock().records.contains_key(key);
         let mut unknown = this.host.kept_keys();
         unknown.retain(is_unknown);
         if !unknown.is_empty() {
@@ -133,7 +129,7 @@ impl Cache {
 
     /// Ends one use of a record.
     fn release(&self, key: &str) {
-        let mut shared = lock(&self.shared);
+        let mut shared = self.shared.lock();
         if let Some(count) = shared.in_use.get_mut(key) {
             *count -= 1;
             if *count == 0 {
@@ -148,7 +144,8 @@ impl Cache {
 
     async fn insert(&self, record: Record) {
         self.write(&record).await;
-        lock(&self.shared)
+        self.shared
+            .lock()
             .records
             .insert(record.key.clone(), record);
     }
@@ -168,7 +165,7 @@ impl Cache {
     /// Returns all records, the latest used first, with the cache mounts.
     pub(crate) async fn records(&self) -> Result<Vec<Record>, Error> {
         let mut records: Vec<Record> = {
-            let shared = lock(&self.shared);
+            let shared = self.shared.lock();
             let with_use = |record: &Record| Record {
                 in_use: shared.in_use.contains_key(&record.key),
                 ..record.clone()
@@ -210,7 +207,7 @@ impl Cache {
         let (mut gone, mut layered) = (Vec::new(), Vec::new());
         for record in listed {
             let is_step = {
-                let mut shared = lock(&self.shared);
+                let mut shared = self.shared.lock();
                 if shared.in_use.contains_key(&record.key) {
                     continue;
                 }
@@ -244,7 +241,7 @@ impl Cache {
         };
         let mounts = self.mount_records().await?;
         let surplus: Vec<Record> = {
-            let shared = lock(&self.shared);
+            let shared = self.shared.lock();
             let mut all: Vec<&Record> = shared.records.values().chain(&mounts).collect();
             all.sort_by_key(|record| std::cmp::Reverse(record.last_used));
             let mut bytes = 0;
@@ -262,13 +259,13 @@ impl Cache {
 
 impl Uses {
     fn hold(&self, key: &str) {
-        let mut shared = lock(&self.cache.shared);
+        let mut shared = self.cache.shared.lock();
         *shared.in_use.entry(key.to_owned()).or_default() += 1;
-        lock(&self.keys).push(key.to_owned());
+        self.keys.lock().push(key.to_owned());
     }
 
     fn release(&self, key: &str) {
-        let mut keys = lock(&self.keys);
+        let mut keys = self.keys.lock();
         if let Some(position) = keys.iter().rposition(|held| held == key) {
             keys.swap_remove(position);
             drop(keys);
@@ -279,7 +276,7 @@ impl Uses {
     /// Waits until no other build carries out the same step: its result will be in the cache.
     pub(crate) async fn lock_step(&self, key: &str) -> OwnedMutexGuard<()> {
         let step = {
-            let mut shared = lock(&self.cache.shared);
+            let mut shared = self.cache.shared.lock();
             shared.steps.retain(|_, step| step.strong_count() > 0);
             let known = shared.steps.get(key).and_then(Weak::upgrade);
             known.unwrap_or_else(|| {
@@ -296,7 +293,7 @@ impl Uses {
     /// must not be replaced.
     pub(crate) fn place(&self, key: &str) -> String {
         let place = {
-            let mut shared = lock(&self.cache.shared);
+            let mut shared = self.cache.shared.lock();
             let others = (1_u64..).map(|number| format!("{key}-{number}"));
             let mut places = std::iter::once(key.to_owned()).chain(others);
             let free = places.find(|place| !shared.in_use.contains_key(place));
@@ -304,7 +301,7 @@ impl Uses {
             shared.in_use.insert(place.clone(), 1);
             place
         };
-        lock(&self.keys).push(place.clone());
+        self.keys.lock().push(place.clone());
         place
     }
 
@@ -321,7 +318,7 @@ impl Uses {
 
     async fn find_held(&self, key: &str) -> Option<(Time, Option<Vec<Layer>>)> {
         let record = {
-            let mut shared = lock(&self.cache.shared);
+            let mut shared = self.cache.shared.lock();
             let record = shared.records.get_mut(key)?;
             record.uses += 1;
             record.last_used = self.cache.host.now();
@@ -338,7 +335,7 @@ impl Uses {
     /// Returns the digest that [`Self::add_content`] has stored.
     pub(crate) fn content(&self, key: &str) -> Option<String> {
         self.hold(key);
-        let mut shared = lock(&self.cache.shared);
+        let mut shared = self.cache.shared.lock();
         let record = shared.records.get_mut(key)?;
         record.last_used = self.cache.host.now();
         Some(record.content.clone())

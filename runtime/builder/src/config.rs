@@ -180,7 +180,7 @@ impl RunConfig {
         self.env.iter().rev().find_map(value)
     }
 
-    /// Sets a variable at its old place.
+    /// Sets a variable at its old position.
     pub(crate) fn set_variable(&mut self, name: &str, value: &str) {
         let line = format!("{name}={value}");
         let is_it = |line: &&mut String| line.split('=').next() == Some(name);

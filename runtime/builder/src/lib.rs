@@ -8,7 +8,7 @@
 //! ```
 //!
 //! Owns: the language of Dockerfiles, the order of steps, the cache's keys.
-//! Invariants: a build ends when its client hangs up, and leaves nothing but the cache; no link of a
+//! Invariants: a build stops when its client hangs up, and leaves nothing but the cache; no link of a
 //! context or image leads out of it.
 //! Never: runs a process or stores a blob itself: the node does ([`host::Host`]).
 
@@ -106,7 +106,7 @@ impl Builder {
         git::directory_within(directory, &repository.directory)
     }
 
-    /// Builds an image and stores it. The build ends when the future is dropped or nobody receives
+    /// Builds an image and stores it. The build stops when the future is dropped or nobody receives
     /// its progress any more.
     pub async fn build(
         &self,

@@ -68,7 +68,7 @@ impl Platform {
     }
 }
 
-/// Go's name of the architecture that this program runs on.
+/// Go's name of the architecture that this binary runs on.
 fn own_architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",

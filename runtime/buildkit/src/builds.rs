@@ -2,7 +2,7 @@
 //! `Control/Status` sends its progress, and calls of `LLBBridge` do the work.
 //!
 //! Owns: the list that joins these calls by the build's id, and its limits.
-//! Invariant: the calls may arrive in any order. A build that ended stays in the list for a while,
+//! Invariant: the calls may arrive in any order. A build that finished stays in the list for a while,
 //! for a client that asks late for its progress.
 
 use crate::display::Display;
@@ -16,7 +16,7 @@ use wsw_builder::BuiltImage;
 
 /// Builds at a time, including those that wait for their client.
 pub const MAX_BUILDS: usize = 256;
-/// Ended builds in the list. Each has at most the events that nobody read.
+/// Finished builds in the list. Each has at most the events that nobody read.
 const MAX_ENDED: usize = 64;
 /// Time between the first call of a build and `Control/Solve`: the client sends all at once.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
@@ -63,7 +63,7 @@ impl Running {
         }
     }
 
-    /// Keeps the image until the client ends the build.
+    /// Keeps the image until the client finishes the build.
     pub fn set_built(&self, built: BuiltImage) {
         *self.built.lock() = Some(built);
     }
@@ -105,7 +105,7 @@ impl Running {
 #[derive(Default)]
 struct BuildList {
     builds: BTreeMap<String, Arc<Running>>,
-    /// Ids of ended builds, the oldest first.
+    /// Ids of finished builds, the oldest first.
     ended: VecDeque<String>,
 }
 

@@ -8,7 +8,7 @@
 use crate::messages::Timestamp;
 use crate::messages::control::{StatusResponse, Vertex, VertexLog, VertexStatus, VertexWarning};
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::mpsc;
@@ -24,10 +24,6 @@ pub struct Display {
     is_read: AtomicBool,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
-}
-
 impl Display {
     pub fn new(build: &str) -> Self {
         let (sender, receiver) = mpsc::channel(QUEUE);
@@ -41,18 +37,18 @@ impl Display {
 
     /// Returns the events for the client; none if another call reads them already.
     pub fn read(&self) -> Option<mpsc::Receiver<StatusResponse>> {
-        let receiver = lock(&self.receiver).take()?;
+        let receiver = self.receiver.lock().take()?;
         self.is_read.store(true, Ordering::Relaxed);
         Some(receiver)
     }
 
-    /// Ends the stream of events after those that are queued.
+    /// Closes the stream of events after those that are queued.
     pub fn close(&self) {
-        lock(&self.sender).take();
+        self.sender.lock().take();
     }
 
     pub async fn show(&self, event: StatusResponse) {
-        let Some(sender) = lock(&self.sender).clone() else {
+        let Some(sender) = self.sender.lock().clone() else {
             return;
         };
         // Both fail when the client has stopped reading, which does not concern the build.

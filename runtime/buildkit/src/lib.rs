@@ -3,7 +3,7 @@
 //!
 //! Owns: gRPC, BuildKit's messages, the sessions of clients and the transfer of their files, the
 //! display of a build's progress.
-//! Invariants: what this crate does not serve is refused by name. A build ends when its client hangs
+//! Invariants: what this crate does not serve is refused by name. A build stops when its client hangs
 //! up.
 //! Never: builds an image ([`ImageBuilder`] does), accepts a connection itself.
 //!

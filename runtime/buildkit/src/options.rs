@@ -15,7 +15,7 @@ pub const DOCKERFILE: &str = "dockerfile.v0";
 const ARCHIVE: &str = "http://buildkit-session/";
 /// Beginning of the address of a context that is an image.
 pub const IMAGE: &str = "docker-image://";
-/// Period of processor quotas that do not name one, in microseconds: the kernel's default.
+/// Period of CPU quotas that do not name one, in microseconds: the kernel's default.
 const CPU_PERIOD: u64 = 100_000;
 
 /// Files of a context.

@@ -67,7 +67,7 @@ impl Server {
         }))
     }
 
-    /// Serves a connection of `POST /grpc` until the client closes it, which ends its builds.
+    /// Serves a connection of `POST /grpc` until the client closes it, which aborts its builds.
     pub async fn serve<T>(&self, connection: T)
     where
         T: AsyncRead + AsyncWrite + Send + Unpin + 'static,
@@ -81,7 +81,7 @@ impl Server {
             .serve_connection(TokioIo::new(connection), service)
             .await;
         if let Err(error) = served {
-            tracing::debug!(%error, "connection of a build client ended");
+            tracing::debug!(%error, "connection of a build client closed");
         }
     }
 

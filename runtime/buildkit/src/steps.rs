@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use wsw_api::log::Stream;
 use wsw_builder::Progress;
 
-/// Steps that have started and not ended.
+/// Steps that have started and not finished.
 pub struct Steps<'a> {
     display: &'a Display,
     /// Line that shows warnings.

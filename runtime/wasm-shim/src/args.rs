@@ -14,7 +14,7 @@ const MAX_CAPACITY: u32 = 1_000_000;
 /// `wsw wasm-shim …`.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ShimArgs {
-    /// Path of the Task API's socket; the hand-off socket is next to it.
+    /// Path of the Task API's socket; the handover socket is next to it.
     pub socket: PathBuf,
     /// Directory that contains, directly or as mounts, everything that the tasks may access.
     pub tasks: PathBuf,
@@ -27,7 +27,7 @@ pub struct ShimArgs {
     pub directories: Vec<(PathBuf, bool)>,
     /// Kinds of sockets that the shim may create while guests run.
     pub network: Network,
-    /// Largest number of tasks that have not ended.
+    /// Largest number of tasks that have not exited.
     pub capacity: u32,
     pub log_level: tracing::level_filters::LevelFilter,
     /// Enter the sandbox, print its features and exit.
@@ -133,7 +133,7 @@ pub fn compile(args: &[String]) -> Result<CompileArgs, Error> {
         match name {
             "--memory" => memory = Some(value.parse().ok().filter(|n| *n > 0)?),
             "--target" => triple = Some(value.to_owned()),
-            "--features" => features = Some(processor_features(value)?),
+            "--features" => features = Some(cpu_features(value)?),
             "--engine" => engine = Some(value.to_owned()),
             "--describe" => describe = value.parse().ok()?,
             _ => return Some(false),
@@ -156,7 +156,7 @@ pub fn compile(args: &[String]) -> Result<CompileArgs, Error> {
 
 /// Reads a list like `has_avx,has_sse3`. Rejects all other settings of the code generator, which
 /// could break the code's calling convention.
-fn processor_features(text: &str) -> Option<Vec<String>> {
+fn cpu_features(text: &str) -> Option<Vec<String>> {
     let names = text.split(',').filter(|name| !name.is_empty());
     let mut features: Vec<_> = names.map(str::to_owned).collect();
     features.sort_unstable();

@@ -5,7 +5,7 @@
 //! reaches its client unchanged, and a slow client slows the guest down; one that has left does not.
 
 use bytes::{Buf, BytesMut};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::{
     io::{self, ErrorKind},
     path::Path,
@@ -18,10 +18,6 @@ use wsw_api::shim::STDIN;
 
 /// Unsent output of one stream. Only a guest that writes more than it was permitted reaches it.
 const MAX_UNSENT: usize = 1 << 20;
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
-}
 
 /// Standard input of a task.
 pub struct Input {
@@ -45,7 +41,7 @@ impl Input {
 
     /// Lets the guest read the end of its input, after what was written.
     pub fn close(&self) {
-        lock(&self.keep_open).take();
+        self.keep_open.lock().take();
     }
 }
 
@@ -86,7 +82,7 @@ impl Output {
 
     /// Takes bytes without waiting. Returns false if too many are unsent.
     pub fn push(&self, bytes: &[u8]) -> bool {
-        let mut unsent = lock(&self.unsent);
+        let mut unsent = self.unsent.lock();
         if unsent.len() + bytes.len() > MAX_UNSENT {
             return false;
         }
@@ -98,7 +94,7 @@ impl Output {
 
     /// Returns true when nothing is left to send.
     pub fn try_flush(&self) -> bool {
-        let mut unsent = lock(&self.unsent);
+        let mut unsent = self.unsent.lock();
         if !unsent.is_empty() {
             let written = self.write(&unsent);
             unsent.advance(written);

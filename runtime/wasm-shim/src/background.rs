@@ -1,5 +1,5 @@
 //! Background threads for guests that compute for a long time. They run at idle priority, so they
-//! only use processor time that nothing else needs.
+//! only use CPU time that nothing else needs.
 //!
 //! ```text
 //! guest runtime --used up its credit--> queue --> one thread per core, SCHED_IDLE      one slice per guest, round-robin
@@ -9,7 +9,7 @@
 //! Owns: the queue and the threads.
 //! Invariants: one thread at a time polls a guest. A new request takes a core from a computing
 //! guest at once, because the kernel prefers any other thread to an idle one. On a fully loaded
-//! machine the lender thread still gives computing guests [`FLOOR_PERCENT`] of the processor time.
+//! machine the lender thread still gives computing guests [`FLOOR_PERCENT`] of the CPU time.
 //! Never: blocks the caller that adds or removes a guest.
 
 #![allow(unsafe_code)]
@@ -33,9 +33,9 @@ use tokio::runtime::Handle;
 /// Minimum share of each core for computing guests on a fully loaded machine: batch jobs make
 /// progress, and requests are hardly affected.
 const FLOOR_PERCENT: u32 = 5;
-/// Interval at which the lender measures the processor time of background guests.
-const WINDOW: Duration = Duration::from_millis(100);
-/// After the idle threads have got no processor time, they may take guests again only in one of
+/// Interval at which the lender measures the CPU time of background guests.
+const LENDING_WINDOW: Duration = Duration::from_millis(100);
+/// After the idle threads have got no CPU time, they may take guests again only in one of
 /// this many windows, because a guest that they hold may stall.
 const RETRY: u32 = 10;
 const STACK: usize = 2 << 20;
@@ -46,7 +46,7 @@ type Guest = Pin<Box<dyn Future<Output = ()> + Send>>;
 pub struct Background {
     state: Mutex<State>,
     wake: Condvar,
-    /// Nanoseconds of processor time that guests got here in the current window.
+    /// Nanoseconds of CPU time that guests got here in the current window.
     got: AtomicU64,
     threads: usize,
     /// Ends the epoch, so that running guests yield.
@@ -169,7 +169,7 @@ impl Background {
 
     /// Loop of the lender.
     fn lend(&self) {
-        let floor = nanos(WINDOW) / 100
+        let floor = nanos(LENDING_WINDOW) / 100
             * u64::from(FLOOR_PERCENT)
             * u64::try_from(self.threads).unwrap_or(1);
         let mut round = 0_u32;
@@ -183,13 +183,13 @@ impl Background {
             }
             drop(state);
             self.got.store(0, Ordering::Relaxed);
-            std::thread::sleep(WINDOW);
+            std::thread::sleep(LENDING_WINDOW);
             let mut got = self.got.load(Ordering::Relaxed);
             let mut state = self.lock();
             let starved = got < floor
                 && state
                     .oldest()
-                    .is_some_and(|since| since.elapsed() >= WINDOW);
+                    .is_some_and(|since| since.elapsed() >= LENDING_WINDOW);
             round = if starved { round.wrapping_add(1) } else { 0 };
             state.lender_only = starved && !round.is_multiple_of(RETRY);
             let freed = !state.lender_only && !state.queue.is_empty();
@@ -212,7 +212,7 @@ impl Background {
 
 /// Guest that was moved to the background.
 struct BackgroundGuest {
-    /// `None` after the guest has ended or its handle was dropped.
+    /// `None` after the guest has exited or its handle was dropped.
     guest: Mutex<Option<Guest>>,
     step: AtomicU8,
     tokio: Handle,
@@ -227,7 +227,7 @@ const POLLING: u8 = 2;
 const WOKEN: u8 = 3;
 
 impl BackgroundGuest {
-    /// Polls the guest once; returns the processor time used.
+    /// Polls the guest once; returns the CPU time used.
     fn poll(self: &Arc<Self>) -> u64 {
         self.step.store(POLLING, Ordering::SeqCst);
         let begin = thread_time();
@@ -300,14 +300,14 @@ impl Drop for GuestHandle {
                 if let Some(home) = self.0.home.upgrade() {
                     (home.interrupt)();
                 }
-                // If it has just passed that check, the next poll ends it.
+                // If it has just passed that check, the next poll stops it.
                 BackgroundGuest::wake_by_ref(&self.0);
             }
         }
     }
 }
 
-/// Returns the processor time of this thread in nanoseconds.
+/// Returns the CPU time of this thread in nanoseconds.
 pub fn thread_time() -> u64 {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
     let seconds = u64::try_from(time.tv_sec).unwrap_or_default();

@@ -1,6 +1,6 @@
 //! Runs a command: one instance of a component's `wasi:cli/run` or of a module's `_start`.
 //!
-//! Owns: the exit code and the reason for each way in which a guest can end.
+//! Owns: the exit code and the reason for each way in which a guest can exit.
 //! Invariant: WASI has no signals, so on a request to stop the guest's future is dropped at its
 //! next yield. A command with open connections on a published port may first finish them.
 
@@ -29,7 +29,7 @@ const MAX_REASON: usize = 512;
 /// Running guest, to be polled. Boxed to stay small, because thousands may sleep.
 type Guest = Pin<Box<dyn Future<Output = ExitReport> + Send>>;
 
-/// Runs the task until it ends and records its exit.
+/// Runs the task until it exits and records its exit.
 pub async fn run(task: Arc<Task>, program: Arc<Program>) {
     let report = match guest(&task, &program) {
         Err(report) => report,

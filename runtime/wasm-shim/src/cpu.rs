@@ -1,6 +1,6 @@
-//! Processor time of a task, for all its instances together, and the limit on it.
+//! CPU time of a task, for all its instances together, and the limit on it.
 //!
-//! Owns: the token bucket. Processor time is measured with the thread clock around each poll of a
+//! Owns: the token bucket. CPU time is measured with the thread clock around each poll of a
 //! guest, so waiting costs nothing. The bucket holds the quota of one period. A poll may overdraw
 //! it by at most one epoch per thread; the task then waits until the deficit is refilled.
 //! Never: reads a clock; the caller passes the time.
@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 /// Default period of runc.
 pub const DEFAULT_PERIOD: Duration = Duration::from_millis(100);
 
-/// Processor time per period (`linux.resources.cpu.quota` and `period`).
+/// CPU time per period (`linux.resources.cpu.quota` and `period`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CpuLimit {
     pub quota: Duration,
@@ -35,7 +35,7 @@ pub fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Processor time of one task.
+/// CPU time of one task.
 #[derive(Debug, Default)]
 pub struct TaskCpu {
     spent: AtomicU64,
@@ -56,12 +56,12 @@ impl TaskCpu {
         }
     }
 
-    /// Returns the nanoseconds of processor time that the task's guests have used.
+    /// Returns the nanoseconds of CPU time that the task's guests have used.
     pub fn spent(&self) -> u64 {
         self.spent.load(Ordering::Relaxed)
     }
 
-    /// Charges processor time in nanoseconds to the task.
+    /// Charges CPU time in nanoseconds to the task.
     pub fn charge(&self, spent: u64, now: u64) {
         self.spent.fetch_add(spent, Ordering::Relaxed);
         if let Some(limit) = &self.limit {

@@ -60,7 +60,7 @@ impl TaskFiles {
         call: impl FnOnce() -> T + Send + 'static,
     ) -> io::Result<T> {
         let permit = self.call_permit().await;
-        // The call ends by itself even if the guest is dropped, so it keeps the permit.
+        // The call finishes by itself even if the guest is dropped, so it keeps the permit.
         let work = move || {
             let _permit = permit;
             call()

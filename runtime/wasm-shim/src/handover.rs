@@ -1,4 +1,4 @@
-//! Hand-off socket: receives connections from the daemon as file descriptors.
+//! Handover socket: receives connections from the daemon as file descriptors.
 //!
 //! ```text
 //! daemon -> shim   a SOCK_SEQPACKET message: Handover (MessagePack) and exactly one descriptor

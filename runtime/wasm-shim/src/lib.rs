@@ -3,17 +3,17 @@
 //! Two processes, both started from the `wsw` binary by hidden subcommands:
 //! ```text
 //! wsw wasm-shim     many tasks in one process, behind containerd's Task API v3 (ttrpc)   [`shim_main`]
-//!     control runtime (1 thread)   Task API, hand-off socket, start and exit of the process
+//!     control runtime (1 thread)   Task API, handover socket, start and exit of the process
 //!     guest runtime (1 per core)   guests, HTTP connections                              <- never control work
 //!     log writer (1 thread)        CRI log files, exit reports                           <- all disk writes
 //!     ticker (1 thread)            epochs; parked while no guest runs
 //!     background (1 per core + 1)  guests that compute for a long time, at idle priority
 //! wsw wasm-compile  one module from stdin to an artefact on stdout                       [`compile_main`]
 //! ```
-//! The compiler serves nodes with other processors, too (`target`). Programs without the cargo
+//! The compiler serves nodes with other architectures, too (`target`). Binaries without the cargo
 //! feature `compiler` only load code that other nodes compiled.
 //!
-//! Annotations, log format, hand-off messages and exit reports are the contract with the daemon:
+//! Annotations, log format, handover messages and exit reports are the contract with the daemon:
 //! see `wsw_api::shim`.
 //!
 //! Invariants:

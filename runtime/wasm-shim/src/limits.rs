@@ -3,7 +3,7 @@
 //! Owns: the sum.
 //! Invariant: memory charged to a store is released when the store is dropped. The sum includes
 //! linear memories, tables, the host's data for a guest ([`Limiter::host`]), and unsent responses
-//! of guests that have ended.
+//! of guests that have exited.
 //! Never: refuses a growth that stays within the limit.
 
 use std::sync::{
@@ -15,7 +15,7 @@ use wasmtime::ResourceLimiter;
 /// A table entry is a pointer.
 const TABLE_ENTRY: usize = size_of::<usize>();
 
-/// Limit on the unsent response data of a task's ended guests. Beyond it an instance stays reserved
+/// Limit on the unsent response data of a task's exited guests. Beyond it an instance stays reserved
 /// until its response was sent. Clients that read nothing can therefore occupy all instances of a
 /// task, but not an unlimited amount of the shim's memory.
 const MAX_UNSENT: u64 = 64 << 20;
@@ -68,7 +68,7 @@ impl TaskMemory {
         self.used.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// Charges the unsent part of a response whose guest has ended.
+    /// Charges the unsent part of a response whose guest has exited.
     pub fn unsent(self: &Arc<Self>, bytes: u64) -> Option<UnsentBytes> {
         let fits = |unsent: u64| unsent.checked_add(bytes).filter(|sum| *sum <= MAX_UNSENT);
         self.unsent

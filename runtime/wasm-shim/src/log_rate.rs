@@ -2,7 +2,7 @@
 //!
 //! Owns: the decision and the number of dropped lines.
 //! Invariants: nothing is dropped below the rate. Dropped lines are counted and reported in one
-//! line as soon as the task may write again, or when it ends.
+//! line as soon as the task may write again, or when it exits.
 //! Never: waits or slows a guest down.
 
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -22,9 +22,9 @@ use std::{
 };
 use tokio::{runtime::Handle, sync::oneshot};
 
-/// Processor time that a guest may use on the guest runtime before it moves to the background: more
+/// CPU time that a guest may use on the guest runtime before it moves to the background: more
 /// than an ordinary request needs.
-const CREDIT: Duration = Duration::from_millis(10);
+const CREDIT_PERIOD: Duration = Duration::from_millis(10);
 /// A guest regains credit for a quarter of the time that it waits, so one that computes for a fifth
 /// of the time never moves.
 const EARN: u32 = 4;
@@ -45,7 +45,7 @@ enum Location<F: Future> {
         back: oneshot::Receiver<BackgroundResult<F>>,
         _handle: GuestHandle,
     },
-    /// The guest has ended.
+    /// The guest has exited.
     Finished,
 }
 
@@ -63,7 +63,7 @@ impl<F: Future> Metered<F> {
             location: Location::Foreground(GuestFuture::new(guest, &cpu)),
             meter: Meter { ticker, cpu },
             pause: Pause::default(),
-            credit: CREDIT,
+            credit: CREDIT_PERIOD,
             waits_since: None,
         }
     }
@@ -86,7 +86,7 @@ where
                 Location::Foreground(guest) => {
                     ready!(this.pause.poll(&this.meter.cpu, cx));
                     if let Some(since) = this.waits_since.take() {
-                        this.credit = CREDIT.min(this.credit + since.elapsed() / EARN);
+                        this.credit = CREDIT_PERIOD.min(this.credit + since.elapsed() / EARN);
                     }
                     let slice = this.meter.slice(guest, cx);
                     this.credit = this.credit.saturating_sub(slice.spent);
@@ -207,7 +207,7 @@ mod tests {
     use crate::{
         cpu::{CpuLimit, nanos},
         target::host_config,
-        ticker::EPOCH,
+        ticker::EPOCH_INTERVAL,
     };
     use std::sync::atomic::{AtomicBool, Ordering};
     use tokio::sync::Semaphore;
@@ -282,7 +282,7 @@ mod tests {
             away.await;
             // The guest continues on the background threads.
             let before = cpu.spent();
-            while cpu.spent() < before + 2 * nanos(CREDIT) {
+            while cpu.spent() < before + 2 * nanos(CREDIT_PERIOD) {
                 tokio::task::yield_now().await;
             }
             drop(guest);
@@ -356,7 +356,7 @@ mod tests {
             let out = async {
                 loop {
                     let (limited, before) = (cpu.spent(), free.spent());
-                    while free.spent() < before + nanos(10 * EPOCH)
+                    while free.spent() < before + nanos(10 * EPOCH_INTERVAL)
                         || limited == 0 && cpu.spent() == 0
                     {
                         tokio::time::sleep(Duration::from_millis(1)).await;

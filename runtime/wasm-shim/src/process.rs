@@ -48,14 +48,14 @@ use wsw_api::shim::{Confinement, HANDOVER_SUFFIX};
 use wsw_shim_common::listener;
 
 /// Time after which a shim without tasks and connections exits.
-const IDLE: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Connections served at once, limited to half of the descriptors; the rest is for files and
 /// sockets of guests.
 const MAX_CONNECTIONS: u64 = 10_000;
 /// Descriptors reserved for logs, sockets and engines.
 const RESERVED_DESCRIPTORS: u64 = 512;
 /// Time for writing the queued log records on exit.
-const FLUSH: Duration = Duration::from_secs(5);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Restricts sockets, logs and reports to the shim's user and root.
 const UMASK: u32 = 0o077;
 
@@ -143,7 +143,7 @@ fn run(args: &ShimArgs) -> io::Result<()> {
         let _ = writer.join();
         let _ = done.send(());
     });
-    if written.recv_timeout(FLUSH).is_err() {
+    if written.recv_timeout(FLUSH_TIMEOUT).is_err() {
         tracing::error!("timeout while writing the last log records");
     }
     served
@@ -259,14 +259,14 @@ async fn serve(
     Ok(())
 }
 
-/// Completes when there has been neither a task nor a connection for [`IDLE`].
+/// Completes when there has been neither a task nor a connection for [`IDLE_TIMEOUT`].
 async fn idle(tasks: &Tasks, clients: &Clients) {
     loop {
         let (emptied, left) = (tasks.emptied.notified(), clients.changed.notified());
         if tasks.is_empty() && clients.count.load(Ordering::SeqCst) == 0 {
             // Creating a task needs a connection first, so only connections have to be watched.
             tokio::select! {
-                () = tokio::time::sleep(IDLE) => return,
+                () = tokio::time::sleep(IDLE_TIMEOUT) => return,
                 () = left => {}
             }
         } else {
@@ -291,7 +291,7 @@ impl Sockets {
         let handover = PathBuf::from(handover);
         remove_dead(path)?;
         remove_dead(&handover)?;
-        // Binds this one first: when the Task API accepts connections, the hand-off socket does
+        // Binds this one first: when the Task API accepts connections, the handover socket does
         // too.
         let connections = listener::bind(&handover)?;
         let tasks = StdUnixListener::bind(path)?;

@@ -21,7 +21,7 @@ fn code(task: &Task) -> u64 {
 }
 
 /// Returns the current metrics of the task.
-pub fn of(task: &Task) -> Result<Any, containerd_shim_protos::protobuf::Error> {
+pub fn task_metrics(task: &Task) -> Result<Any, containerd_shim_protos::protobuf::Error> {
     let mut cpu = CPUStat::new();
     cpu.usage_usec = task.cpu.spent() / 1_000;
     cpu.user_usec = cpu.usage_usec;
@@ -40,7 +40,7 @@ pub fn of(task: &Task) -> Result<Any, containerd_shim_protos::protobuf::Error> {
 }
 
 /// Returns the requests of all tasks, without other numbers.
-pub fn of_all(served: ServedCount) -> Result<Any, containerd_shim_protos::protobuf::Error> {
+pub fn shim_metrics(served: ServedCount) -> Result<Any, containerd_shim_protos::protobuf::Error> {
     encoded(Metrics::new(), served)
 }
 

@@ -17,16 +17,16 @@ const WASMTIME_VERSION: &str = "48.0.8";
 /// Revision of this file. Raise it when a setting changes that is not part of [`Settings`].
 const REVISION: u32 = 2;
 
-/// Bytecode that 32-bit processors interpret; wasmtime generates no native code for them.
+/// Bytecode that 32-bit architectures interpret; wasmtime generates no native code for them.
 const PULLEY_32: &str = "pulley32";
-/// Property of 32-bit programs: they interpret [`PULLEY_32`] instead of running native code.
+/// Property of 32-bit binaries: they interpret [`PULLEY_32`] instead of running native code.
 pub const INTERPRETS: bool = cfg!(target_pointer_width = "32");
 
 /// Settings that affect an artefact and differ between targets.
 ///
 /// wasmtime also compares settings that follow from its cargo features `threads` and
-/// `component-model-async`. Every program of the workspace has both. The feature `gc` is part of
-/// every program, too, but is configured off for 32 bits, in the compiler and in the shim.
+/// `component-model-async`. Every binary of the workspace has both. The feature `gc` is part of
+/// every binary, too, but is configured off for 32 bits, in the compiler and in the shim.
 #[derive(Debug)]
 struct Settings {
     /// Address space of a linear memory that has not outgrown it.
@@ -75,13 +75,13 @@ pub fn own_target() -> CodeTarget {
     let mut features: Vec<_> = cpu_features().into_iter().map(str::to_owned).collect();
     features.sort_unstable();
     CodeTarget {
-        // wasmtime compares processor and operating system only; the rest also fits musl.
+        // wasmtime compares architecture and operating system only; the rest also fits musl.
         triple: format!("{}-unknown-linux-gnu", std::env::consts::ARCH),
         features,
     }
 }
 
-/// Returns the engine of this program on this machine.
+/// Returns the engine of this binary on this machine.
 pub fn engine() -> Engine {
     let target = own_target();
     Engine {
@@ -115,14 +115,14 @@ pub fn host_config() -> Config {
     config(&own_target())
 }
 
-/// Returns the configuration of an engine that compiles for `target`. It names each processor
+/// Returns the configuration of an engine that compiles for `target`. It names each CPU
 /// feature, so that all nodes generate the same code for a target.
 #[cfg(feature = "compiler")]
 pub fn compiler_config(target: &CodeTarget) -> wasmtime::Result<Config> {
     let mut config = config(target);
     config.target(&target.triple)?;
     for feature in &target.features {
-        // SAFETY: `args` accepts only names of processor features. They select instructions and
+        // SAFETY: `args` accepts only names of CPU features. They select instructions and
         // change no calling convention; an engine refuses code with a feature that its machine
         // lacks.
         unsafe { config.cranelift_flag_enable(feature) };
@@ -150,7 +150,7 @@ fn config(target: &CodeTarget) -> Config {
     config
 }
 
-/// Returns the features of this processor that the code generator uses, by its names for them.
+/// Returns the features of this CPU that the code generator uses, by its names for them.
 #[cfg(target_arch = "x86_64")]
 fn cpu_features() -> Vec<&'static str> {
     macro_rules! present {

@@ -1,7 +1,7 @@
 //! State of one task: its settings, stop requests and exit.
 //!
 //! ```text
-//! Created --start--> Running --guest ends, signal--> Stopped        (forward only)
+//! Created --start--> Running --guest exits, signal--> Stopped        (forward only)
 //!    '------------------kill-----------------------> Stopped
 //! ```
 //! Invariants: the exit is set once. Before it becomes visible, `exit.json` has been written to the
@@ -34,11 +34,11 @@ use wsw_api::shim::{EXIT_REPORT, ExitReport};
 
 /// Time for writing the exit report. Afterwards the exit is published without it, so that `Wait`
 /// does not hang with the disk.
-const REPORT_WAIT: Duration = Duration::from_secs(5);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Time for dropping the guests of an ended task. A guest on the background threads is dropped at
+/// Time for dropping the guests of an exited task. A guest on the background threads is dropped at
 /// the end of its slice, which takes longer on a busy machine.
-const GUESTS_WAIT: Duration = Duration::from_millis(200);
+const GUESTS_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Exit codes that the shim sets.
 pub const TRAPPED: u32 = 134;
@@ -51,7 +51,7 @@ pub const NOT_STARTED: u32 = 125;
 pub enum Stop {
     /// Requests a stop with this signal's number: commands are interrupted, servers drain.
     Signal(u8),
-    /// Ends the task at once.
+    /// Stops the task at once.
     Kill,
 }
 
@@ -99,7 +99,7 @@ pub struct Task {
     /// Zero, or the number of the received signal; `SIGKILL` overrides others.
     signal: AtomicU8,
     signalled: Notify,
-    /// Held until the task has ended.
+    /// Held until the task has exited.
     capacity_permit: Mutex<Option<CapacityPermit>>,
     exit: OnceLock<Exit>,
     exited: Notify,
@@ -192,7 +192,7 @@ impl Task {
         self.exit.get()
     }
 
-    /// Completes when the task has ended.
+    /// Completes when the task has exited.
     pub async fn wait(&self) -> &Exit {
         loop {
             let notified = self.exited.notified();
@@ -245,17 +245,17 @@ impl Task {
     /// Ends the task: writes the exit report after the guest's last lines, then publishes the exit.
     pub async fn finish(&self, report: ExitReport) {
         let at = SystemTime::now();
-        if tokio::time::timeout(GUESTS_WAIT, self.cpu.all_gone())
+        if tokio::time::timeout(GUESTS_TIMEOUT, self.cpu.all_gone())
             .await
             .is_err()
         {
-            tracing::warn!(task = self.id, "task ended while a guest is still running");
+            tracing::warn!(task = self.id, "task exited while a guest is still running");
         }
         self.sink.log_dropped();
         match serde_json::to_vec(&report) {
             Ok(text) => {
                 let written = self.logs.report(self.bundle.join(EXIT_REPORT), text);
-                if tokio::time::timeout(REPORT_WAIT, written).await.is_err() {
+                if tokio::time::timeout(REPORT_TIMEOUT, written).await.is_err() {
                     tracing::error!(task = self.id, "timeout while writing the exit report");
                 }
             }

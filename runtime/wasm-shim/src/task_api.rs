@@ -26,7 +26,7 @@ use tokio::sync::mpsc;
 use ttrpc::{Code, r#async::TtrpcContext};
 use wsw_api::shim::{ALL_TASKS, Confinement};
 
-/// Signals that request a stop (HUP, INT, QUIT, ABRT, TERM). KILL ends the task at once; others are
+/// Signals that request a stop (HUP, INT, QUIT, ABRT, TERM). KILL stops the task at once; others are
 /// rejected.
 const STOP_SIGNALS: [u8; 5] = [1, 2, 3, 6, 15];
 const SIGKILL: u32 = 9;
@@ -256,9 +256,9 @@ impl shim_async::Task for TaskApi {
         request: api::StatsRequest,
     ) -> ttrpc::Result<api::StatsResponse> {
         let metrics = if request.id == ALL_TASKS {
-            stats::of_all(self.tasks.served())
+            stats::shim_metrics(self.tasks.served())
         } else {
-            stats::of(&*answer(self.tasks.get(&request.id))?)
+            stats::task_metrics(&*answer(self.tasks.get(&request.id))?)
         };
         let metrics = metrics.map_err(|wrong| error(Code::INTERNAL, wrong.to_string()))?;
         let mut response = api::StatsResponse::new();

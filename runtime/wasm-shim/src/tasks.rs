@@ -2,7 +2,7 @@
 //!
 //! Owns: the ids.
 //! Invariants: an id stays in use until `Delete`. At most `capacity` tasks run at a time, and as
-//! many more may have ended without being deleted. A task's capacity is released before its exit
+//! many more may have exited without being deleted. A task's capacity is released before its exit
 //! becomes visible. Guests run on the guest runtime; nothing here waits for them, except for a
 //! limited time for the first instance of a server's program.
 
@@ -78,7 +78,7 @@ struct TaskEntry {
 pub struct Tasks {
     table: Mutex<Table>,
     capacity: usize,
-    /// Number of tasks that have not ended.
+    /// Number of tasks that have not exited.
     running: Arc<AtomicUsize>,
     programs: Programs,
     logs: Arc<Logs>,
@@ -260,7 +260,7 @@ impl Tasks {
         Ok(())
     }
 
-    /// Requests a task to stop. A task that was not started ends at once.
+    /// Requests a task to stop. A task that was not started exits at once.
     pub async fn kill(&self, id: &str, stop: Stop) -> Result<(), Error> {
         let task = self.get(id)?;
         if task.exit().is_some() {
@@ -285,7 +285,7 @@ impl Tasks {
         Ok(())
     }
 
-    /// Removes a task that has ended or was never started.
+    /// Removes a task that has exited or was never started.
     pub fn delete(&self, id: &str) -> Result<Arc<Task>, Error> {
         let mut table = self.table();
         let task = table

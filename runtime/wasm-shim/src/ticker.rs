@@ -18,7 +18,7 @@ use wasmtime::Engine;
 
 /// Length of an epoch: the longest time that a spinning guest keeps a core from others. A shorter
 /// one costs wake-ups, a longer one latency.
-pub const EPOCH: Duration = Duration::from_millis(2);
+pub const EPOCH_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Thread that ends epochs.
 pub struct Ticker {
@@ -82,7 +82,7 @@ impl Ticker {
                 std::thread::park();
             }
             self.parked.store(false, Ordering::SeqCst);
-            std::thread::sleep(EPOCH);
+            std::thread::sleep(EPOCH_INTERVAL);
             self.end_epoch();
         }
     }

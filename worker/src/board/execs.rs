@@ -3,7 +3,7 @@
 //! Owns: one row per command, from its creation until its task is gone or newer commands need the
 //! space.
 
-use crate::call_limits::ADOPTION_LIMIT;
+use crate::call_limits::ADOPTION_TIMEOUT;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -173,12 +173,12 @@ impl Execs {
     }
 
     /// Waits for a limited time until the commands that a previous daemon process left running are
-    /// known. The adoption of their tasks must have ended.
+    /// known. The adoption of their tasks must have finished.
     pub async fn adopted(&self) {
         let mut adopting = self.adopting.subscribe();
         let known = adopting.wait_for(|tasks| *tasks == 0);
         // Later the caller finds what is known by then.
-        let _ = tokio::time::timeout(ADOPTION_LIMIT, known).await;
+        let _ = tokio::time::timeout(ADOPTION_TIMEOUT, known).await;
     }
 
     /// Returns the running commands of a task, for `inspect`.

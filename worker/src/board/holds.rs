@@ -2,8 +2,8 @@
 //! readers have reached its end.
 //!
 //! Owns: one entry per reader, and one per task that is about to be forgotten.
-//! Invariants: only readers that existed when the task ended delay its deletion, and a reader that
-//! makes no progress does so for [`LIMIT`] at most.
+//! Invariants: only readers that existed when the task exited delay its deletion, and a reader that
+//! makes no progress does so for [`HOLD_TIMEOUT`] at most.
 //! Never: reads or deletes a log.
 
 use parking_lot::{Mutex, MutexGuard};
@@ -16,7 +16,7 @@ use wsw_api::{ServiceId, TaskId};
 
 /// Longest delay for a slow reader. Normal clients finish within a few rounds of 100 ms; a slow
 /// connection may need seconds for a full channel.
-const LIMIT: Duration = Duration::from_secs(10);
+const HOLD_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 struct Inner {
@@ -94,7 +94,7 @@ impl LogHolds {
                 changed.await;
             }
         };
-        if tokio::time::timeout(LIMIT, through).await.is_err() {
+        if tokio::time::timeout(HOLD_TIMEOUT, through).await.is_err() {
             tracing::info!(%task, "log removed before a slow client had read it completely");
         }
         self.lock().leaving.remove(&task);

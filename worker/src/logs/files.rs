@@ -6,7 +6,7 @@
 //! returned once. At most one file is open at a time.
 //! Never: reads beyond the first bytes.
 
-use super::place;
+use super::paths;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -105,7 +105,7 @@ enum Candidate {
 }
 
 fn open(path: &Path, number: u32) -> io::Result<Candidate> {
-    let file = match place::open(path) {
+    let file = match paths::open(path) {
         Ok(file) => file,
         Err(error)
             if error.kind() == io::ErrorKind::NotFound

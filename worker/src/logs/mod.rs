@@ -2,7 +2,7 @@
 //! optionally followed.
 //!
 //! ```text
-//! place    location of a task's files                                       files   files of one log, newest first
+//! paths    location of a task's files                                       files   files of one log, newest first
 //! record   one record's bytes → time, stream, part or end of a line         source  one task's files, read in chunks
 //! tail     position in the files at which a query starts                    reader  all sources of a query, in rounds
 //! ```
@@ -12,7 +12,7 @@
 //! Never: writes or deletes a log.
 
 pub mod files;
-pub mod place;
+pub mod paths;
 mod reader;
 mod record;
 pub mod source;
@@ -37,7 +37,7 @@ const MAX_LINES: usize = 256;
 /// Maximum number of concurrent queries; each occupies a blocking thread during its rounds.
 const MAX_READERS: usize = 128;
 /// Pause of a follower after a round without new lines…
-const POLL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// … or this multiple of the round's duration, so that following thousands of files takes at most a
 /// tenth of a core.
 const POLL_FACTOR: u32 = 10;
@@ -182,7 +182,7 @@ async fn run(
             return;
         }
         tokio::select! {
-            () = tokio::time::sleep(POLL.max(took * POLL_FACTOR)) => {}
+            () = tokio::time::sleep(POLL_INTERVAL.max(took * POLL_FACTOR)) => {}
             () = lines.closed() => return,
         }
     }

@@ -8,7 +8,7 @@
 //! Never: waits, sends.
 
 use super::Readers;
-use super::place::log_path;
+use super::paths::log_path;
 use super::record::LogLine;
 use super::source::{Chunk, Source};
 use crate::board::holds::Hold;
@@ -76,7 +76,7 @@ impl Reader {
         }
     }
 
-    /// Returns true when the log is complete because its task has ended. The log of a service is
+    /// Returns true when the log is complete because its task has exited. The log of a service is
     /// never complete.
     pub fn is_over(&self) -> bool {
         match self.selector {
@@ -272,7 +272,7 @@ impl Reader {
     }
 
     fn follow(&mut self, out: &mut Vec<Result<Line>>) -> bool {
-        // Determined before reading: the log of an ended task is complete by now.
+        // Determined before reading: the log of an exited task is complete by now.
         let leaving = self.hold.pending_removals();
         let wanted: BTreeMap<TaskId, TaskInfo> = self.selected_tasks().into_iter().collect();
         // The logs of tasks added later are read from their beginning.

@@ -7,7 +7,7 @@
 //! Never: filters lines by time.
 
 use super::files::{self, FileState, Head, Part};
-use super::place;
+use super::paths;
 use super::record::{LineAssembler, LogLine, parse};
 use super::tail::{self, Start};
 use std::ffi::OsString;
@@ -91,7 +91,7 @@ impl Source {
             .file_name()
             .map(OsString::from)
             .unwrap_or_default();
-        if let Some(directory) = place::find(parent, &[name, &older]) {
+        if let Some(directory) = paths::find(parent, &[name, &older]) {
             self.current = directory.join(name);
         }
     }

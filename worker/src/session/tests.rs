@@ -224,7 +224,7 @@ fn missing_assignments_end_the_session() {
 
 #[test]
 fn limits_the_heartbeat_period() {
-    for (asked, got) in [(0, HEARTBEAT.0), (u64::MAX, HEARTBEAT.1)] {
+    for (asked, got) in [(0, HEARTBEAT_PERIOD.0), (u64::MAX, HEARTBEAT_PERIOD.1)] {
         let mut session = Session::new(node_id(1), SessionId::default(), MAX_STATUSES);
         session.receive(ManagerFrame::Welcome {
             session: SessionId::default(),

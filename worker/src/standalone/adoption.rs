@@ -49,7 +49,7 @@ impl Standalones {
 }
 
 impl Shared {
-    /// Keeps the volumes of ended tasks and of all containers.
+    /// Keeps the volumes of exited tasks and of all containers.
     fn keep(&self, mut ended: Vec<TaskRequest>) {
         if !*self.adopted.borrow() {
             let own = self.all().into_iter().map(|container| container.record());
@@ -140,7 +140,7 @@ impl Shared {
             let record = Arc::make_mut(&mut state.record);
             let run = record.last_run.get_or_insert_default();
             if let AdoptedState::Running(started) = &task.state {
-                // The previous process may have ended before it could write this.
+                // The previous process may have exited before it could write this.
                 run.started = Some(started.at);
                 run.finished = None;
                 state.pid = Some(started.pid);
@@ -172,7 +172,7 @@ impl Shared {
         was_lost
     }
 
-    /// Removes an ended container that removes itself, or whose removal was interrupted. Returns true
+    /// Removes an exited container that removes itself, or whose removal was interrupted. Returns true
     /// for one that has to be started.
     async fn settle(self: &Arc<Self>, container: &Arc<Container>) -> bool {
         let state = container.state.borrow().clone();
@@ -187,7 +187,7 @@ impl Shared {
             _ => return false,
         };
         if let Err(error) = removal {
-            tracing::warn!(container = %container.id, %error, "cannot remove an ended container");
+            tracing::warn!(container = %container.id, %error, "cannot remove an exited container");
         }
         false
     }

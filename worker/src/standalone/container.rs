@@ -26,7 +26,7 @@ use wsw_api::standalone::{LastRun, Standalone};
 use wsw_api::{TaskId, TaskStatus};
 
 /// Pause before a record is written again after an error, for example because the disk is full.
-const SAVE_PAUSE: Duration = Duration::from_secs(5);
+const SAVE_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Reason why a container does not start again after its current run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -164,7 +164,7 @@ impl Container {
         let container = Arc::clone(self);
         tokio::spawn(async move {
             loop {
-                tokio::time::sleep(SAVE_PAUSE).await;
+                tokio::time::sleep(SAVE_RETRY_DELAY).await;
                 // Before the write: a change during it may need one more.
                 container.is_save_due.store(false, Ordering::Release);
                 let is_saved = container.try_save(&directory).await.is_ok();
@@ -219,7 +219,7 @@ impl State {
         matches!(self.activity, Activity::Running | Activity::Restarting)
     }
 
-    /// Describes the container for the board, which answers questions about logs and events.
+    /// Describes the container for the board, which answers queries about logs and events.
     fn row(&self) -> TaskRecord {
         let last = self.record.last_run.as_ref();
         TaskRecord {

@@ -1,12 +1,12 @@
-//! Driver of one container: from a start until the container stays ended.
+//! Driver of one container: from a start until the container stays stopped.
 //!
 //! ```text
-//! start ──► running ──► ended ──► (policy) pause ──► start …
+//! start ──► running ──► exited ─► (policy) pause ──► start …
 //!              │           └────► exited, or removed (`--rm`)
 //!              └ adopted from the previous daemon process
 //! ```
 //! Owns: the calls to the controllers, one for each run, and the decision after each exit.
-//! Invariants: at most one driver per container; the end of a run is on disk before it is reported;
+//! Invariants: at most one driver per container; the exit of a run is on disk before it is reported;
 //! the files that the container wrote stay for its next run.
 //! Never: sends a signal (`stop` does).
 
@@ -34,7 +34,7 @@ const START_ATTEMPTS: u32 = 4;
 const WAIT_ATTEMPTS: u32 = 8;
 /// moby's exit code of a container that could not be started for a reason outside of it.
 const NOT_STARTED: u32 = 128;
-/// moby's exit code of a container whose end nobody has seen.
+/// moby's exit code of a container whose exit nobody has seen.
 pub const UNKNOWN_EXIT: u32 = 255;
 /// Prefix of the runtime's exit reason when the kernel killed a process for lack of memory.
 const OUT_OF_MEMORY: &str = "out of memory";
@@ -62,7 +62,7 @@ pub enum Cause {
     Policy,
 }
 
-/// Decision after the end of a run.
+/// Decision after the exit of a run.
 #[derive(Debug, Default, PartialEq, Eq)]
 enum Next {
     #[default]
@@ -135,7 +135,7 @@ fn refused(failure: Failure) -> Error {
     }
 }
 
-/// Waits until a user ends the container.
+/// Waits until a user stops the container.
 async fn ended_by_user(state: &mut watch::Receiver<State>) {
     // An error means that the container is gone, which its driver prevents.
     let _ = state.wait_for(|state| state.ending != Ending::No).await;
@@ -262,7 +262,7 @@ impl Driver {
         tokio::spawn(async move { container.save(&directory).await });
     }
 
-    /// Follows a running container and its restarts until it stays ended.
+    /// Follows a running container and its restarts until it stays stopped.
     async fn follow(mut self, mut controller: Arc<dyn Controller>) {
         loop {
             let check = controller.health_check();
@@ -379,7 +379,7 @@ impl Driver {
         ran_for
     }
 
-    /// Decides what follows a run, and notifies all that wait for its end.
+    /// Decides what follows a run, and notifies all that wait for its exit.
     fn finish(&self, ran_for: u64) -> Next {
         let (container, board) = (&self.container, &self.shared.board);
         let mut code = 0;
@@ -458,7 +458,7 @@ impl Driver {
 
     async fn remove(&self) {
         if let Err(error) = self.shared.erase(&self.container, true).await {
-            tracing::warn!(container = %self.container.id, %error, "cannot remove an ended container");
+            tracing::warn!(container = %self.container.id, %error, "cannot remove an exited container");
         }
     }
 }

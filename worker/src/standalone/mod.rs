@@ -101,7 +101,7 @@ struct Shared {
     /// True once the containers of a previous daemon process are adopted.
     adopted: watch::Sender<bool>,
     adopting: tokio::sync::Mutex<()>,
-    /// Cancelled when the daemon stops: drivers end, containers go on.
+    /// Cancelled when the daemon stops: drivers stop, containers go on.
     closing: CancellationToken,
     /// Published ports; none before [`Standalones::publish`].
     ports: OnceLock<ContainerPorts>,
@@ -188,7 +188,7 @@ impl Shared {
         let closing = self.closing.clone();
         tokio::spawn(async move {
             tokio::select! {
-                // In this order: errors of the closing runtime are no ends of containers.
+                // In this order: errors of the closing runtime are no exits of containers.
                 biased;
                 () = closing.cancelled() => {}
                 () = driver => {}

@@ -5,7 +5,7 @@
 
 use super::stop::is_live;
 use super::{Shared, Standalones};
-use crate::call_limits::ADOPTION_LIMIT;
+use crate::call_limits::ADOPTION_TIMEOUT;
 use async_trait::async_trait;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -23,7 +23,7 @@ pub trait SwarmNetworks: Send + Sync + 'static {
     /// Returns the attachments of a container that is about to start, for those of its networks that
     /// belong to the swarm. One that is attached already keeps its addresses.
     async fn attach(&self, container: &Standalone) -> wsw_api::Result<Vec<Attachment>>;
-    /// Notes that a container has ended and needs no addresses any more.
+    /// Notes that a container has exited and needs no addresses any more.
     fn ended(&self);
 }
 
@@ -45,7 +45,7 @@ impl Shared {
         ports.open(&record).await
     }
 
-    /// Closes the published ports of a container that has ended.
+    /// Closes the published ports of a container that has exited.
     pub(super) async fn close_ports(&self, id: TaskId) {
         if let Some(ports) = self.ports.get() {
             ports.close(id).await;
@@ -65,7 +65,7 @@ impl Shared {
         }
     }
 
-    /// Lets the swarm release the addresses of a container that has ended.
+    /// Lets the swarm release the addresses of a container that has exited.
     pub(super) fn detach(&self) {
         if let Some(swarm) = self.swarm.get() {
             swarm.ended();
@@ -104,7 +104,7 @@ impl Standalones {
         let is_empty = self.0.registry().containers.is_empty();
         if !is_empty {
             // Later the caller gets the states that are known by then.
-            let _ = tokio::time::timeout(ADOPTION_LIMIT, self.0.ready()).await;
+            let _ = tokio::time::timeout(ADOPTION_TIMEOUT, self.0.ready()).await;
         }
     }
 

@@ -137,7 +137,7 @@ impl Standalones {
         Ok(stop::wait(container, condition).await)
     }
 
-    /// Sends a signal. One that stops the container also ends its restarts.
+    /// Sends a signal. One that stops the container also stops its restarts.
     pub(crate) async fn signal(&self, id: TaskId, signal: u32) -> Result<()> {
         let container = self.0.container(id)?;
         self.0.signal(&container, signal).await

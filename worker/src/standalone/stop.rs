@@ -1,4 +1,4 @@
-//! Ends of containers that users request: stop, kill, restart, removal.
+//! Termination of containers that users request: stop, kill, restart, removal.
 //!
 //! Owns: the signals of a stop, and everything that a removal deletes.
 //! Invariants: once a user has stopped a container, its policy does not start it again; a removal
@@ -10,7 +10,7 @@ use super::Shared;
 use super::container::{Container, Ending, State};
 use super::driver::exit_code;
 use crate::controllers;
-use crate::logs::place;
+use crate::logs::paths;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -22,7 +22,7 @@ use wsw_api::{Error, Result, signal};
 
 const SIGKILL: u32 = 9;
 /// Time after which SIGKILL is sent again.
-const KILL_PAUSE: Duration = Duration::from_secs(10);
+const KILL_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Signal and grace period of a stop; none for the container's own.
 #[derive(Debug, Clone, Copy, Default)]
@@ -42,7 +42,7 @@ async fn changed(state: &mut watch::Receiver<State>) {
 }
 
 impl Shared {
-    /// Ends a container's run and its restarts. Returns false when there is none.
+    /// Stops a container's run and its restarts. Returns false when there is none.
     pub(super) async fn end(
         &self,
         container: &Arc<Container>,
@@ -83,7 +83,7 @@ impl Shared {
     async fn send(&self, container: &Container, request: Option<Request>) -> Duration {
         let id = container.id;
         let (signal, limit) = match request {
-            None => (SIGKILL, KILL_PAUSE),
+            None => (SIGKILL, KILL_RETRY_INTERVAL),
             Some(Request { signal, grace }) => {
                 let record = container.record();
                 let own_grace = record.settings.spec.container.stop_grace();
@@ -100,7 +100,7 @@ impl Shared {
         limit
     }
 
-    /// Sends a signal for a user. One that stops the container also ends its restarts.
+    /// Sends a signal for a user. One that stops the container also stops its restarts.
     pub(super) async fn signal(&self, container: &Arc<Container>, signal: u32) -> Result<()> {
         let own = signal::parse(&container.record().settings.spec.container.stop_signal).ok();
         let (is_running, is_restarting) = container.change(&self.board, |state| {
@@ -114,7 +114,7 @@ impl Shared {
             )
         });
         if is_restarting {
-            // It has no process: the driver ends.
+            // It has no process: the driver stops.
             return Ok(());
         }
         if !is_running {
@@ -155,7 +155,7 @@ impl Shared {
                 Activity::Starting | Activity::Running | Activity::Restarting => {
                     let request = Request {
                         signal: Some(SIGKILL),
-                        grace: Some(KILL_PAUSE),
+                        grace: Some(KILL_RETRY_INTERVAL),
                     };
                     was_ended |= self.end(container, Ending::Stopped, request).await;
                 }
@@ -257,9 +257,9 @@ impl Shared {
         let shared = Arc::clone(self);
         let deletion = tokio::spawn(async move {
             shared.board.holds.released(id).await;
-            let log = place::log_path(&shared.logs, id);
-            // An error means that the daemon ends.
-            let _ = tokio::task::spawn_blocking(move || place::remove(&[log])).await;
+            let log = paths::log_path(&shared.logs, id);
+            // An error means that the daemon exits.
+            let _ = tokio::task::spawn_blocking(move || paths::remove(&[log])).await;
             shared.board.forget(id);
         });
         if !has_readers {

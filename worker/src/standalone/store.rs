@@ -98,7 +98,7 @@ pub fn load(directory: &Path) -> io::Result<StoredContainers> {
 fn has_data(directory: &Path, id: TaskId) -> bool {
     let own = place(directory, id);
     let name = format!("{id}.log");
-    let log = crate::logs::place::find(&directory.with_file_name(super::LOGS), &[name.as_ref()]);
+    let log = crate::logs::paths::find(&directory.with_file_name(super::LOGS), &[name.as_ref()]);
     let is_wanted = !own.join(AUTO_REMOVE).exists() && !own.join(REMOVAL).exists();
     is_wanted && (files(directory, id).exists() || log.is_some())
 }
@@ -108,7 +108,7 @@ fn files(directory: &Path, id: TaskId) -> PathBuf {
     place(&directory.with_file_name("containers"), id).join("upper")
 }
 
-/// Describes a record that cannot be read, and the way out.
+/// Describes a record that cannot be read, and the remedy.
 pub fn damage(directory: &Path, id: TaskId) -> String {
     let own = place(directory, id);
     format!(

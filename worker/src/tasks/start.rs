@@ -47,7 +47,7 @@ impl Tasks {
             let Some(row) = self.board.get(*id) else {
                 continue;
             };
-            // The bundle of an ended task stays in `found` and is released below: its exit status
+            // The bundle of an exited task stays in `found` and is released below: its exit status
             // is on disk.
             let live = row.status.state.is_live();
             match live.then(|| found.remove(id)).flatten() {
@@ -75,7 +75,7 @@ impl Tasks {
                 self.unlisted.push(adopted);
                 continue;
             }
-            tracing::info!(%task, "removing a task that has ended or is not assigned to this node");
+            tracing::info!(%task, "removing a task that has exited or is not assigned to this node");
             self.reap(task, adopted.controller, ended.contains(&task));
         }
         self.start_write();
@@ -93,7 +93,7 @@ impl Tasks {
         }
     }
 
-    /// Returns the ended tasks whose containers still exist on this node.
+    /// Returns the exited tasks whose containers still exist on this node.
     fn ended_containers(&self) -> Vec<TaskRequest> {
         let is_container = |id: TaskId| {
             let row = self.board.get(id)?;
@@ -284,7 +284,7 @@ impl Tasks {
         }
     }
 
-    /// Starts the waiting tasks that have what they need, and ends those that are not wanted any
+    /// Starts the waiting tasks that have what they need, and stops those that are not wanted any
     /// more.
     pub(super) fn start_waiting(&mut self) {
         for id in std::mem::take(&mut self.waiting) {

@@ -1,4 +1,4 @@
-//! Tests of published TCP ports: hand-off, waiting for tasks, port conflicts and their end.
+//! Tests of published TCP ports: handover, waiting for tasks, port conflicts and their end.
 
 use super::fake::{assigned, endpoint, node_id, service_id, task_id, template};
 use super::leader::{Leader, worker_with};

@@ -18,7 +18,7 @@ use wsw_api::{ServiceId, SessionId, TaskId, TaskState, TaskStatus};
 use wsw_ingress::Handover;
 use wsw_ingress::relay::{Relay, Shims};
 
-/// Hand-off of a node without tasks.
+/// Handover of a node without tasks.
 pub(crate) struct NoTasks;
 
 #[async_trait]

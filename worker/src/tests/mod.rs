@@ -1,4 +1,4 @@
-//! Tests of the whole worker with a scripted executor, hand-off and leader.
+//! Tests of the whole worker with a scripted executor, handover and leader.
 
 mod agent;
 mod crash;
@@ -15,6 +15,6 @@ mod payloads;
 mod script;
 mod scripted_container;
 mod standalone;
-mod standalone_ends;
+mod standalone_exits;
 mod stored;
 mod udp;

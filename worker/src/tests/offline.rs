@@ -8,7 +8,7 @@ use std::time::Duration;
 use wsw_api::session::Assignments;
 use wsw_api::{DesiredState as D, TaskState as S};
 
-const HALF_AN_HOUR: Duration = Duration::from_secs(1_800);
+const OFFLINE_PERIOD: Duration = Duration::from_secs(1_800);
 
 /// Returns the state of each task, as this node shows it.
 fn states(worker: &Worker) -> Vec<S> {
@@ -46,13 +46,13 @@ async fn reports_each_end_once_after_an_hour_offline() {
         .await
         .unwrap();
 
-    tokio::time::sleep(HALF_AN_HOUR).await;
+    tokio::time::sleep(OFFLINE_PERIOD).await;
     assert_eq!(states(&worker), [S::Running; 4]);
     for (n, code) in [(1, 0), (2, 1)] {
         let guest = script.guest(task_id(n), service_id(1));
         guest.exit.send_replace(Some(exit(code, None)));
     }
-    tokio::time::sleep(HALF_AN_HOUR).await;
+    tokio::time::sleep(OFFLINE_PERIOD).await;
     let offline = [S::Complete, S::Failed, S::Running, S::Running];
     assert_eq!(states(&worker), offline);
     assert_eq!(

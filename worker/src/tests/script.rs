@@ -43,7 +43,7 @@ pub(crate) struct Guest {
     pub(crate) stubborn: Mutex<bool>,
     /// Has connections that a drain waits for.
     pub(crate) is_busy: watch::Sender<bool>,
-    /// Its shim does not answer questions about its usage.
+    /// Its shim does not answer queries about its usage.
     pub(crate) is_silent: AtomicBool,
     /// Duration of the clean-up after the exit. It holds a lock that signals need too.
     pub(crate) clean_up_time: Mutex<Duration>,

@@ -37,7 +37,7 @@ impl ScriptedContainer {
         }
     }
 
-    /// Ends the output.
+    /// Closes the output.
     pub(crate) fn close(&self) {
         self.outputs.lock().clear();
     }

@@ -195,7 +195,7 @@ async fn a_removal_continues_without_its_client() {
     let id = create(&containers, "web", Settings::default()).await;
     containers.start(id).await.unwrap();
     let removal = containers.remove(id, true, false);
-    // The client hangs up before the container has ended.
+    // The client hangs up before the container has exited.
     assert!(removal.now_or_never().is_none());
     let removed = containers.wait(id, WaitFor::Removed).await.unwrap();
     assert_eq!((removed.code, removed.error.as_str()), (137, ""));
@@ -219,7 +219,7 @@ async fn a_user_can_stop_it_before_its_restart() {
     );
     assert_eq!(state(&containers, id), "restarting");
     containers.signal(id, 9).await.unwrap();
-    // Returns once the driver has ended.
+    // Returns once the driver has stopped.
     containers.stop(id, StopRequest::default()).await.unwrap();
     assert_eq!(state(&containers, id), "exited");
     let starts = script.calls_of(id);

@@ -1,4 +1,4 @@
-//! Tests of published UDP ports: flows, their tasks, and the end of a task.
+//! Tests of published UDP ports: flows, their tasks, and the exit of a task.
 
 use super::fake::{assigned, endpoint, node_id, service_id, task_id, template};
 use super::leader::{Leader, worker_with};
@@ -19,13 +19,13 @@ use wsw_api::{DesiredState as D, ServiceId, TaskState as S};
 use wsw_ingress::Handover;
 
 /// Time limit for a datagram, so that a lost one does not hang the test.
-const TIME_LIMIT: Duration = Duration::from_secs(30);
+const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Listening tasks, and the flows that were requested.
 #[derive(Default)]
 struct Tasks {
     listening: Mutex<Vec<SocketAddr>>,
-    /// Ports of tasks that were told to stop and still run.
+    /// Ports of tasks that were asked to stop and still run.
     stopping: Mutex<Vec<u16>>,
     flows: Mutex<Vec<(ServiceId, u16, SocketAddr)>>,
 }
@@ -136,7 +136,7 @@ async fn client(address: &str, published: SocketAddr) -> UdpSocket {
 async fn ask(client: &UdpSocket, text: &str) -> String {
     client.send(text.as_bytes()).await.unwrap();
     let mut buffer = vec![0; 65_535];
-    let length = tokio::time::timeout(TIME_LIMIT, client.recv(&mut buffer))
+    let length = tokio::time::timeout(RECEIVE_TIMEOUT, client.recv(&mut buffer))
         .await
         .unwrap()
         .unwrap();
@@ -218,7 +218,7 @@ async fn queues_datagrams_until_a_task_is_ready() {
     let large = "x".repeat(60_000);
     assert_eq!(ask(&client, &large).await, "a:early");
     let mut buffer = vec![0; 65_535];
-    let length = tokio::time::timeout(TIME_LIMIT, client.recv(&mut buffer))
+    let length = tokio::time::timeout(RECEIVE_TIMEOUT, client.recv(&mut buffer))
         .await
         .unwrap()
         .unwrap();
@@ -268,7 +268,7 @@ async fn datagram_wakes_its_service() {
     let _task = tasks.listen("a").await;
     leader.assign(table(vec![(node_id(1), 1)], false)).await;
     let mut buffer = [0; 16];
-    let received = tokio::time::timeout(TIME_LIMIT, client.recv(&mut buffer)).await;
+    let received = tokio::time::timeout(RECEIVE_TIMEOUT, client.recv(&mut buffer)).await;
     let length = received.unwrap().unwrap();
     assert_eq!(&buffer[..length], b"a:early");
 }

@@ -3,7 +3,7 @@
 //! Owns: the directories `mounts/<hash>/`, their locks and their sizes.
 //! Invariant: a directory in use is not removed.
 
-use super::{Cache, Record, lock};
+use super::{Cache, Record};
 use crate::language::Sharing;
 use crate::{Error, files};
 use sha2::{Digest, Sha256};
@@ -40,7 +40,7 @@ impl Cache {
     }
 
     fn is_mount_locked(&self, key: &str) -> bool {
-        let shared = lock(&self.shared);
+        let shared = self.shared.lock();
         let lock = shared.mounts.get(key);
         lock.is_some_and(|lock| lock.try_write().is_err())
     }
@@ -65,7 +65,7 @@ impl Cache {
     }
 
     fn mount_lock(&self, name: &str) -> Arc<RwLock<()>> {
-        let mut shared = lock(&self.shared);
+        let mut shared = self.shared.lock();
         shared.mounts.entry(name.to_owned()).or_default().clone()
     }
 

@@ -41,7 +41,7 @@ impl Ownership {
     }
 }
 
-/// Place and properties of the copies.
+/// Destination and properties of the copies.
 #[derive(Debug)]
 pub(crate) struct Target<'a> {
     pub tree: &'a Root,
@@ -60,28 +60,28 @@ pub(crate) fn copy(source: &CopySource, target: &Target<'_>) -> Result<(), Error
         target,
         links: HashMap::new(),
     };
-    let mut place = target.path.clone();
+    let mut destination = target.path.clone();
     if target.keeps_parents {
         let parent = path::parent(&format!("/{}", source.kept_path));
-        place = format!("{place}/{parent}/");
+        destination = format!("{destination}/{parent}/");
         if source.node.is_directory() {
-            place = format!("{}/{}/", target.path, source.kept_path);
+            destination = format!("{}/{}/", target.path, source.kept_path);
         }
     }
     if source.node.is_directory() {
-        let directory = copier.open_target(&place)?;
-        return copier.copy_content(&source.node, &directory, "", &path::clean(&place), 0);
+        let directory = copier.open_target(&destination)?;
+        return copier.copy_content(&source.node, &directory, "", &path::clean(&destination), 0);
     }
     let is_existing_directory = || {
-        let existing = target.tree.find(&place);
+        let existing = target.tree.find(&destination);
         existing.is_ok_and(|node| node.is_directory())
     };
     let source_name = path::base(&source.path);
-    let (directory, name) = if path::names_directory(&place) || is_existing_directory() {
-        (place.clone(), source_name.to_owned())
+    let (directory, name) = if path::names_directory(&destination) || is_existing_directory() {
+        (destination.clone(), source_name.to_owned())
     } else {
-        let resolved = target.tree.resolve(&place);
-        path::split(&resolved.map_err(|error| at("stat", &place, error))?)
+        let resolved = target.tree.resolve(&destination);
+        path::split(&resolved.map_err(|error| at("stat", &destination, error))?)
     };
     if target.exclude.excludes(source_name) {
         return Ok(());
@@ -89,8 +89,8 @@ pub(crate) fn copy(source: &CopySource, target: &Target<'_>) -> Result<(), Error
     let parent = copier.open_target(&directory)?;
     let full = path::join(&directory, &name);
     let name = CString::new(name).map_err(|_| Error::Failed("a name contains a NUL".into()))?;
-    let place = Place::new(parent.as_fd(), &name, &full)?;
-    copier.copy_node(&source.node, place, "", 0)
+    let destination = Destination::new(parent.as_fd(), &name, &full)?;
+    copier.copy_node(&source.node, destination, "", 0)
 }
 
 /// Copies a file or directory into the top of a tree. A directory keeps its own owner and mode, too.
@@ -112,8 +112,8 @@ pub(crate) fn duplicate(
         target: &target,
         links: HashMap::new(),
     };
-    let place = Place::new(tree.as_fd(), name, &target.path)?;
-    copier.copy_node(source, place, "", 0)
+    let destination = Destination::new(tree.as_fd(), name, &target.path)?;
+    copier.copy_node(source, destination, "", 0)
 }
 
 struct Copier<'a> {
@@ -124,13 +124,13 @@ struct Copier<'a> {
 
 /// Name of a new file.
 #[derive(Clone, Copy)]
-struct Place<'a> {
+struct Destination<'a> {
     child: Child<'a>,
     /// Path from the top of the target's tree, for errors and hard links.
     path: &'a str,
 }
 
-impl<'a> Place<'a> {
+impl<'a> Destination<'a> {
     fn new(parent: BorrowedFd<'a>, name: &'a CStr, path: &'a str) -> Result<Self, Error> {
         let child = Child::new(parent, name.to_bytes()).map_err(|error| at("open", path, error))?;
         Ok(Self { child, path })
@@ -187,8 +187,8 @@ impl Copier<'_> {
                 "/" => format!("/{text}"),
                 directory_path => format!("{directory_path}/{text}"),
             };
-            let place = Place::new(directory.as_fd(), &name, &full)?;
-            self.copy_node(&entry, place, &inner, depth)?;
+            let destination = Destination::new(directory.as_fd(), &name, &full)?;
+            self.copy_node(&entry, destination, &inner, depth)?;
         }
         Ok(())
     }
@@ -196,65 +196,70 @@ impl Copier<'_> {
     fn copy_node(
         &mut self,
         source: &Node,
-        place: Place<'_>,
+        destination: Destination<'_>,
         below: &str,
         depth: usize,
     ) -> Result<(), Error> {
         let kind = source.kind();
         if kind == FileType::Directory {
-            let (directory, is_new) = self.directory(place)?;
-            self.copy_content(source, &directory, below, place.path, depth + 1)?;
+            let (directory, is_new) = self.directory(destination)?;
+            self.copy_content(source, &directory, below, destination.path, depth + 1)?;
             // An excluded directory stays only if an exception has put something into it.
             if is_new
                 && self.target.exclude.excludes(below)
-                && place.child.remove_directory().is_ok()
+                && destination.child.remove_directory().is_ok()
             {
                 return Ok(());
             }
-            return self.finish(source, directory.as_fd(), place);
+            return self.finish(source, directory.as_fd(), destination);
         }
         if kind == FileType::Socket {
             return Ok(());
         }
-        clear(place)?;
-        if source.status.st_nlink > 1 && self.link(source, place)? {
+        clear(destination)?;
+        if source.status.st_nlink > 1 && self.link(source, destination)? {
             return Ok(());
         }
         match kind {
-            FileType::RegularFile => self.copy_file(source, place),
+            FileType::RegularFile => self.copy_file(source, destination),
             FileType::Symlink => {
-                let to = source.link_target().map_err(place.failed("readlink"))?;
+                let to = source
+                    .link_target()
+                    .map_err(destination.failed("readlink"))?;
                 let metadata = self.metadata(source);
-                place.check(place.child.create_symlink(to.as_bytes(), &metadata))
+                destination.check(destination.child.create_symlink(to.as_bytes(), &metadata))
             }
             kind => {
                 let (device, metadata) = (source.status.st_rdev, self.metadata(source));
-                place.check(place.child.create_special(kind, device, &metadata))
+                destination.check(destination.child.create_special(kind, device, &metadata))
             }
         }
     }
 
     /// Opens a directory of this name, which may exist already, also as a link to a directory.
     /// Returns true if it is new.
-    fn directory(&self, place: Place<'_>) -> Result<(OwnedFd, bool), Error> {
-        match place.child.open_or_create_directory() {
+    fn directory(&self, destination: Destination<'_>) -> Result<(OwnedFd, bool), Error> {
+        match destination.child.open_or_create_directory() {
             Err(Errno::NOTDIR | Errno::LOOP) => {
-                let linked = self.target.tree.find(place.path);
+                let linked = self.target.tree.find(destination.path);
                 let linked = linked.and_then(|node| Ok((node.directory()?, false)));
                 linked.map_err(|_| {
-                    Error::Failed(format!("cannot copy to non-directory: {}", place.path))
+                    Error::Failed(format!(
+                        "cannot copy to non-directory: {}",
+                        destination.path
+                    ))
                 })
             }
-            made => made.map_err(place.failed("mkdir")),
+            made => made.map_err(destination.failed("mkdir")),
         }
     }
 
     /// Creates a hard link if another name of the file was copied before.
-    fn link(&mut self, source: &Node, place: Place<'_>) -> Result<bool, Error> {
+    fn link(&mut self, source: &Node, destination: Destination<'_>) -> Result<bool, Error> {
         let key = (source.status.st_dev, source.status.st_ino);
         let Some(first) = self.links.get(&key) else {
             if self.links.len() < MAX_LINKS {
-                self.links.insert(key, place.path.to_owned());
+                self.links.insert(key, destination.path.to_owned());
             }
             return Ok(false);
         };
@@ -262,16 +267,24 @@ impl Copier<'_> {
         if self.target.tree.find_link(first).is_err() {
             return Ok(false);
         }
-        let linked = self.target.tree.hard_link(first.as_bytes(), &place.child);
-        linked.map_err(place.failed("link"))?;
+        let linked = self
+            .target
+            .tree
+            .hard_link(first.as_bytes(), &destination.child);
+        linked.map_err(destination.failed("link"))?;
         Ok(true)
     }
 
-    fn copy_file(&self, source: &Node, place: Place<'_>) -> Result<(), Error> {
-        let mut file = place.child.create_file().map_err(place.failed("open"))?;
-        let mut from = source.read().map_err(place.failed("open source of"))?;
-        io::copy(&mut from, &mut file).map_err(|error| at("write", place.path, error))?;
-        self.finish(source, file.as_fd(), place)
+    fn copy_file(&self, source: &Node, destination: Destination<'_>) -> Result<(), Error> {
+        let mut file = destination
+            .child
+            .create_file()
+            .map_err(destination.failed("open"))?;
+        let mut from = source
+            .read()
+            .map_err(destination.failed("open source of"))?;
+        io::copy(&mut from, &mut file).map_err(|error| at("write", destination.path, error))?;
+        self.finish(source, file.as_fd(), destination)
     }
 
     /// Returns owner, mode and time of a copy.
@@ -294,23 +307,28 @@ impl Copier<'_> {
     }
 
     /// Sets owner, extended attributes, mode and time of an open file or directory.
-    fn finish(&self, source: &Node, file: BorrowedFd<'_>, place: Place<'_>) -> Result<(), Error> {
+    fn finish(
+        &self,
+        source: &Node,
+        file: BorrowedFd<'_>,
+        destination: Destination<'_>,
+    ) -> Result<(), Error> {
         let attributes = wsw_archive::kept_attributes(&source.fd);
-        let attributes = attributes.map_err(|error| at("lgetxattr", place.path, error))?;
+        let attributes = attributes.map_err(|error| at("lgetxattr", destination.path, error))?;
         let metadata = self.metadata(source).with_attributes(attributes);
-        place.check(metadata.apply(file))
+        destination.check(metadata.apply(file))
     }
 }
 
 /// Removes a file of this name. A directory is not replaced by a file.
-fn clear(place: Place<'_>) -> Result<(), Error> {
-    match place.child.remove_file() {
+fn clear(destination: Destination<'_>) -> Result<(), Error> {
+    match destination.child.remove_file() {
         Ok(()) | Err(Errno::NOENT) => Ok(()),
         Err(Errno::ISDIR | Errno::PERM) => Err(Error::Failed(format!(
             "cannot copy a file over the directory {}",
-            place.path
+            destination.path
         ))),
-        Err(error) => Err(at("remove", place.path, error)),
+        Err(error) => Err(at("remove", destination.path, error)),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Empty files and directories that a container runtime has created as places for mounts.
+//! Empty files and directories that a container runtime has created as mount points.
 //!
 //! Invariant: no link is followed: the process could have put one in their way.
 

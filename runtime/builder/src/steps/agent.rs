@@ -1,6 +1,6 @@
 //! `RUN --mount=type=ssh`: a socket in the container that leads to the SSH agent of the build's client.
 //!
-//! Owns: the socket and its connections; both end with [`AgentSocket`].
+//! Owns: the socket and its connections; both close with [`AgentSocket`].
 //! Never: reads what is sent.
 
 use crate::{Client, Error, files};

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Invariants: the same instructions on the same files give the same image, times included, as long
-//! as the cache has them; a build whose client has gone ends.
+//! as the cache has them; a build whose client has gone stops.
 //! Never: mounts or runs anything itself: the [`Host`] does.
 
 mod agent;
@@ -366,7 +366,7 @@ impl Session {
         !options.no_cache && !options.no_cache_stages.iter().any(is_excluded)
     }
 
-    /// Ends a step that changed the configuration alone.
+    /// Finishes a step that changed the configuration alone.
     async fn settle(&self, state: &mut State, key: String, text: &str) -> Result<bool, Error> {
         let known = match self.uses_cache() {
             true => self.uses.find(&key).await,
@@ -390,7 +390,7 @@ impl Session {
         Some((timestamp(created), layers?))
     }
 
-    /// Ends a step that may have written files. `place` is the key under which its layers are kept.
+    /// Finishes a step that may have written files. `place` is the key under which its layers are kept.
     async fn settle_files(
         &self,
         state: &mut State,

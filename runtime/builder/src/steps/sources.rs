@@ -1,4 +1,4 @@
-//! Places that files are copied from: contexts, stages, images, heredocs, URLs.
+//! Sources that files are copied from: contexts, stages, images, heredocs, URLs.
 
 use super::repository::Commit;
 use super::{Session, State, blocking};

@@ -27,7 +27,7 @@ fn lost(error: &hyper::Error) -> Status {
 
 impl Channel {
     /// Starts HTTP/2 on a connection. Calls proceed only while the returned future is polled; it
-    /// ends with the connection.
+    /// closes with the connection.
     pub async fn open<T>(io: T) -> Result<(Self, impl Future<Output = ()> + Send), Status>
     where
         T: AsyncRead + AsyncWrite + Send + Unpin + 'static,
@@ -37,7 +37,7 @@ impl Channel {
             .map_err(|error| lost(&error))?;
         let running = async move {
             if let Err(error) = connection.await {
-                tracing::debug!(%error, "session of a build ended");
+                tracing::debug!(%error, "session of a build closed");
             }
         };
         Ok((Self(sender), running))
@@ -47,9 +47,9 @@ impl Channel {
     pub async fn call<A: Message + Default>(
         &self,
         method: &'static str,
-        question: &impl Message,
+        query: &impl Message,
     ) -> Result<A, Status> {
-        let body = Full::new(encode(question)).boxed_unsync();
+        let body = Full::new(encode(query)).boxed_unsync();
         let mut answers = self.send(method, HeaderMap::new(), body).await?;
         let answer = answers.next().await?;
         answer.ok_or_else(|| Status::new(Code::INTERNAL, format!("{method} gave no answer")))

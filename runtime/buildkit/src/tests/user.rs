@@ -197,12 +197,12 @@ impl User {
         &self,
         build: &str,
         method: &'static str,
-        question: &impl Message,
+        query: &impl Message,
     ) -> Result<A, Status> {
         let mut headers = HeaderMap::new();
         let build = HeaderValue::from_str(build).unwrap();
         headers.insert("buildkit-controlapi-buildid", build);
-        let frames = stream::iter([encode(question)]);
+        let frames = stream::iter([encode(query)]);
         let mut answers = self.channel.stream(method, headers, frames).await?;
         Ok(answers.next().await?.unwrap_or_default())
     }

@@ -49,7 +49,7 @@ pub async fn fetch(
 ) -> Result<TransferSummary, Status> {
     let metadata = metadata(selection)?;
     let (packets, mut received) = mpsc::channel::<Packet>(QUEUE);
-    // One place for each request and one for the last packet, so that sending never waits.
+    // One slot for each request and one for the last packet, so that sending never waits.
     let (replies, sent) = mpsc::channel(WINDOW + 1);
     let (parent, limits) = (parent.clone(), selection.limits);
     let writer = tokio::task::spawn_blocking(move || -> Result<TransferSummary, String> {
@@ -79,7 +79,7 @@ pub async fn fetch(
     written.or_else(|error| read.and(Err(Status::failed(error))))
 }
 
-/// Passes packets on until the client has sent all or the writer has ended.
+/// Passes packets on until the client has sent all or the writer has finished.
 async fn read(
     channel: &Channel,
     metadata: HeaderMap,

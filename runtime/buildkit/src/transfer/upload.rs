@@ -46,7 +46,7 @@ pub async fn unpack(
     written.map(|()| bytes).map_err(Status::failed)
 }
 
-/// Passes the archive on until the client has sent all or the writer has ended.
+/// Passes the archive on until the client has sent all or the writer has finished.
 async fn read(
     channel: &Channel,
     metadata: HeaderMap,

@@ -1,4 +1,4 @@
-//! Limits of a task on memory and processor time, in the form of a container's bundle.
+//! Limits of a task on memory and CPU time, in the form of a container's bundle.
 
 use super::Error;
 use crate::cpu::{CpuLimit, DEFAULT_PERIOD};

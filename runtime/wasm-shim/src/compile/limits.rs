@@ -1,7 +1,7 @@
-//! Sandbox of the compiler process: denies files and sockets, and limits memory and processor time.
+//! Sandbox of the compiler process: denies files and sockets, and limits memory and CPU time.
 //!
 //! Owns: the compiler's limits; `sandbox` has the parts shared with the shim.
-//! Invariant: a process that ends early (out of memory, out of time, a crash of the compiler) still
+//! Invariant: a process that exits early (out of memory, out of time, a crash of the compiler) still
 //! writes a report as the last line of stderr.
 
 #![allow(unsafe_code)]
@@ -11,7 +11,7 @@ use rustix::process::{Resource, Rlimit};
 use std::{io, sync::OnceLock};
 use wsw_api::shim::CompileReport;
 
-/// Limit on processor time in seconds, for all threads together: a guest of 40 MB takes about 20.
+/// Limit on CPU time in seconds, for all threads together: a guest of 40 MB takes about 20.
 const MAX_CPU_SECONDS: u64 = 300;
 
 /// Confines the process until it exits. `memory` is the limit on its data in bytes.

@@ -1,6 +1,6 @@
 //! Compiler process: reads a module from stdin, writes the artefact to stdout and a
 //! [`CompileReport`] as the last line of stderr. With `--describe` it only reads the module, which
-//! also works in a program without the compiler.
+//! also works in a binary without the compiler.
 //!
 //! Owns: the checks of the arguments, and the order of the steps.
 //! Invariants: an artefact is written only after the shim's own linker has accepted the module. The

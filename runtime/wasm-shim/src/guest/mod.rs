@@ -28,7 +28,7 @@ use wsw_api::{log::Stream, shim};
 
 /// Resources (streams, headers, bodies, …) that the host holds for one instance: six for each
 /// socket that a task may have. A guest that reaches the limit leaks them or attacks the host, and
-/// is ended.
+/// is stopped.
 pub const MAX_RESOURCES: usize = 4_096;
 /// Largest result of one `wasi:random` call, which the host allocates.
 const MAX_RANDOM: u64 = 1 << 20;
@@ -48,7 +48,7 @@ const SMALL_PIECE: usize = 4 << 10;
 /// task's memory: the number of concurrent requests and of sockets limits them.
 const STREAM_PIECE: usize = 16 << 10;
 /// Running calls, streams and futures of WASI 0.3 that the host holds for one instance. A guest that
-/// reaches the limit is ended.
+/// reaches the limit is stopped.
 const MAX_CALLS: usize = 16_384;
 /// Total size of the names and values in a set of headers that a guest creates; the same limit
 /// applies to clients.

@@ -41,7 +41,7 @@ const NEW: &str = "new";
 /// File that is written whenever a full store is counted.
 const COUNTED: &str = "counted";
 /// Shortest time between two counts of a full store, each of which locks it for a third of a second.
-const RECOUNT: Duration = Duration::from_secs(600);
+const RECOUNT_INTERVAL: Duration = Duration::from_secs(600);
 /// Size of the file with the totals: more than two numbers need.
 const MAX_TOTALS: u64 = 64;
 
@@ -341,11 +341,16 @@ impl Bucket {
         Ok(totals)
     }
 
-    /// Returns true at most once in [`RECOUNT`], for all processes that use the store.
+    /// Returns true at most once in [`RECOUNT_INTERVAL`], for all processes that use the store.
     fn may_recount(&self) -> io::Result<bool> {
         let mut file = Directory::open(&self.store)?.write(COUNTED)?;
         let data = file.metadata()?;
-        if data.len() > 0 && data.modified()?.elapsed().is_ok_and(|age| age < RECOUNT) {
+        if data.len() > 0
+            && data
+                .modified()?
+                .elapsed()
+                .is_ok_and(|age| age < RECOUNT_INTERVAL)
+        {
             return Ok(false);
         }
         file.write_all(b"\n")?;

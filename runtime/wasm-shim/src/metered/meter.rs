@@ -1,6 +1,6 @@
-//! Single polls of a guest: interrupts them, and measures and limits their processor time.
+//! Single polls of a guest: interrupts them, and measures and limits their CPU time.
 //!
-//! Invariant: the processor time of each poll is charged to the task, also when the guest panics.
+//! Invariant: the CPU time of each poll is charged to the task, also when the guest panics.
 
 use crate::{
     background::thread_time,
@@ -19,7 +19,7 @@ use wasmtime::{Store, UpdateDeadline};
 
 /// Time that each poll may compute before an epoch ends it. An instance that has waited for its next
 /// request finds its epoch over at once, and would wait for a whole round of the queue.
-const MIN_SLICE: Duration = Duration::from_micros(200);
+const MIN_SLICE_PERIOD: Duration = Duration::from_micros(200);
 
 thread_local! {
     /// Beginning of the current poll on this thread.
@@ -38,7 +38,10 @@ pub fn is_interrupted() -> bool {
 pub fn interrupt_by_epochs<T: 'static>(store: &mut Store<T>) {
     store.set_epoch_deadline(1);
     store.epoch_deadline_callback(|_| {
-        if BEGUN.get().is_some_and(|at| at.elapsed() < MIN_SLICE) {
+        if BEGUN
+            .get()
+            .is_some_and(|at| at.elapsed() < MIN_SLICE_PERIOD)
+        {
             return Ok(UpdateDeadline::Continue(1));
         }
         INTERRUPTED.set(true);

@@ -10,7 +10,6 @@
 //! for the next one, because a daemon that is restarted comes back.
 //! Never: opens a channel; the daemon does, when a task starts.
 
-use super::lock;
 use parking_lot::Mutex;
 use std::{
     collections::BTreeMap,
@@ -31,10 +30,10 @@ use wsw_shim_common::seqpacket::Seqpacket;
 /// Requests of one shim without an answer; further ones are refused. The daemon runs as many.
 const MAX_PENDING: usize = 512;
 /// Time for the daemon to open a channel: longer than its restart, and short enough for clients that
-/// look up names of the Internet meanwhile.
-const CHANNEL_LIMIT: Duration = Duration::from_secs(2);
+/// look up public DNS names meanwhile.
+const CHANNEL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time limit of an answer. The daemon may ask several nodes to take a connection.
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Channel to a daemon that answers requests.
 pub type Channel = Arc<Seqpacket>;
@@ -60,7 +59,7 @@ impl Daemon {
 
     /// Passes an answer to its caller, which may have given up.
     pub fn answer(&self, seq: u64, result: GuestResult) {
-        let waiting = lock(&self.pending).remove(&seq);
+        let waiting = self.pending.lock().remove(&seq);
         waiting.map(|waiting| waiting.send(result));
     }
 
@@ -72,14 +71,14 @@ impl Daemon {
         call: GuestCall,
         connection: Option<BorrowedFd<'_>>,
     ) -> Option<GuestResult> {
-        let channel = tokio::time::timeout(CHANNEL_LIMIT, self.channel())
+        let channel = tokio::time::timeout(CHANNEL_TIMEOUT, self.channel())
             .await
             .ok()??;
         let seq = self.next.fetch_add(1, Ordering::Relaxed);
         let message = rmp_serde::to_vec_named(&GuestRequest { seq, task, call }).ok()?;
         let (answer, answered) = oneshot::channel();
         {
-            let mut pending = lock(&self.pending);
+            let mut pending = self.pending.lock();
             if pending.len() >= MAX_PENDING {
                 return Some(GuestResult::Busy);
             }
@@ -90,7 +89,7 @@ impl Daemon {
             channel.send(&message, connection.as_slice()).await.ok()?;
             answered.await.ok()
         };
-        tokio::time::timeout(ANSWER_LIMIT, asking).await.ok()?
+        tokio::time::timeout(ANSWER_TIMEOUT, asking).await.ok()?
     }
 
     /// Waits for an open channel.
@@ -101,7 +100,7 @@ impl Daemon {
     }
 }
 
-/// Channel in use; dropped when it has ended.
+/// Channel in use; dropped when it has closed.
 pub struct AttachedChannel {
     daemon: Arc<Daemon>,
     channel: Channel,
@@ -123,6 +122,6 @@ struct PendingEntry<'a> {
 
 impl Drop for PendingEntry<'_> {
     fn drop(&mut self) {
-        lock(&self.daemon.pending).remove(&self.seq);
+        self.daemon.pending.lock().remove(&self.seq);
     }
 }

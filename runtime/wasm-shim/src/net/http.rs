@@ -32,9 +32,11 @@ use tokio::{
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody};
 
 /// Timeouts: the default, and the largest that a guest may set.
-const CONNECT: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(60));
-const FIRST_BYTE: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(600));
-const BETWEEN_BYTES: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(600));
+const CONNECT_TIMEOUT: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(60));
+const FIRST_BYTE_TIMEOUT: (Duration, Duration) =
+    (Duration::from_secs(60), Duration::from_secs(600));
+const BETWEEN_BYTES_TIMEOUT: (Duration, Duration) =
+    (Duration::from_secs(60), Duration::from_secs(600));
 /// Buffer size for a response's head and body.
 const MAX_BUFFER: usize = 64 << 10;
 
@@ -56,11 +58,11 @@ pub async fn send(
     let permit = net.socket().ok_or(Error::ConnectionLimitReached)?;
     let opening = open(&net, request);
     let (sending, mut driver) =
-        tokio::time::timeout(limit(options.connect_timeout, CONNECT), opening)
+        tokio::time::timeout(limit(options.connect_timeout, CONNECT_TIMEOUT), opening)
             .await
             .map_err(|_| Error::ConnectionTimeout)??;
     let mut sending = std::pin::pin!(tokio::time::timeout(
-        limit(options.first_byte_timeout, FIRST_BYTE),
+        limit(options.first_byte_timeout, FIRST_BYTE_TIMEOUT),
         sending
     ));
     let mut over = None;
@@ -75,7 +77,7 @@ pub async fn send(
     let answer = answer
         .map_err(|_| Error::HttpResponseTimeout)?
         .map_err(Error::from)?;
-    let between = limit(options.between_bytes_timeout, BETWEEN_BYTES);
+    let between = limit(options.between_bytes_timeout, BETWEEN_BYTES_TIMEOUT);
     let body = |incoming| {
         TimedBody {
             incoming,

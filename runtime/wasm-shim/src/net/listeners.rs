@@ -5,7 +5,7 @@
 //! task with the fewest connections is chosen, round-robin among equals; a connection counts from
 //! the moment of the choice.
 
-use super::{TaskNet, lock};
+use super::TaskNet;
 use parking_lot::Mutex;
 use std::{
     collections::BTreeMap,
@@ -61,7 +61,7 @@ impl Entry {
 
 impl Drop for Entry {
     fn drop(&mut self) {
-        let mut ports = lock(&self.listeners.0);
+        let mut ports = self.listeners.0.lock();
         let Some(port) = ports.get_mut(&self.key) else {
             return;
         };
@@ -96,7 +96,8 @@ impl Drop for AssignedConnection {
 impl Listeners {
     pub fn add(self: &Arc<Self>, key: Key, address: SocketAddr, net: Arc<TaskNet>) -> Entry {
         let listening = Arc::new(ListeningSocket { address, net });
-        lock(&self.0)
+        self.0
+            .lock()
             .entry(key)
             .or_default()
             .all
@@ -110,7 +111,7 @@ impl Listeners {
 
     /// Chooses the next socket for a connection. Those in `tried` did not accept.
     pub fn pick(&self, receiver: Receiver, tried: &[SocketAddr]) -> Option<AssignedConnection> {
-        let mut ports = lock(&self.0);
+        let mut ports = self.0.lock();
         let port = ports.get_mut(&receiver.key)?;
         let next = port.next.checked_rem(port.all.len())?;
         port.next = next + 1;

@@ -5,7 +5,6 @@
 //! `ip_nonlocal_bind` permits binding foreign addresses, the check uses the route instead: a local
 //! address is its own source address.
 
-use super::lock;
 use parking_lot::Mutex;
 use std::{
     collections::BTreeMap,
@@ -15,7 +14,7 @@ use std::{
 
 /// Size and lifetime of the cache: a guest that sends many datagrams uses few addresses.
 const MAX_CACHED: usize = 1_024;
-const CACHE_TIME: Duration = Duration::from_secs(5);
+const CACHE_TTL: Duration = Duration::from_secs(5);
 /// Documentation addresses (RFC 5737, RFC 3849), which no machine has.
 const FOREIGN: [IpAddr; 2] = [
     IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)),
@@ -39,8 +38,8 @@ impl LocalAddresses {
 
     pub fn is_local(&self, address: IpAddr) -> bool {
         let (address, now) = (address.to_canonical(), Instant::now());
-        if let Some((at, own)) = lock(&self.cache).get(&address)
-            && now.duration_since(*at) < CACHE_TIME
+        if let Some((at, own)) = self.cache.lock().get(&address)
+            && now.duration_since(*at) < CACHE_TTL
         {
             return *own;
         }
@@ -49,7 +48,7 @@ impl LocalAddresses {
         } else {
             binds(address)
         };
-        let mut cache = lock(&self.cache);
+        let mut cache = self.cache.lock();
         if cache.len() >= MAX_CACHED {
             cache.clear();
         }

@@ -4,7 +4,7 @@
 //! Invariants: a port can be reached only while the guest holds its socket, so never after another
 //! process has taken it. Other tasks and processes of the node are not accepted.
 
-use super::{TaskNet, canonical, lock, sockets::reached_at};
+use super::{TaskNet, canonical, sockets::reached_at};
 use std::{
     collections::{BTreeMap, VecDeque},
     net::SocketAddr,
@@ -31,13 +31,13 @@ pub(super) struct OwnPort {
 
 impl Drop for OwnPort {
     fn drop(&mut self) {
-        lock(&self.net.loopback).ports.remove(&self.real);
+        self.net.loopback.lock().ports.remove(&self.real);
     }
 }
 
 impl TaskNet {
     pub(super) fn add_own_port(self: &Arc<Self>, port: u16, real: SocketAddr) -> OwnPort {
-        lock(&self.loopback).ports.insert(real, port);
+        self.loopback.lock().ports.insert(real, port);
         OwnPort {
             net: self.clone(),
             real,
@@ -45,7 +45,7 @@ impl TaskNet {
     }
 
     pub(super) fn is_own_port(&self, real: SocketAddr) -> bool {
-        lock(&self.loopback).ports.contains_key(&real)
+        self.loopback.lock().ports.contains_key(&real)
     }
 
     /// Returns the real address of the task's own socket that `target` means. An address that the task
@@ -57,21 +57,21 @@ impl TaskNet {
         if !target.ip().is_loopback() || self.is_allowed(target) {
             return None;
         }
-        lock(&self.loopback).ports.iter().find_map(|(real, port)| {
+        self.loopback.lock().ports.iter().find_map(|(real, port)| {
             (*port == target.port() && real.is_ipv4() == target.is_ipv4()).then_some(*real)
         })
     }
 
     /// Admits one connection from a socket of the task.
     pub fn expect_own(&self, client: SocketAddr) {
-        let pending = &mut lock(&self.loopback).pending;
+        let pending = &mut self.loopback.lock().pending;
         pending.truncate(MAX_PENDING - 1);
         pending.push_front(canonical(reached_at(client)));
     }
 
     /// Returns true, once, for a connection that [`Self::expect_own`] has admitted.
     pub(super) fn accept_own(&self, client: SocketAddr) -> bool {
-        let pending = &mut lock(&self.loopback).pending;
+        let pending = &mut self.loopback.lock().pending;
         let place = pending.iter().position(|own| *own == canonical(client));
         place.and_then(|place| pending.remove(place)).is_some()
     }

@@ -4,9 +4,9 @@
 //! guest ── wasi:sockets ──► sockets (binds rewritten) ──► wasmtime-wasi ──► check ──► kernel
 //!      ── ip-name-lookup ─► lookup ──► resolver (threads) ──► names: addresses by name
 //!      ── wasi:http out ──► http (own client, TLS) ──► same check, same names
-//!      ── to an overlay network ──► connect, http ──► overlay ──► daemon (names, connections)
+//!      ── to an overlay network ──► connect, http ──► overlay ──► daemon (DNS, connections)
 //!      ── to itself ──► connect ──► loopback: its own listening sockets
-//! client ── daemon ── hand-off ──► relay ──► the task's real port on loopback       (listeners: listening tasks)
+//! client ── daemon ── handover ──► relay ──► the task's real port on loopback       (listeners: listening tasks)
 //! ```
 //! Owns: [`TaskNet`], the permissions of one task. The functions that guests call are in
 //! `guest::sockets`.
@@ -38,7 +38,7 @@ use crate::{
     stdio::Sink,
 };
 use names::Names;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -60,14 +60,14 @@ use wsw_api::{
 
 /// Running and queued look-ups of one task.
 const MAX_LOOKUPS: usize = 16;
-/// Refused targets logged per task within [`NOTE_AGAIN`]; further ones are not logged.
+/// Refused targets logged per task within [`REFUSAL_LOG_INTERVAL`]; further ones are not logged.
 const MAX_NOTES: usize = 64;
 /// Interval after which the same refused target is logged again.
-const NOTE_AGAIN: Duration = Duration::from_secs(600);
+const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(600);
 /// Datagram flows per task: the number that the ingress keeps on a node.
 const MAX_FLOWS: usize = 4_096;
 /// Lifetime of an idle flow. The ingress drops a flow after 60 s; this one is longer.
-const FLOW_IDLE: Duration = Duration::from_secs(120);
+const FLOW_IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Resources shared by the tasks of a shim.
 pub struct Shared {
@@ -207,7 +207,7 @@ impl TaskNet {
         }
         let _one = self.lookups.try_acquire().map_err(|_| LookupError::Busy)?;
         let addresses = self.shared.resolver.resolve(name).await?;
-        lock(&self.names).remember(name, &addresses, Instant::now());
+        self.names.lock().remember(name, &addresses, Instant::now());
         Ok(addresses)
     }
 
@@ -222,7 +222,7 @@ impl TaskNet {
 
     fn is_allowed(&self, target: SocketAddr) -> bool {
         let (address, port) = (target.ip(), target.port());
-        let names = lock(&self.names).of(address, Instant::now());
+        let names = self.names.lock().of(address, Instant::now());
         let is_allowed_by_list = |own| {
             let outbound = &self.spec.outbound;
             outbound.allows(None, address, port, own)
@@ -243,7 +243,7 @@ impl TaskNet {
             SocketAddrUse::TcpBind | SocketAddrUse::UdpBind => address.port() == 0,
             SocketAddrUse::TcpListen => address.ip().is_loopback(),
             SocketAddrUse::TcpAccept => {
-                lock(&self.relays).contains(&canonical(address)) || self.accept_own(address)
+                self.relays.lock().contains(&canonical(address)) || self.accept_own(address)
             }
             SocketAddrUse::TcpConnect => {
                 self.is_dial(address) || self.is_own_port(address) || self.may_reach(address)
@@ -276,9 +276,9 @@ impl TaskNet {
 
     /// Registers a flow of datagrams from `address`.
     pub fn add_flow(&self, address: SocketAddr) {
-        let (mut flows, now) = (lock(&self.flows), Instant::now());
+        let (mut flows, now) = (self.flows.lock(), Instant::now());
         if flows.len() >= MAX_FLOWS {
-            flows.retain(|_, used| now.duration_since(*used) < FLOW_IDLE);
+            flows.retain(|_, used| now.duration_since(*used) < FLOW_IDLE_TIMEOUT);
         }
         if flows.len() >= MAX_FLOWS
             && let Some(oldest) = flows
@@ -292,9 +292,9 @@ impl TaskNet {
     }
 
     fn is_flow(&self, address: SocketAddr) -> bool {
-        let (mut flows, now) = (lock(&self.flows), Instant::now());
+        let (mut flows, now) = (self.flows.lock(), Instant::now());
         match flows.get_mut(&canonical(address)) {
-            Some(used) if now.duration_since(*used) < FLOW_IDLE => {
+            Some(used) if now.duration_since(*used) < FLOW_IDLE_TIMEOUT => {
                 *used = now;
                 true
             }
@@ -341,15 +341,15 @@ impl TaskNet {
     /// Writes a line about a refusal to the task's log, unless there was one about the same subject
     /// a short time ago.
     pub fn note(&self, about: &str, text: impl FnOnce() -> String) {
-        let (mut notes, now) = (lock(&self.notes), Instant::now());
+        let (mut notes, now) = (self.notes.lock(), Instant::now());
         if notes
             .get(about)
-            .is_some_and(|logged| now.duration_since(*logged) < NOTE_AGAIN)
+            .is_some_and(|logged| now.duration_since(*logged) < REFUSAL_LOG_INTERVAL)
         {
             return;
         }
         if notes.len() >= MAX_NOTES {
-            notes.retain(|_, logged| now.duration_since(*logged) < NOTE_AGAIN);
+            notes.retain(|_, logged| now.duration_since(*logged) < REFUSAL_LOG_INTERVAL);
         }
         if notes.len() < MAX_NOTES {
             notes.insert(about.to_owned(), now);
@@ -357,10 +357,6 @@ impl TaskNet {
             self.sink.note(&text());
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }
 
 fn canonical(address: SocketAddr) -> SocketAddr {

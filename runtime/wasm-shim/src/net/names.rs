@@ -1,9 +1,9 @@
-//! Addresses that a task's look-ups returned, by name. Rules for names apply to later connections
+//! Addresses that a task's DNS queries returned, by name. Rules for names apply to later connections
 //! to these addresses.
 //!
 //! Owns: the records of one task.
 //! Invariants: a record comes only from the shim's own look-up of an allowed name. The number is
-//! limited, the oldest is removed first, and records older than [`KEEP`] are ignored.
+//! limited, the oldest is removed first, and records older than [`RECORD_TTL`] are ignored.
 
 use std::{
     collections::VecDeque,
@@ -15,7 +15,7 @@ use std::{
 const MAX_PAIRS: usize = 1_024;
 /// Lifetime of a record: longer than clients keep an address without a new look-up, short enough
 /// that an address does not stay allowed after its owner has released it.
-const KEEP: Duration = Duration::from_secs(3_600);
+const RECORD_TTL: Duration = Duration::from_secs(3_600);
 
 struct Pair {
     name: String,
@@ -45,7 +45,8 @@ impl Names {
     /// Returns the names that were resolved to this address.
     pub fn of(&self, address: IpAddr, now: Instant) -> Vec<String> {
         let address = address.to_canonical();
-        let fresh = |pair: &&Pair| pair.address == address && now.duration_since(pair.at) < KEEP;
+        let fresh =
+            |pair: &&Pair| pair.address == address && now.duration_since(pair.at) < RECORD_TTL;
         self.0
             .iter()
             .filter(fresh)
@@ -69,7 +70,7 @@ mod tests {
             names.of("::ffff:0.0.0.2".parse().unwrap(), start),
             ["a.example"]
         );
-        let later = start + KEEP;
+        let later = start + RECORD_TTL;
         assert!(names.of(ip(1), later).is_empty());
         names.remember("a.example", &[ip(1)], later);
         assert_eq!(names.of(ip(1), later), ["a.example"]);

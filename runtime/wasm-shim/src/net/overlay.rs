@@ -1,4 +1,4 @@
-//! A task's part in its overlay networks: names, and connections that it opens.
+//! A task's part in its overlay networks: DNS, and connections that it opens.
 //!
 //! ```text
 //! client's socket (guest or wasi:http) ──► loopback listener for one connection ──► daemon, with the target's address
@@ -9,7 +9,7 @@
 //! Never: decides whether the target can be reached; the daemon's table of networks does. The
 //! task's list of permitted addresses does not matter here.
 
-use super::{LookupError, TaskNet, canonical, lock};
+use super::{LookupError, TaskNet, canonical};
 use crate::quota::Permit;
 use std::{
     io,
@@ -22,7 +22,7 @@ use tokio::net::{TcpListener, TcpStream};
 use wsw_api::shim::{GuestCall, GuestResult};
 
 /// Time for a connection over loopback, which is made at once.
-const ACCEPT_LIMIT: Duration = Duration::from_secs(2);
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl TaskNet {
     /// Returns true for the addresses of the task's networks.
@@ -68,7 +68,7 @@ impl TaskNet {
 
     /// Returns true for the listener of a connection that this task is opening.
     pub(super) fn is_dial(&self, address: SocketAddr) -> bool {
-        lock(&self.dials).contains(&canonical(address))
+        self.dials.lock().contains(&canonical(address))
     }
 
     /// Refuses datagrams to the task's networks; the reason is logged.
@@ -114,7 +114,7 @@ impl Dial {
         };
         let listener = TcpListener::bind((loopback, 0)).await?;
         let address = listener.local_addr()?;
-        lock(&net.dials).insert(address);
+        net.dials.lock().insert(address);
         Ok(Self {
             target,
             address,
@@ -127,7 +127,7 @@ impl Dial {
     /// Passes the accepted end of the connection from `client` to the daemon. Returns once the target
     /// has it.
     pub async fn deliver(self, client: SocketAddr) -> io::Result<()> {
-        let accepted = tokio::time::timeout(ACCEPT_LIMIT, self.accept(client)).await??;
+        let accepted = tokio::time::timeout(ACCEPT_TIMEOUT, self.accept(client)).await??;
         let task = self.net.task.ok_or(io::ErrorKind::ConnectionRefused)?;
         let call = GuestCall::Connect {
             port: client.port(),
@@ -154,6 +154,6 @@ impl Dial {
 
 impl Drop for Dial {
     fn drop(&mut self) {
-        lock(&self.net.dials).remove(&self.address);
+        self.net.dials.lock().remove(&self.address);
     }
 }

@@ -8,7 +8,7 @@
 use super::{
     canonical,
     listeners::{AssignedConnection, Listeners, Receiver},
-    lock, proxy,
+    proxy,
     transport::Transport,
     wrong,
 };
@@ -28,9 +28,9 @@ use tokio::{
 /// Buffered bytes per direction.
 const BUFFER: usize = 16 << 10;
 /// Time for the task to accept. Loopback connects at once unless the task's backlog is full.
-const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Relays until both directions have ended.
+/// Relays until both directions have closed.
 pub async fn tcp(
     transport: Transport,
     client: SocketAddr,
@@ -106,7 +106,7 @@ struct RelayAddress {
 
 impl Drop for RelayAddress {
     fn drop(&mut self) {
-        lock(&self.assigned.0.net.relays).remove(&self.local);
+        self.assigned.0.net.relays.lock().remove(&self.local);
     }
 }
 
@@ -139,9 +139,9 @@ async fn connect_to(assigned: AssignedConnection) -> io::Result<(TcpStream, Rela
     // addresses.
     socket.bind(SocketAddr::new(address.ip(), 0))?;
     let local = socket.local_addr()?;
-    lock(&assigned.0.net.relays).insert(local);
+    assigned.0.net.relays.lock().insert(local);
     let connected = RelayAddress { assigned, local };
-    let stream = tokio::time::timeout(CONNECT_LIMIT, socket.connect(address))
+    let stream = tokio::time::timeout(CONNECT_TIMEOUT, socket.connect(address))
         .await
         .map_err(|_| io::ErrorKind::TimedOut)??;
     stream.set_nodelay(true)?;

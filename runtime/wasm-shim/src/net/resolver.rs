@@ -1,12 +1,12 @@
-//! Resolves names with the system's resolver, on threads of its own, with limits and a short cache.
+//! Resolves DNS names with the system's resolver, on threads of its own, with limits and a short cache.
 //!
 //! Owns: the number of running look-ups. The system's `getaddrinfo` is used so that `/etc/hosts`,
 //! search domains and changes of `resolv.conf` apply as everywhere else on the node.
 //! Invariants: a look-up that hangs occupies one of [`MAX_RUNNING`] threads and nothing else. A
-//! guest waits at most [`LIMIT`].
+//! guest waits at most [`DNS_TIMEOUT`].
 //! Never: decides whether a name may be looked up.
 
-use super::{LookupError, lock};
+use super::LookupError;
 use parking_lot::Mutex;
 use std::{
     collections::BTreeMap,
@@ -16,12 +16,12 @@ use std::{
 };
 use tokio::sync::{Semaphore, oneshot};
 
-/// Look-ups that run at once in one shim. Each occupies a thread until the name server answers.
+/// Look-ups that run at once in one shim. Each occupies a thread until the DNS server answers.
 const MAX_RUNNING: usize = 8;
-/// Time limit of a look-up, including its time in the queue. Name servers have 10 s by default.
-const LIMIT: Duration = Duration::from_secs(10);
+/// Time limit of a look-up, including its time in the queue. DNS servers have 10 s by default.
+const DNS_TIMEOUT: Duration = Duration::from_secs(10);
 /// Lifetime of a cached result, so that frequent requests do not cause as many look-ups.
-const CACHE_TIME: Duration = Duration::from_secs(5);
+const CACHE_TTL: Duration = Duration::from_secs(5);
 const MAX_CACHED: usize = 1_024;
 /// Largest number of addresses used per name.
 const MAX_ADDRESSES: usize = 32;
@@ -69,15 +69,15 @@ impl Resolver {
     }
 
     pub async fn resolve(&self, name: &str) -> LookupResult {
-        if let Some((at, found)) = lock(&self.cache).get(name)
-            && at.elapsed() < CACHE_TIME
+        if let Some((at, found)) = self.cache.lock().get(name)
+            && at.elapsed() < CACHE_TTL
         {
             return Ok(found.clone());
         }
-        let found = tokio::time::timeout(LIMIT, self.look_up(name))
+        let found = tokio::time::timeout(DNS_TIMEOUT, self.look_up(name))
             .await
             .map_err(|_| LookupError::Late)??;
-        let mut cache = lock(&self.cache);
+        let mut cache = self.cache.lock();
         if cache.len() >= MAX_CACHED {
             cache.clear();
         }

@@ -10,7 +10,7 @@
 //! Invariant: a listening socket is registered as long as it exists, and listens on loopback only.
 
 use super::{
-    TaskNet, listeners, lock,
+    TaskNet, listeners,
     loopback::OwnPort,
     overlay::{Dial, OutgoingConnection},
 };
@@ -74,7 +74,7 @@ impl AcceptedSockets {
         }
         let permit = net.socket();
         let is_reserved = permit.is_some();
-        lock(&self.permits).extend(permit);
+        self.permits.lock().extend(permit);
         is_reserved
     }
 }
@@ -91,7 +91,7 @@ impl Sockets {
 
     /// Releases a permit that the check of a client's address has reserved.
     pub fn release_accepted(&self) {
-        lock(&self.accepted.permits).pop();
+        self.accepted.permits.lock().pop();
     }
 
     /// Returns the permit of a socket, for a stream that uses it.
@@ -99,7 +99,7 @@ impl Sockets {
         if let Some(socket) = self.known.get(&number) {
             return Some(socket.permit.clone());
         }
-        let permit = lock(&self.accepted.permits).pop()?;
+        let permit = self.accepted.permits.lock().pop()?;
         self.add(number, permit, None);
         self.known.get(&number).map(|socket| socket.permit.clone())
     }

@@ -114,7 +114,7 @@ async fn allowed_names_do_not_open_guarded_addresses() {
 async fn accepts_only_relays_and_known_flows() {
     let (net, _directory) = task("", Tls::none(), |_| Ok(vec![]));
     let (ours, other) = (address("127.0.0.1:1000"), address("127.0.0.1:1001"));
-    lock(&net.relays).insert(ours);
+    net.relays.lock().insert(ours);
     assert!(
         net.check(ours, SocketAddrUse::TcpAccept) && !net.check(other, SocketAddrUse::TcpAccept)
     );
@@ -130,7 +130,7 @@ async fn accepts_only_relays_and_known_flows() {
         let port = u16::try_from(port).unwrap();
         net.add_flow(SocketAddr::new([127, 0, 0, 1].into(), port));
     }
-    assert_eq!(lock(&net.flows).len(), MAX_FLOWS);
+    assert_eq!(net.flows.lock().len(), MAX_FLOWS);
 }
 
 #[tokio::test]
@@ -302,7 +302,7 @@ async fn requests_time_out() {
 }
 
 /// Answers requests like a daemon whose networks have the service `db` at 10.0.1.2, which serves
-/// HTTP on port 80. Ends with the channel.
+/// HTTP on port 80. Closes with the channel.
 fn answer_requests(channel: OwnedFd, net: Arc<TaskNet>) {
     while let Some(mut message) = seqpacket::receive(&channel, MAX_HANDOVER).unwrap() {
         let request: GuestRequest = rmp_serde::from_slice(&message.bytes).unwrap();

@@ -1,12 +1,12 @@
 //! Generator of the classic BPF programs that filter system calls.
 //!
 //! ```text
-//! call for another processor             kills the process
+//! call for another architecture          kills the process
 //! call of the x32 interface of x86_64    fails with ENOSYS, as on a kernel without it
 //! listed call                            `matched` if it has no conditions or one of them holds
 //! any other call                         `otherwise`
 //! ```
-//! Invariants: the program of a processor is the same wherever it is generated. Every jump leads
+//! Invariants: the program of an architecture is the same wherever it is generated. Every jump leads
 //! forward and stays within the instructions of one call, because conditional jumps skip at most
 //! 255 instructions.
 //!
@@ -17,18 +17,18 @@ use libc::{c_long, sock_filter};
 use std::collections::BTreeMap;
 use std::num::TryFromIntError;
 
-/// Flags of [`Processor`].
+/// Flags of [`Architecture`].
 const WORDS_OF_64_BITS: u32 = 0x8000_0000;
 const LITTLE_ENDIAN: u32 = 0x4000_0000;
 
-/// Processor by its `AUDIT_ARCH_…` number: machine number of ELF files and flags.
+/// Architecture by its `AUDIT_ARCH_…` number: machine number of ELF files and flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Processor(pub u32);
+pub struct Architecture(pub u32);
 
-impl Processor {
+impl Architecture {
     pub const X86_64: Self = Self(62 | WORDS_OF_64_BITS | LITTLE_ENDIAN);
 
-    /// Processor that this program was built for.
+    /// Architecture that this binary was built for.
     #[cfg(target_arch = "x86_64")]
     pub const OWN: Self = Self::X86_64;
     #[cfg(target_arch = "aarch64")]
@@ -118,11 +118,11 @@ impl Condition {
     /// Creates instructions that return the answer if the condition holds, and go on otherwise.
     fn instructions(
         &self,
-        processor: Processor,
+        arch: Architecture,
         answer: u32,
     ) -> Result<Vec<sock_filter>, TryFromIntError> {
         let mut all = vec![
-            instruction(LOAD, processor.offset(self.argument)),
+            instruction(LOAD, arch.offset(self.argument)),
             instruction(AND, self.mask),
         ];
         // An equal value skips the remaining comparisons and the instruction after them.
@@ -152,22 +152,22 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// Creates the program for a processor. Fails if the conditions of a call are too long.
-    pub fn program(&self, processor: Processor) -> Result<Vec<sock_filter>, TryFromIntError> {
+    /// Creates the program for an architecture. Fails if the conditions of a call are too long.
+    pub fn program(&self, arch: Architecture) -> Result<Vec<sock_filter>, TryFromIntError> {
         let mut program = vec![
             instruction(LOAD, ARCHITECTURE),
-            branch(IF_EQUAL, processor.0, 1, 0),
+            branch(IF_EQUAL, arch.0, 1, 0),
             instruction(RETURN, libc::SECCOMP_RET_KILL_PROCESS),
             instruction(LOAD, NUMBER),
         ];
-        if processor == Processor::X86_64 {
+        if arch == Architecture::X86_64 {
             program.push(branch(IF_AT_LEAST, X32, 0, 1));
             program.push(instruction(RETURN, errno(libc::ENOSYS)));
         }
         for (call, conditions) in &self.rules {
             let mut decision = Vec::new();
             for condition in conditions {
-                decision.extend(condition.instructions(processor, self.matched)?);
+                decision.extend(condition.instructions(arch, self.matched)?);
             }
             let last = if conditions.is_empty() {
                 self.matched
@@ -189,10 +189,10 @@ mod tests {
     use super::*;
     use crate::sandbox::interpreter::{Call, evaluate};
 
-    /// Processor with the numbers of some of its calls.
+    /// Architecture with the numbers of some of its calls.
     struct Sample {
         name: &'static str,
-        processor: Processor,
+        arch: Architecture,
         big_endian: bool,
         read: c_long,
         ioctl: c_long,
@@ -201,18 +201,18 @@ mod tests {
 
     #[rustfmt::skip]
     const ALL: [Sample; 5] = [
-        Sample { name: "x86_64", processor: Processor(0xc000_003e), big_endian: false, read: 0, ioctl: 16, execve: 59 },
-        Sample { name: "aarch64", processor: Processor(0xc000_00b7), big_endian: false, read: 63, ioctl: 29, execve: 221 },
-        Sample { name: "riscv64", processor: Processor(0xc000_00f3), big_endian: false, read: 63, ioctl: 29, execve: 221 },
-        Sample { name: "arm", processor: Processor(0x4000_0028), big_endian: false, read: 3, ioctl: 54, execve: 11 },
-        Sample { name: "s390x", processor: Processor(0x8000_0016), big_endian: true, read: 3, ioctl: 54, execve: 11 },
+        Sample { name: "x86_64", arch: Architecture(0xc000_003e), big_endian: false, read: 0, ioctl: 16, execve: 59 },
+        Sample { name: "aarch64", arch: Architecture(0xc000_00b7), big_endian: false, read: 63, ioctl: 29, execve: 221 },
+        Sample { name: "riscv64", arch: Architecture(0xc000_00f3), big_endian: false, read: 63, ioctl: 29, execve: 221 },
+        Sample { name: "arm", arch: Architecture(0x4000_0028), big_endian: false, read: 3, ioctl: 54, execve: 11 },
+        Sample { name: "s390x", arch: Architecture(0x8000_0016), big_endian: true, read: 3, ioctl: 54, execve: 11 },
     ];
 
     const ALLOW: u32 = libc::SECCOMP_RET_ALLOW;
 
     impl Sample {
         fn call(&self, number: c_long, arguments: &[u64]) -> Call {
-            Call::new(self.processor, self.big_endian, number, arguments)
+            Call::new(self.arch, self.big_endian, number, arguments)
         }
 
         /// Allow list of `read`, and of `ioctl` under a condition.
@@ -222,11 +222,11 @@ mod tests {
                 matched: ALLOW,
                 otherwise: errno(libc::ENOSYS),
             };
-            filter.program(self.processor).unwrap()
+            filter.program(self.arch).unwrap()
         }
     }
 
-    /// Checks which second arguments of `ioctl` satisfy a condition, on each processor.
+    /// Checks which second arguments of `ioctl` satisfy a condition, on each architecture.
     fn check(condition: &Condition, holds: &[u64], fails: &[u64]) {
         for sample in &ALL {
             let program = sample.allow_list(condition.clone());
@@ -283,7 +283,7 @@ mod tests {
                 matched: errno(libc::EPERM),
                 otherwise: ALLOW,
             };
-            let program = filter.program(sample.processor).unwrap();
+            let program = filter.program(sample.arch).unwrap();
             let answer = |arguments| evaluate(&program, &sample.call(sample.ioctl, arguments));
             assert_eq!(answer(&[1, 2]), errno(libc::EPERM), "{}", sample.name);
             assert_eq!(answer(&[0, 3]), errno(libc::EPERM), "{}", sample.name);
@@ -292,11 +292,11 @@ mod tests {
     }
 
     #[test]
-    fn calls_for_other_processors_kill_the_process() {
+    fn calls_for_other_architectures_kill_the_process() {
         for own in &ALL {
             let program = own.allow_list(Condition::any_of(1, &[5]));
             for other in ALL.iter().filter(|other| other.name != own.name) {
-                let call = Call::new(other.processor, own.big_endian, own.read, &[]);
+                let call = Call::new(other.arch, own.big_endian, own.read, &[]);
                 let answer = evaluate(&program, &call);
                 assert_eq!(answer, libc::SECCOMP_RET_KILL_PROCESS, "{}", own.name);
             }
@@ -312,7 +312,7 @@ mod tests {
         };
         let [x86_64, others @ ..] = &ALL;
         let answer = |sample: &Sample| {
-            let program = filter.program(sample.processor).unwrap();
+            let program = filter.program(sample.arch).unwrap();
             evaluate(&program, &sample.call(0x4000_0000 + sample.execve, &[]))
         };
         assert_eq!(answer(x86_64), errno(libc::ENOSYS));
@@ -322,12 +322,12 @@ mod tests {
     }
 
     #[test]
-    fn the_own_processor_is_known() {
+    fn the_own_architecture_is_known() {
         let own = ALL
             .iter()
             .find(|sample| sample.name == std::env::consts::ARCH)
             .unwrap();
-        assert_eq!(own.processor, Processor::OWN);
+        assert_eq!(own.arch, Architecture::OWN);
         assert_eq!(own.read, libc::SYS_read);
     }
 
@@ -338,6 +338,6 @@ mod tests {
             matched: ALLOW,
             otherwise: errno(libc::EPERM),
         };
-        assert!(filter.program(Processor::OWN).is_err());
+        assert!(filter.program(Architecture::OWN).is_err());
     }
 }

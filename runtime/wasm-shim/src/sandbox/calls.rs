@@ -2,7 +2,7 @@
 //!
 //! Owns: all lists. `filters` adds the conditions on arguments and decides which list applies to
 //! which process.
-//! Processors differ in three ways. The newer ones have no calls that others replace, such as
+//! Architectures differ in three ways. The newer ones have no calls that others replace, such as
 //! `open`. 32-bit ones have separate calls for arguments of 64 bits, such as times. Each has a few
 //! calls of its own.
 //!
@@ -42,7 +42,7 @@ pub const FILES: &[c_long] = &[
     libc::SYS_renameat,
 ];
 
-/// Sockets: existing ones, those received over the hand-off socket and, with the network `inet`,
+/// Sockets: existing ones, those received over the handover socket and, with the network `inet`,
 /// new ones.
 #[rustfmt::skip]
 pub const SOCKETS: &[c_long] = &[
@@ -53,7 +53,7 @@ pub const SOCKETS: &[c_long] = &[
     libc::SYS_accept,
 ];
 
-/// Calls for which 32-bit processors have others.
+/// Calls for which 32-bit architectures have others.
 #[rustfmt::skip]
 #[cfg(target_pointer_width = "64")]
 pub const WORD_SIZE: &[c_long] = &[
@@ -84,7 +84,7 @@ pub const OLD: &[c_long] = &[
 #[cfg(any(target_arch = "aarch64", target_arch = "riscv64"))]
 pub const OLD: &[c_long] = &[];
 
-/// Calls that exist on some processors only.
+/// Calls that exist on some architectures only.
 #[cfg(target_arch = "x86_64")]
 pub const OWN: &[c_long] = &[libc::SYS_select, libc::SYS_time, libc::SYS_arch_prctl];
 #[cfg(target_arch = "aarch64")]

@@ -17,7 +17,7 @@
 #![allow(unsafe_code)]
 
 use super::Error;
-use super::bpf::{Condition, Filter, Processor, Rules, errno};
+use super::bpf::{Architecture, Condition, Filter, Rules, errno};
 use super::calls;
 use libc::c_long;
 use std::collections::BTreeMap;
@@ -199,7 +199,9 @@ fn install(filters: &[Filter]) -> io::Result<bool> {
         return Ok(false);
     }
     for filter in filters {
-        let mut program = filter.program(Processor::OWN).map_err(io::Error::other)?;
+        let mut program = filter
+            .program(Architecture::OWN)
+            .map_err(io::Error::other)?;
         let header = libc::sock_fprog {
             len: u16::try_from(program.len()).map_err(io::Error::other)?,
             filter: program.as_mut_ptr(),
@@ -210,7 +212,7 @@ fn install(filters: &[Filter]) -> io::Result<bool> {
 }
 
 /// Returns whether the kernel has filters, by its error for an unreadable program. Emulators of
-/// other processors have none either.
+/// other architectures have none either.
 fn has_filters(error: io::Error) -> io::Result<bool> {
     match error.raw_os_error() {
         Some(libc::EFAULT) => Ok(true),
@@ -251,8 +253,8 @@ mod tests {
 
     fn answer(filter: &Filter, call: c_long, arguments: &[u64]) -> u32 {
         let big_endian = cfg!(target_endian = "big");
-        let call = Call::new(Processor::OWN, big_endian, call, arguments);
-        evaluate(&filter.program(Processor::OWN).unwrap(), &call)
+        let call = Call::new(Architecture::OWN, big_endian, call, arguments);
+        evaluate(&filter.program(Architecture::OWN).unwrap(), &call)
     }
 
     /// Answer of both filters of a shim: that of the second one, unless it allows the call.
@@ -350,7 +352,7 @@ mod tests {
 
     #[cfg(target_arch = "arm")]
     #[test]
-    fn calls_of_32_bit_processors_are_listed() {
+    fn calls_of_32_bit_architectures_are_listed() {
         let clock_gettime64 = 403;
         for call in [libc::SYS_mmap2, libc::SYS_fcntl64, clock_gettime64] {
             assert_eq!(shim(Network::None, call, &[]), ALLOW, "{call}");

@@ -2,10 +2,10 @@
 //!
 //! Never: tolerates an instruction or a jump that the kernel would reject.
 
-use super::bpf::Processor;
+use super::bpf::Architecture;
 use libc::{c_long, sock_filter};
 
-/// System call as the kernel of a processor describes it to a filter (`struct seccomp_data`).
+/// System call as the kernel of an architecture describes it to a filter (`struct seccomp_data`).
 pub struct Call {
     data: Vec<u8>,
     big_endian: bool,
@@ -13,13 +13,13 @@ pub struct Call {
 
 impl Call {
     /// Creates a call; missing arguments are zero.
-    pub fn new(processor: Processor, big_endian: bool, number: c_long, arguments: &[u64]) -> Self {
+    pub fn new(arch: Architecture, big_endian: bool, number: c_long, arguments: &[u64]) -> Self {
         let mut call = Self {
             data: Vec::new(),
             big_endian,
         };
         call.push_word(u32::try_from(number).unwrap());
-        call.push_word(processor.0);
+        call.push_word(arch.0);
         let instruction_pointer = 0x1234_5678_9abc_def0;
         call.push_long(instruction_pointer);
         for index in 0..6 {

@@ -1,7 +1,7 @@
 //! Serves a client connection received from the daemon: HTTP/1.1 with keep-alive, or HTTP/2 with
 //! prior knowledge.
 //!
-//! Owns: the protocol and the end of a connection.
+//! Owns: the protocol and the closing of a connection.
 //! Invariants: a replica is chosen for each request, so keep-alive does not pin a client to one,
 //! unless it connected to the address of one in an overlay network.
 //! When the service has no ready replica left, the connection closes after its next response
@@ -42,9 +42,9 @@ const STREAM_WINDOW: u32 = 128 << 10;
 const CONNECTION_WINDOW: u32 = 1 << 20;
 /// Time for the first request on a connection whose service is closing: the client has just
 /// connected and cannot know that.
-pub const FIRST_REQUEST: Duration = Duration::from_secs(1);
+pub const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for a further request that is on its way when the service closes.
-const NEXT_REQUEST: Duration = Duration::from_millis(500);
+const NEXT_REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 
 static HTTP: LazyLock<auto::Builder<TokioExecutor>> = LazyLock::new(|| {
     let mut builder = auto::Builder::new(TokioExecutor::new());
@@ -92,7 +92,7 @@ impl ConnectionContext {
     }
 }
 
-/// Serves the connection until it ends. Must be called on the guest runtime.
+/// Serves the connection until it closes. Must be called on the guest runtime.
 pub async fn serve(transport: Transport, context: ConnectionContext, permit: ConnectionPermit) {
     let done = match transport {
         Transport::Tcp(stream) => match TcpStream::from_std(stream) {
@@ -157,9 +157,9 @@ where
 /// Returns the time for the next request on a connection that is about to close.
 fn patience(watch: &Watch) -> Duration {
     if watch.has_sent_request() {
-        NEXT_REQUEST
+        NEXT_REQUEST_TIMEOUT
     } else {
-        FIRST_REQUEST
+        FIRST_REQUEST_TIMEOUT
     }
 }
 
@@ -187,7 +187,7 @@ async fn respond(
     }
     request_checks::add_missing_host(&mut request);
     context.client.overwrite(request.headers_mut());
-    // The service may have ended and started again since the connection was accepted.
+    // The service may have stopped and started again since the connection was accepted.
     let service = context.connection.service();
     let in_flight = context
         .pick(service)
@@ -198,7 +198,7 @@ async fn respond(
         .or_else(|| context.pick_last(service));
     match in_flight {
         Some(in_flight) => request::serve(in_flight, request, busy).await,
-        // Only possible between the end of the last replica and the close of this connection.
+        // Only possible between the exit of the last replica and the close of this connection.
         None => Ok(request::closing_for_now(
             "no task of this service is ready here\n",
             busy,

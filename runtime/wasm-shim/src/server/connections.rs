@@ -6,7 +6,7 @@
 //!   longest are closed, those without any request first, so slow clients cannot block others.
 //! - A connection with a request in flight is closed only when its client reads nothing or has
 //!   disconnected. TCP does not tell a client that has left from one that has only closed its
-//!   sending side, so a half-closed connection is served unless another request needs its place.
+//!   sending side, so a half-closed connection is served unless another request needs its slot.
 //! - The last part of the limit is reserved for services with few connections, so a flood of one
 //!   service cannot block the clients of another.
 //!
@@ -35,7 +35,7 @@ use tokio::sync::Notify;
 use wsw_api::id::ServiceId;
 use wsw_shim_common::reactor::register;
 
-const TICK: Duration = Duration::from_secs(1);
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// Ticks for which a connection must have been idle before it may be closed for others, so that the
 /// connections of one burst do not close each other.
 const MIN_IDLE: u64 = 2;
@@ -163,7 +163,7 @@ impl Connections {
             if self.lock().watches.is_empty() {
                 self.first.notified().await;
             }
-            tokio::time::sleep(TICK).await;
+            tokio::time::sleep(TICK_INTERVAL).await;
             self.advance(1);
         }
     }
@@ -211,7 +211,7 @@ impl Connections {
             }
             let mut open = self.lock();
             for (id, is_gone) in gone {
-                // A connection that has already ended is missing here. Ids are not reused.
+                // A connection that has already closed is missing here. Ids are not reused.
                 match open.watches.get(&id) {
                     Some((_, watch)) if is_gone => watch.client_disconnected(),
                     Some(_) => {
@@ -292,8 +292,8 @@ mod tests {
     const FLOODED: ServiceId = ServiceId::from_bytes([1; 16]);
     const SMALL: ServiceId = ServiceId::from_bytes([2; 16]);
 
-    fn ends(place: &ConnectionPermit) -> bool {
-        place.watch.is_ending()
+    fn ends(permit: &ConnectionPermit) -> bool {
+        permit.watch.is_ending()
     }
 
     fn enter(connections: &Arc<Connections>) -> Option<ConnectionPermit> {
@@ -344,7 +344,7 @@ mod tests {
         assert!(enter(&connections).is_none() && connections.enter(SMALL).is_none());
         assert_eq!(
             (
-                flood.iter().filter(|place| ends(place)).count(),
+                flood.iter().filter(|permit| ends(permit)).count(),
                 small.iter().any(ends)
             ),
             (1, false),
@@ -357,8 +357,8 @@ mod tests {
     #[test]
     fn closes_slow_requests_but_not_idle_connections() {
         let connections = Connections::new(9);
-        let places: Vec<_> = (0..4).map(|_| enter(&connections).unwrap()).collect();
-        let [silent, idle, slow, framed] = places.try_into().map_err(|_| "four").unwrap();
+        let permits: Vec<_> = (0..4).map(|_| enter(&connections).unwrap()).collect();
+        let [silent, idle, slow, framed] = permits.try_into().map_err(|_| "four").unwrap();
         drop(idle.watch.begin(false));
         drop(slow.watch.begin(false));
         drop(framed.watch.begin(true));
@@ -381,19 +381,19 @@ mod tests {
     #[test]
     fn closes_clients_that_read_nothing() {
         let connections = Connections::new(9);
-        let place = enter(&connections).unwrap();
-        let _request = place.watch.begin(false);
-        place.watch.has_written(false);
+        let permit = enter(&connections).unwrap();
+        let _request = permit.watch.begin(false);
+        permit.watch.has_written(false);
         connections.advance(STUCK_LIMIT);
-        place.watch.has_written(true);
+        permit.watch.has_written(true);
         connections.advance(STUCK_LIMIT);
-        assert!(!ends(&place), "it read some data");
-        place.watch.has_written(false);
+        assert!(!ends(&permit), "it read some data");
+        permit.watch.has_written(false);
         connections.advance(STUCK_LIMIT + 1);
-        assert!(ends(&place));
+        assert!(ends(&permit));
     }
 
-    /// Nothing reads the socket here, so only the kernel can report the end.
+    /// Nothing reads the socket here, so only the kernel can report the close.
     #[tokio::test]
     async fn detects_a_disconnect_behind_unread_data() {
         let connections = Connections::new(9);
@@ -402,19 +402,19 @@ mod tests {
             let (client, server) = UnixStream::pair().unwrap();
             std::io::Write::write_all(&mut &client, b"unread").unwrap();
             server.set_nonblocking(true).unwrap();
-            let place = enter(&connections).unwrap();
+            let permit = enter(&connections).unwrap();
             (
                 client,
                 WatchedStream::new(
                     tokio::net::UnixStream::from_std(server).unwrap(),
-                    place.watch.clone(),
+                    permit.watch.clone(),
                 ),
-                place,
+                permit,
             )
         };
         let (leaves, stays, was_gone) = (pair(), pair(), pair());
         drop(was_gone.0);
-        let requests = [&leaves.2, &stays.2, &was_gone.2].map(|place| place.watch.begin(false));
+        let requests = [&leaves.2, &stays.2, &was_gone.2].map(|permit| permit.watch.begin(false));
         requests
             .iter()
             .for_each(|request| request.watch_disconnect());

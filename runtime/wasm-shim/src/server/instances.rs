@@ -61,7 +61,7 @@ use wasmtime_wasi_http::{
 };
 
 /// Interval at which instances without requests are dropped.
-const REST: Duration = Duration::from_secs(5);
+const IDLE_SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Response of the guest, or its error code as text.
 pub type SharedResponse = Result<Response<HyperOutgoingBody>, String>;
@@ -133,10 +133,10 @@ impl Instance {
     }
 }
 
-/// Place of a request in an instance; released on drop.
+/// Slot of a request in an instance; released on drop.
 pub struct Occupant {
     instance: Arc<Instance>,
-    /// End of the request; `None` once the place is released.
+    /// End of the request; `None` once the slot is released.
     left: Mutex<Option<RequestEnd>>,
 }
 
@@ -152,7 +152,7 @@ impl Occupant {
         }
     }
 
-    /// Releases the place; returns false if that was done before.
+    /// Releases the slot; returns false if that was done before.
     pub fn release(&self) -> bool {
         let left = self.lock().take();
         if let Some(left) = left {
@@ -249,12 +249,12 @@ async fn run(replica: Arc<Replica>, instance: Arc<Instance>, jobs: mpsc::Unbound
 /// Completes when the instance had no request for a whole interval.
 async fn rest(instance: &Instance) {
     while !instance.over.is_cancelled() {
-        tokio::time::sleep(REST).await;
+        tokio::time::sleep(IDLE_SWEEP_INTERVAL).await;
         instance.change(Occupancy::rest);
     }
 }
 
-/// Marks an instance as failed, unless it ends by itself. Declared after its store and thus dropped
+/// Marks an instance as failed, unless it exits by itself. Declared after its store and thus dropped
 /// before it: the end of the store closes the responses that are being sent.
 struct FailureGuard<'a> {
     instance: &'a Instance,

@@ -2,7 +2,7 @@
 //!
 //! Owns: the permits and the number of waiting requests.
 //! Invariants: permits are granted in order of arrival. The number of waiting requests exceeds
-//! the limit only by those that take the place of an ending one.
+//! the limit only by those that take the slot of an ending one.
 //! Never: inspects a request.
 
 use std::sync::{
@@ -17,7 +17,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 /// Time for which a request waits behind others that may have been abandoned.
-const DISPLACE_AFTER: Duration = Duration::from_secs(2);
+const DISPLACE_DELAY: Duration = Duration::from_secs(2);
 
 /// Permits for the instances of one replica, with a queue.
 pub struct Queue {
@@ -49,7 +49,7 @@ impl Queue {
     }
 
     /// Waits for a permit until `deadline` or until `cut` is cancelled. Calls `waits` when no
-    /// permit is free at once. `displace` ends a request that may have been abandoned, and returns
+    /// permit is free at once. `displace` aborts a request that may have been abandoned, and returns
     /// false if there is none.
     pub async fn admit(
         &self,
@@ -68,7 +68,7 @@ impl Queue {
         waits();
         let make_room = async {
             loop {
-                tokio::time::sleep(DISPLACE_AFTER).await;
+                tokio::time::sleep(DISPLACE_DELAY).await;
                 while displace() {}
             }
         };

@@ -4,10 +4,10 @@
 //! Invariants:
 //! - A request goes to the ready replica with the fewest requests in flight, round-robin among
 //!   equals.
-//! - A draining replica gets no new requests; its task ends after the last response.
+//! - A draining replica gets no new requests; its task exits after the last response.
 //! - When a service has no ready replica left, its connections are closed and new ones are
 //!   rejected. The last replica still answers requests on connections that were accepted before, so
-//!   no request is lost between the hand-off of a connection and its first bytes.
+//!   no request is lost between the handover of a connection and its first bytes.
 
 use super::{instances::Instances, queue::Queue, reuse::Limits};
 use crate::{
@@ -95,10 +95,10 @@ impl Drop for InFlight {
     }
 }
 
-/// Longest wait of a service's last replica for its connections to end, once it has answered the
-/// requests in flight. It exceeds [`super::connection::FIRST_REQUEST`], the longest time in which a
+/// Longest wait of a service's last replica for its connections to close, once it has answered the
+/// requests in flight. It exceeds [`super::connection::FIRST_REQUEST_TIMEOUT`], the longest time in which a
 /// connection without a request stays open.
-const LAST_REQUESTS: Duration = Duration::from_millis(1_500);
+const LAST_REQUESTS_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// Ready replicas of one service.
 #[derive(Default)]
@@ -107,7 +107,7 @@ pub struct Service {
     next: AtomicUsize,
     /// Last replica that was ready, while connections may still bring requests for it.
     last: Mutex<Option<Arc<Replica>>>,
-    /// Accepted connections that have not ended.
+    /// Accepted connections that have not closed.
     connections: AtomicUsize,
     left: Notify,
     /// Cancelled when no ready replica is left: connections close after their current response.
@@ -137,7 +137,7 @@ impl Service {
         self.last.lock().clone().map(InFlight::new)
     }
 
-    /// Waits until the connections have ended; no request can arrive afterwards.
+    /// Waits until the connections have closed; no request can arrive afterwards.
     async fn connections_ended(&self) {
         let waiting = async {
             loop {
@@ -149,7 +149,7 @@ impl Service {
             }
         };
         // Connections that stay silent are not awaited.
-        let _ = tokio::time::timeout(LAST_REQUESTS, waiting).await;
+        let _ = tokio::time::timeout(LAST_REQUESTS_TIMEOUT, waiting).await;
         self.last.lock().take();
     }
 

@@ -39,7 +39,7 @@ use wasmtime_wasi_http::{
 const RETRY_AFTER: HeaderValue = HeaderValue::from_static("1");
 /// Longest time that the start of a service's first replica waits for an instance. Creating one
 /// takes a few milliseconds, but a guest may compute in its start function.
-const WARM_FOR: Duration = Duration::from_millis(100);
+const WARM_UP_TIMEOUT: Duration = Duration::from_millis(100);
 
 type GuestResponse = Result<Response<HyperOutgoingBody>, ErrorCode>;
 
@@ -228,7 +228,7 @@ pub async fn warm(replica: Arc<Replica>) {
     );
     let instance = async move { instances::create(&replica).await.map(drop) };
     tokio::select! {
-        made = tokio::time::timeout(WARM_FOR, Metered::new(instance, ticker, cpu)) => match made {
+        made = tokio::time::timeout(WARM_UP_TIMEOUT, Metered::new(instance, ticker, cpu)) => match made {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::debug!(task = cut.task.id, "first instance failed: {error:#}"),
             Err(_) => tracing::debug!(task = cut.task.id, "first instance timed out"),
@@ -244,7 +244,7 @@ enum Outcome {
     ClientGone,
 }
 
-/// Polls a guest until it ends or has to be stopped.
+/// Polls a guest until it exits or has to be stopped.
 async fn poll_to_end<F: Future<Output = wasmtime::Result<()>> + Unpin>(
     exchange: &Exchange,
     mut guest: F,
@@ -287,7 +287,7 @@ struct Reply {
 
 impl Reply {
     /// Returns the guest's response, or an error if it is invalid. `ended` means that the guest has
-    /// ended, so the response is complete.
+    /// exited, so the response is complete.
     fn answer(self, response: SharedResponse, ended: bool) -> Response<ResponseBody> {
         let task = &self.exchange.in_flight.replica().task;
         if self.exchange.malformed.load(Ordering::SeqCst) {
@@ -345,7 +345,7 @@ impl Reply {
         Response::from_parts(parts, body)
     }
 
-    /// Returns the response for a guest that ended without one.
+    /// Returns the response for a guest that exited without one.
     fn none(self) -> Response<ResponseBody> {
         match self.exchange.malformed.load(Ordering::SeqCst) {
             true => closing(StatusCode::BAD_REQUEST, MALFORMED, self.busy),

@@ -2,10 +2,10 @@
 //!
 //! Owns: the point at which a guest is dropped and its permit released.
 //! Invariants: a response is never sent as complete when its guest failed before the end or wrote
-//! less than `Content-Length`. When the guest ended before the head was sent, its whole response is
-//! checked first. A client that disconnects before the response was sent ends the guest. A response
+//! less than `Content-Length`. When the guest exited before the head was sent, its whole response is
+//! checked first. A client that disconnects before the response was sent stops the guest. A response
 //! without a body (HEAD, 204, 304) does not: the guest continues, and its output is discarded.
-//! An instance that serves several requests is not ended with one of them.
+//! An instance that serves several requests is not stopped with one of them.
 //! Never: creates responses of the shim itself (`request`).
 
 use super::{instances::Occupant, replica::InFlight, reuse::RequestEnd, watch::ActiveRequest};
@@ -49,19 +49,19 @@ pub struct Exchange {
     held: Mutex<HeldResource>,
 }
 
-/// Place of the request in an instance that serves several.
+/// Slot of the request in an instance that serves several.
 pub struct SharedInstance {
     pub occupant: Occupant,
     /// End of the time that the request may take.
     pub deadline: Instant,
 }
 
-/// Resource of the replica that a request holds until the guest has ended and the response was
+/// Resource of the replica that a request holds until the guest has exited and the response was
 /// sent.
 enum HeldResource {
     /// Permit for an instance.
     Instance(#[allow(dead_code, reason = "released on drop")] OwnedSemaphorePermit),
-    /// Memory for the unsent part of the response; the guest has ended.
+    /// Memory for the unsent part of the response; the guest has exited.
     Unsent(#[allow(dead_code, reason = "released on drop")] UnsentBytes),
 }
 
@@ -95,7 +95,7 @@ impl Exchange {
         }
     }
 
-    /// Ends a request of a shared instance whose time is up. Its place and its permit are free
+    /// Aborts a request of a shared instance whose time is up. Its slot and its permit are free
     /// afterwards, although the client may not have read the response.
     fn expire(&self, shared: &SharedInstance) {
         shared.occupant.end(RequestEnd::TimedOut);
@@ -106,7 +106,7 @@ impl Exchange {
         }
     }
 
-    /// Called when the guest has ended, with the size of its unsent output. Releases the instance
+    /// Called when the guest has exited, with the size of its unsent output. Releases the instance
     /// for another request if the task has enough memory for that output.
     pub fn guest_ended(&self, unsent: usize) {
         let unsent = u64::try_from(unsent).unwrap_or(u64::MAX);
@@ -128,7 +128,7 @@ enum Inner {
     Text(Full<Bytes>),
 }
 
-/// Complete output of a guest that has ended.
+/// Complete output of a guest that has exited.
 struct CompleteBody {
     frames: VecDeque<Frame<Bytes>>,
     /// A frame was sent, or there is no body. The end is reported only then, so that the framing is
@@ -151,7 +151,7 @@ struct GuestBody {
     _expiry: Option<AbortOnDropHandle<()>>,
 }
 
-/// Ends the request of a shared instance at its deadline even if nothing polls its response: a
+/// Aborts the request of a shared instance at its deadline even if nothing polls its response: a
 /// client of HTTP/2 can keep a stream open without accepting data. A connection of HTTP/1 is closed
 /// in this case (`watch`).
 fn expire_at_deadline(exchange: &Arc<Exchange>) -> Option<AbortOnDropHandle<()>> {
@@ -195,7 +195,7 @@ impl ResponseBody {
         }
     }
 
-    /// Creates the body for a guest that has ended. `no_body` means that there is no body, not even
+    /// Creates the body for a guest that has exited. `no_body` means that there is no body, not even
     /// an empty one.
     pub fn complete(
         frames: VecDeque<Frame<Bytes>>,
@@ -230,7 +230,7 @@ fn size(frame: &Frame<Bytes>) -> usize {
     frame.data_ref().map_or(0, Bytes::len)
 }
 
-/// Collects the output of a guest that has ended; returns `None` when it is shorter than
+/// Collects the output of a guest that has exited; returns `None` when it is shorter than
 /// `Content-Length`.
 pub fn collect_output(
     mut body: HyperOutgoingBody,
@@ -293,7 +293,7 @@ impl GuestBody {
         Poll::Ready(frame)
     }
 
-    /// Ends the response of a shared instance at its deadline. An instance of its own is ended by
+    /// Aborts the response of a shared instance at its deadline. An instance of its own is stopped by
     /// `request` instead.
     fn poll_deadline(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Error>>> {
         let Some(shared) = self.exchange.shared.get() else {
@@ -319,7 +319,7 @@ impl Drop for GuestBody {
                 let exchange = self.exchange.clone();
                 tokio::spawn(async move {
                     let rest = async { while let Some(Ok(_)) = body.frame().await {} };
-                    // An instance of its own is ended by `request` at the deadline.
+                    // An instance of its own is stopped by `request` at the deadline.
                     let Some(shared) = exchange.shared.get() else {
                         rest.await;
                         return;

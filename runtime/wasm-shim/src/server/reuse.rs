@@ -8,7 +8,7 @@
 //! ```
 //! Invariants: a request enters only an instance that waits for events, so one that computes for a
 //! long time delays the requests that it already has and no others. A client that disconnects never
-//! ends the requests of others.
+//! aborts the requests of others.
 //! Never: reads a clock; the caller passes the time.
 
 use std::time::{Duration, Instant};
@@ -22,9 +22,9 @@ const SERVICE_AT_ONCE: u32 = 16;
 /// Growth of an instance's memory since its first response after which it is replaced, because it
 /// probably leaks.
 const MAX_GROWTH: u64 = 64 << 20;
-/// Time for which an instance may compute without a pause before a timeout ends it. Its other
+/// Time for which an instance may compute without a pause before a timeout stops it. Its other
 /// requests would time out, too.
-const STUCK: Duration = Duration::from_secs(1);
+const STUCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Requests of one instance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -98,7 +98,7 @@ impl Occupancy {
     /// Removes a request.
     pub fn leave(&mut self, left: RequestEnd, now: Instant) {
         self.active = self.active.saturating_sub(1);
-        let computes = |since| now.saturating_duration_since(since) >= STUCK;
+        let computes = |since| now.saturating_duration_since(since) >= STUCK_TIMEOUT;
         if left != RequestEnd::Answered {
             self.retired = true;
             self.abandoned = true;
@@ -191,13 +191,13 @@ mod tests {
         one.leave(RequestEnd::Answered, now);
         assert!(!one.enter(LIMITS, now));
         one.leave(RequestEnd::Answered, now);
-        // Work after the last response may end by itself.
+        // Work after the last response may finish by itself.
         assert_eq!(state(&one), (true, true, false));
     }
 
     #[test]
     fn timeouts_spare_others_unless_it_computes() {
-        for (computes, ends) in [(Duration::ZERO, false), (STUCK, true)] {
+        for (computes, ends) in [(Duration::ZERO, false), (STUCK_TIMEOUT, true)] {
             let (mut one, now) = (Occupancy::default(), Instant::now());
             assert!(one.enter(LIMITS, now));
             one.waits();
@@ -215,7 +215,7 @@ mod tests {
         assert!(one.enter(LIMITS, now));
         one.waits();
         assert!(one.enter(LIMITS, now));
-        one.leave(RequestEnd::Gone, now + 2 * STUCK);
+        one.leave(RequestEnd::Gone, now + 2 * STUCK_TIMEOUT);
         assert_eq!(state(&one), (true, false, false));
         one.leave(RequestEnd::Answered, now);
         assert_eq!(state(&one), (true, true, true));

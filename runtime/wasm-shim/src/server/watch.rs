@@ -131,7 +131,7 @@ impl Watch {
         }
     }
 
-    /// Ends the connection of a client that has disconnected.
+    /// Closes the connection of a client that has disconnected.
     pub fn client_disconnected(&self) {
         self.gone.store(true, Ordering::Relaxed);
         self.end.notify_one();
@@ -143,7 +143,7 @@ impl Watch {
     }
 
     fn watch_disconnect(&self) {
-        // An HTTP/2 connection is always read, which detects its end.
+        // An HTTP/2 connection is always read, which detects its close.
         if self.is_http2.load(Ordering::Relaxed)
             || self.is_watched.load(Ordering::Relaxed)
             || self.is_watched.swap(true, Ordering::Relaxed)
@@ -218,7 +218,7 @@ impl ActiveRequest {
         self.0.replica.store(replica, Ordering::Relaxed);
     }
 
-    /// Ends a request for the same replica whose client may have left. Returns false if there is none.
+    /// Aborts a request for the same replica whose client may have left. Returns false if there is none.
     pub fn displace(&self) -> bool {
         let replica = self.0.replica.load(Ordering::Relaxed);
         self.0.connections.displace(self.0.id, replica)

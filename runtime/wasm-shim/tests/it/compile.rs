@@ -51,7 +51,7 @@ fn describes_without_an_artefact() {
 }
 
 #[test]
-fn compiles_for_other_processors() {
+fn compiles_for_other_architectures() {
     let wasm = wat::parse_str(guests::SERVER).unwrap();
     for target in ["pulley32", "s390x-unknown-linux-gnu"] {
         let compiled = run_compiler(&wasm, MEMORY, &["--target", target, "--features", ""]);

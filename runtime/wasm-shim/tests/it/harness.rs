@@ -262,12 +262,12 @@ impl Shim {
         .await;
     }
 
-    /// Returns the processor time that the task has used.
+    /// Returns the CPU time that the task has used.
     pub async fn spent(&self, id: &str) -> Duration {
         Duration::from_micros(self.stats(id).await.cpu.usage_usec)
     }
 
-    /// Waits until the task has used at least this processor time.
+    /// Waits until the task has used at least this CPU time.
     pub async fn wait_spent(&self, id: &str, least: Duration) {
         until("a guest to compute", async || {
             (self.spent(id).await >= least).then_some(())
@@ -332,9 +332,9 @@ impl Shim {
 }
 
 /// Longest wait for an expected state. No test asserts that something is fast.
-const TIME_LIMIT: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Polls `look` until it returns a value; panics with `what` after [`TIME_LIMIT`].
+/// Polls `look` until it returns a value; panics with `what` after [`WAIT_TIMEOUT`].
 pub async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
     let begun = Instant::now();
     loop {
@@ -342,8 +342,8 @@ pub async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T
             return value;
         }
         assert!(
-            begun.elapsed() < TIME_LIMIT,
-            "waited {TIME_LIMIT:?} for {what}"
+            begun.elapsed() < WAIT_TIMEOUT,
+            "waited {WAIT_TIMEOUT:?} for {what}"
         );
         tokio::time::sleep(Duration::from_millis(10)).await;
     }

@@ -41,7 +41,7 @@ async fn cpu_limit_applies_to_a_spinning_guest() {
         shim.kill(id, SIGKILL).await.unwrap();
         assert_eq!(shim.wait(id).await.code, 137, "{id}");
     }
-    // The guests have ended, so their processor time no longer increases.
+    // The guests have exited, so their CPU time no longer increases.
     let after = shim.spent("free").await;
     shim.run("other", &shim.program(guests::EXIT_3), |_| ())
         .await;

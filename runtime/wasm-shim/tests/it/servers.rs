@@ -140,7 +140,7 @@ async fn draining_replicas_finish_their_requests() {
     shim.run("a", &server, |config| {
         config["annotations"][shim::MAX_INSTANCES] = json!("1");
         config["annotations"][shim::QUEUE] = json!("0");
-        // A tenth of a processor: its request runs until after the following steps.
+        // A tenth of a CPU: its request runs until after the following steps.
         config["linux"] = json!({ "resources": { "cpu": { "quota": 10_000, "period": 100_000 } } });
     })
     .await;

@@ -31,7 +31,7 @@ async fn enforces_unique_ids_and_the_capacity() {
         refusal(shim.create("three", &sleep, |_| ()).await).0,
         Code::RESOURCE_EXHAUSTED
     );
-    // A task that has ended releases its capacity, deleted or not. A task that was never started
+    // A task that has exited releases its capacity, deleted or not. A task that was never started
     // can be killed and deleted.
     shim.kill("two", 9).await.unwrap();
     assert_eq!(shim.wait("two").await.code, 137);

@@ -1,4 +1,4 @@
-//! `wasi:sockets/ip-name-lookup`: resolves only names that the task's list allows, and remembers
+//! `wasi:sockets/ip-name-lookup`: resolves only DNS names that the task's list allows, and remembers
 //! the addresses.
 //!
 //! Owns: the whole interface, with its own resource type.
@@ -80,7 +80,7 @@ impl ComponentGuest {
         let net = self.net.clone();
         let look_up = async move {
             let found = net.lookup(&name).await;
-            // The guest may have ended meanwhile.
+            // The guest may have exited meanwhile.
             let _ = send.send(found.map(Vec::into_iter).map_err(|error| code(&error)));
         };
         // Most results are available at once: an address, a refusal, or a name resolved a moment

@@ -132,7 +132,7 @@ fn a_full_store_is_not_counted_for_each_refusal() {
     assert!(matches!(bucket.set("k", b"v"), Err(Error::Full)));
     let counted = File::open(directory.path().join(COUNTED)).unwrap();
     counted
-        .set_modified(std::time::SystemTime::now() - RECOUNT)
+        .set_modified(std::time::SystemTime::now() - RECOUNT_INTERVAL)
         .unwrap();
     bucket.set("k", b"v").unwrap();
 }

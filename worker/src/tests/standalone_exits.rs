@@ -1,4 +1,4 @@
-//! Tests of the ends of standalone containers with a scripted executor: stops and removals.
+//! Tests of the exits of standalone containers with a scripted executor: stops and removals.
 
 use super::script::Script;
 use super::scripted_container::ScriptedContainer;

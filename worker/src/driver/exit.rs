@@ -1,6 +1,6 @@
-//! End of a task: its signals, the status of its exit, and the removal of its bundle.
+//! Exit of a task: its signals, its final status, and the removal of its bundle.
 //!
-//! Invariants: the grace period includes the time in which the task's open connections end. The
+//! Invariants: the grace period includes the time in which the task's open connections close. The
 //! bundle is removed only after the exit status was stored on disk, or when the task was removed.
 
 use super::{Run, changed};
@@ -56,7 +56,7 @@ impl Run {
         Event::Recheck
     }
 
-    /// Lets the task's open connections end. Returns false when the task has to be killed meanwhile.
+    /// Lets the task's open connections close. Returns false when the task has to be killed meanwhile.
     async fn drain(&mut self, grace: Duration) -> bool {
         let mut drained = self.driver.controller.drain(grace);
         loop {
