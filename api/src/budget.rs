@@ -10,7 +10,7 @@ const MIB: u64 = 1 << 20;
 
 /// Machines with less memory are small. Those that are sold with 1 GiB report a little less.
 const SMALL: u64 = 1 << 30;
-/// Memory that a 32-bit program can count on, however much the machine has: it has 2 to 4 GiB of
+/// Memory that a 32-bit binary can count on, however much the machine has: it has 2 to 4 GiB of
 /// addresses, and its code, stacks and fragmentation take their part.
 const ADDRESSABLE: u64 = 1 << 30;
 /// Assumed where the system does not report its memory.
@@ -46,7 +46,7 @@ const PREPARATIONS: (u64, u64) = (2, 16);
 
 /// Threads for events on a small machine: each has a stack, and a cache of the allocator.
 const FEW_THREADS: usize = 2;
-/// Threads for blocking calls. On a small machine they fit into the addresses of a 32-bit program
+/// Threads for blocking calls. On a small machine they fit into the addresses of a 32-bit binary
 /// (2 MiB each). The calls that wait for a client or for another call need about 110: 64 copies of
 /// files, 32 for the layers of 16 containers, some archives.
 const BLOCKING_THREADS: (usize, usize) = (128, 512);
@@ -71,7 +71,7 @@ pub struct Budget {
 }
 
 impl Budget {
-    /// Calculates the limits for an amount of memory (0 if unknown) and a program with addresses of
+    /// Calculates the limits for an amount of memory (0 if unknown) and a binary with addresses of
     /// 32 or 64 bits.
     pub fn of(memory: u64, address_bits: u32) -> Self {
         let known = if memory == 0 { UNKNOWN } else { memory };
@@ -101,13 +101,13 @@ impl Budget {
         }
     }
 
-    /// Returns the number of threads for events: one for each processor, but at least two, so that
+    /// Returns the number of threads for events: one for each CPU, but at least two, so that
     /// a long computation does not delay everything else.
-    pub fn event_threads(&self, processors: usize) -> usize {
+    pub fn event_threads(&self, cpus: usize) -> usize {
         if self.is_small {
             FEW_THREADS
         } else {
-            processors.max(FEW_THREADS)
+            cpus.max(FEW_THREADS)
         }
     }
 }

@@ -6,12 +6,12 @@
 use crate::shim::Kind;
 use serde::{Deserialize, Serialize};
 
-/// Processor that code is compiled for.
+/// CPU that code is compiled for.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct CodeTarget {
     /// Triple as wasmtime reads it: `x86_64-unknown-linux-gnu`, `pulley32`.
     pub triple: String,
-    /// Processor features that the code may use, by their names in the code generator, sorted.
+    /// CPU features that the code may use, by their names in the code generator, sorted.
     pub features: Vec<String>,
 }
 
@@ -28,7 +28,7 @@ pub struct Engine {
     /// Version of the engine, target and settings in one word.
     pub key: String,
     pub target: CodeTarget,
-    /// False for a program that was built without the compiler.
+    /// False for a binary that was built without the compiler.
     pub compiles: bool,
 }
 
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_a_target_by_its_processor() {
+    fn names_a_target_by_its_architecture() {
         let of = |triple: &str| CodeTarget {
             triple: triple.into(),
             features: Vec::new(),

@@ -1,5 +1,5 @@
 //! Confinement of a container's process: capabilities, privileges, kernel parameters, limits, host
-//! names and name servers.
+//! names and DNS servers.
 //!
 //! Owns: the shapes, and the checks with Docker's messages, so that a wrong value is refused when a
 //! service is created and not later on some node. Pure.

@@ -96,7 +96,7 @@ pub struct TaskEvent {
     pub service: ServiceId,
     pub slot: u32,
     pub node: NodeId,
-    /// Template that it runs; unknown for a task that ended under a previous daemon process.
+    /// Template that it runs; unknown for a task that exited under a previous daemon process.
     pub template: Option<Arc<Template>>,
     pub what: What,
 }
@@ -111,13 +111,13 @@ pub enum What {
         code: u32,
         ran_for: Nanos,
     },
-    /// It ended at the request of the cluster or a user.
+    /// It stopped at the request of the cluster or a user.
     Stopped,
     /// The kernel killed one of its processes because memory ran out.
     OutOfMemory,
     Paused,
     Unpaused,
-    /// It ended and was started again in place.
+    /// It exited and was started again in place.
     Restarted,
     /// Its processes were listed (`docker top`).
     Listed,

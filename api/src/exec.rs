@@ -55,7 +55,7 @@ pub struct Status {
     pub running: bool,
     /// On the node; 0 before it was started.
     pub pid: u32,
-    /// Exit code, once it has ended.
+    /// Exit code, once it has exited.
     pub code: Option<u32>,
 }
 

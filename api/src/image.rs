@@ -76,7 +76,7 @@ pub struct Image {
     /// Time when it was stored here, or last tagged.
     #[serde(default)]
     pub tagged_at: Option<Time>,
-    /// Variant of the processor, as the image's configuration names it: `v7`.
+    /// Variant of the CPU, as the image's configuration names it: `v7`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub variant: String,
 }

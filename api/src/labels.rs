@@ -130,7 +130,7 @@ fn bad(name: &str, value: &str, want: &str) -> Error {
     Error::invalid(format!("label {name}: {value:?} is not valid; use {want}"))
 }
 
-/// Checks a shim's name, such as `io.containerd.runc.v2`, or the absolute path of its program. The
+/// Checks a shim's name, such as `io.containerd.runc.v2`, or the absolute path of its binary. The
 /// node checks later if it has it.
 fn runtime(name: &str, value: &str) -> Result<String> {
     let plain = |text: &str| {

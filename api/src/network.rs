@@ -185,14 +185,14 @@ pub struct NetworkAddress {
     pub address: Ipv4Addr,
 }
 
-/// Hardware address of a container's link, derived from its IP address, as with Docker. So cached
+/// MAC address of a container's interface, derived from its IP address, as with Docker. So cached
 /// ARP entries of the address's previous owner stay correct.
 pub fn mac(address: Ipv4Addr) -> [u8; 6] {
     let [a, b, c, d] = address.octets();
     [0x02, 0x42, a, b, c, d]
 }
 
-/// Like [`mac`], and derived from the IPv6 address for a link without IPv4.
+/// Like [`mac`], and derived from the IPv6 address for an interface without IPv4.
 pub fn mac_of(ipv4: Ipv4Addr, ipv6: Option<Ipv6Addr>) -> [u8; 6] {
     let Some(ipv6) = ipv6.filter(|_| ipv4.is_unspecified()) else {
         return mac(ipv4);
@@ -202,7 +202,7 @@ pub fn mac_of(ipv4: Ipv4Addr, ipv6: Option<Ipv6Addr>) -> [u8; 6] {
     [0x06, a, b, c, d, e]
 }
 
-/// Link of a container to the bridge of its node.
+/// Interface (one end of a veth pair) that connects a container to the bridge of its node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BridgeLink {
     pub address: Ipv4Addr,
@@ -222,7 +222,7 @@ pub struct Ipv6Link {
 /// The node's bridge for containers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bridge {
-    /// Name of the link on the node.
+    /// Name of the interface on the node.
     pub name: String,
     /// Subnet: `10.128.0.0/22`.
     pub subnet: String,

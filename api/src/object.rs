@@ -156,7 +156,7 @@ pub struct Service {
     /// Ports with their published numbers assigned.
     pub ports: Vec<PortConfig>,
     pub update_status: Option<UpdateStatus>,
-    /// Removed by its user; deleted when its last task has ended.
+    /// Removed by its user; deleted when its last task has terminated.
     pub pending_delete: bool,
     /// Current iteration, for jobs.
     #[serde(default)]
@@ -200,7 +200,7 @@ pub struct UpdateStatus {
 pub struct UpdateProgress {
     /// Slots that differed from the spec when the update began.
     pub slots: u64,
-    /// New tasks that ended by themselves while they were monitored.
+    /// New tasks that exited by themselves while they were monitored.
     pub failures: u64,
 }
 

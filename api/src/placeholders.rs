@@ -33,7 +33,7 @@ pub struct Fields<'a> {
     pub service_labels: &'a BTreeMap<String, String>,
     pub node: NodeId,
     pub hostname: &'a str,
-    /// Processor as the kernel names it: `x86_64`.
+    /// CPU architecture as the kernel names it: `x86_64`.
     pub architecture: &'a str,
     pub task: TaskId,
     /// 0 for a task of a global service.

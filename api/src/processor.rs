@@ -1,10 +1,10 @@
-//! Names of processors. The kernel says `armv7l` and `x86_64`, images and Go `arm` with the variant
+//! Names of CPU architectures. The kernel says `armv7l` and `x86_64`, images and Go `arm` with the variant
 //! `v7` and `amd64`, Debian `armhf`; users write any of them.
 //!
 //! Owns: the mapping of these names to one.
 //! Never: decides whether code of one variant runs on another one.
 
-/// Processor by Go's name, with its variant.
+/// CPU architecture by Go's name, with its variant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Processor {
     /// `amd64`, `arm`, `arm64`, `s390x`; an unknown name in lower case.
@@ -37,7 +37,7 @@ impl Processor {
         }
     }
 
-    /// Returns true if both names mean the same processor. A name without a variant means all
+    /// Returns true if both names mean the same architecture. A name without a variant means all
     /// variants.
     pub fn is_same(&self, other: &Self) -> bool {
         self.architecture == other.architecture

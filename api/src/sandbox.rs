@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 pub struct Sandbox {
     /// None if the container cannot reach anything outside of its networks.
     pub bridge: Option<BridgeLink>,
-    /// Links to overlay networks, in the order of their names in the container (`eth0`, …).
+    /// Interfaces in overlay networks, in the order of their names in the container (`eth0`, …).
     pub networks: Vec<Attachment>,
     /// IPv6 addresses in networks of the node; the key of the default bridge is none.
     pub ipv6: BTreeMap<Option<NetworkId>, Ipv6Link>,

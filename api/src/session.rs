@@ -71,7 +71,7 @@ pub enum WorkerFrame {
     Wake(ServiceId),
 }
 
-/// Reason why a worker ends its session.
+/// Reason why a worker closes its session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Goodbye {
     /// Its tasks should be replaced at once.
@@ -86,7 +86,7 @@ pub enum ManagerFrame {
     Welcome {
         session: SessionId,
         heartbeat_ns: u64,
-        /// Highest feature level that the leader's program knows: a worker sends it no frames of a
+        /// Highest feature level that the leader's binary knows: a worker sends it no frames of a
         /// later one.
         #[serde(
             default = "crate::feature::first_level",
@@ -153,7 +153,7 @@ pub struct Assignments {
     /// Secrets and configs that the templates refer to; kept in memory only. The worker deletes one
     /// with the last template that refers to it.
     pub payloads: Vec<Arc<AssignedPayload>>,
-    /// Tasks whose records the worker may delete once they have ended.
+    /// Tasks whose records the worker may delete once they have terminated.
     pub removed: Vec<TaskId>,
     /// Published services that changed, as whole rows.
     pub endpoints: Vec<ServiceEndpoint>,
@@ -175,7 +175,7 @@ pub struct Assignments {
     #[serde(skip)]
     pub endpoint_changes: Vec<EndpointChange>,
     /// Number of the frame among the assignments of its session, from 1 on: a worker that misses one
-    /// ends the session, and gets the complete set in the next. Earlier versions send none.
+    /// closes the session, and gets the complete set in the next. Earlier versions send none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub number: Option<u64>,
 }

@@ -168,7 +168,7 @@ pub struct Resources {
     pub pids: u64,
 }
 
-/// Condition for replacing a task that ended.
+/// Condition for replacing a task that terminated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RestartCondition {
     None,
@@ -218,7 +218,7 @@ impl Placement {
     }
 }
 
-/// Operating system and processor, as Docker names them (`linux`/`amd64`, `wasi`/`wasm`); empty
+/// Operating system and architecture, as Docker names them (`linux`/`amd64`, `wasi`/`wasm`); empty
 /// matches any.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Platform {
@@ -354,13 +354,13 @@ pub struct NodeSpec {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterSpec {
     pub annotations: Annotations,
-    /// Ended tasks kept per slot; negative keeps all. SwarmKit: 5.
+    /// Terminated tasks kept per slot; negative keeps all. SwarmKit: 5.
     pub task_history_limit: i64,
     /// Value of `swarm init`, kept for display; wsw takes snapshots by size.
     pub snapshot_interval: u64,
     /// Interval of a worker's heartbeats; after three missed ones the node is down.
     pub heartbeat_period: Nanos,
-    /// Life of a node certificate. SwarmKit: 90 days.
+    /// Lifetime of a node certificate. SwarmKit: 90 days.
     pub node_cert_expiry: Nanos,
     pub autolock: bool,
     /// Changing this number requests a new root.

@@ -27,11 +27,11 @@ pub enum TaskState {
     Ready = 384,
     Starting = 448,
     Running = 512,
-    /// Ended by itself with exit code 0.
+    /// Exited by itself with exit code 0.
     Complete = 576,
-    /// Ended on request.
+    /// Stopped on request.
     Shutdown = 640,
-    /// Ended with an error after it was started.
+    /// Exited with an error after it was started.
     Failed = 704,
     /// Could not be started.
     Rejected = 768,
@@ -90,7 +90,7 @@ pub enum DesiredState {
     /// Jobs: run to completion.
     Complete = 576,
     Shutdown = 640,
-    /// Stop, and delete the record once it has ended.
+    /// Stop, and delete the record once it has terminated.
     Remove = 800,
 }
 
@@ -160,7 +160,7 @@ pub struct Task {
     pub template: u64,
     pub node: Option<NodeId>,
     pub desired: DesiredState,
-    /// Time at which a replacement with desired state ready starts, once its predecessor has ended.
+    /// Time at which a replacement with desired state ready starts, once its predecessor has terminated.
     pub restart_at: Option<Time>,
     /// The task of the slot that this one replaces.
     pub replaces: Option<TaskId>,
@@ -171,7 +171,7 @@ pub struct Task {
     /// template.
     #[serde(default)]
     pub attempts: u32,
-    /// Cluster time at which its end was applied; the window of the restart policy is measured back
+    /// Cluster time at which its termination was applied; the window of the restart policy is measured back
     /// from it.
     #[serde(default)]
     pub ended_at: Option<Time>,
@@ -190,7 +190,7 @@ impl Task {
     pub fn is_placed(&self) -> bool {
         self.node.is_some() && self.status.state >= TaskState::Assigned
     }
-    /// True when the task is wanted and has not ended.
+    /// True when the task is wanted and has not terminated.
     pub fn is_runnable(&self) -> bool {
         self.desired.wants_run() && self.status.state.is_live()
     }

@@ -2,7 +2,7 @@
 //! replacement of the cluster's root.
 //!
 //! Owns: the shapes of a root's rotation, and the moment of a renewal. As in SwarmKit it is random,
-//! between 50 and 80 % of a certificate's life, so that nodes which joined together do not renew
+//! between 50 and 80 % of a certificate's lifetime, so that nodes which joined together do not renew
 //! together.
 //! Never: parses or creates a certificate.
 
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 /// Time by which the start of a certificate's validity is dated back, in case a node's clock is
 /// behind.
 pub const BACKDATE_SECONDS: u64 = 3_600;
-/// Part of a certificate's life after which it is renewed, in per cent.
+/// Part of a certificate's lifetime after which it is renewed, in per cent.
 const EARLIEST: u64 = 50;
 const LATEST: u64 = 80;
 /// Pause between two attempts to renew, in milliseconds: the first, and the maximum that it doubles
@@ -99,7 +99,7 @@ pub enum Renewal {
 }
 
 impl Validity {
-    /// Time of creation: the backdated part does not count as life.
+    /// Time of creation: the backdated part does not count as lifetime.
     pub fn issued(&self) -> u64 {
         self.from
             .saturating_add(BACKDATE_SECONDS.min(self.until.saturating_sub(self.from) / 2))

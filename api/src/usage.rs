@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// One measurement.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// Nanoseconds of processor time since the task was started.
+    /// Nanoseconds of CPU time since the task was started.
     pub cpu_nanos: u64,
     /// Without [`Self::cache_bytes`].
     pub memory_bytes: u64,
@@ -101,7 +101,7 @@ impl Activity {
     }
 }
 
-/// Traffic of a container's link, as seen from the container.
+/// Traffic of a container's interface, as seen from the container.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Traffic {
     pub received: Counts,

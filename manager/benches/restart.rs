@@ -4,7 +4,7 @@
 //! Run with `cargo bench -p wsw-manager --bench restart`. Targets: a restart under 0.5 s, 20,000
 //! statuses per second.
 
-#![allow(clippy::expect_used, clippy::panic)] // An error ends the benchmark.
+#![allow(clippy::expect_used, clippy::panic)] // An error aborts the benchmark.
 
 use openraft_rt_tokio::TokioRuntime;
 use std::collections::BTreeMap;

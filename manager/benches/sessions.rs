@@ -6,7 +6,7 @@
 //! thousand workers have connected. The first hundred are not counted, because they cause one-time
 //! allocations.
 
-#![allow(clippy::expect_used, clippy::panic)] // An error ends the benchmark.
+#![allow(clippy::expect_used, clippy::panic)] // An error aborts the benchmark.
 
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
@@ -32,7 +32,7 @@ use wsw_net::{
 const FIRST: usize = 100;
 const COUNTED: usize = 1_000;
 /// Heartbeat interval: half of the default period, as in `wsw-worker`.
-const HEARTBEAT: Duration = Duration::from_millis(500);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 const ANY: [u8; 4] = [127, 0, 0, 1];
 
 fn main() {
@@ -122,7 +122,7 @@ async fn manager() {
             sessions.to_string()
         );
         // Waits for the last welcome and the first heartbeats.
-        tokio::time::sleep(4 * HEARTBEAT).await;
+        tokio::time::sleep(4 * HEARTBEAT_INTERVAL).await;
         resident()
     };
     let before = memory_with(FIRST).await;
@@ -143,7 +143,7 @@ async fn manager() {
     child.wait().expect("it is our child");
 }
 
-/// Worker process: joins nodes and keeps their sessions open until its input ends.
+/// Worker process: joins nodes and keeps their sessions open until its input closes.
 async fn workers(at: SocketAddr, token: &str, root: &Path) {
     let root = std::fs::read_to_string(root).expect("the manager wrote it");
     let most = rustix::process::getrlimit(rustix::process::Resource::Nofile).maximum;
@@ -230,7 +230,7 @@ async fn session(
         };
         let beats = async {
             loop {
-                tokio::time::sleep(HEARTBEAT).await;
+                tokio::time::sleep(HEARTBEAT_INTERVAL).await;
                 send.send(&WorkerFrame::Heartbeat).await.expect("sent");
             }
         };

@@ -23,7 +23,7 @@ const ROUNDED: Nanos = SECOND;
 /// Longest interval of the checks of open connections while the state changes, in cluster time. A
 /// certificate does not stay newer than the state, and a node may be removed at the moment in which
 /// its connection is accepted.
-const CHECK_AGAIN: Nanos = 2 * SECOND;
+const RECHECK_INTERVAL: Nanos = 2 * SECOND;
 
 /// Identity of a connecting node, as its certificate claims.
 #[derive(Debug, Clone, Copy)]
@@ -55,7 +55,7 @@ impl PeerClaims {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AdmissionFacts {
     leads: bool,
-    /// Number of the interval of [`CHECK_AGAIN`].
+    /// Number of the interval of [`RECHECK_INTERVAL`].
     interval: u64,
     /// All nodes with their roles, and the Raft ids of managers.
     nodes: Vec<(NodeId, NodeRole, Option<RaftId>)>,
@@ -138,7 +138,7 @@ impl OwnState<'_> {
         });
         AdmissionFacts {
             leads: self.leads,
-            interval: store.time().0 / CHECK_AGAIN,
+            interval: store.time().0 / RECHECK_INTERVAL,
             nodes: nodes.collect(),
         }
     }
@@ -433,7 +433,7 @@ mod tests {
         ] {
             assert_ne!(after(NOW, change), before);
         }
-        let later = after(NOW.after(CHECK_AGAIN), status(NodeState::Ready));
+        let later = after(NOW.after(RECHECK_INTERVAL), status(NodeState::Ready));
         assert_ne!(later, before, "whatever has changed");
         assert_ne!(OwnState { leads: true, ..own }.facts(&store), before);
     }

@@ -18,7 +18,7 @@ use wsw_api::{Error, Result};
 use wsw_net::{Close, Connection, FrameReceiver, FrameSender, Handler};
 
 /// Longest duration of a request, which includes a write.
-const REQUEST: Duration = Duration::from_secs(20);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl<RT: AsyncRuntime> Manager<RT> {
     /// Carries out the request of a node about its containers.
@@ -40,7 +40,7 @@ pub struct Attachments(pub Manager);
 #[async_trait]
 impl Handler for Attachments {
     async fn serve(&self, connection: Connection) {
-        match tokio::time::timeout(REQUEST, self.answer(&connection)).await {
+        match tokio::time::timeout(REQUEST_TIMEOUT, self.answer(&connection)).await {
             Ok(Ok(())) => connection.linger().await,
             Ok(Err(error)) => connection.close(Close::Fault, &error.to_string()),
             Err(_) => connection.close(Close::Busy, "the request took too long; try again"),

@@ -23,13 +23,13 @@ use wsw_api::object::ManagerStatus;
 use wsw_api::spec::NodeRole;
 
 /// Pause between attempts and checks: initial and longest.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
+const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
 /// Timeout of a request to one manager.
-const LIMIT: Duration = Duration::from_secs(6);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// Runs until the manager ends.
+/// Runs until the manager stops.
 pub async fn keep<RT: AsyncRuntime>(manager: Weak<Inner<RT>>, remotes: Vec<SocketAddr>) {
-    let mut pause = PAUSE.0;
+    let mut pause = RETRY_BACKOFF.0;
     loop {
         let Some(inner) = manager.upgrade() else {
             return;
@@ -42,13 +42,13 @@ pub async fn keep<RT: AsyncRuntime>(manager: Weak<Inner<RT>>, remotes: Vec<Socke
         });
         if own.is_enrolled() {
             own.connect_others().await;
-            pause = PAUSE.1;
+            pause = RETRY_BACKOFF.1;
         } else if enroll(&own, &remotes).await {
-            pause = PAUSE.1;
+            pause = RETRY_BACKOFF.1;
         }
         drop(own);
         tokio::select! { biased; () = stop.cancelled() => return, () = tokio::time::sleep(pause) => {} }
-        pause = (pause * 2).min(PAUSE.1);
+        pause = (pause * 2).min(RETRY_BACKOFF.1);
     }
 }
 
@@ -75,7 +75,7 @@ impl<RT: AsyncRuntime> Manager<RT> {
                 &other.addr,
                 Lane::Control,
                 &PeerRequest::ReadIndex,
-                PAUSE.1,
+                RETRY_BACKOFF.1,
             )
         });
         let _answers = futures_util::future::join_all(asked).await;
@@ -116,7 +116,12 @@ async fn enroll<RT: AsyncRuntime>(manager: &Manager<RT>, remotes: &[SocketAddr])
         .collect();
     known.extend(remotes);
     for remote in known.into_iter().filter(|remote| *remote != own) {
-        match manager.0.links.request_at(remote, &request, LIMIT).await {
+        match manager
+            .0
+            .links
+            .request_at(remote, &request, REQUEST_TIMEOUT)
+            .await
+        {
             Ok(Reply::Write(WriteReply::Answer(Ok(_)))) => return true,
             Ok(Reply::Write(WriteReply::Answer(Err(refusal)))) => {
                 tracing::info!(%remote, %refusal, "enrolment rejected")

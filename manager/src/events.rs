@@ -93,7 +93,7 @@ struct ServiceState {
 }
 
 impl ServiceState {
-    /// Reads the state of a service; none if it is removed, even if its last tasks have not ended.
+    /// Reads the state of a service; none if it is removed, even if its last tasks have not terminated.
     fn read(store: &Store, id: &ServiceId) -> Option<Self> {
         let service = store
             .service(id)

@@ -43,7 +43,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// largest services takes a slow machine several times [`WRITE_TIMEOUT`].
 const BUSY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pause between two attempts.
-const RETRY: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// Longest wait of a read: without any leader (twice the longest election), and with a leader that
 /// does not answer.
 const READ_TIMEOUT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(3));
@@ -52,9 +52,9 @@ const SLOW_READ_TIMEOUT: (Duration, Duration) = (Duration::from_secs(5), Duratio
 /// Timeout of one read index request. It is longer than the silence after which a connection is
 /// replaced, so a read that meets a dead connection gets a new one, and shorter than a whole read,
 /// so the connection is reported as silent.
-const INDEX: Duration = Duration::from_millis(900);
+const READ_INDEX_TIMEOUT: Duration = Duration::from_millis(900);
 /// Longest wait of a manager that has just joined for its first state.
-const FIRST_STATE: Duration = Duration::from_secs(5);
+const FIRST_STATE_TIMEOUT: Duration = Duration::from_secs(5);
 const NO_STATE: &str = "this manager's state is not loaded yet; it goes on trying";
 
 /// Leader as this manager knows it.
@@ -213,10 +213,10 @@ impl<RT: AsyncRuntime> Manager<RT> {
         if matches!(leading, Leadership::Here | Leadership::There(..)) {
             let up_to_date = async {
                 if let Some(index) = self.read_index(leading).await {
-                    self.wait_applied(index, INDEX).await;
+                    self.wait_applied(index, READ_INDEX_TIMEOUT).await;
                 }
             };
-            let _ = tokio::time::timeout(INDEX, up_to_date).await;
+            let _ = tokio::time::timeout(READ_INDEX_TIMEOUT, up_to_date).await;
         }
         let store = self.store();
         store
@@ -234,7 +234,7 @@ impl<RT: AsyncRuntime> Manager<RT> {
                 applied = self.0.view.applied_after(applied).await;
             }
         };
-        let _ = tokio::time::timeout(FIRST_STATE, loaded).await;
+        let _ = tokio::time::timeout(FIRST_STATE_TIMEOUT, loaded).await;
         match (self.store().cluster(), self.leading()) {
             (Some(_), _) => Ok(()),
             (None, Leadership::Nobody) => Err(self.with_cause(Error::unavailable(NO_LEADER))),
@@ -275,7 +275,7 @@ impl<RT: AsyncRuntime> Manager<RT> {
             if let Ok(Some(index)) = index {
                 return self.wait_applied(index, unanswered).await;
             }
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(RETRY_DELAY).await;
             // A leader that did not answer is limited by `unanswered` alone.
             if matches!(self.leading(), Leadership::Here | Leadership::There(..)) {
                 led = Instant::now();
@@ -313,7 +313,7 @@ impl<RT: AsyncRuntime> Manager<RT> {
                     &addr,
                     Lane::Control,
                     &PeerRequest::ReadIndex,
-                    INDEX + slack(),
+                    READ_INDEX_TIMEOUT + slack(),
                 )
                 .await
             {
@@ -335,7 +335,11 @@ impl<RT: AsyncRuntime> Manager<RT> {
 
     /// Reports whether a leader confirms that it leads: then a missing answer is only late.
     async fn is_led(&self) -> bool {
-        let index = tokio::time::timeout(INDEX + slack(), self.read_index(self.leading())).await;
+        let index = tokio::time::timeout(
+            READ_INDEX_TIMEOUT + slack(),
+            self.read_index(self.leading()),
+        )
+        .await;
         matches!(index, Ok(Some(_)))
     }
 
@@ -393,16 +397,16 @@ impl<RT: AsyncRuntime> Manager<RT> {
                 WriteReply::Unknown(reason) => unknown.insert(outcome_unknown(&reason)).clone(),
             };
             let stopped = self.0.stop.is_cancelled();
-            if !stopped && Instant::now() + RETRY > deadline {
+            if !stopped && Instant::now() + RETRY_DELAY > deadline {
                 let is_busy = unknown.is_some() && begun.elapsed() < BUSY_TIMEOUT;
                 if is_busy && self.is_led().await {
                     deadline = Instant::now() + WRITE_TIMEOUT;
                 }
             }
-            if stopped || Instant::now() + RETRY > deadline {
+            if stopped || Instant::now() + RETRY_DELAY > deadline {
                 return Err(self.with_cause(unknown.unwrap_or(last)));
             }
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
@@ -412,7 +416,7 @@ impl<RT: AsyncRuntime> Manager<RT> {
             Leadership::There(leader, addr) => {
                 let limit = deadline
                     .saturating_duration_since(Instant::now())
-                    .max(RETRY);
+                    .max(RETRY_DELAY);
                 match self
                     .request_leader(
                         leader,
@@ -457,7 +461,7 @@ impl<RT: AsyncRuntime> Manager<RT> {
         }
     }
 
-    /// Passes a write to the leader loop of this process. Returns false when it has ended.
+    /// Passes a write to the leader loop of this process. Returns false when it has stopped.
     pub(crate) async fn queue(&self, queued: QueuedWrite) -> bool {
         self.0.outbox.writes.send(queued).await.is_ok()
     }

@@ -20,9 +20,9 @@ use tracing::{info, warn};
 use wsw_api::trust::clock_difference;
 
 /// Interval of measurements on a sole manager, which has no elections.
-const ALONE: Duration = Duration::from_millis(500);
+const SOLE_MANAGER_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval and time-out of the comparison with the leader's clock.
-const COMPARE: Duration = Duration::from_secs(3);
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// Largest difference between managers' clocks without a warning: schedules of jobs have minutes.
 const CLOCK_SECONDS: u64 = 60;
 
@@ -43,10 +43,10 @@ impl Manager {
             return None;
         };
         let request = PeerRequest::ReadIndex;
-        let reply = self
-            .0
-            .links
-            .request(leader, &addr, Lane::Control, &request, COMPARE);
+        let reply =
+            self.0
+                .links
+                .request(leader, &addr, Lane::Control, &request, CLOCK_CHECK_INTERVAL);
         let Ok(Reply::Read(read)) = reply.await else {
             return None;
         };
@@ -58,10 +58,10 @@ impl Manager {
     }
 }
 
-/// Compares the clocks until the manager ends.
+/// Compares the clocks until the manager stops.
 pub async fn watch_clock(manager: Weak<Inner<AdaptiveRuntime>>) {
     loop {
-        sleep(COMPARE).await;
+        sleep(CLOCK_CHECK_INTERVAL).await;
         let Some(manager) = manager.upgrade().map(Manager) else {
             return;
         };
@@ -74,7 +74,7 @@ pub async fn watch_clock(manager: Weak<Inner<AdaptiveRuntime>>) {
     }
 }
 
-/// Adapts the time-outs until the manager ends. It runs on Raft's threads, whose delay it measures.
+/// Adapts the time-outs until the manager stops. It runs on Raft's threads, whose delay it measures.
 pub async fn adapt(manager: Weak<Inner<AdaptiveRuntime>>, links: Links) {
     let mut logged = Duration::ZERO;
     while let Some(manager) = manager.upgrade().map(Manager) {
@@ -88,7 +88,12 @@ pub async fn adapt(manager: Weak<Inner<AdaptiveRuntime>>, links: Links) {
             info!("time-outs are back to normal");
         }
         let is_alone = manager.store().managers().count() == 1;
-        let due = Instant::now() + if is_alone { ALONE } else { interval };
+        let due = Instant::now()
+            + if is_alone {
+                SOLE_MANAGER_INTERVAL
+            } else {
+                interval
+            };
         let raft = manager.raft();
         drop(manager);
         if let Some(raft) = raft.filter(|raft| !slack.is_zero() && raft.is_leader()) {

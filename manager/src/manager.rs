@@ -144,7 +144,7 @@ impl<RT: AsyncRuntime> Manager<RT> {
     }
 
     /// Opens a connection for a worker: of this process without `from`, else of another node. When
-    /// both channels close, the session has ended and the worker has to connect again.
+    /// both channels close, the session has closed and the worker has to connect again.
     pub fn connect(
         &self,
         from: Option<Origin>,

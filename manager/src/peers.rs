@@ -38,9 +38,9 @@ use wsw_net::{
 };
 
 /// Longest wait for the first frame, which is sent together with its stream.
-const FIRST_FRAME: Duration = Duration::from_secs(5);
+const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest pause in an incoming snapshot before it is aborted.
-const PROGRESS: Duration = Duration::from_secs(10);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(10);
 /// Size of the pieces in which a snapshot is received.
 const PIECE: usize = 1 << 20;
 
@@ -53,13 +53,13 @@ impl Handler for Peers {
         let Some(node) = connection.peer().map(|peer| peer.node) else {
             return;
         };
-        match tokio::time::timeout(FIRST_FRAME, self.greet(&connection)).await {
+        match tokio::time::timeout(FIRST_FRAME_TIMEOUT, self.greet(&connection)).await {
             Ok(Ok(())) => {}
             Ok(Err(Error::Refused(reason))) => return connection.close(Close::Refused, &reason),
             Ok(Err(error)) => return connection.close(Close::Fault, &error.to_string()),
             Err(_) => return connection.close(Close::Fault, "no request arrived"),
         }
-        // The set aborts all requests when the connection ends.
+        // The set aborts all requests when the connection closes.
         let mut running = JoinSet::new();
         while let Ok((send, receive)) = connection.accept().await {
             while running.try_join_next().is_some() {}
@@ -128,7 +128,7 @@ async fn answer(
     receive: RecvStream,
 ) -> Result<(), Error> {
     let mut receiver = FrameReceiver::<PeerRequest>::new(receive, MAX_REQUEST);
-    let asked = tokio::time::timeout(FIRST_FRAME, receiver.next())
+    let asked = tokio::time::timeout(FIRST_FRAME_TIMEOUT, receiver.next())
         .await
         .map_err(|_| Error::Frame("no question came in time".into()))??;
     let request =
@@ -137,7 +137,7 @@ async fn answer(
         timing::contact(append.vote.0);
     }
     let pieces = stream::try_unfold(receiver.into_stream(), async |mut stream| {
-        let piece = tokio::time::timeout(PROGRESS, stream.read(PIECE))
+        let piece = tokio::time::timeout(PROGRESS_TIMEOUT, stream.read(PIECE))
             .await
             .map_err(|_| std::io::Error::other("nothing of the snapshot came in time"))?;
         Ok(piece

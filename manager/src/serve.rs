@@ -19,9 +19,9 @@ use wsw_net::{
 };
 
 /// Longest wait for the first frame of a new connection.
-const FIRST_FRAME: Duration = Duration::from_secs(5);
+const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest duration of a join, which includes a write; moby's timeout of a join.
-const JOIN: Duration = Duration::from_secs(20);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Manager {
     /// Returns the handlers of all protocols that a manager serves.
@@ -45,7 +45,7 @@ struct Joins(Manager);
 #[async_trait]
 impl Handler for Joins {
     async fn serve(&self, connection: Connection) {
-        let answered = tokio::time::timeout(JOIN, self.answer(&connection)).await;
+        let answered = tokio::time::timeout(JOIN_TIMEOUT, self.answer(&connection)).await;
         match answered {
             Ok(Ok(())) => connection.linger().await,
             Ok(Err(error)) => connection.close(Close::Fault, &error.to_string()),
@@ -63,7 +63,7 @@ impl Joins {
                 .await?;
             Ok::<_, Error>((send, request))
         };
-        let (send, request) = tokio::time::timeout(FIRST_FRAME, request)
+        let (send, request) = tokio::time::timeout(FIRST_FRAME_TIMEOUT, request)
             .await
             .map_err(|_| Error::Frame("no request came in time".into()))??;
         let answer: JoinAnswer = match connection.peer().filter(|_| request.token.is_empty()) {
@@ -99,12 +99,13 @@ impl Handler for Sessions {
         let Some(node) = connection.peer().map(|peer| peer.node) else {
             return;
         };
-        let Ok(Ok((send, receive))) = tokio::time::timeout(FIRST_FRAME, connection.accept()).await
+        let Ok(Ok((send, receive))) =
+            tokio::time::timeout(FIRST_FRAME_TIMEOUT, connection.accept()).await
         else {
             return connection.close(Close::Fault, "no session began");
         };
         let mut receive = FrameReceiver::<WorkerFrame>::new(receive, MAX_WORKER_FRAME);
-        match tokio::time::timeout(FIRST_FRAME, receive.next()).await {
+        match tokio::time::timeout(FIRST_FRAME_TIMEOUT, receive.next()).await {
             Ok(Ok(Some(WorkerFrame::Incarnation { manager, heard }))) => {
                 if let Some(refusal) = self.refusal(manager, heard) {
                     tracing::info!(%node, refusal, "session refused");

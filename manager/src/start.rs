@@ -53,7 +53,7 @@ pub struct Parts {
     pub environment: Arc<dyn Environment>,
     /// Managers whose connections are accepted before this one has received a state.
     pub trusted: Vec<NodeId>,
-    /// Highest feature level that this program knows.
+    /// Highest feature level that this binary knows.
     pub feature_level: u32,
 }
 
@@ -174,7 +174,7 @@ impl Manager {
         let root = &config.data_root;
         files::remove_leftovers(root).map_err(internal)?;
         let directory = root.join(RAFT);
-        let unusable = |err| with_way_out(&directory, err);
+        let unusable = |err| with_recovery_hint(&directory, err);
         let Some(raft_id) = node::read_id(&directory).map_err(unusable)? else {
             node::check_unused(&directory).map_err(unusable)?;
             return Ok(None);
@@ -279,7 +279,7 @@ impl<RT: AsyncRuntime> Manager<RT> {
 }
 
 /// Adds to an error of the `raft/` directory what an operator can do about it.
-fn with_way_out(directory: &Path, err: io::Error) -> Error {
+fn with_recovery_hint(directory: &Path, err: io::Error) -> Error {
     let mut error = internal(err);
     error.message = format!(
         "{}. If a majority of the managers runs without this one, move {} away and restart the daemon, which then gets the state from them; otherwise restore a backup (wsw help backup)",

@@ -2,7 +2,7 @@
 //! storage error.
 //!
 //! Owns: the manager's thread and Raft's runtime.
-//! Invariants: a storage error never ends the manager; while it cannot lead, writes are answered
+//! Invariants: a storage error never stops the manager; while it cannot lead, writes are answered
 //! with the reason; at the end everything is synced.
 //! Never: decides (`leader`).
 
@@ -34,12 +34,12 @@ use wsw_planner::Store;
 const RAFT_THREADS: usize = 2;
 /// Pause between attempts to reopen Raft after a storage error: long enough to spare a failing
 /// disk, short enough for a user who frees space.
-const REOPEN: Duration = Duration::from_secs(1);
+const REOPEN_DELAY: Duration = Duration::from_secs(1);
 /// Grace period for an election. It is longer than an election on a LAN with a majority; until it
 /// ends, writes and workers wait instead of being refused.
-const ELECTION: Duration = Duration::from_millis(500);
+const ELECTION_GRACE_PERIOD: Duration = Duration::from_millis(500);
 /// Pause of a new leader between attempts to confirm its leadership.
-const AGAIN: Duration = Duration::from_millis(5);
+const CONFIRM_RETRY_DELAY: Duration = Duration::from_millis(5);
 /// Handle of the running Raft, shared with readers.
 pub struct CurrentRaft<RT: AsyncRuntime>(Arc<RwLock<Option<RaftOf<RT>>>>);
 
@@ -221,7 +221,7 @@ impl<RT: AsyncRuntime> Supervisor<RT> {
             ));
             let stop = self.stop.clone();
             let pause = async {
-                tokio::select! { biased; () = stop.cancelled() => true, () = tokio::time::sleep(REOPEN) => false }
+                tokio::select! { biased; () = stop.cancelled() => true, () = tokio::time::sleep(REOPEN_DELAY) => false }
             };
             if self.inbox.refuse(&refusal, pause).await {
                 return None;
@@ -242,7 +242,7 @@ impl<RT: AsyncRuntime> Supervisor<RT> {
     }
 
     /// Runs the leader loop whenever this manager is elected. Returns `Ok` when stopped, otherwise
-    /// the reason why Raft ended.
+    /// the reason why Raft stopped.
     async fn lead(&mut self, node: &Node<RT>) -> Result<(), String> {
         loop {
             let (raft, stop) = (node.raft.clone(), self.stop.clone());
@@ -250,7 +250,7 @@ impl<RT: AsyncRuntime> Supervisor<RT> {
                 tokio::select! { biased; () = stop.cancelled() => None, elected = elected(&raft) => Some(elected) }
             });
             let patience = async {
-                tokio::select! { biased; () = tokio::time::sleep(ELECTION) => {}, () = follows(&node.raft) => {} }
+                tokio::select! { biased; () = tokio::time::sleep(ELECTION_GRACE_PERIOD) => {}, () = follows(&node.raft) => {} }
             };
             let waited = tokio::select! {
                 biased;
@@ -303,7 +303,7 @@ async fn elected<RT: AsyncRuntime>(raft: &RaftOf<RT>) -> Result<(), String> {
             }
             // During a leadership transfer the check fails at once, and the attempt itself changes
             // the metrics: without a pause this loop would spin.
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(CONFIRM_RETRY_DELAY).await;
             continue;
         }
         if metrics.changed().await.is_err() {

@@ -14,7 +14,7 @@ use std::fmt;
 /// Names as the keys of an object; the values are empty.
 pub type Keys = BTreeMap<String, Unserved>;
 
-/// List of words. A single text is a list with one word, as in old clients.
+/// List of arguments. A single text is a list with one argument, as in old clients.
 #[derive(Debug, Clone, Default, PartialEq, serde::Serialize)]
 #[serde(transparent)]
 pub struct Words(pub Vec<String>);
@@ -184,7 +184,7 @@ model! {
     }
     /// Networks by name or id.
     NetworkingConfig { endpoints: BTreeMap<String, Option<EndpointSettings>> = "EndpointsConfig" }
-    /// Place in a network. Fields that only `inspect` sets are ignored.
+    /// Endpoint in a network. Fields that only `inspect` sets are ignored.
     EndpointSettings {
         ipam: EndpointIpam = "IPAMConfig",
         links: Vec<String> = "Links",

@@ -1,4 +1,4 @@
-//! Durations in words, shared by the API (`Status` of a container) and the client's tables.
+//! Human-readable durations, shared by the API (`Status` of a container) and the client's tables.
 
 use std::time::Duration;
 

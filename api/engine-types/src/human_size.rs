@@ -1,4 +1,4 @@
-//! Sizes in words, shared by the API (progress of a transfer) and the client's tables.
+//! Human-readable sizes, shared by the API (progress of a transfer) and the client's tables.
 
 use wsw_api::template::numbers::significant;
 

@@ -123,7 +123,7 @@ model! {
     Empty {}
     /// Version of an object; an update must name the current one.
     Version as "swarm.Version" { index: u64 = "Index" }
-    /// Operating system and processor architecture.
+    /// Operating system and CPU architecture.
     Platform as "swarm.Platform" { architecture: String = "Architecture", os: String = "OS" }
     /// Driver of logs, a volume or a secret, and its options.
     Driver as "swarm.Driver" { name: String = "Name", options: Map = "Options" }

@@ -64,7 +64,7 @@ answers! {
     }
     /// [`Ipam`] in responses, where a missing map or list is `null`.
     WrittenIpam { driver: String = "Driver", options: Option<Map> = "Options", config: Option<Vec<Pool>> = "Config" }
-    /// Attachment of a task to a network; without addresses once the task has ended.
+    /// Attachment of a task to a network; without addresses once the task has terminated.
     TaskAttachment { network: AttachedNetwork = "Network", addresses: Vec<String> = "Addresses" }
     /// The network as the swarm's managers describe it.
     AttachedNetwork {

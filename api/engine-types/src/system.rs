@@ -174,7 +174,7 @@ whole! {
     Plugins as "system.PluginsInfo" { volume: Vec<String> = "Volume", network: Vec<String> = "Network", authorization: Nothing = "Authorization", log: Vec<String> = "Log" }
     /// A shim.
     Runtime { path: String = "path" }
-    /// Version of a program that Docker relies on.
+    /// Version of a binary that Docker relies on.
     Commit as "system.Commit" {
         id: String = "ID",
         #[serde(skip_serializing_if = "Option::is_none")]

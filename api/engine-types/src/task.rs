@@ -53,7 +53,7 @@ model! {
         ulimits: Vec<Ulimit> = "Ulimits",
         oom_score_adj: i64 = "OomScoreAdj",
     }
-    /// Name servers and resolver options.
+    /// DNS servers and resolver options.
     Dns as "swarm.DNSConfig" { nameservers: Vec<String> = "Nameservers", search: Vec<String> = "Search", options: Vec<String> = "Options" }
     /// Resource limit of each process.
     Ulimit as "container.Ulimit" { name: String = "Name" [always], hard: i64 = "Hard" [always], soft: i64 = "Soft" [always] }

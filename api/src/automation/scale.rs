@@ -32,7 +32,7 @@ pub struct Load {
     pub in_flight: u32,
     /// Requests or connections begun since the last report.
     pub begun: u64,
-    /// Processor time since the last report.
+    /// CPU time since the last report.
     pub cpu: Nanos,
     /// Duration that `begun` and `cpu` cover.
     pub elapsed: Nanos,

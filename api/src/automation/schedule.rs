@@ -24,7 +24,7 @@ const NANOSECOND: SignedDuration = SignedDuration::from_nanos(1);
 pub struct Schedule {
     cron: Cron,
     zone: TimeZone,
-    /// A run starts although the previous one has not ended.
+    /// A run starts although the previous one has not finished.
     pub overlap: bool,
 }
 

@@ -92,7 +92,7 @@ impl Family {
 const MICROSECOND: Nanos = 1_000;
 const MILLISECOND: Nanos = 1_000 * MICROSECOND;
 
-/// Upper bounds of the buckets, each with its text in seconds: from a hand-off on an idle machine to
+/// Upper bounds of the buckets, each with its text in seconds: from a handover on an idle machine to
 /// the longest wait for a service that sleeps.
 const BOUNDS: [(Nanos, &str); 16] = [
     (100 * MICROSECOND, "0.0001"),

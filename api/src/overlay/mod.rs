@@ -1,9 +1,9 @@
 //! Overlay networks, as nodes see them.
 //!
 //! ```text
-//! planner ──TableChange──> worker ──> Table: addresses, names, VIPs
-//!                            ├──> runtime: links, routes, VIP rules
-//!                            └──> net shim: frames between nodes, name service     (`shim`)
+//! planner ──TableChange──> worker ──> Table: addresses, DNS names, VIPs
+//!                            ├──> runtime: interfaces, routes, VIP rules
+//!                            └──> net shim: tunnel packets, DNS server              (`shim`)
 //! node ⇄ node: keys of a tunnel, over a QUIC connection                             (`tunnel`)
 //! net shim ⇄ net shim: published connections, in frames                             (`bypass`)
 //! ```
@@ -15,7 +15,7 @@
 pub mod bypass;
 pub mod client_address;
 mod container;
-mod names;
+mod dns;
 pub mod shim;
 mod table;
 pub mod tunnel;
@@ -23,7 +23,7 @@ pub mod tunnel;
 pub use container::{
     ContainerAttachment, ContainerRequest, MAX_CONTAINER_FRAME, MAX_RELEASED, WantedAttachment,
 };
-pub use names::Answer;
+pub use dns::Answer;
 pub use table::{Owner, Table};
 
 use crate::id::{NetworkId, NodeId, ServiceId, TaskId};
@@ -37,10 +37,10 @@ use std::sync::Arc;
 pub const PLAIN_OPTION: &str = "wsw.network.plain";
 /// Docker's option for the packet size of the wire between nodes.
 pub const MTU_OPTION: &str = "com.docker.network.driver.mtu";
-/// Bytes that a frame between nodes adds to a packet, rounded up: outer IPv6 and UDP headers, the
-/// frame's header and its authentication tag.
+/// Bytes that the tunnel adds to a packet, rounded up: outer IPv6 and UDP headers, the
+/// tunnel packet's header and its authentication tag.
 pub const FRAME_OVERHEAD: u16 = 100;
-/// Packet size of containers' links on a wire of the usual 1,500 bytes.
+/// MTU of containers' interfaces on a wire of the usual 1,500 bytes.
 pub const DEFAULT_MTU: u16 = 1_500 - FRAME_OVERHEAD;
 
 /// A network.
@@ -51,7 +51,7 @@ pub struct NetworkRow {
     pub pools: Vec<PoolRow>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ipv6: Option<Subnet>,
-    /// Packet size of the containers' links.
+    /// MTU of the containers' interfaces.
     pub mtu: u16,
     /// Its containers cannot reach anything outside of their networks.
     #[serde(default)]
@@ -96,7 +96,7 @@ pub struct ServiceRow {
     pub service: ServiceId,
     /// Its name, then its aliases in this network.
     pub names: Vec<String>,
-    /// None with `--endpoint-mode dnsrr`: its names then mean the addresses of its tasks.
+    /// None with `--endpoint-mode dnsrr`: its DNS names then mean the addresses of its tasks.
     pub vip: Option<Ipv4Addr>,
     /// It sleeps while nobody uses it: a connection to its VIP wakes it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -116,7 +116,7 @@ pub struct TaskRow {
     /// Host name that its service sets; otherwise empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub hostname: String,
-    /// It runs, is healthy and is wanted: the service's names and its VIP lead to it. Other rows are
+    /// It runs, is healthy and is wanted: the service's DNS names and its VIP lead to it. Other rows are
     /// there for their addresses: open connections of a stopping task go on.
     pub serving: bool,
     /// Its node has no network for containers, so connections to it are relayed as streams.
@@ -171,7 +171,7 @@ impl TableChange {
     }
 }
 
-/// Attachment of a task to a network, with all that its node needs to make the link.
+/// Attachment of a task to a network, with all that its node needs to make the interface.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Attachment {
     pub network: Arc<NetworkRow>,

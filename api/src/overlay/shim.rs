@@ -7,7 +7,7 @@
 //! shim.sock.fd   SOCK_SEQPACKET: published connections of containers, as for Wasm shims
 //!                (`wsw_api::shim::Handover`)
 //! shim.log       its stderr
-//! router         network namespace with the containers' links
+//! router         network namespace with the containers' interfaces
 //! ```
 //! Both sides use MessagePack with named fields. Owns: names and shapes only.
 
@@ -44,9 +44,9 @@ pub const fn alias_bytes(alias: &str) -> usize {
 }
 /// Entries of one message with the shim's state; each takes less than 150 bytes.
 pub const MAX_STATE_ENTRIES: usize = 500;
-/// Address of the name service in a container.
+/// Address of the DNS server in a container.
 pub const RESOLVER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(127, 0, 0, 11));
-/// Port of the name service in a container; rules there lead port 53 to it, so that the container can
+/// Port of the DNS server in a container; rules there lead port 53 to it, so that the container can
 /// use port 53 itself.
 pub const RESOLVER_PORT: u16 = 41_053;
 /// DNS servers that are asked for one query, as in Docker and in the C library.
@@ -85,12 +85,12 @@ pub enum Command {
     Send(SendKeys),
     /// Deletes all keys of a node that was removed or cannot be trusted any more.
     Forget(NodeId),
-    /// Serves names to a container. Two descriptors from its network namespace: a UDP socket and a
+    /// Serves DNS to a container. Two descriptors from its network namespace: a UDP socket and a
     /// listening TCP socket on [`RESOLVER`]; then [`SERVER_SOCKETS`] for each of its own DNS servers,
     /// which a shim of an earlier version refuses. The rows of its networks come first: a name that the
     /// table does not have is forwarded.
     Resolve(Resolver),
-    /// Ends the name service of a container.
+    /// Stops the DNS server of a container.
     StopResolving(TaskId),
     /// Offers published connections to a container.
     Admit(Target),
@@ -99,14 +99,14 @@ pub enum Command {
         service: ServiceId,
         task: TaskId,
     },
-    /// Like `Dismiss`; answered once the open connections have ended, or after the limit. HTTP/1
+    /// Like `Dismiss`; answered once the open connections have closed, or after the limit. HTTP/1
     /// connections end between two requests.
     Drain {
         service: ServiceId,
         task: TaskId,
         limit_ms: u64,
     },
-    /// Ends the process.
+    /// Stops the process.
     Exit,
     /// Asks for the connections of these services, at most [`MAX_STATE_ENTRIES`]. A shim of an earlier
     /// version does not know the command and answers `Failed`.
@@ -124,13 +124,13 @@ pub enum Command {
     },
 }
 
-/// Name service of one container.
+/// DNS server of one container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resolver {
     pub task: TaskId,
     /// Its networks, in the order in which they are asked.
     pub networks: Vec<NetworkId>,
-    /// Name servers for all other names; none if they are not forwarded.
+    /// Upstream DNS servers for all other names; none if they are not forwarded.
     pub servers: Vec<IpAddr>,
     #[serde(default)]
     pub own: OwnDns,
@@ -293,9 +293,9 @@ impl State {
 pub struct Counters {
     pub frames_sent: u64,
     pub frames_received: u64,
-    /// Frames that were not authentic, were replayed or named unknown keys.
+    /// Tunnel packets that were not authentic, were replayed or named unknown keys.
     pub frames_rejected: u64,
-    /// Authentic frames with an address that is not the sender's or of another network.
+    /// Authentic tunnel packets with an address that is not the sender's or of another network.
     pub packets_rejected: u64,
     /// Packets without a way to their destination.
     pub packets_dropped: u64,

@@ -17,7 +17,7 @@ pub struct Table {
     services: BTreeMap<(NetworkId, ServiceId), ServiceRow>,
     tasks: BTreeMap<(NetworkId, TaskId), TaskRow>,
     by_service: BTreeSet<(NetworkId, ServiceId, TaskId)>,
-    /// Number of rows with a link, by node.
+    /// Number of rows with an interface, by node.
     linked: BTreeMap<NodeId, u32>,
     addresses: BTreeMap<Ipv4Addr, Key>,
     /// Owners of each name, in order. Most names have one, for which a set would take ten times the
@@ -151,7 +151,7 @@ impl Table {
         }
     }
 
-    /// Nodes with tasks that have links to the networks, not relayed streams.
+    /// Nodes with tasks that have interfaces in the networks, not relayed streams.
     pub fn linked_nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.linked.keys().copied()
     }
@@ -279,7 +279,7 @@ impl Table {
 }
 
 impl TaskRow {
-    /// Names of the task's container: its name, its host name, and the first digits of its id.
+    /// DNS names of the task's container: its name, its host name, and the first digits of its id.
     pub(super) fn container_names(&self) -> impl Iterator<Item = String> {
         // The first 12 digits of the container's id.
         let id = format!("{:012x}", u128::from_be_bytes(*self.task.as_bytes()) >> 80);
@@ -291,7 +291,7 @@ impl TaskRow {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::overlay::names::tests::{id, table, task};
+    use crate::overlay::dns::tests::{id, table, task};
 
     #[test]
     fn removed_networks_take_their_rows_along() {

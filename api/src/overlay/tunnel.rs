@@ -1,11 +1,11 @@
-//! Tunnels between two nodes: frames that carry containers' packets under keys of their own.
+//! Tunnels between two nodes: tunnel packets that carry containers' packets under keys of their own.
 //!
 //! ```text
 //!   dialling node -> other node   Offer       (on a connection of the protocol `frames`)
 //!   other node -> dialling node   Answer      it can receive with the new keys from now on
 //!   dialling node -> other node   Confirm     both can
 //! ```
-//! Both nodes export the secrets from the connection's TLS session; they are never sent. A frame
+//! Both nodes export the secrets from the connection's TLS session; they are never sent. A tunnel packet
 //! names its keys by the receiver's index.
 
 use crate::id::NodeId;
@@ -17,12 +17,12 @@ use std::net::SocketAddr;
 pub const MAX_TUNNEL_FRAME: usize = 256;
 /// Label of the exported secrets. The context is the direction: [`TO_ACCEPTOR`] or [`TO_DIALLER`].
 pub const EXPORT_LABEL: &[u8] = b"EXPORTER-wsw-frames-1";
-/// Context of the secret for frames from the dialling node.
+/// Context of the secret for tunnel packets from the dialling node.
 pub const TO_ACCEPTOR: &[u8] = b"to acceptor";
-/// Context of the secret for frames to the dialling node.
+/// Context of the secret for tunnel packets to the dialling node.
 pub const TO_DIALLER: &[u8] = b"to dialler";
 
-/// Cipher of frames.
+/// Cipher of tunnel packets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Cipher {
     Aes128Gcm,
@@ -32,7 +32,7 @@ pub enum Cipher {
 /// First message of the dialling node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Offer {
-    /// Index that frames to it carry.
+    /// Index that tunnel packets to it carry.
     pub index: u32,
     /// Its ciphers, the fastest first.
     pub ciphers: Vec<Cipher>,
@@ -49,7 +49,7 @@ pub struct Answer {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Confirm {}
 
-/// Secret of one direction, from which the keys of its frames are derived.
+/// Secret of one direction, from which the keys of its tunnel packets are derived.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secret([u8; 32]);
 
@@ -71,7 +71,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// Keys for frames from a node. Earlier ones stay valid for a while.
+/// Keys for tunnel packets from a node. Earlier ones stay valid for a while.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReceiveKeys {
     pub peer: NodeId,
@@ -80,7 +80,7 @@ pub struct ReceiveKeys {
     pub secret: Secret,
 }
 
-/// Keys for frames to a node; they replace the earlier ones. The same keys again change only the
+/// Keys for tunnel packets to a node; they replace the earlier ones. The same keys again change only the
 /// address and the packet size: their counter continues.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SendKeys {

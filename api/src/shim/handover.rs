@@ -13,12 +13,12 @@ use crate::spec::Protocol;
 use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, SocketAddr};
 
-/// Suffix of the hand-off socket beside the ttrpc socket.
+/// Suffix of the handover socket beside the ttrpc socket.
 pub const HANDOVER_SUFFIX: &str = ".fd";
-/// Size limit of a hand-off message: header only.
+/// Size limit of a handover message: header only.
 pub const MAX_HANDOVER: usize = 512;
 
-/// Header of one hand-off message (MessagePack, named fields); exactly one descriptor comes with
+/// Header of one handover message (MessagePack, named fields); exactly one descriptor comes with
 /// it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Handover {
@@ -93,7 +93,7 @@ pub enum GuestResult {
 /// Maximum number of addresses of a name; each takes up to 9 of the [`MAX_HANDOVER`] bytes.
 pub const MAX_ADDRESSES: usize = 32;
 
-/// Result of a hand-off.
+/// Result of a handover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HandoverOutcome {
     /// The shim owns the connection; the daemon closes its copy.

@@ -1,4 +1,4 @@
-//! Contract between the daemon and its Wasm shims: bundle annotations, the connection hand-off
+//! Contract between the daemon and its Wasm shims: bundle annotations, the connection handover
 //! socket, reports.
 //!
 //! Owns: names and shapes only. The Task API itself is containerd's (v3, ttrpc). A shim of an older
@@ -33,15 +33,15 @@ pub use handover::{
 pub use reports::{CompileReport, ExitReport, Kind};
 pub use sandbox::{Confinement, Network};
 
-/// Version of this contract. A hand-off contains the shim's version.
+/// Version of this contract. A handover contains the shim's version.
 pub const CONTRACT: u32 = 5;
-/// Oldest version whose shims understand today's hand-offs: they ignore the fields that they do not
+/// Oldest version whose shims understand today's handovers: they ignore the fields that they do not
 /// know.
 pub const OLDEST_HANDOVER: u32 = 2;
 
 /// The name of our shim, as `wsw.runtime` and a node's plugins spell it.
 pub const RUNTIME_NAME: &str = "io.wsw.wasm.v1";
-/// containerd's shims for plain WASI programs, which Docker's users name. Ours takes their place.
+/// containerd's shims for plain WASI programs, which Docker's users name. Ours replaces them.
 const RUNTIME_ALIASES: [&str; 4] = [
     "io.containerd.wamr.v1",
     "io.containerd.wasmedge.v1",

@@ -12,7 +12,7 @@ pub const DEFAULT_BRIDGE: &str = "bridge";
 /// Docker's other name for [`DEFAULT_BRIDGE`].
 const DEFAULT: &str = "default";
 
-/// Size of a container's aliases in one network, with 2 bytes for each. The name service has them in
+/// Size of a container's aliases in one network, with 2 bytes for each. The DNS server has them in
 /// one row with the container's name, host name and id, which has to fit into a message.
 pub const MAX_NAME_BYTES: usize = 640;
 const _: () = assert!(MAX_NAME_BYTES + 384 <= MAX_ALIAS_BYTES);
@@ -26,13 +26,13 @@ impl Endpoint {
         }
     }
 
-    /// Returns true for the node's own bridge, which has no name service.
+    /// Returns true for the node's own bridge, which has no DNS server.
     pub fn is_default_bridge(&self) -> bool {
         [DEFAULT_BRIDGE, DEFAULT].contains(&self.network.as_str())
     }
 
     /// Refuses settings that the node's own bridge does not have, and aliases without room in a row
-    /// of the name service.
+    /// of the DNS server.
     pub fn check(&self) -> Result<()> {
         if self.is_default_bridge() {
             if self.ipv4.is_some() || self.ipv6.is_some() {

@@ -14,8 +14,8 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// Docker's option for the name of the bridge on the node.
-const LINK_OPTION: &str = "com.docker.network.bridge.name";
-/// Packet size of a link unless the network says otherwise.
+const INTERFACE_OPTION: &str = "com.docker.network.bridge.name";
+/// MTU of an interface unless the network says otherwise.
 const DEFAULT_MTU: u16 = 1_500;
 /// Smallest packet size that IPv4 allows.
 const MIN_MTU: u16 = 68;
@@ -79,7 +79,7 @@ impl Plan {
 }
 
 fn link(id: &NetworkId, spec: &NetworkSpec) -> Result<String> {
-    let given = spec.options.get(LINK_OPTION);
+    let given = spec.options.get(INTERFACE_OPTION);
     let Some(name) = given.filter(|name| !name.is_empty()) else {
         let digits = id.as_bytes().iter().take(6);
         let digits: String = digits.map(|byte| format!("{byte:02x}")).collect();
@@ -89,7 +89,7 @@ fn link(id: &NetworkId, spec: &NetworkSpec) -> Result<String> {
         Ok(name.clone())
     } else {
         Err(Error::invalid(format!(
-            "{LINK_OPTION}: {name:?} is no name of a link; use at most {MAX_INTERFACE_NAME} letters, digits, '-', '_' and '.'"
+            "{INTERFACE_OPTION}: {name:?} is no name of a link; use at most {MAX_INTERFACE_NAME} letters, digits, '-', '_' and '.'"
         )))
     }
 }
@@ -128,7 +128,7 @@ impl LocalNetwork {
         self.spec.driver == crate::network::BRIDGE
     }
 
-    /// Returns the network as the name service and the node's other users of rows see it.
+    /// Returns the network as the DNS server and the node's other users of rows see it.
     pub fn row(&self) -> NetworkRow {
         NetworkRow {
             id: self.id,
@@ -345,7 +345,7 @@ mod tests {
             Plan::new(&id, &spec(&[], &[])).unwrap().link,
             "br-abababababab"
         );
-        let named = spec(&[], &[(LINK_OPTION, "lab0"), (MTU_OPTION, "9000")]);
+        let named = spec(&[], &[(INTERFACE_OPTION, "lab0"), (MTU_OPTION, "9000")]);
         assert_eq!(Plan::new(&id, &named).unwrap().link, "lab0");
         assert_eq!(network(named, "10.1.0.0/24").row().mtu, 9_000);
         for (bad, expected) in [
@@ -355,8 +355,11 @@ mod tests {
                 spec(&[("10.1.0.0/24", ""), ("10.2.0.0/24", "")], &[]),
                 "multiple subnets",
             ),
-            (spec(&[], &[(LINK_OPTION, "a/b")]), LINK_OPTION),
-            (spec(&[], &[(LINK_OPTION, "sixteen-letters-")]), LINK_OPTION),
+            (spec(&[], &[(INTERFACE_OPTION, "a/b")]), INTERFACE_OPTION),
+            (
+                spec(&[], &[(INTERFACE_OPTION, "sixteen-letters-")]),
+                INTERFACE_OPTION,
+            ),
             (spec(&[], &[(MTU_OPTION, "67")]), MTU_OPTION),
         ] {
             let refused = Plan::new(&id, &bad).unwrap_err().message;

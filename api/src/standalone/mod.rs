@@ -63,7 +63,7 @@ pub struct LastRun {
     /// None while it runs.
     pub finished: Option<Time>,
     pub exit_code: u32,
-    /// Reason why it did not start or was ended; empty for an ordinary exit.
+    /// Reason why it did not start or was stopped; empty for an ordinary exit.
     pub error: String,
 }
 
@@ -88,9 +88,9 @@ pub struct Settings {
     pub exposed: Vec<ContainerPort>,
     pub publish_all: bool,
     pub restart: RestartPolicy,
-    /// Removed with its own volumes when it ends.
+    /// Removed with its own volumes when it exits.
     pub auto_remove: bool,
-    /// The first client that closes its input ends the container's.
+    /// The first client that closes its input closes the container's.
     pub stdin_once: bool,
     /// Containers whose volumes it mounts at the same paths, and whether read-only. The creation
     /// replaces them by their mounts; only records of version 0.2 still have them.
@@ -100,7 +100,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// True if the container's input ends with that of its first client.
+    /// True if the container's input closes with that of its first client.
     pub const fn ends_input(&self) -> bool {
         self.stdin_once && !self.spec.container.tty
     }
@@ -109,7 +109,7 @@ impl Settings {
 /// Network of a container, as `--network` names it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NetworkMode {
-    /// The node's own bridge, without a name service.
+    /// The node's own bridge, without a DNS server.
     #[default]
     Bridge,
     Host,
@@ -120,7 +120,7 @@ pub enum NetworkMode {
     Named(String),
 }
 
-/// Place of a container in one network.
+/// Endpoint of a container in one network.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Endpoint {

@@ -6,13 +6,13 @@ use super::{RestartPolicy, Standalone};
 use crate::time::{MILLISECOND, Nanos, SECOND};
 
 /// First pause before a restart; doubled by each further one.
-pub const FIRST_PAUSE: Nanos = 100 * MILLISECOND;
+pub const FIRST_BACKOFF: Nanos = 100 * MILLISECOND;
 /// Longest pause: a container that always fails takes no noticeable part of the node.
-pub const MAX_PAUSE: Nanos = 60 * SECOND;
+pub const MAX_BACKOFF: Nanos = 60 * SECOND;
 /// Length of a run after which the pauses begin again with the first.
-pub const RESET_AFTER: Nanos = 10 * SECOND;
+pub const RESET_PERIOD: Nanos = 10 * SECOND;
 
-/// Signal that always ends a container for good.
+/// Signal that always stops a container for good.
 const SIGKILL: u32 = 9;
 
 impl RestartPolicy {
@@ -56,7 +56,7 @@ impl RestartPolicy {
     }
 }
 
-/// Returns true when a signal from a user also ends the restarts. `stop_signal` is the one that the
+/// Returns true when a signal from a user also stops the restarts. `stop_signal` is the one that the
 /// container's settings name: then others, for example SIGHUP, do not count as a stop.
 pub fn is_stop(signal: u32, stop_signal: Option<u32>) -> bool {
     signal == SIGKILL || stop_signal.is_none_or(|own| own == signal)
@@ -71,11 +71,11 @@ pub struct Pauses {
 impl Pauses {
     /// Returns the pause after a run of this length.
     pub fn after(&mut self, ran_for: Nanos) -> Nanos {
-        let is_first = self.last == 0 || ran_for >= RESET_AFTER;
+        let is_first = self.last == 0 || ran_for >= RESET_PERIOD;
         self.last = if is_first {
-            FIRST_PAUSE
+            FIRST_BACKOFF
         } else {
-            self.last.saturating_mul(2).min(MAX_PAUSE)
+            self.last.saturating_mul(2).min(MAX_BACKOFF)
         };
         self.last
     }
@@ -134,9 +134,9 @@ mod tests {
         let first: Vec<Nanos> = (0..4).map(|_| pauses.after(0) / MILLISECOND).collect();
         assert_eq!(first, [100, 200, 400, 800]);
         let last = (0..20).map(|_| pauses.after(SECOND)).last();
-        assert_eq!(last, Some(MAX_PAUSE));
-        assert_eq!(pauses.after(SECOND), MAX_PAUSE);
-        assert_eq!(pauses.after(RESET_AFTER), FIRST_PAUSE);
+        assert_eq!(last, Some(MAX_BACKOFF));
+        assert_eq!(pauses.after(SECOND), MAX_BACKOFF);
+        assert_eq!(pauses.after(RESET_PERIOD), FIRST_BACKOFF);
     }
 
     proptest! {
@@ -145,8 +145,8 @@ mod tests {
             let mut pauses = Pauses::default();
             for ran_for in runs {
                 let pause = pauses.after(ran_for);
-                prop_assert!((FIRST_PAUSE..=MAX_PAUSE).contains(&pause));
-                prop_assert!(ran_for < RESET_AFTER || pause == FIRST_PAUSE);
+                prop_assert!((FIRST_BACKOFF..=MAX_BACKOFF).contains(&pause));
+                prop_assert!(ran_for < RESET_PERIOD || pause == FIRST_BACKOFF);
             }
         }
 

@@ -14,7 +14,7 @@ pub enum ContainerState {
     Created,
     Running,
     Paused,
-    /// It has ended and starts again after a pause.
+    /// It has exited and starts again after a pause.
     Restarting,
     Removing,
     Exited,
@@ -30,7 +30,7 @@ pub enum Activity {
     /// A start is in progress.
     Starting,
     Running,
-    /// It has ended and starts again after a pause.
+    /// It has exited and starts again after a pause.
     Restarting,
     Removing,
     /// It was removed.
@@ -132,7 +132,7 @@ impl WaitFor {
         }
     }
 
-    /// Returns true when the condition holds. `has_exited`: a run has ended since the request.
+    /// Returns true when the condition holds. `has_exited`: a run has exited since the request.
     pub fn holds(self, activity: Activity, has_exited: bool) -> bool {
         let is_removed = activity == Activity::Removed;
         let is_up = matches!(activity, Activity::Running | Activity::Restarting);

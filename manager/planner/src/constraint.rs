@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn accepts_all_spellings_of_processors() {
+    fn accepts_all_spellings_of_architectures() {
         let spellings = [
             ("x86_64", &["amd64", "x86_64", "X86_64"][..]),
             ("aarch64", &["arm64", "aarch64", "arm64/v8"]),

@@ -51,7 +51,7 @@ impl Store {
 }
 
 /// Returns the cluster with the level that all managers have announced, if that is above the current
-/// one. `own` is the level that the leader's program knows: its announcement in the state may be
+/// one. `own` is the level that the leader's binary knows: its announcement in the state may be
 /// that of another version, which ran before it.
 pub fn raise(view: &Store, own: u32) -> Option<Box<Cluster>> {
     let cluster = view.cluster()?;

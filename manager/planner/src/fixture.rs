@@ -204,7 +204,7 @@ impl World {
         plan
     }
 
-    /// Reports the status of every worker: wanted tasks run, others have ended.
+    /// Reports the status of every worker: wanted tasks run, others have terminated.
     pub(crate) fn work(&mut self) {
         let tasks: Vec<Arc<Task>> = self.store.tasks().cloned().collect();
         for task in tasks {

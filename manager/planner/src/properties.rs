@@ -36,7 +36,7 @@ fn plan_and_check(world: &mut World) {
     );
     world.plan();
     check_all(&before, world);
-    // Tasks that end because of a plan (a lost place) may free resources, and an update may roll
+    // Tasks that stop because of a plan (a lost node) may free resources, and an update may roll
     // back; that sets a mark, which the next pass handles.
     for _ in 0..4 {
         if world.agenda.is_due(world.now) {

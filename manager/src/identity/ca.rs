@@ -26,13 +26,13 @@ use x509_parser::der_parser::asn1_rs::Tag;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// Validity of a root certificate, the same as SwarmKit's: 20 years.
-const ROOT_LIFE: Duration = Duration::days(20 * 365);
+const ROOT_TTL: Duration = Duration::days(20 * 365);
 /// Default validity of a node's certificate, the same as SwarmKit's: 90 days.
 pub const NODE_LIFE: Duration = Duration::days(90);
 /// Backdating of new certificates. A node whose clock is behind by less accepts them.
-const BACKDATE: Duration = Duration::seconds(BACKDATE_SECONDS as i64);
+const BACKDATE_PERIOD: Duration = Duration::seconds(BACKDATE_SECONDS as i64);
 /// Part of the backdating that cluster time may use up.
-const MAX_AHEAD: Duration = Duration::minutes(10);
+const CLOCK_AHEAD_WINDOW: Duration = Duration::minutes(10);
 const ROOT_NAME: &str = "swarm-ca";
 /// Role names in certificates.
 const MANAGER: &str = "swarm-manager";
@@ -243,16 +243,16 @@ impl Root {
         params
             .distinguished_name
             .push(DnType::CommonName, node.to_string());
-        params.not_before = now.max(time) - BACKDATE;
+        params.not_before = now.max(time) - BACKDATE_PERIOD;
         // Cluster time stays ahead once a leader's clock has been. The certificate must be valid now.
-        if time > now + MAX_AHEAD {
-            params.not_before = now - BACKDATE;
+        if time > now + CLOCK_AHEAD_WINDOW {
+            params.not_before = now - BACKDATE_PERIOD;
             let attribute = DnType::CustomDnType(Peer::ISSUED.to_vec());
             params
                 .distinguished_name
                 .push(attribute, time.unix_timestamp().to_string());
         }
-        params.not_after = (now + life.min(ROOT_LIFE)).min(self.until);
+        params.not_after = (now + life.min(ROOT_TTL)).min(self.until);
         let cross = self
             .cross
             .as_ref()
@@ -331,8 +331,8 @@ fn root_params(now: OffsetDateTime) -> Result<CertificateParams, rcgen::Error> {
     // One intermediate certificate is allowed: the next root, cross-signed, during a rotation.
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    params.not_before = now - BACKDATE;
-    params.not_after = now + ROOT_LIFE;
+    params.not_before = now - BACKDATE_PERIOD;
+    params.not_after = now + ROOT_TTL;
     Ok(params)
 }
 

@@ -207,8 +207,8 @@ fn remove(directory: &Path, names: &[&str]) -> io::Result<()> {
 }
 
 fn damaged(path: &Path, what: impl std::fmt::Display) -> io::Error {
-    let way_out = "restore it from a backup, or leave the swarm by force and join again";
-    invalid(path, format!("{what}; {way_out}"))
+    let recovery_hint = "restore it from a backup, or leave the swarm by force and join again";
+    invalid(path, format!("{what}; {recovery_hint}"))
 }
 
 fn invalid(path: &Path, what: impl std::fmt::Display) -> io::Error {

@@ -20,7 +20,7 @@ use wsw_api::{Error, Result};
 use wsw_net::Credentials;
 
 /// Minimum remaining validity of a provided root, the same as SwarmKit's.
-const MIN_LEFT: Duration = Duration::days(365);
+const MIN_ROOT_TTL: Duration = Duration::days(365);
 /// Longest PEM text. A certificate with a 4,096 bit RSA key has 2,000 characters, and each node's
 /// certificate contains one.
 const MAX_PEM: usize = 6 << 10;
@@ -160,7 +160,7 @@ fn read(given: &CustomRoot) -> Result<Root> {
     if parsed.validity().not_before.to_datetime() > OffsetDateTime::now_utc() {
         return Err(invalid("CA certificate is not valid yet"));
     }
-    if root.until() < OffsetDateTime::now_utc() + MIN_LEFT {
+    if root.until() < OffsetDateTime::now_utc() + MIN_ROOT_TTL {
         return Err(invalid("CA certificate expires too soon"));
     }
     Ok(root)

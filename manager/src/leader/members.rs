@@ -21,16 +21,16 @@ use wsw_planner::membership::{self, RaftMembers, Step};
 
 /// Time without an answer after which a manager counts as unreachable: several heartbeats and a
 /// pause of a busy machine.
-const HEARD: Duration = Duration::from_secs(2);
+const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause after a failed change, which is then tried again.
-const RETRY: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Number of entries that a member may lack and still count as caught up; the next message brings
 /// them.
 const LAG: u64 = 64;
 /// Longest leadership transfer: it takes one message and an election.
-const HAND_OVER: Duration = Duration::from_secs(2);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longest wait of a leader that is stopping for its successor. The other managers do not need it.
-const LAST_HAND_OVER: Duration = Duration::from_millis(300);
+const LAST_TRANSFER_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Membership change in progress.
 #[derive(Default)]
@@ -70,13 +70,13 @@ impl Members {
         self.running = Some(AbortOnDropHandle::new(tokio::spawn(async move {
             if let Err(reason) = carry_out(&raft, step).await {
                 tracing::info!(reason, "raft membership change failed; retrying");
-                tokio::time::sleep(RETRY).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         })));
         Vec::new()
     }
 
-    /// Completes when the change in progress has ended; pending when there is none.
+    /// Completes when the change in progress has finished; pending when there is none.
     pub async fn over(&mut self) {
         match &mut self.running {
             Some(running) => {
@@ -126,7 +126,7 @@ async fn transfer<RT: AsyncRuntime>(raft: &RaftOf<RT>, to: RaftId) -> Result<(),
         .transfer_leader(to)
         .await
         .map_err(|err| err.to_string())?;
-    tokio::time::timeout(HAND_OVER + timing::slack(), succeeded(raft))
+    tokio::time::timeout(TRANSFER_TIMEOUT + timing::slack(), succeeded(raft))
         .await
         .map_err(|_| "no other manager took over in time".to_owned())
 }
@@ -156,7 +156,7 @@ pub async fn hand_over<RT: AsyncRuntime>(raft: &RaftOf<RT>) {
         return;
     };
     match raft.trigger().transfer_leader(heir).await {
-        Ok(()) => drop(tokio::time::timeout(LAST_HAND_OVER, succeeded(raft)).await),
+        Ok(()) => drop(tokio::time::timeout(LAST_TRANSFER_TIMEOUT, succeeded(raft)).await),
         Err(reason) => tracing::info!(%reason, "leadership transfer failed; an election follows"),
     }
 }
@@ -217,7 +217,7 @@ pub fn has_quorum<RT: AsyncRuntime>(metrics: &RaftMetrics<Types<RT>>) -> bool {
 }
 
 fn is_recent(answer: impl Instant) -> bool {
-    timing::real(answer.elapsed()) < HEARD + timing::slack()
+    timing::real(answer.elapsed()) < UNREACHABLE_TIMEOUT + timing::slack()
 }
 
 fn heard<RT: AsyncRuntime>(metrics: &RaftMetrics<Types<RT>>) -> BTreeSet<RaftId> {

@@ -49,11 +49,11 @@ use wsw_planner::{Agenda, Store};
 const MAX_ROWS: usize = 20_000;
 /// Interval of a full replan, in case an event was missed. It uses the same code as events and
 /// normally finds nothing.
-const SWEEP: Duration = Duration::from_secs(30);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 /// Interval of the checks for Raft's health and a full disk.
-const LOOK: Duration = Duration::from_secs(1);
+const HEALTH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval of attempts to send frames to a slow worker.
-const BEHIND: Duration = Duration::from_millis(5);
+const SLOW_WORKER_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Settings of the leader's own node.
 #[derive(Clone)]
@@ -61,7 +61,7 @@ pub struct Settings {
     pub node: NodeId,
     pub addr: OwnAddr,
     pub environment: Arc<dyn Environment>,
-    /// Highest level that this program knows.
+    /// Highest level that this binary knows.
     pub feature_level: u32,
 }
 
@@ -248,7 +248,7 @@ impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
         if !self.node.space.is_low() {
             self.changes.extend(scaled);
         }
-        if self.swept.elapsed() >= SWEEP {
+        if self.swept.elapsed() >= SWEEP_INTERVAL {
             self.swept = Instant::now();
             self.clock.compare(self.environment.wall());
             self.view.set_wall_ahead(self.clock.wall_ahead());
@@ -281,11 +281,11 @@ impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
     /// Returns when to run the next round without an event.
     fn wake(&self, rests: bool) -> Instant {
         let behind = if self.workers.is_behind() {
-            BEHIND
+            SLOW_WORKER_INTERVAL
         } else {
-            LOOK
+            HEALTH_CHECK_INTERVAL
         };
-        let soonest = (self.swept + SWEEP).min(Instant::now() + behind);
+        let soonest = (self.swept + SWEEP_INTERVAL).min(Instant::now() + behind);
         if rests {
             return soonest.min(self.rests_until);
         }

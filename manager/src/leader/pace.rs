@@ -10,25 +10,25 @@ use wsw_api::session::Assignments;
 use wsw_api::time::{MILLISECOND, Nanos, Time};
 
 /// Part of the rest for each session: a thousand workers share forty entries in a second.
-const REST_OF_SESSION: Duration = Duration::from_micros(25);
+const SESSION_REST_PERIOD: Duration = Duration::from_micros(25);
 /// Ratio of the rest to the time that the plan before it took.
 const REST_OF_PLAN: u32 = 2;
 /// Shortest rest, which is the resolution of timers, and the longest one.
-const MIN_REST: Duration = Duration::from_millis(1);
-const MAX_REST: Duration = Duration::from_millis(100);
+const MIN_REST_PERIOD: Duration = Duration::from_millis(1);
+const MAX_REST_PERIOD: Duration = Duration::from_millis(100);
 
 /// Time for which a byte of a frame counts: 100 MB in a second, as on a link of 1 Gbit/s.
 const BYTE: Nanos = 10;
 /// Time for which each frame counts besides its bytes: about what it costs to send.
 const FRAME: Nanos = 80_000;
 /// Frames that may be sent at once, in the same unit: a small part of an election's timeout.
-const BURST: Nanos = 10 * MILLISECOND;
+const BURST_WINDOW: Nanos = 10 * MILLISECOND;
 
 /// Returns the time after an entry in which changes of workers only gather for the next one.
 pub fn rest(sessions: usize, planning: Duration) -> Option<Duration> {
     let sessions = u32::try_from(sessions).unwrap_or(u32::MAX);
-    let rest = REST_OF_SESSION.saturating_mul(sessions) + planning.saturating_mul(REST_OF_PLAN);
-    (rest >= MIN_REST).then(|| rest.min(MAX_REST))
+    let rest = SESSION_REST_PERIOD.saturating_mul(sessions) + planning.saturating_mul(REST_OF_PLAN);
+    (rest >= MIN_REST_PERIOD).then(|| rest.min(MAX_REST_PERIOD))
 }
 
 /// Limit of the rate at which frames of assignments are created.
@@ -41,7 +41,7 @@ pub struct FrameRate {
 impl FrameRate {
     /// Reports whether another worker may get its frames now.
     pub fn has_room(&self, now: Time) -> bool {
-        self.sent_at < now.after(BURST)
+        self.sent_at < now.after(BURST_WINDOW)
     }
 
     /// Counts a frame. Only the shared tables can be large for many workers at once.
@@ -65,7 +65,7 @@ mod tests {
         let micros = Duration::from_micros;
         assert_eq!(rest(10, micros(100)), None);
         assert_eq!(rest(1_000, micros(500)), Some(micros(26_000)));
-        assert_eq!(rest(10, Duration::from_secs(5)), Some(MAX_REST));
+        assert_eq!(rest(10, Duration::from_secs(5)), Some(MAX_REST_PERIOD));
     }
 
     /// Sends as many copies of the frame as the limit permits now.

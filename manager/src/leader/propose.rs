@@ -24,7 +24,7 @@ use wsw_planner::control::check_demotion;
 use wsw_planner::{Draft, Encoding, feature_level};
 
 /// Pause between attempts to propose while the answers to heartbeats are late.
-const LEASE_RETRY: Duration = Duration::from_millis(20);
+const LEASE_RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// Queued writes by request id. A client that retries has several under one id.
 type QueuedWrites = BTreeMap<RequestId, Vec<QueuedWrite>>;
@@ -212,7 +212,7 @@ async fn propose<RT: AsyncRuntime>(
         if forward.reason != ForwardReason::LeaseExpired {
             return Err(err);
         }
-        tokio::time::sleep(LEASE_RETRY).await;
+        tokio::time::sleep(LEASE_RETRY_DELAY).await;
         let seen = metrics.borrow_watched();
         if seen.current_term != term || !members::has_quorum(&seen) {
             return Err(err);

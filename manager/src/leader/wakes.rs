@@ -5,7 +5,7 @@
 
 use super::inbox::{Arrival, ConnectionId, WorkerLink};
 use super::workers::{MAX_COMPLETE_SETS, Workers};
-use super::{BEHIND, LOOK};
+use super::{HEALTH_CHECK_INTERVAL, SLOW_WORKER_INTERVAL};
 use crate::own_addr::OwnAddr;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -176,9 +176,9 @@ impl Desk {
             self.apply(expired);
             self.workers.send(&self.store, self.now);
             let look = if self.workers.is_behind() {
-                BEHIND
+                SLOW_WORKER_INTERVAL
             } else {
-                LOOK
+                HEALTH_CHECK_INTERVAL
             };
             let look = self.now.after(u64::try_from(look.as_nanos()).unwrap());
             self.now = self
@@ -202,12 +202,12 @@ fn slow_worker_causes_few_leader_rounds() {
     assert!(desk.rounds(true) >= 2, "something waits");
     assert!(desk.workers.is_behind());
     desk.publish(4);
-    let tries = QUIET / u64::try_from(BEHIND.as_nanos()).unwrap();
+    let tries = QUIET / u64::try_from(SLOW_WORKER_INTERVAL.as_nanos()).unwrap();
     let rounds = desk.rounds(true);
     assert!(rounds <= tries + 50, "{rounds} rounds for {tries} tries");
 }
 
-/// Frames for a disconnected worker stay queued until its session ends.
+/// Frames for a disconnected worker stay queued until its session closes.
 #[test]
 fn disconnected_worker_causes_few_leader_rounds() {
     let (mut desk, taken) = Desk::new();

@@ -31,7 +31,7 @@ use wsw_planner::{ChangeSet, Store};
 /// megabytes, and all workers of a cluster may return at the same moment.
 pub const MAX_COMPLETE_SETS: usize = 32;
 /// Time after which such a set does not count any more: slow links do not delay other workers.
-const SLOW: Nanos = SECOND;
+const COMPLETE_SET_TIMEOUT: Nanos = SECOND;
 
 struct Connection {
     link: WorkerLink,
@@ -68,7 +68,7 @@ pub struct Workers {
     last_served: NodeId,
     /// Address of workers in this process.
     addr: OwnAddr,
-    /// Highest feature level that this program knows.
+    /// Highest feature level that this binary knows.
     feature_level: u32,
 }
 
@@ -472,7 +472,10 @@ impl Connection {
     fn takes_set(&self, now: Time) -> bool {
         let frames = &self.link.frames;
         let is_taken = self.waiting.is_empty() && frames.capacity() == frames.max_capacity();
-        !is_taken && self.complete_at.is_some_and(|at| now.since(at) < SLOW)
+        !is_taken
+            && self
+                .complete_at
+                .is_some_and(|at| now.since(at) < COMPLETE_SET_TIMEOUT)
     }
 
     /// Sends as many frames as the channel accepts, and discards those for a worker that has

@@ -1,7 +1,7 @@
 //! Log compaction: decides when to write a snapshot and purge the log, by bytes instead of entries
 //! (an entry may have 60 bytes or a mebibyte).
 //!
-//! Invariants: the log after the last snapshot stays near [`limit`], which bounds what a restart
+//! Invariants: the log after the last snapshot stays near [`limit`], which limits what a restart
 //! applies; only entries that a stored snapshot contains are purged.
 
 use super::RaftOf;
@@ -23,7 +23,7 @@ const MAX_LOG_BYTES: u64 = 64 * 1024 * 1024;
 /// bytes written.
 const SNAPSHOTS_OF_LOG: u64 = 4;
 /// Interval of the checks. The log grows by a few mebibytes in that time at most.
-const PERIOD: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Returns the bytes of log after which a snapshot of about `snapshot` bytes is due.
 pub fn limit(snapshot: u64, least: u64) -> u64 {
@@ -42,12 +42,12 @@ pub struct Compactor<RT: AsyncRuntime> {
 }
 
 impl<RT: AsyncRuntime> Compactor<RT> {
-    /// Runs until it is stopped or Raft ends.
+    /// Runs until it is stopped or Raft stops.
     pub async fn run(self, stop: CancellationToken) {
         let applied = self.view.applied();
         let (mut tried, mut seen) = (None, None);
         loop {
-            let waits = Types::<RT>::select2(stop.cancelled(), Types::<RT>::sleep(PERIOD));
+            let waits = Types::<RT>::select2(stop.cancelled(), Types::<RT>::sleep(CHECK_INTERVAL));
             if matches!(waits.await, Select2::First(())) {
                 return;
             }

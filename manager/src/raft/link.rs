@@ -31,10 +31,10 @@ use tokio_util::task::AbortOnDropHandle;
 use wsw_net::{Close, Connection, Error};
 
 /// Pause between attempts to reach a manager: initial and longest.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(500));
+const DIAL_BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(500));
 /// Time without any answer after which a connection is closed: longer than a slow disk takes for a
 /// sync.
-const SILENT: Duration = Duration::from_millis(800);
+const SILENCE_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// Connections to all other managers. Clones share them.
 #[derive(Clone)]
@@ -191,7 +191,7 @@ impl Link {
         let (wanted, suspect) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
         let (connect_wanted, silent) = (wanted.clone(), suspect.clone());
         let keeper = tokio::spawn(async move {
-            let (mut pause, mut was_unreachable) = (PAUSE.0, None);
+            let (mut pause, mut was_unreachable) = (DIAL_BACKOFF.0, None);
             loop {
                 connect_wanted.notified().await;
                 let Some(inner) = inner.upgrade() else { return };
@@ -201,7 +201,7 @@ impl Link {
                 drop(inner);
                 let why = match dialled {
                     Ok(connection) => {
-                        pause = PAUSE.0;
+                        pause = DIAL_BACKOFF.0;
                         if lane == Lane::Control && was_unreachable.replace(false) == Some(true) {
                             tracing::info!(manager = name(), "manager reachable again");
                         }
@@ -228,7 +228,7 @@ impl Link {
                     why,
                 });
                 tokio::time::sleep(pause).await;
-                pause = (pause * 2).min(PAUSE.1);
+                pause = (pause * 2).min(DIAL_BACKOFF.1);
             }
         });
         Self {
@@ -264,7 +264,7 @@ impl Link {
         heard.last.is_some()
             && heard
                 .asked
-                .is_none_or(|asked| asked.elapsed() < SILENT + timing::slack())
+                .is_none_or(|asked| asked.elapsed() < SILENCE_TIMEOUT + timing::slack())
     }
 
     fn request_sent(&self) {
@@ -282,7 +282,7 @@ impl Link {
         let mut heard = self.answers();
         if heard
             .asked
-            .is_some_and(|asked| asked.elapsed() >= SILENT + timing::slack())
+            .is_some_and(|asked| asked.elapsed() >= SILENCE_TIMEOUT + timing::slack())
         {
             heard.asked = None;
             heard.last = None;

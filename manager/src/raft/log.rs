@@ -11,7 +11,7 @@ use super::space::Space;
 use super::stored::{State, StoredId, StoredVote};
 use super::synced::Mark;
 use super::types::{LogId, RaftEntry, Types, Vote};
-use super::writer::{MAX_QUEUED, Op, ResultSender, Writer, lock};
+use super::writer::{MAX_QUEUED, Op, ResultSender, Writer};
 use futures_util::Stream;
 use openraft::alias::{JoinHandleOf, MpscSenderOf};
 use openraft::storage::{IOFlushed, RaftLogStorage};
@@ -61,7 +61,7 @@ impl<RT: AsyncRuntime> Clone for LogStore<RT> {
     }
 }
 
-/// Handle of the writer, which ends when all clones of the log are dropped.
+/// Handle of the writer, which exits when all clones of the log are dropped.
 pub enum WriterHandle<RT: AsyncRuntime> {
     Thread(JoinHandle<()>),
     /// In a mutex only because the handle is not `Sync`.
@@ -177,17 +177,17 @@ impl<RT: AsyncRuntime> LogStore<RT> {
 
     /// Returns the size of the log after an entry.
     pub fn bytes_after(&self, index: Option<u64>) -> u64 {
-        lock(&self.index).bytes_after(index)
+        self.index.lock().bytes_after(index)
     }
 
     /// Returns the last entry before the newest `bytes` of the log.
     pub fn before_newest(&self, bytes: u64) -> Option<u64> {
-        lock(&self.index).before_newest(bytes)
+        self.index.lock().before_newest(bytes)
     }
 
     /// Reports whether purging up to this entry frees a whole segment.
     pub fn purge_is_worth(&self, upto: u64) -> bool {
-        lock(&self.index).frees(upto)
+        self.index.lock().frees(upto)
     }
 
     async fn submit(&self, op: impl FnOnce(ResultSender<RT>) -> Op<RT>) -> io::Result<()> {
@@ -198,7 +198,7 @@ impl<RT: AsyncRuntime> LogStore<RT> {
 
     /// Returns the last vote, committed and purged entry.
     pub fn state(&self) -> State {
-        lock(&self.index).state
+        self.index.lock().state
     }
 
     /// Queues an operation. Blocks while the queue is full.
@@ -211,7 +211,7 @@ impl<RT: AsyncRuntime> LogStore<RT> {
 
     /// Reads entries from `from` on, up to a size limit.
     pub fn read(&self, from: u64, to: u64, bytes: usize) -> io::Result<Vec<RaftEntry>> {
-        let pieces = lock(&self.index).pieces(from, to, bytes);
+        let pieces = self.index.lock().pieces(from, to, bytes);
         read_pieces(pieces)
     }
 }
@@ -220,7 +220,7 @@ fn closed() -> io::Error {
     io::Error::new(io::ErrorKind::BrokenPipe, "the log is closed")
 }
 
-/// Locks the directory until the writer ends. Two writers would destroy the log.
+/// Locks the directory until the writer exits. Two writers would destroy the log.
 fn hold(directory: &Directory) -> io::Result<Box<dyn Any + Send>> {
     let lock = directory.disk.lock(&directory.path.join("lock"));
     lock.map_err(|err| {
@@ -278,7 +278,7 @@ impl<RT: AsyncRuntime> RaftLogReader<Types<RT>> for LogStore<RT> {
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        Ok(lock(&self.index).state.vote.map(StoredVote::vote))
+        Ok(self.index.lock().state.vote.map(StoredVote::vote))
     }
 
     async fn limited_get_log_entries(
@@ -294,7 +294,7 @@ impl<RT: AsyncRuntime> RaftLogStorage<Types<RT>> for LogStore<RT> {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<Types<RT>>> {
-        let index = lock(&self.index);
+        let index = self.index.lock();
         Ok(LogState {
             last_purged_log_id: index.state.purged.map(StoredId::log_id),
             last_log_id: index.last.map(StoredId::log_id),
@@ -308,7 +308,7 @@ impl<RT: AsyncRuntime> RaftLogStorage<Types<RT>> for LogStore<RT> {
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let vote = StoredVote::of(vote);
         self.submit(|done| Op::Vote(vote, done)).await?;
-        lock(&self.index).state.vote = Some(vote);
+        self.index.lock().state.vote = Some(vote);
         Ok(())
     }
 
@@ -316,12 +316,12 @@ impl<RT: AsyncRuntime> RaftLogStorage<Types<RT>> for LogStore<RT> {
         let Some(id) = committed.as_ref().map(StoredId::of) else {
             return Ok(());
         };
-        lock(&self.index).state.committed = Some(id);
+        self.index.lock().state.committed = Some(id);
         self.send(Op::Committed(id)).await
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
-        Ok(lock(&self.index).state.committed.map(StoredId::log_id))
+        Ok(self.index.lock().state.committed.map(StoredId::log_id))
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types<RT>>) -> io::Result<()>
@@ -331,7 +331,7 @@ impl<RT: AsyncRuntime> RaftLogStorage<Types<RT>> for LogStore<RT> {
     {
         let entries: Vec<RaftEntry> = entries.into_iter().collect();
         {
-            let mut index = lock(&self.index);
+            let mut index = self.index.lock();
             entries
                 .iter()
                 .try_for_each(|entry| index.append(entry.clone()))?;
@@ -342,13 +342,13 @@ impl<RT: AsyncRuntime> RaftLogStorage<Types<RT>> for LogStore<RT> {
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> io::Result<()> {
         let last = last_log_id.as_ref().map(StoredId::of);
         let from = last.map_or(0, |last| last.index() + 1);
-        lock(&self.index).truncate(from, last);
+        self.index.lock().truncate(from, last);
         self.submit(|done| Op::Truncate(from, done)).await
     }
 
     async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
         let purged = StoredId::of(&log_id);
-        lock(&self.index).purge(purged);
+        self.index.lock().purge(purged);
         self.submit(|done| Op::Purge(purged, done)).await
     }
 }

@@ -27,7 +27,7 @@ use std::time::Duration;
 
 /// Timeout for a message with entries: enough for a slow disk and a slow link. A silent connection
 /// is closed earlier.
-const APPEND: Duration = Duration::from_secs(5);
+const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause between attempts to send entries to an unreachable manager. Heartbeats are independent of
 /// it.
 const BACKOFF: Duration = Duration::from_millis(50);
@@ -135,7 +135,7 @@ impl<RT: AsyncRuntime> RaftNetworkV2<Types<RT>> for Peer {
         let (lane, limit) = if append.entries.is_empty() {
             (Lane::Control, timing::real(option.soft_ttl()))
         } else {
-            (Lane::Bulk, APPEND + timing::slack())
+            (Lane::Bulk, APPEND_TIMEOUT + timing::slack())
         };
         match self
             .request(lane, &PeerRequest::Append(append), limit)

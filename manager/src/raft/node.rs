@@ -37,7 +37,7 @@ const MAX_MESSAGE_ENTRIES: u64 = 256;
 /// Capacity of openraft's queues. The leader proposes one entry at a time; the rest are reads and
 /// votes.
 const MAX_CALLS: u64 = 1_024;
-/// Longest transfer of a snapshot. `raft::link` ends a stalled one earlier.
+/// Longest transfer of a snapshot. `raft::link` aborts a stalled one earlier.
 const SNAPSHOT_MS: u64 = 60_000;
 /// Timeout for a sole voter to become leader. That takes two syncs, so the disk is not responding.
 const LEAD_TIMEOUT: Duration = Duration::from_secs(10);

@@ -24,7 +24,7 @@ use tracing::{info, warn};
 /// File with the id of the missing entry.
 const FILE: &str = "reverted";
 /// Longest wait for a leader's first heartbeat, also with the slow timing.
-const HEARTBEAT: Duration = Duration::from_secs(1);
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Reason for not voting, which clients of this manager receive too.
 pub const REVERTED: &str = "this manager's data is older than what it had before: a backup or a snapshot of the machine was restored. It takes part again once the leader has sent the rest";
 
@@ -66,7 +66,9 @@ impl Reversion {
     /// Waits until a heartbeat was compared with the log. Returns false if none arrives in time.
     pub async fn compared(&self) -> bool {
         let compared = self.compared.wait_for(|compared| compared);
-        tokio::time::timeout(HEARTBEAT, compared).await.is_ok()
+        tokio::time::timeout(HEARTBEAT_TIMEOUT, compared)
+            .await
+            .is_ok()
     }
 
     /// Handles a heartbeat of the current leader. `known` is the last entry that this manager has

@@ -1,6 +1,6 @@
 //! openraft's runtime in the daemon: tokio with the clock of `timing`.
 //!
-//! Invariant: no timer ends before that clock has reached its deadline, even if it slows down meanwhile.
+//! Invariant: no timer fires before that clock has reached its deadline, even if it slows down meanwhile.
 
 use super::timing;
 use openraft::Instant as _;

@@ -16,7 +16,7 @@ use wsw_planner::delay::Delay;
 /// Longest election time-out in heartbeat intervals, including the leader's lease.
 const ELECTION_INTERVALS: u32 = 12;
 /// Longest election time-out, whatever the delays are.
-const MAX_ELECTION: Duration = Duration::from_secs(12);
+const MAX_ELECTION_TIMEOUT: Duration = Duration::from_secs(12);
 /// Round trips that fit into a heartbeat interval, within which openraft expects the answer.
 const ROUND_TRIPS: u32 = 4;
 
@@ -87,7 +87,8 @@ impl Clock {
         let now = Time(nanos(real - self.start));
         let delays = self.delays.iter().map(|delay| delay.get(now));
         let delay = delays.fold(nanos(round_trip * ROUND_TRIPS), u64::max);
-        let factor = delay.min(nanos(MAX_ELECTION / ELECTION_INTERVALS)) / nanos(interval).max(1);
+        let factor =
+            delay.min(nanos(MAX_ELECTION_TIMEOUT / ELECTION_INTERVALS)) / nanos(interval).max(1);
         self.changed = (real, self.shows(real));
         self.factor = u32::try_from(factor).unwrap_or(1).max(1);
         self.interval = interval;

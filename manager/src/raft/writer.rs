@@ -22,7 +22,7 @@ use openraft::alias::{MpscReceiverOf, OneshotSenderOf};
 use openraft::storage::IOFlushed;
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::async_runtime::{AsyncRuntime, MpscReceiver, OneshotSender};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
@@ -48,7 +48,7 @@ pub enum Op<RT: AsyncRuntime> {
     /// Removes the entries from this index on.
     Truncate(u64, ResultSender<RT>),
     Purge(StoredId, ResultSender<RT>),
-    /// Writes everything, then ends the writer.
+    /// Writes everything, then stops the writer.
     Close(ResultSender<RT>),
 }
 
@@ -96,7 +96,7 @@ impl Writer {
         active: Arc<Segment>,
         end: u64,
     ) -> Self {
-        let state = lock(&index).state;
+        let state = index.lock().state;
         Self {
             directory,
             index,
@@ -178,7 +178,7 @@ impl Writer {
     }
 
     fn roll(&mut self) -> io::Result<()> {
-        let seal = match lock(&self.index).active() {
+        let seal = match self.index.lock().active() {
             Some(active) => self.active.seal_bytes(&active.contents, self.end)?,
             None => Vec::new(),
         };
@@ -191,7 +191,7 @@ impl Writer {
         self.active = Arc::new(segment);
         self.end = end;
         self.stale = false;
-        lock(&self.index).push(self.active.clone(), end, self.state);
+        self.index.lock().push(self.active.clone(), end, self.state);
         Ok(())
     }
 
@@ -277,7 +277,7 @@ impl Writer {
         } else if closing {
             self.active.file.sync()?;
         }
-        let mut index = lock(&self.index);
+        let mut index = self.index.lock();
         for effect in batch.effects {
             match effect {
                 Effect::Entry {
@@ -344,10 +344,4 @@ fn answer<RT: AsyncRuntime>(op: Op<RT>, result: &io::Result<()>) {
         }
         Op::Committed(_) => {}
     }
-}
-
-/// Locks the index, also after another thread has panicked with the lock: the index is only read
-/// and extended, so it stays usable.
-pub fn lock(index: &Mutex<Index>) -> MutexGuard<'_, Index> {
-    index.lock()
 }

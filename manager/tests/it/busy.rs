@@ -17,7 +17,7 @@ use wsw_manager::raft::node::{RaftConfig, read_id};
 use wsw_manager::{OwnAddr, Parts, Start, SystemEnvironment, Timing};
 
 /// Duration of each write: a second more than a write waits for a new leader.
-const WRITE: Duration = Duration::from_secs(6);
+const WRITE_DELAY: Duration = Duration::from_secs(6);
 
 /// The machine's disk, slowed down.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ impl Disk for SlowDisk {
         Machine.lock(path)
     }
     fn pace(&self) -> Option<Duration> {
-        Some(WRITE)
+        Some(WRITE_DELAY)
     }
 }
 

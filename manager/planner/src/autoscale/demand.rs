@@ -18,7 +18,7 @@ const TOLERANCE: u128 = 10;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Demand {
     target: Target,
-    /// Processor time per second that counts as 100 %.
+    /// CPU time per second that counts as 100 %.
     nano_cpus: u64,
     /// In [`PARTS`].
     total: u128,

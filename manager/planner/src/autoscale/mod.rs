@@ -36,10 +36,10 @@ use wsw_api::time::{MILLISECOND, Nanos, SECOND, Time};
 /// Interval between two decisions: the reports of many nodes are evaluated together.
 const PERIOD: Nanos = 250 * MILLISECOND;
 /// Minimum interval between two changes of one service: the next reports show the effect.
-const CHANGE_EVERY: Nanos = SECOND;
+const CHANGE_INTERVAL: Nanos = SECOND;
 /// Age from which on a report no longer counts. Workers send one each second, or fewer if they have
 /// many tasks to measure.
-const REPORT_LIFETIME: Nanos = 20 * SECOND;
+const REPORT_TTL: Nanos = 20 * SECOND;
 /// Time for which a lower number must have been enough.
 const WINDOW: Nanos = 60 * SECOND;
 
@@ -73,7 +73,7 @@ struct ServiceMeasurements {
 #[derive(Debug, PartialEq, Eq)]
 enum Outcome {
     Keep,
-    /// The number has to change, but the last change was less than [`CHANGE_EVERY`] ago.
+    /// The number has to change, but the last change was less than [`CHANGE_INTERVAL`] ago.
     Later,
     Change(Scale),
 }
@@ -183,7 +183,7 @@ impl ServiceMeasurements {
         let current = view.replicas(service);
         let last = std::mem::replace(&mut self.evaluated, now);
         let is_same = self.replicas.replace(current) == Some(current);
-        let is_known = is_same && now.since(last) < REPORT_LIFETIME;
+        let is_known = is_same && now.since(last) < REPORT_TTL;
         let scale = view.scale(&service.id);
         if current == 0 || scale.is_some_and(|scale| scale.is_manual) {
             // Zero ends with a request, a number by hand with an update.
@@ -220,7 +220,7 @@ impl ServiceMeasurements {
             _ => return Outcome::Keep,
         };
         let changed = scale.map(|scale| scale.since).max(self.decided);
-        if changed.is_some_and(|at| now < at.after(CHANGE_EVERY)) {
+        if changed.is_some_and(|at| now < at.after(CHANGE_INTERVAL)) {
             return Outcome::Later;
         }
         self.decided = Some(now);
@@ -256,9 +256,8 @@ impl ServiceMeasurements {
                 silent_nodes += 1;
             }
         }
-        self.reports.retain(|node, report| {
-            running.contains(node) && now.since(report.at) < REPORT_LIFETIME
-        });
+        self.reports
+            .retain(|node, report| running.contains(node) && now.since(report.at) < REPORT_TTL);
         let mut demand = Demand::new(rule.target, &service.spec.task.resources);
         for report in self.reports.values() {
             demand.add(&report.load);

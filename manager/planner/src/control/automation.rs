@@ -71,7 +71,7 @@ fn check_mode(automation: &Automation, mode: ServiceMode) -> Result<()> {
     Ok(())
 }
 
-/// Warns about a number of replicas outside of the bounds: clients of Docker wait for this number.
+/// Warns about a number of replicas outside of the limits: clients of Docker wait for this number.
 fn replicas_warning(rule: &ScaleRule, mode: ServiceMode) -> Option<String> {
     let ServiceMode::Replicated { replicas } = mode else {
         return None;

@@ -20,7 +20,7 @@ const NAME: &str = "default";
 const MIN_CERT_EXPIRY: Nanos = 3_600 * SECOND;
 /// Minimum interval of heartbeats: more frequent ones are a flood, and a busy machine would count
 /// as dead.
-const MIN_HEARTBEAT: Nanos = 100 * MILLISECOND;
+const MIN_HEARTBEAT_PERIOD: Nanos = 100 * MILLISECOND;
 /// Longest prefix of a network's subnet, as in moby: eight addresses.
 const MAX_SUBNET_SIZE: u8 = 29;
 /// Maximum ranges of the default address pool: limits what `swarm init` can add to the state.
@@ -86,7 +86,7 @@ pub fn check(spec: &ClusterSpec) -> Result<()> {
     if spec.node_cert_expiry < MIN_CERT_EXPIRY {
         return Err(invalid("minimum certificate expiry time is: 1h0m0s"));
     }
-    if spec.heartbeat_period < MIN_HEARTBEAT {
+    if spec.heartbeat_period < MIN_HEARTBEAT_PERIOD {
         return Err(invalid(
             "Dispatcher.HeartbeatPeriod: use a heartbeat period of at least 100ms",
         ));

@@ -56,7 +56,7 @@ pub fn handle(view: &Store, write: &Write, now: Time, mint: &mut Mint<'_>) -> Re
         }
         Write::RemoveService { id } => service::remove(view, id),
         Write::WithRegistryAuth { write, auth, from } => {
-            registry::with(view, write, auth.as_ref(), *from, now, mint)
+            registry::write_with_auth(view, write, auth.as_ref(), *from, now, mint)
         }
         Write::UpdateNode { id, version, spec } => node::update(view, id, *version, spec),
         Write::RemoveNode { id, force } => node::remove(view, id, *force, now),

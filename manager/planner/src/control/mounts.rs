@@ -49,7 +49,7 @@ pub(super) fn check(mounts: &[Mount]) -> Result<()> {
     Ok(())
 }
 
-/// Components of a path without empty ones and `.`: equal places have equal components.
+/// Components of a path without empty ones and `.`: equal paths have equal components.
 pub(super) fn clean(path: &str) -> Vec<&str> {
     path.split('/')
         .filter(|part| !part.is_empty() && *part != ".")

@@ -59,7 +59,7 @@ pub(super) fn create(view: &Store, spec: &NetworkSpec, mint: &mut Mint<'_>) -> R
     }
     let id = NetworkId::from_bytes(mint());
     let allocation = if spec.is_overlay() && view.knows(Feature::Networks) {
-        check_links(spec)?;
+        check_interfaces(spec)?;
         Some(Box::new(subnets::allocate(view, &id, spec)?))
     } else {
         None
@@ -102,8 +102,8 @@ pub(super) fn remove(view: &Store, id: &NetworkId) -> Result<Decision> {
     })
 }
 
-/// Checks the settings that the nodes' links depend on.
-fn check_links(spec: &NetworkSpec) -> Result<()> {
+/// Checks the settings that the nodes' interfaces depend on.
+fn check_interfaces(spec: &NetworkSpec) -> Result<()> {
     if !spec.ipv4 {
         return Err(invalid(
             "EnableIPv4: a network of the swarm always has IPv4 addresses",

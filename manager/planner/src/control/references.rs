@@ -137,7 +137,7 @@ mod tests {
         }
     }
 
-    fn with(change: impl FnOnce(&mut PayloadFile)) -> Vec<PayloadRef> {
+    fn changed_reference(change: impl FnOnce(&mut PayloadFile)) -> Vec<PayloadRef> {
         let mut reference = secret("a", "a");
         change(&mut reference.file);
         vec![reference]
@@ -153,7 +153,7 @@ mod tests {
             config("b", "/etc/b"),
         ])
         .unwrap();
-        check(&with(|file| file.mode = 0o7777)).unwrap();
+        check(&changed_reference(|file| file.mode = 0o7777)).unwrap();
     }
 
     #[test]
@@ -170,11 +170,11 @@ mod tests {
             vec![config("a", "/etc/../../x")],
             vec![secret("a", ".")],
             vec![config("a", "/")],
-            with(|file| file.mode = 0o10000),
-            with(|file| file.uid = "root".into()),
-            with(|file| file.gid = "+5".into()),
-            with(|file| file.gid = String::new()),
-            with(|file| file.uid = "2147483648".into()),
+            changed_reference(|file| file.mode = 0o10000),
+            changed_reference(|file| file.uid = "root".into()),
+            changed_reference(|file| file.gid = "+5".into()),
+            changed_reference(|file| file.gid = String::new()),
+            changed_reference(|file| file.uid = "2147483648".into()),
             vec![secret("a", "a"); MAX_REFERENCES + 1],
         ]
         .map(|references| check(&references).unwrap_err().message);

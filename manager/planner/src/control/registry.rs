@@ -13,7 +13,7 @@ use wsw_api::error::Result;
 use wsw_api::registry::{AuthFrom, MAX_REGISTRY_AUTH, RegistryAuth};
 use wsw_api::time::Time;
 
-pub(super) fn with(
+pub(super) fn write_with_auth(
     view: &Store,
     write: &Write,
     auth: Option<&RegistryAuth>,

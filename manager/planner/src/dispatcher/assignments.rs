@@ -20,7 +20,7 @@ use wsw_api::task::{DesiredState, Task, TaskState};
 use wsw_api::time::{MILLISECOND, Nanos, Time};
 
 /// Shortest interval of the moments at which differences of the shared tables are sent.
-const TABLES_EVERY: Nanos = 100 * MILLISECOND;
+const TABLES_INTERVAL: Nanos = 100 * MILLISECOND;
 /// Published services and the addresses of nodes. A connection that follows an outdated row is offered
 /// again for three seconds.
 const ROUTES: Interval = Interval {
@@ -195,7 +195,7 @@ impl AssignmentSet {
     ) {
         let known = self.tasks.get(&task.id);
         let mut addresses = view.addresses(&task.id).to_vec();
-        // An ended task has released its addresses, but the worker keeps those that it knows.
+        // A terminated task has released its addresses, but the worker keeps those that it knows.
         if let Some(known) = known.filter(|_| addresses.is_empty()) {
             addresses.clone_from(&known.addresses);
         }
@@ -245,7 +245,7 @@ impl AssignmentSet {
     }
 }
 
-/// Interval of the differences of a table, in steps of [`TABLES_EVERY`]. It grows with the swarm,
+/// Interval of the differences of a table, in steps of [`TABLES_INTERVAL`]. It grows with the swarm,
 /// because each difference is a frame for every node.
 struct Interval {
     nodes_of_step: usize,
@@ -256,7 +256,7 @@ impl Interval {
     /// Next moment after `now` at which all sessions get differences.
     fn next_moment(&self, now: Time, nodes: usize) -> Time {
         let steps = u64::try_from(1 + nodes / self.nodes_of_step).unwrap_or(u64::MAX);
-        let every = TABLES_EVERY * steps.min(self.max_steps);
+        let every = TABLES_INTERVAL * steps.min(self.max_steps);
         let moment = now.0 / every;
         Time(moment.saturating_add(1).saturating_mul(every))
     }

@@ -19,13 +19,13 @@ const FEW: usize = 3;
 /// Number of silent nodes that has a common cause in a swarm of any size.
 const MANY: usize = 10;
 /// Minimum interval between two suspects that go down: each requires replacements elsewhere.
-const DOWN_EVERY: Nanos = 100 * MILLISECOND;
+const DOWN_INTERVAL: Nanos = 100 * MILLISECOND;
 /// Longest time for which the return of others delays a suspect. A dead machine among nodes that keep
 /// coming and going is replaced after it.
 const MAX_DELAY: Nanos = 60 * SECOND;
 /// Further wait for a node that has been late, in its own recent silences, and its limit.
 const GRACE_SILENCES: u64 = 4;
-const MAX_GRACE: Nanos = 30 * SECOND;
+const MAX_GRACE_PERIOD: Nanos = 30 * SECOND;
 
 /// Reason for a deadline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -155,7 +155,7 @@ impl Deadlines {
             });
         }
         if let Some((_, node)) = self.first_suspect().filter(|(at, _)| *at <= now) {
-            self.next_down = now.after(DOWN_EVERY);
+            self.next_down = now.after(DOWN_INTERVAL);
             verdicts.push(self.down(node));
         }
         verdicts
@@ -180,7 +180,7 @@ impl Deadlines {
             .map_or(0, |(_, delay)| delay.get(now));
         silence
             .saturating_mul(GRACE_SILENCES)
-            .min(MAX_GRACE)
+            .min(MAX_GRACE_PERIOD)
             .max(self.slack)
     }
 
@@ -273,7 +273,7 @@ mod tests {
         swarm.run(11 * SECOND, |number, _| number < 100);
         assert_eq!(swarm.down.len(), 100);
         let mut pairs = swarm.down.windows(2);
-        assert!(pairs.all(|pair| pair[1].0.since(pair[0].0) >= DOWN_EVERY));
+        assert!(pairs.all(|pair| pair[1].0.since(pair[0].0) >= DOWN_INTERVAL));
     }
 
     #[test]

@@ -12,11 +12,11 @@ const SILENT_PERIODS: u64 = 3;
 /// Nodes for each second of the period. Each heartbeat takes the leader about 0.1 ms.
 const NODES_PER_SECOND: usize = 350;
 /// Longest period that the size of a swarm causes.
-const MAX_STRETCHED: Nanos = 10 * SECOND;
+const MAX_STRETCHED_PERIOD: Nanos = 10 * SECOND;
 /// Heartbeats that a node misses before it is down, however far the period is stretched.
 const MISSED: u64 = 3;
 /// Time that a daemon has to return after a crash, however far the period is stretched.
-const RETURN: Nanos = 2_500 * MILLISECOND;
+const RETURN_TIMEOUT: Nanos = 2_500 * MILLISECOND;
 
 /// See the module's documentation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,12 +49,12 @@ impl Heartbeat {
             timeout: setting.saturating_mul(SILENT_PERIODS),
         };
         let seconds = u64::try_from(nodes.div_ceil(NODES_PER_SECOND)).unwrap_or(u64::MAX);
-        let period = seconds.saturating_mul(SECOND).min(MAX_STRETCHED);
+        let period = seconds.saturating_mul(SECOND).min(MAX_STRETCHED_PERIOD);
         if nodes <= NODES_PER_SECOND || period <= setting {
             return usual;
         }
         let interval = period / 2;
-        let least = (interval * MISSED).max(interval + RETURN);
+        let least = (interval * MISSED).max(interval + RETURN_TIMEOUT);
         Self {
             period,
             overdue: interval + setting / 4,

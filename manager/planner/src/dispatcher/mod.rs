@@ -55,11 +55,11 @@ pub const REMOVED: &str = "the node was removed from the cluster";
 /// Time for which a restarting node keeps its tasks, unless the time-out of silent nodes is longer.
 /// A daemon restarts within two seconds; one that was stopped for good sends the same goodbye, and
 /// its tasks should run elsewhere within ten.
-const RESTART_GRACE: Nanos = 8 * SECOND;
+const RESTART_GRACE_PERIOD: Nanos = 8 * SECOND;
 /// Number of nodes that return to a new leader within the usual time, and the time that each further
 /// one adds: a manager needs about a millisecond for a handshake, and some nodes have to repeat it.
 const FEW_NODES: usize = 500;
-const RETURN_OF_NODE: Nanos = 4 * MILLISECOND;
+const NODE_RETURN_DELAY: Nanos = 4 * MILLISECOND;
 /// Maximum length of a status text; longer ones are cut. Statuses are stored in the log and in
 /// every manager's memory.
 const MAX_STATUS_TEXT: usize = 1_024;
@@ -323,7 +323,7 @@ impl Sessions {
         Ok(received)
     }
 
-    /// Ends the node's session and returns it, if there is one.
+    /// Closes the node's session and returns it, if there is one.
     fn end(&mut self, node: &NodeId) -> Option<Session> {
         self.tables_quiet_until = Time(0);
         self.unsent.remove(node);
@@ -340,7 +340,7 @@ impl Sessions {
             Goodbye::Restarting => {
                 self.deadlines.set(
                     node,
-                    now.after(RESTART_GRACE.max(self.heartbeat.timeout)),
+                    now.after(RESTART_GRACE_PERIOD.max(self.heartbeat.timeout)),
                     Reason::Restarting,
                 );
                 (NodeState::Unknown, "node is restarting")
@@ -389,13 +389,13 @@ impl Sessions {
     /// heartbeat.
     fn patience(&self, view: &Store) -> Nanos {
         let usual = self.heartbeat.timeout.saturating_mul(2);
-        let usual = usual.saturating_add(2 * SECOND).max(RESTART_GRACE);
+        let usual = usual.saturating_add(2 * SECOND).max(RESTART_GRACE_PERIOD);
         let further = view.node_count().saturating_sub(FEW_NODES);
         let further = u64::try_from(further).unwrap_or(u64::MAX);
-        usual.saturating_add(further.saturating_mul(RETURN_OF_NODE))
+        usual.saturating_add(further.saturating_mul(NODE_RETURN_DELAY))
     }
 
-    /// Returns sessions that the dispatcher ended, with the reason for their workers.
+    /// Returns sessions that the dispatcher closed, with the reason for their workers.
     pub fn take_ended(&mut self) -> Vec<(NodeId, SessionId, String)> {
         std::mem::take(&mut self.ended)
     }

@@ -2,7 +2,7 @@
 //! nodes that need them.
 //!
 //! Owns: the derivation of the rows from the store, and their changes in encoded form.
-//! Invariants: a task has a row while it is placed and has not ended, and a node needs a network's
+//! Invariants: a task has a row while it is placed and has not terminated, and a node needs a network's
 //! rows while one of its tasks has a row in it. A standalone container has the rows of a task and
 //! of a service of its own, so that several can have the same alias. The cost of a change depends
 //! on the networks that it touches and on their nodes.
@@ -20,7 +20,7 @@ use wsw_api::placeholders::{Fields, check_hostname};
 use wsw_api::standalone::service_of;
 use wsw_api::task::{Task, TaskState};
 
-/// Plugin of nodes whose containers have links to overlay networks.
+/// Plugin of nodes whose containers have interfaces in overlay networks.
 const PLUGIN: (&str, &str) = ("Network", "overlay");
 /// Placeholder whose value only the node itself knows.
 const ARCHITECTURE: &str = ".Node.Platform.Architecture";
@@ -95,7 +95,7 @@ impl NetworkTables {
         self.notify(|_, _| {});
     }
 
-    /// Updates the row of a network. A removed one keeps its row until its last task has ended.
+    /// Updates the row of a network. A removed one keeps its row until its last task has terminated.
     pub(super) fn network(&mut self, view: &Store, id: &NetworkId) {
         let current = view.network(id);
         if let Some(network) = current.or_else(|| view.retired_network(id)) {
@@ -263,12 +263,12 @@ fn task_row(view: &Store, network: NetworkId, id: &TaskId) -> Option<TaskRow> {
         name: task.name(view.service(&task.service)?.name()),
         hostname: hostname(view, task, node).unwrap_or_default(),
         serving: task.status.state == TaskState::Running && task.desired.wants_run(),
-        relayed: !has_links(node),
+        relayed: !has_interfaces(node),
         ipv6: None,
     })
 }
 
-fn has_links(node: &Node) -> bool {
+fn has_interfaces(node: &Node) -> bool {
     let mut plugins = node.description.plugins.iter();
     plugins.any(|(kind, name)| (kind.as_str(), name.as_str()) == PLUGIN)
 }
@@ -286,7 +286,7 @@ fn container_row(view: &Store, network: NetworkId, id: &TaskId) -> Option<TaskRo
         name: found.names.first().cloned().unwrap_or_default(),
         hostname: String::new(),
         serving: node.status.state != NodeState::Down,
-        relayed: !has_links(node),
+        relayed: !has_interfaces(node),
         ipv6: None,
     })
 }

@@ -76,7 +76,7 @@ impl Sessions {
         });
     }
 
-    /// Ends the session of a removed node. A node that joined and never begins a session goes down
+    /// Closes the session of a removed node. A node that joined and never begins a session goes down
     /// like one that does not return to a new leader.
     fn look_at(&mut self, view: &Store, node: &NodeId) {
         match view.node(node) {

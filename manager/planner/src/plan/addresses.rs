@@ -1,7 +1,7 @@
 //! Addresses for the tasks and services of a plan.
 //!
 //! Owns: the free addresses of each network that the plan uses. A search goes on where the last one
-//! ended, so an address is given once, and a plan looks at each address at most once.
+//! terminated, so an address is given once, and a plan looks at each address at most once.
 //! Invariant: a task gets an address in each of its networks, or none.
 
 use super::work::Work;

@@ -77,7 +77,7 @@ fn is_met(view: &Store, service: &Service, condition: Condition) -> bool {
         return true;
     }
     match condition {
-        // A short job may have ended before anybody looks.
+        // A short job may have finished before anybody looks.
         Condition::Healthy => {
             view.running_tasks(&service.id) > 0
                 || (service.spec.mode.is_job() && is_complete(view, service))

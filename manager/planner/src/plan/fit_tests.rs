@@ -149,7 +149,7 @@ fn explains_why_a_node_runs_no_containers() {
         ),
         "{shown}"
     );
-    // An image for another processor would not run as root either.
+    // An image for another architecture would not run as root either.
     let shown = reason_for(&mut world, "arm", "arm64");
     assert!(
         shown.contains("[no suitable node (unsupported platform on 2 nodes)]"),
@@ -296,7 +296,7 @@ fn requires_the_runtime_on_the_node() {
     );
 }
 
-/// Three workers with different processors, as nodes describe themselves.
+/// Three workers with different architectures, as nodes describe themselves.
 fn mixed() -> World {
     let mut world = World::new(3);
     let machines = [("x86_64", "amd64"), ("armv7l", "arm"), ("s390x", "s390x")];
@@ -321,7 +321,7 @@ fn mixed() -> World {
 }
 
 #[test]
-fn wasm_services_spread_over_all_processors() {
+fn wasm_services_spread_over_all_architectures() {
     let mut world = mixed();
     let mut wanted = spec("web", 3);
     wanted.task.placement.platforms = vec![Platform {
@@ -338,7 +338,7 @@ fn wasm_services_spread_over_all_processors() {
 }
 
 #[test]
-fn images_run_on_nodes_with_their_processor() {
+fn images_run_on_nodes_with_their_architecture() {
     let mut world = mixed();
     for (architectures, want) in [
         (&["arm"][..], &[2][..]),

@@ -92,7 +92,7 @@ fn step<'a>(work: &mut Work<'a>, home: &Home<'a>, rollout: &mut Rollout) {
     }
     let is_free = home.kind == Kind::Empty;
     let is_ended = home.kind == Kind::Settled && rollout.allows(home.group);
-    // An ended task that waits for its delay is not needed if its node was removed.
+    // A terminated task that waits for its delay is not needed if its node was removed.
     let is_over = || tasks.iter().all(|task| !task.status.state.is_live());
     if node.is_none() && (is_free || is_over()) {
         slot::drop_all(work, tasks);

@@ -1,4 +1,4 @@
-//! History of ended tasks, and tasks whose node will never report their end (SwarmKit's task
+//! History of terminated tasks, and tasks whose node will never report their termination (SwarmKit's task
 //! reaper).
 //!
 //! Owns: the retention limit per slot, and the time after which tasks of an unreachable node are
@@ -18,9 +18,9 @@ const DEFAULT_LIMIT: i64 = 5;
 const MAX_RECORDS: u64 = 1_000;
 /// Time after which tasks of a node that is down are orphaned (SwarmKit: one day). Any change of
 /// the node's record restarts it.
-const ORPHANED_AFTER: Nanos = 24 * 3_600 * SECOND;
+const ORPHAN_TIMEOUT: Nanos = 24 * 3_600 * SECOND;
 
-/// Deletes the oldest ended tasks of a slot above the limit; a task that this plan adds counts.
+/// Deletes the oldest terminated tasks of a slot above the limit; a task that this plan adds counts.
 pub(super) fn trim(work: &mut Work<'_>, tasks: &[&Arc<Task>]) {
     let limit = limit(work);
     if limit < 0 {
@@ -93,7 +93,7 @@ fn created<'w>(work: &'w Work<'_>) -> Option<&'w Create> {
     work.creates.get(usize::try_from(index).ok()?)
 }
 
-/// Deletes ended tasks of a job's earlier iterations. The limit includes the tasks of the current
+/// Deletes terminated tasks of a job's earlier iterations. The limit includes the tasks of the current
 /// iteration and those that are stopping.
 pub(super) fn trim_past(work: &mut Work<'_>, past: &[&Arc<Task>], current: usize) {
     // A negative limit keeps all tasks.
@@ -122,7 +122,7 @@ pub(super) fn trim_past(work: &mut Work<'_>, past: &[&Arc<Task>], current: usize
     }
 }
 
-/// True for an ended task that is not wanted, considering this plan, and that this plan does not
+/// True for a terminated task that is not wanted, considering this plan, and that this plan does not
 /// delete already.
 fn is_left(work: &Work<'_>, task: &Task) -> bool {
     let of_slot = || {
@@ -150,7 +150,7 @@ fn limit(work: &Work<'_>) -> i64 {
         .map_or(DEFAULT_LIMIT, |cluster| cluster.spec.task_history_limit)
 }
 
-/// Status of a live task whose worker will never report its end: at once if the node was removed,
+/// Status of a live task whose worker will never report its termination: at once if the node was removed,
 /// after a day if it is down.
 pub(super) fn lost(work: &mut Work<'_>, task: &Task) -> Option<Judgement> {
     let node = task
@@ -163,7 +163,7 @@ pub(super) fn lost(work: &mut Work<'_>, task: &Task) -> Option<Judgement> {
                 .view
                 .node(&node)
                 .map_or(work.now, |node| node.meta.updated_at);
-            let at = since.after(ORPHANED_AFTER);
+            let at = since.after(ORPHAN_TIMEOUT);
             if at <= work.now {
                 return Some(Judgement::Lost);
             }

@@ -1,4 +1,4 @@
-//! Scenarios of ended tasks: how many the history keeps.
+//! Scenarios of terminated tasks: how many the history keeps.
 
 use crate::fixture::{World, spec};
 use wsw_api::entry::Change;

@@ -81,7 +81,7 @@ fn retire(work: &mut Work<'_>, slot: &Slot<'_>, begun: bool) {
     retire_past(work, &slot.past, slot.current.len() + usize::from(begun));
 }
 
-/// Stops tasks of earlier iterations; ended ones become history. `current` is the number of tasks
+/// Stops tasks of earlier iterations; terminated ones become history. `current` is the number of tasks
 /// that the current iteration has in the same place.
 pub(super) fn retire_past(work: &mut Work<'_>, past: &[&Arc<Task>], current: usize) {
     let live: Vec<&Arc<Task>> = past

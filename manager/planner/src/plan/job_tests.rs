@@ -37,7 +37,7 @@ fn runnable(world: &World, service: ServiceId) -> Vec<Task> {
         .collect()
 }
 
-/// Ends all running tasks in this state, a second later.
+/// Terminates all running tasks in this state, a second later.
 fn end_all(world: &mut World, service: ServiceId, state: TaskState) {
     world.now = world.now.after(SECOND);
     for task in runnable(world, service) {
@@ -133,7 +133,7 @@ fn job_retries_failed_tasks_only() {
         world.settle();
         end_all(&mut world, id, TaskState::Failed);
         if again {
-            // During its delay it occupies the only place.
+            // During its delay it occupies the only slot.
             let waits = runnable(&world, id);
             assert_eq!(
                 (waits.len(), waits[0].slot, waits[0].desired),

@@ -207,7 +207,7 @@ pub fn plan(view: &Store, dirty: &Dirty, now: Time, mint: &mut Mint<'_>) -> Plan
 }
 
 /// Slots to check without the rest of their services: those whose tasks changed, those with a task on
-/// a changed node, and those that wait for room while there may be more. A lost node or an ended task
+/// a changed node, and those that wait for room while there may be more. A lost node or a terminated task
 /// concerns few tasks of a large service.
 fn single_slots(view: &Store, dirty: &Dirty) -> BTreeMap<ServiceId, BTreeSet<u32>> {
     let mut slots = dirty.slots.clone();

@@ -187,7 +187,7 @@ fn drain_causes_no_delay_and_no_attempt() {
             world.show(web)
         );
     }
-    // A task that ends by itself waits for the delay and counts.
+    // A task that exits by itself waits for the delay and counts.
     let fail = |world: &mut World| {
         let task = world
             .store

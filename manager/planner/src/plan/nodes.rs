@@ -15,10 +15,10 @@ use wsw_api::spec::{Availability, Protocol, Resources};
 use wsw_api::task::Task;
 
 /// Weight of a container in a node's capacity, which counts Wasm tasks of 64 KiB: its share of a
-/// shim, its links and mounts (0.7 MiB) and the smallest process.
+/// shim, its interfaces and mounts (0.7 MiB) and the smallest process.
 const CONTAINER: u64 = 32;
 /// Maximum number of containers on a node: its bridge has 1,024 ports, and a stopping container
-/// keeps its port until it has ended.
+/// keeps its port until it has terminated.
 const MAX_CONTAINERS: u32 = 1_000;
 
 /// Effect of a node's state on its tasks.
@@ -200,7 +200,7 @@ impl<'a> Table<'a> {
     }
 
     /// Subtracts tasks that the plan stops from the node's count. Their reservations remain until
-    /// they have ended.
+    /// they have terminated.
     pub(super) fn release(&mut self, id: &NodeId, tasks: u32, containers: bool) {
         if let Some(row) = self.find(id).and_then(|at| self.rows.get_mut(at)) {
             row.active = row.active.saturating_sub(tasks);

@@ -166,7 +166,7 @@ fn surplus(slots: &[Slot<'_, '_>], replicas: usize) -> BTreeSet<u32> {
 }
 
 /// Sort key of a slot: true if it does not run, its number, and its node if it has exactly one
-/// wanted task with a place.
+/// wanted task with a node.
 fn rank(slot: &Slot<'_, '_>) -> (bool, u32, Option<NodeId>) {
     let mut wanted = slot.tasks.iter().filter(|task| task.desired.wants_run());
     let first = wanted.next();

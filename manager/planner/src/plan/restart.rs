@@ -1,9 +1,9 @@
-//! Restart policy: decides whether an ended task gets a successor, and when that may start.
+//! Restart policy: decides whether a terminated task gets a successor, and when that may start.
 //!
 //! Owns: conditions, attempts, the delay, and the time that a successor waits for its predecessor
 //! (SwarmKit's restart supervisor).
-//! Invariants: delay and attempts apply to tasks that ended by themselves; if the node is the
-//! cause, the successor starts at once. A task that ends during its delay is not replaced before
+//! Invariants: delay and attempts apply to tasks that exited by themselves; if the node is the
+//! cause, the successor starts at once. A task that terminates during its delay is not replaced before
 //! the delay has passed, so retries are never more frequent than the policy allows. The number of
 //! attempts is part of the tasks. It depends neither on earlier leaders nor on the history limit:
 //! with a window, `history.rs` keeps the tasks that count as attempts beyond that limit.
@@ -24,7 +24,7 @@ const GRACE_MARGIN: Nanos = 10 * SECOND;
 /// Cause of a replacement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Cause {
-    /// It ended by itself.
+    /// It exited by itself.
     Task,
     /// Its node went down, was drained or removed, or no longer fits.
     Node,
@@ -50,9 +50,9 @@ impl Cause {
 pub(super) enum After {
     /// This plan stops the predecessor.
     Stop,
-    /// The predecessor has ended; the successor starts without a delay.
+    /// The predecessor has terminated; the successor starts without a delay.
     End,
-    /// The predecessor ended by itself: the delay applies; `counts` is true for an attempt of the
+    /// The predecessor exited by itself: the delay applies; `counts` is true for an attempt of the
     /// policy.
     Delay { counts: bool },
 }
@@ -80,7 +80,7 @@ pub(super) fn should_restart(
 }
 
 /// Number of attempts of the slot with this template: in total, or within the window before the
-/// task ended.
+/// task terminated.
 fn attempts(slot: &[&Arc<Task>], ended: &Task, window: Nanos) -> u64 {
     if window == 0 {
         return ended.attempts.into();
@@ -100,7 +100,7 @@ fn attempts(slot: &[&Arc<Task>], ended: &Task, window: Nanos) -> u64 {
     u64::try_from(numbers.len()).unwrap_or(u64::MAX)
 }
 
-/// True for a task that was created because its predecessor ended by itself.
+/// True for a task that was created because its predecessor exited by itself.
 fn is_attempt(task: &Task) -> bool {
     task.restart_at.is_some() && task.attempts > 0
 }
@@ -119,7 +119,7 @@ pub(super) fn will_be_record(service: &Service, create: &Create) -> bool {
     service.spec.task.restart.window > 0 && create.restart_at.is_some() && create.attempts > 0
 }
 
-/// End of the delay of a task that ended during it (a missing image is detected long before the
+/// End of the delay of a task that terminated during it (a missing image is detected long before the
 /// task may start).
 pub(super) fn rests_until(work: &Work<'_>, task: &Task) -> Option<Time> {
     let waited = task.desired == DesiredState::Ready && Cause::of(task) == Cause::Task;
@@ -215,7 +215,7 @@ fn others_until(work: &mut Work<'_>, slot: &[&Arc<Task>], task: Option<&Task>) -
         .max()
 }
 
-/// Time until which a task that was stopped at `since` delays its successor; none if it has ended,
+/// Time until which a task that was stopped at `since` delays its successor; none if it has terminated,
 /// is unreachable or overdue.
 fn blocks_until(work: &mut Work<'_>, old: &Task, since: Time) -> Option<Time> {
     // Tasks to be removed are from before the slot was scaled away; a new task does not wait for

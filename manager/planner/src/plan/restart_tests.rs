@@ -25,7 +25,7 @@ fn current(world: &World, service: ServiceId) -> Option<Task> {
         .map(|task| (**task).clone())
 }
 
-/// Ends the service's task in this state and advances the clock by a second.
+/// Terminates the service's task in this state and advances the clock by a second.
 fn end(world: &mut World, service: ServiceId, state: TaskState) {
     let task = current(world, service).expect("a task to end");
     world.say(&task, state);

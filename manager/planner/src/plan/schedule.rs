@@ -131,7 +131,7 @@ fn place_service<'a>(
     true
 }
 
-/// Place of a task: its node, and what is assigned to it there.
+/// Placement of a task: its node, and what is assigned to it there.
 pub(super) struct Spot {
     node: NodeId,
     claim: Option<Claim>,

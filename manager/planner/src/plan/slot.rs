@@ -3,7 +3,7 @@
 //! Owns: replacing tasks (restart, update, node problems) and starting successors.
 //! Invariants: S1 after a step at most one task of a slot is wanted, except for the old task of a
 //! `start-first` update or of a move (`rebalance.rs`), which runs until its successor does; S2 any
-//! other successor starts when its predecessor has ended, is unreachable or overdue; S3 a task that
+//! other successor starts when its predecessor has terminated, is unreachable or overdue; S3 a task that
 //! runs is replaced for its template only as far as the update's budget allows.
 //! ```text
 //!   wanted ──ends──────────> shutdown + successor (ready, after the delay) ──> running
@@ -204,7 +204,7 @@ fn advance<'a>(
     rollout: &mut Rollout,
 ) -> Next {
     let replaced = |create: Option<Create>| create.map_or(Next::Goes, Next::Replaced);
-    // A task without a place never ran: replacing it needs no budget.
+    // A task without a node never ran: replacing it needs no budget.
     let is_due = work.is_stale(task) && (rollout.allows(work.group) || !task.is_placed());
     if !task.status.state.is_live() {
         if let Some(at) = restart::rests_until(work, task).filter(|_| !is_due) {
@@ -259,7 +259,7 @@ fn update<'a>(
     Next::Replaced(restart::successor(work, tasks, task, After::Stop))
 }
 
-/// Decides about the successor of an ended task. `is_due`: the update replaces it now, whatever the
+/// Decides about the successor of a terminated task. `is_due`: the update replaces it now, whatever the
 /// restart policy says.
 fn after_end(
     work: &mut Work<'_>,
@@ -322,7 +322,7 @@ fn leave(
     if home.is_some() || !(stale || restart::should_restart(work, tasks, task, Cause::Node)) {
         return None;
     }
-    // A task with a judgement has ended. On a drained node it has to stop first.
+    // A task with a judgement has terminated. On a drained node it has to stop first.
     Some(restart::successor(
         work,
         tasks,
@@ -335,7 +335,7 @@ fn leave(
     ))
 }
 
-/// Cleans up the history: removes ended tasks that are to be removed, sets the status of those
+/// Cleans up the history: removes terminated tasks that are to be removed, sets the status of those
 /// whose node will never report it, and applies the history limit.
 pub(super) fn clean(work: &mut Work<'_>, tasks: &[&Arc<Task>]) {
     for task in tasks.iter().filter(|task| !task.desired.wants_run()) {
@@ -364,7 +364,7 @@ pub(super) fn drop_all(work: &mut Work<'_>, tasks: &[&Arc<Task>]) {
 }
 
 /// Returns the task that shows in `service ps` why a service sleeps although it was woken: the last
-/// one that ended, if possible with an error. It is deleted when the service wakes.
+/// one that terminated, if possible with an error. It is deleted when the service wakes.
 fn record_of_wake(work: &Work<'_>, tasks: &[&Arc<Task>]) -> Option<TaskId> {
     work.view.wake_failure(work.service)?;
     let ended = tasks

@@ -63,7 +63,7 @@ pub(super) struct Rollout {
     outdated: u64,
     /// True if nothing of the update is left to do or to monitor.
     finished: bool,
-    /// New tasks that ended by themselves, in this plan.
+    /// New tasks that exited by themselves, in this plan.
     failures: u64,
     failed: Option<TaskId>,
     /// Dependency that new tasks wait for: until then the update stops none.
@@ -192,7 +192,7 @@ impl Rollout {
             return DONE;
         }
         if !newest.desired.wants_run() && !work.is_stale(newest) {
-            // The new task ended for good: the update does not try the slot again.
+            // The new task terminated for good: the update does not try the slot again.
             let until = newest.ended_at.map(|at| at.after(self.config.delay));
             return match until.filter(|at| is_replacement(newest) && *at > work.now) {
                 Some(at) => Progress::Busy { until: Some(at) },
@@ -236,7 +236,7 @@ impl Rollout {
                 let monitored = since.after(self.monitor());
                 busy_until(since).unwrap_or(done(Some(monitored).filter(|at| *at > work.now)))
             }
-            // An end is handled in this plan; it may pause the update.
+            // An exit is handled in this plan; it may pause the update.
             _ => Progress::Busy { until: None },
         }
     }
@@ -270,7 +270,7 @@ impl Rollout {
         self.config.order == UpdateOrder::StartFirst
     }
 
-    /// Records that a task of the current template has ended by itself.
+    /// Records that a task of the current template has exited by itself.
     pub(super) fn ended(&mut self, work: &Work<'_>, task: &Task) {
         let ended_at = task.ended_at.unwrap_or(task.meta.updated_at);
         let is_monitored = task
@@ -452,7 +452,7 @@ fn put(work: &mut Work<'_>, status: UpdateStatus) {
     });
 }
 
-/// True for a task that took the place of another one, neither of which ended by itself.
+/// True for a task that replaced another one, neither of which exited by itself.
 fn is_replacement(task: &Task) -> bool {
     task.replaces.is_some() && task.attempts == 0 && task.restart_at.is_none()
 }

@@ -142,7 +142,7 @@ fn updated_task_of_a_lost_node_counts_in_the_budget() {
     assert_eq!(running(&world, web), (1, 1), "{}", world.show(web));
     let updated = new_tasks(&world, web).remove(0);
     let is_its_node = |number: &u64| updated.node == Some(crate::fixture::node_id(*number));
-    // The delay ends in the same plan as the node goes down.
+    // The delay expires in the same plan as the node goes down.
     world.now = world.now.after(10 * SECOND);
     world.node_status((1..=2).find(is_its_node).unwrap(), NodeState::Down);
     world.plan();

@@ -33,7 +33,7 @@ pub(super) enum Judgement {
 }
 
 impl Judgement {
-    /// Error in `service ps` of a task that lost its place.
+    /// Error in `service ps` of a task that lost its node.
     pub(super) const UNFIT: &'static str = "assigned node no longer meets constraints";
 
     pub(super) fn state(self) -> TaskState {
@@ -109,7 +109,7 @@ pub(super) struct Work<'a> {
     /// Steps with their groups; sorted by group before the split into pieces.
     pub(super) ops: Vec<(u32, Op)>,
     pub(super) creates: Vec<Create>,
-    /// Wanted tasks without a place, each with its group.
+    /// Wanted tasks without a node, each with its group.
     pub(super) waiting: Vec<(u32, &'a Arc<Task>)>,
     /// Number of tasks by node that this plan stops: they no longer count as active there.
     pub(super) retired: BTreeMap<NodeId, u32>,
@@ -267,7 +267,7 @@ impl<'a> Work<'a> {
     }
 
     /// Moves the desired state forward. A task that is to be removed is deleted at once if it has
-    /// ended or never had a node.
+    /// terminated or never had a node.
     pub(super) fn desire(&mut self, task: &Task, desired: DesiredState) {
         let stops = !desired.wants_run();
         let over = !task.status.state.is_live();
@@ -279,7 +279,7 @@ impl<'a> Work<'a> {
         }
     }
 
-    /// Marks an ended task as removed, but keeps its record.
+    /// Marks a terminated task as removed, but keeps its record.
     pub(super) fn retire(&mut self, task: &Task) {
         if task.desired < DesiredState::Remove {
             let removed = Op::Desired(task.id, DesiredState::Remove);

@@ -1,5 +1,5 @@
 //! Properties of addresses: one owner each, within the network's range, and complete for every task
-//! that has a place.
+//! that has a node.
 
 use crate::fixture::World;
 use crate::store::{AddressOwner, Store};

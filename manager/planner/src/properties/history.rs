@@ -42,11 +42,11 @@ pub(super) enum Step {
     Rollback(u8),
     /// The replicated service gets a scaling rule with this minimum, and a number by load.
     Follow(u8, u32, u64),
-    /// Sets the number of ended tasks to keep.
+    /// Sets the number of terminated tasks to keep.
     History(i64),
     AddNode,
     RemoveNode(u8),
-    /// The nth task ends in this state.
+    /// The nth task terminates in this state.
     End(u8, TaskState),
     /// The nth task reports a status, in any order.
     Say(u8, TaskState),

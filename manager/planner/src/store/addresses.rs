@@ -2,7 +2,7 @@
 //! standalone containers are in `containers.rs`.
 //!
 //! Invariants: an address has one owner in the whole swarm, whatever an entry contains. A task has
-//! addresses from its placement to its end. A service keeps its VIPs until it is deleted, with its
+//! addresses from its placement to its termination. A service keeps its VIPs until it is deleted, with its
 //! last task, or `SetVips` leaves them out. The index of owners follows from tasks, services and
 //! containers.
 //! Never: chooses an address.
@@ -43,7 +43,7 @@ pub(crate) fn has_its_vips(service: &Service) -> bool {
 
 impl Store {
     /// Addresses of a task, in the order of its template's attachments. Empty before the task is
-    /// placed and after its end, and for tasks that an earlier version placed.
+    /// placed and after its termination, and for tasks that an earlier version placed.
     pub fn addresses(&self, task: &TaskId) -> &[NetworkAddress] {
         self.addresses
             .get(task)
@@ -55,7 +55,7 @@ impl Store {
         self.address_owners.get(&address).copied()
     }
 
-    /// Services that can use a free address although none of their tasks waits for a place: a VIP is
+    /// Services that can use a free address although none of their tasks waits for a node: a VIP is
     /// missing, or an update starts new tasks beside old ones.
     pub(crate) fn address_seekers(&self) -> impl Iterator<Item = ServiceId> + '_ {
         self.address_seekers.iter().copied()
@@ -183,8 +183,8 @@ impl Store {
         }
     }
 
-    /// Adds an address at the place of its network in the task's template. Returns false if the task
-    /// has no place for it.
+    /// Adds an address at the index of its network in the task's template. Returns false if the task
+    /// has no entry for it.
     fn add_address(&mut self, id: &TaskId, added: NetworkAddress) -> bool {
         let task = self.tasks.get(id);
         let Some(task) = task.filter(|task| task.is_placed() && task.status.state.is_live()) else {
@@ -229,7 +229,7 @@ impl Store {
             .extend(networks.map(|network| (network, *id)));
     }
 
-    /// Releases the addresses of a task that has ended or was removed.
+    /// Releases the addresses of a task that has terminated or was removed.
     pub(super) fn detach(&mut self, id: &TaskId, touched: &mut ChangeSet) {
         // Most tasks have none, and a removal copies a part of the map even then.
         let Some(addresses) = self.addresses.get(id).cloned() else {

@@ -181,7 +181,7 @@ impl Store {
         let mut slot = None;
         let changed = self.change_task(id, touched, |task| {
             let moved = task.status.state != status.state;
-            // An end is final: a later status does not change it.
+            // A terminal state is final: a later status does not change it.
             let open = task.status.state.is_live() || !moved;
             let forward = open && status.supersedes(&task.status);
             if forward {

@@ -23,7 +23,7 @@ pub struct ChangeSet {
     pub networks: BTreeSet<NetworkId>,
     /// Tasks in networks whose address, state or desired state changed, or that were removed.
     pub attachments: BTreeSet<(NetworkId, TaskId)>,
-    /// Slots that need a decision because a task ended, or started during a rollout. Tasks of
+    /// Slots that need a decision because a task terminated, or started during a rollout. Tasks of
     /// global services have slot 0.
     pub decide: BTreeMap<ServiceId, BTreeSet<u32>>,
     /// Services whose number of running or wanted tasks changed on some node.

@@ -3,7 +3,7 @@
 //!
 //! Owns: the record. It is part of the state, because a slot's history is short and a new leader
 //! must place tasks as the old one would have. Limits: only failures of the current template,
-//! [`KEPT`] times per node, nothing older than [`COUNT_FOR`] after the next failure.
+//! [`KEPT`] times per node, nothing older than [`FAILURE_WINDOW`] after the next failure.
 //! Never: counts statuses that the planner sets, or tasks whose node is not chosen (global
 //! services).
 
@@ -17,7 +17,7 @@ use wsw_api::task::TaskState;
 use wsw_api::time::{Nanos, SECOND, Time};
 
 /// SwarmKit's `monitorFailures`: a failure counts against its node for five minutes.
-const COUNT_FOR: Nanos = 300 * SECOND;
+const FAILURE_WINDOW: Nanos = 300 * SECOND;
 /// Maximum number of failures that are distinguished: nodes count as failing from five on, and more
 /// rank lower.
 const KEPT: usize = 32;
@@ -33,7 +33,10 @@ pub struct Failures {
 impl Failures {
     fn drop_old(&mut self, now: Time) {
         self.nodes.retain(|_, times| {
-            while times.front().is_some_and(|at| now.since(*at) > COUNT_FOR) {
+            while times
+                .front()
+                .is_some_and(|at| now.since(*at) > FAILURE_WINDOW)
+            {
                 times.pop_front();
             }
             !times.is_empty()
@@ -91,7 +94,7 @@ impl Store {
         let count = move |times: &VecDeque<Time>| {
             times
                 .iter()
-                .filter(|at| now.since(**at) <= COUNT_FOR)
+                .filter(|at| now.since(**at) <= FAILURE_WINDOW)
                 .count()
         };
         record

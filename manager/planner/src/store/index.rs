@@ -19,7 +19,7 @@ pub struct Load {
     pub active: u32,
     /// Containers among them: they need more of a node than a Wasm task.
     pub containers: u32,
-    /// Reserved by tasks that have not ended.
+    /// Reserved by tasks that have not terminated.
     pub nano_cpus: u64,
     pub memory_bytes: u64,
     /// Tasks among them that reserve generic resources.
@@ -41,7 +41,7 @@ struct Share {
     node: Option<NodeId>,
     active: bool,
     running: bool,
-    /// Holds reservations and host ports: it is placed and has not ended.
+    /// Holds reservations and host ports: it is placed and has not terminated.
     holds: bool,
     /// Wanted, and waiting for a node.
     unplaced: bool,
@@ -79,7 +79,7 @@ impl Store {
         self.tasks.insert(task.id, Arc::new(task));
     }
 
-    /// Adds new tasks of one service and template, which differ in id, slot and place only: each
+    /// Adds new tasks of one service and template, which differ in id, slot and placement only: each
     /// index is updated once per node, not once per task. Ids that exist are skipped.
     pub(super) fn insert_tasks(
         &mut self,

@@ -90,7 +90,7 @@ pub struct Store {
     unallocated: OrdSet<NetworkId>,
     /// Removed networks, and the number of tasks that still have an address in each.
     retired_networks: OrdMap<NetworkId, (Arc<Network>, usize)>,
-    /// Addresses of tasks that are placed and have not ended.
+    /// Addresses of tasks that are placed and have not terminated.
     addresses: OrdMap<TaskId, Arc<[NetworkAddress]>>,
     address_owners: OrdMap<Ipv4Addr, AddressOwner>,
     address_seekers: OrdSet<ServiceId>,
@@ -200,7 +200,7 @@ impl Store {
         self.tasks.values()
     }
 
-    /// Number of tasks, including ended ones.
+    /// Number of tasks, including terminated ones.
     pub fn task_count(&self) -> usize {
         self.tasks.len()
     }
@@ -235,12 +235,12 @@ impl Store {
         of_slot.filter_map(|(_, id)| self.tasks.get(id))
     }
 
-    /// Number of tasks of the service, including ended ones.
+    /// Number of tasks of the service, including terminated ones.
     pub fn task_count_of_service(&self, service: &ServiceId) -> usize {
         self.by_service.get(service).map_or(0, OrdSet::len)
     }
 
-    /// Tasks of the node, including ended ones, ordered by id.
+    /// Tasks of the node, including terminated ones, ordered by id.
     pub fn tasks_on_node(&self, node: &NodeId) -> impl Iterator<Item = &Arc<Task>> + '_ {
         self.by_node
             .get(node)

@@ -13,10 +13,10 @@ use wsw_api::overlay::{
 };
 use wsw_api::spec::TaskSpec;
 
-/// Smallest packet size of containers' links: IPv6 needs it.
+/// Smallest MTU of containers' interfaces: IPv6 needs it.
 const MIN_MTU: u16 = 1_280;
 
-/// Packet size of the containers' links. The option has that of the wire between nodes; the error
+/// MTU of the containers' interfaces. The option has that of the wire between nodes; the error
 /// names it.
 pub(crate) fn mtu(spec: &NetworkSpec) -> Result<u16, String> {
     let Some(text) = spec.options.get(MTU_OPTION) else {

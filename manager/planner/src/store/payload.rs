@@ -53,7 +53,7 @@ impl Store {
     }
 
     /// Names of the services whose spec or running tasks use the payload, sorted.
-    /// Ended tasks and services that are being removed do not count: otherwise their history would
+    /// Terminated tasks and services that are being removed do not count: otherwise their history would
     /// prevent the removal of a secret that nothing reads any more.
     pub fn payload_users(&self, id: &PayloadId) -> Vec<String> {
         let names: BTreeSet<&str> = self

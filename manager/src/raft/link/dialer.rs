@@ -18,7 +18,7 @@ use wsw_net::{Close, Connection, Error, ExpectedPeer, FrameReceiver, FrameSender
 
 /// Timeout of one connection attempt: a handshake takes two round trips, and a lost first packet is
 /// sent again within this time.
-const DIAL: Duration = Duration::from_secs(1);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Address and expected identity of a manager.
 #[derive(Debug, Clone, Copy)]
@@ -60,7 +60,7 @@ impl Dialer {
         lane: Lane,
     ) -> Result<Connection, Error> {
         let hello = self.hello(self.target(to, fallback)?, Some(to), lane);
-        timeout(DIAL + timing::slack(), hello)
+        timeout(DIAL_TIMEOUT + timing::slack(), hello)
             .await
             .unwrap_or_else(|_| Err(Error::Lost("nobody answers".into())))
     }

@@ -12,9 +12,9 @@ use wsw_net::{Connection, Error, FrameReceiver, FrameSender, RecvStream};
 /// Size of the pieces in which a snapshot is sent.
 const PIECE: usize = 256 << 10;
 /// Longest pause while sending a snapshot. Its size does not matter.
-const PROGRESS: Duration = Duration::from_secs(10);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for installing a snapshot after its last byte. A gigabyte takes a fraction of it.
-const INSTALL: Duration = Duration::from_secs(120);
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Sends one request on a new stream and waits for the answer.
 pub(super) async fn request(
@@ -27,7 +27,7 @@ pub(super) async fn request(
     answered(sender, receive).await
 }
 
-/// Ends the request's stream without waiting for its acknowledgement.
+/// Closes the request's stream without waiting for its acknowledgement.
 async fn answered(sender: FrameSender<PeerRequest>, receive: RecvStream) -> Result<Reply, Error> {
     let finish = sender.finish();
     let answer = FrameReceiver::<Reply>::new(receive, MAX_REPLY).only();
@@ -62,10 +62,10 @@ pub(super) async fn snapshot(
         if piece.is_empty() {
             break;
         }
-        let sent = timeout(PROGRESS, stream.write_chunk(piece)).await;
+        let sent = timeout(PROGRESS_TIMEOUT, stream.write_chunk(piece)).await;
         sent.unwrap_or_else(|_| {
             Err(Error::Lost(format!(
-                "nothing of the snapshot was taken for {PROGRESS:?}"
+                "nothing of the snapshot was taken for {PROGRESS_TIMEOUT:?}"
             )))
         })
         .map_err(lost)?;
@@ -74,7 +74,7 @@ pub(super) async fn snapshot(
         stream.finish().await?;
         FrameReceiver::<Reply>::new(receive, MAX_REPLY).only().await
     };
-    timeout(INSTALL, answer)
+    timeout(INSTALL_TIMEOUT, answer)
         .await
         .unwrap_or_else(|_| Err(Error::Lost("the snapshot was not installed in time".into())))
         .map_err(lost)

@@ -19,9 +19,9 @@ use wsw_api::spec::{Annotations, Availability, NodeRole, NodeSpec};
 use wsw_planner::Encoding;
 
 /// Longest wait for an answer before a request is repeated.
-const ASK_AGAIN: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Longest wait for a purge, so that a test without one fails instead of hanging.
-const PURGE_LIMIT: Duration = Duration::from_secs(60);
+const PURGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) type TokioNode = Node<TokioRuntime>;
 
@@ -87,7 +87,7 @@ pub(super) fn put(n: u8, label: usize) -> Entry {
 /// Writes a snapshot of everything so far. openraft ignores the request while the compactor's
 /// snapshot is in progress, so it is repeated.
 async fn snapshot(node: &TokioNode, last: u64) {
-    let metrics = || node.raft.wait(Some(ASK_AGAIN));
+    let metrics = || node.raft.wait(Some(RETRY_INTERVAL));
     while metrics()
         .metrics(
             |metrics| metrics.snapshot.as_ref().is_some_and(|id| id.index >= last),
@@ -168,7 +168,7 @@ async fn growing_log_is_compacted_automatically() {
         assert_eq!(write(&node, entry).await, ApplyResult::Done);
     }
     node.raft
-        .wait(Some(PURGE_LIMIT))
+        .wait(Some(PURGE_TIMEOUT))
         .metrics(|metrics| metrics.purged.is_some(), "a purge")
         .await
         .unwrap();

@@ -1,8 +1,8 @@
-//! Names in overlay networks: the answers of the name service.
+//! DNS in overlay networks: the answers of the DNS server.
 //!
 //! Owns: the meaning of a name for a container, by its networks. Names are case-insensitive, and
 //! `name.network` restricts a name to one network.
-//! Never: forwards anything. A name without an answer here belongs to other name servers.
+//! Never: forwards anything. A name without an answer here belongs to upstream DNS servers.
 
 use super::table::{Key, Owner};
 use super::{Table, TaskRow};
