@@ -1,5 +1,5 @@
 //! The client alone, without the node: `client manual` prints the manual page, everything else is a
-//! command of `wsw`. `scripts/package` runs it on this machine for packages of other processors.
+//! command of `wsw`. `scripts/package` runs it on this machine for packages of other architectures.
 
 use std::{io::Write, process::ExitCode};
 

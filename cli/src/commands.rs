@@ -5,11 +5,11 @@
 
 use super::{
     args::{Arity, Command, Flag, check, common::go},
-    completion,
+    binary, completion,
     container::commands as container,
     dashboard,
     example::EXAMPLE,
-    image, login, network, node, payload, program, service, stack, swarm, system, top, up, volume,
+    image, login, network, node, payload, service, stack, swarm, system, top, up, volume,
 };
 
 const LOGIN: &[Flag] = &[
@@ -55,9 +55,9 @@ const COMPLETION: &[Command] = &[
 /// The root command, `wsw`.
 pub static ROOT: Command = TREE;
 
-/// The same commands for a program that is called `docker`.
+/// The same commands for a binary that is called `docker`.
 pub static DOCKER: Command = Command {
-    name: program::DOCKER,
+    name: binary::DOCKER,
     ..TREE
 };
 
@@ -91,7 +91,7 @@ const GLOBAL: &[Flag] = &[
 ];
 
 const TREE: Command = Command::group(
-    program::WSW,
+    binary::WSW,
     "A workload orchestrator: containers and WebAssembly side by side",
     &[
         Command::group("builder", "Manage builds", image::commands::BUILDER),

@@ -1,4 +1,4 @@
-//! Shell completion: `completion SHELL` prints a script that calls this program for each word.
+//! Shell completion: `completion SHELL` prints a script that calls this binary for each word.
 //!
 //! Owns: the candidates. Commands and flags come from the command tables; names of objects come
 //! from the daemon, and are omitted when it does not respond quickly.
@@ -19,16 +19,17 @@ use wsw_engine_types::{
 use super::{
     Session,
     args::{Command, Matches, parse},
+    binary,
     compose::convert::NAMESPACE,
     connect,
     errors::Error,
-    output, program,
+    output,
 };
 
 /// Variable with the name of the calling shell; the script sets it.
 const VARIABLE: &str = "WSW_COMPLETE";
 /// Timeout for the daemon: a shell that waits longer seems to hang.
-const PATIENCE: Duration = Duration::from_millis(500);
+const DAEMON_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Runs `completion bash` and the like.
 pub async fn run(_: Session, matches: Matches) -> Result<(), Error> {
@@ -42,7 +43,7 @@ fn script(shell: &str) -> Result<String, Error> {
         .find(|known| known.is(shell))
         .ok_or_else(|| Error::Plain(format!("unknown shell: {shell}")))?;
     let mut script = Vec::new();
-    let name = program::WSW;
+    let name = binary::WSW;
     shell.write_registration(VARIABLE, name, name, name, &mut script)?;
     Ok(String::from_utf8_lossy(&script).into_owned())
 }
@@ -52,7 +53,7 @@ pub fn answer(root: &'static Command) -> Result<bool, Error> {
     if std::env::var_os(VARIABLE).is_none() {
         return Ok(false);
     }
-    // The words on the command line follow "--" and the program's name.
+    // The arguments on the command line follow "--" and the binary's name.
     let typed: Vec<String> = std::env::args_os()
         .skip_while(|word| word != "--")
         .skip(2)
@@ -237,8 +238,9 @@ fn ask(root: &'static Command, kind: Kind, typed: &[String]) -> Option<Vec<Strin
     } else {
         &[]
     };
-    let asked =
-        async { tokio::time::timeout(PATIENCE, session.client.get(kind.path(), query)).await };
+    let asked = async {
+        tokio::time::timeout(DAEMON_TIMEOUT, session.client.get(kind.path(), query)).await
+    };
     Some(kind.names(runtime.block_on(asked).ok()?.ok()?))
 }
 

@@ -4,7 +4,7 @@ use std::io::BufRead;
 
 use super::{errors::Error, output};
 
-/// Prints the question and reads a line; anything except `y` cancels, as does the end of the input.
+/// Prints the prompt and reads a line; anything except `y` cancels, as does the end of the input.
 pub fn ask(message: &str) -> Result<(), Error> {
     output::print(&format!("{message} [y/N] "))?;
     let mut line = String::new();

@@ -5,10 +5,11 @@ use std::{env, path::PathBuf, rc::Rc};
 use super::{
     Session,
     args::Matches,
+    binary,
     client::{Client, TlsFiles},
     contexts,
     errors::Error,
-    program, settings,
+    settings,
 };
 
 /// Selects the daemon: `-H` or `--context`, then `WSW_HOST`, `DOCKER_HOST`, `DOCKER_CONTEXT`,
@@ -70,7 +71,7 @@ fn host(root: &Matches) -> Result<String, Error> {
 fn context(root: &Matches) -> Option<String> {
     let current = || {
         let name = settings::text("currentContext");
-        (program::name() == "docker" && !name.is_empty()).then_some(name)
+        (binary::name() == "docker" && !name.is_empty()).then_some(name)
     };
     let name = match root.text("context").filter(|name| !name.is_empty()) {
         Some(name) => Some(name.to_owned()),

@@ -19,7 +19,7 @@ use super::{
 pub struct Target<'a>(Option<&'a str>);
 
 impl<'a> Target<'a> {
-    /// Checks the place before anything is requested. `what` names the archive in errors.
+    /// Checks the path before anything is requested. `what` names the archive in errors.
     pub fn new(matches: &'a Matches, what: &str) -> Result<Self, Error> {
         let path = matches.text("output").filter(|path| !path.is_empty());
         if path.is_none() && std::io::stdout().is_terminal() {

@@ -5,6 +5,7 @@
 //! are the commands, named after docker's groups.
 
 pub mod args;
+mod binary;
 mod client;
 mod commands;
 mod completion;
@@ -30,7 +31,6 @@ mod output;
 mod pack;
 mod payload;
 mod platform;
-mod program;
 mod prune;
 mod registry;
 mod request;
@@ -58,7 +58,7 @@ pub use session::Session;
 /// Version of docker's client whose commands and flags this one has.
 const DOCKER_VERSION: &str = "28.2.2";
 
-/// Runs the command line (without the program's name).
+/// Runs the command line (without the binary's name).
 pub fn run(words: &[String]) -> ExitCode {
     format::time::local_now();
     match completion::answer(&commands::ROOT) {
@@ -66,7 +66,7 @@ pub fn run(words: &[String]) -> ExitCode {
         Ok(true) => return ExitCode::SUCCESS,
         Err(error) => return failed(&error),
     }
-    let root = if program::name() == commands::DOCKER.name {
+    let root = if binary::name() == commands::DOCKER.name {
         &commands::DOCKER
     } else {
         &commands::ROOT
@@ -100,7 +100,7 @@ fn execute(
 ) -> Result<(), errors::Error> {
     let Some(run) = command.run else {
         let version = env!("CARGO_PKG_VERSION");
-        return output::line(&match program::name() {
+        return output::line(&match binary::name() {
             // Tools read the version from this line.
             "docker" => format!("Docker version {DOCKER_VERSION}, build wsw-{version}"),
             _ => format!("wsw version {version}"),

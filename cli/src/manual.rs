@@ -1,7 +1,7 @@
 //! Manual page `wsw(1)` in roff: the command tables, the daemon's flags and the topics of `wsw help`.
 //!
 //! Owns: the layout of the page. The packages contain it; only `examples/client.rs` writes it, so it
-//! is no part of the program.
+//! is no part of the binary.
 
 use crate::{
     args::{Command, Flag, help::usage_line, parse::visible},

@@ -111,7 +111,7 @@ pub fn read_stdin() -> mpsc::Receiver<Vec<u8>> {
     received
 }
 
-/// Reason for the end of a connection.
+/// Reason why a connection closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum End {
     /// The remote side has finished.

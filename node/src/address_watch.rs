@@ -12,7 +12,7 @@ use wsw_manager::{AsyncRuntime, Manager};
 use wsw_settings::address;
 
 /// Interval of the check: shorter than the time after which a silent connection is closed.
-const CHECK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs as long as the membership; never completes.
 pub async fn watch<RT: AsyncRuntime>(
@@ -21,7 +21,7 @@ pub async fn watch<RT: AsyncRuntime>(
     record: &Record,
 ) {
     loop {
-        tokio::time::sleep(CHECK).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
         let membership = record.get();
         let before = membership.advertise;
         if !membership.chosen || address::is_here(before.ip()) {

@@ -14,23 +14,23 @@ use wsw_api::NodeId;
 
 /// Longest first pause. Sessions end when Raft reopens its storage, or another manager becomes the
 /// leader.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const FIRST_BACKOFF: Duration = Duration::from_millis(100);
 /// Longest pause: a manager that restarts is found within it.
-const MAX_PAUSE: Duration = Duration::from_secs(2);
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
 /// Longest pause of a node that was refused (removed from the cluster).
-const REFUSED_PAUSE: Duration = Duration::from_secs(5);
+const REFUSED_BACKOFF: Duration = Duration::from_secs(5);
 /// Ratio of the longest to the shortest pause after the same number of rounds.
 const SPREAD: u32 = 4;
 /// Time limit of the first attempts: a handshake and the permission to open a stream take two round
 /// trips.
-const FIRST_DIAL: Duration = Duration::from_secs(1);
+const FIRST_DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Addition to the limit with each further failed round. Handshakes take longer on a slow link, and
 /// with a manager that a thousand nodes dial at once: none would succeed if all were cancelled
 /// early.
-const DIAL_STEP: Duration = Duration::from_millis(750);
+const EXTRA_DIAL_TIMEOUT: Duration = Duration::from_millis(750);
 /// Largest limit. With a round trip of 300 ms and 128 kbit/s an attempt takes more than a second, and
 /// a lost packet about another one.
-const MAX_DIAL: Duration = Duration::from_millis(2_500);
+const MAX_DIAL_TIMEOUT: Duration = Duration::from_millis(2_500);
 
 /// Failed rounds of a node's attempts, each over all managers.
 #[derive(Debug)]
@@ -49,27 +49,31 @@ impl Backoff {
     /// Time limit of an attempt in the current round.
     pub fn dial_limit(&self) -> Duration {
         let failed = self.rounds.saturating_sub(1);
-        FIRST_DIAL
-            .saturating_add(DIAL_STEP.saturating_mul(failed))
-            .min(MAX_DIAL)
+        FIRST_DIAL_TIMEOUT
+            .saturating_add(EXTRA_DIAL_TIMEOUT.saturating_mul(failed))
+            .min(MAX_DIAL_TIMEOUT)
     }
 
     /// Returns the pause after a session that the leader had welcomed. It does not count as a failed
     /// round.
     pub fn after_session(&mut self) -> Duration {
         self.rounds = 0;
-        self.pause(MAX_PAUSE)
+        self.pause(MAX_BACKOFF)
     }
 
     /// Returns the pause after a round without a session; `refused` if a manager refused the node.
     pub fn after_failure(&mut self, refused: bool) -> Duration {
-        let pause = self.pause(if refused { REFUSED_PAUSE } else { MAX_PAUSE });
+        let pause = self.pause(if refused {
+            REFUSED_BACKOFF
+        } else {
+            MAX_BACKOFF
+        });
         self.rounds = self.rounds.saturating_add(1);
         pause
     }
 
     fn pause(&self, limit: Duration) -> Duration {
-        let longest = FIRST_PAUSE
+        let longest = FIRST_BACKOFF
             .saturating_mul(2_u32.saturating_pow(self.rounds))
             .min(limit);
         let shortest = longest / SPREAD;
@@ -103,8 +107,8 @@ mod tests {
     #[test]
     fn pauses_grow_to_a_limit() {
         for number in 0..100 {
-            for (refused, limit) in [(false, MAX_PAUSE), (true, REFUSED_PAUSE)] {
-                let mut longest = FIRST_PAUSE;
+            for (refused, limit) in [(false, MAX_BACKOFF), (true, REFUSED_BACKOFF)] {
+                let mut longest = FIRST_BACKOFF;
                 for pause in pauses(node(number), refused) {
                     assert!((longest / SPREAD..=longest).contains(&pause), "{pause:?}");
                     longest = (longest * 2).min(limit);
@@ -130,15 +134,15 @@ mod tests {
     #[test]
     fn session_resets_pause_and_dial_limit() {
         let mut backoff = Backoff::new(node(1));
-        assert_eq!(backoff.dial_limit(), FIRST_DIAL);
+        assert_eq!(backoff.dial_limit(), FIRST_DIAL_TIMEOUT);
         let first = backoff.after_failure(false);
-        assert_eq!(backoff.dial_limit(), FIRST_DIAL);
+        assert_eq!(backoff.dial_limit(), FIRST_DIAL_TIMEOUT);
         for _ in 0..40 {
             backoff.after_failure(false);
         }
-        assert_eq!(backoff.dial_limit(), MAX_DIAL);
+        assert_eq!(backoff.dial_limit(), MAX_DIAL_TIMEOUT);
         assert_eq!(backoff.after_session(), first);
-        assert_eq!(backoff.dial_limit(), FIRST_DIAL);
+        assert_eq!(backoff.dial_limit(), FIRST_DIAL_TIMEOUT);
         assert_eq!(
             backoff.after_failure(false),
             first,

@@ -37,11 +37,11 @@ const MAX_NAMED_WORKERS: usize = 2_000;
 /// Nodes that are queried at once for a name.
 const PARALLEL_NAMES: usize = 32;
 /// Longest query of one node: dial, request, answer.
-const QUERY: Duration = Duration::from_secs(3);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Longest wait for a manager that compiles a module, which takes seconds for most. A task that
 /// waits longer says so and repeats its request, which joins the same compilation.
-const COMPILATION: Duration = Duration::from_secs(30);
+const COMPILATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Images of the other nodes.
 #[derive(Clone)]
@@ -168,7 +168,9 @@ impl PeerImages {
             .ok_or_else(|| Error::Lost("this node has no identity".into()))?;
         // The role is verified, not the node: it may have been demoted.
         let dialled = bulk.dial(manager.addr, ExpectedPeer::Manager, Protocol::Blob);
-        let connection = tokio::time::timeout(QUERY, dialled).await.map_err(late)??;
+        let connection = tokio::time::timeout(QUERY_TIMEOUT, dialled)
+            .await
+            .map_err(late)??;
         let asked = ask(
             &connection,
             BlobRequest {
@@ -177,7 +179,11 @@ impl PeerImages {
                 ..BlobRequest::default()
             },
         );
-        let limit = if look { QUERY } else { COMPILATION };
+        let limit = if look {
+            QUERY_TIMEOUT
+        } else {
+            COMPILATION_TIMEOUT
+        };
         let (answer, _) = match tokio::time::timeout(limit, asked).await {
             Ok(answered) => answered?,
             Err(elapsed) if look => return Err(late(elapsed)),
@@ -226,7 +232,7 @@ impl PeerImages {
                 _ => None,
             }
         };
-        tokio::time::timeout(QUERY, asked).await.ok()?
+        tokio::time::timeout(QUERY_TIMEOUT, asked).await.ok()?
     }
 
     /// Queries whether a node can send a blob now.
@@ -254,7 +260,7 @@ impl PeerImages {
             .await?;
             Ok((connection, answer))
         };
-        let asked = tokio::time::timeout(QUERY, asked).await;
+        let asked = tokio::time::timeout(QUERY_TIMEOUT, asked).await;
         (
             source,
             asked.unwrap_or_else(|_| Err(Error::Lost("no answer in time".into()))),
@@ -376,7 +382,7 @@ impl Peers for PeerImages {
                         offset,
                         ..BlobRequest::default()
                     };
-                    tokio::time::timeout(QUERY, ask(&connection, request))
+                    tokio::time::timeout(QUERY_TIMEOUT, ask(&connection, request))
                         .await
                         .unwrap_or_else(|_| Err(Error::Lost("no answer in time".into())))
                         .map(Some)

@@ -20,7 +20,7 @@ use wsw_images::{CodeAnswer, Images};
 use wsw_net::{Connection, Error, FrameReceiver, FrameSender, Handler, RecvStream, SendStream};
 
 /// Longest wait for the request on a new stream.
-const FIRST_FRAME: Duration = Duration::from_secs(5);
+const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(5);
 /// Large blobs that are sent at a time: two nodes at full speed have it sooner than eight at a
 /// quarter of it, and then there are three that can send it.
 const UPLOADS: usize = 2;
@@ -28,7 +28,7 @@ const UPLOADS: usize = 2;
 const SMALL_BLOB: u64 = 256 << 10;
 /// A permit is released so long after its blob was sent: by then the receiving node can send it,
 /// too, and other nodes query both.
-const HOLD: Duration = Duration::from_secs(1);
+const PERMIT_RELEASE_DELAY: Duration = Duration::from_secs(1);
 /// Bytes that are read from the disk at a time.
 const CHUNK: usize = 64 << 10;
 
@@ -79,7 +79,7 @@ async fn give(
     receive: RecvStream,
 ) -> Result<(), Error> {
     let asked = tokio::time::timeout(
-        FIRST_FRAME,
+        FIRST_FRAME_TIMEOUT,
         FrameReceiver::<BlobRequest>::new(receive, MAX_BLOB_FRAME).only(),
     )
     .await;
@@ -186,7 +186,7 @@ impl Drop for Upload {
         );
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(async move {
-                tokio::time::sleep(HOLD).await;
+                tokio::time::sleep(PERMIT_RELEASE_DELAY).await;
                 drop(permit);
             });
         }

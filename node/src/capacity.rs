@@ -11,7 +11,7 @@ use wsw_api::shim::DEFAULT_CAPACITY;
 
 /// The kernel's default of `vm.max_map_count`, where it cannot be read.
 const DEFAULT_MAPS: u64 = 65_530;
-/// Maps that a shim has without tasks: its pool (1,024 slots of 2) and program files, stacks,
+/// Maps that a shim has without tasks: its pool (1,024 slots of 2) and the binary, stacks,
 /// heaps.
 const MAPS_OF_SHIM: u64 = 2 * 1_024 + 1_500;
 /// Maps of a running command, measured.
@@ -23,10 +23,10 @@ const DESCRIPTORS_OF_SHIM: u64 = 8;
 const DESCRIPTORS_OF_DAEMON: u64 = 512;
 /// Memory of a sleeping command with its part of the daemon (58 KiB, `docs/performance.md`).
 const MEMORY_OF_TASK: u64 = 64 << 10;
-/// Memory of a shim without tasks (`docs/performance.md`). Full shims of 64-bit programs share it
+/// Memory of a shim without tasks (`docs/performance.md`). Full shims of 64-bit binaries share it
 /// among thousands of tasks.
 const MEMORY_OF_SHIM: u64 = 20 << 20;
-/// Addresses that a 32-bit shim has for its tasks: 3 GiB, less what program, compiled code and
+/// Addresses that a 32-bit shim has for its tasks: 3 GiB, less what binary, compiled code and
 /// fragmentation take, and what guests allocate.
 const ADDRESSES: u64 = 2 << 30;
 /// Addresses of a task: its memory as the engine reserves it (10 MiB, and 1 MiB to grow), and its

@@ -132,7 +132,7 @@ pub fn write_synced(path: &Path, bytes: &[u8]) -> Result<()> {
         .with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// The pid file; removed when the daemon ends by itself. The lock, not this file, keeps a second
+/// The pid file; removed when the daemon exits by itself. The lock, not this file, keeps a second
 /// daemon out.
 #[derive(Debug)]
 pub struct PidFile(PathBuf);

@@ -20,10 +20,10 @@ pub struct Host {
     /// Version of the distribution, for example `12`.
     pub os_version: String,
     pub kernel_version: String,
-    /// Platform of this program, by Go's names (`arm`): images and code are chosen for it.
+    /// Platform of this binary, by Go's names (`arm`): images and code are chosen for it.
     pub platform: Platform,
-    /// Processor as the kernel names it (`armv7l`): nodes report it, as Docker's do. For a 32-bit
-    /// program on a 64-bit kernel (Raspberry Pi OS) it is `aarch64`.
+    /// Architecture as the kernel names it (`armv7l`): nodes report it, as Docker's do. For a 32-bit
+    /// binary on a 64-bit kernel (Raspberry Pi OS) it is `aarch64`.
     pub machine: String,
     pub cpus: u64,
     pub memory_bytes: u64,
@@ -39,7 +39,7 @@ pub struct Host {
     pub generic: Vec<GenericResource>,
     /// Engine labels from the daemon's flags.
     pub labels: BTreeMap<String, String>,
-    /// Highest feature level that this program knows.
+    /// Highest feature level that this binary knows.
     pub feature_level: u32,
 }
 
@@ -156,7 +156,7 @@ fn memory() -> u64 {
     kib.unwrap_or(0).saturating_mul(1024)
 }
 
-/// Processor time of the whole machine, idle time included: the first line of `/proc/stat`, in
+/// CPU time of the whole machine, idle time included: the first line of `/proc/stat`, in
 /// hundredths of a second.
 pub fn machine_nanos() -> u64 {
     let text = std::fs::read_to_string("/proc/stat").unwrap_or_default();
@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reports_the_kernels_name_of_the_processor() {
+    fn reports_the_kernels_name_of_the_architecture() {
         let host = Host::read();
         let shown = std::process::Command::new("uname").arg("-m").output();
         let shown = String::from_utf8(shown.unwrap().stdout).unwrap();

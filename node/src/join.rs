@@ -20,9 +20,9 @@ use wsw_net::Credentials;
 use wsw_settings::{DEFAULT_PORT, address};
 
 /// moby's time-out of a join.
-const JOIN: Duration = Duration::from_secs(20);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
 /// Longest wait for a manager's new certificate; then the next manager is tried.
-const RENEW: Duration = Duration::from_secs(5);
+const RENEW_TIMEOUT: Duration = Duration::from_secs(5);
 /// Addresses that one request may name.
 const MAX_REMOTES: usize = 16;
 
@@ -82,12 +82,14 @@ impl Target {
     ) -> Result<Admission> {
         let mut last = Error::unavailable("no manager was asked");
         for remote in &self.remotes {
-            let answered =
-                tokio::time::timeout(JOIN, dialer.request_join(*remote, &self.token, request))
-                    .await;
+            let answered = tokio::time::timeout(
+                JOIN_TIMEOUT,
+                dialer.request_join(*remote, &self.token, request),
+            )
+            .await;
             let outcome = match answered {
                 Ok(Ok((answer, root))) => answer.map(|joined| (joined, root)),
-                Ok(Err(error)) => Err(self.in_swarms_words(error)),
+                Ok(Err(error)) => Err(self.to_swarm_error(error)),
                 Err(_) => Err(Error::unavailable(
                     "Timeout was reached before node joined.",
                 )),
@@ -118,7 +120,7 @@ impl Target {
         Err(last)
     }
 
-    fn in_swarms_words(&self, error: wsw_net::Error) -> Error {
+    fn to_swarm_error(&self, error: wsw_net::Error) -> Error {
         match error {
             wsw_net::Error::Untrusted(_, reason) if reason.contains("fingerprint") => {
                 Error::invalid(format!(
@@ -178,8 +180,11 @@ pub async fn renew(
     let request = renewal_request(identity)?;
     let mut last = Error::unavailable("no manager was asked");
     for manager in managers {
-        let answered =
-            tokio::time::timeout(RENEW, dialer.request_certificate(*manager, &request)).await;
+        let answered = tokio::time::timeout(
+            RENEW_TIMEOUT,
+            dialer.request_certificate(*manager, &request),
+        )
+        .await;
         match answered {
             Ok(Ok(Ok(joined)))
                 if joined.node == identity.node && joined.cluster == identity.cluster =>

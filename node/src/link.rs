@@ -24,12 +24,12 @@ use wsw_net::Error;
 
 /// Interval at which a manager's node checks who leads, and pause before a new session with the
 /// manager of this process.
-const CHECK: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// A session without a welcome is opened again after this; an election takes a fraction of it.
-const WELCOME_LIMIT: Duration = Duration::from_secs(10);
+const WELCOME_TIMEOUT: Duration = Duration::from_secs(10);
 /// A manager whose node has no session for so long dials the others: it may have been demoted while it
 /// was away, and would never hear of a new leader then.
-const SESSIONLESS: Duration = Duration::from_secs(2);
+const SESSIONLESS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Parts that a session connects.
 pub struct Link<RT: AsyncRuntime> {
@@ -47,7 +47,7 @@ pub struct Link<RT: AsyncRuntime> {
 }
 
 impl<RT: AsyncRuntime> Link<RT> {
-    /// Keeps a session open until the worker has ended and its last frame is sent.
+    /// Keeps a session open until the worker has stopped and its last frame is sent.
     pub async fn keep(self) {
         let session = async {
             match &self.manager {
@@ -62,7 +62,7 @@ impl<RT: AsyncRuntime> Link<RT> {
         }
     }
 
-    /// True once the worker has ended.
+    /// True once the worker has stopped.
     fn is_over(&self) -> bool {
         self.worker.connected().has_changed().is_err()
     }
@@ -73,7 +73,7 @@ impl<RT: AsyncRuntime> Link<RT> {
         let mut seen = Instant::now();
         let mut backoff = Backoff::new(self.node);
         while !self.is_over() {
-            let mut pause = CHECK;
+            let mut pause = CHECK_INTERVAL;
             match manager.leading() {
                 Leadership::Here => {
                     tokio::select! {
@@ -84,7 +84,9 @@ impl<RT: AsyncRuntime> Link<RT> {
                     backoff = Backoff::new(self.node);
                     seen = Instant::now();
                 }
-                Leadership::There(..) | Leadership::Nobody if seen.elapsed() > SESSIONLESS => {
+                Leadership::There(..) | Leadership::Nobody
+                    if seen.elapsed() > SESSIONLESS_TIMEOUT =>
+                {
                     // The record of a node that always led itself names no other manager.
                     self.record.learn(&manager.managers(&self.node));
                     self.try_all(&mut backoff, &mut None).await;
@@ -125,11 +127,11 @@ impl<RT: AsyncRuntime> Link<RT> {
             biased;
             up = connected.wait_for(|up| *up) => up.is_ok(),
             () = refused.closed() => false,
-            () = tokio::time::sleep(WELCOME_LIMIT) => false,
+            () = tokio::time::sleep(WELCOME_TIMEOUT) => false,
         };
         drop(refused);
         if welcomed {
-            // An error means that the worker has ended.
+            // An error means that the worker has stopped.
             let _ = connected.wait_for(|up| !*up).await;
         }
     }
@@ -272,7 +274,7 @@ impl<RT: AsyncRuntime> Link<RT> {
 async fn quorum_lost<RT: AsyncRuntime>(manager: &Manager<RT>) {
     let mut misses = 0;
     while misses < 2 {
-        tokio::time::sleep(SESSIONLESS).await;
+        tokio::time::sleep(SESSIONLESS_TIMEOUT).await;
         misses = match manager.leading() {
             Leadership::Here => 0,
             _ => misses + 1,

@@ -16,7 +16,7 @@ use wsw_net::{Connection, FrameReceiver, FrameSender, Handler, RecvStream, SendS
 use wsw_worker::Worker;
 
 /// Longest wait for the request on a new stream.
-const FIRST_FRAME: Duration = Duration::from_secs(5);
+const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Sends the lines of this node's tasks to managers.
 pub struct LogServer(pub watch::Receiver<Option<Worker>>);
@@ -26,7 +26,8 @@ impl Handler for LogServer {
     async fn serve(&self, connection: Connection) {
         // The stream ends with the connection, which a client that follows closes when it goes
         // away.
-        let Ok(Ok((send, receive))) = tokio::time::timeout(FIRST_FRAME, connection.accept()).await
+        let Ok(Ok((send, receive))) =
+            tokio::time::timeout(FIRST_FRAME_TIMEOUT, connection.accept()).await
         else {
             return;
         };
@@ -44,7 +45,7 @@ async fn give(
     receive: RecvStream,
 ) -> std::result::Result<(), wsw_net::Error> {
     let asked = tokio::time::timeout(
-        FIRST_FRAME,
+        FIRST_FRAME_TIMEOUT,
         FrameReceiver::<LogRequest>::new(receive, MAX_LOG_REQUEST).only(),
     )
     .await;
@@ -106,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_within_their_bound_and_lose_nothing() {
+    fn frames_are_within_their_limit_and_lose_nothing() {
         let lengths = [10, MAX_LOG_TEXT, 1 << 20, 0, 5, MAX_LOG_TEXT - 5, 1];
         let frames = frames(lengths.iter().map(|length| Ok(line(*length))).collect());
         let count = |frame: &LogFrame| {

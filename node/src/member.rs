@@ -267,7 +267,7 @@ pub struct Member {
 }
 
 /// Longest wait for the delivery of a worker's last frames.
-const GOODBYE: Duration = Duration::from_secs(2);
+const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Member {
     /// The manager, where one runs.
@@ -278,7 +278,7 @@ impl Member {
         }
     }
 
-    /// Ends the session with the manager of this process. It stops together with the worker, so
+    /// Closes the session with the manager of this process. It stops together with the worker, so
     /// there is nobody to send a goodbye to.
     pub fn unlink(&self) {
         if let Control::Manager(manager) = &self.control
@@ -288,14 +288,14 @@ impl Member {
         }
     }
 
-    /// Waits until a manager elsewhere has received the goodbye of the worker, which has ended.
+    /// Waits until a manager elsewhere has received the goodbye of the worker, which has stopped.
     pub async fn wait_for_goodbye(&self) {
         if let Some(link) = self.take_link() {
-            let _ = tokio::time::timeout(GOODBYE, link).await;
+            let _ = tokio::time::timeout(GOODBYE_TIMEOUT, link).await;
         }
     }
 
-    /// Ends the session; another member of the same worker opens the next one.
+    /// Closes the session; another member of the same worker opens the next one.
     pub fn close_session(&self) {
         drop(self.take_link());
     }

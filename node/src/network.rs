@@ -19,9 +19,9 @@ use wsw_net::{Credentials, Endpoint, Error, Gate, Handlers, ListenAddr, Peer, Pr
 use wsw_runtime::Overlay;
 
 /// Pause between two attempts to bind the port.
-const REBIND: Duration = Duration::from_secs(1);
+const REBIND_DELAY: Duration = Duration::from_secs(1);
 /// Shortest interval between two checks of open connections, however fast the state changes.
-const RECHECK: Duration = Duration::from_millis(100);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Endpoints of one node.
 pub struct Network {
@@ -88,7 +88,7 @@ impl Network {
                 let (again, since) = (listen.clone(), renewed.clone());
                 let binding = tokio::spawn(async move {
                     loop {
-                        tokio::time::sleep(REBIND).await;
+                        tokio::time::sleep(REBIND_DELAY).await;
                         if let Ok(endpoint) = again.bind() {
                             tracing::info!(addr = %again.addr, "listening for other nodes");
                             bound.send_replace(Some(endpoint.clone()));
@@ -184,7 +184,7 @@ async fn recheck<T>(
         {
             endpoint.recheck();
         }
-        tokio::time::sleep(RECHECK).await;
+        tokio::time::sleep(RECHECK_INTERVAL).await;
     }
 }
 

@@ -20,7 +20,7 @@ use wsw_manager::AsyncRuntime;
 use wsw_manager::identity::Identity;
 
 /// Pause between two attempts to change the role.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Returns a function that takes the role which the leader announces, and changes this node's role
 /// to it; one change runs at a time.
@@ -52,7 +52,7 @@ async fn adopt<P: Platform>(node: &Weak<P>, role: NodeRole) {
                 "cannot change this node's role; retrying"
             ),
         }
-        tokio::time::sleep(RETRY).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 

@@ -57,7 +57,7 @@ pub trait Dialer: Send + Sync {
 /// An open session.
 #[async_trait]
 pub trait SessionStream: Send {
-    /// Carries frames both ways until one side ends the session; returns the reason.
+    /// Carries frames both ways until one side closes the session; returns the reason.
     async fn carry(
         self: Box<Self>,
         from_worker: mpsc::Receiver<WorkerFrame>,
@@ -86,7 +86,7 @@ pub trait LocalWorker: Send + Sync {
         to_manager: mpsc::Sender<WorkerFrame>,
         from_manager: mpsc::Receiver<ManagerFrame>,
     );
-    /// True while a leader has welcomed the worker; closed when the worker has ended.
+    /// True while a leader has welcomed the worker; closed when the worker has stopped.
     fn connected(&self) -> watch::Receiver<bool>;
     /// Reports a new address of this node to the leader.
     async fn announce(&self, addr: String);

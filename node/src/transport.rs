@@ -20,8 +20,8 @@ use wsw_net::{
 };
 use wsw_worker::Worker;
 
-/// Longest wait for the reason of a manager that has ended a session.
-const REASON: Duration = Duration::from_millis(300);
+/// Longest wait for the reason of a manager that has closed a session.
+const CLOSE_REASON_TIMEOUT: Duration = Duration::from_millis(300);
 
 #[async_trait]
 impl Transport for Network {
@@ -109,9 +109,11 @@ impl SessionStream for QuicSession {
         match end {
             TransferEnd::Local => Error::Lost("the worker ended it".into()),
             // The manager has sent the reason in a frame, or closes the connection with it.
-            TransferEnd::Remote => tokio::time::timeout(REASON, self.connection.closed())
-                .await
-                .unwrap_or_else(|_| Error::Lost("the manager ended it".into())),
+            TransferEnd::Remote => {
+                tokio::time::timeout(CLOSE_REASON_TIMEOUT, self.connection.closed())
+                    .await
+                    .unwrap_or_else(|_| Error::Lost("the manager ended it".into()))
+            }
             TransferEnd::Failed(error) => error,
         }
     }

@@ -29,9 +29,9 @@ use wsw_net::Credentials;
 const EXPIRED: &str =
     "Swarm certificates have expired. To replace them, leave the swarm and join again.";
 /// Longest time between two checks: the wall clock may be set, and a machine may sleep.
-const LONGEST: Duration = Duration::from_secs(60);
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// Longest wait for a manager to which the new certificate is shown.
-const SHOW: Duration = Duration::from_secs(1);
+const SHOW_CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Result of the last check, so that the next one costs nothing while nothing has changed.
 #[derive(Default)]
@@ -75,7 +75,7 @@ pub async fn keep<P: Platform>(node: Weak<P>) {
 /// Does what is due; returns the time until the next check.
 async fn check<P: Platform>(node: &Arc<P>, progress: &mut Progress) -> Duration {
     let Some(parts) = node.parts() else {
-        return LONGEST;
+        return MAX_CHECK_INTERVAL;
     };
     let wanted = match &parts.manager {
         Some(manager) => wsw_planner::trust::wanted(&manager.store()),
@@ -174,7 +174,7 @@ async fn tend<P: Platform>(
     parts.worker.trust(identity.root.clone(), issuer).await;
     let chance = progress.chance(&identity.certificate, || node.random());
     match shown.validity().renewal(node.now(), chance) {
-        Renewal::Wait(seconds) => Ok(Duration::from_secs(seconds).min(LONGEST)),
+        Renewal::Wait(seconds) => Ok(Duration::from_secs(seconds).min(MAX_CHECK_INTERVAL)),
         // Its whole validity is seconds.
         Renewal::Due | Renewal::Expired => bail!("the new certificate is about to expire"),
     }
@@ -242,12 +242,13 @@ async fn show(dialer: Option<Arc<dyn Dialer>>, managers: Vec<SocketAddr>) {
     let Some(dialer) = dialer else { return };
     for manager in managers {
         // A manager that cannot be reached now sees it with the next connection.
-        let _ = tokio::time::timeout(SHOW, dialer.show_certificate(manager)).await;
+        let _ =
+            tokio::time::timeout(SHOW_CERTIFICATE_TIMEOUT, dialer.show_certificate(manager)).await;
     }
 }
 
 /// Error text for a certificate that has expired by this node's clock. If the clock may be wrong,
-/// the text names it: leaving the swarm would cost the node its place for nothing.
+/// the text names it: leaving the swarm would cost the node its membership for nothing.
 pub async fn expired<P: Platform>(
     node: &P,
     identity: &Identity,
@@ -264,7 +265,7 @@ pub async fn expired<P: Platform>(
 }
 
 /// Trusted root and issuer of the certificate, as the node reports them to the leader.
-pub fn of(identity: &Identity) -> (String, Issuer) {
+pub fn root_and_issuer(identity: &Identity) -> (String, Issuer) {
     let issuer = credentials(identity)
         .map(|shown| shown.issuer().clone())
         .unwrap_or_default();

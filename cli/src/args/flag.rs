@@ -131,7 +131,7 @@ pub struct Command {
     pub flags: &'static [&'static [Flag]],
     /// Allows flags behind arguments; false where the rest belongs to the container's command.
     pub interspersed: bool,
-    /// Command paths in the line below "Aliases:", without the program's name.
+    /// Command paths in the line below "Aliases:", without the binary's name.
     pub alias_paths: &'static [&'static str],
     pub run: Option<Run>,
     pub subs: &'static [Command],

@@ -55,11 +55,11 @@ pub fn help(command: &Command, path: &str) -> String {
     }
     text += &format!("\n\n{}\n", command.long);
     if !command.alias_paths.is_empty() {
-        let program = path.split(' ').next().unwrap_or_default();
+        let binary = path.split(' ').next().unwrap_or_default();
         let paths: Vec<_> = command
             .alias_paths
             .iter()
-            .map(|alias| format!("{program} {alias}"))
+            .map(|alias| format!("{binary} {alias}"))
             .collect();
         text += &format!("\nAliases:\n  {}\n", paths.join(", "));
     }

@@ -30,7 +30,7 @@ pub enum Outcome {
     Usage(String),
 }
 
-/// Parses `words`, the command line without the program's name.
+/// Parses `words`, the command line without the binary's name.
 pub fn parse(root: &'static Command, words: &[String]) -> Result<Outcome, Error> {
     let scan = Scan::of(root, words);
     let (before, mut rest) = words.split_at(scan.first_argument);
@@ -303,7 +303,7 @@ fn bad_flag(command: &Command, path: &str, text: &str) -> Error {
     }
 }
 
-fn check_arity(program: &str, command: &Command, path: &str, given: usize) -> Result<(), Error> {
+fn check_arity(binary: &str, command: &Command, path: &str, given: usize) -> Result<(), Error> {
     let plural = |count: usize| if count == 1 { "argument" } else { "arguments" };
     let (wrong, see) = match command.arity {
         Arity::None if given > 0 => ("accepts no arguments".to_owned(), "Run"),
@@ -330,7 +330,7 @@ fn check_arity(program: &str, command: &Command, path: &str, given: usize) -> Re
     };
     let usage = help::usage_line(command, path);
     Err(Error::Plain(format!(
-        "{program}: '{path}' {wrong}\n\nUsage:  {usage}\n\n{see} '{path} --help' for more information"
+        "{binary}: '{path}' {wrong}\n\nUsage:  {usage}\n\n{see} '{path} --help' for more information"
     )))
 }
 

@@ -38,18 +38,16 @@ const NOT_YET: &[(&str, &[&str], &str)] = &[
 ];
 
 pub fn command(group: &Command, path: &str, word: &str) -> Error {
-    let program = path.split(' ').next().unwrap_or_default();
-    let name = if path == program { "" } else { group.name };
+    let binary = path.split(' ').next().unwrap_or_default();
+    let name = if path == binary { "" } else { group.name };
     let known = NOT_YET
         .iter()
         .find(|(of, words, _)| *of == name && words.contains(&word));
     if let Some((.., why)) = known {
-        return Error::Plain(format!(
-            "{program}: unknown command: {path} {word}\n\n{why}"
-        ));
+        return Error::Plain(format!("{binary}: unknown command: {path} {word}\n\n{why}"));
     }
     // docker's text, which suggests nothing.
-    let usage = if path == program {
+    let usage = if path == binary {
         String::new()
     } else {
         format!("Usage:  {}\n\n", help::usage_line(group, path))
@@ -59,7 +57,7 @@ pub fn command(group: &Command, path: &str, word: &str) -> Error {
         names => format!("Did you mean this?\n\t{}\n\n", names.join("\n\t")),
     };
     Error::Plain(format!(
-        "{program}: unknown command: {path} {word}\n\n{meant}{usage}Run '{path} --help' for more information"
+        "{binary}: unknown command: {path} {word}\n\n{meant}{usage}Run '{path} --help' for more information"
     ))
 }
 

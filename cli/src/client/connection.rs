@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{errors::Error, platform};
 
-/// Stream in both directions. A shutdown ends one of them: the other side sees the end of the input.
+/// Stream in both directions. A shutdown closes one of them: the other side sees the end of the input.
 pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}

@@ -15,7 +15,7 @@ use tokio::{
 
 use crate::errors::Error;
 
-/// Place of a daemon that `ssh` reaches.
+/// Address of a daemon that `ssh` reaches.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ssh {
     user: Option<String>,

@@ -69,7 +69,7 @@ pub fn list(value: &Value) -> Value {
     }
 }
 
-/// Splits a command line into words.
+/// Splits a command line into arguments.
 pub fn command(value: &Value, path: &str) -> Result<Value, String> {
     match value.as_str() {
         Some(text) => values::split_words(text)

@@ -1,7 +1,7 @@
 //! Start of a container with the client's streams: what `run` and `start --attach` have in common.
 //!
 //! Invariants: the streams are connected and the daemon waits for the exit before the container
-//! starts, so neither output nor exit code is lost. Signals are forwarded until the command ends.
+//! starts, so neither output nor exit code is lost. Signals are forwarded until the command exits.
 
 use super::{act, attach::pass_signals};
 use crate::{

@@ -24,7 +24,7 @@ use crate::{
 /// waiting.
 const AT_ONCE: usize = 512;
 /// Interval between redraws.
-const PERIOD: Duration = Duration::from_millis(500);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(500);
 
 const COLUMNS: table::Columns = table::Columns {
     default: "{{.ID}}\t{{.Name}}\t{{.CPUPerc}}\t{{.MemUsage}}\t{{.MemPerc}}\t{{.NetIO}}\t{{.BlockIO}}\t{{.PIDs}}",
@@ -136,7 +136,7 @@ async fn follow(
         &readings,
     )
     .await?;
-    let mut clock = tokio::time::interval(PERIOD);
+    let mut clock = tokio::time::interval(REDRAW_INTERVAL);
     output::print("\x1b[2J\x1b[H")?;
     loop {
         tokio::select! {
@@ -245,7 +245,7 @@ fn row(container: &str, stats: &Stats, truncate: bool) -> Val {
                 ),
             ),
             ("MemPerc", shown(format!("{share:.2}%"), "--")),
-            ("NetIO", shown(moved(&links(stats)), "--")),
+            ("NetIO", shown(moved(&network_io(stats)), "--")),
             ("BlockIO", shown(moved(&devices(stats)), "--")),
             ("PIDs", shown(stats.pids().current().to_string(), "--")),
         ],
@@ -253,7 +253,7 @@ fn row(container: &str, stats: &Stats, truncate: bool) -> Val {
 }
 
 /// Sums the bytes received and sent over all networks.
-fn links(stats: &Stats) -> (f64, f64) {
+fn network_io(stats: &Stats) -> (f64, f64) {
     let networks = stats.networks().values();
     networks.fold((0.0, 0.0), |(received, sent), network| {
         (
@@ -282,7 +282,7 @@ fn moved((one, other): &(f64, f64)) -> String {
     )
 }
 
-/// Computes the CPU usage between the two readings, in percent of one processor.
+/// Computes the CPU usage between the two readings, in percent of one CPU.
 fn cpu_share(stats: &Stats) -> f64 {
     let (now, before) = (stats.cpu(), stats.precpu());
     let used = now.usage().total() as f64 - before.usage().total() as f64;

@@ -17,7 +17,7 @@ const ASSUMED_WIDTH: u16 = 200;
 
 /// Stream that shows the progress.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Place {
+pub enum Destination {
     Output,
     /// For commands whose output belongs to a container.
     Errors,
@@ -25,21 +25,21 @@ pub enum Place {
 
 /// Prints all messages unless `quiet`; an error among them becomes the command's error.
 pub async fn show(answer: http::Response<Incoming>, quiet: bool) -> Result<(), Error> {
-    show_at(answer, quiet, Place::Output, |_| {}).await
+    show_at(answer, quiet, Destination::Output, |_| {}).await
 }
 
-/// Does the same at another place. `other` gets the messages that are for tools (`aux`), and with
+/// Does the same on another stream. `other` gets the messages that are for tools (`aux`), and with
 /// `quiet` all others, too.
 pub async fn show_at(
     answer: http::Response<Incoming>,
     quiet: bool,
-    place: Place,
+    destination: Destination,
     mut other: impl FnMut(&Line),
 ) -> Result<(), Error> {
     let width = platform::output_size().map_or(ASSUMED_WIDTH, |size| size.width);
-    let terminal = match place {
-        Place::Output => output::stdout_is_terminal(),
-        Place::Errors => output::stderr_is_terminal(),
+    let terminal = match destination {
+        Destination::Output => output::stdout_is_terminal(),
+        Destination::Errors => output::stderr_is_terminal(),
     };
     let mut display = Display {
         terminal,
@@ -52,10 +52,10 @@ pub async fn show_at(
             return Err(failure(message.error_detail().code(), error));
         }
 
-        match place {
+        match destination {
             _ if quiet || message.aux.is_some() => other(&message),
-            Place::Output => output::print(&display.draw(&message))?,
-            Place::Errors => output::print_error(&display.draw(&message)),
+            Destination::Output => output::print(&display.draw(&message))?,
+            Destination::Errors => output::print_error(&display.draw(&message)),
         }
     }
     Ok(())

@@ -87,7 +87,7 @@ pub async fn fetch(
         .client
         .stream_with(Method::POST, "/images/create", &query, &headers, None)
         .await?;
-    progress::show_at(answer, quiet, progress::Place::Errors, |_| {}).await
+    progress::show_at(answer, quiet, progress::Destination::Errors, |_| {}).await
 }
 
 pub async fn push(session: Session, matches: Matches) -> Result<(), Error> {

@@ -8,11 +8,11 @@ use super::{check_name, list::owned_services, of_stack, of_stack_if_known};
 use crate::{Session, args::Matches, client::escape, errors::Error, output};
 
 /// Final states of a task.
-const ENDED: [&str; 6] = [
+const TERMINAL_STATES: [&str; 6] = [
     "complete", "shutdown", "failed", "rejected", "remove", "orphaned",
 ];
 /// Polling interval. docker polls without a pause.
-const PAUSE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     matches
@@ -34,7 +34,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     Error::join(errors)
 }
 
-/// Removes a stack. The outer error ends the command; the inner one is reported after all stacks.
+/// Removes a stack. The outer error aborts the command; the inner one is reported after all stacks.
 async fn remove(session: &Session, stack: &str, detach: bool) -> Result<Result<(), Error>, Error> {
     let client = &session.client;
     let services = owned_services(session, stack).await?;
@@ -95,10 +95,10 @@ async fn wait_for_tasks(session: &Session, stack: &str) -> Result<(), Error> {
         let tasks: Vec<Task> = of_stack(&session.client, "/tasks", stack).await?;
         if tasks
             .iter()
-            .all(|task| ENDED.contains(&task.status().state()))
+            .all(|task| TERMINAL_STATES.contains(&task.status().state()))
         {
             return Ok(());
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

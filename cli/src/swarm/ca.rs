@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Polling interval during a rotation.
-const PACE: std::time::Duration = std::time::Duration::from_millis(200);
+const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(200);
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let mut swarm: Editable<Swarm> = session.client.get("/swarm", &[]).await?;
@@ -88,7 +88,7 @@ async fn converged(session: &Session, quiet: bool) -> Result<Swarm, Error> {
         for line in lines(&swarm, &nodes, &mut done) {
             display.show(line)?;
         }
-        tokio::time::sleep(PACE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -1,6 +1,6 @@
 //! The loop of the cluster's view: keys, signals, news from the daemon, and drawing.
 //!
-//! Invariant: the terminal belongs to [`Screen`], which restores it however the loop ends. Errors of
+//! Invariant: the terminal belongs to [`Screen`], which restores it however the loop exits. Errors of
 //! the first requests are those of the command, and appear before the screen is taken.
 
 use std::{rc::Rc, time::Duration};
@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// Least time between two drawings: a log may have thousands of lines a second.
-const FRAME: Duration = Duration::from_millis(50);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(50);
 /// Number of news that wait to be shown; the daemon's events wait then.
 const WAITING_NEWS: usize = 64;
 /// Size of a terminal that does not report one.
@@ -36,7 +36,7 @@ const DEFAULT_SIZE: Size = Size {
     height: 24,
     width: 80,
 };
-/// Exit code of a process that a signal ends, without the signal's number.
+/// Exit code of a process that a signal kills, without the signal's number.
 const SIGNAL_CODE: u8 = 128;
 
 /// Shows the cluster until the user quits.
@@ -75,7 +75,7 @@ async fn follow(session: Session) -> Result<(), Error> {
     let mut screen = Screen::open()?;
     let mut input = terminal::read_stdin();
     let mut log: Option<LogStream> = None;
-    let mut frames = interval(FRAME);
+    let mut frames = interval(REDRAW_INTERVAL);
     frames.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut is_drawn = false;
     loop {
@@ -110,7 +110,7 @@ async fn follow(session: Session) -> Result<(), Error> {
             Some(()) = continuations.next() => screen.reopen()?,
             Some(signal) = signals.recv() => return Err(Error::Silent(exit_code(signal))),
             typed = input.recv() => {
-                // Without input nobody can end the view.
+                // Without input nobody can quit the view.
                 let Some(typed) = typed else { return Ok(()) };
                 for key in keys::read(&typed) {
                     match view.press(key) {

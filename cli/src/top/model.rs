@@ -39,7 +39,7 @@ pub struct Service {
     pub is_asleep: bool,
 }
 
-/// Part of its life that a task is in.
+/// Phase of its lifecycle that a task is in.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Phase {
     #[default]
@@ -191,7 +191,7 @@ fn phase(state: &str, desired: &str) -> Phase {
 }
 
 impl Cluster {
-    /// Replaces the tasks. Left out are those that have ended, and failed ones that are replaced:
+    /// Replaces the tasks. Left out are those that have exited, and failed ones that are replaced:
     /// a failure is shown while its service lacks tasks.
     pub fn set_tasks(&mut self, mut tasks: Vec<Task>) {
         let places: BTreeMap<&str, usize> = self

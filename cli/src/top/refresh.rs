@@ -26,16 +26,16 @@ use crate::{
 };
 
 /// Least time between two refreshes: a burst of events causes one.
-const PAUSE: Duration = Duration::from_millis(200);
+const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(200);
 /// Time until the next refresh while tasks start or services are updated.
-const PERIOD_OF_CHANGES: Duration = Duration::from_secs(1);
+const BUSY_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// Time until the next refresh of a settled cluster, in which a task of another node may fail.
-const PERIOD: Duration = Duration::from_secs(5);
+const IDLE_REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// Age of the oldest events that are shown at the start.
-const HISTORY: Duration = Duration::from_secs(600);
+const HISTORY_WINDOW: Duration = Duration::from_secs(600);
 const NANOS_PER_SECOND: i128 = 1_000_000_000;
 /// Time before the next attempt to read events, of a daemon that restarts for example.
-const RECONNECT: Duration = Duration::from_secs(2);
+const RECONNECT_DELAY: Duration = Duration::from_secs(2);
 /// Number of earlier log lines of each task: a service may have thousands of tasks.
 const EARLIER_LINES: usize = 200;
 /// Number of log lines that wait to be shown; the daemon waits then.
@@ -125,22 +125,22 @@ impl Refresher {
                 Ok(lists) => {
                     let is_settled = lists.services.iter().all(|service| service.is_settled);
                     let period = if is_settled {
-                        PERIOD
+                        IDLE_REFRESH_INTERVAL
                     } else {
-                        PERIOD_OF_CHANGES
+                        BUSY_REFRESH_INTERVAL
                     };
                     (News::Lists(lists), period)
                 }
                 Err(error) => {
                     // The nodes may have been read before the error.
                     self.due.nodes.set(true);
-                    (News::Problem(error.to_string()), PERIOD_OF_CHANGES)
+                    (News::Problem(error.to_string()), BUSY_REFRESH_INTERVAL)
                 }
             };
             if news.send(found).await.is_err() {
                 return;
             }
-            sleep(PAUSE).await;
+            sleep(MIN_REFRESH_INTERVAL).await;
             tokio::select! {
                 () = self.due.anything.notified() => {}
                 changed = self.shown.changed() => {
@@ -157,11 +157,11 @@ impl Refresher {
 /// Reads events until the view is closed. Connects again if the daemon closes the stream, and goes
 /// on behind the last event.
 pub async fn follow_events(client: Rc<Client>, due: Rc<Due>, news: mpsc::Sender<News>) {
-    let mut since = (OffsetDateTime::now_utc() - HISTORY).unix_timestamp_nanos();
+    let mut since = (OffsetDateTime::now_utc() - HISTORY_WINDOW).unix_timestamp_nanos();
     while !news.is_closed() {
         // The refresher, which asks the same daemon, reports what is wrong with it.
         let _ = read_events(&client, &due, &news, &mut since).await;
-        sleep(RECONNECT).await;
+        sleep(RECONNECT_DELAY).await;
     }
 }
 

@@ -7,7 +7,7 @@ use super::line::Line;
 use crate::{errors::Error, output, platform::RawMode};
 
 /// Alternate screen, without cursor and automatic line breaks. A character whose width the terminal
-/// knows better than this program cannot disturb other rows then.
+/// knows better than this client cannot disturb other rows then.
 const ENTER: &str = "\x1b[?1049h\x1b[?25l\x1b[?7l\x1b[2J";
 const LEAVE: &str = "\x1b[0m\x1b[?7h\x1b[?25h\x1b[?1049l";
 

@@ -28,7 +28,7 @@ pub enum Pane {
     Nodes,
 }
 
-/// Selected element of a list that changes: follows its ID, and stays at its place when the element
+/// Selected element of a list that changes: follows its ID, and stays at its position when the element
 /// is gone.
 #[derive(Debug, Default)]
 pub struct Selection {
@@ -49,7 +49,7 @@ impl Selection {
         self.id = ids.get(self.place).copied().unwrap_or_default().to_owned();
     }
 
-    /// Moves; [`Self::follow`] corrects a place behind the end.
+    /// Moves; [`Self::follow`] corrects a position behind the end.
     fn step(&mut self, steps: isize) {
         self.place = self.place.saturating_add_signed(steps);
         self.id.clear();

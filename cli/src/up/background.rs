@@ -30,10 +30,10 @@ use crate::{
 const SERVICE_LABEL: &str = "com.docker.swarm.service.id";
 
 /// Timeout for the start; the log has the reason when it expires.
-const START_LIMIT: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for the exit. The daemon is never killed by force.
-const STOP_LIMIT: Duration = Duration::from_secs(30);
-const PACE: Duration = Duration::from_millis(20);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Number of bytes at the end of the log that are shown when the start fails.
 const LOG_TAIL: u64 = 2048;
 
@@ -79,9 +79,9 @@ fn start(
         .open(log)
         .map_err(|error| failed(&format!("cannot open {}", log.display()), error))?;
     let copy = file.try_clone()?;
-    let program =
+    let binary =
         std::env::current_exe().map_err(|error| failed("cannot find the wsw program", error))?;
-    let mut command = Command::new(program);
+    let mut command = Command::new(binary);
     command.args(["daemon-background", "--host", &session.host]);
     for (flag, path) in [
         ("--data-root", &paths.data_root),
@@ -111,7 +111,7 @@ fn start(
 }
 
 async fn wait_until_ready(session: &Session, child: &mut Child, log: &Path) -> Result<(), Error> {
-    let deadline = Instant::now() + START_LIMIT;
+    let deadline = Instant::now() + START_TIMEOUT;
     loop {
         if session.client.ping().await.is_ok() {
             return Ok(());
@@ -124,14 +124,14 @@ async fn wait_until_ready(session: &Session, child: &mut Child, log: &Path) -> R
             )));
         }
         if Instant::now() > deadline {
-            let seconds = START_LIMIT.as_secs();
+            let seconds = START_TIMEOUT.as_secs();
             return Err(Error::Plain(format!(
                 "the daemon does not answer after {seconds} seconds; the end of {}:\n{}",
                 log.display(),
                 tail(log)
             )));
         }
-        tokio::time::sleep(PACE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -149,7 +149,7 @@ fn tail(log: &Path) -> String {
 
 /// Creates a swarm unless the node belongs to one; returns the node's ID.
 async fn make_swarm(session: &Session, settings: &Settings) -> Result<String, Error> {
-    let deadline = Instant::now() + START_LIMIT;
+    let deadline = Instant::now() + START_TIMEOUT;
     loop {
         let info: Info = session.client.get("/info", &[]).await?;
         match info.swarm().state() {
@@ -160,7 +160,7 @@ async fn make_swarm(session: &Session, settings: &Settings) -> Result<String, Er
                 let leaf = parse_flags(&swarm::commands::INIT, "wsw swarm init", &flags)?;
                 return swarm::create(session, &swarm::init_request(&leaf)?).await;
             }
-            "pending" if Instant::now() < deadline => tokio::time::sleep(PACE).await,
+            "pending" if Instant::now() < deadline => tokio::time::sleep(POLL_INTERVAL).await,
             "locked" => return Err(Error::plain("the swarm is locked: use wsw swarm unlock")),
             "error" => {
                 return Err(Error::Plain(format!(
@@ -243,7 +243,7 @@ async fn stop_containers(session: &Session) -> Result<(), Error> {
         session.client.stream(Method::POST, &path, &[], None).await
     });
     let results = futures_util::future::join_all(calls).await;
-    // A container that ends by itself may be removed at once (`--rm`).
+    // A container that exits by itself may be removed at once (`--rm`).
     let errors = results.into_iter().filter_map(Result::err);
     Error::join(errors.filter(|error| !error.is_not_found()).collect())
 }
@@ -253,14 +253,14 @@ fn stop(pid: Pid) -> std::io::Result<()> {
     let handle = pidfd_open(pid, PidfdFlags::empty())?;
     kill_process(pid, Signal::TERM)?;
     let limit = Timespec {
-        tv_sec: STOP_LIMIT.as_secs() as i64,
+        tv_sec: STOP_TIMEOUT.as_secs() as i64,
         tv_nsec: 0,
     };
     let mut ended = [PollFd::new(&handle, PollFlags::IN)];
     match poll(&mut ended, Some(&limit))? {
         0 => Err(std::io::Error::other(format!(
             "it still runs after {} seconds",
-            STOP_LIMIT.as_secs()
+            STOP_TIMEOUT.as_secs()
         ))),
         _ => Ok(()),
     }

@@ -1,7 +1,7 @@
 //! Colours of the picture. Services differ in hue with equal lightness, so that none stands out; red is
 //! for failures alone.
 
-/** Looks of a task, in the order of its life. */
+/** Looks of a task, in the order of its lifecycle. */
 export const WAITING = 0;
 export const STARTING = 1;
 export const RUNNING = 2;

@@ -103,7 +103,7 @@ export class Keys {
   }
 
   /**
-   * Moves the selection by nodes and tasks. Without one, the task at its last place is selected.
+   * Moves the selection by nodes and tasks. Without one, the task at its last position is selected.
    * @param {Model} model
    * @param {[number, number]} step
    */
@@ -137,7 +137,7 @@ export class Keys {
 }
 
 /**
- * Returns the place after a step by nodes or by tasks. Beyond the end of a node follows the next one
+ * Returns the position after a step by nodes or by tasks. Beyond the end of a node follows the next one
  * with tasks: the others have no cell that could be selected.
  * @param {number[]} counts tasks of each node
  * @param {[number, number]} place node and task

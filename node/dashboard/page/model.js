@@ -36,7 +36,7 @@ import { OUTDATED, RUNNING, STARTING, STOPPING, WAITING } from "./colors.js";
  */
 
 /**
- * Task that ended by itself with an error.
+ * Task that exited by itself with an error.
  * @typedef {object} Failure
  * @property {number} service
  * @property {number} node
@@ -78,7 +78,7 @@ const ASSIGNED = 3;
 const LAST_LIVE = 8;
 const FAILED = 11;
 const DELETED = 255;
-/** Desired states from "shutdown" on end a task. */
+/** Desired states from "shutdown" on stop a task. */
 const SHUTDOWN = 10;
 
 export class Model {
@@ -207,7 +207,7 @@ export class Model {
     }
     const column = this.columns.get(node) ?? [];
     const place = column.indexOf(task);
-    // The last task takes the free place; the column is sorted before it is shown.
+    // The last task takes the free slot; the column is sorted before it is shown.
     const last = column.pop();
     if (last !== undefined && place < column.length) {
       column[place] = last;
@@ -357,7 +357,7 @@ export class Model {
 }
 
 /**
- * Task that the page remembers. Its number is not enough: after the end of the task it names another
+ * Task that the page remembers. Its number is not enough: after the exit of the task it names another
  * one, and a new connection has other numbers.
  */
 export class TaskReference {
@@ -373,7 +373,7 @@ export class TaskReference {
   }
 
   /**
-   * Returns the number of the task, or undefined after its end.
+   * Returns the number of the task, or undefined after its exit.
    * @param {Model} model
    * @returns {number | undefined}
    */

@@ -1,4 +1,4 @@
-//! Panel of one task: its place, state and log.
+//! Panel of one task: its node, state and log.
 
 import { Log } from "./logs.js";
 import { TaskReference } from "./model.js";
@@ -59,7 +59,7 @@ export class TaskPanel {
   }
 
   /**
-   * Shows the current state. The picture forgets a task at its end, so the daemon is asked for the last
+   * Shows the current state. The picture forgets a task at its exit, so the daemon is asked for the last
    * state and the reason.
    * @param {Model} model
    */
@@ -86,7 +86,7 @@ export class TaskPanel {
         this.state = (hasEnded && found.Status?.State) || this.state;
       }
     } catch (error) {
-      // The cluster forgets ended tasks after a while; what is known about them stays.
+      // The cluster forgets exited tasks after a while; what is known about them stays.
       if (this.task === task && !hasEnded) {
         this.details = [error instanceof Error ? error.message : String(error)];
       }

@@ -1,4 +1,4 @@
-//! Files of the page, compiled into the program.
+//! Files of the page, compiled into the binary.
 //!
 //! Owns: their list. They contain no data of the cluster, so they are served without a login.
 

@@ -25,11 +25,11 @@ use tokio::net::{TcpListener, TcpStream};
 
 /// Open connections: a browser keeps up to six. Others wait in the backlog.
 const CONNECTIONS: usize = 256;
-/// Time after which a connection without a request is closed, so that it does not keep its place. A
+/// Time after which a connection without a request is closed, so that it does not keep its slot. A
 /// login has to be complete in the same time.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Probes of silent connections: a phone that leaves the network does not close its own, and each
-/// would keep its place and a stream of the daemon.
+/// would keep its slot and a stream of the daemon.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(60))
     .with_interval(Duration::from_secs(10));
@@ -83,7 +83,7 @@ async fn connection(stream: TcpStream, dashboard: Arc<Dashboard>) {
         .header_read_timeout(REQUEST_TIMEOUT)
         .serve_connection(TokioIo::new(stream), service);
     if let Err(error) = serving.await {
-        tracing::debug!(%error, "connection to the dashboard ended");
+        tracing::debug!(%error, "connection to the dashboard closed");
     }
 }
 

@@ -109,7 +109,7 @@ pub struct LocalNode {
     pub cgroup_version: Option<u8>,
     pub missing_limits: wsw_api::cgroup::MissingLimits,
     pub version: String,
-    /// Cargo features that this program was built without.
+    /// Cargo features that this binary was built without.
     pub missing_features: Vec<&'static str>,
     /// Current time, for relative times and for `SystemTime` in `/info`.
     pub now: Time,
@@ -205,7 +205,7 @@ pub trait Backend: ImageStore + VolumeStore + ExecStore + FileStore + ContainerS
         None
     }
     /// Returns the overlay networks of a running task, with its addresses. A WebAssembly task has
-    /// these, but no links.
+    /// these, but no interfaces.
     fn task_networks(&self, _id: TaskId) -> Vec<Attachment> {
         Vec::new()
     }
@@ -241,14 +241,14 @@ pub trait Backend: ImageStore + VolumeStore + ExecStore + FileStore + ContainerS
     ) -> Result<()> {
         Err(Error::unimplemented(NO_RESTART))
     }
-    /// Emits the event of a task that ended because a user stopped it.
+    /// Emits the event of a task that exited because a user stopped it.
     fn task_stopped(&self, _id: TaskId) {}
     /// Returns the resource usage of a running task.
     async fn task_usage(&self, id: TaskId) -> Result<Usage>;
     /// Waits for the condition and returns the last known state of the task; none when this node
     /// does not know it.
     async fn task_wait(&self, id: TaskId, condition: WaitCondition) -> Option<LocalTask>;
-    /// Removes an ended task from this node, with `volumes` also the volumes created for it alone.
+    /// Removes an exited task from this node, with `volumes` also the volumes created for it alone.
     /// It remains in its service's history.
     async fn task_remove(&self, id: TaskId, volumes: bool) -> Result<()>;
     /// Returns the user and parent of a process of this node, if available.
@@ -277,7 +277,7 @@ pub trait Backend: ImageStore + VolumeStore + ExecStore + FileStore + ContainerS
     fn obstacle(&self) -> Option<&'static str> {
         None
     }
-    /// Returns the total processor time of all processors since the machine started, including idle
+    /// Returns the total CPU time of all CPUs since the machine started, including idle
     /// time, in nanoseconds.
     fn machine_nanos(&self) -> u64;
 }

@@ -30,7 +30,7 @@ pub trait ContainerStore: Send + Sync + 'static {
         missing()
     }
     /// Waits until the states of the containers are known, which takes a moment after a restart of the
-    /// daemon: before that, one that runs counts as ended.
+    /// daemon: before that, one that runs counts as exited.
     async fn containers_adopted(&self) {}
     /// Finds a container by its name, without a slash.
     fn container_named(&self, _name: &str) -> Option<TaskId> {
@@ -66,7 +66,7 @@ pub trait ContainerStore: Send + Sync + 'static {
     async fn container_rename(&self, _id: TaskId, _name: &str) -> Result<()> {
         missing()
     }
-    /// Ends a container's links with this alias.
+    /// Removes a container's links with this alias.
     async fn container_unlink(&self, _id: TaskId, _alias: &str) -> Result<()> {
         missing()
     }

@@ -23,13 +23,13 @@ use tokio::sync::oneshot;
 /// an archive. More would delay the client.
 const SETTLE_BYTES: u64 = 2 << 20;
 /// Time limit for these bytes; a client on the same machine has already sent them.
-const SETTLE_TIME: Duration = Duration::from_secs(1);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of bytes read after the response: the largest accepted image. A client that sends
 /// more may lose the response.
 const LINGER_BYTES: u64 = 256 << 30;
 /// Maximum wait for each further chunk after the response: a client that is silent for longer has
 /// read it or never will.
-const LINGER_IDLE: Duration = Duration::from_secs(5);
+const LINGER_IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes read at a time.
 const PIECE: usize = 64 << 10;
 
@@ -105,7 +105,7 @@ impl UnreadBody {
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             return;
         }
-        let is_whole = tokio::time::timeout(SETTLE_TIME, self.read())
+        let is_whole = tokio::time::timeout(SETTLE_TIMEOUT, self.read())
             .await
             .unwrap_or(false);
         if !is_whole {
@@ -135,14 +135,15 @@ impl UnreadBody {
     }
 }
 
-/// Closes a connection after its last response: ends the sending direction and reads what still
+/// Closes a connection after its last response: closes the sending direction and reads what still
 /// arrives.
 pub async fn linger(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
     // An error means that the client has disconnected.
     let _ = stream.shutdown().await;
     let mut piece = vec![0; PIECE];
     let mut left = LINGER_BYTES;
-    while let Ok(Ok(read @ 1..)) = tokio::time::timeout(LINGER_IDLE, stream.read(&mut piece)).await
+    while let Ok(Ok(read @ 1..)) =
+        tokio::time::timeout(LINGER_IDLE_TIMEOUT, stream.read(&mut piece)).await
     {
         left = left.saturating_sub(read as u64);
         if left == 0 {

@@ -18,7 +18,7 @@ use tokio::net::{TcpListener, TcpStream};
 /// Connections at a time: more than scrapers and load balancers need. Others wait in the backlog.
 const CONNECTIONS: usize = 32;
 /// Time limit of a connection, which is Prometheus' default limit of a scrape.
-const CONNECTION_TIME: Duration = Duration::from_secs(10);
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Serves `/metrics`, `/healthz` and `/readyz` until `shutdown` completes.
 pub async fn serve_metrics(
@@ -39,7 +39,7 @@ async fn connection(stream: TcpStream, router: Router) {
     builder.timer(TokioTimer::new()).keep_alive(false);
     let service = TowerToHyperService::new(router);
     let serving = builder.serve_connection(TokioIo::new(stream), service);
-    match tokio::time::timeout(CONNECTION_TIME, serving).await {
+    match tokio::time::timeout(CONNECTION_TIMEOUT, serving).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::debug!(%error, "connection for metrics failed"),
         Err(_) => tracing::debug!("connection for metrics took too long"),

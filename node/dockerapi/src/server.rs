@@ -25,15 +25,15 @@ use tokio::net::{UnixListener, UnixStream};
 const SHORT_CONNECTIONS: usize = 1_024;
 /// Maximum number of connections; each takes about 20 KiB.
 const MAX_CONNECTIONS: usize = MAX_STREAMS + SHORT_CONNECTIONS;
-/// Time after which a connection without a request is closed, so that it does not keep its place for
+/// Time after which a connection without a request is closed, so that it does not keep its slot for
 /// ever.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time that active requests have to finish when the daemon stops: far more than a write needs.
 /// Followed streams always use all of it.
-const STOP_GRACE: Duration = Duration::from_millis(400);
+const STOP_GRACE_PERIOD: Duration = Duration::from_millis(400);
 
 /// Serves the API on the listener until `shutdown` completes. Active requests then have
-/// [`STOP_GRACE`] to finish.
+/// [`STOP_GRACE_PERIOD`] to finish.
 pub async fn serve(listener: UnixListener, router: Router, shutdown: impl Future<Output = ()>) {
     let graceful = GracefulShutdown::new();
     let limit = PollLimit::shared();
@@ -41,7 +41,7 @@ pub async fn serve(listener: UnixListener, router: Router, shutdown: impl Future
     let name = "the API socket";
     let mut connections =
         wsw_listener::serve(listener, name, MAX_CONNECTIONS, shutdown, start).await;
-    if tokio::time::timeout(STOP_GRACE, graceful.shutdown())
+    if tokio::time::timeout(STOP_GRACE_PERIOD, graceful.shutdown())
         .await
         .is_err()
     {
@@ -73,7 +73,7 @@ async fn connection(stream: UnixStream, router: Router, watcher: Watcher) {
         .header_read_timeout(HEADER_TIMEOUT);
     let serving = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);
     if let Err(error) = watcher.watch(serving).await {
-        tracing::debug!(%error, "API connection ended");
+        tracing::debug!(%error, "API connection closed");
     }
     if !is_upgraded.load(Ordering::Relaxed)
         && let Ok(stream) = own.and_then(|own| UnixStream::from_std(own.into()))

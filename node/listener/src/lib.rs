@@ -1,7 +1,7 @@
 //! Accepts the connections of a stream socket.
 //!
 //! Owns: the limit on open connections, and the pause after a failed accept.
-//! Invariant: no error of `accept` ends a server.
+//! Invariant: no error of `accept` stops a server.
 //! Never: reads or writes.
 
 use std::time::Duration;
@@ -9,10 +9,10 @@ use tokio::task::JoinSet;
 use tokio_util::net::Listener;
 
 /// Pause after a failed accept, usually for lack of descriptors: an immediate retry would spin.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Accepts connections until `shutdown` completes, and runs `connection` for each in a task of its
-/// own. Returns the tasks that still run; dropping the set or the future ends them.
+/// own. Returns the tasks that still run; dropping the set or the future aborts them.
 ///
 /// At most `limit` connections are open. Others wait in the socket's backlog. `name` stands for the
 /// socket in the log.
@@ -45,7 +45,7 @@ async fn accept<L: Listener>(listener: &mut L, name: &str) -> L::Io {
             Ok((stream, _)) => return stream,
             Err(error) => {
                 tracing::warn!(%error, "accept failed on {name}");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
@@ -63,7 +63,7 @@ mod tests {
     use tokio::time::{Instant, timeout};
 
     /// Limit of each wait. The clock is paused, so it passes as soon as all tasks wait.
-    const IDLE: Duration = Duration::from_secs(60);
+    const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
     /// Listener that returns these results and then waits for ever.
     struct Prepared(VecDeque<io::Result<DuplexStream>>);
@@ -104,8 +104,8 @@ mod tests {
         let serving = serve(Prepared(results.into()), "a test", 1, shutdown, |stream| {
             connection(stream, sender.clone())
         });
-        let open = timeout(IDLE, serving).await.unwrap();
-        assert!(start.elapsed() >= 2 * ACCEPT_PAUSE);
+        let open = timeout(IDLE_TIMEOUT, serving).await.unwrap();
+        assert!(start.elapsed() >= 2 * ACCEPT_BACKOFF);
         assert_eq!(open.len(), 1, "the connection outlives the listener");
     }
 
@@ -118,10 +118,16 @@ mod tests {
         let report = move |stream| connection(stream, sender.clone());
         tokio::spawn(serve(Prepared(servers), "a test", 2, pending(), report));
         for _ in 0..2 {
-            timeout(IDLE, accepted.recv()).await.unwrap().unwrap();
+            timeout(IDLE_TIMEOUT, accepted.recv())
+                .await
+                .unwrap()
+                .unwrap();
         }
-        timeout(IDLE, accepted.recv()).await.unwrap_err();
+        timeout(IDLE_TIMEOUT, accepted.recv()).await.unwrap_err();
         drop(clients.remove(0));
-        timeout(IDLE, accepted.recv()).await.unwrap().unwrap();
+        timeout(IDLE_TIMEOUT, accepted.recv())
+            .await
+            .unwrap()
+            .unwrap();
     }
 }

@@ -10,7 +10,7 @@ use wsw_api::{Error, Result, TaskId};
 use wsw_dockerapi::backend::{ExecStore, ExecStreams};
 
 /// Longest run of `ps`, which takes a fraction of a second.
-const PS_LIMIT: std::time::Duration = std::time::Duration::from_secs(10);
+const PS_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 
 #[async_trait]
 impl ExecStore for DaemonBackend {
@@ -49,9 +49,9 @@ impl ExecStore for DaemonBackend {
             .stdin(std::process::Stdio::null())
             .kill_on_drop(true);
         let failed = |why: String| Error::internal(format!("error running ps: {why}"));
-        let output = tokio::time::timeout(PS_LIMIT, command.output()).await;
+        let output = tokio::time::timeout(PS_TIMEOUT, command.output()).await;
         let output = output
-            .map_err(|_| failed(format!("no answer within {} s", PS_LIMIT.as_secs())))?
+            .map_err(|_| failed(format!("no answer within {} s", PS_TIMEOUT.as_secs())))?
             .map_err(|error| failed(error.to_string()))?;
         if !output.status.success() {
             return Err(failed(

@@ -25,11 +25,11 @@ use wsw_dockerapi::image_store::{
 use wsw_images::{self as store, ImageUser, Images, Sink};
 
 /// Interval at which unused images are removed; each stays for an hour anyway.
-const SWEEP_EVERY: Duration = Duration::from_secs(600);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 
-/// Longest wait for a registry to resolve a name before other nodes are tried, too: without a way
-/// out, the lookup of its address alone takes a minute.
-const REGISTRY_FIRST: Duration = Duration::from_secs(5);
+/// Longest wait for a registry to resolve a name before other nodes are tried, too: without outbound
+/// access, the DNS lookup of its address alone takes a minute.
+const PEER_FALLBACK_DELAY: Duration = Duration::from_secs(5);
 
 impl DaemonBackend {
     fn store(&self) -> &Images {
@@ -87,7 +87,7 @@ impl DaemonBackend {
             loop {
                 // Not at once: the tasks of the previous daemon process are adopted first, and they
                 // need images, too.
-                tokio::time::sleep(SWEEP_EVERY).await;
+                tokio::time::sleep(SWEEP_INTERVAL).await;
                 let Some(backend) = backend.upgrade() else {
                     return;
                 };
@@ -170,7 +170,7 @@ fn platform(text: Option<&str>) -> Result<Option<Platform>> {
 }
 
 /// Runs work that reports progress. A failure before the first line is returned as the answer;
-/// dropping the stream ends the work.
+/// dropping the stream cancels the work.
 async fn follow<F>(work: impl FnOnce(Sink) -> F) -> Result<ProgressStream>
 where
     F: Future<Output = Result<()>> + Send + 'static,
@@ -310,7 +310,7 @@ impl ImageStore for DaemonBackend {
         // is slow to answer.
         let registry = self.store().look(reference, auth.as_ref());
         tokio::pin!(registry);
-        let answer = match tokio::time::timeout(REGISTRY_FIRST, &mut registry).await {
+        let answer = match tokio::time::timeout(PEER_FALLBACK_DELAY, &mut registry).await {
             Err(_) if here.is_none() => match self.store().look_at_peers(reference).await {
                 Some(look) => return Ok(look),
                 None => registry.await,
@@ -392,7 +392,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn running_containers_precede_ended_ones() {
+    fn running_containers_precede_exited_ones() {
         let [ended, running] = [1, 2].map(|byte| TaskId::from_bytes([byte; 16]));
         let uses = [(ended, false), (running, true), (ended, false)];
         let uses = uses.map(|(id, is_running)| ("sha256:a".to_owned(), id, is_running));

@@ -64,7 +64,7 @@ async fn commit_task(backend: &DaemonBackend, task: &LocalTask, commit: &Commit)
     config.change(&commit.changes)?;
 
     let runtime = &backend.node.runtime;
-    // A container that has ended meanwhile needs no pause.
+    // A container that has exited meanwhile needs no pause.
     let is_frozen = commit.pause
         && task.is_running()
         && !task.paused

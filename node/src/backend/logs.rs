@@ -29,11 +29,11 @@ use wsw_planner::Store;
 use wsw_worker::Worker;
 
 /// Longest attempt to reach a node.
-const DIAL: Duration = Duration::from_secs(3);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Pause before a following stream reconnects to a node.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Shortest interval at which a following stream checks for nodes with new tasks.
-const CHECK: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Buffered lines of one client.
 const MAX_LINES: usize = 256;
 /// Nodes that one query reads from at a time, with one connection each.
@@ -97,7 +97,7 @@ impl LogMerge {
                     Some(Err(error)) => tracing::error!(%error, "reading logs failed"),
                     None => break,
                 },
-                Ok(()) = applied.changed(), if this.query.follow => tokio::time::sleep(CHECK).await,
+                Ok(()) = applied.changed(), if this.query.follow => tokio::time::sleep(CHECK_INTERVAL).await,
                 () = this.lines.closed() => return,
             }
         }
@@ -135,7 +135,7 @@ impl LogMerge {
             if !std::mem::replace(&mut is_logged, true) {
                 tracing::info!(%node, reason = failed, "lost the log stream of a node; reconnecting");
             }
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(RETRY_DELAY).await;
             self.manager.store().node(&node)?;
         }
     }
@@ -155,7 +155,7 @@ impl LogMerge {
             .bulk()
             .zip(known.description.addr.parse().ok())
             .ok_or_else(unavailable)?;
-        let dialled = tokio::time::timeout(DIAL, async {
+        let dialled = tokio::time::timeout(DIAL_TIMEOUT, async {
             let connection = bulk
                 .dial(addr, ExpectedPeer::Node(node), Protocol::Logs)
                 .await?;

@@ -66,7 +66,7 @@ impl DaemonBackend {
     }
 }
 
-/// Returns the cargo features that this program was built without.
+/// Returns the cargo features that this binary was built without.
 fn missing_features() -> Vec<&'static str> {
     let all = [
         ("compiler", cfg!(feature = "compiler")),

@@ -1,14 +1,14 @@
 //! Standalone containers of this node in attachable networks of the swarm.
 //!
 //! ```text
-//! start, network connect ──> a manager: address ──> the leader sends the network's table ──> links
-//! end, network disconnect ──> [`keep`] releases the addresses that no container needs
+//! start, network connect ──> a manager: address ──> the leader sends the network's table ──> interfaces
+//! exit, network disconnect ──> [`keep`] releases the addresses that no container needs
 //! ```
 //! Owns: the requests to the managers, and which addresses are released.
 //! Invariants: what is released follows from the leader's table and the containers' records, so a
 //! release that failed is repeated, also by the next daemon process; none is released while its
 //! container starts. A container that runs needs no manager.
-//! Never: makes a link (the runtime does).
+//! Never: creates an interface (the runtime does).
 
 use super::Node;
 use super::endpoints::{self, connected};
@@ -34,16 +34,16 @@ use wsw_worker::SwarmNetworks;
 
 /// Time for which a start is repeated while no manager can carry out its request. A write waits for a
 /// leader for up to five seconds more; moby waits 20 seconds in all.
-const ATTACH: Duration = Duration::from_secs(15);
+const ATTACH_TIMEOUT: Duration = Duration::from_secs(15);
 /// Longest wait for the table of a network after its address was given.
-const ARRIVAL: Duration = Duration::from_secs(10);
+const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest request of one manager, which may wait for a leader.
-const REQUEST: Duration = Duration::from_secs(8);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 /// Longest wait for a release before this node leaves the swarm.
-const LEAVE: Duration = Duration::from_secs(2);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause before a request is repeated.
-const RETRY: Duration = Duration::from_secs(1);
-/// Beginning of the hardware addresses that follow from IP addresses.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Beginning of the MAC addresses that follow from IP addresses.
 const DERIVED: [u8; 2] = [0x02, 0x42];
 /// Driver of the swarm's networks.
 const DRIVER: &str = "overlay";
@@ -82,16 +82,16 @@ impl SwarmNetworks for SwarmLink {
 }
 
 /// Returns true for a text that names neither the default bridge nor a network of this node.
-fn is_of_swarm(node: &Node, place: &Endpoint) -> bool {
-    !place.is_default_bridge() && node.runtime.local_network(&place.network).is_none()
+fn is_of_swarm(node: &Node, endpoint: &Endpoint) -> bool {
+    !endpoint.is_default_bridge() && node.runtime.local_network(&endpoint.network).is_none()
 }
 
 /// Returns the container's networks that are not of this node.
-fn places(node: &Node, settings: &Settings) -> Vec<Endpoint> {
+fn swarm_endpoints(node: &Node, settings: &Settings) -> Vec<Endpoint> {
     let is_same = |one: &str, other: &str| endpoints::is_same(node, one, other);
-    let mut places = settings.places(&is_same);
-    places.retain(|place| is_of_swarm(node, place));
-    places
+    let mut wanted = settings.places(&is_same);
+    wanted.retain(|endpoint| is_of_swarm(node, endpoint));
+    wanted
 }
 
 /// Attaches a container to all its networks in the swarm. On a node without a swarm the runtime reports
@@ -101,8 +101,8 @@ async fn attach_all(node: &Node, container: &Standalone) -> Result<Vec<Attachmen
     if node.member().is_none() {
         return Ok(attached);
     }
-    for place in places(node, &container.settings) {
-        let new = attach(node, container, &place).await?;
+    for endpoint in swarm_endpoints(node, &container.settings) {
+        let new = attach(node, container, &endpoint).await?;
         // Its settings may name one network twice, by name and by id.
         if attached.iter().all(|old| old.network.id != new.network.id) {
             attached.push(new);
@@ -112,16 +112,16 @@ async fn attach_all(node: &Node, container: &Standalone) -> Result<Vec<Attachmen
 }
 
 /// Gets the container's address in a network, and waits until this node knows the network.
-async fn attach(node: &Node, container: &Standalone, place: &Endpoint) -> Result<Attachment> {
-    check(place)?;
+async fn attach(node: &Node, container: &Standalone, endpoint: &Endpoint) -> Result<Attachment> {
+    check(endpoint)?;
     let wanted = WantedAttachment {
-        network: place.network.clone(),
+        network: endpoint.network.clone(),
         container: container.id,
-        names: names(container, place),
-        address: place.ipv4,
+        names: names(container, endpoint),
+        address: endpoint.ipv4,
     };
     let _permit = node.attachments.permits.read().await;
-    let until = Instant::now() + ATTACH;
+    let until = Instant::now() + ATTACH_TIMEOUT;
     let own = loop {
         let wanted = Box::new(wanted.clone());
         match request(node, ContainerRequest::Attach(wanted)).await {
@@ -131,9 +131,9 @@ async fn attach(node: &Node, container: &Standalone, place: &Endpoint) -> Result
                 return Err(Error::internal(text));
             }
             Err(error) if error.is_retryable() && Instant::now() < until => {
-                tokio::time::sleep(RETRY).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
-            Err(error) => return Err(refused(&place.network, error)),
+            Err(error) => return Err(refused(&endpoint.network, error)),
         }
     };
     arrival(node, container.id, &own).await
@@ -150,14 +150,14 @@ fn refused(network: &str, error: Error) -> Error {
     }
 }
 
-/// Refuses settings that a place in a network of the swarm cannot have.
-fn check(place: &Endpoint) -> Result<()> {
-    place.check()?;
-    let has_own_mac = place.mac.is_some_and(|mac| !mac.starts_with(&DERIVED));
+/// Refuses settings that an endpoint in a network of the swarm cannot have.
+fn check(endpoint: &Endpoint) -> Result<()> {
+    endpoint.check()?;
+    let has_own_mac = endpoint.mac.is_some_and(|mac| !mac.starts_with(&DERIVED));
     let unsupported = [
         (
             "IPAMConfig.IPv6Address",
-            place.ipv6.is_some(),
+            endpoint.ipv6.is_some(),
             "set the IPv4 address, from which it follows",
         ),
         (
@@ -170,16 +170,16 @@ fn check(place: &Endpoint) -> Result<()> {
         None => Ok(()),
         Some((field, _, remedy)) => Err(Error::unimplemented(format!(
             "EndpointsConfig.{field} in network {}, which belongs to the swarm: {remedy}",
-            place.network
+            endpoint.network
         ))),
     }
 }
 
-/// Returns the names under which others find a container. Its id is known without them.
-fn names(container: &Standalone, place: &Endpoint) -> Vec<String> {
+/// Returns the DNS names under which others find a container. Its id is known without them.
+fn names(container: &Standalone, endpoint: &Endpoint) -> Vec<String> {
     let hostname = &container.settings.spec.container.hostname;
     let mut names = vec![container.name.clone()];
-    for name in place.aliases.iter().chain([hostname]) {
+    for name in endpoint.aliases.iter().chain([hostname]) {
         if !name.is_empty() && !names.contains(name) {
             names.push(name.clone());
         }
@@ -202,7 +202,7 @@ async fn arrival(node: &Node, container: TaskId, own: &NetworkAddress) -> Result
             changes.changed().await.ok()?;
         }
     };
-    let arrived = tokio::time::timeout(ARRIVAL, arrived).await;
+    let arrived = tokio::time::timeout(ARRIVAL_TIMEOUT, arrived).await;
     arrived.ok().flatten().ok_or_else(|| {
         Error::unavailable(format!(
             "the leader has not sent network {} in time; try again",
@@ -220,7 +220,7 @@ async fn request(node: &Node, request: ContainerRequest) -> Result<Outcome> {
     }
     let mut last = Error::unavailable("no manager of the swarm is known");
     for manager in member.record.managers() {
-        let asked = tokio::time::timeout(REQUEST, ask(node, manager, &request)).await;
+        let asked = tokio::time::timeout(REQUEST_TIMEOUT, ask(node, manager, &request)).await;
         match asked {
             Ok(Ok(answer)) => return answer,
             Ok(Err(error)) => last = Error::unavailable(format!("manager {manager}: {error}")),
@@ -260,8 +260,10 @@ fn unneeded(node: &Node) -> Vec<(NetworkId, TaskId)> {
     let is_needed = |network: &NetworkRow, container: TaskId| {
         let record = node.standalones.live(container);
         record.is_some_and(|record| {
-            let places = places(node, &record.settings);
-            places.iter().any(|place| network.is_named(&place.network))
+            let wanted = swarm_endpoints(node, &record.settings);
+            wanted
+                .iter()
+                .any(|endpoint| network.is_named(&endpoint.network))
         })
     };
     let mut attached = worker.networks().containers();
@@ -285,18 +287,18 @@ async fn release(node: &Node) -> bool {
     }
     let released = request(node, ContainerRequest::Detach(rows)).await;
     if let Err(error) = &released {
-        tracing::debug!(%error, "cannot release the addresses of ended containers; trying again");
+        tracing::debug!(%error, "cannot release the addresses of exited containers; trying again");
     }
     released.is_ok()
 }
 
-/// Releases the addresses of containers that have ended, until the node is dropped.
+/// Releases the addresses of containers that have exited, until the node is dropped.
 pub async fn keep(node: Weak<Node>) {
     let Some(here) = node.upgrade() else { return };
     let (shared, standalones) = (Arc::clone(&here.attachments), here.standalones.clone());
     let mut workers = here.workers.subscribe();
     drop(here);
-    // Before that, running containers would count as ended.
+    // Before that, running containers would count as exited.
     standalones.adopted().await;
     loop {
         // Subscribed before the table is read, so that no change is missed.
@@ -319,7 +321,7 @@ pub async fn keep(node: Weak<Node>) {
         tokio::select! {
             () = shared.ended.notified() => {}
             () = changed => {}
-            () = tokio::time::sleep(RETRY), if !is_done => {}
+            () = tokio::time::sleep(RETRY_DELAY), if !is_done => {}
             left = workers.changed() => {
                 if left.is_err() {
                     return;
@@ -330,7 +332,7 @@ pub async fn keep(node: Weak<Node>) {
 }
 
 /// Takes a running container out of a network that ends on this node. Without another one that has
-/// names, it asks the node's name servers from now on.
+/// DNS, it queries the node's DNS servers from now on.
 async fn part(node: &Node, container: TaskId, network: NetworkId) {
     let task = node.standalones.task(container);
     let Some(task) = task.filter(LocalTask::is_running) else {
@@ -360,7 +362,7 @@ pub async fn leave(node: &Node) {
     }
     let released = request(node, ContainerRequest::Detach(rows));
     // Otherwise they go with the removal of the node.
-    let _ = tokio::time::timeout(LEAVE, released).await;
+    let _ = tokio::time::timeout(LEAVE_TIMEOUT, released).await;
 }
 
 /// Connects a standalone container to a network of the swarm, for its later starts and, if it runs, at
@@ -415,7 +417,7 @@ fn emit(node: &Node, action: Action, network: &NetworkRow, container: TaskId) {
 
 /// Returns the network of the swarm that a running container is in and that this text names.
 pub fn network_of(node: &Node, container: TaskId, text: &str) -> Option<Arc<NetworkRow>> {
-    // Its links, which it has without a leader, too.
+    // Its interfaces, which it has without a leader, too.
     let links = node.container(container).ok()?.sandbox()?.networks;
     let is_meant = |link: &Attachment| {
         let id = link.network.id.to_string();
@@ -452,25 +454,25 @@ mod tests {
 
     #[test]
     fn refuses_settings_that_follow_from_the_address() {
-        let place = Endpoint {
+        let endpoint = Endpoint {
             ipv4: Some([10, 0, 9, 5].into()),
             mac: Some([0x02, 0x42, 10, 0, 9, 5]),
             ..Endpoint::on("back")
         };
-        assert_eq!(check(&place), Ok(()));
+        assert_eq!(check(&endpoint), Ok(()));
         let others = [
             Endpoint {
                 mac: Some([0x0a, 0, 0, 0, 0, 1]),
-                ..place.clone()
+                ..endpoint.clone()
             },
             Endpoint {
                 ipv6: Some([0xfd00, 0, 0, 0, 0, 0, 0, 1].into()),
-                ..place
+                ..endpoint
             },
         ];
         let fields = ["MacAddress", "IPAMConfig.IPv6Address"];
-        for (place, field) in others.iter().zip(fields) {
-            let error = check(place).unwrap_err();
+        for (endpoint, field) in others.iter().zip(fields) {
+            let error = check(endpoint).unwrap_err();
             assert_eq!(error.class, Class::Unimplemented);
             assert!(error.message.contains(field), "{error}");
         }

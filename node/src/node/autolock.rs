@@ -26,7 +26,7 @@ const WRONG_KEY: &str = "swarm could not be unlocked: invalid key provided";
 /// SwarmKit's error text for a malformed key.
 const NO_KEY: &str = "invalid key string";
 /// Pause between two attempts to seal the keys when writing fails.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Key that seals this node's keys now, and the version of the cluster that set it.
 #[derive(Debug, Default)]
@@ -81,7 +81,7 @@ async fn keep(node: Weak<Node>, manager: Manager) {
                 error = format!("{error:#}"),
                 "cannot seal the keys of this manager; retrying"
             );
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         } else if applied.changed().await.is_err() {
             return;
         }

@@ -72,7 +72,7 @@ fn from_store(layers: Vec<store::Layer>) -> Vec<Layer> {
 }
 
 impl Node {
-    /// Removes what is left of builds that ended with an earlier daemon.
+    /// Removes what is left of builds that stopped with a previous daemon process.
     pub(crate) async fn clear_builds(self: Arc<Self>) {
         let directory = self.paths.data_root.join("build");
         let has_files = |name: &str| {

@@ -19,7 +19,7 @@ impl Node {
     /// Returns the server for BuildKit's clients. It has the same builder as `POST /build`.
     pub async fn build_clients(self: &Arc<Self>) -> Result<Arc<BuildClients>> {
         let open = || async {
-            // Parsed, because clients know processors by other names than the kernel.
+            // Parsed, because clients know architectures by other names than the kernel.
             let own = &self.host.platform;
             let own = Platform::parse(&format!("{}/{}", own.os, own.architecture));
             let own = own.map_err(|error| Error::internal(error.to_string()))?;

@@ -16,9 +16,9 @@ use wsw_manager::identity::Identity;
 use wsw_net::Endpoint;
 
 /// Longest wait for all managers together; a daemon that starts waits for it.
-const ANSWER: Duration = Duration::from_secs(3);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval at which an expired certificate is checked again.
-const CHECK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Checks before the first comparison of a node without a session. It doubles with each further one
 /// up to the second number: for each comparison a manager issues a certificate.
 const COMPARE: (u32, u32) = (10, 60);
@@ -31,7 +31,8 @@ pub async fn ask(identity: &Identity, from: SocketAddr, managers: &[SocketAddr])
     else {
         return Clock::Unknown;
     };
-    let renewed = tokio::time::timeout(ANSWER, join::renew(identity, &endpoint, managers)).await;
+    let renewed =
+        tokio::time::timeout(QUERY_TIMEOUT, join::renew(identity, &endpoint, managers)).await;
     endpoint.close().await;
     match renewed {
         Ok(Ok((renewed, _))) => credentials(&renewed).map_or(Clock::Unknown, |shown| {
@@ -52,7 +53,7 @@ fn first_comparison(node: &NodeId) -> u32 {
 pub async fn watch(node: Weak<Node>) {
     let (mut is_logged, mut checks, mut comparisons) = (false, 0, 0_u32);
     loop {
-        tokio::time::sleep(CHECK).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
         let Some(node) = node.upgrade() else { return };
         let Some(member) = node.member() else {
             continue;

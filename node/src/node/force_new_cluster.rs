@@ -4,7 +4,7 @@
 //! Owns: the order of the steps.
 //! Invariants: the old manager is stopped before its log is changed; worker, tasks and port stay;
 //! an error leaves the manager as it was. A superseded manager stops deciding for good, after
-//! restarts too, and its error text names the way out; its tasks keep running until it leaves.
+//! restarts too, and its error text names the remedy; its tasks keep running until it leaves.
 //! Never: decides what the new cluster consists of (`wsw_manager`).
 
 use super::Node;

@@ -23,11 +23,11 @@ const LAST: &str = "Removing the last manager erases all current state of the sw
 const INACTIVE: &str = "Doing so may lose the consensus of your cluster. ";
 const RESTORE: &str = "The only way to restore a swarm that has lost consensus is to reinitialize it with `--force-new-cluster`. Use `--force` to suppress this message.";
 /// Longest wait for the demotion of a manager that leaves; then it leaves all the same.
-const RESIGN: Duration = Duration::from_secs(5);
+const RESIGN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Attempts of a demotion whose node is changed by others meanwhile.
 const TRIES: u32 = 20;
 /// Interval at which the role is checked.
-const CHECK: Duration = Duration::from_millis(50);
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Node {
     /// Demotes this node before it leaves, if there are other managers, and waits for it.
@@ -35,7 +35,7 @@ impl Node {
         let Some(manager) = member.manager() else {
             return;
         };
-        let until = Instant::now() + RESIGN;
+        let until = Instant::now() + RESIGN_TIMEOUT;
         let demoted = tokio::time::timeout_at(until, demote_self(manager)).await;
         match demoted.unwrap_or_else(|_| Err(Error::unavailable("no leader answers"))) {
             Ok(true) => {}
@@ -46,7 +46,7 @@ impl Node {
             }
         }
         while self.manager().is_ok() && Instant::now() < until {
-            tokio::time::sleep(CHECK).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
         // With a session the leader receives the goodbye, and replaces its tasks at once.
         if let Some(worker) = self.worker() {

@@ -77,7 +77,7 @@ pub fn event(installation: &str, joined: NetworkChange<'_>) -> Event {
 }
 
 /// Connects a container to a network of this node: a standalone one also for its later starts, one of
-/// a service until it ends.
+/// a service until it exits.
 pub async fn connect(node: &Node, task: &LocalTask, endpoint: Endpoint) -> Result<()> {
     let runtime = &node.runtime;
     let is_known =

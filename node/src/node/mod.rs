@@ -55,11 +55,11 @@ const NO_MANAGER: &str = "This node is not a swarm manager. Use \"docker swarm i
 const WORKER: &str = "This node is not a swarm manager. Worker nodes can't be used to view or modify cluster state. \
                       Please run this command on a manager node or promote the current node to a manager.";
 
-/// Warning of `info` when the program was built without the compiler.
+/// Warning of `info` when the binary was built without the compiler.
 const NO_COMPILER: &str = "WARNING: this program was built without the compiler: a manager has to compile WebAssembly modules for it";
-/// Time that connections relayed from other nodes get to end before this node stops: enough for
+/// Time that connections relayed from other nodes get to close before this node stops: enough for
 /// requests in flight, and short for a service manager that waits.
-const RELAY_DRAIN: Duration = Duration::from_millis(300);
+const RELAY_DRAIN_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Settings from the daemon's flags; they take precedence over a client's request.
 #[derive(Debug, Clone)]
@@ -93,7 +93,7 @@ pub struct Node {
     pub runtime: Arc<Runtime>,
     /// Containers that users run on this node, without a service.
     pub standalones: Standalones,
-    /// Places of these containers in networks of the swarm.
+    /// Endpoints of these containers in networks of the swarm.
     attachments: Arc<Attachments>,
     flags: Flags,
     /// Events of images and volumes.
@@ -349,7 +349,7 @@ impl Node {
         self.containers().get(id)
     }
 
-    /// Stops the node; tasks keep running, and only shims without tasks end.
+    /// Stops the node; tasks keep running, and only shims without tasks exit.
     pub async fn stop(&self) {
         self.standalones.close();
         let member = self.member.write().take();
@@ -364,7 +364,7 @@ impl Node {
             };
             let drained = async {
                 if let Some(relay) = relay {
-                    relay.drain(RELAY_DRAIN).await;
+                    relay.drain(RELAY_DRAIN_TIMEOUT).await;
                 }
             };
             tokio::join!(goodbye, drained);

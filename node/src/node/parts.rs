@@ -25,7 +25,7 @@ use wsw_net::Protocol;
 use wsw_runtime::Executor;
 use wsw_worker::Worker;
 
-/// Returns the Wasm engine of this program. In debug builds tests can take its compiler away, to have
+/// Returns the Wasm engine of this binary. In debug builds tests can take its compiler away, to have
 /// nodes without one on a machine that has one.
 pub(super) fn engine() -> Engine {
     let engine = wsw_wasm_shim::engine();
@@ -159,7 +159,7 @@ impl Node {
                     Default::default(),
                 )
             },
-            trust::of,
+            trust::root_and_issuer,
         );
         let description = NodeDescription {
             addr: record.advertise.to_string(),

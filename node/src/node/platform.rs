@@ -19,7 +19,7 @@ use wsw_manager::{AdaptiveRuntime, Manager};
 use wsw_net::Credentials;
 
 /// Shortest interval at which a busy manager's state is checked for a new root.
-const CHECK: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 #[async_trait]
 impl Platform for Node {
@@ -137,5 +137,5 @@ async fn state_change(applied: Option<watch::Receiver<u64>>) {
     if applied.changed().await.is_err() {
         return std::future::pending().await;
     }
-    tokio::time::sleep(CHECK).await;
+    tokio::time::sleep(CHECK_INTERVAL).await;
 }

@@ -26,9 +26,9 @@ use wsw_manager::{Environment, Manager, SystemEnvironment};
 use wsw_settings::address;
 
 /// Longest wait for a session with a manager that a user has named.
-const FIND: Duration = Duration::from_secs(8);
+const FIND_TIMEOUT: Duration = Duration::from_secs(8);
 /// Longest wait of `swarm init` and `swarm join` for the node to become ready.
-const READY_LIMIT: Duration = Duration::from_secs(20);
+const READY_TIMEOUT: Duration = Duration::from_secs(20);
 /// moby's error texts.
 const NOT_A_MEMBER: &str = "This node is not part of a swarm";
 const ALREADY: &str = "This node is already part of a swarm. Use \"docker swarm leave\" to leave this swarm and join another one.";
@@ -81,7 +81,7 @@ impl Node {
             Ok(()) => {
                 info!(%node, "swarm initialized");
                 // As in Docker, the next command finds the node ready. The swarm exists either way.
-                let _ = tokio::time::timeout(READY_LIMIT, until_ready(&manager)).await;
+                let _ = tokio::time::timeout(READY_TIMEOUT, until_ready(&manager)).await;
                 Ok(node)
             }
             Err(error) => {
@@ -110,7 +110,7 @@ impl Node {
             .map_err(invalid)?;
         self.check_port(listen)?;
         let (csr, key) = ca::request().map_err(|error| Error::internal(error.to_string()))?;
-        let question = JoinRequest {
+        let join_request = JoinRequest {
             token: request.join_token.clone(),
             csr,
             hostname: self.host.hostname.clone(),
@@ -119,7 +119,7 @@ impl Node {
             feature_level: self.host.feature_level,
             clock: Some(SystemEnvironment.wall()),
         };
-        let admission = target.join(&UnknownCluster, &question, key).await?;
+        let admission = target.join(&UnknownCluster, &join_request, key).await?;
         let (identity, joined) = (admission.identity, admission.joined);
         clock::check_issued(&identity, clock::now())?;
         self.seal.begin(None);
@@ -169,7 +169,7 @@ impl Node {
     async fn first_session(&self) -> wsw_api::Result<()> {
         let worker = self.worker().map(|worker| worker.connected());
         let mut connected = worker.ok_or_else(|| Error::unavailable(NOT_A_MEMBER))?;
-        let session = tokio::time::timeout(READY_LIMIT, connected.wait_for(|up| *up));
+        let session = tokio::time::timeout(READY_TIMEOUT, connected.wait_for(|up| *up));
         if matches!(session.await, Ok(Ok(_))) {
             return Ok(());
         }
@@ -212,7 +212,7 @@ impl Node {
         }
     }
 
-    /// Ends this node's tasks and forgets the swarm.
+    /// Stops this node's tasks and forgets the swarm.
     pub async fn leave(self: &Arc<Self>, force: bool) -> wsw_api::Result<()> {
         let member = self
             .member()
@@ -251,7 +251,7 @@ impl Node {
     }
 }
 
-/// Waits until the cluster's state shows the manager's own node as ready, or the manager has ended.
+/// Waits until the cluster's state shows the manager's own node as ready, or the manager has stopped.
 async fn until_ready(manager: &Manager) {
     let is_ready = || {
         let store = manager.store();
@@ -271,7 +271,8 @@ async fn find_managers(member: &Member, request: &JoinSwarm) -> wsw_api::Result<
     }
     let target = Target::parse(request).await?;
     member.record.add_managers(target.remotes());
-    let found = tokio::time::timeout(FIND, connected.wait_for(|connected| *connected)).await;
+    let found =
+        tokio::time::timeout(FIND_TIMEOUT, connected.wait_for(|connected| *connected)).await;
     if matches!(found, Ok(Ok(_))) {
         info!(managers = ?target.remotes(), "this worker has a session with its swarm again");
         return Ok(());

@@ -21,7 +21,7 @@ use wsw_settings::Args;
 /// Ports that dockerd uses without and with TLS.
 const PLAIN_PORT: u16 = 2375;
 const TLS_PORT: u16 = 2376;
-/// Time for a client to agree on TLS, so that silent ones do not keep their place.
+/// Time for a client to agree on TLS, so that silent ones do not keep their slot.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Connections over TCP at a time, below the limit of the sockets behind them. Others wait in the
 /// backlog.

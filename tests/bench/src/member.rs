@@ -96,7 +96,7 @@ impl Member {
             overlay: None,
         })?);
         relay.dial_from(network.bulk().cloned());
-        let (trust_root, issuer) = trust::of(&identity);
+        let (trust_root, issuer) = trust::root_and_issuer(&identity);
         let config = wsw_worker::Config {
             node: joined.node,
             hostname: host.hostname.clone(),

@@ -337,7 +337,7 @@ fn networks(
         let attachment = &service["networks"][name];
         let aliases: Option<Vec<String>> = field(&attachment["aliases"])?;
         let mut aliases = aliases.unwrap_or_default();
-        // The engine's own networks resolve no names.
+        // The engine's own networks have no DNS.
         let is_builtin = ["default", "bridge", "host", "none"].contains(&target.as_str())
             || target.starts_with("container:");
         if !is_builtin {

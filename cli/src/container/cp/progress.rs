@@ -15,7 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::{format::units, output};
 
 /// Interval between updates.
-const PERIOD: Duration = Duration::from_millis(75);
+const UPDATE_INTERVAL: Duration = Duration::from_millis(75);
 /// docker shows three significant digits.
 const DIGITS: usize = 3;
 
@@ -47,7 +47,7 @@ impl Progress {
             let (bytes, mut last) = (Arc::clone(&bytes), 0);
             let column = header.len() + 1;
             AbortOnDropHandle::new(tokio::spawn(async move {
-                let mut clock = tokio::time::interval(PERIOD);
+                let mut clock = tokio::time::interval(UPDATE_INTERVAL);
                 loop {
                     clock.tick().await;
                     let now = bytes.load(Ordering::Relaxed);

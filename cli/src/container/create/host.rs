@@ -140,7 +140,7 @@ fn limits(host: &mut Fields, matches: &Matches) -> Result<(), String> {
     Ok(())
 }
 
-/// Adds processor time, memory and the weight of a container, as `update` changes them, too.
+/// Adds CPU time, memory and the weight of a container, as `update` changes them, too.
 pub fn resources(host: &mut Fields, matches: &Matches) {
     for (name, flag) in [
         ("BlkioWeight", "blkio-weight"),

@@ -23,7 +23,7 @@ mod volumes;
 
 use serde_json::{Value, json};
 
-use crate::{Session, args::Matches, client::Host, errors::Error, output, program};
+use crate::{Session, args::Matches, binary, client::Host, errors::Error, output};
 
 pub use fields::Fields;
 pub use send::{check_pull, send};
@@ -72,10 +72,10 @@ impl Request {
 
 /// Adds docker's hint on `--help` to an error, and an exit code.
 pub fn with_help(code: u8, why: &impl std::fmt::Display, command: &str) -> Error {
-    let program = program::name();
+    let binary = binary::name();
     Error::Status {
         code,
-        text: format!("{program}: {why}\n\nRun '{program} {command} --help' for more information"),
+        text: format!("{binary}: {why}\n\nRun '{binary} {command} --help' for more information"),
     }
 }
 

@@ -1,5 +1,5 @@
 //! `--network` and the flags for the first network (`--ip`, `--network-alias`, `--link`…): a
-//! container's places in its networks.
+//! container's endpoints in its networks.
 
 use std::collections::BTreeMap;
 
@@ -88,7 +88,7 @@ fn mac(text: &str) -> Result<String, String> {
 }
 
 impl Network {
-    /// Reports whether the network has names: any but those that every node has.
+    /// Reports whether the network has DNS: any but those that every node has.
     fn is_user_defined(&self) -> bool {
         let builtin = [DEFAULT, "bridge", "host", "none"];
         !builtin.contains(&self.name.as_str()) && !self.name.starts_with("container:")

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 pub use flags::BUILD;
 
 use self::context::Context;
-use super::progress::{self, Place};
+use super::progress::{self, Destination};
 use crate::{
     Session,
     args::{Matches, ulimit},
@@ -74,7 +74,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     }
     let quiet = matches.on("quiet");
     let mut id = String::new();
-    progress::show_at(answer?, quiet, Place::Output, |message| {
+    progress::show_at(answer?, quiet, Destination::Output, |message| {
         // A quiet build also says its result as text.
         let line = message.stream().trim();
         for found in [message.aux().id(), line] {

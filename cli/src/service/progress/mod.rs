@@ -29,17 +29,17 @@ use crate::{
 };
 
 /// Pauses between the first polls, short to notice a fast start; then docker's interval.
-const PACE: [Duration; 4] = [
+const FIRST_POLL_INTERVALS: [Duration; 4] = [
     Duration::from_millis(10),
     Duration::from_millis(25),
     Duration::from_millis(50),
     Duration::from_millis(100),
 ];
-const SLOWEST: Duration = Duration::from_millis(200);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Interval for polling only the task counts during a longer pause. Counts are cheap for the
 /// daemon; the full list is fetched when all tasks run.
-const COUNT: Duration = Duration::from_millis(50);
+const COUNT_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Condition for returning, in addition to the end of an update.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -50,7 +50,7 @@ pub enum WaitUntil {
 }
 
 /// Monitor period of a service that sets none.
-const MONITOR: Duration = Duration::from_secs(5);
+const MONITOR_PERIOD: Duration = Duration::from_secs(5);
 
 pub async fn wait(
     client: &Client,
@@ -81,7 +81,7 @@ async fn follow(
     // Time since which all tasks run, and their number.
     let mut converged: Option<(Instant, usize)> = None;
     let mut rollout = Rollout::default();
-    let (mut pace, mut counted) = (PACE.iter(), ServiceStatus::default());
+    let (mut pace, mut counted) = (FIRST_POLL_INTERVALS.iter(), ServiceStatus::default());
     let mut nodes = NodeList::default();
     loop {
         let asked = Instant::now();
@@ -134,7 +134,7 @@ async fn follow(
         }
         // The task list of a large service costs the daemon time that its tasks need: poll at most
         // a fifth of the time.
-        let pause = *pace.next().unwrap_or(&SLOWEST);
+        let pause = *pace.next().unwrap_or(&MAX_POLL_INTERVAL);
         pause_until(
             client,
             service.id(),
@@ -155,8 +155,8 @@ async fn pause_until(
 ) -> Result<(), Error> {
     loop {
         let left = end.saturating_duration_since(Instant::now());
-        tokio::time::sleep(left.min(COUNT)).await;
-        if left <= COUNT {
+        tokio::time::sleep(left.min(COUNT_INTERVAL)).await;
+        if left <= COUNT_INTERVAL {
             return Ok(());
         }
         let services: Vec<Service> = client
@@ -183,5 +183,5 @@ fn monitor(service: &Service) -> Duration {
     u64::try_from(service.spec().update().monitor())
         .ok()
         .filter(|nanos| *nanos > 0)
-        .map_or(MONITOR, Duration::from_nanos)
+        .map_or(MONITOR_PERIOD, Duration::from_nanos)
 }

@@ -10,7 +10,7 @@ use wsw_engine_types::node::Node;
 use crate::{client::Client, errors::Error};
 
 /// Age from which on the list is fetched again.
-const LIFETIME: Duration = Duration::from_secs(2);
+const LIST_TTL: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub struct NodeList {
@@ -41,7 +41,7 @@ impl NodeList {
 
     fn is_old(&self, now: Instant) -> bool {
         let age = self.fetched.map(|at| now.duration_since(at));
-        age.is_none_or(|age| age >= LIFETIME)
+        age.is_none_or(|age| age >= LIST_TTL)
     }
 }
 
@@ -55,7 +55,7 @@ mod tests {
         let mut list = NodeList::default();
         assert!(list.is_old(now) && list.all().is_empty());
         list.fetched = Some(now);
-        assert!(!list.is_old(now + LIFETIME / 2));
-        assert!(list.is_old(now + LIFETIME));
+        assert!(!list.is_old(now + LIST_TTL / 2));
+        assert!(list.is_old(now + LIST_TTL));
     }
 }

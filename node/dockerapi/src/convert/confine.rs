@@ -1,4 +1,4 @@
-//! Capabilities, privileges, kernel parameters, limits, hosts and name servers of a container.
+//! Capabilities, privileges, kernel parameters, limits, hosts and DNS servers of a container.
 //!
 //! Owns: the refusal of settings for other operating systems. [`wsw_api::confine`] checks the
 //! values.

@@ -101,14 +101,14 @@ impl Container<'_> {
             paused: self.state() == "paused",
             restarting: self.state() == "restarting",
             dead: self.state() == "dead",
-            oom_killed: self.is_ended() && self.task.status.err.contains(OUT_OF_MEMORY),
+            oom_killed: self.has_exited() && self.task.status.err.contains(OUT_OF_MEMORY),
             pid: if self.is_running() {
                 self.task.status.pid.unwrap_or_default()
             } else {
                 0
             },
             // A standalone container whose start failed has an exit code, too.
-            exit_code: if self.is_ended() || self.standalone().is_some() {
+            exit_code: if self.has_exited() || self.standalone().is_some() {
                 self.exit_code()
             } else {
                 0
@@ -142,7 +142,7 @@ impl Container<'_> {
     /// Returns the network settings. The fields outside `Networks` describe the node's own network.
     fn network_settings(&self, sandbox: Option<&Sandbox>) -> api::NetworkSettings {
         let mut networks = self.networks(sandbox);
-        // The node's own networks have no name service. A standalone container has its names already.
+        // The node's own networks have no DNS server. A standalone container has its DNS names already.
         let own = |name: &str| [BRIDGE, HOST].contains(&name) || self.standalone().is_some();
         for (_, place) in networks.iter_mut().filter(|(name, _)| !own(name)) {
             place.dns_names = Some(self.dns_names());

@@ -169,8 +169,8 @@ fn runtimes(node: &NodeDescription) -> BTreeMap<String, api::Runtime> {
         .collect()
 }
 
-/// Returns the processor as the kernel names it. `/version` has the program's architecture instead:
-/// they differ for a 32-bit program on a 64-bit kernel.
+/// Returns the machine's architecture as the kernel names it. `/version` has the binary's instead:
+/// they differ for a 32-bit binary on a 64-bit kernel.
 fn machine(local: &LocalNode) -> &str {
     match &*local.description.platform.architecture {
         "" => &local.platform.architecture,

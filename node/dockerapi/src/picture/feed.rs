@@ -10,7 +10,7 @@ use crate::backend::Backend;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::sync::{broadcast, watch};
@@ -19,12 +19,12 @@ use tokio_util::task::AbortOnDropHandle;
 use wsw_api::Result;
 
 /// Time between two differences: ten a second look fluid, and changes in between are combined.
-const INTERVAL: Duration = Duration::from_millis(100);
+const UPDATE_INTERVAL: Duration = Duration::from_millis(100);
 /// Differences that a viewer may lag behind. A whole picture is smaller than more of them.
 const BACKLOG: usize = 16;
 /// Time without a difference after which viewers get an empty one. Without it they could not
 /// distinguish a quiet cluster from a lost connection.
-const QUIET: Duration = Duration::from_secs(10);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Picture that is followed while it has viewers.
 #[derive(Default)]
@@ -32,7 +32,7 @@ pub struct Feed(Mutex<Weak<Shared>>);
 
 struct Shared {
     state: Mutex<State>,
-    /// Ends with the last viewer.
+    /// Stops with the last viewer.
     follower: OnceLock<AbortOnDropHandle<()>>,
 }
 
@@ -42,7 +42,7 @@ struct State {
     differences: Option<broadcast::Sender<Bytes>>,
 }
 
-/// One viewer's place in the differences.
+/// One viewer's position in the differences.
 struct Viewer {
     shared: Arc<Shared>,
     whole: Option<Bytes>,
@@ -56,7 +56,7 @@ impl Feed {
         let applied = backend.applied()?;
         let store = backend.known().await?;
         let shared = {
-            let mut current = lock(&self.0);
+            let mut current = self.0.lock();
             match current.upgrade().filter(|shared| shared.is_followed()) {
                 Some(shared) => shared,
                 None => {
@@ -97,12 +97,12 @@ impl Shared {
     }
 
     fn is_followed(&self) -> bool {
-        lock(&self.state).differences.is_some()
+        self.state.lock().differences.is_some()
     }
 
     /// Returns the whole picture, and a receiver of all differences after it.
     fn subscribe(&self) -> Option<(Bytes, broadcast::Receiver<Bytes>)> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let differences = state.differences.as_ref()?.subscribe();
         Some((state.picture.whole(), differences))
     }
@@ -145,7 +145,7 @@ async fn follow(
     let mut sent = Instant::now();
     // An error says that this node has stopped being a manager; a timeout is no change.
     while !matches!(
-        tokio::time::timeout(QUIET, applied.changed()).await,
+        tokio::time::timeout(KEEPALIVE_INTERVAL, applied.changed()).await,
         Ok(Err(_))
     ) {
         let Ok(store) = backend.known().await else {
@@ -155,9 +155,10 @@ async fn follow(
             return;
         };
         {
-            let mut state = lock(&shared.state);
+            let mut state = shared.state.lock();
             let difference = state.picture.advance(&store);
-            let frames = difference.or_else(|| (sent.elapsed() >= QUIET).then(unchanged));
+            let frames =
+                difference.or_else(|| (sent.elapsed() >= KEEPALIVE_INTERVAL).then(unchanged));
             if let (Some(bytes), Some(viewers)) = (frames, &state.differences) {
                 // Fails only while nobody listens, and then nobody needs it.
                 let _ = viewers.send(bytes);
@@ -165,13 +166,9 @@ async fn follow(
             }
         }
         drop(shared);
-        tokio::time::sleep(INTERVAL).await;
+        tokio::time::sleep(UPDATE_INTERVAL).await;
     }
     if let Some(shared) = shared.upgrade() {
-        lock(&shared.state).differences = None;
+        shared.state.lock().differences = None;
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }

@@ -177,7 +177,7 @@ impl Picture {
         names
     }
 
-    /// Writes an unfinished task. An ended one is written once, with its last state, and loses its
+    /// Writes an unfinished task. An exited one is written once, with its last state, and loses its
     /// number.
     fn write_task(&mut self, task: &Task, out: &mut BytesMut) {
         let state = small(task.status.state as u16);
@@ -189,7 +189,7 @@ impl Picture {
         self.write_record(number, task, state, out);
     }
 
-    /// Writes the end of a task, if viewers know it.
+    /// Writes the exit of a task, if viewers know it.
     fn write_end(&mut self, task: &Task, state: u8, out: &mut BytesMut) {
         if let Some(number) = self.tasks.release(&task.id) {
             self.write_record(number, task, state, out);

@@ -3,7 +3,7 @@
 //!
 //! Owns: the requests, and the output from a log where there is nothing else (a Wasm task;
 //! `logs=1`).
-//! Invariants: at most [`MAX_ATTACHED`] clients are attached. The connection ends when the client
+//! Invariants: at most [`MAX_ATTACHED`] clients are attached. The connection closes when the client
 //! closes it or the container's exit is recorded.
 //! A client of a standalone container that does not run gets the
 //! output of its next run from the first byte. Input for a container without an open input is read
@@ -38,7 +38,7 @@ const MAX_ATTACHED: usize = 256;
 static PERMITS: Semaphore = Semaphore::const_new(MAX_ATTACHED);
 /// Longest wait for an exit after the end of the output, which also ends for a client that was
 /// dropped because it did not read.
-const EXIT_LIMIT: Duration = Duration::from_secs(60);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Streams of a container for one client.
 struct Attachment {
@@ -162,7 +162,7 @@ fn recorded_exit(call: &Call, task: &LocalTask) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         // A start that fails has no exit.
         let stopped = backend.task_wait(id, WaitCondition::NotRunning);
-        let _ = tokio::time::timeout(EXIT_LIMIT, future::select(next, stopped)).await;
+        let _ = tokio::time::timeout(EXIT_TIMEOUT, future::select(next, stopped)).await;
     })
 }
 

@@ -3,7 +3,7 @@
 //!
 //! Owns: unpacking the context, the stream of JSON lines, the logins of `X-Registry-Config`.
 //! Invariants: an error in front of the first line is an HTTP error, a later one is the last line; a
-//! client that hangs up ends its build, and its context is removed.
+//! client that hangs up cancels its build, and its context is removed.
 //! Never: reads a Dockerfile (the crate `builder` does).
 
 use crate::call::{self, Call};
@@ -37,9 +37,9 @@ const MAX_EVENTS: usize = 64;
 /// Contexts that are received at the same time; others wait. Each one holds a thread until its
 /// client has sent everything.
 const CONTEXTS_AT_ONCE: usize = 16;
-/// Pause of a client while it sends a context. A longer one ends the build, because the client
-/// occupies one of the [`CONTEXTS_AT_ONCE`] places.
-const UPLOAD_PAUSE: Duration = Duration::from_secs(60);
+/// Pause of a client while it sends a context. A longer one cancels the build, because the client
+/// occupies one of the [`CONTEXTS_AT_ONCE`] slots.
+const UPLOAD_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 static CONTEXTS: Semaphore = Semaphore::const_new(CONTEXTS_AT_ONCE);
 /// Docker Hub's address in the logins of clients, and its name in references.
 const HUB: [&str; 2] = ["index.docker.io", "docker.io"];
@@ -170,7 +170,7 @@ fn without_stalls(
 async fn receive(call: &mut Call, directory: BuildDirectory) -> Result<BuildDirectory, ApiError> {
     let slot = CONTEXTS.acquire().await;
     let slot = slot.map_err(|error| wsw_api::Error::internal(error.to_string()))?;
-    let body = without_stalls(call.stream().boxed(), UPLOAD_PAUSE);
+    let body = without_stalls(call.stream().boxed(), UPLOAD_IDLE_TIMEOUT);
     let body = SyncIoBridge::new(StreamReader::new(body));
     blocking(move || {
         let _slot = slot;
@@ -263,7 +263,7 @@ enum Item {
     End(Result<BuiltImage, Error>),
 }
 
-/// Runs a build in the background. It ends when the receiver is dropped.
+/// Runs a build in the background. It stops when the receiver is dropped.
 fn run(
     builder: Arc<Builder>,
     build: Build,

@@ -1,7 +1,7 @@
 //! `/networks/{id}/connect` and `disconnect`: changes of the networks of a single container.
 //!
 //! Owns: the choice by the kind of network. A container of a service can be in networks of this
-//! node until it ends; its networks in the swarm belong to its service. Other containers can be in
+//! node until it exits; its networks in the swarm belong to its service. Other containers can be in
 //! attachable networks of the swarm.
 
 use super::containers;

@@ -1,6 +1,6 @@
 //! Operations on a single container: `start`, `stop`, `restart`, `kill`, `pause`, `unpause`.
 //!
-//! A task stopped this way counts as ended by itself: its service applies the restart policy, as in
+//! A task stopped this way counts as exited by itself: its service applies the restart policy, as in
 //! Docker's swarm. A task that is paused or restarted remains its service's task.
 //! Invariant: a response is sent only after the operation took effect, or after a time limit.
 
@@ -18,7 +18,7 @@ use wsw_api::{Class, Error, LocalTask, TaskId};
 
 /// Time limit for the exit after SIGKILL. A Wasm guest exits at its next interruption point; the
 /// client gets an error if it takes longer.
-const KILL_LIMIT: Duration = Duration::from_secs(30);
+const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Largest body that `start` ignores: old clients send an empty object.
 const MAX_EMPTY: u64 = 7;
 
@@ -59,7 +59,7 @@ pub async fn kill(call: Call) -> Answer {
     no_content()
 }
 
-/// Ends a task with SIGKILL.
+/// Kills a task with SIGKILL.
 pub(super) async fn kill_and_wait(
     call: &Call,
     id: TaskId,
@@ -79,16 +79,16 @@ async fn wait_for_exit(call: &Call, id: TaskId, operation: &str) -> Result<(), A
         if is_task {
             call.backend.task_wait(id, WaitCondition::NotRunning).await;
         } else {
-            // One that was removed meanwhile has ended, too.
+            // One that was removed meanwhile has exited, too.
             let _ = call.backend.container_wait(id, "not-running").await;
         }
     };
-    let waited = tokio::time::timeout(KILL_LIMIT, exit).await;
+    let waited = tokio::time::timeout(KILL_TIMEOUT, exit).await;
     let late = |_| {
         Error::internal(format!(
             "cannot {operation} container: {}: it did not end within {} s of SIGKILL",
             call.name,
-            KILL_LIMIT.as_secs()
+            KILL_TIMEOUT.as_secs()
         ))
     };
     waited.map_err(|error| late(error).into())
@@ -126,7 +126,7 @@ fn has_body(call: &Call) -> bool {
         || call.headers.contains_key(header::TRANSFER_ENCODING)
 }
 
-/// `POST /containers/{id}/start`: 304 for a running container. An ended task is replaced by its
+/// `POST /containers/{id}/start`: 304 for a running container. An exited task is replaced by its
 /// service instead.
 pub async fn start(call: Call) -> Answer {
     if has_body(&call) {
@@ -248,7 +248,7 @@ pub async fn stop(call: Call) -> Answer {
     no_content()
 }
 
-/// Sends a signal. A task that has just ended needs none, so a conflict is no error.
+/// Sends a signal. A task that has just exited needs none, so a conflict is no error.
 async fn send_signal(call: &Call, id: TaskId, signal: u32) -> Result<(), ApiError> {
     match call.backend.task_kill(id, signal).await {
         Err(error) if error.class == Class::Conflict => Ok(()),

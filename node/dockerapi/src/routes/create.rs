@@ -18,7 +18,7 @@ use wsw_api::standalone::{NetworkMode, Settings};
 use wsw_engine_types::create::{Config, HostConfig};
 use wsw_engine_types::{Updated, container::ContainerCreated};
 
-/// Names of processors besides Go's own, as `--platform` may have them.
+/// Names of architectures besides Go's own, as `--platform` may have them.
 const ARCHITECTURES: [(&str, &str); 5] = [
     ("x86_64", "amd64"),
     ("x86-64", "amd64"),

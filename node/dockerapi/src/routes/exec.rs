@@ -2,7 +2,7 @@
 //!
 //! Owns: the requests.
 //! Invariants: as in moby, the connection is upgraded before the command starts, so a start error
-//! is written to the stream. A client that closes its sending direction only ends the command's
+//! is written to the stream. A client that closes its sending direction only closes the command's
 //! input, and one that disconnects does not stop the command.
 //! Never: stores commands.
 

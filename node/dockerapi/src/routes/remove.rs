@@ -15,9 +15,9 @@ use wsw_api::event::Kind;
 use wsw_api::{Error, TaskId};
 use wsw_engine_types::container::PruneResponse;
 
-/// Time limit for releasing the resources of an ended container, which are a few unmounts. The
+/// Time limit for releasing the resources of an exited container, which are a few unmounts. The
 /// client gets an error if a disk hangs.
-const REMOVE_LIMIT: Duration = Duration::from_secs(30);
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Supported keys of `docker container prune --filter`.
 const PRUNE_FILTERS: &[&str] = &["label", "label!", "until"];
 
@@ -48,7 +48,7 @@ pub async fn remove(call: Call) -> Answer {
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// `DELETE /containers/{id}/{alias}` with `link` (`docker rm --link`): ends a container's link to
+/// `DELETE /containers/{id}/{alias}` with `link` (`docker rm --link`): removes a container's link to
 /// another one.
 pub async fn remove_link(call: Call) -> Answer {
     let name = call.name.trim_matches('/');
@@ -69,14 +69,14 @@ pub async fn remove_link(call: Call) -> Answer {
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// Removes what is left of an ended task. Afterwards its volumes are free.
+/// Removes what is left of an exited task. Afterwards its volumes are free.
 async fn remove_task(call: &Call, id: TaskId, volumes: bool) -> Result<(), ApiError> {
-    let done = tokio::time::timeout(REMOVE_LIMIT, call.backend.task_remove(id, volumes)).await;
+    let done = tokio::time::timeout(REMOVE_TIMEOUT, call.backend.task_remove(id, volumes)).await;
     let late = || {
         Error::unavailable(format!(
             "cannot remove container {}: what it holds was not free within {} s",
             container_id(id),
-            REMOVE_LIMIT.as_secs()
+            REMOVE_TIMEOUT.as_secs()
         ))
     };
     Ok(done.map_err(|_| late())??)

@@ -21,10 +21,10 @@ use wsw_api::{TaskId, Time};
 use wsw_engine_types::{Empty, stats as api};
 
 /// Interval of docker's engine.
-const PERIOD: Duration = Duration::from_secs(1);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Name of a container's network interface.
-const LINK: &str = "eth0";
+const INTERFACE: &str = "eth0";
 
 /// Values read at one time.
 #[derive(Clone, Copy)]
@@ -39,7 +39,7 @@ struct Source {
     backend: Arc<dyn Backend>,
     task: TaskId,
     name: String,
-    /// Number of processors of the machine.
+    /// Number of CPUs of the machine.
     cpus: u64,
     memory_bytes: u64,
 }
@@ -88,7 +88,7 @@ impl Source {
             }),
             networks: usage
                 .traffic
-                .map(|traffic| BTreeMap::from([(LINK.into(), network(traffic))])),
+                .map(|traffic| BTreeMap::from([(INTERFACE.into(), network(traffic))])),
         }
     }
 }
@@ -176,7 +176,7 @@ pub async fn stats(call: Call) -> Answer {
         if now.is_some() && !call.query.flag("one-shot") {
             // A rate needs two readings.
             before = now;
-            tokio::time::sleep(PERIOD).await;
+            tokio::time::sleep(SAMPLE_INTERVAL).await;
             now = source.read().await;
         }
         return call::ok(&source.write(before, now));
@@ -185,7 +185,7 @@ pub async fn stats(call: Call) -> Answer {
         let before = match step {
             Step::First => None,
             Step::After(reading) => {
-                tokio::time::sleep(PERIOD).await;
+                tokio::time::sleep(SAMPLE_INTERVAL).await;
                 Some(reading)
             }
             Step::Over => return None,

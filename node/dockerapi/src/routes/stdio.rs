@@ -2,7 +2,7 @@
 //! (`exec`, `attach`).
 //!
 //! Owns: both directions, the frames, and the detach keys.
-//! Invariants: a client that closes its sending direction only ends the input (except with
+//! Invariants: a client that closes its sending direction only closes the input (except with
 //! `ends_with_input`). A client that disconnects does not stop the command.
 //! Never: knows what runs at the other end.
 
@@ -27,7 +27,7 @@ pub(super) fn output(mut chunks: mpsc::Receiver<(Stream, Bytes)>) -> Output {
     chunks.map(|(stream, bytes)| (stream.into(), bytes)).boxed()
 }
 
-/// Reason why a client's connection ended.
+/// Reason why a client's connection closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum End {
     Closed,
@@ -42,7 +42,7 @@ pub(super) struct Stdio {
     pub stderr: bool,
     /// Detector for the detach keys.
     pub escape: Option<Escape>,
-    /// The connection ends with the client's input. The process continues and sees no end of input.
+    /// The connection closes with the client's input. The process continues and sees no end of input.
     pub ends_with_input: bool,
 }
 

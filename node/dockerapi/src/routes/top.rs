@@ -2,7 +2,7 @@
 //!
 //! For a Linux container these are the lines of the node's `ps`, with the user's options. A Wasm
 //! task has no process of its own, because a shim runs many of them. It is shown as one line with
-//! the shim's process and the task's own processor time.
+//! the shim's process and the task's own CPU time.
 
 use super::containers::find;
 use super::control::local_task;

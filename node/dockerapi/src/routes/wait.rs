@@ -75,7 +75,7 @@ fn exit_of_task(
     condition: &str,
 ) -> BoxFuture<'static, WaitResponse> {
     let id = task.id;
-    // A task is started only once, so after its end the next event is its removal.
+    // A task is started only once, so after its exit the next event is its removal.
     let is_over = condition == NEXT_EXIT && !task.status.state.is_live();
     let condition = if is_over || condition == REMOVED {
         WaitCondition::Removed

@@ -21,8 +21,8 @@ use wsw_api::Error;
 const MAX_MESSAGE: usize = 1 << 20;
 /// Buffer of each direction.
 const BUFFER: usize = 32 << 10;
-/// Time for a client to confirm the end of the connection.
-const CLOSE_LIMIT: Duration = Duration::from_secs(5);
+/// Time for a client to confirm the close of the connection.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Suffix of the client's key, from the RFC.
 const KEY_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
@@ -59,7 +59,7 @@ where
         let mut served = tokio::spawn(serve(Box::new(near)));
         carry(client, far).await;
         // It may still have input to pass on.
-        if tokio::time::timeout(CLOSE_LIMIT, &mut served)
+        if tokio::time::timeout(CLOSE_TIMEOUT, &mut served)
             .await
             .is_err()
         {
@@ -97,5 +97,5 @@ async fn carry(client: RawStream, bytes: DuplexStream) {
         () = input => {}
         () = output => {}
     }
-    let _ = tokio::time::timeout(CLOSE_LIMIT, sink.close()).await;
+    let _ = tokio::time::timeout(CLOSE_TIMEOUT, sink.close()).await;
 }

@@ -1,6 +1,6 @@
 //! Standalone containers of the in-memory backend.
 //!
-//! The command line decides what a process does: `echo` prints its arguments and ends, `true` ends,
+//! The command line decides what a process does: `echo` prints its arguments and exits, `true` exits,
 //! `exit N` ends with this code, any other runs until it is stopped.
 
 use super::{DIGEST, Fixture, NODE, NOW};
@@ -124,7 +124,7 @@ impl Fixture {
         let _ = self.events.send(event);
     }
 
-    /// Ends a running container. Returns false for one that does not run.
+    /// Stops a running container. Returns false for one that does not run.
     pub fn end_standalone(&self, id: TaskId, code: u32) -> bool {
         let ended = self.change(id, |own| {
             if own.activity != Activity::Running {
@@ -150,7 +150,7 @@ impl Fixture {
         true
     }
 
-    /// Lets running containers count as ended until a request waits for their adoption.
+    /// Lets running containers count as exited until a request waits for their adoption.
     pub fn restart_daemon(&self) {
         self.exchange(Activity::Running, Activity::Starting);
     }

@@ -1,4 +1,4 @@
-//! Writes of the in-memory backend: tasks run and end as soon as their service changes.
+//! Writes of the in-memory backend: tasks run and exit as soon as their service changes.
 
 use super::{Fixture, NODE, SESSION, containers};
 use std::sync::Arc;

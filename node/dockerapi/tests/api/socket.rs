@@ -203,8 +203,8 @@ async fn returns_an_error_after_a_panic() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn timers_fire_while_requests_compute() {
     const TICKS: usize = 50;
-    /// Ends the test instead of blocking it for ever when the timers have stopped.
-    const LIMIT: Duration = Duration::from_secs(20);
+    /// Fails the test instead of blocking it for ever when the timers have stopped.
+    const TEST_TIMEOUT: Duration = Duration::from_secs(20);
     let ticks = Arc::new(AtomicUsize::new(0));
     let counter = ticks.clone();
     let timer = tokio::spawn(async move {
@@ -217,7 +217,7 @@ async fn timers_fire_while_requests_compute() {
     let router = axum::Router::new().fallback(move || {
         let started = Instant::now();
         let goal = ticks.load(Ordering::Relaxed) + TICKS;
-        while ticks.load(Ordering::Relaxed) < goal && started.elapsed() < LIMIT {
+        while ticks.load(Ordering::Relaxed) < goal && started.elapsed() < TEST_TIMEOUT {
             std::thread::yield_now();
         }
         let has_ticked = ticks.load(Ordering::Relaxed) >= goal;

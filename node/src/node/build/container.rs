@@ -116,7 +116,7 @@ impl Container {
             .map_err(stopped)
     }
 
-    /// Runs its process to the end. Returns the exit code.
+    /// Runs its process until it exits. Returns the exit code.
     pub(super) async fn run(&self, output: OutputSender) -> Result<u32, Error> {
         let attached = match self.controller.interactive().map_err(stopped)? {
             Some(container) => container.attach(false).await.map_err(stopped)?,
@@ -127,7 +127,7 @@ impl Container {
         let mut chunks = attached.output;
         let copying = async {
             while let Some(chunk) = chunks.recv().await {
-                // Fails when the client has gone, which ends the build.
+                // Fails when the client has gone, which cancels the build.
                 if output.send(chunk).await.is_err() {
                     return;
                 }

@@ -21,13 +21,13 @@ use wsw_builder::git::{Repository, is_commit};
 
 const PROGRAM: &str = "git";
 /// Time for the list of a server's branches and tags, which is a few MiB at most.
-const LIST_LIMIT: Duration = Duration::from_secs(60);
+const LIST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time for one repository with its submodules. Large ones take some minutes.
-const LOAD_LIMIT: Duration = Duration::from_secs(1_800);
+const LOAD_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// Size of one repository on disk with its submodules, as much as any other context.
 const MAX_REPOSITORY: u64 = 64 << 30;
 /// Pause between two measurements of a growing repository, which read all of its directories.
-const MEASURE_PAUSE: Duration = Duration::from_secs(2);
+const MEASURE_INTERVAL: Duration = Duration::from_secs(2);
 /// Part of git's output that is read. A server may send any number of messages.
 const MAX_OUTPUT: u64 = 1 << 20;
 /// Length of a reason in an error text.
@@ -81,7 +81,7 @@ impl Group {
 impl Drop for Group {
     fn drop(&mut self) {
         if let Some(group) = self.0 {
-            // An error means that all of them have ended.
+            // An error means that all of them have exited.
             let _ = kill_process_group(group, Signal::KILL);
         }
     }
@@ -188,9 +188,9 @@ pub(super) async fn commit(repository: &Repository) -> Result<String, Error> {
         reference,
         commit_of_tag.as_str(),
     ];
-    let listed = tokio::time::timeout(LIST_LIMIT, run(repository, Path::new("/"), &words)).await;
+    let listed = tokio::time::timeout(LIST_TIMEOUT, run(repository, Path::new("/"), &words)).await;
     let listed = listed.map_err(|_| {
-        let seconds = LIST_LIMIT.as_secs();
+        let seconds = LIST_TIMEOUT.as_secs();
         Error::Failed(format!("{repository}: no answer within {seconds} s"))
     })??;
     find_commit(&listed, reference).ok_or_else(|| {
@@ -227,9 +227,9 @@ pub(super) async fn check_out(
     let failed = |error: std::io::Error| Error::Failed(format!("{repository}: {error}"));
     tokio::fs::create_dir(directory).await.map_err(failed)?;
     tokio::select! {
-        loaded = tokio::time::timeout(LOAD_LIMIT, load(repository, commit, directory)) => {
+        loaded = tokio::time::timeout(LOAD_TIMEOUT, load(repository, commit, directory)) => {
             loaded.map_err(|_| {
-                let seconds = LOAD_LIMIT.as_secs();
+                let seconds = LOAD_TIMEOUT.as_secs();
                 Error::Failed(format!("{repository}: not loaded within {seconds} s"))
             })??;
         }
@@ -292,10 +292,10 @@ async fn load(repository: &Repository, commit: &str, directory: &Path) -> Result
     Ok(())
 }
 
-/// Ends when the directory is larger than [`MAX_REPOSITORY`].
+/// Completes when the directory is larger than [`MAX_REPOSITORY`].
 async fn exceeds_limit(directory: PathBuf) {
     loop {
-        tokio::time::sleep(MEASURE_PAUSE).await;
+        tokio::time::sleep(MEASURE_INTERVAL).await;
         let directory = directory.clone();
         let size = tokio::task::spawn_blocking(move || files::size(&directory)).await;
         if size.is_ok_and(|size| size > MAX_REPOSITORY) {

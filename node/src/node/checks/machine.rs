@@ -15,8 +15,8 @@ const LOW_SHARE: u64 = 20;
 /// ...unless that is still enough for a large image.
 const ENOUGH_BYTES: u64 = 2 << 30;
 const ENOUGH_INODES: u64 = 100_000;
-/// Allows for a program that was copied from a machine in another time zone.
-const CLOCK_TOLERANCE: Duration = Duration::from_secs(2 * 24 * 3_600);
+/// Allows for a binary that was copied from a machine in another time zone.
+const CLOCK_SKEW_WINDOW: Duration = Duration::from_secs(2 * 24 * 3_600);
 
 /// Returns the problems of the machine. Blocking.
 pub(super) fn check(release: &str, paths: &Paths, description: &NodeDescription) -> Vec<String> {
@@ -104,7 +104,7 @@ fn disk(root: &Path) -> Option<String> {
 
 /// Finds a clock that was never set, which needs no other node.
 fn clock(now: SystemTime, built: SystemTime) -> Option<String> {
-    (built.duration_since(now).ok()? > CLOCK_TOLERANCE).then(|| {
+    (built.duration_since(now).ok()? > CLOCK_SKEW_WINDOW).then(|| {
         warning(
             "the clock shows a date before this program was built, so certificates are not valid yet",
             "set it (timedatectl set-ntp true)",

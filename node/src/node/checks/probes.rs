@@ -19,12 +19,12 @@ use wsw_net::{Close, Endpoint, Error, ExpectedPeer, Protocol};
 /// Concurrent probes: 1,000 silent nodes take less than a minute.
 const CONCURRENT: usize = 64;
 /// Longest wait for a handshake.
-const HANDSHAKE: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Queries to one DNS server, and the wait for each.
 const DNS_ATTEMPTS: usize = 3;
-const DNS_ANSWER: Duration = Duration::from_millis(1_500);
+const DNS_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Interval at which failed probes are repeated.
-const RETRY: Duration = Duration::from_secs(30);
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// Failures that are listed; the rest is counted.
 const MAX_LISTED: usize = 20;
 /// A recursive query for the name servers of the root zone, which reveals no name.
@@ -81,7 +81,7 @@ impl Probes {
 /// Repeats the failed probes for as long as the node exists.
 pub(crate) async fn retry(node: Weak<Node>) {
     loop {
-        tokio::time::sleep(RETRY).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
         let Some(node) = node.upgrade() else { return };
         let probes = &node.probes;
         if !probes.failed().is_empty() {
@@ -145,7 +145,7 @@ async fn query(server: IpAddr) -> std::io::Result<()> {
     socket.connect((server, 53)).await?;
     for _ in 0..DNS_ATTEMPTS {
         socket.send(&ROOT_QUERY).await?;
-        if let Ok(reply) = timeout(DNS_ANSWER, socket.recv(&mut [0; 2])).await {
+        if let Ok(reply) = timeout(DNS_TIMEOUT, socket.recv(&mut [0; 2])).await {
             return reply.map(drop);
         }
     }
@@ -156,7 +156,12 @@ async fn handshake(endpoint: &Endpoint, addr: SocketAddr, id: Option<NodeId>) ->
     let expected = id.map_or(ExpectedPeer::Manager, ExpectedPeer::Node);
     let name = id.map_or_else(|| "the manager".to_owned(), |id| format!("node {id}"));
     // Every node of every release serves this protocol, and keeps nothing for its connections.
-    match timeout(HANDSHAKE, endpoint.dial(addr, expected, Protocol::Blob)).await {
+    match timeout(
+        HANDSHAKE_TIMEOUT,
+        endpoint.dial(addr, expected, Protocol::Blob),
+    )
+    .await
+    {
         Ok(Ok(connection)) => {
             connection.close(Close::Done, "");
             None

@@ -242,7 +242,7 @@ impl Host {
             self.common.clone(),
             (self.number, self.node),
             self.tasks.clone(),
-            trust::of(&identity),
+            trust::root_and_issuer(&identity),
         );
         let record = Record::new(RecordFile(self.files.clone()), membership);
         *self.daemon.lock() = Some(Daemon {

@@ -184,17 +184,17 @@ impl Container<'_> {
         self.task.is_running()
     }
 
-    /// Returns true once the container has ended.
-    pub fn is_ended(&self) -> bool {
+    /// Returns true once the container has exited.
+    pub fn has_exited(&self) -> bool {
         self.state() == "exited"
     }
 
-    /// Matches the label filters of `container prune`, which removes tasks that have ended and
+    /// Matches the label filters of `container prune`, which removes tasks that have exited and
     /// standalone containers that do not run.
     pub fn is_pruned_by(&self, filters: &Filters) -> bool {
         let is_unused = match self.standalone() {
             Some(_) => ["created", "exited", "dead"].contains(&self.state()),
-            None => self.is_ended(),
+            None => self.has_exited(),
         };
         is_unused
             && filters.labels("label", &self.labels())

@@ -130,8 +130,8 @@ impl Container<'_> {
         }
     }
 
-    /// Returns the endpoint in an overlay network. The gateway is empty, as in Docker: the way out is
-    /// the node's own network.
+    /// Returns the endpoint in an overlay network. The gateway is empty, as in Docker: outbound access
+    /// (NAT) is through the node's own network.
     pub(super) fn on_overlay(
         &self,
         link: &Attachment,
@@ -184,7 +184,7 @@ fn with_ipv6(mut found: api::EndpointSettings, link: Option<&Ipv6Link>) -> api::
     found
 }
 
-/// Returns the hardware address of the link with this address.
+/// Returns the MAC address of the interface with this address.
 fn mac_text(address: Ipv4Addr) -> String {
     hardware_text(mac(address))
 }

@@ -15,7 +15,7 @@ use wsw_api::standalone::{self, ContainerPort, Endpoint, NetworkMode, Standalone
 use wsw_engine_types::container as api;
 use wsw_engine_types::create::{Config, HostConfig};
 
-/// Number of digits of a container's id that are one of its names in a network.
+/// Number of digits of a container's id that are one of its DNS names in a network.
 const SHORT_ID: usize = 12;
 
 /// Returns the recorded `Config`: with the image's settings.
@@ -60,7 +60,7 @@ fn any_address(address: &IpAddr) -> IpAddr {
 struct KnownNetwork {
     id: NetworkId,
     name: String,
-    /// Empty for a network of the swarm: the way out is the node's own network.
+    /// Empty for a network of the swarm: outbound access (NAT) is through the node's own network.
     gateway: String,
 }
 
@@ -77,7 +77,7 @@ impl Container<'_> {
             let Some(record) = found.and_then(|task| task.standalone) else {
                 continue;
             };
-            // Ends, because a container shares volumes with older ones only.
+            // Terminates, because a container shares volumes with older ones only.
             for mount in self.standalone_mounts(&record) {
                 let is_shared = mount.kind() != MountKind::Tmpfs.as_str();
                 if is_shared && targets.insert(mount.target.clone().unwrap_or_default()) {
@@ -273,7 +273,7 @@ impl Container<'_> {
         )
     }
 
-    /// Returns the names under which others reach the container in a network: its own, its aliases,
+    /// Returns the DNS names under which others reach the container in a network: its own, its aliases,
     /// the start of its id, its host name.
     fn names_in(&self, place: &Endpoint) -> Vec<String> {
         let short: String = self.id().chars().take(SHORT_ID).collect();
@@ -289,7 +289,7 @@ impl Container<'_> {
     }
 }
 
-/// Adds what the user set for a container's place in a network.
+/// Adds what the user set for a container's endpoint in a network.
 fn with_settings(found: api::EndpointSettings, place: &Endpoint) -> api::EndpointSettings {
     let ipam = (place.ipv4.is_some() || place.ipv6.is_some()).then(|| api::EndpointIpam {
         ipv4: place

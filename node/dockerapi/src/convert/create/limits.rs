@@ -12,13 +12,13 @@ use wsw_engine_types::create as api;
 
 /// Smallest memory limit.
 const MIN_MEMORY: i64 = 6 << 20;
-/// Billionths of a processor per processor.
+/// Billionths of a CPU per CPU.
 const NANOS: u64 = 1_000_000_000;
-/// Bounds of `CpuPeriod` in microseconds; the kernel's.
+/// Limits of `CpuPeriod` in microseconds; the kernel's.
 const PERIODS: std::ops::RangeInclusive<i64> = 1_000..=1_000_000;
 /// Smallest `CpuQuota` in microseconds.
 const MIN_QUOTA: i64 = 1_000;
-/// Bounds of `BlkioWeight`; the kernel's.
+/// Limits of `BlkioWeight`; the kernel's.
 const WEIGHTS: std::ops::RangeInclusive<u16> = 10..=1_000;
 /// Largest `MemorySwappiness`.
 const MAX_SWAPPINESS: i64 = 100;
@@ -69,7 +69,7 @@ fn device_limits(host: &api::HostConfig) -> Vec<DeviceLimit> {
     all.filter(|limit| limit.value > 0).collect()
 }
 
-/// Checks the limits of a node with so many processors.
+/// Checks the limits of a node with so many CPUs.
 fn check(host: &api::HostConfig, cpus: u64) -> Result<()> {
     refuse_missing(host)?;
     let set = |value: Option<i64>| value.filter(|value| *value != 0);

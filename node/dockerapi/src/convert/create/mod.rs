@@ -35,7 +35,7 @@ const UNITS: &str = "bkmgtp";
 pub struct Context<'a> {
     pub image: &'a Image,
     pub version: ApiVersion,
-    /// Processors of this node.
+    /// CPUs of this node.
     pub cpus: u64,
     /// Finds a container by id, name or unique prefix of its id.
     pub find: &'a (dyn Fn(&str) -> Option<TaskId> + Sync),

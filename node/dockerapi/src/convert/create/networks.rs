@@ -1,4 +1,4 @@
-//! Networks of a container: its mode, and its place in each network.
+//! Networks of a container: its mode, and its endpoint in each network.
 //!
 //! Owns: moby's rules for modes that exclude other networks, and its errors. The networks are looked
 //! up at the start, so a missing one is no error here.
@@ -16,7 +16,7 @@ pub(super) const CONTAINER: &str = "container:";
 /// First API version (1.44) that accepts several networks in one request.
 const SEVERAL: u32 = 44;
 
-/// Converts the mode and the places in networks. `mac` is the container's hardware address in
+/// Converts the mode and the endpoints in networks. `mac` is the container's MAC address in
 /// requests of old clients.
 pub fn read(
     host: &HostConfig,
@@ -138,7 +138,7 @@ fn check_mode(mode: &NetworkMode, host: &HostConfig, endpoints: &[Endpoint]) -> 
     }
 }
 
-/// Converts a container's place in a network.
+/// Converts a container's endpoint in a network.
 pub fn endpoint(network: &str, settings: EndpointSettings) -> Result<Endpoint> {
     let ipam = settings.ipam.unwrap_or_default();
     if ipam.link_local.is_some_and(|list| !list.is_empty()) {

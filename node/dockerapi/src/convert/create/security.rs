@@ -1,4 +1,4 @@
-//! Privileges, name servers, hosts, kernel parameters and limits of a container's processes.
+//! Privileges, DNS servers, hosts, kernel parameters and limits of a container's processes.
 //!
 //! Owns: Docker's text forms of them (`--security-opt`, `--add-host`). [`wsw_api::confine`] checks
 //! the values.

@@ -21,9 +21,9 @@ use tokio::net::UnixStream;
 
 const FILE: &str = "tests/shapes/docker-28.txt";
 /// Interval between two requests for the state of the tasks: the engine has no event for it.
-const POLL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Time limit for the tasks of a service to start.
-const START_LIMIT: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sends a request and returns its status and JSON. HTTP/1.0, so that the body is not chunked and
 /// ends with the connection.
@@ -66,13 +66,13 @@ async fn all_tasks_run(socket: &Path) -> bool {
 }
 
 async fn wait_for_tasks(socket: &Path) {
-    let mut polls = tokio::time::interval(POLL);
+    let mut polls = tokio::time::interval(POLL_INTERVAL);
     let started = async {
         while !all_tasks_run(socket).await {
             polls.tick().await;
         }
     };
-    let started = tokio::time::timeout(START_LIMIT, started).await;
+    let started = tokio::time::timeout(START_TIMEOUT, started).await;
     assert!(started.is_ok(), "the engine's tasks do not all run");
 }
 
