@@ -4,7 +4,7 @@
 //!   first packet ─> (many at once: Retry) ─> handshake ─> protocol ─> certificate? ─> cluster? ─> gate? ─> limits? ─> handler
 //! ```
 //! Invariants: under load a peer must prove its address before any work is done for it. A peer
-//! without a certificate only reaches the join handler. A connection ends when the newest
+//! without a certificate only reaches the join handler. A connection closes when the newest
 //! certificate that its peer has shown expires, or when the gate no longer admits the peer.
 
 use crate::connection::{Connection, identity};
@@ -26,7 +26,7 @@ const MAX_HANDSHAKES: usize = 64;
 /// Concurrent handshakes above which new peers have to prove their address first.
 const RETRY_ABOVE: usize = 16;
 /// Timeout of a handshake: two round trips, with room for a slow link and a busy machine.
-const HANDSHAKE: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Concurrent joins. Further nodes are asked to retry.
 const MAX_JOINS: usize = 64;
 /// Concurrent connections: ten for each of 1,000 nodes, with room.
@@ -38,7 +38,7 @@ const MAX_OF_NODE: usize = 64;
 const MAX_SHOWN: usize = 10_000;
 /// Longest timer. Certificates are checked again at least this often, because a timer of years
 /// would overflow.
-const LONGEST_WAIT: Duration = Duration::from_secs(24 * 3_600);
+const MAX_EXPIRY_DELAY: Duration = Duration::from_secs(24 * 3_600);
 
 /// Handler for the connections of one protocol.
 #[async_trait]
@@ -135,7 +135,7 @@ impl Acceptor {
     async fn admit(self: Arc<Self>, incoming: quinn::Incoming, permit: OwnedSemaphorePermit) {
         let remote = incoming.remote_address();
         let handshake = match incoming.accept() {
-            Ok(connecting) => tokio::time::timeout(HANDSHAKE, connecting).await,
+            Ok(connecting) => tokio::time::timeout(HANDSHAKE_TIMEOUT, connecting).await,
             Err(error) => return tracing::debug!(%remote, %error, "handshake refused"),
         };
         drop(permit);
@@ -250,7 +250,7 @@ impl Acceptor {
             let Ok(left) = expires.duration_since(SystemTime::now()) else {
                 return;
             };
-            tokio::time::sleep(left.min(LONGEST_WAIT)).await;
+            tokio::time::sleep(left.min(MAX_EXPIRY_DELAY)).await;
         }
     }
 

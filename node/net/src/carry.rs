@@ -1,8 +1,8 @@
 //! Transfer of typed frames between a stream and two channels, so that a remote session looks like
 //! a local one.
 //!
-//! Invariants: closing the local channel ends the stream after all queued frames were delivered.
-//! When the stream ends or fails, both channels close; frames that arrived before are still passed on.
+//! Invariants: closing the local channel finishes the stream after all queued frames were delivered.
+//! When the stream closes or fails, both channels close; frames that arrived before are still passed on.
 //! Both directions have backpressure.
 
 use crate::error::Error;
@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 
 /// Longest wait for the delivery of the last frames.
-const FLUSH: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Cause of the end of a transfer.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ pub enum TransferEnd {
     Failed(Error),
 }
 
-/// Transfers frames until one side ends.
+/// Transfers frames until one side closes.
 pub async fn carry<Out, In>(
     mut send: FrameSender<Out>,
     mut receive: FrameReceiver<In>,
@@ -64,7 +64,7 @@ where
     };
     // The last frame of either side can be important: the reason for refusing a session, or a goodbye.
     if let Err(error) = sent {
-        let _ = tokio::time::timeout(FLUSH, incoming).await;
+        let _ = tokio::time::timeout(FLUSH_TIMEOUT, incoming).await;
         return TransferEnd::Failed(error);
     }
     let finished = async {
@@ -73,6 +73,6 @@ where
             _ = incoming => {}
         }
     };
-    let _ = tokio::time::timeout(FLUSH, finished).await;
+    let _ = tokio::time::timeout(FLUSH_TIMEOUT, finished).await;
     TransferEnd::Local
 }

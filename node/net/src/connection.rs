@@ -1,11 +1,11 @@
 //! Connection to one peer with one protocol.
 //!
-//! Clones refer to the same connection. It ends when it is closed, when the peer is silent for too
+//! Clones refer to the same connection. It closes when it is closed, when the peer is silent for too
 //! long, or with its last clone.
 
 use crate::error::{Close, Error};
 use crate::peer::Peer;
-use crate::silence::{LOOK, Silence, Traffic};
+use crate::silence::{POLL_INTERVAL, Silence, Traffic};
 use crate::stream::{RecvStream, SendStream};
 use bytes::Bytes;
 use quinn::SendDatagramError;
@@ -17,9 +17,9 @@ use wsw_api::overlay::tunnel::EXPORT_LABEL;
 
 /// Longest wait for permission to open a stream. After that the peer has reached its limit, and the
 /// caller tries another one.
-const OPEN: Duration = Duration::from_secs(5);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest wait for the peer to close, so that the last data can arrive.
-const LINGER: Duration = Duration::from_secs(2);
+const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Connection to one peer. See the module's documentation.
 #[derive(Debug, Clone)]
@@ -46,7 +46,7 @@ impl Connection {
 
     /// Opens a stream. The peer is notified with the first byte.
     pub async fn open(&self) -> Result<(SendStream, RecvStream), Error> {
-        match tokio::time::timeout(OPEN, self.inner.open_bi()).await {
+        match tokio::time::timeout(OPEN_TIMEOUT, self.inner.open_bi()).await {
             Ok(Ok((send, receive))) => Ok((SendStream::new(send), RecvStream(receive))),
             Ok(Err(ended)) => Err(Error::of(&ended)),
             Err(_) => Err(Error::Busy("it grants no more streams".into())),
@@ -89,7 +89,7 @@ impl Connection {
         Ok(secret)
     }
 
-    /// Reports whether the connection has ended.
+    /// Reports whether the connection has closed.
     pub fn is_closed(&self) -> bool {
         self.inner.close_reason().is_some()
     }
@@ -126,7 +126,7 @@ impl Connection {
 
     /// Waits until the peer closes, but only as long as the last data can take to arrive.
     pub async fn linger(&self) {
-        let _ = tokio::time::timeout(LINGER, self.inner.closed()).await;
+        let _ = tokio::time::timeout(LINGER_TIMEOUT, self.inner.closed()).await;
     }
 
     /// Waits for the end of the connection.
@@ -148,7 +148,7 @@ impl Connection {
                 self.close(Close::Done, "");
                 return Error::of(&quinn::ConnectionError::TimedOut);
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 

@@ -20,7 +20,7 @@ use wsw_api::NodeId;
 
 /// Longest time for sending the last packets on close. They leave at once, but quinn would answer
 /// late packets for three more round trips.
-const CLOSING: Duration = Duration::from_millis(100);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
 /// Initial packets waiting for a handshake. Further ones are dropped, and their senders retry.
 const MAX_INCOMING: usize = 1_024;
 /// Memory limit of all these packets.
@@ -209,7 +209,7 @@ impl Endpoint {
     /// streams still exist.
     pub async fn close(&self) {
         self.inner.close(Close::Stopping.code(), b"");
-        let _ = tokio::time::timeout(CLOSING, self.inner.wait_idle()).await;
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.inner.wait_idle()).await;
         self.port.release();
     }
 }

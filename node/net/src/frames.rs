@@ -64,7 +64,7 @@ impl<T: Serialize> FrameSender<T> {
         self.stream
     }
 
-    /// Ends the stream and waits until the peer has received everything.
+    /// Finishes the stream and waits until the peer has received everything.
     pub async fn finish(self) -> Result<(), Error> {
         self.stream.finish().await
     }

@@ -6,7 +6,7 @@
 //! ```
 //! Owns: sockets, handshakes, the identity of peers, limits, frames on streams.
 //! Invariants: every protocol except `join` needs a valid certificate of this cluster, and the
-//! [`Gate`] must permit the peer. A dropped stream resets; only `finish` ends it cleanly. Every
+//! [`Gate`] must permit the peer. A dropped stream resets; only `finish` finishes it cleanly. Every
 //! queue, frame, stream count and window has a limit.
 //! Never: interprets a frame, grants rights to a role, or issues a certificate.
 

@@ -37,17 +37,18 @@ impl Peer {
 
     /// Reads a certificate whose chain was verified.
     pub(crate) fn of(certificate: &CertificateDer<'_>) -> Result<Self, Error> {
-        let (rest, parsed) = X509Certificate::from_der(certificate)
-            .map_err(|error| fault(format!("the certificate cannot be read: {error}")))?;
+        let (rest, parsed) = X509Certificate::from_der(certificate).map_err(|error| {
+            credentials_error(format!("the certificate cannot be read: {error}"))
+        })?;
         if !rest.is_empty() {
-            return Err(fault("there is more than a certificate"));
+            return Err(credentials_error("there is more than a certificate"));
         }
         let subject = parsed.subject();
         let text = |what: &str, found: Option<&x509_parser::x509::AttributeTypeAndValue<'_>>| {
             found
                 .and_then(|value| value.as_str().ok())
                 .map(str::to_owned)
-                .ok_or_else(|| fault(format!("the certificate names no {what}")))
+                .ok_or_else(|| credentials_error(format!("the certificate names no {what}")))
         };
         let node = text("node (CN)", subject.iter_common_name().next())?;
         let cluster = text("cluster (O)", subject.iter_organization().next())?;
@@ -56,7 +57,7 @@ impl Peer {
             MANAGER => NodeRole::Manager,
             WORKER => NodeRole::Worker,
             other => {
-                return Err(fault(format!(
+                return Err(credentials_error(format!(
                     "the certificate's role is {other:?}; {MANAGER} and {WORKER} are known"
                 )));
             }
@@ -76,10 +77,10 @@ impl Peer {
         Ok(Self {
             node: node
                 .parse()
-                .map_err(|error| fault(format!("the certificate's CN: {error}")))?,
+                .map_err(|error| credentials_error(format!("the certificate's CN: {error}")))?,
             cluster: cluster
                 .parse()
-                .map_err(|error| fault(format!("the certificate's O: {error}")))?,
+                .map_err(|error| credentials_error(format!("the certificate's O: {error}")))?,
             role,
             from: at(parsed.validity().not_before.timestamp()),
             expires: at(parsed.validity().not_after.timestamp()),
@@ -88,6 +89,6 @@ impl Peer {
     }
 }
 
-fn fault(text: impl Into<String>) -> Error {
+fn credentials_error(text: impl Into<String>) -> Error {
     Error::Credentials(text.into())
 }

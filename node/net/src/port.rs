@@ -1,6 +1,6 @@
 //! UDP socket of an endpoint, which can be closed while the endpoint is still in use.
 //!
-//! quinn keeps its socket as long as any connection or stream exists, even an ended one. But a
+//! quinn keeps its socket as long as any connection or stream exists, even a closed one. But a
 //! released port must be free at once, because the node may join another swarm in the next moment.
 //!
 //! Invariant: after [`Port::release`] nothing is sent or received.

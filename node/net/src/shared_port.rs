@@ -1,11 +1,11 @@
-//! UDP port with two sockets: the endpoint's, and the one for frames of overlay networks, which
+//! UDP port with two sockets: the endpoint's, and the one for tunnel packets of overlay networks, which
 //! belongs to the net shim and outlives the daemon.
 //!
 //! Owns: how the endpoint's socket takes the port. The runtime opens the other one.
 //! Invariants: both sockets have the same address, options and user, which the kernel demands. A
 //! socket without `SO_REUSEPORT`, for example another daemon's, is refused. The kernel numbers the
-//! sockets in the order in which they took the port, and moves the last one to the place of one that
-//! is closed; so the socket that comes second installs the program that divides the datagrams.
+//! sockets in the order in which they took the port, and moves the last one to the slot of one that
+//! is closed; so the socket that comes second installs the BPF program that divides the datagrams.
 
 use crate::error::Error;
 use crate::transport;
@@ -15,7 +15,7 @@ use socket2::{SockRef, Socket};
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 
-/// Bit of the first byte that is set in each QUIC packet and in no frame.
+/// Bit of the first byte that is set in each QUIC packet and in no tunnel packet.
 const QUIC_BIT: u32 = 0x40;
 
 /// Address of a listening endpoint.
@@ -52,7 +52,7 @@ pub(crate) fn listening(listen: ListenAddr) -> Result<UdpSocket, Error> {
     Ok(socket)
 }
 
-/// Installs the program that returns the number of the socket for a datagram: 1 for this one, 0 for
+/// Installs the BPF program that returns the number of the socket for a datagram: 1 for this one, 0 for
 /// the net shim's. With one socket left, that one gets all.
 fn divide(second: &UdpSocket) -> io::Result<()> {
     let mut program = [

@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 /// Interval between two looks at the connection's counters.
-pub(crate) const LOOK: Duration = Duration::from_millis(500);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Time for an acknowledgement.
-const PATIENCE: Duration = Duration::from_secs(2);
+const ACK_TIMEOUT: Duration = Duration::from_secs(2);
 /// The same in round trips, on slow paths: enough for three retransmissions.
 const ROUND_TRIPS: u32 = 8;
 
@@ -35,10 +35,10 @@ impl Silence {
         let last = std::mem::replace(&mut self.last, now);
         self.waited = match self.waited {
             _ if now.received != last.received => None,
-            Some(waited) => Some(waited + LOOK),
+            Some(waited) => Some(waited + POLL_INTERVAL),
             None => (now.asked != last.asked).then_some(Duration::ZERO),
         };
-        let limit = PATIENCE.max(round_trip.saturating_mul(ROUND_TRIPS));
+        let limit = ACK_TIMEOUT.max(round_trip.saturating_mul(ROUND_TRIPS));
         self.waited.is_some_and(|waited| waited >= limit)
     }
 }

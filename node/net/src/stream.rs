@@ -47,7 +47,7 @@ impl SendStream {
             .map_err(|error| of_write(&error))
     }
 
-    /// Ends the stream cleanly and waits until the peer has received everything.
+    /// Finishes the stream cleanly and waits until the peer has received everything.
     pub async fn finish(mut self) -> Result<(), Error> {
         self.finished = true;
         self.inner

@@ -16,15 +16,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Interval of keep-alive packets on a quiet connection, from the side that has dialled.
-const KEEP_ALIVE: Duration = Duration::from_millis(500);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(500);
 /// Time without any packet after which a connection is dead. Connecting again is faster than
 /// waiting for probes, whose interval grows.
-const IDLE: Duration = Duration::from_millis(2_500);
+const IDLE_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// Keep-alive interval of a session. The leader has one with each node, so heartbeats set their pace,
 /// and [`crate::Connection::unanswered`] finds a dead one.
-const SESSION_KEEP_ALIVE: Duration = Duration::from_secs(6);
-/// [`IDLE`] of a session, and the longest time that a dialling side can choose.
-const SESSION_IDLE: Duration = Duration::from_secs(20);
+const SESSION_KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(6);
+/// [`IDLE_TIMEOUT`] of a session, and the longest time that a dialling side can choose.
+const SESSION_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Initial estimate of the round-trip time, above any LAN's. A lost first packet is resent after
 /// three times this value instead of a second.
 const INITIAL_RTT: Duration = Duration::from_millis(50);
@@ -48,7 +48,7 @@ const ID_BYTES: usize = 8;
 pub(crate) fn accepting() -> TransportConfig {
     let mut config = common();
     config
-        .max_idle_timeout(IdleTimeout::try_from(SESSION_IDLE).ok())
+        .max_idle_timeout(IdleTimeout::try_from(SESSION_IDLE_TIMEOUT).ok())
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
         .receive_window(VarInt::from_u32(FIRST_WINDOW));
     config
@@ -57,8 +57,8 @@ pub(crate) fn accepting() -> TransportConfig {
 /// Settings of outgoing connections. The peer may not open streams until they are allowed.
 pub(crate) fn dialling(protocol: Protocol) -> TransportConfig {
     let (keep_alive, idle) = match protocol {
-        Protocol::Session => (SESSION_KEEP_ALIVE, SESSION_IDLE),
-        _ => (KEEP_ALIVE, IDLE),
+        Protocol::Session => (SESSION_KEEP_ALIVE_INTERVAL, SESSION_IDLE_TIMEOUT),
+        _ => (KEEP_ALIVE_INTERVAL, IDLE_TIMEOUT),
     };
     let mut config = common();
     config
@@ -116,7 +116,7 @@ pub(crate) fn endpoint(credentials: &Credentials) -> EndpointConfig {
     let mut config = EndpointConfig::new(Arc::new(credentials.reset_key()));
     config.cid_generator(|| Box::new(Ids));
     // Peers then set bit 0x40 in the first byte of all packets to this endpoint, and the kernel can
-    // distinguish them from the frames that share the port.
+    // distinguish them from the tunnel packets that share the port.
     config.grease_quic_bit(false);
     config
 }

@@ -1,8 +1,8 @@
 //! Generates a container's `/etc/hosts`, `/etc/hostname` and `/etc/resolv.conf` like Docker.
 //!
-//! Owns: their contents: the node's name servers unless the service names its own, the service's
-//! hosts after the default ones. A container in overlay networks asks their name service, which
-//! forwards other questions to these servers.
+//! Owns: their contents: the node's DNS servers unless the service names its own, the service's
+//! hosts after the default ones. A container in overlay networks asks their DNS server, which
+//! forwards other queries to these servers.
 //! Invariant: a name is one word of one line, whatever it contains.
 //! Never: changes a file of the node.
 
@@ -12,15 +12,15 @@ use wsw_api::confine::{Confinement, Dns, HOST_GATEWAY};
 use wsw_api::overlay::shim::RESOLVER;
 use wsw_api::runtime::{Error, Result};
 
-/// The node's name servers.
+/// The node's DNS servers.
 const RESOLV: &str = "/etc/resolv.conf";
 /// Beginning of `hosts` in a container with a network namespace of its own.
 const DEFAULT_HOSTS: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\nfe00::0\tip6-localnet\nff00::0\tip6-mcastprefix\nff02::1\tip6-allnodes\nff02::2\tip6-allrouters\n";
-/// Upstream name servers of systemd-resolved, whose own address a container cannot reach.
+/// Upstream DNS servers of systemd-resolved, whose own address a container cannot reach.
 const RESOLVED: &str = "/run/systemd/resolve/resolv.conf";
 /// Address of systemd-resolved.
 const STUB: &str = "127.0.0.53";
-/// Docker's defaults for nodes without a name server that a container can reach.
+/// Docker's defaults for nodes without a DNS server that a container can reach.
 const FALLBACK: [&str; 2] = ["nameserver 8.8.8.8", "nameserver 8.8.4.4"];
 /// Option for the number of dots from which a name is asked as it is, before the search domains.
 const NDOTS: &str = "ndots:";
@@ -33,7 +33,7 @@ pub struct Addresses {
     pub gateway: Option<IpAddr>,
 }
 
-/// Writes the three files into the bundle. `is_attached`: the container asks the name service.
+/// Writes the three files into the bundle. `is_attached`: the container asks the DNS server.
 pub fn write(
     bundle: &Path,
     hostname: &str,
@@ -111,7 +111,7 @@ fn is(line: &str, word: &str) -> bool {
     line.split_whitespace().next() == Some(word)
 }
 
-/// Addresses of the name servers in a file.
+/// Addresses of the DNS servers in a file.
 pub(crate) fn servers(text: &str) -> impl Iterator<Item = &str> {
     text.lines()
         .filter(|line| is(line, "nameserver"))
@@ -124,7 +124,7 @@ pub(crate) fn node_settings() -> String {
     node(read(RESOLV).unwrap_or_default(), || read(RESOLVED))
 }
 
-/// Returns the `resolv.conf` of a container. `is_attached`: it asks the name service.
+/// Returns the `resolv.conf` of a container. `is_attached`: it asks the DNS server.
 pub(crate) fn resolver_settings(asked: &Dns, is_attached: bool) -> String {
     let node = node_settings();
     if is_attached {
@@ -137,7 +137,7 @@ pub(crate) fn resolver_settings(asked: &Dns, is_attached: bool) -> String {
 /// Gives a container on the network of the node the node's `resolv.conf` as it is, also with name
 /// servers on loopback, except for the kinds of entries that the container specifies.
 pub fn share_resolver(bundle: &Path, asked: &Dns) -> Result<()> {
-    // A node without the file has no name servers.
+    // A node without the file has no DNS servers.
     let mut own = std::fs::read_to_string(RESOLV).unwrap_or_default();
     if *asked != Dns::default() {
         own = resolv(&own, asked, true);
@@ -156,7 +156,7 @@ fn node(own: String, resolved: impl FnOnce() -> Option<String>) -> String {
     }
 }
 
-/// Settings for a container: the node's without name servers that a container cannot reach
+/// Settings for a container: the node's without DNS servers that a container cannot reach
 /// (loopback and IPv6 addresses), or Docker's defaults if none is left. Each kind of entry that the
 /// service specifies replaces all of that kind.
 fn resolv(own: &str, asked: &Dns, is_on_node: bool) -> String {
@@ -197,7 +197,7 @@ fn resolv(own: &str, asked: &Dns, is_on_node: bool) -> String {
     lines.join("\n") + "\n"
 }
 
-/// Settings for a container in overlay networks: their name service, with the node's search domains
+/// Settings for a container in overlay networks: their DNS server, with the node's search domains
 /// and options unless the service specifies its own.
 fn resolv_of_networks(own: &str, asked: &Dns) -> String {
     // The last line of a kind counts.
@@ -227,7 +227,7 @@ fn resolv_of_networks(own: &str, asked: &Dns) -> String {
     text + &format!("options {}\n", options.join(" "))
 }
 
-/// Servers to which the name service forwards a container's other questions. It asks them from the
+/// Servers to which the DNS server forwards a container's other queries. It asks them from the
 /// node, so that also those on the node's loopback answer. Those of `--dns` are listed for net shims of
 /// earlier versions: see [`wsw_api::overlay::shim::OwnDns`].
 pub(crate) fn forwarders(asked: &Dns) -> Vec<IpAddr> {

@@ -26,7 +26,7 @@ use wsw_api::{NodeId, ServiceId, TaskId};
 pub trait Overlay: Send + Sync + 'static {
     /// Applies a change of the table. Changes are applied in the order of the calls.
     fn update(&self, change: TableChange);
-    /// Sets this node's id and the UDP address on which it listens for other nodes: frames use the
+    /// Sets this node's id and the UDP address on which it listens for other nodes: tunnel packets use the
     /// same port.
     fn listen(&self, node: NodeId, addr: SocketAddr);
     /// Sets the addresses of the other nodes: packets of plain networks go there.
@@ -34,9 +34,9 @@ pub trait Overlay: Send + Sync + 'static {
     /// Returns true if the net shim of an earlier daemon process holds this port, so that the daemon
     /// has to share it.
     fn shares_port(&self, addr: SocketAddr) -> bool;
-    /// Adds keys for frames from another node. It may send as soon as this returns.
+    /// Adds keys for tunnel packets from another node. It may send as soon as this returns.
     async fn receive(&self, keys: ReceiveKeys) -> Result<()>;
-    /// Replaces the keys for frames to another node.
+    /// Replaces the keys for tunnel packets to another node.
     async fn send(&self, keys: SendKeys) -> Result<()>;
     /// Number of the net shim's process. A new process has no keys: all tunnels have to be made again.
     fn process(&self) -> watch::Receiver<u64>;
@@ -118,7 +118,7 @@ pub struct ConnectedContainer {
     pub task: TaskId,
     /// Its name, under which others find it.
     pub name: String,
-    /// Name servers that it asks for all other names.
+    /// DNS servers that it asks for all other names.
     pub dns: Dns,
 }
 

@@ -29,7 +29,7 @@ pub use interface::{
     ServiceDialer,
 };
 pub use kernel::namespace::exists as is_namespace;
-pub use kernel::traffic::of as traffic_of;
+pub use kernel::traffic::traffic_of;
 pub use local::{BridgeMember, ContainerRecord, DefaultBridge, LocalNetworks};
 pub use net_shim::NetShim;
 pub use network::{EndedLinks, Network};

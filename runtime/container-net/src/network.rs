@@ -68,7 +68,7 @@ impl Network {
             .connect(task, &inside, &path, position, endpoint)
     }
 
-    /// Creates a task's namespace with its links, and assigns an address on the bridge if it reaches
+    /// Creates a task's namespace with its interfaces, and assigns an address on the bridge if it reaches
     /// other machines. Blocking.
     pub fn attach(
         &self,
@@ -98,7 +98,7 @@ impl Network {
         namespace::remove(&self.namespace(task)).map_err(|e| failed("remove a namespace", &e))
     }
 
-    /// Takes over the bridge of an earlier daemon process, and removes links and namespaces of tasks
+    /// Takes over the bridge of an earlier daemon process, and removes interfaces and namespaces of tasks
     /// that are not kept.
     pub fn sweep(&self, keeps: &BTreeSet<TaskId>) {
         let kept = keeps
@@ -136,13 +136,13 @@ impl Network {
     }
 }
 
-/// Parts of an ended container's network.
+/// Parts of an exited container's network.
 #[derive(Debug, Clone)]
 pub struct EndedLinks {
     pub task: TaskId,
     /// Address on the default bridge.
     pub address: Option<Ipv4Addr>,
-    /// Links to the node's own networks.
+    /// Interfaces to the node's own networks.
     pub links: Vec<String>,
 }
 

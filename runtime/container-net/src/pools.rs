@@ -164,7 +164,7 @@ pub(crate) struct UsedNetworks {
 }
 
 impl UsedNetworks {
-    /// Parses `/proc/net/route` and adds the addresses of name servers.
+    /// Parses `/proc/net/route` and adds the addresses of DNS servers.
     pub(crate) fn read(routes: &str, servers: impl Iterator<Item = Ipv4Addr>) -> Self {
         // The numbers are in network byte order, printed by a machine with its own.
         let hex = |text: Option<&str>| u32::from_str_radix(text?, 16).ok().map(u32::from_be);

@@ -30,9 +30,9 @@ use wsw_api::{ServiceId, TaskId};
 use wsw_archive::files;
 
 /// Pause before what the shim refused is sent again.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Time limit for sending a service's tasks to the shim before it is offered a connection anyway.
-const TELL_LIMIT: Duration = Duration::from_secs(5);
+const UPDATE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Offers of one connection: the first shim may end before it takes the connection, and the second
 /// offer only starts another one, which has to learn the tasks first.
 const OFFERS: usize = 3;
@@ -205,7 +205,7 @@ impl Services {
         }
     }
 
-    /// Forgets the changed address of a container that has ended.
+    /// Forgets the changed address of a container that has exited.
     pub fn forget_address(&self, task: TaskId) {
         let mut state = self.lock();
         state.moved.remove(&task);
@@ -275,7 +275,7 @@ impl Services {
         conn: BorrowedFd<'_>,
     ) -> Result<HandoverOutcome> {
         for _ in 0..OFFERS {
-            let _ = tokio::time::timeout(TELL_LIMIT, self.settle(receiver.0)).await;
+            let _ = tokio::time::timeout(UPDATE_TIMEOUT, self.settle(receiver.0)).await;
             let offered = self.shim.handover(receiver, port, client, conn).await?;
             if let Some(outcome) = offered {
                 return Ok(outcome);
@@ -292,7 +292,7 @@ impl Services {
             match self.shim.call(command, Vec::new()).await {
                 Ok(Answer::Served(rows)) => counts.extend(rows),
                 Ok(_) => {}
-                // A shim of an earlier version, which runs until its containers have ended.
+                // A shim of an earlier version, which runs until its containers have exited.
                 Err(error) => tracing::debug!(%error, "no counts of connections to containers"),
             }
         }
@@ -422,7 +422,7 @@ async fn send_changes(
         tokio::select! {
             () = changed.notified() => {}
             _ = process.changed() => {}
-            () = tokio::time::sleep(RETRY), if has_failed => {}
+            () = tokio::time::sleep(RETRY_DELAY), if has_failed => {}
         }
         if let Some(known) = services.upgrade() {
             known.retry();

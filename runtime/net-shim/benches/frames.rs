@@ -1,4 +1,4 @@
-//! Benchmark of frames without I/O: the cost of a gigabyte of a TCP stream in packets of 64 KB, for
+//! Benchmark of tunnel packets without I/O: the cost of a gigabyte of a TCP stream in packets of 64 KB, for
 //! cutting and sealing on one side, opening and joining on the other.
 //!
 //! Run with `cargo bench -p wsw-net-shim`. The modules are compiled into the benchmark, because the
@@ -35,7 +35,7 @@ use std::io::IoSlice;
 use wsw_api::overlay::tunnel::{Cipher, Secret};
 
 const SECRET: Secret = Secret::new([1; 32]);
-/// Payload of a segment with time stamps on a link of 1,400 bytes.
+/// Payload of a segment with time stamps on an interface of 1,400 bytes.
 const SEGMENT: usize = 1_348;
 const SEGMENTS: usize = 48;
 /// IPv4 and TCP headers with time stamps.

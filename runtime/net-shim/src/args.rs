@@ -9,7 +9,7 @@ use std::path::PathBuf;
 pub struct Args {
     /// Directory of the sockets.
     pub directory: PathBuf,
-    /// File of the router namespace; none on a node whose containers have no links.
+    /// File of the router namespace; none on a node whose containers have no interfaces.
     pub router: Option<PathBuf>,
     /// User that the process changes to; none to keep the current one.
     pub user: Option<User>,

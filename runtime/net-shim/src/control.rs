@@ -2,14 +2,14 @@
 //!
 //! Invariants: each message has one response, in order; a large state has several, and `Drain` and
 //! `Bypass` are answered later. A command that fails changes nothing. All state belongs to the process, so it
-//! stays when a connection ends, except for the parts of an incomplete change.
+//! stays when a connection closes, except for the parts of an incomplete change.
 
 #[cfg(test)]
 mod tests;
 
+use crate::dns::Resolvers;
 use crate::forward::{Bypass, BypassRequest, Services};
 use crate::frames::{Frames, Refusal};
-use crate::names::Resolvers;
 use crate::shared::Shared;
 use parking_lot::{Mutex, MutexGuard};
 use std::io;
@@ -73,7 +73,7 @@ impl Control {
         }
     }
 
-    /// Answers the requests of one connection until it ends.
+    /// Answers the requests of one connection until it closes.
     async fn serve_connection(&self, connection: Seqpacket) -> io::Result<()> {
         let connection = Arc::new(connection);
         let mut parts = None;
@@ -175,7 +175,7 @@ impl Control {
             }
             Command::Admit(target) => self.services.admit(target),
             Command::Dismiss { service, task } => self.services.dismiss(service, task),
-            // The connection handles the first five; the process ends after the response.
+            // The connection handles the first five; the process exits after the response.
             Command::State
             | Command::Table(_)
             | Command::TablePart(_)

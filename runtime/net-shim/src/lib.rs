@@ -4,7 +4,7 @@
 //! ```text
 //! daemon ── control ──► table, keys, descriptors
 //! TUN device ◄── frames ──► UDP port of the node          packets between nodes
-//! containers ── names ──► table, other name servers       127.0.0.11 in each container
+//! containers ── dns ──► table, upstream DNS servers       127.0.0.11 in each container
 //! daemon ── forward ──► containers                        published connections, as descriptors
 //!              └── bypass ──► net shims of other nodes    the same, to their containers
 //! ```
@@ -13,9 +13,9 @@
 
 mod args;
 mod control;
+mod dns;
 mod forward;
 mod frames;
-mod names;
 mod router;
 mod sandbox;
 mod shared;
@@ -70,7 +70,7 @@ fn run(args: &Args) -> io::Result<()> {
     if !sandbox::enter(args.user, router.as_ref())? {
         tracing::warn!("the kernel has no Landlock: access to files is limited by the user only");
     }
-    // One thread: its memory stays small, and names and hand-offs need little time.
+    // One thread: its memory stays small, and DNS and handovers need little time.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
@@ -91,7 +91,7 @@ async fn serve(
 }
 
 /// Permits as many descriptors as the daemon's limit allows: each published connection has two,
-/// each container two and each forwarded question one.
+/// each container two and each forwarded query one.
 fn raise_descriptor_limit() -> io::Result<()> {
     let limit = rustix::process::getrlimit(Resource::Nofile);
     let raised = Rlimit {

@@ -99,7 +99,7 @@ pub fn device() -> (OwnedFd, OwnedFd) {
     rustix::net::socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, flags, None).unwrap()
 }
 
-/// Sockets of a container's name service, with their addresses.
+/// Sockets of a container's DNS server, with their addresses.
 pub fn name_sockets() -> ([OwnedFd; 2], [SocketAddr; 2]) {
     let udp = std::net::UdpSocket::bind("127.0.0.11:0").unwrap();
     let tcp = std::net::TcpListener::bind("127.0.0.11:0").unwrap();
@@ -138,13 +138,13 @@ pub fn ask(socket: &OwnedFd, command: Command, descriptors: &[BorrowedFd<'_>]) -
     response.answer
 }
 
-/// The shim, when [`Running::start`] starts this test program again.
+/// The shim, when [`Running::start`] starts this test binary again.
 #[test]
 fn process() {
     if let Ok(arguments) = std::env::var(ARGUMENTS) {
         let words: Vec<String> = arguments.split(' ').map(str::to_owned).collect();
         let _ = crate::main(&words);
-        // Only `Exit` ends it in this way: the parent expects the number.
+        // Only `Exit` stops it in this way: the parent expects the number.
         std::process::exit(17);
     }
 }
@@ -185,7 +185,7 @@ impl Running {
         }
     }
 
-    /// Starts the name service of a container in the network `front`; returns its address.
+    /// Starts the DNS server of a container in the network `front`; returns its address.
     fn resolve(&self, task: u8) -> SocketAddr {
         let (sockets, [addr, _]) = name_sockets();
         let resolver = Resolver {
@@ -222,7 +222,7 @@ fn look_up(service: SocketAddr) {
     assert!(reply[..length].ends_with(&[10, 0, 1, 2]));
 }
 
-/// Words behind the key in a status file.
+/// Fields behind the key in a status file.
 fn value<'a>(status: &'a str, key: &str) -> Vec<&'a str> {
     let line = status.lines().find_map(|line| line.strip_prefix(key));
     line.unwrap().split_whitespace().collect()
@@ -249,7 +249,7 @@ fn confined_process_serves_until_exit() {
         assert!(value(&status, "Groups:").is_empty());
         assert_eq!(value(&status, "CapPrm:"), ["0000000000000000"]);
     }
-    // The test runner has a thread of its own, which the real program does not have.
+    // The test runner has a thread of its own, which the real binary does not have.
     assert_eq!(confined, 2, "the router's thread and the one that serves");
     assert_eq!(ask(&running.socket, Command::Exit, &[]), Answer::Done);
     assert_eq!(running.process.wait().unwrap().code(), Some(17));

@@ -1,14 +1,14 @@
 //! Connections in overlay networks that do not travel as packets: from and to Wasm tasks.
 //!
 //! ```text
-//! Wasm task ── shim ──┐                           ┌─ this node ── hand-off to a task (Wasm or container)
+//! Wasm task ── shim ──┐                           ┌─ this node ── handover to a task (Wasm or container)
 //!                     ├─► Dialer ── table ── node ┤
-//! container ── router ┘                           └─ another ──── relay ── its hand-off
+//! container ── router ┘                           └─ another ──── relay ── its handover
 //! ```
 //! Owns: the choice of the node for a VIP, and the wait for a task that accepts.
 //! Invariants: a task reaches what its networks contain, and nothing else. A VIP leads to serving
 //! tasks only. No byte is read from a connection before a task has taken it.
-//! Never: chooses among the tasks of one service on one node; the hand-off does.
+//! Never: chooses among the tasks of one service on one node; the handover does.
 
 use crate::choice;
 use crate::handover::Handover;
@@ -33,13 +33,13 @@ use wsw_runtime::{Error, Result, ServiceDialer};
 
 /// Time a connection waits for a task that is being adopted after a restart of the daemon. Short,
 /// because a closed port is refused after it, too.
-const MAX_WAIT_NONE: Duration = Duration::from_millis(300);
+const NO_TASK_TIMEOUT: Duration = Duration::from_millis(300);
 /// Time a connection waits for a free slot in a full shim. Shims wait longer for the answer.
-const MAX_WAIT_FULL: Duration = Duration::from_secs(1);
+const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time a connection waits for a service that sleeps. Shims wait longer for the answer.
-const MAX_WAIT_ASLEEP: Duration = Duration::from_secs(3);
+const WAKE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Shortest and longest pause between attempts.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
+const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
 
 /// See the module's documentation.
 pub struct Dialer {
@@ -245,8 +245,8 @@ impl ServiceDialer for Dialer {
         connection: BorrowedFd<'_>,
     ) -> Result<HandoverOutcome> {
         let mut begun = Instant::now();
-        let asleep_until = begun + MAX_WAIT_ASLEEP;
-        let (mut pause, mut held) = (PAUSE.0, None);
+        let asleep_until = begun + WAKE_TIMEOUT;
+        let (mut pause, mut held) = (RETRY_BACKOFF.0, None);
         loop {
             // Found again for each attempt, because tasks come and go.
             let destination = Destination::find(&self.networks.table(), target.ip());
@@ -273,14 +273,14 @@ impl ServiceDialer for Dialer {
             }
             let limit = match outcome {
                 HandoverOutcome::Taken => return Ok(outcome),
-                HandoverOutcome::None => MAX_WAIT_NONE,
-                HandoverOutcome::Full => MAX_WAIT_FULL,
+                HandoverOutcome::None => NO_TASK_TIMEOUT,
+                HandoverOutcome::Full => BUSY_TIMEOUT,
             };
             if begun.elapsed() >= limit {
                 return Ok(outcome);
             }
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(PAUSE.1);
+            pause = (pause * 2).min(RETRY_BACKOFF.1);
         }
     }
 

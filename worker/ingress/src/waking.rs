@@ -28,10 +28,10 @@ const MAX_HELD: usize = 2_048;
 const MAX_HELD_OF_A_SERVICE: usize = 512;
 /// Interval at which the leader is asked again while clients wait: a request may be lost with the
 /// leader that got it.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
+const WAKE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Shortest and longest pause between attempts once a task runs: its program may not listen yet, and
 /// nothing reports when it does.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
+const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
 
 struct SleepingService {
     connections: usize,
@@ -131,7 +131,7 @@ impl Waking {
         let Some(waiting) = state.waiting.get_mut(&service) else {
             return;
         };
-        if waiting.asked.elapsed() < ASK_AGAIN {
+        if waiting.asked.elapsed() < WAKE_RETRY_INTERVAL {
             return;
         }
         waiting.asked = Instant::now();
@@ -189,16 +189,19 @@ impl HeldConnection {
     /// Waits until the next attempt to deliver the connection makes sense.
     pub async fn task_ready(&mut self) {
         let Some(pause) = self.pause else {
-            while timeout(ASK_AGAIN, self.tasks.changed()).await.is_err() {
+            while timeout(WAKE_RETRY_INTERVAL, self.tasks.changed())
+                .await
+                .is_err()
+            {
                 self.waking.ask_again(self.service);
             }
-            self.pause = Some(PAUSE.0);
+            self.pause = Some(RETRY_BACKOFF.0);
             return;
         };
         // Another task may be ready before this one.
         let _ = timeout(pause, self.tasks.changed()).await;
-        self.pause = Some((pause * 2).min(PAUSE.1));
-        // The task may have ended, and the service sleeps again.
+        self.pause = Some((pause * 2).min(RETRY_BACKOFF.1));
+        // The task may have exited, and the service sleeps again.
         self.waking.ask_again(self.service);
     }
 }
@@ -257,7 +260,7 @@ mod tests {
         waking.take_request();
         let waiting = tokio::spawn(async move { held.task_ready().await });
         while !waking.has_requests() {
-            tokio::time::sleep(ASK_AGAIN / 2).await;
+            tokio::time::sleep(WAKE_RETRY_INTERVAL / 2).await;
         }
         waiting.abort();
         assert!(waiting.await.is_err());
@@ -273,7 +276,7 @@ mod tests {
                 let mut held = waking.hold(service_id(1)).unwrap();
                 clients.spawn(async move { held.task_ready().await });
             }
-            tokio::time::sleep(ASK_AGAIN / 10).await;
+            tokio::time::sleep(WAKE_RETRY_INTERVAL / 10).await;
             requests += u32::from(waking.take_request().is_some());
         }
         assert!((2..=3).contains(&requests), "{requests} in two seconds");

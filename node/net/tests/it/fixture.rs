@@ -16,7 +16,7 @@ use wsw_api::{ClusterId, NodeId};
 use wsw_net::{Connection, Credentials, Endpoint, Error, Gate, Handler, Handlers, Peer, Protocol};
 
 /// Longest wait for any state.
-pub const TIME_LIMIT: Duration = Duration::from_secs(60);
+pub const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Authority {
     pub root: String,
@@ -114,7 +114,7 @@ impl Gate for List {
     }
 }
 
-/// Handler that returns all bytes of each stream. A failed stream ends its connection.
+/// Handler that returns all bytes of each stream. A failed stream closes its connection.
 pub struct Echo;
 
 #[async_trait]
@@ -169,7 +169,7 @@ pub async fn echo(connection: &Connection, bytes: &[u8]) -> Result<Vec<u8>, wsw_
 
 /// Limits the duration of any wait.
 pub async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(TIME_LIMIT, future)
+    tokio::time::timeout(TEST_TIMEOUT, future)
         .await
-        .unwrap_or_else(|_| panic!("{what}: not within {TIME_LIMIT:?}"))
+        .unwrap_or_else(|_| panic!("{what}: not within {TEST_TIMEOUT:?}"))
 }

@@ -40,7 +40,7 @@ async fn members_are_served_during_a_flood() {
     let peers: Vec<_> = (0..PEERS)
         .map(|_| {
             tokio::spawn(async move {
-                // Kept open: a joining peer occupies its place as long as possible.
+                // Kept open: a joining peer occupies its slot as long as possible.
                 let joined = dial_unknown(at, Arc::new(|_: &[u8; 32]| true)).await;
                 if let Ok((connection, _)) = &joined {
                     let _ = echo(connection, b"anybody home?").await;

@@ -1,4 +1,4 @@
-//! Keys for frames of overlay networks, and the port that frames share with QUIC.
+//! Keys for tunnel packets of overlay networks, and the port that tunnel packets share with QUIC.
 
 use crate::fixture::{Authority, MANAGER, WORKER, addr, echo, handlers, manager, node_id, soon};
 use async_trait::async_trait;
@@ -18,7 +18,7 @@ use wsw_net::{Connection, Endpoint, Error, ExpectedPeer, Handler, Handlers, List
 use wsw_test_support::prerequisites::Prerequisite;
 use wsw_test_support::require;
 
-/// First bytes of a frame and of a QUIC packet with a short header.
+/// First bytes of a tunnel packet and of a QUIC packet with a short header.
 const FRAME: u8 = 0x01;
 const QUIC: u8 = 0x41;
 
@@ -152,13 +152,13 @@ fn join_port(endpoint: SocketAddr) -> UdpSocket {
     socket.into()
 }
 
-/// Checks that QUIC reaches the endpoint, and frames the other socket.
+/// Checks that QUIC reaches the endpoint, and tunnel packets the other socket.
 async fn check_division(authority: &Authority, at: SocketAddr, frames: &UdpSocket) {
     frames.set_nonblocking(true).unwrap();
     // Without a daemon this socket got the packets of its peers.
     while frames.recv(&mut [0]).is_ok() {}
     let frames = tokio::net::UdpSocket::from_std(frames.try_clone().unwrap()).unwrap();
-    // Without the program, the kernel would choose a socket by the sender's address.
+    // Without the BPF program, the kernel would choose a socket by the sender's address.
     for _ in 0..8 {
         let sender = UdpSocket::bind((at.ip(), 0)).unwrap();
         sender.send_to(&[QUIC, 1], at).unwrap();

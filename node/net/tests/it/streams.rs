@@ -298,7 +298,7 @@ fn restarted_node_resets_old_connections_at_once() {
             Arc::new(crate::fixture::List::default()),
         )
     };
-    // One runtime per process generation: the first one ends without closing its connections.
+    // One runtime per process generation: the first one exits without closing its connections.
     let [first_life, rest] = [(); 2].map(|()| tokio::runtime::Runtime::new().unwrap());
     let first = first_life.block_on(async { listen(addr()).unwrap() });
     let at = first.addr().unwrap();

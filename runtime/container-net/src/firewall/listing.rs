@@ -1,6 +1,6 @@
-//! Reads another firewall's table as nft or iptables lists it, and finds the place for an exemption.
+//! Reads another firewall's table as nft or iptables lists it, and finds the position for an exemption.
 //!
-//! The place is just before the firewall's default: its policy, or the first rule that refuses all
+//! The position is just before the firewall's default: its policy, or the first rule that refuses all
 //! new connections. Rules about particular addresses, ports or interfaces keep their effect. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -166,7 +166,7 @@ impl Table {
     /// Plans the jumps to the chain `own` from each chain that sees forwarded packets.
     pub fn jumps(&self, own: &str, has_bridges: bool) -> Vec<Jumps<'_>> {
         let is_own = |rule: &&Rule| rule.target.as_deref() == Some(own);
-        // Several daemons of a machine share the place.
+        // Several daemons of a machine share the position.
         let is_exemption = |rule: &&Rule| {
             rule.target
                 .as_ref()

@@ -25,7 +25,7 @@ pub(crate) use forwarding::prepare_bridge;
 use crate::kernel::program::run;
 use foreign::Foreign;
 use forwarding::Forwarding;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::Path;
@@ -120,10 +120,6 @@ struct Problems {
     forwarded: Vec<Family>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
-}
-
 fn is_installed(program: &str) -> bool {
     search_path::find(&search_path::current(), program).is_some()
 }
@@ -172,7 +168,7 @@ impl Firewall {
     /// Runs a script that replaces the table [`Self::table`] as a whole, unless it ran last, and
     /// again whenever another program changes the table. Blocking.
     pub(crate) fn keep(self: &Arc<Self>, name: &str, script: String) -> Result<(), String> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         self.watch(&mut state);
         if state.kept.get(name) == Some(&script) && !state.stale.contains(name) {
             return Ok(());
@@ -189,14 +185,14 @@ impl Firewall {
 
     /// Replaces the bridges of a module. Their rules follow with [`Self::apply`].
     pub(crate) fn declare(&self, owner: Owner, bridges: Vec<Bridge>) {
-        lock(&self.state).wanted.insert(owner, bridges);
+        self.state.lock().wanted.insert(owner, bridges);
     }
 
     /// Writes the rules of all bridges unless they are in place. An error says why the bridges are
     /// not isolated. Blocking.
     pub(crate) fn apply(self: &Arc<Self>) -> Result<(), String> {
         {
-            let mut state = lock(&self.state);
+            let mut state = self.state.lock();
             let is_changed = state.wanted.values().flatten().ne(&state.written);
             if is_changed || state.is_stale || self.not_forwarded().is_some() {
                 self.watch(&mut state);
@@ -209,7 +205,7 @@ impl Firewall {
 
     /// Removes all rules, once no container is left. Blocking.
     pub(crate) fn close(self: &Arc<Self>) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.wanted.clear();
         state.kept.clear();
         state.stale.clear();
@@ -234,7 +230,7 @@ impl Firewall {
             let name = forwarding::sysctl(family).replace('/', ".");
             format!("IP forwarding is disabled. Fix: sysctl -w {name}=1")
         });
-        let problems = lock(&self.problems);
+        let problems = self.problems.lock();
         problems
             .rules
             .clone()
@@ -243,7 +239,7 @@ impl Firewall {
     }
 
     fn not_forwarded(&self) -> Option<Family> {
-        let problems = lock(&self.problems);
+        let problems = self.problems.lock();
         problems
             .forwarded
             .iter()
@@ -272,7 +268,7 @@ impl Firewall {
         let problem = written.as_ref().err().map(|error| {
             format!("cannot write firewall rules: {error}. Fix: install nftables, and reboot if the kernel was upgraded")
         });
-        report(&mut lock(&self.problems).rules, problem);
+        report(&mut self.problems.lock().rules, problem);
         written
     }
 
@@ -311,14 +307,14 @@ impl Firewall {
         if bridges.is_empty() {
             self.forwarding.release(&guards, &state.written);
         }
-        lock(&self.problems).forwarded = forwarded;
+        self.problems.lock().forwarded = forwarded;
         state.written = bridges;
         Ok(())
     }
 
     /// Returns true if none of the own tables is missing.
     fn is_complete(&self) -> bool {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let has_main = !state.written.is_empty() && !state.uses_iptables;
         let kept = state
             .kept
@@ -330,7 +326,7 @@ impl Firewall {
 
     /// Writes all own tables again.
     fn restore(&self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.is_stale |= !state.written.is_empty();
         state.stale = state.kept.keys().cloned().collect();
         self.repair(&mut state);
@@ -353,28 +349,30 @@ impl Firewall {
     /// Repeats what has failed, and checks what reports no changes. Returns true if there is such a
     /// firewall, which has to be polled.
     fn check(&self, has_changed: bool) -> bool {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let uses_iptables = state.uses_iptables && !state.written.is_empty();
         state.is_stale |= uses_iptables && !iptables::is_in_place(&self.id, &state.written);
         self.repair(&mut state);
         drop(state);
         let is_polled = uses_iptables || Family::ALL.into_iter().any(foreign::has_legacy);
-        let has_failed = lock(&self.problems).foreign.is_some();
+        let has_failed = self.problems.lock().foreign.is_some();
         self.exempt(has_changed || is_polled || has_failed);
         is_polled
     }
 
     /// Exempts the bridges from other firewalls, if these may have changed or the bridges have.
     fn exempt(&self, has_changed: bool) {
-        let mut foreign = lock(&self.foreign);
-        let links: Vec<String> = lock(&self.state)
+        let mut foreign = self.foreign.lock();
+        let links: Vec<String> = self
+            .state
+            .lock()
             .written
             .iter()
             .map(|bridge| bridge.link.clone())
             .collect();
         if foreign.links() != links || (has_changed && !links.is_empty()) {
             let problem = foreign.exempt(links).err();
-            report(&mut lock(&self.problems).foreign, problem);
+            report(&mut self.problems.lock().foreign, problem);
         }
     }
 }

@@ -187,10 +187,10 @@ fn line(rule: &Rule<'_>) -> String {
         Packets::Established => "ct state established,related".into(),
         Packets::Invalid => "ct state invalid".into(),
         Packets::Dnat => "ct status dnat".into(),
-        Packets::Of(family) => of(family).into(),
+        Packets::Of(family) => match_family(family).into(),
         Packets::Icmp(family) => format!(
             "{} meta l4proto {}",
-            of(family),
+            match_family(family),
             family.choose(libc::IPPROTO_ICMP, libc::IPPROTO_ICMPV6)
         ),
         Packets::Port(address, ContainerPort { port, protocol }) => {
@@ -206,7 +206,7 @@ fn line(rule: &Rule<'_>) -> String {
     format!("{from}{to}{packets} {verdict}")
 }
 
-fn of(family: Family) -> &'static str {
+fn match_family(family: Family) -> &'static str {
     family.choose("meta nfproto ipv4", "meta nfproto ipv6")
 }
 
@@ -225,6 +225,6 @@ fn guard(guard: &Guard) -> Vec<String> {
         .chain(added)
         .chain(["ct status dnat accept".into(), "drop".into()]);
     lines
-        .map(|line| format!("{} {line}", of(guard.family)))
+        .map(|line| format!("{} {line}", match_family(guard.family)))
         .collect()
 }

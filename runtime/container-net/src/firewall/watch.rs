@@ -17,13 +17,13 @@ use std::time::Duration;
 /// Table that each transaction of this daemon adds and deletes first.
 pub(super) const SIGNATURE: &str = "writing";
 /// Interval for iptables-legacy, which has no events.
-const POLL: Duration = Duration::from_millis(800);
+const POLL_INTERVAL: Duration = Duration::from_millis(800);
 /// Interval at which failures are retried, and in which the first use of iptables-legacy is noticed.
-const RETRY: Duration = Duration::from_secs(3);
-/// Pause after a reaction: it bounds the work beside a program that changes rules all the time.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_secs(3);
+/// Pause after a reaction: it limits the work beside a program that changes rules all the time.
+const REACTION_DELAY: Duration = Duration::from_millis(100);
 /// Longest wait for an event before the thread checks that the firewall still exists.
-const IDLE: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Bytes of events that the kernel queues, and of one datagram.
 const QUEUE: usize = 4 << 20;
 const DATAGRAM: usize = 64 << 10;
@@ -48,7 +48,7 @@ pub(super) fn start(firewall: &Arc<Firewall>) -> io::Result<()> {
         &socket,
         &SocketAddrNetlink::new(0, 1 << (NFNLGRP_NFTABLES - 1)),
     )?;
-    sockopt::set_socket_timeout(&socket, sockopt::Timeout::Recv, Some(IDLE))?;
+    sockopt::set_socket_timeout(&socket, sockopt::Timeout::Recv, Some(IDLE_TIMEOUT))?;
     let _ = sockopt::set_socket_recv_buffer_size_force(&socket, QUEUE);
     let (changed, changes) = sync_channel(1);
     let thread = || std::thread::Builder::new().name("firewall".into());
@@ -86,23 +86,23 @@ fn listen(
         if std::mem::take(&mut events.others_changed) || has_lost {
             let _ = changed.try_send(());
         }
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(REACTION_DELAY);
     }
 }
 
 fn check(firewall: &Weak<Firewall>, changes: &Receiver<()>) {
-    let mut interval = POLL;
+    let mut interval = POLL_INTERVAL;
     loop {
         let has_changed = changes.recv_timeout(interval).is_ok();
         let Some(firewall) = firewall.upgrade() else {
             return;
         };
         interval = if firewall.check(has_changed) {
-            POLL
+            POLL_INTERVAL
         } else {
-            RETRY
+            RETRY_DELAY
         };
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(REACTION_DELAY);
     }
 }
 
@@ -236,7 +236,7 @@ mod tests {
                 + &format!("add table ip {table}\nadd chain ip {table} c\n");
             firewall.keep("ports", script).unwrap();
             run("nft", &["flush ruleset"], None).unwrap();
-            let mut attempts = (0..600).inspect(|_| std::thread::sleep(PAUSE));
+            let mut attempts = (0..600).inspect(|_| std::thread::sleep(REACTION_DELAY));
             assert!(attempts.any(|_| tables().unwrap().contains_key(&("ip", table.clone()))));
             firewall.close();
             tables()

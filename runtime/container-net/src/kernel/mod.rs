@@ -44,7 +44,7 @@ pub(crate) fn has_ipv6() -> bool {
     Path::new("/proc/sys/net/ipv6").exists()
 }
 
-/// Name of a container's link by its position: `eth0`, `eth1`, …
-pub fn link_inside(position: usize) -> String {
+/// Name of a container's interface by its position: `eth0`, `eth1`, …
+pub fn container_interface(position: usize) -> String {
     format!("eth{position}")
 }

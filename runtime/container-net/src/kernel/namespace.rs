@@ -1,6 +1,6 @@
 //! Named network namespaces: files on which the kernel's namespace is mounted.
 //!
-//! Owns: making, entering and removing them. A thread of its own moves into the namespace and ends
+//! Owns: making, entering and removing them. A thread of its own moves into the namespace and exits
 //! there, so no other thread ever changes its network.
 
 use crate::kernel::netlink::Socket;

@@ -6,10 +6,10 @@
 //! `netlink_packet_route` reject a whole message for one attribute of an unexpected form.
 //! Never: decides names or addresses.
 
-mod links;
+mod interfaces;
 mod routes;
 
-pub(crate) use links::Pair;
+pub(crate) use interfaces::Pair;
 pub(crate) use netlink_packet_core::{
     NLA_F_NESTED as NESTED, NLM_F_ACK as ACK, NLM_F_DUMP as DUMP,
 };

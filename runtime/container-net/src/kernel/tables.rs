@@ -23,7 +23,7 @@ pub(crate) struct SocketRow {
     pub state: u8,
 }
 
-/// Reads a table of a process's network namespace; empty when the process has ended. Blocking.
+/// Reads a table of a process's network namespace; empty when the process has exited. Blocking.
 pub(crate) fn of_process(process: impl std::fmt::Display, name: &str) -> String {
     let path = format!("/proc/{process}/net/{name}");
     let bytes = files::read_bounded(Path::new(&path), MAX_TABLE).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Traffic counters of a container's links, from the kernel's table `/proc/<pid>/net/dev`.
+//! Traffic counters of a container's interfaces, from the kernel's table `/proc/<pid>/net/dev`.
 //!
 //! Owns: adding them up for `docker stats`. A container that is just ending has none.
 
@@ -6,17 +6,17 @@ use std::path::Path;
 use wsw_api::usage::{Counts, Traffic};
 use wsw_archive::files;
 
-/// Size limit of the table: two lines of headings and one per link.
+/// Size limit of the table: two lines of headings and one per interface.
 const MAX_TABLE: u64 = 64 << 10;
 const LOOPBACK: &str = "lo";
 
-pub fn of(pid: u32) -> Option<Traffic> {
+pub fn traffic_of(pid: u32) -> Option<Traffic> {
     // The file belongs to root: nobody else can replace it by a link.
     let table = files::read_bounded(Path::new(&format!("/proc/{pid}/net/dev")), MAX_TABLE).ok()?;
     read(&String::from_utf8_lossy(&table))
 }
 
-/// Adds up the counters of all links but the loopback; none without such a link.
+/// Adds up the counters of all interfaces but the loopback; none without such an interface.
 fn read(table: &str) -> Option<Traffic> {
     let links = table.lines().filter_map(|line| line.split_once(':'));
     links

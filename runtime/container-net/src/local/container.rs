@@ -1,7 +1,7 @@
-//! Places of one container in the node's own networks, as its bundle records them.
+//! Endpoints of one container in the node's own networks, as its bundle records them.
 //!
 //! Owns: their form on disk, and the lines of the container's `hosts` that follow from them.
-//! Invariants: a record exists while a container has such a place; the files of a running container
+//! Invariants: a record exists while a container has such an endpoint; the files of a running container
 //! are changed in place, because they are mounted, and lines that the container wrote itself stay.
 
 use crate::etc_files;
@@ -24,7 +24,7 @@ const HOSTS: &str = "hosts";
 const RESOLV: &str = "resolv.conf";
 /// Size limit of both kinds of files. The container can write to its `hosts`.
 const MAX_FILE: u64 = 4 << 20;
-/// Longest name that a question for the name service can have.
+/// Longest name that a query for the DNS server can have.
 const MAX_NAME: usize = 255;
 
 /// See the module's documentation.
@@ -36,7 +36,7 @@ pub struct ContainerRecord {
     /// Domain of its host name; empty without one.
     pub domain: String,
     pub members: Vec<Member>,
-    /// Link of a standalone container to the node's default bridge. Those of services are not listed:
+    /// Interface of a standalone container to the node's default bridge. Those of services are not listed:
     /// they keep theirs.
     pub bridge: Option<BridgeMember>,
     /// Containers that it reaches by another name, and these names.
@@ -53,17 +53,17 @@ pub struct ContainerRecord {
     /// This module decides about its default route: it belongs to no service, or to one in a macvlan
     /// network without published ports.
     pub is_standalone: bool,
-    /// It has a name service already, for its overlay networks.
+    /// It has a DNS server already, for its overlay networks.
     pub has_overlay: bool,
     /// Its macvlan networks of the swarm, which exist on this node only while they have containers.
     pub of_swarm: Vec<LocalNetwork>,
 }
 
-/// Place in a network.
+/// Endpoint in a network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     pub network: NetworkId,
-    /// Number of the link in the container: `eth<position>`.
+    /// Number of the interface in the container: `eth<position>`.
     pub position: u32,
     pub address: Ipv4Addr,
     /// Earlier versions left out an address that follows from the IPv4 address.
@@ -78,7 +78,7 @@ pub struct Member {
     pub gateway_priority: i64,
 }
 
-/// Place in the node's default bridge.
+/// Endpoint in the node's default bridge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BridgeMember {
     pub position: u32,
@@ -96,7 +96,7 @@ pub(super) fn short_id(task: TaskId) -> String {
 }
 
 impl ContainerRecord {
-    /// Reads the record of a container; none if it has no such place.
+    /// Reads the record of a container; none if it has no such endpoint.
     pub fn read(bundle: &Path) -> Option<Self> {
         let bytes = files::read_bounded(&bundle.join(RECORD), MAX_FILE).ok()?;
         serde_json::from_slice(&bytes).ok()
@@ -134,7 +134,7 @@ impl ContainerRecord {
             || (start.len() >= 12 && digits.starts_with(start))
     }
 
-    /// Addresses in the order of the container's links.
+    /// Addresses in the order of the container's interfaces.
     pub fn addresses(&self) -> Vec<IpAddr> {
         let bridge = self.bridge.map(|link| {
             (
@@ -191,7 +191,7 @@ fn with_lines(text: &str, old: &[String], new: &[String]) -> String {
     all.flat_map(|line| [line, "\n"]).collect()
 }
 
-/// Replaces the settings of a container's name servers.
+/// Replaces the settings of a container's DNS servers.
 pub(super) fn replace_resolver(bundle: &Path, settings: &str) -> Result<()> {
     let path = bundle.join(RESOLV);
     overwrite(&path, settings).map_err(|e| Error::io(format_args!("change {}", path.display()), &e))

@@ -6,7 +6,7 @@
 //! IPv6 subnet as in the IPv4 subnet.
 
 use super::container::{BridgeMember, Member};
-use super::{failed, links, plan, rules};
+use super::{failed, interfaces, plan, rules};
 use crate::firewall::{self, Firewall, Owner};
 use crate::kernel::netlink::Socket;
 use crate::pools::{self, PREFIX, Pool};
@@ -100,7 +100,7 @@ impl DefaultBridge {
             state: Mutex::default(),
         };
         // The first rules of this process must include the bridge of running containers.
-        if let Ok(true) = links::exists(this.link()) {
+        if let Ok(true) = interfaces::exists(this.link()) {
             this.declare(subnet);
         }
         this
@@ -149,7 +149,7 @@ impl DefaultBridge {
     /// Chooses the subnet, because scripts read it before they start a container. The bridge gets
     /// another one only if the node has a route to it by then.
     pub fn reserve(&self) -> Option<pools::Subnet> {
-        if let Ok(false) = links::exists(self.link()) {
+        if let Ok(false) = interfaces::exists(self.link()) {
             // The first container reports the error.
             let _ = self.choose_subnet();
         }
@@ -207,8 +207,8 @@ impl DefaultBridge {
             gateway_priority: endpoint.gateway_priority,
         };
         let connect = || {
-            links::add_pair(&network, &link_name(task), &member, namespace)?;
-            let index = links::configure(&network, &member, inside)?;
+            interfaces::add_pair(&network, &interface_name(task), &member, namespace)?;
+            let index = interfaces::configure(&network, &member, inside)?;
             if let Some(six) = ipv6 {
                 inside.put_default_route(index, six.gateway)?;
             }
@@ -234,18 +234,18 @@ impl DefaultBridge {
     }
 
     fn bring_up(&self, state: &mut State) -> Result<pools::Subnet> {
-        let mut exists = links::exists(self.link()).map_err(|e| failed("list links", &e))?;
+        let mut exists = interfaces::exists(self.link()).map_err(|e| failed("list links", &e))?;
         if let Some(subnet) = self.subnet().filter(|_| exists && state.is_up) {
             return Ok(subnet);
         }
         // Left by a crash and unused: its subnet may no longer be free.
         if exists && state.taken.is_empty() {
-            links::remove_bridge(&self.template).map_err(|e| failed("remove a bridge", &e))?;
+            interfaces::remove_bridge(&self.template).map_err(|e| failed("remove a bridge", &e))?;
             exists = false;
         }
         let kept = self.subnet().filter(|_| exists);
         let subnet = kept.map_or_else(|| self.choose_subnet(), Ok)?;
-        links::make_bridge(&self.network(subnet)).map_err(|e| failed("make a bridge", &e))?;
+        interfaces::make_bridge(&self.network(subnet)).map_err(|e| failed("make a bridge", &e))?;
         if exists {
             firewall::prepare_bridge(self.link());
         }
@@ -296,7 +296,7 @@ impl DefaultBridge {
     pub(crate) fn sweep(&self, keeps: &BTreeSet<TaskId>) {
         let links = keeps
             .iter()
-            .flat_map(|task| link_names(*task))
+            .flat_map(|task| interface_names(*task))
             .collect::<BTreeSet<_>>();
         let Ok(host) = Socket::open() else { return };
         let all = host.links().unwrap_or_default();
@@ -320,28 +320,28 @@ impl DefaultBridge {
         if !state.taken.is_empty() {
             return false;
         }
-        let _ = links::remove_bridge(&self.template);
+        let _ = interfaces::remove_bridge(&self.template);
         state.is_up = false;
         self.declare(None);
         true
     }
 }
 
-/// Name of a task's link: 15 characters, the maximum.
-fn link_name(task: TaskId) -> String {
+/// Name of a task's interface: 15 characters, the maximum.
+fn interface_name(task: TaskId) -> String {
     format!("veth{:.11}", hex::encode(task.as_bytes()))
 }
 
-/// Names that a task's link can have: versions up to 0.2.0 used the second one.
-fn link_names(task: TaskId) -> [String; 2] {
+/// Names that a task's interface can have: versions up to 0.2.0 used the second one.
+fn interface_names(task: TaskId) -> [String; 2] {
     [
-        link_name(task),
+        interface_name(task),
         format!("wsw{:.12}", hex::encode(task.as_bytes())),
     ]
 }
 
 fn remove_link(host: &Socket, task: TaskId) -> io::Result<()> {
-    link_names(task)
+    interface_names(task)
         .iter()
         .try_for_each(|name| host.remove(name))
 }

@@ -19,7 +19,8 @@ impl LocalNetworks {
         // Not with the new interface: its bridge needs a moment before it forwards.
         if let Ok(place) = self.place(task) {
             for member in place.joined.members.iter().filter(|own| own.ipv6.is_some()) {
-                if let Err(error) = super::links::advertise(&place.namespace, member.position) {
+                if let Err(error) = super::interfaces::advertise(&place.namespace, member.position)
+                {
                     tracing::debug!(%task, %error, "cannot advertise an IPv6 address");
                 }
             }
@@ -27,12 +28,12 @@ impl LocalNetworks {
         Ok(())
     }
 
-    /// Changes the files of a running container after its places have changed.
+    /// Changes the files of a running container after its endpoints have changed.
     pub fn refresh_running(&self, task: TaskId) -> Result<()> {
         self.refresh(task)?;
         let place = self.place(task)?;
         let has_links = self.router.has_links(task);
-        // Containers that were started in overlay networks ask the name service anyway.
+        // Containers that were started in overlay networks ask the DNS server anyway.
         if place.joined.has_overlay && has_links {
             return Ok(());
         }

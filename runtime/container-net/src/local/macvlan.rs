@@ -5,9 +5,9 @@
 //! Never: changes or removes a parent that existed before.
 
 use super::container::Member;
-use super::{failed, links, refused};
+use super::{failed, interfaces, refused};
 use crate::kernel::netlink::Socket;
-use crate::kernel::{link_inside, namespace};
+use crate::kernel::{container_interface, namespace};
 use std::fs::File;
 use std::io;
 use std::os::fd::AsFd;
@@ -28,7 +28,7 @@ pub(super) fn own_link(
     let Some(parent) = options.parent else {
         return Ok(bridge.to_owned());
     };
-    let exists = |name| links::exists(name).map_err(|e| failed("list links", &e));
+    let exists = |name| interfaces::exists(name).map_err(|e| failed("list links", &e));
     // A VLAN interface is removed with the last network on it.
     let is_shared = others
         .iter()
@@ -73,17 +73,18 @@ pub(super) fn add(
     container: &Path,
 ) -> io::Result<()> {
     let options = Macvlan::new(&network.spec.options).map_err(io::Error::other)?;
-    let name = links::link_name(task, member.position);
+    let name = interfaces::interface_name(task, member.position);
     let (parent, file) = (parent(network)?, File::open(container)?);
     Socket::open()?.add_macvlan(&name, parent, options.mode, member.mac, file.as_fd())?;
     let inside = namespace::enter(container, Socket::open)?;
     inside.rename(
         index(&inside, &name)?,
-        &link_inside(member.position as usize),
+        &container_interface(member.position as usize),
     )
 }
 
 /// Removes a container's interface, which frees its MAC address.
 pub(super) fn remove(member: &Member, container: &Path) -> io::Result<()> {
-    namespace::enter(container, Socket::open)?.remove(&link_inside(member.position as usize))
+    namespace::enter(container, Socket::open)?
+        .remove(&container_interface(member.position as usize))
 }

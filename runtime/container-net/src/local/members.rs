@@ -2,11 +2,11 @@
 //!
 //! Owns: the container's addresses, the targets of its `--link` options, and the
 //! order of the steps that follow from a change.
-//! Invariant: a container's record is written after its links are made, and a later daemon process
+//! Invariant: a container's record is written after its interfaces are made, and a later daemon process
 //! finds all of them in it.
 
 use super::container::{self, BridgeMember, ContainerRecord, Member};
-use super::{LocalNetworks, Place, failed, links, refused, variables};
+use super::{LocalNetworks, Place, failed, interfaces, refused, variables};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -18,7 +18,7 @@ use wsw_api::standalone::{Endpoint, LocalNetwork};
 use wsw_api::{NetworkId, TaskId};
 
 impl LocalNetworks {
-    /// Registers a container before its first place. `bundle` is the directory of its files, `namespace`
+    /// Registers a container before its first endpoint. `bundle` is the directory of its files, `namespace`
     /// that of its network.
     pub fn begin(
         &self,
@@ -40,21 +40,21 @@ impl LocalNetworks {
         self.lock().containers.contains_key(&task)
     }
 
-    /// Returns true for a container that asks the name service because of these networks.
+    /// Returns true for a container that asks the DNS server because of these networks.
     pub fn has_names(&self, task: TaskId) -> bool {
         let state = self.lock();
         let place = state.containers.get(&task);
         place.is_some_and(|place| !place.joined.members.is_empty())
     }
 
-    /// Returns true for a standalone container that has places of its own.
+    /// Returns true for a standalone container that has endpoints of its own.
     pub fn is_standalone(&self, task: TaskId) -> bool {
         let state = self.lock();
         let place = state.containers.get(&task);
         place.is_some_and(|place| place.joined.is_standalone)
     }
 
-    /// Registers a container of an earlier daemon process; none if it has no place here.
+    /// Registers a container of an earlier daemon process; none if it has no endpoint here.
     pub fn adopt(
         &self,
         task: TaskId,
@@ -115,8 +115,8 @@ impl LocalNetworks {
         let namespace = self.place(task)?.namespace;
         let position = self.free_position(task)?;
         let member = self.add(task, network, endpoint, position)?;
-        if let Err(error) = links::connect(network, task, &member, &namespace) {
-            let _ = links::disconnect(task, &member, &namespace);
+        if let Err(error) = interfaces::connect(network, task, &member, &namespace) {
+            let _ = interfaces::disconnect(task, &member, &namespace);
             self.take_member(task, network.id);
             return Err(failed("connect a container", &error));
         }
@@ -133,13 +133,13 @@ impl LocalNetworks {
                 "container {container} is not connected to the network {network}"
             ))
         })?;
-        links::disconnect(task, &member, &self.place(task)?.namespace)
+        interfaces::disconnect(task, &member, &self.place(task)?.namespace)
             .map_err(|e| failed("disconnect a container", &e))?;
         self.report(task, Some(network), false);
         self.joined(task, [network])
     }
 
-    /// Notes the container's link to the default bridge, or its end, and its links to other
+    /// Notes the container's interface to the default bridge, or its removal, and its links to other
     /// containers there.
     pub fn set_bridge(
         &self,
@@ -156,8 +156,8 @@ impl LocalNetworks {
         self.joined(task, [])
     }
 
-    /// Frees the places of a container that has ended. Returns the names of its links, which the caller
-    /// removes: that takes long. Blocking.
+    /// Frees the endpoints of a container that has exited. Returns the names of its interfaces, which
+    /// the caller removes: that takes long. Blocking.
     pub fn leave(&self, task: TaskId) -> Vec<String> {
         if !self.knows(task) {
             return Vec::new();
@@ -169,7 +169,7 @@ impl LocalNetworks {
         for member in &place.joined.members {
             if member.is_macvlan {
                 // After a failure it goes with the namespace, a little later.
-                let _ = links::disconnect(task, member, &place.namespace);
+                let _ = interfaces::disconnect(task, member, &place.namespace);
             }
             self.report(task, Some(member.network), false);
         }
@@ -183,7 +183,7 @@ impl LocalNetworks {
         self.release(&place.joined.of_swarm);
         self.relink();
         let members = place.joined.members.iter();
-        let names = members.flat_map(|member| links::link_names(task, member.position));
+        let names = members.flat_map(|member| interfaces::interface_names(task, member.position));
         names.collect()
     }
 
@@ -212,7 +212,7 @@ impl LocalNetworks {
         self.write_hosts(task)
     }
 
-    /// Networks of a container with its addresses, in the order of its links.
+    /// Networks of a container with its addresses, in the order of its interfaces.
     pub fn attachments(&self, task: TaskId) -> Vec<Attachment> {
         let state = self.lock();
         let Some(place) = state.containers.get(&task) else {
@@ -248,17 +248,17 @@ impl LocalNetworks {
     /// Address at which the node reaches the published ports of a standalone container; none if it
     /// is in internal networks only.
     pub fn published_address(&self, task: TaskId) -> Option<Ipv4Addr> {
-        Some(self.way_out(task)?.address)
+        Some(self.outbound_route(task)?.address)
     }
 
     /// Address of the node for a standalone container; none without a way to other machines.
     pub fn gateway(&self, task: TaskId) -> Option<Ipv4Addr> {
-        Some(self.way_out(task)?.gateway)
+        Some(self.outbound_route(task)?.gateway)
     }
 
-    /// Lowest number of a link that a running container does not have yet. Blocking.
+    /// Lowest number of an interface that a running container does not have yet. Blocking.
     pub fn free_position(&self, task: TaskId) -> Result<u32> {
-        links::free_position(&self.place(task)?.namespace)
+        interfaces::free_position(&self.place(task)?.namespace)
             .map_err(|e| failed("list the links of a container", &e))
     }
 
@@ -298,7 +298,7 @@ impl LocalNetworks {
         place.ok_or_else(|| Error::Conflict("the container is not running".into()))
     }
 
-    /// Assigns an address and notes the place.
+    /// Assigns an address and notes the endpoint.
     fn add(
         &self,
         task: TaskId,
@@ -356,7 +356,7 @@ impl LocalNetworks {
         Some(members.remove(at))
     }
 
-    /// Completes a change of a container's places.
+    /// Completes a change of a container's endpoints.
     fn joined(&self, task: TaskId, networks: impl IntoIterator<Item = NetworkId>) -> Result<()> {
         let place = self.place(task)?;
         place.joined.write(&place.bundle)?;

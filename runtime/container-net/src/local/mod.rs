@@ -3,10 +3,10 @@
 //!
 //! ```text
 //! store       <data root>/networks/<id>.json
-//! members     places of containers: connect, disconnect, rename
-//! names       rows of the name service   files   `hosts` and `resolv.conf`
-//! container   record of one container's places, in its bundle
-//! links       bridges and links        rules   what the firewall has to know
+//! members     endpoints of containers: connect, disconnect, rename
+//! dns         rows of the DNS server     files   `hosts` and `resolv.conf`
+//! container   record of one container's endpoints, in its bundle
+//! interfaces  bridges and veth pairs     rules   what the firewall has to know
 //! plan        subnets of a new network   routes   default routes of containers
 //! macvlan     parents and interfaces     swarm    macvlan networks of services
 //! variables   environment of containers with links to others
@@ -15,15 +15,15 @@
 //! Invariants: networks outlive the daemon and the machine's boot: their bridges are made again when
 //! the daemon starts, and before each use; an address belongs to one container; no container joins a
 //! network that is not isolated from the others.
-//! Never: answers a name (the net shim does, see [`crate::overlay`]).
+//! Never: answers a DNS query (the net shim does, see [`crate::overlay`]).
 
 mod container;
 mod default_bridge;
+mod dns;
 mod files;
-mod links;
+mod interfaces;
 mod macvlan;
 mod members;
-mod names;
 mod plan;
 mod routes;
 mod rules;
@@ -75,7 +75,7 @@ struct State {
     reserved: Option<pools::Subnet>,
 }
 
-/// Container with its places, and where its files are.
+/// Container with its endpoints, and where its files are.
 #[derive(Debug, Clone)]
 struct Place {
     joined: ContainerRecord,
@@ -166,11 +166,11 @@ impl LocalNetworks {
     pub fn restore(&self) {
         let _changing = self.change();
         let networks = self.list();
-        if let Err(error) = links::pin_bridges(&networks) {
+        if let Err(error) = interfaces::pin_bridges(&networks) {
             tracing::warn!(%error, "cannot update the bridges of an earlier version");
         }
         for network in &networks {
-            if let Err(error) = links::make_bridge(network) {
+            if let Err(error) = interfaces::make_bridge(network) {
                 tracing::warn!(network = network.name(), %error, "cannot make the bridge of a network");
             }
         }
@@ -232,7 +232,7 @@ impl LocalNetworks {
         let network = Arc::new(self.plan(id, created, spec)?);
         // The record first: a daemon that is killed here leaves no bridge without a network.
         let made = store::write(&self.directory, &network).and_then(|()| {
-            links::make_bridge(&network)
+            interfaces::make_bridge(&network)
                 .map_err(|e| failed(format_args!("create {}", network.link), &e))
         });
         if let Err(error) = made {
@@ -305,7 +305,7 @@ impl LocalNetworks {
         if self.list().iter().any(shares) {
             return Ok(());
         }
-        links::remove_bridge(network)
+        interfaces::remove_bridge(network)
     }
 }
 

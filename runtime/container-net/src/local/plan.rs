@@ -3,7 +3,7 @@
 //!
 //! Never: changes the kernel or the disk.
 
-use super::{LocalNetworks, failed, links, macvlan, refused};
+use super::{LocalNetworks, failed, interfaces, macvlan, refused};
 use crate::etc_files;
 use crate::pools;
 use std::net::Ipv4Addr;
@@ -53,7 +53,7 @@ impl LocalNetworks {
             return Ok(network);
         }
         let mut others = self.list();
-        if links::exists(&plan.link).map_err(|e| failed("list links", &e))? {
+        if interfaces::exists(&plan.link).map_err(|e| failed("list links", &e))? {
             return Err(Error::Conflict(format!(
                 "the node has a link with the name {} already",
                 plan.link
@@ -121,7 +121,7 @@ pub(super) fn seed(id: &str) -> u32 {
     digits.fold(0, |sum, digit| (sum << 4) | digit)
 }
 
-/// Addresses of the node's name servers: a network that contains them would hide them.
+/// Addresses of the node's DNS servers: a network that contains them would hide them.
 fn servers() -> impl Iterator<Item = Ipv4Addr> {
     let text = etc_files::node_settings();
     etc_files::servers(&text)

@@ -1,6 +1,6 @@
 //! Ways of a container to other machines, and its default routes.
 
-use super::{LocalNetworks, failed, links};
+use super::{LocalNetworks, failed, interfaces};
 use std::cmp::Reverse;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::Path;
@@ -8,8 +8,8 @@ use wsw_api::TaskId;
 use wsw_api::runtime::Result;
 use wsw_api::standalone::DEFAULT_BRIDGE;
 
-/// Link that leads a container's packets to other machines.
-pub(super) struct WayOut {
+/// Interface that leads a container's packets to other machines.
+pub(super) struct OutboundRoute {
     position: u32,
     /// Address and gateway are unspecified without IPv4.
     pub address: Ipv4Addr,
@@ -20,15 +20,15 @@ pub(super) struct WayOut {
 }
 
 impl LocalNetworks {
-    /// Lists the links to other machines in Docker's order: by priority, then by the network's name.
-    pub(super) fn ways_out(&self, task: TaskId) -> Vec<WayOut> {
+    /// Lists the interfaces to other machines in Docker's order: by priority, then by the network's name.
+    pub(super) fn outbound_routes(&self, task: TaskId) -> Vec<OutboundRoute> {
         let state = self.lock();
         let Some(place) = state.containers.get(&task) else {
             return Vec::new();
         };
         let members = place.joined.members.iter().filter_map(|member| {
             let network = state.networks.get(&member.network)?;
-            let way = WayOut {
+            let way = OutboundRoute {
                 position: member.position,
                 address: member.address,
                 gateway: network.gateway,
@@ -39,7 +39,7 @@ impl LocalNetworks {
             (!network.spec.internal).then_some((order, way))
         });
         let bridge = place.joined.bridge.map(|member| {
-            let way = WayOut {
+            let way = OutboundRoute {
                 position: member.position,
                 address: member.address,
                 gateway: member.gateway,
@@ -53,32 +53,34 @@ impl LocalNetworks {
         all.into_iter().map(|(_, way)| way).collect()
     }
 
-    /// Returns the first link on which the node and the container reach each other over IPv4.
-    pub(super) fn way_out(&self, task: TaskId) -> Option<WayOut> {
-        let mut ways = self.ways_out(task).into_iter();
+    /// Returns the first interface on which the node and the container reach each other over IPv4.
+    pub(super) fn outbound_route(&self, task: TaskId) -> Option<OutboundRoute> {
+        let mut ways = self.outbound_routes(task).into_iter();
         ways.find(|way| way.is_bridge && !way.address.is_unspecified())
     }
 
     /// Returns true if the node reaches the container, but only over IPv6.
     pub fn is_ipv6_only(&self, task: TaskId) -> bool {
-        self.way_out(task).is_none() && self.ways_out(task).iter().any(|way| way.is_bridge)
+        self.outbound_route(task).is_none()
+            && self.outbound_routes(task).iter().any(|way| way.is_bridge)
     }
 
     /// Sets the default route for IPv6 and, `with_ipv4`, that for IPv4. Blocking.
     pub(super) fn set_routes(&self, task: TaskId, namespace: &Path, with_ipv4: bool) -> Result<()> {
-        let ways = self.ways_out(task);
+        let ways = self.outbound_routes(task);
         if let Some(way) = ways
             .iter()
             .find(|way| with_ipv4 && !way.gateway.is_unspecified())
         {
-            links::set_way_out(namespace, way.position, way.gateway.into())
+            interfaces::set_outbound_route(namespace, way.position, way.gateway.into())
                 .map_err(|e| failed("set the default route of a container", &e))?;
         }
         let six = ways
             .iter()
             .find_map(|way| Some((way.position, way.gateway6?)));
         if let Some((position, gateway)) = six
-            && let Err(error) = links::set_way_out(namespace, position, IpAddr::V6(gateway))
+            && let Err(error) =
+                interfaces::set_outbound_route(namespace, position, IpAddr::V6(gateway))
         {
             // A running container may have turned IPv6 off.
             tracing::warn!(%task, %error, "cannot set the IPv6 default route of a container");

@@ -17,7 +17,7 @@ use wsw_test_support::require;
 
 const PORT: u16 = 80;
 /// Limit of a connection that is neither accepted nor refused.
-const LIMIT: Duration = Duration::from_secs(10);
+const TEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 struct Node {
     directory: tempfile::TempDir,
@@ -143,7 +143,7 @@ impl Node {
     fn reach(&self, task: TaskId, address: Ipv4Addr) -> std::io::Result<TcpStream> {
         let address = SocketAddr::from((address, PORT));
         namespace::enter(&self.namespace(task), move || {
-            TcpStream::connect_timeout(&address, LIMIT)
+            TcpStream::connect_timeout(&address, TEST_TIMEOUT)
         })
     }
 }
@@ -202,12 +202,12 @@ async fn links_of_earlier_versions_are_removed() {
         let network = node.create(1, spec("front", ""));
         let web = node.container(1, "web");
         node.join(web, &Endpoint::on("front"));
-        let [name, _] = links::link_names(web, 0);
+        let [name, _] = interfaces::interface_names(web, 0);
         assert!(name.starts_with("veth"));
         ip(&format!("link set {name} down"));
         ip(&format!("link set {name} name wl0101010101000"));
         node.networks.disconnect(web, network.id).unwrap();
-        assert!(!links::exists("wl0101010101000").unwrap());
+        assert!(!interfaces::exists("wl0101010101000").unwrap());
     });
 }
 
@@ -222,7 +222,7 @@ async fn networks_in_use_are_not_removed() {
         assert!(refused.to_string().contains("has active endpoints"));
         node.networks.leave(web);
         node.networks.remove(network.id).unwrap();
-        assert!(!links::exists(&network.link).unwrap());
+        assert!(!interfaces::exists(&network.link).unwrap());
         assert!(node.networks.list().is_empty());
     });
 }
@@ -232,11 +232,11 @@ async fn networks_survive_a_boot() {
     require!(Root);
     Node::run(|node| {
         let network = node.create(1, spec("front", "10.7.0.0/24"));
-        links::remove_bridge(&network).unwrap();
+        interfaces::remove_bridge(&network).unwrap();
         let again = store::read(&node.networks.directory).unwrap();
         assert_eq!(again, [LocalNetwork::clone(&network)]);
         node.networks.restore();
-        assert!(links::exists(&network.link).unwrap());
+        assert!(interfaces::exists(&network.link).unwrap());
     });
 }
 
@@ -278,7 +278,7 @@ async fn addresses_and_names_are_as_asked() {
         let taken = node.networks.connect(two, &endpoint(Some(9))).unwrap_err();
         assert_eq!(taken.to_string(), "Address already in use");
         assert_eq!(node.join(two, &endpoint(None)), Ipv4Addr::new(10, 7, 0, 2));
-        let rows = names::rows(&node.networks.lock(), network.id).unwrap();
+        let rows = dns::rows(&node.networks.lock(), network.id).unwrap();
         let mut table = Table::default();
         table.apply(&wsw_api::overlay::TableChange {
             networks: vec![rows.network],

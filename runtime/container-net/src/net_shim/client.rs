@@ -2,7 +2,7 @@
 //!
 //! Owns: the control socket, the assignment of answers to commands.
 //! Invariants: commands are sent in the order of the calls; at most [`MAX_PENDING`] wait for their
-//! answers; a slow process is waited for; a call to one that hangs is a temporary error and ends the
+//! answers; a slow process is waited for; a call to one that hangs is a temporary error and closes the
 //! connection, so that the process is replaced.
 
 use parking_lot::{Mutex, MutexGuard};
@@ -24,7 +24,7 @@ use wsw_shim_common::seqpacket::Seqpacket;
 /// minute. Further ones wait.
 const MAX_PENDING: usize = 4_096;
 /// Time after which a missing answer is a reason to look at the process: it only changes its tables.
-const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 struct Pending(Mutex<BTreeMap<u64, oneshot::Sender<Answer>>>);
@@ -34,7 +34,7 @@ impl Pending {
         self.0.lock()
     }
 
-    /// Ends the connection for all callers.
+    /// Closes the connection for all callers.
     fn close(&self, closed: &CancellationToken) {
         let mut pending = self.lock();
         closed.cancel();
@@ -49,7 +49,7 @@ pub(super) struct Control {
     room: Semaphore,
     /// Number of the next command; locked while one is sent.
     next: tokio::sync::Mutex<u64>,
-    /// Cancelled when the socket has ended, or is not used any more.
+    /// Cancelled when the socket has closed, or is not used any more.
     closed: CancellationToken,
     /// Time limit of an answer.
     limit: Duration,
@@ -75,7 +75,7 @@ impl Control {
             room: Semaphore::new(MAX_PENDING),
             next: tokio::sync::Mutex::new(1),
             closed,
-            limit: ANSWER_LIMIT,
+            limit: ANSWER_TIMEOUT,
         })
     }
 
@@ -84,12 +84,12 @@ impl Control {
         self.socket.peer().filter(|pid| *pid != std::process::id())
     }
 
-    /// Token that is cancelled when the connection has ended.
+    /// Token that is cancelled when the connection has closed.
     pub(super) fn closed(&self) -> &CancellationToken {
         &self.closed
     }
 
-    /// Ends the connection. The process may still run and accept a new one.
+    /// Closes the connection. The process may still run and accept a new one.
     pub(super) fn close(&self) {
         self.pending.close(&self.closed);
     }
@@ -165,7 +165,7 @@ impl Drop for PendingEntry<'_> {
     }
 }
 
-/// Passes each answer to its caller until the socket ends.
+/// Passes each answer to its caller until the socket closes.
 async fn receive(socket: Arc<Seqpacket>, pending: Arc<Pending>, closed: CancellationToken) {
     let mut buffer = vec![0; MAX_MESSAGE];
     // Parts of one state follow each other.

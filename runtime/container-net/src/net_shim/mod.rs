@@ -5,9 +5,9 @@
 //! NetShim ── control     shim.sock      commands, answers
 //!         └─ handovers   shim.sock.fd   published connections
 //! ```
-//! Invariants: there is at most one process, started with the first command; one that ends is
+//! Invariants: there is at most one process, started with the first command; one that exits is
 //! replaced at once, at most one each second; a new process knows nothing, and [`NetShim::process`]
-//! announces it. No process is started for a command that only ends something. A process with another
+//! announces it. No process is started for a command that only stops something. A process with another
 //! version of the contract continues to serve its containers and is replaced once it has none.
 //! Never: knows which commands a new process needs.
 
@@ -35,9 +35,9 @@ use wsw_shim_common::program::Program;
 use wsw_shim_common::shim_process::Process;
 use wsw_shim_common::users::User;
 
-/// Least time between the starts of two processes: one that ends at once must not keep the machine
+/// Least time between the starts of two processes: one that exits at once must not keep the machine
 /// busy.
-const START_PAUSE: Duration = Duration::from_secs(1);
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// See the module's documentation.
 pub struct NetShim {
@@ -105,7 +105,7 @@ impl NetShim {
             }
             tracing::warn!(
                 contract = state.contract,
-                "the net shim of another version serves the running containers until they end"
+                "the net shim of another version serves the running containers until they exit"
             );
         }
         Some(state)
@@ -141,7 +141,7 @@ impl NetShim {
         self.process.subscribe()
     }
 
-    /// Offers a published connection to the service's containers. None if the process has ended
+    /// Offers a published connection to the service's containers. None if the process has exited
     /// without taking it; the next one may have it then.
     pub(crate) async fn handover(
         &self,
@@ -166,7 +166,7 @@ impl NetShim {
         Ok(outcome)
     }
 
-    /// Ends the connections to a process that has closed its channel: it has ended, too, but the other
+    /// Closes the connections to a process that has closed its channel: it has closed, too, but the other
     /// connection may report that later.
     async fn abandon(&self, broken: &Arc<Handovers>) {
         let mut slot = self.slot.lock().await;
@@ -179,7 +179,7 @@ impl NetShim {
         }
     }
 
-    /// Ends the process. The next command starts another one.
+    /// Stops the process. The next command starts another one.
     pub(crate) async fn close(&self) {
         let mut slot = self.slot.lock().await;
         // Nothing is left to be started again.
@@ -246,7 +246,7 @@ impl NetShim {
         starting.await.map_err(|_| ended())?
     }
 
-    /// Connects to the process again, or replaces it if it has ended.
+    /// Connects to the process again, or replaces it if it has exited.
     async fn revive(&self) -> Result<()> {
         let mut slot = self.slot.lock().await;
         if slot.connected().is_some() {
@@ -263,14 +263,14 @@ impl NetShim {
             tracing::error!(
                 how,
                 log,
-                "the net shim has ended, and with it all connections"
+                "the net shim has exited, which closed all connections"
             );
         }
         self.start(&mut slot).await
     }
 
     async fn start(&self, slot: &mut Slot) -> Result<()> {
-        let next = slot.last_start.map(|last| last + START_PAUSE);
+        let next = slot.last_start.map(|last| last + RESTART_DELAY);
         if let Some(next) = next.filter(|next| *next > Instant::now()) {
             if let Some(failure) = &slot.failure {
                 return Err(failure.clone());
@@ -305,7 +305,7 @@ impl NetShim {
         }
     }
 
-    /// Keeps a connected process, and replaces it when it ends.
+    /// Keeps a connected process, and replaces it when it exits.
     fn attach(&self, slot: &mut Slot, control: Control, process: Process, contract: u32) {
         let closed = control.closed().clone();
         let me = self.me.clone();
@@ -317,7 +317,7 @@ impl NetShim {
                 };
                 tracing::warn!(%error, "cannot replace the net shim");
                 drop(this);
-                tokio::time::sleep(START_PAUSE).await;
+                tokio::time::sleep(RESTART_DELAY).await;
             }
         });
         slot.running = Some(Running {
@@ -328,7 +328,7 @@ impl NetShim {
         });
     }
 
-    /// Starts a new process unless the old one was ended on purpose.
+    /// Starts a new process unless the old one was stopped on purpose.
     async fn replace(&self) -> Result<()> {
         let is_wanted = {
             let slot = self.slot.lock().await;
@@ -341,7 +341,7 @@ impl NetShim {
         }
     }
 
-    /// Ends the process, if there is one.
+    /// Stops the process, if there is one.
     async fn end(&self, slot: &mut Slot) {
         let Some(running) = slot.running.take() else {
             return;

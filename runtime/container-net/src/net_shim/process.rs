@@ -15,9 +15,9 @@ use wsw_shim_common::shim_process::{Process, log_tail, open_log};
 use wsw_shim_common::users::User;
 
 /// Time limit for a new process to listen.
-const START_LIMIT: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// First and last pause between two attempts to connect; the pause doubles.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
+const CONNECT_BACKOFF: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
 
 /// Files of the net shim.
 #[derive(Debug, Clone)]
@@ -56,7 +56,7 @@ impl Place {
     }
 }
 
-/// Starts the process as root, whose rights it drops itself, and connects to it. If it ends before, the
+/// Starts the process as root, whose rights it drops itself, and connects to it. If it exits before, the
 /// error says how and quotes its log.
 pub(super) async fn start(
     program: &Program,
@@ -75,8 +75,8 @@ pub(super) async fn start(
     let mut process = spawn(program, user, place)?;
     let socket = place.socket();
     let connected = tokio::select! {
-        connected = tokio::time::timeout(START_LIMIT, connect_soon(&socket)) => {
-            connected.map_err(|_| format!("it did not listen within {} s", START_LIMIT.as_secs()))
+        connected = tokio::time::timeout(START_TIMEOUT, connect_soon(&socket)) => {
+            connected.map_err(|_| format!("it did not listen within {} s", START_TIMEOUT.as_secs()))
         }
         how = process.ended() => Err(how),
     };
@@ -115,12 +115,12 @@ fn spawn(program: &Program, user: Option<User>, place: &Place) -> Result<Process
 }
 
 async fn connect_soon(path: &Path) -> Control {
-    let mut pause = PAUSES.0;
+    let mut pause = CONNECT_BACKOFF.0;
     loop {
         if let Ok(control) = Control::connect(path) {
             return control;
         }
         tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(PAUSES.1);
+        pause = (pause * 2).min(CONNECT_BACKOFF.1);
     }
 }

@@ -122,7 +122,7 @@ impl Shim {
         });
     }
 
-    /// Ends all connections, and continues to listen.
+    /// Closes all connections, and continues to listen.
     pub(crate) fn disconnect(&self) {
         for connection in self.connections.lock().drain(..) {
             rustix::net::shutdown(&connection, Shutdown::Both).unwrap();
@@ -136,7 +136,7 @@ impl Shim {
         NetShim::new(Arc::new(program), None, self.directory.path().to_owned())
     }
 
-    /// Commands since the last call, without questions for the state.
+    /// Commands since the last call, without queries for the state.
     pub(crate) fn commands(&self) -> Vec<Command> {
         let mut commands = std::mem::take(&mut *self.commands.lock());
         commands.retain(|command| *command != Command::State);

@@ -43,7 +43,7 @@ pub(crate) fn add_lowest_port(bridge: &str) {
     ip(&format!("link set low master {bridge}"));
 }
 
-/// Hardware address of a link in the calling thread's namespace.
+/// Hardware address of an interface in the calling thread's namespace.
 pub(crate) fn mac_of(name: &str) -> [u8; 6] {
     let links = Socket::open().unwrap().links().unwrap();
     let link = links.iter().find(|link| link.name == name);

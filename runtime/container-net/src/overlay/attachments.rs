@@ -11,26 +11,26 @@ use wsw_api::network::ipv6_of;
 use wsw_api::overlay::shim::OwnDns;
 use wsw_api::overlay::{Attachment, NetworkRow};
 
-/// Networks of one container: its links in the router namespace have numbers of two digits.
-const MAX_LINKS: u8 = 100;
+/// Networks of one container: its interfaces in the router namespace have numbers of two digits.
+const MAX_INTERFACES: u8 = 100;
 
 /// Overlay networks of a container; empty without any.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Attachments {
-    /// In the order of the container's links (`eth0`, …).
+    /// In the order of the container's interfaces (`eth0`, …).
     pub networks: Vec<NetworkLink>,
-    /// Name servers for all names that the networks do not have; none if nothing is forwarded.
+    /// DNS servers for all names that the networks do not have; none if nothing is forwarded.
     pub servers: Vec<IpAddr>,
     pub own: OwnDns,
 }
 
-/// Link of a container to a network.
+/// Interface of a container to a network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkLink {
     pub network: Arc<NetworkRow>,
     pub address: Ipv4Addr,
-    /// Number of the link in the router namespace; by default its place in the list.
+    /// Number of the interface in the router namespace; by default its position in the list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub number: Option<u8>,
 }
@@ -59,13 +59,13 @@ impl Attachments {
         }
     }
 
-    /// Links with their numbers in the router namespace.
+    /// Interfaces with their numbers in the router namespace.
     pub(crate) fn numbered(&self) -> impl Iterator<Item = (usize, &NetworkLink)> {
         let links = self.networks.iter().enumerate();
         links.map(|(place, link)| (link.number.map_or(place, usize::from), link))
     }
 
-    /// Gives each link its number, so that none changes with the list.
+    /// Gives each interface its number, so that none changes with the list.
     fn fix_numbers(&mut self) {
         for (place, link) in self.networks.iter_mut().enumerate() {
             link.number = link.number.or_else(|| u8::try_from(place).ok());
@@ -79,7 +79,7 @@ impl Attachments {
             let mut links = self.networks.iter();
             links.all(|link| link.number != Some(*number))
         };
-        let number = (0..MAX_LINKS).find(is_free)?;
+        let number = (0..MAX_INTERFACES).find(is_free)?;
         self.networks.push(NetworkLink {
             network: namespace::supported(&new.network),
             address: new.address,
@@ -116,12 +116,12 @@ impl Attachments {
         self.networks.iter().map(|link| link.network.id).collect()
     }
 
-    /// Addresses, in the order of the links.
+    /// Addresses, in the order of the interfaces.
     pub fn addresses(&self) -> impl Iterator<Item = Ipv4Addr> {
         self.networks.iter().map(|link| link.address)
     }
 
-    /// True if one of the container's links has this address.
+    /// True if one of the container's interfaces has this address.
     pub(crate) fn has(&self, address: IpAddr) -> bool {
         self.networks.iter().any(|link| match address {
             IpAddr::V4(four) => link.address == four,
@@ -148,7 +148,7 @@ mod tests {
     use crate::overlay::fixture::numbered;
 
     #[test]
-    fn links_keep_their_numbers() {
+    fn interfaces_keep_their_numbers() {
         let attachment = |network: u8| Attachment {
             network: numbered(network),
             address: Ipv4Addr::new(10, 0, network, 3),

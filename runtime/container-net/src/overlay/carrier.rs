@@ -1,10 +1,10 @@
 //! Descriptors with which the net shim carries packets between nodes: the TUN device and a second
 //! socket on the node's UDP port.
 //!
-//! Invariant: frames of overlay networks and QUIC packets differ in one bit of their first byte, by
+//! Invariant: tunnel packets of overlay networks and QUIC packets differ in one bit of their first byte, by
 //! which the kernel chooses the socket. It numbers the sockets in the order in which they took the
 //! port. The daemon's socket is the first one here; a daemon that joins the port of a running net
-//! shim installs the program itself.
+//! shim installs the BPF program itself.
 
 use super::namespace::TUN;
 use std::fs::{File, OpenOptions};
@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::OpenOptionsExt;
 
-/// Bit of the first byte that is set in each QUIC packet and in no frame.
+/// Bit of the first byte that is set in each QUIC packet and in no tunnel packet.
 const QUIC_BIT: u32 = 0x40;
 /// Size of `struct ifreq`.
 const REQUEST: usize = 40;
@@ -29,7 +29,7 @@ const OFFLOADS: [libc::c_uint; 3] = [
 ];
 
 /// Opens the TUN device in the calling thread's namespace and makes it if it is missing. It persists
-/// without a process. Several queues allow a new shim to open it before the old one has ended.
+/// without a process. Several queues allow a new shim to open it before the old one has exited.
 pub(super) fn open_tun() -> io::Result<OwnedFd> {
     let file = OpenOptions::new()
         .read(true)
@@ -107,7 +107,7 @@ pub(super) fn join_port(addr: SocketAddr) -> io::Result<OwnedFd> {
     Ok(socket)
 }
 
-/// Installs the program that returns the number of the socket for a datagram. With one socket left,
+/// Installs the BPF program that returns the number of the socket for a datagram. With one socket left,
 /// that one gets all.
 fn divide(socket: &OwnedFd) -> io::Result<()> {
     let mut program = [

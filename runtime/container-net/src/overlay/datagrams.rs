@@ -36,11 +36,11 @@ const MAX_QUEUE: usize = 64;
 /// Bytes that wait on the node.
 const MAX_QUEUED_BYTES: usize = 4 << 20;
 /// Time for a service to wake: clients of UDP repeat their datagrams for some seconds.
-const MAX_WAIT: Duration = Duration::from_secs(10);
+const WAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum size of a datagram.
 const MAX_DATAGRAM: usize = 65_535;
 /// Pause after an error of a socket.
-const PAUSE: Duration = Duration::from_millis(100);
+const ERROR_DELAY: Duration = Duration::from_millis(100);
 
 /// Datagram with its share of the node's limit.
 type QueuedDatagram = (Datagram, OwnedSemaphorePermit);
@@ -137,7 +137,7 @@ async fn queue(socket: UdpSocket, router: Weak<Router>, room: Arc<Semaphore>) {
             Ok(None) => continue,
             Err(error) => {
                 tracing::warn!(%error, "cannot receive datagrams for services that sleep");
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(ERROR_DELAY).await;
                 continue;
             }
         };
@@ -167,7 +167,7 @@ async fn deliver(router: Weak<Router>, vip: IpAddr, mut queue: mpsc::Receiver<Qu
         return;
     };
     let waking = async { dialer.wake(vip).await && leads_to_task(&router, vip).await };
-    if !timeout(MAX_WAIT, waking).await.unwrap_or(false) {
+    if !timeout(WAKE_TIMEOUT, waking).await.unwrap_or(false) {
         tracing::debug!(%vip, "no task takes the datagrams to a virtual IP");
         return;
     }

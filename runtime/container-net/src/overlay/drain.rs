@@ -1,4 +1,4 @@
-//! Waits until the connections that a container accepted over its overlay networks have ended.
+//! Waits until the connections that a container accepted over its overlay networks have closed.
 //!
 //! The kernel does not report the end of a connection to others, so its list is read repeatedly.
 
@@ -11,9 +11,9 @@ use wsw_archive::files;
 
 /// Time without a new connection after which the other nodes are taken to know that the task does not
 /// serve any more. A busy node learns it late, and keeps sending connections until then.
-const ANNOUNCEMENT: Duration = Duration::from_millis(500);
+const ANNOUNCEMENT_DELAY: Duration = Duration::from_millis(500);
 /// Pause between two looks at the list, which takes less than a millisecond.
-const PAUSE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns once the container with this process has no such connections and gets no new ones, or
 /// after the limit.
@@ -28,10 +28,10 @@ pub async fn drain(pid: u32, networks: &Attachments, limit: Duration) {
             if opens != known {
                 (known, quiet_since) = (opens, Instant::now());
             }
-            if quiet_since.elapsed() >= ANNOUNCEMENT && !has_inbound(&lists, networks) {
+            if quiet_since.elapsed() >= ANNOUNCEMENT_DELAY && !has_inbound(&lists, networks) {
                 return;
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     // Whoever is still connected then sees the end of the container.

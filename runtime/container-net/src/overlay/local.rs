@@ -1,4 +1,4 @@
-//! Names in networks of this node alone, for the net shim.
+//! DNS names in networks of this node alone, for the net shim.
 //!
 //! Owns: their rows, which the shim has in the same table as those of the swarm, and the containers
 //! that ask for them.
@@ -27,7 +27,7 @@ pub(crate) struct LocalRows {
 pub(crate) struct LocalContainer {
     /// In the order in which they are asked.
     pub networks: Vec<NetworkId>,
-    /// Name servers for all other names.
+    /// DNS servers for all other names.
     pub servers: Vec<IpAddr>,
     pub own: OwnDns,
     /// File of its network namespace.
@@ -44,7 +44,7 @@ pub(super) struct LocalNames {
 }
 
 impl LocalNames {
-    /// Returns true while a container asks for names.
+    /// Returns true while a container uses the DNS server.
     pub fn is_used(&self) -> bool {
         !self.containers.is_empty()
     }

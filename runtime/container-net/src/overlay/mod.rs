@@ -1,19 +1,19 @@
-//! Overlay networks of this node: the links of its containers, and everything that their packets
+//! Overlay networks of this node: the interfaces of its containers, and everything that their packets
 //! need.
 //!
 //! ```text
 //! worker ── Overlay ──> router ──> table, changed keys
 //!                         └─ sync ─┬─ rules, script, conntrack    kernel: VIPs, isolation
-//!                                  ├─ links, streams              routes, connections to Wasm tasks
+//!                                  ├─ interfaces, streams         routes, connections to Wasm tasks
 //!                                  ├─ datagrams                   UDP to services that sleep
 //!                                  ├─ plain                       packets without encryption
 //!                                  └─ shim_record                 the net shim; its descriptors are
-//!                                                                 from carrier, names, bypass
-//! containers ── links (namespace)
+//!                                                                 from carrier, dns, bypass
+//! containers ── interfaces (namespace)
 //! ```
-//! Owns: the router namespace; sending all names to the net shim, also those in the node's own
-//! networks (`local`), whose links are in [`crate::local`].
-//! Invariants: links, rules and names outlive the daemon; the kernel and the net shim follow the
+//! Owns: the router namespace; sending all DNS names to the net shim, also those in the node's own
+//! networks (`local`), whose interfaces are in [`crate::local`].
+//! Invariants: interfaces, rules and DNS outlive the daemon; the kernel and the net shim follow the
 //! table with whole rows, so they can be brought up to date at any time.
 //! Never: changes routes or rules of the node's own network.
 
@@ -22,12 +22,12 @@ mod bypass;
 mod carrier;
 mod changes;
 mod datagrams;
+mod dns;
 mod drain;
 #[cfg(test)]
 mod fixture;
-mod links;
+mod interfaces;
 mod local;
-mod names;
 mod namespace;
 mod plain;
 mod probe;

@@ -18,13 +18,14 @@ use wsw_archive::files;
 
 /// Device for packets to other nodes.
 pub(super) const TUN: &str = "wsw0";
-/// Link whose routes make the addresses of tasks without a link local. Removing it removes them all.
+/// Interface whose routes make the addresses of tasks without an interface local. Removing it removes
+/// them all.
 pub(super) const STREAMS: &str = "streams";
-/// Index of the loopback link.
+/// Index of the loopback interface.
 const LOOPBACK: u32 = 1;
 /// Packet size of the devices to other nodes: the routes to them have the size of their network.
 pub(super) const TUN_MTU: u32 = 65_535;
-/// Below `/proc/sys/net`. Links that are made later inherit the defaults: the router answers ARP
+/// Below `/proc/sys/net`. Interfaces that are made later inherit the defaults: the router answers ARP
 /// requests for all addresses, and drops packets with a false source address.
 const SETTINGS: [(&str, &str); 8] = [
     ("ipv4/ip_forward", "1"),

@@ -8,7 +8,7 @@
 //! their set; without the device these tasks are unreachable. Both outlive the daemon.
 //! Never: passes packets of plain networks to the net shim.
 
-use super::links::to_host;
+use super::interfaces::to_host;
 use super::namespace::{TUN_MTU, prepare_router};
 use super::router::Router;
 use crate::kernel::namespace as namespaces;
@@ -31,7 +31,7 @@ pub(super) const DEVICE: &str = "wsw1";
 /// Registered port of VXLAN-GPE.
 const PORT: u16 = 4_790;
 /// Pause before another attempt to make the device: another program may use the port.
-pub(super) const RETRY: Duration = Duration::from_secs(30);
+pub(super) const RETRY_DELAY: Duration = Duration::from_secs(30);
 /// Address for documentation, which no task has.
 const UNUSED: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 
@@ -56,7 +56,7 @@ impl Nodes {
 /// Routes that are put, or removed (none).
 pub(super) type Routes = BTreeMap<IpAddr, Option<Encapsulation>>;
 
-/// Notes the way to a task of a plain network; none if it has ended or moved.
+/// Notes the way to a task of a plain network; none if it has exited or moved.
 pub(super) fn note(
     routes: &mut Routes,
     address: Ipv4Addr,

@@ -21,7 +21,7 @@ pub(super) fn missing() -> Option<String> {
     (!has_device).then(|| "/dev/net/tun is missing".to_owned())
 }
 
-/// Names of links to containers and virtual machines of this node begin with these. Their routes
+/// Names of interfaces to containers and virtual machines of this node begin with these. Their routes
 /// come and go, and lead to nothing that a container would need.
 const LOCAL_LINKS: [&str; 6] = ["wsw", "docker", "br-", "veth", "cni", "virbr"];
 

@@ -2,7 +2,7 @@
 //! names of the node's own networks.
 //!
 //! Owns: the state; [`super::sync`] passes every change of it on to the kernel and the net shim.
-//! Invariant: a container starts only when its links, rules and names work.
+//! Invariant: a container starts only when its interfaces, rules and DNS work.
 
 mod containers;
 mod swarm;
@@ -13,7 +13,7 @@ use super::local::{LocalContainer, LocalRows};
 use super::plain::Nodes;
 use super::state::State;
 use super::sync::{self, Kernel};
-use super::{names, probe, shim_record};
+use super::{dns, probe, shim_record};
 use crate::interface::AdoptedTunnels;
 use crate::kernel::has_ipv6;
 use crate::kernel::namespace as namespaces;
@@ -30,9 +30,9 @@ use wsw_archive::files;
 
 /// Namespace in the directory of the net shim.
 const NAMESPACE: &str = "router";
-/// Time limit for the rules and names of a new container: a first load of the largest table takes
+/// Time limit for the rules and DNS of a new container: a first load of the largest table takes
 /// some seconds on a busy machine.
-const READY_LIMIT: Duration = Duration::from_secs(30);
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// See the module's documentation.
 pub struct Router {
@@ -137,7 +137,7 @@ impl Router {
         };
         let mut applied = self.applied.subscribe();
         let done = applied.wait_for(|version| *version >= wanted);
-        let is_done = matches!(tokio::time::timeout(READY_LIMIT, done).await, Ok(Ok(_)));
+        let is_done = matches!(tokio::time::timeout(READY_TIMEOUT, done).await, Ok(Ok(_)));
         let state = self.lock();
         if is_done {
             return state.nameless.get(&task).cloned().map_or(Ok(()), Err);
@@ -149,13 +149,13 @@ impl Router {
         )))
     }
 
-    /// Replaces the names of a network of this node; none removes the network.
+    /// Replaces the DNS names of a network of this node; none removes the network.
     pub(crate) fn put_local(&self, network: NetworkId, rows: Option<LocalRows>) {
         self.change(|state| state.local.put(network, rows));
     }
 
-    /// Offers names of this node's networks to a container; none ends that. [`Self::ready`] waits for
-    /// the names of a new container.
+    /// Offers DNS names of this node's networks to a container; none stops that. [`Self::ready`] waits for
+    /// the DNS names of a new container.
     pub(crate) fn serve_local(&self, task: TaskId, container: Option<LocalContainer>) {
         if self.lock().local.containers.get(&task) == container.as_ref() {
             return;
@@ -172,7 +172,7 @@ impl Router {
         });
     }
 
-    /// Notes a container of an earlier daemon process, which has its name service already.
+    /// Notes a container of an earlier daemon process, which has its DNS server already.
     pub(crate) fn adopt_local(&self, task: TaskId, container: LocalContainer) {
         self.change(|state| drop(state.local.containers.insert(task, container)));
     }
@@ -184,7 +184,7 @@ impl Router {
         pools.map(|pool| pool.subnet).collect()
     }
 
-    /// Ends the net shim, removes the namespace, and forgets the swarm's networks. Called while no
+    /// Stops the net shim, removes the namespace, and forgets the swarm's networks. Called while no
     /// container is left: before the daemon exits, and after the node has left its swarm. The node
     /// may be in another one later. Standalone containers get their names back from a new net shim.
     pub async fn close(&self) {
@@ -218,7 +218,7 @@ impl Router {
         }
     }
 
-    /// Opens the sockets of a container's name service.
+    /// Opens the sockets of a container's DNS server.
     pub(super) async fn name_sockets(
         &self,
         task: TaskId,
@@ -233,7 +233,7 @@ impl Router {
         let Some(path) = path else {
             return Ok(None);
         };
-        let opened = files::blocking(move || names::open(&path, servers)).await?;
+        let opened = files::blocking(move || dns::open(&path, servers)).await?;
         opened
             .map(Some)
             .map_err(|e| Error::io("open the name service of a container", &e))
@@ -242,7 +242,7 @@ impl Router {
 
 impl Drop for Router {
     fn drop(&mut self) {
-        // Ends the task that passes changes on.
+        // Stops the task that passes changes on.
         self.wake.notify_one();
     }
 }

@@ -2,9 +2,9 @@
 //!
 //! ```text
 //! vips     VIP → chain of its number of tasks     tasks    VIP, number → address of a task
-//! links    link, subnet that it may reach         self     address of a container here, twice
-//! sources  link, IPv6 address of its container
-//! remote   addresses on other nodes               streams  addresses without a link, served as streams
+//! links    interface, subnet that it may reach    self     address of a container here, twice
+//! sources  interface, IPv6 address of its container
+//! remote   addresses on other nodes               streams  addresses without an interface, served as streams
 //! plain    the same in plain networks, with the subnets that they may reach
 //! asleep   VIPs without a task, whose datagrams wake the service
 //! ```
@@ -15,7 +15,7 @@
 
 use super::attachments::{Attachments, NetworkLink};
 use super::changes::Changes;
-use super::links::link_name;
+use super::interfaces::interface_name;
 use super::plain::{self, Nodes};
 use super::script::{Script, Set};
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,7 +61,7 @@ struct Balancer {
 enum Place {
     /// A container of this node.
     Link,
-    /// Another node, by frames.
+    /// Another node, by tunnel packets.
     Remote,
     /// Another node, with this address, without encryption.
     Plain(IpAddr),
@@ -102,7 +102,7 @@ pub(super) fn additions(containers: &Containers, new: &BTreeSet<TaskId>) -> Stri
     for task in new {
         let links = containers.get(task).into_iter();
         for (number, link) in links.flat_map(|of| of.numbered()) {
-            write_link(&mut script, &link_name(*task, number), link, true);
+            write_link(&mut script, &interface_name(*task, number), link, true);
         }
     }
     script.finish(false)
@@ -209,7 +209,7 @@ impl Rules {
             };
             for (is_new, links) in [(false, old.as_ref()), (true, new)] {
                 for (number, link) in links.into_iter().flat_map(|of| of.numbered()) {
-                    let name = link_name(*task, number);
+                    let name = interface_name(*task, number);
                     write_link(script, &name, link, is_new);
                 }
             }

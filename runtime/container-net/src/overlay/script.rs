@@ -100,7 +100,7 @@ impl Script {
         }
     }
 
-    /// Subnet that a link may reach.
+    /// Subnet that an interface may reach.
     pub fn link(&mut self, name: &str, subnet: &Subnet, is_new: bool) {
         let family = if subnet.base().is_ipv4() {
             Family::Ipv4
@@ -115,7 +115,7 @@ impl Script {
         );
     }
 
-    /// Source address of the packets that a link's container may send. For IPv4 the kernel itself
+    /// Source address of the packets that an interface's container may send. For IPv4 the kernel itself
     /// compares it with the routes.
     pub fn source(&mut self, name: &str, address: Ipv6Addr, is_new: bool) {
         let element = format!("\"{name}\" . {address}");
@@ -235,7 +235,7 @@ const SOURCES: &str = r#" set sources { type ifname . ipv6_addr
 
 /// The table without elements.
 ///
-/// `forward` looks at packets of open connections, too: an address whose task has ended answers with
+/// `forward` looks at packets of open connections, too: an address whose task has exited answers with
 /// a reset. In `local` the device is the one before the translation of a VIP, so containers of this
 /// node have to be excluded by their addresses.
 ///

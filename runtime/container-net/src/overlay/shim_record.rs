@@ -1,6 +1,6 @@
 //! The net shim's part of a pass (`sync`): what it was sent, and what it lacks.
 //!
-//! Invariant: a new process gets everything: the table, the name services, and the descriptors for
+//! Invariant: a new process gets everything: the table, the DNS servers, and the descriptors for
 //! packets and connections between nodes.
 
 use super::changes::{self, Changes};
@@ -23,8 +23,8 @@ use wsw_archive::files;
 
 /// File with the node and the address whose port the net shim shares.
 pub(super) const PORT_FILE: &str = "port";
-/// Containers that get their name service at a time. Each one runs `nft`, and more of them only wait for
-/// the processor.
+/// Containers that get their DNS server at a time. Each one runs `nft`, and more of them only wait for
+/// the CPU.
 const CONCURRENT_OFFERS: usize = 8;
 
 /// Contents of the net shim, as far as they were sent.
@@ -268,7 +268,7 @@ async fn resolve(router: &Router, resolver: Resolver) -> Result<bool> {
             Err(error) if error.is_temporary() => return Err(error),
             answer => answer,
         },
-        // It has ended meanwhile.
+        // It has exited meanwhile.
         Ok(None) => return Ok(false),
         Err(error) => Err(error),
     };
@@ -279,9 +279,9 @@ async fn resolve(router: &Router, resolver: Resolver) -> Result<bool> {
             Ok(true)
         }
         Err(error) => {
-            // It may have ended meanwhile.
+            // It may have exited meanwhile.
             if state.has_names(task) {
-                tracing::warn!(%task, %error, "no names for a container");
+                tracing::warn!(%task, %error, "no DNS server for a container");
                 state.nameless.insert(task, error);
             }
             Ok(false)

@@ -28,7 +28,7 @@ pub(super) struct State {
     /// Rises with each change.
     pub version: u64,
     pub containers: Containers,
-    /// Containers that this process has given links in the router namespace, perhaps not all of them.
+    /// Containers that this process has given interfaces in the router namespace, perhaps not all of them.
     pub linked: BTreeSet<TaskId>,
     /// Network namespaces of the containers.
     pub namespaces: BTreeMap<TaskId, PathBuf>,
@@ -48,19 +48,19 @@ pub(super) struct State {
     pub problem: Option<String>,
     /// Reason why plain networks do not reach other nodes.
     pub plain_problem: Option<String>,
-    /// Containers without a name service, and the reasons.
+    /// Containers without a DNS server, and the reasons.
     pub nameless: BTreeMap<TaskId, Error>,
     /// Names in networks of this node alone.
     pub local: LocalNames,
 }
 
 impl State {
-    /// Returns true for a container that has a name service.
+    /// Returns true for a container that has a DNS server.
     pub fn has_names(&self, task: TaskId) -> bool {
         self.containers.contains_key(&task) || self.local.containers.contains_key(&task)
     }
 
-    /// Returns the name services of all containers, those in overlay networks only `with_table`:
+    /// Returns the DNS servers of all containers, those in overlay networks only `with_table`:
     /// without the table, names of services would be asked of other servers.
     pub fn resolvers(&self, with_table: bool) -> Vec<Resolver> {
         let overlay = self.containers.iter().map(|(task, networks)| Resolver {

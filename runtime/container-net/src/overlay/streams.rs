@@ -1,4 +1,4 @@
-//! Connections to addresses without a link: Wasm tasks, and tasks on nodes without a router
+//! Connections to addresses without an interface: Wasm tasks, and tasks on nodes without a router
 //! namespace.
 //!
 //! Owns: the transparent listener to which the rules lead such connections, whatever their address
@@ -28,7 +28,7 @@ const MAX_DELIVERIES: usize = 1_024;
 /// Connections that wait to be accepted.
 const BACKLOG: i32 = 4_096;
 /// Pause after a failed accept, for example for lack of descriptors.
-const PAUSE: Duration = Duration::from_millis(100);
+const ERROR_DELAY: Duration = Duration::from_millis(100);
 
 /// Listens in the router namespace until the handles are dropped.
 pub(super) async fn serve(
@@ -87,7 +87,7 @@ async fn accept(listener: TcpListener, router: Weak<Router>, permits: Arc<Semaph
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection between tasks");
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(ERROR_DELAY).await;
             }
         }
     }

@@ -10,7 +10,7 @@ use super::router::Router;
 use super::rules::{self, Rules, Update};
 use super::shim_record::ShimRecord;
 use super::state::State;
-use super::{datagrams, links, plain, streams};
+use super::{datagrams, interfaces, plain, streams};
 use crate::kernel::conntrack::{self, RetiredFlows};
 use crate::kernel::netlink::{Socket, Way};
 use crate::kernel::{namespace as namespaces, program};
@@ -28,7 +28,7 @@ use wsw_api::runtime::{Error, Result};
 use wsw_archive::files;
 
 /// Pause after a failed pass.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Length of an error of `nft`, which quotes its input.
 const MAX_ERROR: usize = 400;
 
@@ -109,7 +109,7 @@ pub(super) async fn follow(
         tokio::select! {
             () = wake.notified() => {}
             Ok(()) = process.changed() => {}
-            () = tokio::time::sleep(plain::RETRY), if has_plain_problem => {}
+            () = tokio::time::sleep(plain::RETRY_DELAY), if has_plain_problem => {}
         }
         let Some(router) = router.upgrade() else {
             return;
@@ -123,7 +123,7 @@ pub(super) async fn follow(
                 tracing::warn!(%error, "cannot update overlay networks");
             }
             drop(router);
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(RETRY_DELAY).await;
             wake.notify_one();
         }
     }
@@ -140,7 +140,7 @@ async fn synchronize(router: &Arc<Router>) -> Result<()> {
         }
         let is_used = !state.containers.is_empty() || state.table.networks().next().is_some();
         let has_rules = is_used || kernel.rules.is_loaded();
-        // A net shim may serve names to containers that ended while no daemon ran.
+        // A net shim may serve DNS to containers that exited while no daemon ran.
         let has_names = state.local.is_used() || kernel.shim.has_resolvers();
         if !has_rules && !has_names && !state.wants_bypass {
             router.applied.send_replace(state.version);
@@ -203,9 +203,9 @@ pub(super) fn write(update: &Update, retired: &RetiredFlows) -> io::Result<()> {
     }
     for (network, is_new) in &update.networks {
         if *is_new {
-            links::put_network(&socket, network)?;
+            interfaces::put_network(&socket, network)?;
         } else {
-            links::remove_network(&socket, network)?;
+            interfaces::remove_network(&socket, network)?;
         }
     }
     plain::write(&socket, &update.plain, update.is_complete)?;
@@ -216,7 +216,7 @@ pub(super) fn write(update: &Update, retired: &RetiredFlows) -> io::Result<()> {
             let four = IpAddr::V4(*address);
             let six = range.and_then(|range| ipv6_of(&range, *address));
             for address in std::iter::once(four).chain(six.map(IpAddr::V6)) {
-                let route = links::to_host(address, link, Way::Local);
+                let route = interfaces::to_host(address, link, Way::Local);
                 if *is_new {
                     socket.put_route(&route)?;
                 } else {
@@ -235,7 +235,7 @@ pub(super) fn write(update: &Update, retired: &RetiredFlows) -> io::Result<()> {
     if !retired.is_empty()
         && let Err(error) = conntrack::forget(retired)
     {
-        tracing::warn!(%error, "UDP flows may go to tasks that have ended");
+        tracing::warn!(%error, "UDP flows may go to tasks that have exited");
     }
     Ok(())
 }

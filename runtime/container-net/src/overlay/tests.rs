@@ -6,7 +6,7 @@ use super::changes::Changes;
 use super::fixture::{OWN, network, nodes, numbered, service, task, task_id};
 use super::plain::Nodes;
 use super::rules::{Containers, Rules};
-use super::{links, names, namespace, streams, sync};
+use super::{dns, interfaces, namespace, streams, sync};
 use crate::kernel::conntrack::RetiredFlows;
 use crate::kernel::namespace as namespaces;
 use crate::kernel::netlink::{Route, Socket, Way};
@@ -26,7 +26,7 @@ const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 1);
 /// IPv6 range of the network in some tests.
 const RANGE: &str = "fd00:1::/64";
 /// Time limit of each socket operation; all of them end at once unless something is wrong.
-const LIMIT: Duration = Duration::from_secs(20);
+const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A node with containers.
 struct Node {
@@ -91,7 +91,7 @@ impl Node {
             own: Default::default(),
         };
         let id = task_id(number);
-        links::connect(&self.router(), id, &attachments, &inside, &path).unwrap();
+        interfaces::connect(&self.router(), id, &attachments, &inside, &path).unwrap();
         self.containers.insert(id, Arc::new(attachments));
         path
     }
@@ -148,9 +148,9 @@ fn answer(container: &Path, name: u8) {
 
 fn connect(from: &Path, to: Ipv4Addr, port: u16) -> io::Result<TcpStream> {
     let stream = namespaces::enter(from, move || {
-        TcpStream::connect_timeout(&SocketAddr::from((to, port)), LIMIT)
+        TcpStream::connect_timeout(&SocketAddr::from((to, port)), TEST_TIMEOUT)
     })?;
-    stream.set_read_timeout(Some(LIMIT))?;
+    stream.set_read_timeout(Some(TEST_TIMEOUT))?;
     Ok(stream)
 }
 
@@ -210,7 +210,7 @@ fn networks_with_a_range_have_ipv6() {
     for (namespace, source) in [(client, host(3)), (node.router(), GATEWAY)] {
         for address in [host(4), VIP] {
             let target = SocketAddr::new(six(address), 80);
-            let connected = move || TcpStream::connect_timeout(&target, LIMIT);
+            let connected = move || TcpStream::connect_timeout(&target, TEST_TIMEOUT);
             let _open = namespaces::enter(&namespace, connected).unwrap();
             let (_, from) = listener.accept().unwrap();
             assert_eq!(from.ip(), six(source));
@@ -226,7 +226,7 @@ fn false_ipv6_sources_are_dropped() {
     let server = node.connect(4, &network, host(4));
     node.serve(vec![own(3, host(3)), own(4, host(4))]);
     let receiver = namespaces::enter(&server, || UdpSocket::bind("[::]:80")).unwrap();
-    receiver.set_read_timeout(Some(LIMIT)).unwrap();
+    receiver.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     // The second datagram proves that the first one is not on its way.
     for source in [host(9), host(3)] {
         let send = move || -> io::Result<()> {
@@ -286,7 +286,7 @@ fn open_connections_end_with_their_task() {
     let listener = namespaces::enter(&server, || TcpListener::bind("0.0.0.0:80")).unwrap();
     let mut open = connect(&client, VIP, 80).unwrap();
     let _accepted = listener.accept().unwrap();
-    namespaces::enter(&node.router(), || links::remove(task_id(4))).unwrap();
+    namespaces::enter(&node.router(), || interfaces::remove(task_id(4))).unwrap();
     node.containers.remove(&task_id(4));
     node.serve(Vec::new());
     open.write_all(b"x").unwrap();
@@ -302,7 +302,7 @@ fn udp_flows_move_to_another_task() {
     let servers = [3, 4].map(|number| {
         let path = node.connect(number, &network, host(number));
         let socket = namespaces::enter(&path, || UdpSocket::bind("[::]:53")).unwrap();
-        socket.set_read_timeout(Some(LIMIT)).unwrap();
+        socket.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
         socket
     });
     for (own_address, vip) in [("0.0.0.0:0", VIP.into()), ("[::]:0", six(VIP))] {
@@ -337,7 +337,7 @@ fn connections_to_wasm_tasks_reach_the_daemon() {
         listener.set_nonblocking(false).unwrap();
         for target in [task, vip] {
             let target = SocketAddr::new(target, 1_234);
-            let connected = move || TcpStream::connect_timeout(&target, LIMIT);
+            let connected = move || TcpStream::connect_timeout(&target, TEST_TIMEOUT);
             let _open = namespaces::enter(&client, connected).unwrap();
             let (accepted, from) = listener.accept().unwrap();
             assert_eq!(accepted.local_addr().unwrap(), SocketAddr::new(task, 1_234));
@@ -353,10 +353,10 @@ fn containers_may_use_the_name_servers_port() {
     require_router!();
     let mut node = Node::new();
     let container = node.connect(3, &network(), host(3));
-    let sockets = names::open(&container, Vec::new()).unwrap();
+    let sockets = dns::open(&container, Vec::new()).unwrap();
     let service = UdpSocket::from(sockets.into_iter().next().unwrap());
     service.set_nonblocking(false).unwrap();
-    service.set_read_timeout(Some(LIMIT)).unwrap();
+    service.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     assert_eq!(
         service.local_addr().unwrap(),
         SocketAddr::new(RESOLVER, RESOLVER_PORT)
@@ -368,7 +368,7 @@ fn containers_may_use_the_name_servers_port() {
         Ok((own, asking))
     })
     .unwrap();
-    asking.set_read_timeout(Some(LIMIT)).unwrap();
+    asking.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     asking.send(b"question").unwrap();
     let mut received = [0; 16];
     let (length, client) = service.recv_from(&mut received).unwrap();

@@ -1,4 +1,4 @@
-//! Waits until the connections that the kernel has forwarded to a container have ended.
+//! Waits until the connections that the kernel has forwarded to a container have closed.
 //!
 //! The kernel does not report the end of a connection to others, so its table is read repeatedly.
 
@@ -13,7 +13,7 @@ use wsw_api::{ServiceId, TaskId};
 use wsw_archive::files;
 
 /// Pause between two looks at the table. Most connections end within the first one.
-const PAUSE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Connections of outside clients to the published ports of one container.
 #[derive(Debug, Clone)]
@@ -40,13 +40,13 @@ impl Inbound {
             if files::blocking(move || this.count()).await.unwrap_or(0) == 0 {
                 return;
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Tells HTTP clients to close their connections, until the future is dropped.
     async fn announce_end(&self) {
-        tokio::time::sleep(PAUSE * 2).await;
+        tokio::time::sleep(POLL_INTERVAL * 2).await;
         let Err(error) = queue::serve(&self.namespace, &self.ports).await;
         tracing::warn!(task = %self.target.task, %error, "cannot ask HTTP clients to reconnect");
         std::future::pending().await
@@ -70,7 +70,7 @@ impl Ports {
         })
     }
 
-    /// Stops new connections to a container, and waits until the open ones have ended, or until the
+    /// Stops new connections to a container, and waits until the open ones have closed, or until the
     /// limit.
     pub(crate) async fn drain(&self, service: ServiceId, task: TaskId, limit: Duration) {
         let inbound = self.inbound(service, task);

@@ -39,9 +39,9 @@ use wsw_archive::files;
 const PORTS: &str = "ports";
 const CLIENTS: &str = "clients";
 /// Pause before rules that the kernel refused are written again.
-const RETRY: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Time for the worker to open the ports of adopted containers.
-const ADOPTION: Duration = Duration::from_millis(500);
+const ADOPTION_DELAY: Duration = Duration::from_millis(500);
 
 /// See the module's documentation.
 pub struct Ports {
@@ -183,7 +183,7 @@ impl Ports {
         let (ports, changed) = (self.me.clone(), self.changed.clone());
         tokio::spawn(async move {
             if has_adopted {
-                tokio::time::sleep(ADOPTION).await;
+                tokio::time::sleep(ADOPTION_DELAY).await;
             }
             while let Some(known) = ports.upgrade() {
                 let pause = known.apply().await;
@@ -220,12 +220,12 @@ impl Ports {
                 tracing::warn!(error, "the kernel does not forward published ports");
             }
             state.problem = problem;
-            state.problem.as_ref().map_or(pause, |_| Some(RETRY))
+            state.problem.as_ref().map_or(pause, |_| Some(RETRY_DELAY))
         };
         files::blocking(work).await.ok()?
     }
 
-    /// Writes the rules if they differ, and ends the UDP flows to containers that left them. Blocking.
+    /// Writes the rules if they differ, and removes the UDP flows to containers that left them. Blocking.
     fn write(&self, flows: &mut BTreeSet<Ipv4Addr>) -> Result<(), String> {
         let (state, now) = (self.lock(), Instant::now());
         let forward = |port| {
@@ -255,7 +255,7 @@ impl Ports {
                     .keep(PORTS, rules::ports(&table, forwards, &counters))
             };
             if let Err(error) = keep(&forwards) {
-                // The old rules may lead to containers that have ended.
+                // The old rules may lead to containers that have exited.
                 self.lock().applied = keep(&[]).ok().map(|()| Vec::new());
                 return Err(error.lines().next().unwrap_or_default().to_owned());
             }

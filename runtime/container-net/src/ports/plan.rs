@@ -13,7 +13,7 @@ use wsw_api::{ServiceId, TaskId};
 
 /// Time after which a port on which no task listens refuses connections. The listener holds one for
 /// as long.
-const STARTUP: Duration = Duration::from_secs(3);
+const STARTUP_PERIOD: Duration = Duration::from_secs(3);
 
 pub(super) type Backends = BTreeMap<ServiceId, BTreeMap<TaskId, Backend>>;
 
@@ -67,7 +67,7 @@ pub(super) fn forward(port: &OpenPort, backends: &Backends, now: Instant) -> Opt
     }
     let all = backends.get(&port.service)?.values();
     let is_late = |backend: &Backend| {
-        !backend.is_ready(port) && now.saturating_duration_since(backend.since) >= STARTUP
+        !backend.is_ready(port) && now.saturating_duration_since(backend.since) >= STARTUP_PERIOD
     };
     let refuses = port.remote_tasks == 0 && !port.may_sleep && all.clone().all(is_late);
     let chosen = all.filter(|backend| refuses || backend.is_ready(port));
@@ -128,19 +128,19 @@ mod tests {
     fn forwards_to_tasks_that_listen() {
         assert_eq!(chosen(&PORT, [81, 81], Duration::ZERO), []);
         assert_eq!(chosen(&PORT, [81, 80], Duration::ZERO), [task(102)]);
-        assert_eq!(chosen(&PORT, [81, 80], STARTUP), [task(102)]);
+        assert_eq!(chosen(&PORT, [81, 80], STARTUP_PERIOD), [task(102)]);
     }
 
     #[test]
     fn refuses_only_when_no_task_can_answer() {
-        assert_eq!(chosen(&PORT, [81, 81], STARTUP).len(), 2);
+        assert_eq!(chosen(&PORT, [81, 81], STARTUP_PERIOD).len(), 2);
         for (remote_tasks, may_sleep) in [(1, false), (0, true)] {
             let port = OpenPort {
                 remote_tasks,
                 may_sleep,
                 ..PORT
             };
-            assert_eq!(chosen(&port, [81, 81], STARTUP), []);
+            assert_eq!(chosen(&port, [81, 81], STARTUP_PERIOD), []);
         }
     }
 
@@ -149,7 +149,7 @@ mod tests {
         for (address, expected) in [("127.0.0.1", false), ("::", false), ("0.0.0.0", true)] {
             let address = address.parse().ok();
             let port = OpenPort { address, ..PORT };
-            let has_targets = !chosen(&port, [80, 80], STARTUP).is_empty();
+            let has_targets = !chosen(&port, [80, 80], STARTUP_PERIOD).is_empty();
             assert_eq!(is_forwardable(&port) && has_targets, expected);
         }
     }

@@ -10,7 +10,7 @@ use wsw_api::standalone::Owner;
 use wsw_api::subnet::Subnet;
 
 /// Shortest and longest pause between two looks at a container that does not listen yet.
-const PROBE_PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(10));
+const PROBE_BACKOFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(10));
 /// Routes of a container; a rule has room for this many. Others are served by the listener.
 const MAX_SUBNETS: usize = 32;
 
@@ -78,6 +78,6 @@ impl Ports {
             }
             Some(backend.since.elapsed())
         });
-        Some((ages.min()? / 4).clamp(PROBE_PAUSE.0, PROBE_PAUSE.1))
+        Some((ages.min()? / 4).clamp(PROBE_BACKOFF.0, PROBE_BACKOFF.1))
     }
 }

@@ -1,6 +1,6 @@
 //! Passes the packets that begin HTTP messages of a draining container through this process (NFQUEUE).
 //!
-//! Owns: a table in the container's network namespace, which ends with the container.
+//! Owns: a table in the container's network namespace, which disappears with the container.
 //! Invariant: packets pass unchanged while nobody reads the queue, or when it is full.
 
 use super::last_response::{Exchanges, STARTS};

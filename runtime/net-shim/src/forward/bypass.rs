@@ -9,7 +9,7 @@
 
 use super::connection::{Connection, configure};
 use super::services::{Services, stream};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
@@ -32,9 +32,9 @@ use wsw_api::spec::Protocol;
 /// Connections of other nodes without an answer yet. Further ones wait in the backlog.
 const MAX_OPENINGS: usize = 1_024;
 /// Time limit for the opening of another node.
-const OPENING_LIMIT: Duration = Duration::from_secs(5);
+const OPENING_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause after a failure to accept, probably for want of descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// See the module's documentation.
 pub struct Bypass {
@@ -69,15 +69,15 @@ impl Bypass {
         let listener = std::net::TcpListener::from(listener);
         listener.set_nonblocking(true)?;
         let accepting = accept(TcpListener::from_std(listener)?, self.services.clone());
-        *lock(&self.listening) = Some(AbortOnDropHandle::new(tokio::spawn(accepting)));
+        *self.listening.lock() = Some(AbortOnDropHandle::new(tokio::spawn(accepting)));
         Ok(())
     }
 
     /// Returns what a new daemon has to know.
     pub fn state(&self) -> BypassState {
         BypassState {
-            is_listening: lock(&self.listening).is_some(),
-            nodes: lock(&self.open).keys().copied().collect(),
+            is_listening: self.listening.lock().is_some(),
+            nodes: self.open.lock().keys().copied().collect(),
         }
     }
 
@@ -131,14 +131,14 @@ struct OpenToNode(Arc<Bypass>, NodeId);
 
 impl OpenToNode {
     fn count(bypass: &Arc<Bypass>, node: NodeId) -> Self {
-        *lock(&bypass.open).entry(node).or_default() += 1;
+        *bypass.open.lock().entry(node).or_default() += 1;
         Self(bypass.clone(), node)
     }
 }
 
 impl Drop for OpenToNode {
     fn drop(&mut self) {
-        let mut open = lock(&self.0.open);
+        let mut open = self.0.open.lock();
         match open.get_mut(&self.1) {
             Some(count) if *count > 1 => *count -= 1,
             _ => drop(open.remove(&self.1)),
@@ -153,7 +153,7 @@ async fn accept(listener: TcpListener, services: Arc<Services>) {
             Ok((other, _)) => other,
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection of another node");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 continue;
             }
         };
@@ -176,7 +176,7 @@ async fn answer(
     mut other: TcpStream,
 ) -> io::Result<Option<(Connection, OwnedSemaphorePermit)>> {
     configure(&other)?;
-    let opening: Opening = timeout(OPENING_LIMIT, receive(&mut other)).await??;
+    let opening: Opening = timeout(OPENING_TIMEOUT, receive(&mut other)).await??;
     let Some(permit) = services.reserve() else {
         send(&mut other, &Answer::from(HandoverOutcome::Full)).await?;
         return Ok(None);
@@ -208,10 +208,6 @@ async fn receive<T: DeserializeOwned>(other: &mut TcpStream) -> io::Result<T> {
     let body = body.ok_or_else(|| io::Error::other("the message is too long"))?;
     other.read_exact(body).await?;
     rmp_serde::from_slice(body).map_err(io::Error::other)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }
 
 #[cfg(test)]

@@ -1,11 +1,11 @@
-//! Copies the bytes of one connection between a client and a container, and ends the connection when
+//! Copies the bytes of one connection between a client and a container, and closes the connection when
 //! the container drains.
 //!
 //! ```text
-//! serving    bytes pass unchanged; HTTP/1 messages are followed, so that a drain knows its place in them
+//! serving    bytes pass unchanged; HTTP/1 messages are followed, so that a drain knows its position in them
 //! draining   HTTP/1   a response announces `Connection: close` and is the last one
 //!                     without a request for a moment: closed
-//!            others   not awaited once the server has answered; they go on until the container ends
+//!            others   not awaited once the server has answered; they go on until the container exits
 //! ```
 //! Owns: the options of sockets to containers and to other nodes.
 //! Invariants: the end of one direction is passed on while the other one continues, and a reset is
@@ -31,18 +31,18 @@ use tokio_util::io::poll_read_buf;
 const BUFFER: usize = 32 << 10;
 /// Time for the first request on a connection to a draining container: the client has just
 /// connected. The Wasm shim waits as long.
-const FIRST_REQUEST: Duration = Duration::from_secs(1);
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for a further request that is on its way when a drain begins.
-const NEXT_REQUEST: Duration = Duration::from_millis(500);
+const NEXT_REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 /// Time for a client to close its side of a closed connection. Closing with unread bytes of the
 /// client would reset the connection, and with it the response.
-const LINGER: Duration = Duration::from_secs(2);
+const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Silence before the first probe, time between probes, and their number: a connection to a container
 /// or node that has vanished is reset after 30 s.
 const KEEPALIVE: (Duration, Duration, u32) = (Duration::from_secs(10), Duration::from_secs(5), 4);
 
 /// Sets the options of a socket to a container or to another node. Without probes, a client would
-/// wait forever for a server whose link is gone.
+/// wait forever for a server whose interface is gone.
 pub(super) fn configure(socket: &TcpStream) -> io::Result<()> {
     let (silence, interval, probes) = KEEPALIVE;
     socket.set_nodelay(true)?;
@@ -108,7 +108,7 @@ enum Phase {
     Idle,
     /// The last response has passed.
     Answered,
-    /// Both directions have ended.
+    /// Both directions have closed.
     Ended,
 }
 
@@ -149,7 +149,7 @@ impl Connection {
         }
     }
 
-    /// Copies until the connection ends.
+    /// Copies until the connection closes.
     pub(super) async fn run(mut self) {
         // A token of its own: all connections of a container would contend for the lock of a shared
         // one.
@@ -178,15 +178,15 @@ impl Connection {
         }
     }
 
-    /// Copies while the container drains, until the connection ends or has to be closed.
+    /// Copies while the container drains, until the connection closes or has to be closed.
     async fn drain(&mut self) -> Result<Phase, BrokenSide> {
         self.is_draining = true;
         let mut phase = self.phase();
         while matches!(phase, Phase::Busy | Phase::Idle) {
             let patience = if self.has_begun {
-                NEXT_REQUEST
+                NEXT_REQUEST_TIMEOUT
             } else {
-                FIRST_REQUEST
+                FIRST_REQUEST_TIMEOUT
             };
             let is_awaited = phase == Phase::Idle && self.open.is_some();
             tokio::select! {
@@ -232,7 +232,7 @@ impl Connection {
         rustix::io::ioctl_fionread(&self.client).is_ok_and(|count| count > 0)
     }
 
-    /// Copies in both directions. Ready when the connection has ended and, during a drain, when its
+    /// Copies in both directions. Ready when the connection has closed and, during a drain, when its
     /// phase is no longer `known`.
     fn poll(&mut self, cx: &mut Context<'_>, known: Phase) -> Poll<Result<Phase, BrokenSide>> {
         let _ = self.poll_up(cx)?;
@@ -245,7 +245,7 @@ impl Connection {
         }
     }
 
-    /// Copies from the client to the server. Ready when this direction has ended.
+    /// Copies from the client to the server. Ready when this direction has closed.
     fn poll_up(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), BrokenSide>> {
         while !self.up.is_closed {
             if ready!(self.up.poll_write(cx, &mut self.server)).is_err() {
@@ -274,7 +274,7 @@ impl Connection {
         Poll::Ready(Ok(()))
     }
 
-    /// Copies from the server to the client. Ready when this direction has ended.
+    /// Copies from the server to the client. Ready when this direction has closed.
     fn poll_down(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), BrokenSide>> {
         while !self.down.is_closed {
             if ready!(self.down.poll_write(cx, &mut self.client)).is_err() {
@@ -307,14 +307,14 @@ impl Connection {
         Poll::Ready(Ok(()))
     }
 
-    /// Ends both connections with a reset.
+    /// Closes both connections with a reset.
     fn reset(self) {
         for stream in [&self.client, &self.server] {
             let _ = set_socket_linger(stream, Some(Duration::ZERO));
         }
     }
 
-    /// Ends the connection in order after a complete response.
+    /// Closes the connection in order after a complete response.
     async fn close(self) {
         let Self {
             mut client,
@@ -329,7 +329,7 @@ impl Connection {
             while client.read(&mut rest).await? > 0 {}
             io::Result::Ok(())
         };
-        let _ = tokio::time::timeout(LINGER, ending).await;
+        let _ = tokio::time::timeout(LINGER_TIMEOUT, ending).await;
     }
 }
 

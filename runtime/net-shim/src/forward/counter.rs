@@ -1,7 +1,7 @@
 //! Counter of the connections to a service's containers.
 //!
 //! Owns: the clock of the counter. It outlives single containers, so that nothing is missing from a
-//! service's numbers when one ends.
+//! service's numbers when one closes.
 
 use parking_lot::Mutex;
 use std::time::Instant;

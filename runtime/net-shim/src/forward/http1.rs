@@ -418,7 +418,7 @@ impl Messages {
     }
 
     fn try_response(&mut self, bytes: &[u8]) -> Result<usize, Unclear> {
-        // A server that speaks first, or that ends an idle connection with an error.
+        // A server that speaks first, or that closes an idle connection with an error.
         let request = self.unanswered.front().copied().ok_or(Unclear)?;
         if self.responses.place != Place::Head {
             let taken = self.responses.body(bytes)?;

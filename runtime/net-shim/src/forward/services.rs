@@ -36,9 +36,9 @@ use wsw_api::{ServiceId, TaskId};
 const MAX_RELAYS: usize = 8_192;
 /// Time limit for connecting to one container: it is on the same machine and accepts at once, or its
 /// backlog is full.
-const CONNECT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time limit for all attempts of one connection. The daemon waits a second longer for the answer.
-const ATTEMPTS: Duration = Duration::from_secs(4);
+const ATTEMPTS_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Container with its connections.
 struct Container {
@@ -50,7 +50,7 @@ struct Container {
     is_dismissed: AtomicBool,
     /// Cancelled when the open connections have to end.
     draining: CancellationToken,
-    /// Notified when the last connection has ended.
+    /// Notified when the last connection has closed.
     drained: Notify,
 }
 
@@ -312,7 +312,7 @@ impl Services {
 
     /// Connects to the first container that accepts.
     pub(super) async fn find(&self, opening: &Opening) -> Option<(TcpStream, OpenConnection)> {
-        let end = Instant::now() + ATTEMPTS;
+        let end = Instant::now() + ATTEMPTS_TIMEOUT;
         for container in self.containers(opening.service, opening.task) {
             let now = Instant::now();
             if now >= end {
@@ -321,7 +321,7 @@ impl Services {
             let Some(open) = OpenConnection::new(&container) else {
                 continue;
             };
-            let limit = end.min(now + CONNECT);
+            let limit = end.min(now + CONNECT_TIMEOUT);
             if let Ok(Ok(server)) = timeout_at(limit, self.open(&container.target, opening)).await {
                 return Some((server, open.accepted()));
             }

@@ -1,4 +1,4 @@
-//! Sealed frames.
+//! Sealed tunnel packets.
 //!
 //! ```text
 //! type u8 = 1 · receiver's index u32 · counter u64 · sealed { plaintext } · tag, 16 bytes
@@ -6,8 +6,8 @@
 //! Numbers are big-endian. The first 13 bytes are authenticated, not encrypted. The nonce is the
 //! key's IV, combined with the counter by exclusive or.
 //!
-//! Invariants: a sealer never repeats a counter, and replaces its key after [`KEY_FRAMES`] frames.
-//! An opener changes its state only for authentic frames.
+//! Invariants: a sealer never repeats a counter, and replaces its key after [`KEY_FRAMES`] tunnel packets.
+//! An opener changes its state only for authentic tunnel packets.
 
 use super::replay::Window;
 use ring::aead::{AES_128_GCM, Aad, Algorithm, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
@@ -17,11 +17,11 @@ use wsw_api::overlay::tunnel::{Cipher, Secret};
 
 /// Length of type, index and counter.
 pub const HEADER: usize = 13;
-/// Bytes that a frame adds to its plaintext.
+/// Bytes that a tunnel packet adds to its plaintext.
 pub const OVERHEAD: usize = HEADER + TAG;
-/// Bit of the first byte that all QUIC packets have, and no frame.
+/// Bit of the first byte that all QUIC packets have, and no tunnel packet.
 pub const QUIC_BIT: u8 = 0x40;
-/// Frames under one key: the limit of AES-GCM in QUIC (RFC 9001, section 6.6).
+/// Tunnel packets under one key: the limit of AES-GCM in QUIC (RFC 9001, section 6.6).
 pub const KEY_FRAMES: u64 = 1 << 23;
 
 const TYPE: u8 = 1;
@@ -30,7 +30,7 @@ const SALT: &[u8] = b"wsw frames 1";
 const KEY_LABEL: &[u8] = b"key";
 const IV_LABEL: &[u8] = b"iv";
 
-/// First bytes of a frame.
+/// First bytes of a tunnel packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Header {
     pub index: u32,
@@ -38,7 +38,7 @@ pub struct Header {
 }
 
 impl Header {
-    /// Reads the header; none if the bytes are no frame.
+    /// Reads the header; none if the bytes are no tunnel packet.
     pub fn parse(frame: &[u8]) -> Option<Self> {
         if frame.len() < OVERHEAD {
             return None;
@@ -59,7 +59,7 @@ impl Header {
     }
 }
 
-/// Plaintext's place in a frame that is to be sealed.
+/// Plaintext's position in a tunnel packet that is to be sealed.
 pub fn text_mut(frame: &mut [u8]) -> &mut [u8] {
     let end = frame.len().saturating_sub(TAG);
     frame.get_mut(HEADER..end).unwrap_or_default()
@@ -131,7 +131,7 @@ fn widen(iv: [u8; 12]) -> [u8; 16] {
 pub struct Sealer {
     root: Root,
     index: u32,
-    /// Counter of the next frame.
+    /// Counter of the next tunnel packet.
     counter: u64,
     key: Key,
 }
@@ -149,7 +149,7 @@ impl Sealer {
         })
     }
 
-    /// Seals a frame whose plaintext lies between room for header and tag.
+    /// Seals a tunnel packet whose plaintext lies between room for header and tag.
     pub fn seal(&mut self, frame: &mut [u8]) -> Result<(), Unspecified> {
         let counter = self.counter;
         self.counter = counter.checked_add(1).ok_or(Unspecified)?;
@@ -179,16 +179,16 @@ impl Sealer {
 pub struct Opener {
     root: Root,
     key: Key,
-    /// Key before the current one, for frames that arrive late.
+    /// Key before the current one, for tunnel packets that arrive late.
     previous: Option<Key>,
     window: Window,
 }
 
-/// Result of opening an authentic frame. Its plaintext begins behind the header.
+/// Result of opening an authentic tunnel packet. Its plaintext begins behind the header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OpenedFrame {
     pub length: usize,
-    /// No frame with a higher counter has arrived before.
+    /// No tunnel packet with a higher counter has arrived before.
     pub is_newest: bool,
 }
 
@@ -205,14 +205,14 @@ impl Opener {
         })
     }
 
-    /// Opens a frame in place. After an error its bytes are useless.
+    /// Opens a tunnel packet in place. After an error its bytes are useless.
     pub fn open(&mut self, header: Header, frame: &mut [u8]) -> Result<OpenedFrame, Unspecified> {
         if !self.window.accepts(header.counter) {
             return Err(Unspecified);
         }
         let number = header.counter / KEY_FRAMES;
         // The sender derives later keys without notice. A forged counter costs this derivation, about
-        // as much as checking a few frames.
+        // as much as checking a few tunnel packets.
         let later = (number > self.key.number)
             .then(|| self.root.key(number))
             .transpose()?;

@@ -1,5 +1,5 @@
 //! Joins neighbouring TCP segments to one large packet for the TUN device, so that the kernel
-//! handles them at once. It cuts them again at the same places where it has to.
+//! handles them at once. It cuts them again at the same offsets where it has to.
 //!
 //! Invariants: only segments that continue each other, with equal headers otherwise, are joined; all
 //! other packets pass unchanged and in order. Payload is not copied.
@@ -65,7 +65,7 @@ pub type Write<'w> = &'w mut dyn FnMut(&[IoSlice<'_>]);
 #[derive(Debug, Default)]
 pub struct Joiner<'a> {
     group: Option<Group<'a>>,
-    /// An empty place for the first packet, then the payloads of the others.
+    /// An empty slot for the first packet, then the payloads of the others.
     slices: Vec<IoSlice<'a>>,
 }
 

@@ -1,4 +1,4 @@
-//! Frames between nodes: packets of containers, sealed, on the node's UDP port.
+//! Tunnel packets between nodes: packets of containers, sealed, on the node's UDP port.
 //!
 //! ```text
 //! TUN device ─ read ─> segments ─> codec (seal) ─> port        thread `frames-send`
@@ -141,18 +141,18 @@ impl Frames {
         }
     }
 
-    /// Returns false once a thread has ended, because the device or the port failed.
+    /// Returns false once a thread has exited, because the device or the port failed.
     pub fn is_running(&self) -> bool {
         !self.threads.iter().any(JoinHandle::is_finished)
     }
 
-    /// Accepts frames under these keys. Keys that are sent again are confirmed for another day.
+    /// Accepts tunnel packets under these keys. Keys that are sent again are confirmed for another day.
     pub fn receive(&self, keys: ReceiveKeys) -> Result<(), Refusal> {
         let now = self.state.now();
         self.state.tunnels_mut().receive(keys, now)
     }
 
-    /// Sends frames under these keys from now on. Keys that are sent again are confirmed for another
+    /// Sends tunnel packets under these keys from now on. Keys that are sent again are confirmed for another
     /// day. Keys that another process has used must never be given to this one as new: nonces would
     /// repeat.
     pub fn send(&self, keys: SendKeys) -> Result<(), Refusal> {
@@ -168,12 +168,12 @@ impl Frames {
         self.state.tunnels_mut().forget(node);
     }
 
-    /// Returns true if frames can be sent to a node.
+    /// Returns true if tunnel packets can be sent to a node.
     pub fn reaches(&self, node: NodeId) -> bool {
         self.state.tunnels().sender(node).is_some()
     }
 
-    /// Nodes that frames can be sent to.
+    /// Nodes that tunnel packets can be sent to.
     pub fn tunnels(&self) -> Vec<NodeId> {
         self.state.tunnels().peers()
     }

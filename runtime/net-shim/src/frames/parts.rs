@@ -1,8 +1,8 @@
-//! Joins packets that were sent in parts because they are longer than a frame.
+//! Joins packets that were sent in parts because they are longer than a tunnel packet.
 //!
 //! Invariants: at most [`MAX_PACKETS`] are incomplete at a time, and [`MAX_PACKETS_OF_PEER`] of one
-//! node; each is dropped after [`LIFETIME`]. Replayed frames never get here, so a part arrives once.
-//! A node that sends overlapping parts only damages its own packet.
+//! node; each is dropped after [`REASSEMBLY_TIMEOUT`]. Replayed tunnel packets never get here, so a
+//! part arrives once. A node that sends overlapping parts only damages its own packet.
 
 use super::join::Packet;
 use super::offload;
@@ -15,7 +15,7 @@ const MAX_PACKETS: usize = 16;
 /// Incomplete packets of one node, so that it cannot displace those of others.
 const MAX_PACKETS_OF_PEER: usize = 4;
 /// Parts of a packet are sent at once.
-const LIFETIME: Duration = Duration::from_secs(1);
+const REASSEMBLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Packets whose parts have not all arrived.
 #[derive(Debug, Default)]
@@ -55,7 +55,7 @@ impl JoinedPacket {
 pub struct Malformed;
 
 impl Parts {
-    /// Adds the plaintext of a frame. Returns the packet once it is complete. `now` is the time since
+    /// Adds the plaintext of a tunnel packet. Returns the packet once it is complete. `now` is the time since
     /// any fixed moment.
     pub fn add(
         &mut self,
@@ -71,7 +71,7 @@ impl Parts {
             return Err(Malformed);
         }
         self.packets
-            .retain(|packet| now.saturating_sub(packet.since) < LIFETIME);
+            .retain(|packet| now.saturating_sub(packet.since) < REASSEMBLY_TIMEOUT);
         let is_same = |packet: &Incomplete| {
             packet.peer == peer
                 && packet.number == number

@@ -16,7 +16,7 @@ use std::time::Duration;
 const SOCKET_BUFFER: usize = 4 << 20;
 /// Longest wait for room in the socket's buffer. Meanwhile packets queue up at the TUN device, which
 /// drops those that are too many.
-const MAX_WAIT: Duration = Duration::from_millis(50);
+const SEND_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// See the module's documentation.
 #[derive(Debug)]
@@ -94,7 +94,7 @@ impl Port {
         if !matches!(&result, Err(error) if error.kind() == io::ErrorKind::WouldBlock) {
             return result;
         }
-        wait(&[(&self.socket, PollFlags::OUT)], MAX_WAIT)?;
+        wait(&[(&self.socket, PollFlags::OUT)], SEND_TIMEOUT)?;
         self.state.try_send((&self.socket).into(), &transmit)
     }
 

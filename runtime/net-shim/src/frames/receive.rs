@@ -1,6 +1,6 @@
-//! Thread that carries frames of other nodes to the TUN device.
+//! Thread that carries tunnel packets of other nodes to the TUN device.
 //!
-//! Invariant: the device gets only packets that [`is_allowed`] admits. Nothing of a frame is used
+//! Invariant: the device gets only packets that [`is_allowed`] admits. Nothing of a tunnel packet is used
 //! before its tag was checked, but the index and the counter that select the key.
 
 use super::codec::{HEADER, Header, OpenedFrame, QUIC_BIT};
@@ -26,7 +26,7 @@ const BUFFERS: usize = 8;
 /// Receptions before the thread looks at other things.
 const MAX_BURST: usize = 64;
 /// Wait for the next look while the device is idle.
-const TICK: Duration = Duration::from_secs(60);
+const TICK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Runs until the state says stop.
 pub fn run(state: &State) {
@@ -44,11 +44,11 @@ pub fn run(state: &State) {
             (&state.stop, PollFlags::IN),
             (state.port.socket(), PollFlags::IN),
         ];
-        match wait(&sources, TICK) {
+        match wait(&sources, TICK_INTERVAL) {
             Ok([false, _]) => {}
             Ok([true, _]) => return,
             Err(error) => {
-                tracing::error!(%error, "cannot wait for frames");
+                tracing::error!(%error, "cannot wait for tunnel packets");
                 return;
             }
         }
@@ -58,7 +58,7 @@ pub fn run(state: &State) {
                 Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 // An error of an earlier send, which the kernel reports once.
-                Err(error) => tracing::debug!(%error, "cannot receive frames"),
+                Err(error) => tracing::debug!(%error, "cannot receive tunnel packets"),
             }
         }
     }
@@ -69,9 +69,9 @@ struct Receiving<'s> {
     routes: Cache<NodeId, bool>,
     parts: Parts,
     now: Duration,
-    /// Index and keys of the last frame, within one batch.
+    /// Index and keys of the last tunnel packet, within one batch.
     recent: Option<(u32, Arc<Receiver>)>,
-    /// Authentic frames of this batch.
+    /// Authentic tunnel packets of this batch.
     frames: u64,
 }
 
@@ -104,7 +104,7 @@ impl Receiving<'_> {
         Ok(())
     }
 
-    /// Takes one datagram. Returns its keys if it is the newest frame under them.
+    /// Takes one datagram. Returns its keys if it is the newest tunnel packet under them.
     fn frame<'a>(
         &mut self,
         frame: &'a mut [u8],
@@ -129,7 +129,7 @@ impl Receiving<'_> {
         opened.is_newest.then_some(receiver)
     }
 
-    /// Opens a frame in place.
+    /// Opens a tunnel packet in place.
     fn open(&mut self, frame: &mut [u8]) -> Option<(Arc<Receiver>, OpenedFrame)> {
         let header = Header::parse(frame)?;
         let recent = self.recent.take();
@@ -142,7 +142,7 @@ impl Receiving<'_> {
         Some((receiver, opened))
     }
 
-    /// Takes an opened frame that is not empty. None if its packet is not admitted.
+    /// Takes an opened tunnel packet that is not empty. None if its packet is not admitted.
     fn text<'a>(
         &mut self,
         peer: NodeId,

@@ -37,7 +37,7 @@ impl Window {
         self.end - counter <= SIZE && !is_seen
     }
 
-    /// Records an accepted counter of an authentic frame. Returns true if it is the newest.
+    /// Records an accepted counter of an authentic tunnel packet. Returns true if it is the newest.
     pub fn record(&mut self, counter: u64) -> bool {
         let is_newest = counter >= self.end;
         if is_newest {

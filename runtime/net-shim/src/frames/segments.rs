@@ -1,4 +1,4 @@
-//! Cuts packets of the TUN device into the plaintexts of frames.
+//! Cuts packets of the TUN device into the plaintexts of tunnel packets.
 //!
 //! ```text
 //! kind u8 = 0 or 1 · packet                                            a whole packet
@@ -8,7 +8,7 @@
 //! Bit 0 of the kind: the checksum of the TCP or UDP header is partial. The receiver's kernel
 //! completes it, or never needs it.
 //!
-//! TCP is cut into packets of their own, so a lost frame costs one segment. Invariant: no segment has
+//! TCP is cut into packets of their own, so a lost tunnel packet costs one segment. Invariant: no segment has
 //! more payload than the sender's kernel allowed.
 
 use super::offload::Offload;
@@ -16,7 +16,7 @@ use super::packet::{Headers, Transport, complete_checksum, flag};
 
 /// Bit of the kind: the transport checksum is partial.
 pub const PARTIAL_CHECKSUM: u8 = 1;
-/// Bit of the kind: the frame has a part of a packet.
+/// Bit of the kind: the tunnel packet has a part of a packet.
 pub const PART: u8 = 2;
 /// Length of the kind, and of all that precedes a whole packet.
 pub const KIND: usize = 1;
@@ -51,7 +51,7 @@ enum Plan {
 }
 
 impl<'a> CutPacket<'a> {
-    /// Plans the frames of a packet. `capacity` is the longest plaintext, and `number` distinguishes
+    /// Plans the tunnel packets of a packet. `capacity` is the longest plaintext, and `number` distinguishes
     /// packets that are sent in parts. None if the packet is malformed.
     pub fn new(
         offload: Offload,

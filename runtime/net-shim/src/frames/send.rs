@@ -1,7 +1,7 @@
 //! Thread that carries packets from the TUN device to other nodes.
 //!
-//! Owns: the buffer of frames that leave together. Frames for one node are sent at once while they
-//! have equal sizes, also when they belong to several packets.
+//! Owns: the buffer of tunnel packets that leave together. Tunnel packets for one node are sent at once
+//! while they have equal sizes, also when they belong to several packets.
 
 use super::codec::{OVERHEAD, text_mut};
 use super::offload::{self, Offload};
@@ -26,23 +26,23 @@ const MAX_SEND: usize = 65_507;
 /// Packets that are read before the thread looks at other things.
 const MAX_BURST: usize = 256;
 /// Time between two looks for silent paths and old keys.
-const TICK: Duration = Duration::from_secs(5);
+const TICK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Frames that leave with one send.
+/// Tunnel packets that leave with one send.
 struct Outbox<'a> {
     port: &'a Port,
     buffer: Vec<u8>,
     length: usize,
     addr: Option<SocketAddr>,
-    /// Size of each frame but the last.
+    /// Size of each tunnel packet but the last.
     size: usize,
     frames: usize,
     state: &'a State,
 }
 
 impl Outbox<'_> {
-    /// Adds a frame that `seal` makes. Sends the earlier ones if it cannot leave with them. A frame
-    /// that was not sealed does not leave.
+    /// Adds a tunnel packet that `seal` makes. Sends the earlier ones if it cannot leave with them. A
+    /// tunnel packet that was not sealed does not leave.
     fn push(
         &mut self,
         addr: SocketAddr,
@@ -67,7 +67,7 @@ impl Outbox<'_> {
         Some(())
     }
 
-    /// Sends all frames.
+    /// Sends all tunnel packets.
     fn flush(&mut self) {
         let frames = self.frames as u64;
         let datagrams = self.buffer.get(..self.length).unwrap_or_default();
@@ -76,7 +76,7 @@ impl Outbox<'_> {
             match self.port.send(addr, datagrams, self.size) {
                 Ok(()) => super::count(&counters.frames_sent, frames),
                 Err(error) => {
-                    tracing::debug!(%addr, %error, "cannot send frames");
+                    tracing::debug!(%addr, %error, "cannot send tunnel packets");
                     super::count(&counters.packets_dropped, frames);
                     if Errno::from_io_error(&error) == Some(Errno::MSGSIZE) {
                         self.state.tunnels().narrow(addr);
@@ -106,10 +106,10 @@ pub fn run(state: &State) {
         number: 0,
     };
     let mut buffer = vec![0; MAX_READ];
-    let mut next_tick = state.now() + TICK;
+    let mut next_tick = state.now() + TICK_INTERVAL;
     loop {
         let sources = [(&state.stop, PollFlags::IN), (&state.device, PollFlags::IN)];
-        match wait(&sources, TICK) {
+        match wait(&sources, TICK_INTERVAL) {
             Ok([false, _]) => {}
             Ok([true, _]) => return,
             Err(error) => {
@@ -123,7 +123,7 @@ pub fn run(state: &State) {
         }
         let now = state.now();
         if now >= next_tick {
-            next_tick = now + TICK;
+            next_tick = now + TICK_INTERVAL;
             sending.tick(now);
         }
     }
@@ -193,7 +193,7 @@ impl Sending<'_> {
         self.outbox.flush();
     }
 
-    /// Sends an empty frame.
+    /// Sends an empty tunnel packet.
     fn keep_alive(&mut self, sender: &Sender, now: Duration) {
         let path = sender.begin(now);
         let mut sealer = sender.sealer();
@@ -201,7 +201,7 @@ impl Sending<'_> {
             .outbox
             .push(path.addr, OVERHEAD, |frame| sealer.seal(frame));
         if sealed.is_none() {
-            tracing::error!(addr = %path.addr, "cannot seal a frame");
+            tracing::error!(addr = %path.addr, "cannot seal a tunnel packet");
         }
     }
 }

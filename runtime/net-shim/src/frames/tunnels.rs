@@ -1,8 +1,8 @@
 //! Keys and paths to other nodes.
 //!
 //! Invariants: a secret has one sealer for as long as it is known, so counters go on when a daemon
-//! sends the same keys again; a path follows only authentic frames; keys that no daemon has sent or
-//! repeated for [`LIFETIME`] are deleted, so a removed node loses them even if the daemon is dead.
+//! sends the same keys again; a path follows only authentic tunnel packets; keys that no daemon has sent or
+//! repeated for [`KEY_TTL`] are deleted, so a removed node loses them even if the daemon is dead.
 
 use super::codec::{OVERHEAD, Opener, Sealer};
 use parking_lot::{Mutex, MutexGuard};
@@ -18,9 +18,9 @@ use wsw_api::overlay::tunnel::{ReceiveKeys, SendKeys};
 /// Keys per node and direction: those of connections that replace each other.
 const MAX_KEYS: usize = 4;
 /// Time without a daemon after which keys are deleted.
-const LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
-/// Time without a frame after which an empty one is sent: NAT mappings last 30 s and longer.
-const KEEP_ALIVE: Duration = Duration::from_secs(20);
+const KEY_TTL: Duration = Duration::from_secs(24 * 60 * 60);
+/// Time without a tunnel packet after which an empty one is sent: NAT mappings last 30 s and longer.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(20);
 /// Smallest UDP payload that QUIC guarantees.
 const MIN_DATAGRAM: u16 = 1_200;
 
@@ -47,7 +47,7 @@ impl From<Unspecified> for Refusal {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Path {
     pub addr: SocketAddr,
-    /// Longest plaintext of a frame.
+    /// Longest plaintext of a tunnel packet.
     pub capacity: usize,
 }
 
@@ -60,7 +60,7 @@ impl Path {
     }
 }
 
-/// Keys for frames to a node.
+/// Keys for tunnel packets to a node.
 pub struct Sender {
     keys: SendKeys,
     sealer: Mutex<Sealer>,
@@ -78,18 +78,18 @@ struct SenderState {
 impl Sender {
     /// Its sealer. One packet is sealed under one lock.
     pub fn sealer(&self) -> MutexGuard<'_, Sealer> {
-        lock(&self.sealer)
+        self.sealer.lock()
     }
 
     /// Begins to send at this time, and returns the way.
     pub fn begin(&self, now: Duration) -> Path {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.sent = now;
         state.path
     }
 }
 
-/// Keys for frames from a node.
+/// Keys for tunnel packets from a node.
 pub struct Receiver {
     pub peer: NodeId,
     keys: ReceiveKeys,
@@ -102,7 +102,7 @@ pub struct Receiver {
 impl Receiver {
     /// Its opener.
     pub fn opener(&self) -> MutexGuard<'_, Opener> {
-        lock(&self.opener)
+        self.opener.lock()
     }
 }
 
@@ -116,14 +116,14 @@ pub struct Tunnels {
 }
 
 impl Tunnels {
-    /// Adds keys for frames from a node, or confirms them.
+    /// Adds keys for tunnel packets from a node, or confirms them.
     pub fn receive(&mut self, keys: ReceiveKeys, now: Duration) -> Result<(), Refusal> {
         if let Some(known) = self.receivers.get(&keys.index) {
             if known.keys != keys {
                 // Replacing them would cut off a node, or open a replay window again.
                 return Err(Refusal::Index);
             }
-            *lock(&known.confirmed) = now;
+            *known.confirmed.lock() = now;
             return Ok(());
         }
         let opener = Opener::new(keys.cipher, &keys.secret)?;
@@ -147,7 +147,7 @@ impl Tunnels {
         Ok(())
     }
 
-    /// Adds keys for frames to a node, or confirms them. They are used from now on.
+    /// Adds keys for tunnel packets to a node, or confirms them. They are used from now on.
     pub fn send(&mut self, keys: SendKeys, now: Duration) -> Result<(), Refusal> {
         let peer = keys.peer;
         let last = self.sender(peer);
@@ -155,7 +155,7 @@ impl Tunnels {
             path: Path::new(&keys),
             sent: now,
             confirmed: now,
-            followed: last.map_or(0, |sender| lock(&sender.state).followed),
+            followed: last.map_or(0, |sender| sender.state.lock().followed),
         };
         let mut known = self.senders.get(&peer).into_iter().flatten();
         let sender = match known.find(|sender| sender.keys.secret == keys.secret) {
@@ -164,7 +164,7 @@ impl Tunnels {
                     // A second sealer would repeat nonces.
                     return Err(Refusal::Secret);
                 }
-                *lock(&sender.state) = state;
+                *sender.state.lock() = state;
                 Arc::clone(sender)
             }
             None if keys.known => return Err(Refusal::Unknown),
@@ -189,47 +189,48 @@ impl Tunnels {
         self.receivers.retain(|_, receiver| receiver.peer != peer);
     }
 
-    /// Nodes that frames can be sent to.
+    /// Nodes that tunnel packets can be sent to.
     pub fn peers(&self) -> Vec<NodeId> {
         let mut peers: Vec<_> = self.senders.keys().copied().collect();
         peers.sort_unstable();
         peers
     }
 
-    /// Node with this address of its own, if frames can be sent to it.
+    /// Node with this address of its own, if tunnel packets can be sent to it.
     pub fn peer_at(&self, address: Ipv6Addr) -> Option<NodeId> {
         let mut peers = self.senders.keys().copied();
         peers.find(|peer| bypass::address(*peer) == address)
     }
 
-    /// Keys for frames to a node.
+    /// Keys for tunnel packets to a node.
     pub fn sender(&self, peer: NodeId) -> Option<&Arc<Sender>> {
         self.senders.get(&peer)?.last()
     }
 
-    /// Keys for frames with this index.
+    /// Keys for tunnel packets with this index.
     pub fn receiver(&self, index: u32) -> Option<&Arc<Receiver>> {
         self.receivers.get(&index)
     }
 
-    /// Sends to the address from which the newest authentic frame of a node came. Frames under earlier
-    /// keys no longer count once one under later keys has arrived: somebody may have held them back.
+    /// Sends to the address from which the newest authentic tunnel packet of a node came. Tunnel
+    /// packets under earlier keys no longer count once one under later keys has arrived: somebody may
+    /// have held them back.
     pub fn follow(&self, from: &Receiver, addr: SocketAddr) {
         let Some(sender) = self.sender(from.peer) else {
             return;
         };
-        let mut state = lock(&sender.state);
+        let mut state = sender.state.lock();
         if from.number >= state.followed {
             state.followed = from.number;
             state.path.addr = canonical(addr);
         }
     }
 
-    /// Sends frames of the smallest size to an address, because the link refused longer ones. The next
-    /// keys set the size again.
+    /// Sends tunnel packets of the smallest size to an address, because the interface refused longer
+    /// ones. The next keys set the size again.
     pub fn narrow(&self, addr: SocketAddr) {
         for sender in self.senders.values().filter_map(|senders| senders.last()) {
-            let path = &mut lock(&sender.state).path;
+            let path = &mut sender.state.lock().path;
             if path.addr == addr {
                 path.capacity = usize::from(MIN_DATAGRAM) - OVERHEAD;
             }
@@ -239,18 +240,19 @@ impl Tunnels {
     /// Nodes that have got nothing for a while.
     pub fn silent(&self, now: Duration) -> Vec<Arc<Sender>> {
         let current = self.senders.values().filter_map(|senders| senders.last());
-        let is_silent =
-            |sender: &&Arc<Sender>| now.saturating_sub(lock(&sender.state).sent) >= KEEP_ALIVE;
+        let is_silent = |sender: &&Arc<Sender>| {
+            now.saturating_sub(sender.state.lock().sent) >= KEEP_ALIVE_INTERVAL
+        };
         current.filter(is_silent).cloned().collect()
     }
 
     /// Deletes keys that no daemon has confirmed for too long.
     pub fn expire(&mut self, now: Duration) {
-        let is_current = |confirmed| now.saturating_sub(confirmed) < LIFETIME;
+        let is_current = |confirmed| now.saturating_sub(confirmed) < KEY_TTL;
         self.receivers
-            .retain(|_, receiver| is_current(*lock(&receiver.confirmed)));
+            .retain(|_, receiver| is_current(*receiver.confirmed.lock()));
         self.senders.retain(|_, senders| {
-            senders.retain(|sender| is_current(lock(&sender.state).confirmed));
+            senders.retain(|sender| is_current(sender.state.lock().confirmed));
             !senders.is_empty()
         });
     }
@@ -262,10 +264,6 @@ fn canonical(addr: SocketAddr) -> SocketAddr {
         four if four.is_ipv4() => SocketAddr::new(four, addr.port()),
         _ => addr,
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }
 
 #[cfg(test)]
@@ -386,11 +384,11 @@ mod tests {
         let mut tunnels = Tunnels::default();
         let start = HOUR;
         tunnels.send(send_keys(1, "10.9.0.1:1"), start).unwrap();
-        assert!(tunnels.silent(start + KEEP_ALIVE / 2).is_empty());
-        let silent = tunnels.silent(start + KEEP_ALIVE);
+        assert!(tunnels.silent(start + KEEP_ALIVE_INTERVAL / 2).is_empty());
+        let silent = tunnels.silent(start + KEEP_ALIVE_INTERVAL);
         assert_eq!(silent.len(), 1);
-        silent[0].begin(start + KEEP_ALIVE);
-        assert!(tunnels.silent(start + KEEP_ALIVE).is_empty());
+        silent[0].begin(start + KEEP_ALIVE_INTERVAL);
+        assert!(tunnels.silent(start + KEEP_ALIVE_INTERVAL).is_empty());
     }
 
     #[test]
@@ -410,7 +408,7 @@ mod tests {
         assert_eq!(path.capacity, 1_452 - OVERHEAD);
         let path = follow(&tunnels, 2, "10.9.0.3:7");
         assert_eq!(path.addr, "10.9.0.3:7".parse().unwrap());
-        // Frames under the earlier keys come too late, also after a change of the sending keys.
+        // Tunnel packets under the earlier keys come too late, also after a change of the sending keys.
         tunnels.send(send_keys(3, "10.9.0.4:1"), HOUR).unwrap();
         let path = follow(&tunnels, 1, "10.9.0.2:7");
         assert_eq!(path.addr, "10.9.0.4:1".parse().unwrap());

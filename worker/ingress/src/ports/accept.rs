@@ -44,17 +44,17 @@ const DESCRIPTORS_PART: u64 = 4;
 const MAX_OF_A_PORT: usize = 1_024;
 /// Time a connection waits for a task that is starting, or that is being adopted after a restart of
 /// the daemon.
-const MAX_WAIT_NONE: Duration = Duration::from_secs(3);
+const NO_TASK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time a connection waits for a service that sleeps: the node may have to pull its image, and its
 /// program takes its time to start. Clients wait for a minute and longer.
-const MAX_WAIT_ASLEEP: Duration = Duration::from_secs(30);
+const WAKE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time a connection waits for a free slot in a full shim: long enough for a burst, short enough
 /// for a client to try elsewhere.
-const MAX_WAIT_FULL: Duration = Duration::from_secs(1);
+const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Shortest and longest pause between attempts.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
+const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
 /// Pause after an error of `accept` that the client did not cause, such as a lack of descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Keep-alive settings: detect vanished clients after 30 s of silence and 3 unanswered probes at
 /// intervals of 10 s.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
@@ -96,7 +96,7 @@ pub struct Counters {
     pub asleep: AtomicU64,
     /// Reset: the service's shims were full for too long.
     pub full: AtomicU64,
-    /// Closed: the hand-off failed.
+    /// Closed: the handover failed.
     pub failed: AtomicU64,
     /// Datagrams dropped because a limit on flows was reached.
     pub dropped: AtomicU64,
@@ -192,7 +192,7 @@ pub async fn serve(socket: Socket, target: PublishedPort, shared: Arc<Shared>) {
             Err(error) if is_clients(&error) => {}
             Err(error) => {
                 tracing::warn!(%error, service = %port.target.name, "accept failed");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             }
         }
     }
@@ -249,14 +249,14 @@ impl Port {
     ) -> Option<(TcpStream, RelayedConnection)> {
         let counters = &self.shared.counters;
         let socket = SockRef::from(&connection);
-        // Setting options fails if the client has already disconnected; the hand-off detects that.
+        // Setting options fails if the client has already disconnected; the handover detects that.
         let _ = socket
             .set_tcp_nodelay(true)
             .and_then(|()| socket.set_tcp_keepalive(&KEEPALIVE));
         let accepted = Instant::now();
         let mut begun = accepted;
-        let asleep_until = begun + MAX_WAIT_ASLEEP;
-        let (mut pause, mut first, mut held) = (PAUSE.0, None, None);
+        let asleep_until = begun + WAKE_TIMEOUT;
+        let (mut pause, mut first, mut held) = (RETRY_BACKOFF.0, None, None);
         let counter = loop {
             match self.offer(&connection, client).await {
                 OfferOutcome::Taken => {
@@ -297,19 +297,21 @@ impl Port {
                         return None;
                     }
                 }
-                OfferOutcome::None if begun.elapsed() >= MAX_WAIT_NONE || !self.may_be_served() => {
+                OfferOutcome::None
+                    if begun.elapsed() >= NO_TASK_TIMEOUT || !self.may_be_served() =>
+                {
                     break &counters.none;
                 }
-                OfferOutcome::Full if begun.elapsed() >= MAX_WAIT_FULL => break &counters.full,
+                OfferOutcome::Full if begun.elapsed() >= BUSY_TIMEOUT => break &counters.full,
                 OfferOutcome::Full if first.is_none() => {
-                    match timeout_at(begun + MAX_WAIT_FULL, self.full_queue.lock()).await {
+                    match timeout_at(begun + BUSY_TIMEOUT, self.full_queue.lock()).await {
                         Ok(guard) => first = Some(guard),
                         Err(_) => break &counters.full,
                     }
                 }
                 OfferOutcome::None | OfferOutcome::Full => {
                     tokio::time::sleep(pause).await;
-                    pause = (pause * 2).min(PAUSE.1);
+                    pause = (pause * 2).min(RETRY_BACKOFF.1);
                 }
             }
         };

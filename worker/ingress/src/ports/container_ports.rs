@@ -136,7 +136,7 @@ impl ContainerPorts {
         }
     }
 
-    /// Closes the ports of a container that has ended. They are free when this returns.
+    /// Closes the ports of a container that has exited. They are free when this returns.
     pub async fn close(&self, container: TaskId) {
         let handover = &self.shared.handover;
         handover.set_ports(PortOwner::Container(container), Vec::new());

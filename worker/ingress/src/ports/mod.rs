@@ -2,9 +2,9 @@
 //! goes to a task of the port's service.
 //!
 //! ```text
-//! table (watch) ──► loop ──► listener per port ──► accept ──► node by node (`choice`) ──► this node: hand off ──► shim
+//! table (watch) ──► loop ──► listener per port ──► accept ──► node by node (`choice`) ──► this node: handover ──► shim
 //!                    │                                     └──────────────────────► another: `relay` (a stream)
-//!                    ├────► UDP port ──► flow per client ──► its socket is handed off; datagrams pass through here (`udp`)
+//!                    ├────► UDP port ──► flow per client ──► its socket is handed over; datagrams pass through here (`udp`)
 //!                    └────► problems (watch): ports that could not be bound, retried every second
 //! ```
 //! Ports of standalone containers have listeners of their own, see [`ContainerPorts`]. The runtime
@@ -38,7 +38,7 @@ use wsw_api::spec::Protocol;
 use wsw_runtime::{OpenPort, PortOwner};
 
 /// Interval between attempts to bind a port that is in use.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Running ingress; dropping it closes the ports.
 #[derive(Debug)]
@@ -119,7 +119,7 @@ impl IngressLoop {
             let is_over = tokio::select! {
                 changed = tables.changed() => changed.is_err(),
                 Some(Ok(())) = rerouted => false,
-                () = tokio::time::sleep(RETRY), if has_problem => false,
+                () = tokio::time::sleep(RETRY_DELAY), if has_problem => false,
             };
             if is_over {
                 self.close(|_, _| true).await;

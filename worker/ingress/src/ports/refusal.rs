@@ -12,10 +12,10 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// Time for the first bytes of a request: a client of HTTP sends them with the connection.
-const FIRST_BYTES: Duration = Duration::from_millis(250);
+const FIRST_BYTES_TIMEOUT: Duration = Duration::from_millis(250);
 /// Time for the client to read the answer and to close its side. Closing with unread bytes of the
 /// client would reset the connection, and with it the answer.
-const LINGER: Duration = Duration::from_secs(1);
+const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Beginnings of HTTP/1 requests.
 const METHODS: [&[u8]; 8] = [
     b"GET ",
@@ -40,7 +40,7 @@ pub async fn refuse(connection: OwnedFd) {
         return;
     };
     let mut start = [0; 8];
-    let length = match timeout(FIRST_BYTES, stream.peek(&mut start)).await {
+    let length = match timeout(FIRST_BYTES_TIMEOUT, stream.peek(&mut start)).await {
         Ok(Ok(length)) => length,
         Ok(Err(_)) | Err(_) => 0,
     };
@@ -64,7 +64,7 @@ pub async fn refuse(connection: OwnedFd) {
         std::io::Result::Ok(())
     };
     // The client may be gone, or keep its side open.
-    let _ = timeout(LINGER, answering).await;
+    let _ = timeout(LINGER_TIMEOUT, answering).await;
 }
 
 #[cfg(test)]

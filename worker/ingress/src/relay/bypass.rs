@@ -23,11 +23,11 @@ use wsw_api::shim::HandoverOutcome;
 use wsw_api::{NodeId, ServiceId};
 
 /// Time limit for a first connection: both nodes may have to start their net shims and agree on keys.
-const SETUP_LIMIT: Duration = Duration::from_secs(5);
+const SETUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause between two attempts while the way is being made.
-const SETUP_PAUSE: Duration = Duration::from_millis(10);
+const SETUP_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Time for which streams are used after the bypass to a node has failed.
-const AVOID_TIME: Duration = Duration::from_secs(60);
+const AVOID_PERIOD: Duration = Duration::from_secs(60);
 /// Known pairs of a service and a node. With more, all are forgotten and asked for again.
 const MAX_KNOWN: usize = 65_536;
 
@@ -115,7 +115,7 @@ impl Ways {
     ) -> wsw_runtime::Result<Option<HandoverOutcome>> {
         let Offer { carrier, node, .. } = *offer;
         carrier.prepare(node);
-        let end = Instant::now() + SETUP_LIMIT;
+        let end = Instant::now() + SETUP_TIMEOUT;
         let mut patience = limit;
         while carrier.can_bypass() && Instant::now() < end {
             let begun = Instant::now();
@@ -131,9 +131,9 @@ impl Ways {
             if begun.elapsed() >= patience {
                 patience *= 2;
             }
-            tokio::time::sleep(SETUP_PAUSE).await;
+            tokio::time::sleep(SETUP_POLL_INTERVAL).await;
         }
-        let until = Instant::now() + AVOID_TIME;
+        let until = Instant::now() + AVOID_PERIOD;
         if self.lock().avoided.insert(node, until).is_none() {
             tracing::warn!(%node, "no way to the net shim of a node: connections to its containers pass through the daemons");
             carrier.renew(node);

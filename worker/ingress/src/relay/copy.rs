@@ -6,7 +6,7 @@
 //! ```
 //! Invariants: a socket or stream that was not closed in an orderly way is reset, even when this
 //! task is dropped. There is no idle time-out. When one side stops accepting bytes, only that
-//! direction ends: bytes it sent before are still delivered.
+//! direction closes: bytes it sent before are still delivered.
 
 use bytes::{Bytes, BytesMut};
 use socket2::SockRef;
@@ -26,7 +26,7 @@ const LEAST_ROOM: usize = 4 << 10;
 const MAX_CHUNKS: usize = 32;
 /// A socket that neither accepts nor sends bytes was reset. This is the time its last bytes have to
 /// arrive at the other node.
-const LAST_BYTES: Duration = Duration::from_millis(200);
+const LAST_BYTES_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// End of a direction without a reset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,9 +41,9 @@ enum End {
 #[derive(Debug)]
 struct Reset;
 
-/// Copies until both directions have ended.
+/// Copies until both directions have closed.
 pub async fn copy_both_ways(mut socket: TcpStream, send: SendStream, receive: RecvStream) {
-    // From here on closing the socket resets the connection, unless both directions ended in order.
+    // From here on closing the socket resets the connection, unless both directions closed in order.
     let _ = SockRef::from(&socket).set_linger(Some(Duration::ZERO));
     let write_failed = AtomicBool::new(false);
     let (reader, writer) = socket.split();
@@ -68,7 +68,7 @@ async fn copy_to_stream(
         }
         match reader.read_buf(&mut buffer).await {
             Ok(0) if write_failed.load(Ordering::Relaxed) => {
-                tokio::time::sleep(LAST_BYTES).await;
+                tokio::time::sleep(LAST_BYTES_TIMEOUT).await;
                 return Err(Reset);
             }
             Ok(0) => return Ok(send.finish().await.map_or(End::Stopped, |()| End::Whole)),

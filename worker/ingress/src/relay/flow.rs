@@ -86,7 +86,7 @@ impl Flow {
         let flows = path.flows.clone();
         let reading = tokio::spawn(async move {
             read(receive, sender).await;
-            // The flow's queue ends with its stream.
+            // The flow's queue closes with its stream.
             flows.lock().remove(&number);
         });
         Self {

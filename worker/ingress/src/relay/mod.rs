@@ -50,12 +50,12 @@ use wsw_net::{
 };
 
 /// Time limit for another node's answer, or four round trips if that is longer.
-const RESPONSE_LIMIT: Duration = Duration::from_millis(100);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(100);
 const ROUND_TRIPS: u32 = 4;
 /// Time for which a node that did not respond is asked last.
-const AVOID_TIME: Duration = Duration::from_secs(1);
+const AVOID_PERIOD: Duration = Duration::from_secs(1);
 /// Time limit for the first frame of an incoming stream.
-const FIRST_FRAME: Duration = Duration::from_secs(5);
+const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(5);
 /// Share of the daemon's file descriptors that relayed connections may use (a quarter), and the
 /// number that is allowed whatever the limit of descriptors.
 const DESCRIPTORS_PART: u64 = 4;
@@ -200,7 +200,7 @@ impl Relay {
     /// Returns the time limit for an answer of a node.
     fn response_limit(&self, node: NodeId) -> Duration {
         let round_trip = self.pool.open(node).map(|open| open.connection.rtt());
-        RESPONSE_LIMIT.max(round_trip.unwrap_or_default() * ROUND_TRIPS)
+        RESPONSE_TIMEOUT.max(round_trip.unwrap_or_default() * ROUND_TRIPS)
     }
 
     /// Asks another node to take a connection.
@@ -243,7 +243,7 @@ impl Relay {
         self.pool.remove_closed(node);
         self.counters.silent.fetch_add(1, Ordering::Relaxed);
         self.unresponsive()
-            .insert(node, Instant::now() + AVOID_TIME);
+            .insert(node, Instant::now() + AVOID_PERIOD);
         RelayOutcome::NoResponse
     }
 
@@ -313,7 +313,7 @@ impl Relay {
     async fn serve(&self, path: Path, send: SendStream, receive: RecvStream) -> Result<(), Error> {
         let _stream = StreamUse::new(&path.uses);
         let mut receive = FrameReceiver::<Opening>::new(receive, MAX_RELAY_FRAME);
-        let asked = tokio::time::timeout(FIRST_FRAME, receive.next())
+        let asked = tokio::time::timeout(FIRST_FRAME_TIMEOUT, receive.next())
             .await
             .map_err(|_| Error::Frame("no request came in time".into()))??;
         let opening =
@@ -380,7 +380,7 @@ impl Relay {
         let mut buffer = Vec::with_capacity(MAX_DATAGRAM);
         loop {
             buffer.clear();
-            // The other node ends an idle flow.
+            // The other node closes an idle flow.
             let is_alive = tokio::select! {
                 datagram = flow.next() => match datagram {
                     Some(bytes) => {

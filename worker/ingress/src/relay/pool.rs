@@ -16,7 +16,7 @@ use wsw_api::NodeId;
 use wsw_net::{Endpoint, Error, ExpectedPeer, Protocol};
 
 /// Time limit for dialling a node.
-const DIAL_LIMIT: Duration = Duration::from_secs(5);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Result of a dial, once it is known.
 type DialResult = Option<Result<Path, Error>>;
@@ -119,7 +119,7 @@ impl Pool {
         let pool = self.clone();
         tokio::spawn(async move {
             let dialled = tokio::time::timeout(
-                DIAL_LIMIT,
+                DIAL_TIMEOUT,
                 endpoint.dial(addr, ExpectedPeer::Node(node), Protocol::Relay),
             )
             .await;

@@ -12,7 +12,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 /// Interval of the checks. A connection without a stream between two of them is unused. The next
 /// stream then waits for a handshake, so rare requests should not cause one each.
-const CHECK: Duration = Duration::from_secs(300);
+const CHECK_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Streams of a connection, of both nodes.
 #[derive(Debug, Default)]
@@ -32,7 +32,7 @@ impl Uses {
                 return;
             }
             before = Some((begun, ended));
-            tokio::time::sleep(CHECK).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 }
@@ -90,7 +90,7 @@ mod tests {
         assert!(!unused.is_finished());
         drop(permit);
         let after = unused.await.unwrap();
-        let expected = hour + CHECK..=hour + 2 * CHECK;
+        let expected = hour + CHECK_INTERVAL..=hour + 2 * CHECK_INTERVAL;
         assert!(expected.contains(&after), "{after:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! Agreement of two nodes on keys for their frames (`wsw_api::overlay::tunnel`).
+//! Agreement of two nodes on keys for their tunnel packets (`wsw_api::overlay::tunnel`).
 //!
 //! ```text
 //!   dialling node                       other node
@@ -29,16 +29,16 @@ use wsw_net::{
 
 /// Time limit for an agreement, on both sides: a handshake and two round trips, with room for a busy
 /// machine.
-const AGREEMENT: Duration = Duration::from_secs(5);
+const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of the failure in a row that is logged as a warning, after about 15 s.
 const REPORTED_FAILURE: u32 = 6;
 /// Interval at which the packet size is read.
-const SIZE_CHECK: Duration = Duration::from_millis(250);
+const SIZE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Time without a change after which the packet size is final. A lost probe is noticed with the next
 /// keep-alive packet, and each size is tried three times.
-const SIZE_SETTLED: Duration = Duration::from_secs(2);
+const SIZE_SETTLE_PERIOD: Duration = Duration::from_secs(2);
 /// Longest search for the packet size.
-const SIZE_SEARCH: Duration = Duration::from_secs(15);
+const SIZE_SEARCH_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Cause of a failed agreement.
 #[derive(Debug, thiserror::Error)]
@@ -76,9 +76,9 @@ struct Agreement {
 }
 
 impl Tunnels {
-    /// Dials a node, and replaces the keys for frames from and to it.
+    /// Dials a node, and replaces the keys for tunnel packets from and to it.
     pub(super) async fn dial(self: Arc<Self>, endpoint: Endpoint, dial: Dial) {
-        let agreed = timeout(AGREEMENT, self.offer(&endpoint, &dial)).await;
+        let agreed = timeout(AGREEMENT_TIMEOUT, self.offer(&endpoint, &dial)).await;
         let agreed = agreed.unwrap_or(Err(AgreementError::Silent));
         let result = agreed.as_ref().map(|_| ()).map_err(AgreementError::failure);
         self.plan().end(&dial, result, Instant::now());
@@ -86,7 +86,7 @@ impl Tunnels {
         match agreed {
             Ok(mut agreed) => {
                 self.follow_size(&agreed.connection, agreed.keys).await;
-                let _ended = timeout(SIZE_SEARCH, agreed.answers.next()).await;
+                let _ended = timeout(SIZE_SEARCH_TIMEOUT, agreed.answers.next()).await;
                 agreed.connection.close(Close::Done, "");
             }
             Err(error) if self.plan().failures(dial.node) == REPORTED_FAILURE => {
@@ -144,7 +144,7 @@ impl Tunnels {
             return;
         };
         let process = *self.overlay.process().borrow();
-        let agreed = timeout(AGREEMENT, self.answer(&connection, node)).await;
+        let agreed = timeout(AGREEMENT_TIMEOUT, self.answer(&connection, node)).await;
         let (keys, answers) = match agreed.unwrap_or(Err(AgreementError::Silent)) {
             Ok(agreed) => agreed,
             Err(error) => {
@@ -161,11 +161,11 @@ impl Tunnels {
         }
         self.follow_size(&connection, keys).await;
         let ended = async {
-            // Fails if the connection has ended already.
+            // Fails if the connection has closed already.
             let _sent = answers.finish().await;
             connection.closed().await
         };
-        let _ended = timeout(SIZE_SEARCH, ended).await;
+        let _ended = timeout(SIZE_SEARCH_TIMEOUT, ended).await;
     }
 
     async fn answer(
@@ -236,11 +236,11 @@ impl Tunnels {
         keys.known = true;
         let start = Instant::now();
         let mut changed = start;
-        while changed.elapsed() < SIZE_SETTLED
-            && start.elapsed() < SIZE_SEARCH
+        while changed.elapsed() < SIZE_SETTLE_PERIOD
+            && start.elapsed() < SIZE_SEARCH_TIMEOUT
             && !connection.is_closed()
         {
-            sleep(SIZE_CHECK).await;
+            sleep(SIZE_CHECK_INTERVAL).await;
             let size = connection.max_datagram();
             if size == keys.max_datagram {
                 continue;

@@ -1,8 +1,8 @@
-//! Choice of the cipher for frames between two nodes.
+//! Choice of the cipher for tunnel packets between two nodes.
 
 use wsw_api::overlay::tunnel::Cipher;
 
-/// Returns this machine's ciphers, the fastest first. AES needs processor instructions to be fast.
+/// Returns this machine's ciphers, the fastest first. AES needs CPU instructions to be fast.
 pub fn own() -> Vec<Cipher> {
     if has_aes() {
         vec![Cipher::Aes128Gcm, Cipher::ChaCha20Poly1305]

@@ -5,10 +5,10 @@
 //!   networks, members, net shim ──> Plan ──due──> agreement: Offer, Answer, Confirm ──keys──> Overlay
 //!                                                 other nodes' dials (Server) ──^
 //! ```
-//! Owns: the keys for frames, from their agreement until they are handed to the executor.
-//! Invariants: a node gets frames under new keys only after it can open them. Keys of a node that is
+//! Owns: the keys for tunnel packets, from their agreement until they are handed to the executor.
+//! Invariants: a node gets tunnel packets under new keys only after it can open them. Keys of a node that is
 //! no member are deleted, and none are added.
-//! Never: keeps a secret after the connection that it came from, or sends a frame.
+//! Never: keeps a secret after the connection that it came from, or sends a tunnel packet.
 
 mod agreement;
 mod ciphers;
@@ -42,7 +42,7 @@ pub struct Tunnels {
     plan: Mutex<Plan>,
     /// Wakes [`Self::keep`] when the plan has changed.
     replanned: Notify,
-    /// Index of the newest keys for frames to each node. Locked while keys are added or deleted, so
+    /// Index of the newest keys for tunnel packets to each node. Locked while keys are added or deleted, so
     /// that none are added after a node's removal.
     current: tokio::sync::Mutex<BTreeMap<NodeId, u32>>,
     next_index: AtomicU32,
@@ -89,7 +89,7 @@ impl Tunnels {
         self.plan.lock()
     }
 
-    /// Keeps tunnels to these nodes, from the endpoint that has the port of the frames. Never
+    /// Keeps tunnels to these nodes, from the endpoint that has the port of the tunnel packets. Never
     /// completes.
     pub async fn keep(
         self: Arc<Self>,
@@ -115,7 +115,7 @@ impl Tunnels {
                 self.forget(node).await;
             }
             for dial in dials {
-                // Ends by itself: all of its steps have time limits.
+                // Stops by itself: all of its steps have time limits.
                 drop(tokio::spawn(self.clone().dial(endpoint.clone(), dial)));
             }
             let next = self.plan().next();

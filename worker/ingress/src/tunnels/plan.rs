@@ -2,7 +2,7 @@
 //!
 //! Owns: for each node the time of the next dial.
 //! Invariants: of two nodes, the one with the lower id dials at once; the other one only after it has
-//! waited in vain for [`PATIENCE`], or at once, too, if a client waits. A node is dialled once at a
+//! waited in vain for [`DIAL_DELAY`], or at once, too, if a client waits. A node is dialled once at a
 //! time, and at most [`MAX_DIALS`] are.
 //! Never: reads a clock or does I/O.
 
@@ -16,13 +16,13 @@ use wsw_api::session::PeerNode;
 /// Concurrent dials: each costs about a millisecond of a core for its handshake.
 pub const MAX_DIALS: usize = 16;
 /// Time for which the node with the higher id waits for the other one.
-pub const PATIENCE: Duration = Duration::from_secs(2);
+pub const DIAL_DELAY: Duration = Duration::from_secs(2);
 /// Age at which keys are replaced: the net shim deletes those that are a day old.
-pub const RENEWAL: Duration = Duration::from_secs(6 * 3_600);
+pub const RENEWAL_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
 /// Pause after the first failure. It doubles with each further one.
-pub const FIRST_PAUSE: Duration = Duration::from_millis(250);
+pub const MIN_BACKOFF: Duration = Duration::from_millis(250);
 /// Longest pause after a failure.
-pub const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+pub const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
 /// Failure of a dial, as far as the next one depends on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,10 +75,10 @@ impl Tunnel {
 
     fn pause(&mut self, failure: Failure, now: Instant) {
         let pause = match failure {
-            Failure::Temporary => FIRST_PAUSE.saturating_mul(2_u32.saturating_pow(self.failures)),
-            Failure::Lasting => LONGEST_PAUSE,
+            Failure::Temporary => MIN_BACKOFF.saturating_mul(2_u32.saturating_pow(self.failures)),
+            Failure::Lasting => MAX_BACKOFF,
         };
-        self.due = now + pause.min(LONGEST_PAUSE);
+        self.due = now + pause.min(MAX_BACKOFF);
         self.failures = self.failures.saturating_add(1);
     }
 }
@@ -274,7 +274,7 @@ impl Plan {
     }
 
     fn renewal(&self, node: NodeId, now: Instant) -> Instant {
-        now + RENEWAL + patience(self.own, node)
+        now + RENEWAL_INTERVAL + patience(self.own, node)
     }
 }
 
@@ -282,7 +282,7 @@ fn patience(own: NodeId, other: NodeId) -> Duration {
     if own < other {
         Duration::ZERO
     } else {
-        PATIENCE
+        DIAL_DELAY
     }
 }
 

@@ -28,7 +28,7 @@ use wsw_net::{
 use wsw_runtime::{Overlay, Result, ServiceDialer};
 
 /// Time limit for any state.
-const TIME_LIMIT: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 const ROLE: &str = "swarm-worker";
 
 /// Certificate authority of one cluster.
@@ -85,7 +85,7 @@ struct Recorder {
     keys: watch::Sender<Keys>,
     process: watch::Sender<u64>,
     other: OnceLock<Weak<Recorder>>,
-    /// Frames that the other node could not have opened.
+    /// Tunnel packets that the other node could not have opened.
     unreadable: Mutex<Vec<SendKeys>>,
 }
 
@@ -102,7 +102,7 @@ impl Recorder {
     /// Waits for a state and returns the keys.
     async fn until(&self, what: &str, is_reached: impl Fn(&Keys) -> bool) -> Keys {
         let mut keys = self.keys.subscribe();
-        let reached = tokio::time::timeout(TIME_LIMIT, keys.wait_for(is_reached)).await;
+        let reached = tokio::time::timeout(TEST_TIMEOUT, keys.wait_for(is_reached)).await;
         reached
             .unwrap_or_else(|_| panic!("{what}"))
             .unwrap()

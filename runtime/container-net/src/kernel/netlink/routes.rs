@@ -19,7 +19,7 @@ const PUT: u16 = ACK | NLM_F_CREATE | NLM_F_REPLACE;
 pub(crate) struct Route {
     pub destination: IpAddr,
     pub prefix: u8,
-    /// Index of the link.
+    /// Index of the interface.
     pub link: u32,
     pub way: Way,
 }
@@ -75,7 +75,7 @@ impl Socket {
         self.ask(route.message(libc::RTM_NEWROUTE, PUT))
     }
 
-    /// Leads packets for all other addresses to a gateway on this link.
+    /// Leads packets for all other addresses to a gateway on this interface.
     pub(crate) fn put_default_route(
         &self,
         link: u32,
@@ -101,7 +101,7 @@ impl Socket {
         }
     }
 
-    /// Lists the single addresses that have a route to a link.
+    /// Lists the single addresses that have a route to an interface.
     pub(crate) fn hosts(&self, link: u32) -> io::Result<Vec<IpAddr>> {
         let mut hosts = Vec::new();
         self.dump(

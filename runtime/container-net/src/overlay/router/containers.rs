@@ -1,11 +1,11 @@
-//! Links of containers: connects them to the router namespace and disconnects them.
+//! Interfaces of containers: connects them to the router namespace and disconnects them.
 //!
-//! Invariant: the state names a container's networks only after its links were made.
+//! Invariant: the state names a container's networks only after its interfaces were made.
 
 use super::Router;
 use crate::kernel::namespace as namespaces;
 use crate::kernel::netlink::Socket;
-use crate::overlay::{Attachments, links, namespace};
+use crate::overlay::{Attachments, interfaces, namespace};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use wsw_api::runtime::{Error, Result};
 use wsw_api::{NetworkId, TaskId};
 
 impl Router {
-    /// Makes the links of a container. `inside` is a socket in its namespace. Blocking.
+    /// Makes the interfaces of a container. `inside` is a socket in its namespace. Blocking.
     pub(crate) fn connect(
         &self,
         task: TaskId,
@@ -28,7 +28,7 @@ impl Router {
         }
         namespace::prepare_router(&self.namespace)?;
         self.lock().linked.insert(task);
-        links::connect(&self.namespace, task, networks, inside, container)
+        interfaces::connect(&self.namespace, task, networks, inside, container)
             .map_err(|e| Error::io("connect a container to its networks", &e))?;
         self.adopt(task, networks, container);
         self.change(|state| {
@@ -72,8 +72,8 @@ impl Router {
         namespace::prepare_router(&self.namespace)?;
         let inside = namespaces::enter(container, Socket::open).map_err(failed)?;
         if let Some(link) = networks.networks.last() {
-            let name = links::link_name(task, number);
-            links::join(&self.namespace, name, link, &inside, container).map_err(failed)?;
+            let name = interfaces::interface_name(task, number);
+            interfaces::join(&self.namespace, name, link, &inside, container).map_err(failed)?;
         }
         self.replace(task, &networks, container);
         Ok(networks)
@@ -87,8 +87,8 @@ impl Router {
                 "container is not connected to the network {network}"
             ))
         })?;
-        let name = links::link_name(task, number);
-        namespaces::enter(&self.namespace, move || links::part(&name))
+        let name = interfaces::interface_name(task, number);
+        namespaces::enter(&self.namespace, move || interfaces::part(&name))
             .map_err(|e| Error::io("disconnect a container from a network", &e))?;
         self.replace(task, &networks, container);
         Ok(networks)
@@ -127,19 +127,19 @@ impl Router {
         self.lock().containers.contains_key(&task)
     }
 
-    /// Removes the links of a container, if it has any. Blocking.
+    /// Removes the interfaces of a container, if it has any. Blocking.
     pub fn disconnect(&self, task: TaskId) -> Result<()> {
         let (may_have_links, connected) = {
             let state = self.lock();
             let connected = state.containers.get(&task).cloned();
             let is_known = state.linked.contains(&task) || connected.is_some();
-            // Before the sweep there may be links of an earlier daemon process.
+            // Before the sweep there may be interfaces of an earlier daemon process.
             (is_known || !state.is_settled, connected)
         };
         if may_have_links && namespaces::exists(&self.namespace) {
             namespaces::enter(&self.namespace, move || match connected {
-                Some(networks) => links::disconnect(task, &networks),
-                None => links::remove(task),
+                Some(networks) => interfaces::disconnect(task, &networks),
+                None => interfaces::remove(task),
             })
             .map_err(|e| Error::io("disconnect a container from its networks", &e))?;
             self.lock().linked.remove(&task);
@@ -155,7 +155,7 @@ impl Router {
         Ok(())
     }
 
-    /// Removes the links of containers that are not kept. Called once, after all of them were
+    /// Removes the interfaces of containers that are not kept. Called once, after all of them were
     /// adopted. Blocking.
     pub fn sweep(&self, kept: &BTreeSet<TaskId>) {
         self.change(|state| state.is_settled = true);
@@ -163,9 +163,9 @@ impl Router {
             return;
         }
         let kept = kept.clone();
-        let swept = namespaces::enter(&self.namespace, move || links::sweep(kept.into_iter()));
+        let swept = namespaces::enter(&self.namespace, move || interfaces::sweep(kept.into_iter()));
         if let Err(error) = swept {
-            tracing::warn!(%error, "cannot remove links of containers that are gone");
+            tracing::warn!(%error, "cannot remove interfaces of containers that are gone");
         }
     }
 }

@@ -20,7 +20,7 @@ use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::HandoverOutcome;
 
 /// Time for which keys wait for a net shim that is being started.
-const CARRIER_LIMIT: Duration = Duration::from_secs(3);
+const CARRIER_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Router {
     /// Refuses keys that no process could use. None is started for them: the node may be leaving its
@@ -32,7 +32,7 @@ impl Router {
             state.wants_bypass && state.shared_port.is_none()
         };
         if is_coming {
-            let _in_time = tokio::time::timeout(CARRIER_LIMIT, carrying).await;
+            let _in_time = tokio::time::timeout(CARRIER_TIMEOUT, carrying).await;
         }
         let is_there = self.lock().shared_port.is_some();
         let missing = || Error::Temporary("the net shim carries no packets yet".into());

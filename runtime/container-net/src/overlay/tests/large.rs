@@ -28,8 +28,8 @@ fn row(service: u32, slot: u32) -> TaskRow {
     }
 }
 
-/// Milliseconds of processor time of this process and of the programs that it has run.
-fn processor_time() -> u32 {
+/// Milliseconds of CPU time of this process and of the programs that it has run.
+fn cpu_time() -> u32 {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap();
     let fields = stat.rsplit(") ").next().unwrap().split(' ');
     let ticks = fields.skip(11).take(4).map(|it| it.parse::<u32>().unwrap());
@@ -76,9 +76,9 @@ fn single_tasks_change_in_a_large_table() {
             ..TableChange::default()
         });
     };
-    let before = processor_time();
+    let before = cpu_time();
     (0..CHANGES).for_each(|service| retire(vec![row(service, 1)]));
-    let each = (processor_time() - before) / CHANGES;
+    let each = (cpu_time() - before) / CHANGES;
     println!("one task's change: {each} ms of processor time");
 
     // Only the task of this node is left.

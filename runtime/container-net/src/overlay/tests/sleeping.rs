@@ -37,7 +37,7 @@ fn connection_that_wakes_a_service_goes_on() {
     listeners[0].set_nonblocking(false).unwrap();
     let mut held = connect(&client, VIP, 80).unwrap();
     let (mut accepted, _) = listeners[0].accept().unwrap();
-    accepted.set_read_timeout(Some(LIMIT)).unwrap();
+    accepted.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     answer(&server, 4);
     wake(&mut node);
     let mut received = [0; 1];
@@ -58,7 +58,7 @@ fn datagrams_that_wake_a_service_begin_a_flow() {
     let server = namespaces::enter(&server, || UdpSocket::bind("0.0.0.0:53")).unwrap();
     sockets[0].set_nonblocking(false).unwrap();
     for socket in [&sockets[0], &client, &server] {
-        socket.set_read_timeout(Some(LIMIT)).unwrap();
+        socket.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     }
     // A connected socket gets answers from this address only.
     client.connect((VIP, 53)).unwrap();

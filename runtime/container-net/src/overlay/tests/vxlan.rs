@@ -67,7 +67,7 @@ fn plain_networks_connect_nodes_by_the_kernel() {
     let listener = namespaces::enter(&server, || TcpListener::bind("0.0.0.0:81")).unwrap();
     let mut sending = connect(&client, host(4), 81).unwrap();
     let (mut receiving, _) = listener.accept().unwrap();
-    receiving.set_read_timeout(Some(LIMIT)).unwrap();
+    receiving.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     let sender = std::thread::spawn(move || sending.write_all(&[7; 1 << 20]));
     let mut received = Vec::new();
     receiving.read_to_end(&mut received).unwrap();
@@ -98,7 +98,7 @@ fn plain_packets_need_a_known_sender() {
     require_router!();
     let (_nodes, [client, _], [_, wire]) = plain_nodes();
     let receiver = namespaces::enter(&client, || UdpSocket::bind("0.0.0.0:53")).unwrap();
-    receiver.set_read_timeout(Some(LIMIT)).unwrap();
+    receiver.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     let sender = namespaces::enter(&wire, || UdpSocket::bind("0.0.0.0:0")).unwrap();
     let unknown_senders = [host(9), host(3), Ipv4Addr::new(10, 0, 2, 4)];
     // Packets of one wire keep their order.

@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use wsw_api::overlay::shim::Target;
 
 const NODE: NodeId = NodeId::from_bytes([7; 16]);
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Pair {
     near: Arc<Bypass>,
@@ -45,7 +45,7 @@ impl Pair {
                 task: None,
                 may_bypass: false,
             },
-            limit: PATIENCE,
+            limit: TEST_TIMEOUT,
         }
     }
 

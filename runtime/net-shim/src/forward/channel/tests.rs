@@ -18,7 +18,7 @@ use wsw_api::spec::Protocol;
 use wsw_test_support::prerequisites::Prerequisite;
 use wsw_test_support::require;
 
-const LONG: Duration = Duration::from_secs(60);
+const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test]
 async fn connections_outlive_their_channel() {
@@ -46,9 +46,9 @@ async fn drains_connections_of_all_channels() {
     let (mut old, _server) = container.connect_on(&first).await;
     drop(first);
     let (mut new, _inside) = container.connect_on(&second).await;
-    let drained = container.drain(LONG).await;
+    let drained = container.drain(LONG_TIMEOUT).await;
     // The drain of the next daemon process waits for the same connections.
-    container.services.drain(SERVICE, TASK, LONG).await;
+    container.services.drain(SERVICE, TASK, LONG_TIMEOUT).await;
     receive_last(&mut old, b"").await;
     receive_last(&mut new, b"").await;
     drained.await.unwrap();

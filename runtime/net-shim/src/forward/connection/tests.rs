@@ -9,7 +9,7 @@ use wsw_api::shim::HandoverOutcome;
 use wsw_test_support::corrupt::Mutator;
 
 /// Limit of a drain that is expected to end before.
-const LONG: Duration = Duration::from_secs(60);
+const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 const GET: &[u8] = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n";
 const OK: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
 const LAST: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nok";
@@ -20,7 +20,7 @@ async fn answers_the_request_in_flight() {
     let (mut client, mut server) = container.connect().await;
     send(&mut client, GET).await;
     receive(&mut server, GET).await;
-    let drained = container.drain(LONG).await;
+    let drained = container.drain(LONG_TIMEOUT).await;
     assert_eq!(container.offer().await.1, HandoverOutcome::None);
     send(&mut server, OK).await;
     receive_last(&mut client, LAST).await;
@@ -37,7 +37,7 @@ async fn closes_idle_connections() {
     receive(&mut server, GET).await;
     send(&mut server, OK).await;
     receive(&mut used, OK).await;
-    let drained = container.drain(LONG).await;
+    let drained = container.drain(LONG_TIMEOUT).await;
     receive_last(&mut used, b"").await;
     receive_last(&mut unused, b"").await;
     drained.await.unwrap();
@@ -48,7 +48,7 @@ async fn answers_a_request_on_its_way() {
     let container = Container::start().await;
     let (mut client, mut server) = container.connect().await;
     send(&mut client, GET).await;
-    let drained = container.drain(LONG).await;
+    let drained = container.drain(LONG_TIMEOUT).await;
     receive(&mut server, GET).await;
     send(&mut server, OK).await;
     receive_last(&mut client, LAST).await;
@@ -63,7 +63,7 @@ async fn answers_all_pipelined_requests() {
     receive(&mut server, &GET.repeat(3)).await;
     send(&mut server, &OK[..20]).await;
     receive(&mut client, &OK[..20]).await;
-    let drained = container.drain(LONG).await;
+    let drained = container.drain(LONG_TIMEOUT).await;
     send(&mut server, &[&OK[20..], OK, OK].concat()).await;
     receive_last(&mut client, &[&OK[20..], OK, LAST].concat()).await;
     drained.await.unwrap();
@@ -78,7 +78,7 @@ async fn completes_a_chunked_response() {
     let begin = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhel";
     send(&mut server, begin).await;
     receive(&mut client, begin).await;
-    let drained = container.drain(LONG).await;
+    let drained = container.drain(LONG_TIMEOUT).await;
     for piece in [&b"lo\r\n"[..], b"1\r\n!\r\n", b"0\r\n\r\n"] {
         send(&mut server, piece).await;
         receive(&mut client, piece).await;
@@ -94,7 +94,7 @@ async fn half_closed_connections_get_their_response() {
     send(&mut client, GET).await;
     client.shutdown().await.unwrap();
     receive_last(&mut server, GET).await;
-    let drained = container.drain(LONG).await;
+    let drained = container.drain(LONG_TIMEOUT).await;
     // Its end is the end of the connection.
     send(&mut server, b"HTTP/1.0 200 OK\r\n\r\nall of it").await;
     drop(server);
@@ -113,7 +113,7 @@ async fn upgraded_connections_outlive_the_drain() {
     send(&mut server, upgrade).await;
     receive(&mut client, upgrade).await;
     // The drain does not wait for it: the server spoke last.
-    container.drain(LONG).await.await.unwrap();
+    container.drain(LONG_TIMEOUT).await.await.unwrap();
     send(&mut client, GET).await;
     receive(&mut server, GET).await;
     send(&mut server, OK).await;
@@ -174,7 +174,7 @@ fn echo_head(length: usize) -> String {
     format!("HTTP/1.1 200 OK\r\nContent-Length: {length:06}\r\n")
 }
 
-/// Answers each request of [`ask`] with its own body until the connection ends.
+/// Answers each request of [`ask`] with its own body until the connection closes.
 async fn echo(mut server: TcpStream) {
     let mut head = vec![0; ask_head(0).len()];
     while server.read_exact(&mut head).await.is_ok() {
@@ -223,7 +223,7 @@ async fn drains_at_random_moments_lose_no_request() {
         for _ in 0..pause {
             tokio::task::yield_now().await;
         }
-        container.drain(LONG).await.await.unwrap();
+        container.drain(LONG_TIMEOUT).await.await.unwrap();
         asking.await.unwrap();
         server.await.unwrap();
     }
@@ -236,7 +236,7 @@ async fn a_protocol_of_empty_lines_is_not_closed() {
     // A query of the Finger protocol.
     send(&mut client, b"\r\n").await;
     receive(&mut server, b"\r\n").await;
-    let limit = super::NEXT_REQUEST * 2;
+    let limit = super::NEXT_REQUEST_TIMEOUT * 2;
     container.drain(limit).await.await.unwrap();
     send(&mut server, b"nobody\r\n").await;
     drop(server);

@@ -65,7 +65,7 @@ fn pseudo_sum(header: &[u8], is_v6: bool, protocol: u8, length: usize) -> u16 {
     sum(&[addresses, &[0, protocol, high, low]].concat())
 }
 
-/// Fault of a frame on its way.
+/// Fault of a tunnel packet on its way.
 #[derive(Debug, Clone, Copy)]
 enum Fate {
     Arrives,
@@ -99,7 +99,7 @@ fn seal(packet: &mut [u8], offload: Offload, max_datagram: usize) -> Vec<Vec<u8>
     frames
 }
 
-/// Order in which frames arrive, by number. The fates repeat.
+/// Order in which tunnel packets arrive, by number. The fates repeat.
 fn arrivals(count: usize, fates: &[Fate]) -> Vec<usize> {
     let mut order = Vec::new();
     let mut late = None;
@@ -124,7 +124,7 @@ fn arrivals(count: usize, fates: &[Fate]) -> Vec<usize> {
     order
 }
 
-/// Opens and joins frames. Returns what is written to the device.
+/// Opens and joins tunnel packets. Returns what is written to the device.
 fn open(frames: &mut [Vec<u8>]) -> Vec<Vec<u8>> {
     let mut opener = Opener::new(Cipher::Aes128Gcm, &SECRET).unwrap();
     let mut written = Vec::new();

@@ -1,4 +1,4 @@
-//! Tests of whole paths: packets through frames and back.
+//! Tests of whole paths: packets through tunnel packets and back.
 
 mod devices;
 mod loss;
@@ -18,7 +18,7 @@ pub const OTHER: NodeId = NodeId::from_bytes([2; 16]);
 const THIRD: NodeId = NodeId::from_bytes([3; 16]);
 
 /// Longest wait for a state.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Networks 1 and 2. In the first, `.2` is a VIP, `.3` a task of this node, `.4` one of the other, and
 /// `.5` one of a third.
@@ -76,7 +76,7 @@ fn receive_keys(peer: NodeId, secret: u8) -> ReceiveKeys {
 /// Waits for a state.
 #[track_caller]
 fn until(mut is_reached: impl FnMut() -> bool) {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TEST_TIMEOUT;
     while !is_reached() {
         assert!(Instant::now() < end, "the state was not reached");
         std::thread::yield_now();

@@ -1,4 +1,4 @@
-//! Both threads of a node, with a socket pair as device, against another node's frames.
+//! Both threads of a node, with a socket pair as device, against another node's tunnel packets.
 
 use super::super::Frames;
 use super::super::codec::{self, OVERHEAD, Sealer};
@@ -33,7 +33,7 @@ impl Pair {
         let (device, end) = device();
         let port = UdpSocket::bind("127.0.0.1:0").unwrap();
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-        socket.set_read_timeout(Some(super::PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(super::TEST_TIMEOUT)).unwrap();
         socket.connect(port.local_addr().unwrap()).unwrap();
         let shared = shared();
         let frames = Frames::start(OWN, end, port.into(), Arc::clone(&shared), None).unwrap();
@@ -186,7 +186,7 @@ fn frames_of_untrusted_peers_are_rejected() {
     }
     until(|| pair.counters().frames_rejected == 5);
     assert!(pair.is_idle());
-    // The same frame arrives once, and not at all after its keys are gone.
+    // The same tunnel packet arrives once, and not at all after its keys are gone.
     pair.socket.send(&valid).unwrap();
     assert_eq!(pair.delivered(), ping(4, 3, 1));
     pair.socket.send(&valid).unwrap();
@@ -239,7 +239,7 @@ fn changes_of_the_table_count_at_once() {
 fn paths_follow_authentic_frames_only() {
     let mut pair = Pair::new();
     let moved = UdpSocket::bind("127.0.0.1:0").unwrap();
-    moved.set_read_timeout(Some(super::PATIENCE)).unwrap();
+    moved.set_read_timeout(Some(super::TEST_TIMEOUT)).unwrap();
     let port = pair.socket.peer_addr().unwrap();
     let request = pair.frame(&whole(&ping(4, 3, 1)));
     let mut forged = request.clone();

@@ -3,7 +3,7 @@
 //! Owns: the socket of the flow.
 //! Invariants: all datagrams of a flow go to the same task until that is told to stop. Then, or when
 //! it is gone, the next datagram and all later ones go to another task. A flow without datagrams in
-//! either direction for [`IDLE`] is removed.
+//! either direction for [`IDLE_TIMEOUT`] is removed.
 
 use super::super::Shared;
 use super::super::table::PublishedPort;
@@ -26,14 +26,14 @@ use wsw_api::relay::Opening;
 use wsw_api::shim::HandoverOutcome;
 
 /// Time without datagrams after which a flow is removed.
-const IDLE: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time a flow waits for a task that is starting, or that is being adopted after a restart of the
 /// daemon.
-const MAX_WAIT: Duration = Duration::from_secs(1);
+const NO_TASK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time a flow waits for a service that sleeps: clients of UDP repeat their datagrams for some seconds.
-const MAX_WAIT_ASLEEP: Duration = Duration::from_secs(10);
+const WAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Shortest and longest pause between attempts.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
+const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
 /// Maximum size of a datagram.
 const MAX_DATAGRAM: usize = 65_535;
 
@@ -99,7 +99,7 @@ impl Flow {
         let Some(mut task) = self.connect().await else {
             return;
         };
-        let mut deadline = Instant::now() + IDLE;
+        let mut deadline = Instant::now() + IDLE_TIMEOUT;
         loop {
             let is_alive = tokio::select! {
                 datagram = self.datagrams.recv() => match datagram {
@@ -131,7 +131,7 @@ impl Flow {
                     None => return,
                 }
             }
-            deadline = Instant::now() + IDLE;
+            deadline = Instant::now() + IDLE_TIMEOUT;
         }
     }
 
@@ -149,7 +149,7 @@ impl Flow {
 
     /// Connects to a task; none if there is none in time.
     async fn connect(&self) -> Option<TaskConnection> {
-        let (begun, mut pause, mut held) = (Instant::now(), PAUSE.0, None);
+        let (begun, mut pause, mut held) = (Instant::now(), RETRY_BACKOFF.0, None);
         let (counters, service) = (&self.shared.counters, self.target.service);
         let relay = self.shared.relay.as_ref();
         let relay = relay.filter(|_| !self.target.is_host);
@@ -168,7 +168,7 @@ impl Flow {
                 return task;
             }
             if held.is_some() || relay.is_some_and(|relay| relay.routes().is_waking(service)) {
-                let (waking, until) = (self.shared.tasks.waking(), begun + MAX_WAIT_ASLEEP);
+                let (waking, until) = (self.shared.tasks.waking(), begun + WAKE_TIMEOUT);
                 if waking.next_offer(&mut held, service, until).await {
                     continue;
                 }
@@ -176,11 +176,11 @@ impl Flow {
             }
             let elsewhere = |relay: &Arc<Relay>| relay.routes().may_serve(service, relay.node());
             let may_come = self.shared.tasks.may_serve(service) || relay.is_some_and(elsewhere);
-            if begun.elapsed() >= MAX_WAIT || !may_come {
+            if begun.elapsed() >= NO_TASK_TIMEOUT || !may_come {
                 break &counters.none;
             }
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(PAUSE.1);
+            pause = (pause * 2).min(RETRY_BACKOFF.1);
         };
         counter.fetch_add(1, Ordering::Relaxed);
         None

@@ -32,7 +32,7 @@ pub(super) use socket::bind;
 /// Maximum number of datagrams queued in a flow: the first burst of a client.
 const MAX_QUEUE: usize = 32;
 /// Pause after an error of the published socket.
-const PAUSE: Duration = Duration::from_millis(50);
+const ERROR_DELAY: Duration = Duration::from_millis(50);
 
 /// Serves the port until the future is dropped.
 pub(super) async fn serve(socket: socket2::Socket, target: PublishedPort, shared: Arc<Shared>) {
@@ -56,7 +56,7 @@ pub(super) async fn serve(socket: socket2::Socket, target: PublishedPort, shared
                 Ok(received) => port.take(received.client, received.local, received.bytes),
                 Err(error) => {
                     tracing::warn!(%error, service = %port.target.name, "receive failed");
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(ERROR_DELAY).await;
                 }
             },
         }

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::os::fd::AsFd;
 use wsw_api::spec::Protocol;
 
-const LIMIT: Duration = Duration::from_millis(100);
+const OFFER_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Gives these answers, and is silent afterwards.
 #[derive(Default)]
@@ -92,7 +92,7 @@ async fn way_is_known_until_no_container_takes_a_connection() {
         let case = Case::new(&[None, None, taken, taken, full, last]);
         let (ways, offer) = (&case.ways, case.offer());
         assert_eq!(ways.offer_known(&offer).await.unwrap(), None);
-        assert_eq!(ways.offer_new(&offer, LIMIT).await.unwrap(), taken);
+        assert_eq!(ways.offer_new(&offer, OFFER_TIMEOUT).await.unwrap(), taken);
         assert_eq!(case.calls(), "prepare 100ms 200ms 400ms");
         for expected in [taken, full, None, None] {
             assert_eq!(ways.offer_known(&offer).await.unwrap(), expected);
@@ -104,11 +104,11 @@ async fn way_is_known_until_no_container_takes_a_connection() {
 #[tokio::test(start_paused = true)]
 async fn silent_net_shim_gets_new_keys_and_is_avoided_for_a_while() {
     let case = Case::new(&[]);
-    let outcome = case.ways.offer_new(&case.offer(), LIMIT).await;
+    let outcome = case.ways.offer_new(&case.offer(), OFFER_TIMEOUT).await;
     assert_eq!(outcome.unwrap(), None);
     assert!(case.calls().ends_with(" renew"));
     assert!(case.ways.carrier(node_id(2)).is_none());
     assert!(case.ways.carrier(node_id(3)).is_some());
-    tokio::time::advance(AVOID_TIME).await;
+    tokio::time::advance(AVOID_PERIOD).await;
     assert!(case.ways.carrier(node_id(2)).is_some());
 }

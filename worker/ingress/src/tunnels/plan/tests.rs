@@ -75,9 +75,9 @@ const SECOND: Duration = Duration::from_secs(1);
 fn lower_id_dials_first() {
     let mut case = Case::new([1, 200]);
     assert_eq!(case.begin_one(Duration::ZERO).node, id(200));
-    assert_eq!(case.next(), Some(PATIENCE));
-    assert!(case.begin(PATIENCE - SECOND).is_empty());
-    assert_eq!(case.begin_one(PATIENCE).node, id(1));
+    assert_eq!(case.next(), Some(DIAL_DELAY));
+    assert!(case.begin(DIAL_DELAY - SECOND).is_empty());
+    assert_eq!(case.begin_one(DIAL_DELAY).node, id(1));
     assert_eq!(case.next(), None);
 }
 
@@ -86,15 +86,15 @@ fn accepted_keys_replace_the_own_dial() {
     let mut case = Case::new([1]);
     let addr = case.members[&id(1)].addr;
     case.plan.accept(id(1), addr, PROCESS, case.start + SECOND);
-    assert!(case.begin(PATIENCE).is_empty());
-    assert_eq!(case.next(), Some(SECOND + RENEWAL + PATIENCE));
+    assert!(case.begin(DIAL_DELAY).is_empty());
+    assert_eq!(case.next(), Some(SECOND + RENEWAL_INTERVAL + DIAL_DELAY));
     // Also while the own dial fails.
     let mut case = Case::new([200]);
     let dial = case.begin_one(Duration::ZERO);
     case.plan
         .accept(id(200), addr, PROCESS, case.start + SECOND);
     case.end(&dial, Err(Failure::Temporary), SECOND * 2);
-    assert_eq!(case.next(), Some(SECOND + RENEWAL));
+    assert_eq!(case.next(), Some(SECOND + RENEWAL_INTERVAL));
 }
 
 #[test]
@@ -109,15 +109,15 @@ fn pauses_grow_up_to_a_limit() {
         pauses.push(next - now);
         now = next;
     }
-    assert_eq!(pauses[..3], [FIRST_PAUSE, FIRST_PAUSE * 2, FIRST_PAUSE * 4]);
-    assert_eq!(pauses.last(), Some(&LONGEST_PAUSE));
+    assert_eq!(pauses[..3], [MIN_BACKOFF, MIN_BACKOFF * 2, MIN_BACKOFF * 4]);
+    assert_eq!(pauses.last(), Some(&MAX_BACKOFF));
     let dial = case.begin_one(now);
     case.end(&dial, Ok(()), now);
-    let renewal = now + RENEWAL;
+    let renewal = now + RENEWAL_INTERVAL;
     assert_eq!(case.next(), Some(renewal));
     let dial = case.begin_one(renewal);
     case.end(&dial, Err(Failure::Temporary), renewal);
-    assert_eq!(case.next(), Some(renewal + FIRST_PAUSE));
+    assert_eq!(case.next(), Some(renewal + MIN_BACKOFF));
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn nodes_without_tunnels_are_retried_rarely() {
     let mut case = Case::new([200]);
     let dial = case.begin_one(Duration::ZERO);
     case.end(&dial, Err(Failure::Lasting), SECOND);
-    assert_eq!(case.next(), Some(SECOND + LONGEST_PAUSE));
+    assert_eq!(case.next(), Some(SECOND + MAX_BACKOFF));
 }
 
 #[test]
@@ -155,16 +155,16 @@ fn new_address_gets_new_keys() {
     let dial = case.begin_one(SECOND);
     assert_eq!(dial.addr.port(), 9);
     case.end(&dial, Ok(()), SECOND);
-    assert_eq!(case.next(), Some(SECOND + RENEWAL));
+    assert_eq!(case.next(), Some(SECOND + RENEWAL_INTERVAL));
 }
 
 #[test]
 fn new_net_shim_gets_all_keys() {
     let mut case = Case::new([1, 200]);
-    for dial in case.begin(PATIENCE) {
-        case.end(&dial, Ok(()), PATIENCE);
+    for dial in case.begin(DIAL_DELAY) {
+        case.end(&dial, Ok(()), DIAL_DELAY);
     }
-    let now = PATIENCE * 2;
+    let now = DIAL_DELAY * 2;
     case.plan.set_process(PROCESS, case.start + now);
     assert!(case.begin(now).is_empty());
     case.plan.set_process(PROCESS + 1, case.start + now);
@@ -187,30 +187,30 @@ fn removed_nodes_are_reported_once() {
     let again = case.begin_one(SECOND);
     case.end(&dial, Err(Failure::Lasting), SECOND);
     case.end(&again, Ok(()), SECOND);
-    assert_eq!(case.next(), Some(PATIENCE));
+    assert_eq!(case.next(), Some(DIAL_DELAY));
 }
 
 #[test]
 fn keys_stay_while_no_task_needs_them() {
     let mut case = Case::new([1, 200]);
-    for dial in case.begin(PATIENCE) {
-        case.end(&dial, Ok(()), PATIENCE);
+    for dial in case.begin(DIAL_DELAY) {
+        case.end(&dial, Ok(()), DIAL_DELAY);
     }
     let wanted = std::mem::take(&mut case.wanted);
     assert!(case.update(SECOND).is_empty());
     assert_eq!(case.next(), None);
     case.wanted = wanted;
-    let late = RENEWAL * 2;
+    let late = RENEWAL_INTERVAL * 2;
     assert!(case.update(late).is_empty());
     assert_eq!(case.begin_one(late).node, id(200));
-    assert_eq!(case.next(), Some(late + PATIENCE));
+    assert_eq!(case.next(), Some(late + DIAL_DELAY));
 }
 
 #[test]
 fn rejected_dials_are_answered_by_an_own_one() {
     let mut case = Case::new([1]);
     case.plan.reject(id(1), case.start);
-    assert_eq!(case.next(), Some(FIRST_PAUSE));
+    assert_eq!(case.next(), Some(MIN_BACKOFF));
 }
 
 #[test]
@@ -223,7 +223,10 @@ fn required_node_is_dialled_at_once_whatever_its_id() {
     assert_eq!(dials.iter().map(|it| it.node).collect::<Vec<_>>(), [id(1)]);
     case.plan.end(&dials[0], Ok(()), case.start);
     case.update(Duration::ZERO);
-    assert_eq!(case.plan.next(), Some(case.start + RENEWAL + PATIENCE));
+    assert_eq!(
+        case.plan.next(),
+        Some(case.start + RENEWAL_INTERVAL + DIAL_DELAY)
+    );
     case.plan.renew(id(1), case.start);
     assert_eq!(case.plan.begin(case.start).len(), 1);
 }

@@ -1,7 +1,7 @@
-//! Other name servers: they answer what is no name of the cluster.
+//! Upstream DNS servers: they answer what is no name of the cluster.
 //!
-//! Invariants: question and reply pass unchanged. Each question has a socket of its own, connected
-//! to the server, so the kernel drops datagrams from other addresses. A reply to another question is
+//! Invariants: query and reply pass unchanged. Each query has a socket of its own, connected
+//! to the server, so the kernel drops datagrams from other addresses. A reply to another query is
 //! ignored.
 
 use super::answer::Transport;
@@ -20,12 +20,12 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use wsw_api::overlay::shim::MAX_SERVERS;
 
-/// Questions at once of all containers, as in Docker. Each takes a descriptor.
-const MAX_QUESTIONS: usize = 1_024;
+/// Queries at once of all containers, as in Docker. Each takes a descriptor.
+const MAX_QUERIES: usize = 1_024;
 /// Time for the answer of one server, as in Docker: less than the 5 seconds after which the C
 /// library asks again.
-const SERVER_LIMIT: Duration = Duration::from_secs(4);
-/// Port of name servers.
+const SERVER_TIMEOUT: Duration = Duration::from_secs(4);
+/// Port of DNS servers.
 const PORT: u16 = 53;
 /// Longest reply, as TCP's length field has 16 bits.
 const MAX_REPLY: usize = u16::MAX as usize;
@@ -33,14 +33,14 @@ const MAX_REPLY: usize = u16::MAX as usize;
 /// See the module's documentation.
 #[derive(Debug)]
 pub struct Upstreams {
-    questions: Semaphore,
+    queries: Semaphore,
     port: u16,
     limit: Duration,
 }
 
 impl Default for Upstreams {
     fn default() -> Self {
-        Self::new(PORT, SERVER_LIMIT)
+        Self::new(PORT, SERVER_TIMEOUT)
     }
 }
 
@@ -48,7 +48,7 @@ impl Upstreams {
     /// Sets the port of all servers and the time for the answer of one.
     pub fn new(port: u16, limit: Duration) -> Self {
         Self {
-            questions: Semaphore::new(MAX_QUESTIONS),
+            queries: Semaphore::new(MAX_QUERIES),
             port,
             limit,
         }
@@ -58,7 +58,7 @@ impl Upstreams {
     /// an entry in `inside` are asked on its sockets, others from the node.
     pub async fn ask(
         &self,
-        question: &[u8],
+        query: &[u8],
         servers: &[IpAddr],
         inside: &[Sockets],
         transport: Transport,
@@ -66,9 +66,9 @@ impl Upstreams {
         if servers.is_empty() {
             return None;
         }
-        let permit = timeout(self.limit, self.questions.acquire()).await;
+        let permit = timeout(self.limit, self.queries.acquire()).await;
         let Ok(Ok(_permit)) = permit else {
-            tracing::debug!("names: more than {MAX_QUESTIONS} forwarded questions");
+            tracing::debug!("DNS: more than {MAX_QUERIES} forwarded queries");
             return None;
         };
         for (index, server) in servers.iter().take(MAX_SERVERS).enumerate() {
@@ -82,15 +82,15 @@ impl Upstreams {
                     None => (None, open(addr, transport)?),
                 };
                 match transport {
-                    Transport::Udp => ask_udp(socket, question, addr).await,
-                    Transport::Tcp => ask_tcp(socket, question, addr).await,
+                    Transport::Udp => ask_udp(socket, query, addr).await,
+                    Transport::Tcp => ask_tcp(socket, query, addr).await,
                 }
             };
             match timeout(self.limit, asked).await {
                 Ok(Ok(reply)) if !is_failure(&reply) => return Some(reply),
-                Ok(Ok(_)) => tracing::debug!("names: {server} cannot answer"),
-                Ok(Err(error)) => tracing::debug!("names: {server}: {error}"),
-                Err(_) => tracing::debug!("names: {server} does not answer"),
+                Ok(Ok(_)) => tracing::debug!("DNS: {server} cannot answer"),
+                Ok(Err(error)) => tracing::debug!("DNS: {server}: {error}"),
+                Err(_) => tracing::debug!("DNS: {server} does not answer"),
             }
         }
         None
@@ -112,19 +112,19 @@ pub fn open(server: SocketAddr, transport: Transport) -> io::Result<OwnedFd> {
     Ok(rustix::net::socket_with(family, kind, flags, None)?)
 }
 
-async fn ask_udp(socket: OwnedFd, question: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
+async fn ask_udp(socket: OwnedFd, query: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
     let socket = UdpSocket::from_std(socket.into())?;
     socket.connect(server).await?;
-    socket.send(question).await?;
+    socket.send(query).await?;
     loop {
         let ready = socket.ready(Interest::READABLE | Interest::ERROR).await?;
         if ready.is_error() {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
-        // Allocated here, so that a question that waits has no buffer.
+        // Allocated here, so that a query that waits has no buffer.
         let mut reply = Vec::with_capacity(MAX_REPLY);
         match socket.try_recv_buf(&mut reply) {
-            Ok(_) if is_reply(question, &reply) => {
+            Ok(_) if is_reply(query, &reply) => {
                 reply.shrink_to_fit();
                 return Ok(reply);
             }
@@ -135,20 +135,20 @@ async fn ask_udp(socket: OwnedFd, question: &[u8], server: SocketAddr) -> io::Re
     }
 }
 
-async fn ask_tcp(socket: OwnedFd, question: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
+async fn ask_tcp(socket: OwnedFd, query: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
     let socket = TcpSocket::from_std_stream(socket.into());
     let mut stream = socket.connect(server).await?;
-    container::send(&mut stream, question).await?;
+    container::send(&mut stream, query).await?;
     let reply = container::receive(&mut stream, MAX_REPLY).await?;
     reply
-        .filter(|reply| is_reply(question, reply))
+        .filter(|reply| is_reply(query, reply))
         .ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
-/// Returns true if the message has the question's id and repeats its name, type and class. Failures
+/// Returns true if the message has the query's id and repeats its name, type and class. Failures
 /// need not repeat them.
-fn is_reply(question: &[u8], reply: &[u8]) -> bool {
-    let mut asked = BinDecoder::new(question);
+fn is_reply(query: &[u8], reply: &[u8]) -> bool {
+    let mut asked = BinDecoder::new(query);
     let mut replied = BinDecoder::new(reply);
     let headers = (Header::read(&mut asked), Header::read(&mut replied));
     let (Ok(asked_header), Ok(header)) = headers else {

@@ -1,6 +1,6 @@
-//! Bridges of the node's own networks, and the links of containers to them.
+//! Bridges of the node's own networks, and the interfaces of containers to them.
 //!
-//! Owns: the bridge of each network (`br-<digits>`), a pair of links for each place of a container,
+//! Owns: the bridge of each network (`br-<digits>`), a veth pair for each endpoint of a container,
 //! and the container's default route.
 //! Invariant: making a bridge again changes nothing, so it is done before each use.
 //! Never: chooses an address.
@@ -9,7 +9,7 @@ use super::container::Member;
 use super::macvlan;
 use crate::firewall;
 use crate::kernel::netlink::{Pair, Socket};
-use crate::kernel::{link_inside, namespace};
+use crate::kernel::{container_interface, namespace};
 use std::fs::File;
 use std::io;
 use std::net::IpAddr;
@@ -79,7 +79,7 @@ pub(super) fn remove_bridge(network: &LocalNetwork) -> io::Result<()> {
     Socket::open()?.remove(&network.link)
 }
 
-/// Returns true if the node has a link of this name.
+/// Returns true if the node has an interface of this name.
 pub(super) fn exists(link: &str) -> io::Result<bool> {
     Ok(Socket::open()?.index(link)?.is_some())
 }
@@ -88,27 +88,27 @@ fn gone(network: &LocalNetwork) -> io::Error {
     io::Error::other(format!("the bridge {} is gone", network.link))
 }
 
-/// Name of the link on the node: 15 characters at most, the kernel's limit.
-pub(super) fn link_name(task: TaskId, position: u32) -> String {
+/// Name of the interface on the node: 15 characters at most, the kernel's limit.
+pub(super) fn interface_name(task: TaskId, position: u32) -> String {
     // Eight digits of base 36 are 41 bits.
     let digits: String = task.to_string().chars().rev().take(8).collect();
     format!("veth{digits}{position:03}")
 }
 
-/// Names that the link can have: versions up to 0.2.0 used the second one.
-pub(super) fn link_names(task: TaskId, position: u32) -> [String; 2] {
+/// Names that the interface can have: versions up to 0.2.0 used the second one.
+pub(super) fn interface_names(task: TaskId, position: u32) -> [String; 2] {
     let digits = hex::encode(task.as_bytes());
     [
-        link_name(task, position),
+        interface_name(task, position),
         format!("wl{digits:.10}{position:03}"),
     ]
 }
 
-/// Returns the lowest number of a link (`eth0`, …) that a container does not have yet.
+/// Returns the lowest number of an interface (`eth0`, …) that a container does not have yet.
 pub(super) fn free_position(container: &Path) -> io::Result<u32> {
     let links = namespace::enter(container, || Socket::open()?.links())?;
     let is_free = |position: &u32| {
-        let name = link_inside(*position as usize);
+        let name = container_interface(*position as usize);
         links.iter().all(|link| link.name != name)
     };
     (0..=999)
@@ -125,7 +125,7 @@ pub(super) fn add_pair(
 ) -> io::Result<()> {
     let host = Socket::open()?;
     let bridge = host.index(&network.link)?.ok_or_else(|| gone(network))?;
-    let name = link_inside(member.position as usize);
+    let name = container_interface(member.position as usize);
     let namespace = File::open(container)?;
     host.add_pair(&Pair {
         name: veth,
@@ -152,7 +152,7 @@ pub(super) fn connect(
         make_bridge(network)?;
         add_pair(
             network,
-            &link_name(task, member.position),
+            &interface_name(task, member.position),
             member,
             container,
         )?;
@@ -168,7 +168,7 @@ pub(super) fn configure(
     member: &Member,
     inside: &Socket,
 ) -> io::Result<u32> {
-    let name = link_inside(member.position as usize);
+    let name = container_interface(member.position as usize);
     let index = inside
         .index(&name)?
         .ok_or_else(|| io::Error::other("the link did not arrive"))?;
@@ -185,7 +185,7 @@ pub(super) fn configure(
 /// Sends an unsolicited neighbour advertisement from a container's interface. Otherwise its peers use
 /// the MAC address of the IPv6 address's previous owner for half a minute.
 pub(super) fn advertise(container: &Path, position: u32) -> io::Result<()> {
-    let name = link_inside(position as usize);
+    let name = container_interface(position as usize);
     namespace::enter(container, move || {
         std::fs::write(format!("/proc/sys/net/ipv6/conf/{name}/ndisc_notify"), "1")?;
         // With that setting the kernel sends one whenever the MAC address is set.
@@ -195,21 +195,25 @@ pub(super) fn advertise(container: &Path, position: u32) -> io::Result<()> {
     })
 }
 
-/// Removes the link of a container to a network.
+/// Removes the interface of a container to a network.
 pub(super) fn disconnect(task: TaskId, member: &Member, container: &Path) -> io::Result<()> {
     if member.is_macvlan {
         return macvlan::remove(member, container);
     }
     let host = Socket::open()?;
-    link_names(task, member.position)
+    interface_names(task, member.position)
         .iter()
         .try_for_each(|name| host.remove(name))
 }
 
-/// Leads a container's packets for other machines to a gateway. The route ends with its link.
-pub(super) fn set_way_out(container: &Path, position: u32, gateway: IpAddr) -> io::Result<()> {
+/// Leads a container's packets for other machines to a gateway. The route disappears with its interface.
+pub(super) fn set_outbound_route(
+    container: &Path,
+    position: u32,
+    gateway: IpAddr,
+) -> io::Result<()> {
     let inside = namespace::enter(container, Socket::open)?;
-    let Some(link) = inside.index(&link_inside(position as usize))? else {
+    let Some(link) = inside.index(&container_interface(position as usize))? else {
         return Ok(());
     };
     inside.put_default_route(link, gateway)

@@ -1,12 +1,12 @@
-//! Name service of containers: 127.0.0.11 in each of them.
+//! DNS server of containers: 127.0.0.11 in each of them.
 //!
 //! ```text
-//! container   sockets of one container: questions in, replies out
-//! answer      the reply to a question: from the table, or from other name servers
-//! upstream    other name servers
+//! container   sockets of one container: queries in, replies out
+//! answer      the reply to a query: from the table, or from upstream DNS servers
+//! upstream    upstream DNS servers
 //! inside      sockets in a container's namespace, for its own servers
 //! ```
-//! Owns: the containers that are served. The meaning of a question depends on the container whose
+//! Owns: the containers that are served. The meaning of a query depends on the container whose
 //! socket it arrived on.
 //! Never: forwards a name of the cluster, or changes a message that is forwarded.
 
@@ -29,7 +29,7 @@ use upstream::Upstreams;
 use wsw_api::id::TaskId;
 use wsw_api::overlay::shim::Resolver;
 
-/// Name services of all containers.
+/// DNS servers of all containers.
 pub struct Resolvers {
     shared: Arc<Shared>,
     upstreams: Arc<Upstreams>,
@@ -67,7 +67,7 @@ impl Resolvers {
         Ok(())
     }
 
-    /// Ends the service of a container. Its sockets are closed when this returns, so that their
+    /// Stops the service of a container. Its sockets are closed when this returns, so that their
     /// port can be bound again.
     pub async fn stop(&self, task: TaskId) {
         let running = self.running().remove(&task);

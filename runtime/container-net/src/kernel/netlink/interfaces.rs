@@ -14,33 +14,33 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 use wsw_api::network::mac;
 use wsw_api::standalone::MacvlanMode;
 
-/// Maximum number of listed links: the kernel's limit for one bridge is 1,024.
-const MAX_LINKS: usize = 65_536;
+/// Maximum number of listed interfaces: the kernel's limit for one bridge is 1,024.
+const MAX_INTERFACES: usize = 65_536;
 
-/// Entry of a dump of links.
+/// Entry of a dump of interfaces.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Link {
+pub(crate) struct Interface {
     pub index: u32,
     pub name: String,
     /// Index of the bridge that it is a port of; zero for none.
     pub master: u32,
-    /// Hardware address; none for links without Ethernet headers.
+    /// Hardware address; none for interfaces without Ethernet headers.
     pub mac: Option<[u8; 6]>,
     pub is_bridge: bool,
 }
 
-/// Pair of links to create: one in the socket's namespace, one in another.
+/// Veth pair to create: one in the socket's namespace, one in another.
 #[derive(Debug)]
 pub(crate) struct Pair<'a> {
     pub name: &'a str,
-    /// Index of the bridge that the near link becomes a port of.
+    /// Index of the bridge that the near interface becomes a port of.
     pub bridge: Option<u32>,
-    /// Name of the link in the other namespace.
+    /// Name of the interface in the other namespace.
     pub inside: &'a str,
     pub namespace: BorrowedFd<'a>,
-    /// Hardware address of the link in the other namespace.
+    /// Hardware address of the interface in the other namespace.
     pub mac: [u8; 6],
-    /// Packet size of both links; none for the kernel's default.
+    /// Packet size of both interfaces; none for the kernel's default.
     pub mtu: Option<u16>,
 }
 
@@ -92,14 +92,14 @@ impl Socket {
 
     /// Keeps the current hardware address of a bridge from changing. Earlier versions created bridges
     /// without a fixed address, and their running containers use the current one.
-    pub(crate) fn pin_mac(&self, bridge: &Link) -> io::Result<()> {
+    pub(crate) fn pin_mac(&self, bridge: &Interface) -> io::Result<()> {
         let Some(mac) = bridge.mac else {
             return Ok(());
         };
         self.change(&indexed(bridge.index, [Address(mac.into())]))
     }
 
-    /// Creates a pair of links. The one in this namespace is up.
+    /// Creates a veth pair. The one in this namespace is up.
     pub(crate) fn add_pair(&self, pair: &Pair<'_>) -> io::Result<()> {
         let mtu = pair.mtu.map(|mtu| Mtu(mtu.into()));
         let inside = [
@@ -166,7 +166,7 @@ impl Socket {
         self.change(&indexed(index, [IfName(name.into())]))
     }
 
-    /// Removes a link, if it exists.
+    /// Removes an interface, if it exists.
     pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
         let link = encode(&named(name, []));
         match self.ask(Message::new(libc::RTM_DELLINK, ACK, &link)) {
@@ -186,24 +186,25 @@ impl Socket {
         self.change(&named(name, [info]))
     }
 
-    /// Sets the packet size of a link.
+    /// Sets the packet size of an interface.
     pub(crate) fn set_mtu(&self, index: u32, mtu: u32) -> io::Result<()> {
         self.change(&indexed(index, [Mtu(mtu)]))
     }
 
-    /// Lists all links of the namespace.
-    pub(crate) fn links(&self) -> io::Result<Vec<Link>> {
+    /// Lists all interfaces of the namespace.
+    pub(crate) fn links(&self) -> io::Result<Vec<Interface>> {
         let mut links = Vec::new();
         let all = encode(&LinkHeader::default());
         self.dump(Message::new(libc::RTM_GETLINK, DUMP, &all), |message| {
-            if links.len() < MAX_LINKS {
+            if links.len() < MAX_INTERFACES {
                 links.extend(link(message));
             }
         })?;
         Ok(links)
     }
 
-    /// Index of a link. A list of all links would take milliseconds on a node with many containers.
+    /// Index of an interface. A list of all interfaces would take milliseconds on a node with many
+    /// containers.
     pub(crate) fn index(&self, name: &str) -> io::Result<Option<u32>> {
         match rustix::net::netdevice::name_to_index(&self.0, name) {
             Ok(index) => Ok(Some(index)),
@@ -213,9 +214,9 @@ impl Socket {
     }
 }
 
-fn link(message: &[u8]) -> Option<Link> {
+fn link(message: &[u8]) -> Option<Interface> {
     let header = LinkHeader::parse(message.get(HEADER..)?).ok()?;
-    let mut found = Link {
+    let mut found = Interface {
         index: header.index,
         name: String::new(),
         master: 0,
@@ -245,7 +246,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn finds_the_loopback_link() {
+    fn finds_the_loopback_interface() {
         let socket = Socket::open().unwrap();
         assert_eq!(socket.index("lo").unwrap(), Some(1));
         assert_eq!(socket.index("nosuch").unwrap(), None);

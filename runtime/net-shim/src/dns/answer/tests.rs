@@ -1,4 +1,4 @@
-//! Odd, malformed and corrupted questions.
+//! Odd, malformed and corrupted queries.
 
 use super::*;
 use crate::tests::{network, rows};
@@ -10,7 +10,7 @@ fn table() -> Table {
     table
 }
 
-/// A question with these bytes as its name.
+/// A query with these bytes as its name.
 fn raw(name: &[u8]) -> Vec<u8> {
     [b"\0\x07\x01\0\0\x01\0\0\0\0\0\0", name, b"\0\x01\0\x01"].concat()
 }
@@ -70,7 +70,7 @@ fn odd_names_match_nothing() {
 }
 
 #[test]
-fn malformed_questions_are_refused() {
+fn malformed_queries_are_refused() {
     let table = table();
     let judged = |message: &[u8]| {
         judge(
@@ -112,7 +112,7 @@ fn malformed_questions_are_refused() {
 }
 
 #[test]
-fn corrupted_questions_never_panic() {
+fn corrupted_queries_never_panic() {
     let table = table();
     let question = |text: &str, kind| {
         let mut message = Message::query();

@@ -1,6 +1,6 @@
-//! Links of containers to their overlay networks.
+//! Interfaces of containers to their overlay networks.
 //!
-//! Owns: the pair of links for each network, its addresses and routes on both ends.
+//! Owns: the veth pair for each network, its addresses and routes on both ends.
 //! Invariants: the router's end has a route to the container's address only, so a false IPv4 source
 //! address is dropped (for IPv6, [`super::rules`] do that); it has the gateway's address, from which
 //! hairpin connections come.
@@ -8,7 +8,7 @@
 use super::attachments::{Attachments, NetworkLink};
 use super::namespace::{TUN, set};
 use crate::kernel::netlink::{Pair, Route, Socket, Way};
-use crate::kernel::{link_inside, namespace};
+use crate::kernel::{container_interface, namespace};
 use std::fs::File;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -18,12 +18,12 @@ use wsw_api::TaskId;
 use wsw_api::network::{ipv6_of, mac};
 use wsw_api::overlay::{NetworkRow, PoolRow};
 
-/// Address of the router on each link.
+/// Address of the router on each interface.
 const ROUTER: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
 
-/// Name of a container's link in the router namespace: 15 characters at most, the kernel's limit. A
+/// Name of a container's interface in the router namespace: 15 characters at most, the kernel's limit. A
 /// service has less than 100 networks.
-pub(super) fn link_name(task: TaskId, position: usize) -> String {
+pub(super) fn interface_name(task: TaskId, position: usize) -> String {
     format!("{}{position}", prefix(task))
 }
 
@@ -42,13 +42,13 @@ pub(super) fn connect(
     container: &Path,
 ) -> io::Result<()> {
     for (number, link) in networks.numbered() {
-        let names = (link_name(task, number), link_inside(number));
+        let names = (interface_name(task, number), container_interface(number));
         connect_one(router, names, link, inside, container)?;
     }
     Ok(())
 }
 
-/// Connects a running container to one more network, as its next free `eth` link.
+/// Connects a running container to one more network, as its next free `eth` interface.
 pub(super) fn join(
     router: &Path,
     name: String,
@@ -57,13 +57,13 @@ pub(super) fn join(
     container: &Path,
 ) -> io::Result<()> {
     let links = inside.links()?;
-    let mut inner = (0..=links.len()).map(link_inside);
+    let mut inner = (0..=links.len()).map(container_interface);
     let inner = inner.find(|inner| links.iter().all(|link| link.name != *inner));
     let inner = inner.ok_or_else(|| io::Error::other("the container has too many links"))?;
     connect_one(router, (name, inner), link, inside, container)
 }
 
-/// Makes the link to a network, with these names in the router and in the container.
+/// Makes the interface to a network, with these names in the router and in the container.
 fn connect_one(
     router: &Path,
     (name, inner): (String, String),
@@ -121,7 +121,7 @@ fn ipv6(link: &NetworkLink) -> Option<(wsw_api::subnet::Subnet, Ipv6Addr)> {
     Some((range, ipv6_of(&range, link.address)?))
 }
 
-/// The router's end of a link.
+/// The router's end of a veth pair.
 struct RouterEnd {
     name: String,
     inside: String,
@@ -131,7 +131,7 @@ struct RouterEnd {
 }
 
 impl RouterEnd {
-    /// Makes the pair of links. Runs in the router namespace.
+    /// Makes the veth pair. Runs in the router namespace.
     fn make(self) -> io::Result<()> {
         let socket = Socket::open()?;
         put_network(&socket, &self.link.network)?;
@@ -200,26 +200,26 @@ fn network_routes(socket: &Socket, network: &NetworkRow) -> io::Result<Vec<Route
     Ok(routes.collect())
 }
 
-/// Removes one link of a container. Runs in the router namespace.
+/// Removes one interface of a container. Runs in the router namespace.
 pub(super) fn part(name: &str) -> io::Result<()> {
     Socket::open()?.remove(name)
 }
 
-/// Removes the links of a connected container, without a list of all links of the node. Runs in the
+/// Removes the interfaces of a connected container, without a list of all interfaces of the node. Runs in the
 /// router namespace.
 pub(super) fn disconnect(task: TaskId, networks: &Attachments) -> io::Result<()> {
     let socket = Socket::open()?;
     let mut links = networks.numbered();
-    links.try_for_each(|(number, _)| socket.remove(&link_name(task, number)))
+    links.try_for_each(|(number, _)| socket.remove(&interface_name(task, number)))
 }
 
-/// Removes the links of a container that may not be connected to all its networks. Runs in the router
+/// Removes the interfaces of a container that may not be connected to all its networks. Runs in the router
 /// namespace.
 pub(super) fn remove(task: TaskId) -> io::Result<()> {
     remove_all(|name| name.starts_with(&prefix(task)))
 }
 
-/// Removes the links of all containers but these. Runs in the router namespace.
+/// Removes the interfaces of all containers but these. Runs in the router namespace.
 pub(super) fn sweep(kept: impl Iterator<Item = TaskId>) -> io::Result<()> {
     let kept: std::collections::BTreeSet<String> = kept.map(prefix).collect();
     remove_all(|name| {

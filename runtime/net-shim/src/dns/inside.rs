@@ -85,8 +85,8 @@ impl Drop for Lease<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::names::container::{receive, send};
-    use crate::names::upstream::{Upstreams, open};
+    use crate::dns::container::{receive, send};
+    use crate::dns::upstream::{Upstreams, open};
     use hickory_proto::op::{Message, MessageType, Query};
     use std::time::Duration;
 

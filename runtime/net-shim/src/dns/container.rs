@@ -1,10 +1,10 @@
-//! Name service of one container.
+//! DNS server of one container.
 //!
-//! Owns: its sockets and all its unfinished questions. They belong to one future, so that nothing
+//! Owns: its sockets and all its unfinished queries. They belong to one future, so that nothing
 //! is left when that is dropped.
-//! Invariant: a container without questions in progress has no buffer.
+//! Invariant: a container without queries in progress has no buffer.
 
-use super::answer::{self, MAX_QUESTION, Transport, Verdict};
+use super::answer::{self, MAX_QUERY_BYTES, Transport, Verdict};
 use super::inside::Sockets;
 use super::upstream::Upstreams;
 use crate::shared::Shared;
@@ -22,18 +22,18 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::time::{Instant, timeout};
 use wsw_api::overlay::shim::Resolver;
 
-/// Forwarded questions at once of one container, a quarter of those of all: one container cannot
-/// take the name service of the others.
+/// Forwarded queries at once of one container, a quarter of those of all: one container cannot
+/// take the DNS server of the others.
 const MAX_FORWARDED: usize = 256;
-/// TCP connections at once of one container. Further ones wait until one has ended.
+/// TCP connections at once of one container. Further ones wait until one has closed.
 const MAX_CONNECTIONS: usize = 16;
-/// Time between two questions on a TCP connection, and for sending a reply.
-const MAX_IDLE: Duration = Duration::from_secs(10);
+/// Time between two queries on a TCP connection, and for sending a reply.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Datagrams that are read before other containers are served.
 const MAX_BATCH: usize = 32;
 /// Pause after a failed `accept`. The listener stays readable, so a retry without a pause would
 /// spin.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// See the module's documentation.
 pub struct Container {
@@ -46,8 +46,8 @@ pub struct Container {
     upstreams: Arc<Upstreams>,
 }
 
-/// Question that other name servers have to answer, and the client that asked it.
-type ForwardedQuestion = (Vec<u8>, SocketAddr);
+/// Query that upstream DNS servers have to answer, and the client that asked it.
+type ForwardedQuery = (Vec<u8>, SocketAddr);
 
 impl Container {
     /// Takes a UDP socket and a listening TCP socket, and those for the container's own servers.
@@ -80,7 +80,7 @@ impl Container {
         })
     }
 
-    /// Answers questions until the future is dropped.
+    /// Answers queries until the future is dropped.
     pub async fn serve(self) {
         let mut forwarded = FuturesUnordered::new();
         let mut connections = FuturesUnordered::new();
@@ -88,11 +88,11 @@ impl Container {
         loop {
             tokio::select! {
                 Ok(()) = self.udp.readable() => {
-                    for (question, client) in self.read() {
+                    for (query, client) in self.read() {
                         if forwarded.len() < MAX_FORWARDED {
-                            forwarded.push(self.forward(question, client));
+                            forwarded.push(self.forward(query, client));
                         } else {
-                            self.send(answer::failure(&question), client);
+                            self.send(answer::failure(&query), client);
                         }
                     }
                 }
@@ -100,50 +100,50 @@ impl Container {
                     match accepted {
                         Ok(stream) => connections.push(self.serve_connection(stream)),
                         Err(error) => {
-                            tracing::warn!("names: accept: {error}");
-                            accept_from = Instant::now() + ACCEPT_PAUSE;
+                            tracing::warn!("DNS: accept: {error}");
+                            accept_from = Instant::now() + ACCEPT_RETRY_DELAY;
                         }
                     }
                 }
                 Some(()) = forwarded.next() => {}
                 Some(()) = connections.next() => {}
-                // The runtime ends.
+                // The runtime stops.
                 else => return,
             }
         }
     }
 
     /// Reads datagrams and answers those that need no other server; returns the rest.
-    fn read(&self) -> Vec<ForwardedQuestion> {
+    fn read(&self) -> Vec<ForwardedQuery> {
         let mut rest = Vec::new();
-        // One more byte reveals a question that is too long.
-        let mut buffer = [0; MAX_QUESTION + 1];
+        // One more byte reveals a query that is too long.
+        let mut buffer = [0; MAX_QUERY_BYTES + 1];
         for _ in 0..MAX_BATCH {
             let (length, client) = match self.udp.try_recv_from(&mut buffer) {
                 Ok(received) => received,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 // An earlier reply could not be delivered.
                 Err(error) => {
-                    tracing::debug!("names: receive: {error}");
+                    tracing::debug!("DNS: receive: {error}");
                     continue;
                 }
             };
-            let question = buffer.get(..length).unwrap_or_default();
-            match self.judge(question, Transport::Udp) {
+            let query = buffer.get(..length).unwrap_or_default();
+            match self.judge(query, Transport::Udp) {
                 Verdict::Reply(reply) => self.send(Some(reply), client),
-                Verdict::Forward => rest.push((question.to_owned(), client)),
+                Verdict::Forward => rest.push((query.to_owned(), client)),
                 Verdict::Ignore => {}
             }
         }
         rest
     }
 
-    fn judge(&self, question: &[u8], transport: Transport) -> Verdict {
+    fn judge(&self, query: &[u8], transport: Transport) -> Verdict {
         let counters = &self.shared.counters;
         counters.queries.fetch_add(1, Ordering::Relaxed);
         let table = self.shared.table();
         let Resolver { networks, own, .. } = &self.resolver;
-        let verdict = answer::judge(question, transport, &table, networks, &own.aliases);
+        let verdict = answer::judge(query, transport, &table, networks, &own.aliases);
         drop(table);
         if verdict == Verdict::Forward {
             counters.queries_forwarded.fetch_add(1, Ordering::Relaxed);
@@ -151,12 +151,12 @@ impl Container {
         verdict
     }
 
-    async fn forward(&self, question: Vec<u8>, client: SocketAddr) {
-        let reply = self.ask(&question, Transport::Udp).await;
+    async fn forward(&self, query: Vec<u8>, client: SocketAddr) {
+        let reply = self.ask(&query, Transport::Udp).await;
         self.send(reply, client);
     }
 
-    async fn ask(&self, question: &[u8], transport: Transport) -> Option<Vec<u8>> {
+    async fn ask(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
         let servers = if self.inside.is_empty() {
             &self.resolver.servers
         } else {
@@ -164,9 +164,9 @@ impl Container {
         };
         let reply = self
             .upstreams
-            .ask(question, servers, &self.inside, transport)
+            .ask(query, servers, &self.inside, transport)
             .await;
-        reply.or_else(|| answer::failure(question))
+        reply.or_else(|| answer::failure(query))
     }
 
     /// Sends a datagram, or drops it if the socket's queue is full: the client asks again.
@@ -175,32 +175,32 @@ impl Container {
             return;
         };
         if let Err(error) = self.udp.try_send_to(&reply, client) {
-            tracing::debug!("names: reply to {client}: {error}");
+            tracing::debug!("DNS: reply to {client}: {error}");
         }
     }
 
     async fn serve_connection(&self, stream: TcpStream) {
         if let Err(error) = self.answer_all(stream).await {
-            tracing::debug!("names: connection: {error}");
+            tracing::debug!("DNS: connection: {error}");
         }
     }
 
-    /// Answers the questions of a connection, one after the other.
+    /// Answers the queries of a connection, one after the other.
     async fn answer_all(&self, mut stream: TcpStream) -> io::Result<()> {
         loop {
-            let received = timeout(MAX_IDLE, receive(&mut stream, MAX_QUESTION)).await??;
-            let Some(question) = received else {
+            let received = timeout(IDLE_TIMEOUT, receive(&mut stream, MAX_QUERY_BYTES)).await??;
+            let Some(query) = received else {
                 return Ok(());
             };
-            let reply = match self.judge(&question, Transport::Tcp) {
+            let reply = match self.judge(&query, Transport::Tcp) {
                 Verdict::Reply(reply) => Some(reply),
-                Verdict::Forward => self.ask(&question, Transport::Tcp).await,
+                Verdict::Forward => self.ask(&query, Transport::Tcp).await,
                 Verdict::Ignore => None,
             };
             let Some(reply) = reply else {
                 return Ok(());
             };
-            timeout(MAX_IDLE, send(&mut stream, &reply)).await??;
+            timeout(IDLE_TIMEOUT, send(&mut stream, &reply)).await??;
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Reply to a question of a container, from the table of its networks.
+//! Reply to a query of a container, from the table of its networks.
 //!
 //! Owns: the decision which names belong to the cluster. A known name has an answer for each type of
-//! record, usually an empty one; it never reaches other name servers. Malformed questions are
+//! record, usually an empty one; it never reaches upstream DNS servers. Malformed queries are
 //! refused, replies are ignored.
 //! Invariant: a label with a dot or with bytes beyond ASCII is no name of the cluster.
 
@@ -20,17 +20,17 @@ use std::net::IpAddr;
 use wsw_api::id::NetworkId;
 use wsw_api::overlay::Table;
 
-/// Longest question. It has one name of at most 255 bytes, and options that rarely take more than
+/// Longest query. It has one name of at most 255 bytes, and options that rarely take more than
 /// a hundred.
-pub const MAX_QUESTION: usize = 4_096;
-/// Longest reply over UDP, even if the client accepts more; usual for name servers.
+pub const MAX_QUERY_BYTES: usize = 4_096;
+/// Longest reply over UDP, even if the client accepts more; usual for DNS servers.
 const MAX_UDP_REPLY: u16 = 4_096;
 /// Seconds for which a client may keep the name of an address, which can get another owner.
 const REVERSE_TTL: u32 = 5;
 /// Prefix of a service's name for the addresses of its tasks.
 const TASKS: &str = "tasks.";
 
-/// Protocol that carried a question.
+/// Protocol that carried a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Transport {
     Udp,
@@ -41,7 +41,7 @@ pub enum Transport {
 #[derive(Debug, PartialEq, Eq)]
 pub enum Verdict {
     Reply(Vec<u8>),
-    /// The name belongs to other name servers.
+    /// The name belongs to upstream DNS servers.
     Forward,
     Ignore,
 }
@@ -74,7 +74,7 @@ pub fn judge(
     if request.op_code != OpCode::Query {
         return refuse(&request, ResponseCode::NotImp);
     }
-    let is_single = header.counts.queries == 1 && message.len() <= MAX_QUESTION;
+    let is_single = header.counts.queries == 1 && message.len() <= MAX_QUERY_BYTES;
     let query = Query::read(&mut decoder).ok().filter(|_| is_single);
     let Some(query) = query else {
         return refuse(&request, ResponseCode::FormErr);
@@ -94,7 +94,7 @@ pub fn judge(
     reply(&question, transport, code, records)
 }
 
-/// Creates the reply to a question that no name server could answer.
+/// Creates the reply to a query that no DNS server could answer.
 pub fn failure(message: &[u8]) -> Option<Vec<u8>> {
     let mut decoder = BinDecoder::new(message);
     let request = Header::read(&mut decoder).ok()?.metadata;
@@ -241,7 +241,7 @@ fn encode(reply: &Message, limit: u16) -> Option<Vec<u8>> {
     let encoded = reply.emit(&mut encoder);
     if let Err(error) = encoded {
         // A container decides how often this happens.
-        tracing::debug!("names: reply not encoded: {error}");
+        tracing::debug!("DNS: reply not encoded: {error}");
         return None;
     }
     Some(bytes)

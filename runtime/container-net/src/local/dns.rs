@@ -1,4 +1,4 @@
-//! Rows and settings that the name service needs for the node's own networks.
+//! Rows and settings that the DNS server needs for the node's own networks.
 
 use super::{LocalNetworks, State};
 use crate::etc_files;
@@ -11,14 +11,14 @@ use wsw_api::standalone::service_of;
 use wsw_api::{NetworkId, NodeId, TaskId};
 
 impl LocalNetworks {
-    /// Name service of a container; none without a network that has names.
+    /// DNS server of a container; none without a network that has names.
     pub(super) fn resolver(&self, task: TaskId) -> Option<LocalContainer> {
-        let has_way_out = !self.ways_out(task).is_empty();
+        let has_outbound_access = !self.outbound_routes(task).is_empty();
         let state = self.lock();
         let place = state.containers.get(&task)?;
         let joined = &place.joined;
         let networks: Vec<NetworkId> = joined.members.iter().map(|member| member.network).collect();
-        let servers = if has_way_out || !joined.is_standalone {
+        let servers = if has_outbound_access || !joined.is_standalone {
             etc_files::forwarders(&joined.dns)
         } else {
             Vec::new()
@@ -31,7 +31,7 @@ impl LocalNetworks {
         })
     }
 
-    /// Tells the name service of the containers in these networks.
+    /// Tells the DNS server of the containers in these networks.
     pub(super) fn publish(&self, networks: impl IntoIterator<Item = NetworkId>) {
         let networks: BTreeSet<NetworkId> = networks.into_iter().collect();
         for id in networks {

@@ -1,4 +1,4 @@
-//! Questions and replies over real sockets, with other name servers on the loopback device.
+//! Queries and replies over real sockets, with upstream DNS servers on the loopback device.
 
 use super::container::{receive, send};
 use super::*;
@@ -10,22 +10,22 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 
 /// Time after which the next server is asked. Only servers that never answer reach it.
-const LIMIT: Duration = Duration::from_secs(1);
+const SERVER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Reaction of a name server.
+/// Reaction of a DNS server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Behaviour {
     Answers,
     Fails(ResponseCode),
     IsSilent,
-    /// Sends replies to other questions first.
+    /// Sends replies to other queries first.
     IsConfused,
 }
 
-/// Questions with their replies.
+/// Queries with their replies.
 type Log = Mutex<Vec<(Vec<u8>, Vec<u8>)>>;
 
-/// Name server of the outside world, which remembers the questions and its replies.
+/// DNS server of the outside world, which remembers the queries and its replies.
 struct Server {
     address: IpAddr,
     log: Arc<Log>,
@@ -117,7 +117,7 @@ fn free_port() -> u16 {
     socket.local_addr().unwrap().port()
 }
 
-/// Name service of one container.
+/// DNS server of one container.
 struct Service {
     resolvers: Resolvers,
     udp: SocketAddr,
@@ -128,7 +128,7 @@ impl Service {
     fn start(networks: &[u8], port: u16, servers: &[&Server]) -> Self {
         let shared = Arc::new(Shared::default());
         shared.table_mut().apply(&rows());
-        let resolvers = Resolvers::with_upstreams(shared, Upstreams::new(port, LIMIT));
+        let resolvers = Resolvers::with_upstreams(shared, Upstreams::new(port, SERVER_TIMEOUT));
         let resolver = Resolver {
             task: task_id(1),
             networks: networks.iter().map(|number| network(*number)).collect(),
@@ -292,7 +292,7 @@ async fn containers_without_servers_get_a_failure() {
 }
 
 #[tokio::test]
-async fn replies_to_other_questions_are_ignored() {
+async fn replies_to_other_queries_are_ignored() {
     let port = free_port();
     let server = Server::start(21, port, Behaviour::IsConfused).await;
     let service = Service::start(&[1], port, &[&server]);
@@ -353,7 +353,7 @@ async fn connections_above_the_limit_wait() {
     for _ in 0..16 {
         let mut stream = TcpStream::connect(service.tcp).await.unwrap();
         exchange(&mut stream, &asked).await;
-        // A connection serves several questions.
+        // A connection serves several queries.
         exchange(&mut stream, &asked).await;
         streams.push(stream);
     }

@@ -1,4 +1,4 @@
-//! Name service of a container: its sockets, and the rules that lead port 53 to them.
+//! DNS server of a container: its sockets, and the rules that lead port 53 to them.
 //!
 //! Owns: making both in the container's network namespace. The net shim answers.
 //! Invariant: the container can use port 53 of all its addresses itself.
@@ -11,12 +11,12 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 use wsw_api::overlay::shim::{RESOLVER, RESOLVER_PORT, SERVER_SOCKETS, SERVER_UDP_SOCKETS};
 
-/// Port of name servers.
+/// Port of DNS servers.
 const PORT: u16 = 53;
 /// Connections that wait to be accepted.
 const BACKLOG: i32 = 128;
 
-/// Opens a UDP socket and a listening TCP socket for a container's name service, and the sockets
+/// Opens a UDP socket and a listening TCP socket for a container's DNS server, and the sockets
 /// for queries to its own servers. Blocking.
 pub(super) fn open(container: &Path, servers: Vec<IpAddr>) -> io::Result<Vec<OwnedFd>> {
     namespace::enter(container, move || {
@@ -24,7 +24,7 @@ pub(super) fn open(container: &Path, servers: Vec<IpAddr>) -> io::Result<Vec<Own
         let port = match program::run("nft", &["-f", "-"], Some(&rules())) {
             Ok(_) => RESOLVER_PORT,
             Err(error) => {
-                tracing::warn!(error, "the name service of a container takes its port 53");
+                tracing::warn!(error, "the DNS server of a container takes its port 53");
                 PORT
             }
         };
