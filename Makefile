@@ -34,5 +34,5 @@ vm:              ## tests that need another kernel (cgroup v2, AppArmor, netem),
 release:         ## the binary that `cargo install` builds
 	@scripts/release
 
-dist:            ## that binary and its packages; TARGET=aarch64-unknown-linux-gnu (armv7-…, s390x-…, x86_64-…) for another processor
+dist:            ## that binary and its packages; TARGET=aarch64-unknown-linux-gnu (armv7-…, s390x-…, x86_64-…) for another architecture
 	@scripts/release dist

@@ -1,5 +1,5 @@
 //! Linker options of the binary. They are set here, and not in a script, so that `cargo install` and
-//! `make dist` build the same program.
+//! `make dist` build the same binary.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,14 +11,14 @@ const PACKED_RELOCATIONS: (u32, u32) = (2, 36);
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     if variable("PROFILE") == "release" && links_with_lld() {
-        // Both make the program smaller. The first merges identical functions.
+        // Both make the binary smaller. The first merges identical functions.
         link_with("-Wl,--icf=all");
         if glibc_version() >= Some(PACKED_RELOCATIONS) {
             link_with("-Wl,-z,pack-relative-relocs");
         }
     }
     if variable("PROFILE") == "debug" && variable("TARGET") == X86_64 {
-        // Tests start the program thousands of times, and relocating it is most of a client's work.
+        // Tests start the binary thousands of times, and relocating it is most of a client's work.
         link_with("-no-pie");
     }
 }
@@ -47,7 +47,7 @@ fn links_with_lld() -> bool {
     variable("TARGET") == X86_64 && Path::new(&lld).is_dir()
 }
 
-/// Version of this machine's glibc. Debian's libraries for other processors have the same one.
+/// Version of this machine's glibc. Debian's libraries for other architectures have the same one.
 fn glibc_version() -> Option<(u32, u32)> {
     let name = output("getconf", &["GNU_LIBC_VERSION"])?;
     let mut numbers = name.strip_prefix("glibc ")?.split('.');

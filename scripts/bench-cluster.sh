@@ -8,7 +8,7 @@ switch=wswb-$$ base='' execs='' members=0
 declare -A pids=()
 spinners=()
 
-# network NODES: creates namespaces, links and directories.
+# network NODES: creates namespaces, veth pairs and directories.
 network() {
   local n
   [ "$(id -u)" = 0 ] || die "measuring several nodes needs root (network namespaces)"

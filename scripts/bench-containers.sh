@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Figures of containers, compared with Debian's Docker in swarm mode on the same machine;
 # `scripts/bench` sources this file. Owns: the image, and the Docker daemon.
-# Needs root. Docker's programs are unpacked in the cache directory and not installed; the daemon has
+# Needs root. Docker's binaries are unpacked in the cache directory and not installed; the daemon has
 # its own data root, exec root and socket.
 
 docker_directory='' docker_pid='' docker_gateway='' docker_programs=$cache/dockerd-debian
@@ -60,7 +60,7 @@ stop_docker() {
 # Seconds since the given time.
 since() { awk -v a="$1" -v b="$(now)" 'BEGIN { printf "%.3f\n", (b - a) / 1e9 }'; }
 # all_run CLIENT N: waits until N tasks are running; fails after two minutes. Each check starts a
-# client, so frequent checks would use a whole processor.
+# client, so frequent checks would use a whole CPU.
 all_run() {
   local deadline=$((SECONDS + 120)) pause=0.02
   [ "$2" = 1 ] || pause=0.1

@@ -38,7 +38,7 @@ boxes() {
   at 1 service create -q --name box --mode global --network bench --stop-grace-period 0s eon01/infinite >/dev/null
   for n in $(seq "$members"); do attach box "$n"; done
 }
-# Ends the containers before their nodes, so that nothing of them is left.
+# Stops the containers before their nodes, so that nothing of them is left.
 end_boxes() {
   local n
   at 1 service ls -q | while read -r n; do at 1 service rm "$n" >/dev/null; done
@@ -179,7 +179,7 @@ measure_published() {
   row "TCP through a published port to a container on another node" "$shown"
 }
 
-# Number of tasks that a container's name service knows for the service `web`.
+# Number of tasks that a container's DNS server knows for the service `web`.
 known() { within box "$1" busybox nslookup -type=a tasks.web. 127.0.0.11 | grep -c '^Address: ' || true; }
 
 # Returns true once a netfilter socket (protocol 12) in a node's router namespace has joined a group.
@@ -187,8 +187,8 @@ is_monitored() {
   nsenter --net="$execs/$1/net/router" -- cat /proc/net/netlink | awk '$2 == 12 && $4 !~ /^0+$/ { found = 1 } END { exit !found }'
 }
 # watch_node NODE ADDRESS: prints the time at which a task's address has left the node's virtual IPs,
-# and then the time at which its name service knows one task only. It waits for the kernel's report:
-# asking ten nodes in a loop would take the processors from them.
+# and then the time at which its DNS server knows one task only. It waits for the kernel's report:
+# asking ten nodes in a loop would take the CPUs from them.
 watch_node() {
   local line
   while read -r line; do

@@ -79,7 +79,7 @@ measure_asleep() {
   stop_node
 }
 
-# rate_of PROGRAM: sets `rate` to the requests per second of the server for WASI 0.2 with this program
+# rate_of PROGRAM: sets `rate` to the requests per second of the server for WASI 0.2 with this binary
 # of wsw.
 rate=
 rate_of() {

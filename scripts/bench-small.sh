@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2154
 # Figures of machines with 32 bits; `scripts/bench` sources this file. An armhf worker runs under
 # qemu-user beside a manager of this machine. The interpreter that it needs, Pulley, is compared with
-# native code without an emulator, in the wasmtime program.
+# native code without an emulator, in the wasmtime binary.
 
 # Address of the emulated address space in qemu's own one. Its 4 GiB have nothing of qemu.
 guest_base=$((1 << 36))

@@ -33,7 +33,7 @@ function report() {
   printf "TIME %5.0f s  %s %s\n", attribute("time"), attribute("classname"), test
 }
 
-# The first try of a test. The element's text is the panic: its place, then its message.
+# The first try of a test. The element's text is the panic: its location, then its message.
 /^ *<(failure|flakyFailure|error|flakyError) / && verdict == "" {
   verdict = /^ *<flaky/ ? "FLAKY" : "FAILED"
   message = attribute("message")

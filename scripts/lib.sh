@@ -26,7 +26,7 @@ wait_until() { # COMMAND…: repeats it until it succeeds, for at most $wait_lim
   done
 }
 
-# Cargo's programs are often missing from the PATH of CI machines.
+# Cargo's binaries are often missing from the PATH of CI machines.
 case ":$PATH:" in *":${CARGO_HOME:-$HOME/.cargo}/bin:"*) ;; *) PATH=${CARGO_HOME:-$HOME/.cargo}/bin:$PATH ;; esac
 # `scripts/setup` builds cargo-nextest there if the machine has none that is new enough.
 export PATH=$cache/nextest/bin:$PATH
@@ -170,8 +170,8 @@ without_checksums() { env -u RUSTC_BOOTSTRAP -u CARGO_UNSTABLE_CHECKSUM_FRESHNES
 # so they are linted without a second pass.
 test_cargo() { RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings cargo "$@"; }
 
-# Prints the path of the program: the one that WSW names, else a debug build.
-wsw_program() {
+# Prints the path of the binary: the one that WSW names, else a debug build.
+wsw_binary() {
   if [ -z "${WSW:-}" ]; then
     say "building wsw"
     cargo build -q --locked -p wsw >&2 || return
@@ -223,7 +223,7 @@ target_environment() { # TRIPLE
   [ "$1" != "$(host_target)" ] || return 0
   name=${1//-/_}
   export "CARGO_TARGET_${name^^}_LINKER=$prefix-gcc" "CC_$name=$prefix-gcc" "CXX_$name=$prefix-g++" "AR_$name=$prefix-ar"
-  # GNU ld needs minutes and gigabytes for a program of this size.
+  # GNU ld needs minutes and gigabytes for a binary of this size.
   ! lld=$(lld_directory) || rust_flags+=("-Clink-arg=-B$lld" -Clink-arg=-fuse-ld=lld)
   # Thumb-2 instructions, as in Debian's armhf, take a quarter less space. The compiler would warn once
   # per crate that the option's name is not stable.

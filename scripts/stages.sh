@@ -9,7 +9,7 @@ results=$root/target/test-results
 rm -rf "$results" && mkdir -p "$results"
 touch "$results"/{stages,tests,skipped}
 export WSW_TEST_SKIPPED=$results/skipped WSW_TEST_EVIDENCE=$results/evidence
-# Process ID of a command that runs beside the stages, and ends with them.
+# Process ID of a command that runs beside the stages, and is stopped with them.
 background=
 
 # Runs a command and records its time.

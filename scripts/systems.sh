@@ -20,13 +20,13 @@ debian_system() { # SUITE PACKAGE…
   echo "$archive"
 }
 
-# Packs a program without compression, and prints the path of the Debian package.
+# Packs a binary without compression, and prints the path of the Debian package.
 quick_package() { # BINARY DIRECTORY
   install_packages binutils
   mkdir -p "$2" && strip -o "$2/wsw" "$1" && PACKAGE_DIR=$2 COMPRESSION=none "$root/scripts/package" "$2/wsw"
 }
 
-# Copies a package with a suffix on its version, and optionally with another program.
+# Copies a package with a suffix on its version, and optionally with another binary.
 repack() { # DEB NEW_DEB SUFFIX [BINARY]
   local tree=$2.tree
   dpkg-deb -R "$1" "$tree"

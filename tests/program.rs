@@ -1,4 +1,4 @@
-//! The program without a daemon, as it is for any processor: `scripts/test-architectures` runs these
+//! The binary without a daemon, as it is for any architecture: `scripts/test-architectures` runs these
 //! tests on emulated ones.
 
 #![allow(clippy::expect_used, reason = "a failed test is a panic")]

@@ -1,5 +1,5 @@
 //! The Engine API over TCP with TLS, with certificates of the test: both clients, clients without a
-//! certificate, and streams of which one direction ends first.
+//! certificate, and streams of which one direction closes first.
 
 use crate::harness::containers::infinite;
 use crate::harness::{

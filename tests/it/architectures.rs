@@ -1,8 +1,9 @@
-//! Clusters of nodes with different processors: x86_64 (or that of this machine), and emulated
+//! Clusters of nodes with different architectures: x86_64 (or that of this machine), and emulated
 //! armhf, arm64 and s390x, which differ in the width of numbers and in the order of their bytes.
 
 use crate::harness::{
-    Cluster, Managers, Net, Node, Processor, Root, WAN, guest_path, kill_below, require, until, wat,
+    Architecture, Cluster, Managers, Net, Node, Root, WAN, guest_path, kill_below, require, until,
+    wat,
 };
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -11,8 +12,8 @@ use std::net::SocketAddr;
 const PORT: u16 = 8080;
 const REPLICAS: usize = 12;
 
-/// Starts a manager with this machine's processor, and a worker of each emulated one.
-fn cluster_of(net: &Net, emulated: &[Processor]) -> Cluster {
+/// Starts a manager with this machine's architecture, and a worker of each emulated one.
+fn cluster_of(net: &Net, emulated: &[Architecture]) -> Cluster {
     let hosts = emulated.iter().zip(1..);
     let workers = hosts.map(|(it, host)| it.node(net, host, &[])).collect();
     let manager = net.node(0, &[]);
@@ -27,8 +28,8 @@ fn cluster_of(net: &Net, emulated: &[Processor]) -> Cluster {
     cluster
 }
 
-/// Processor of a node as the manager shows it.
-fn processor(cluster: &Cluster, node: &Node) -> String {
+/// Architecture of a node as the manager shows it.
+fn node_architecture(cluster: &Cluster, node: &Node) -> String {
     let shown = cluster.manager.line_with(
         "node inspect --format {{.Description.Platform.Architecture}}",
         &[&[&node.id()]],
@@ -56,7 +57,7 @@ fn reach_all_tasks(net: &Net, hosts: &[usize]) {
     }
 }
 
-/// Runs the guest `compute` on nodes with this processor, and returns what it prints.
+/// Runs the guest `compute` on nodes with this architecture, and returns what it prints.
 fn computed(cluster: &Cluster, architecture: &str) -> String {
     let service = format!("compute-{architecture}");
     let create = format!(
@@ -97,19 +98,19 @@ fn refuse_threads(cluster: &Cluster) {
 }
 
 #[test]
-fn services_spread_over_all_processors() {
-    require!(Root, Processor::Armhf.runs(), Processor::S390x.runs(),);
+fn services_spread_over_all_architectures() {
+    require!(Root, Architecture::Armhf.runs(), Architecture::S390x.runs(),);
     let net = Net::of(3);
-    let cluster = cluster_of(&net, &[Processor::Armhf, Processor::S390x]);
+    let cluster = cluster_of(&net, &[Architecture::Armhf, Architecture::S390x]);
     let ids: Vec<String> = cluster.nodes().map(Node::id).collect();
     let own = std::env::consts::ARCH;
     let shown: Vec<String> = cluster
         .nodes()
-        .map(|node| processor(&cluster, node))
+        .map(|node| node_architecture(&cluster, node))
         .collect();
     assert_eq!(
         shown,
-        [own, Processor::Armhf.name(), Processor::S390x.name()]
+        [own, Architecture::Armhf.name(), Architecture::S390x.name()]
     );
 
     let manager = &cluster.manager;
@@ -136,7 +137,7 @@ fn services_spread_over_all_processors() {
 
     // All compute the same, to the last digit.
     let expected = computed(&cluster, own);
-    for emulated in [Processor::Armhf, Processor::S390x] {
+    for emulated in [Architecture::Armhf, Architecture::S390x] {
         let output = computed(&cluster, emulated.name());
         assert_eq!(output, expected, "{emulated:?}");
     }
@@ -160,22 +161,22 @@ fn services_spread_over_all_processors() {
 
 #[test]
 fn an_arm64_worker_computes_the_same() {
-    require!(Root, Processor::Arm64.runs());
+    require!(Root, Architecture::Arm64.runs());
     let net = Net::of(2);
-    let cluster = cluster_of(&net, &[Processor::Arm64]);
+    let cluster = cluster_of(&net, &[Architecture::Arm64]);
     assert_eq!(
-        computed(&cluster, Processor::Arm64.name()),
+        computed(&cluster, Architecture::Arm64.name()),
         computed(&cluster, std::env::consts::ARCH)
     );
 }
 
 #[test]
 fn an_s390x_manager_leads() {
-    require!(Root, Processor::S390x.runs());
+    require!(Root, Architecture::S390x.runs());
     let net = Net::of(3);
     let mut managers = Managers::on(&net, 2);
     managers.idle();
-    let node = Processor::S390x.node(&net, 2, &WAN);
+    let node = Architecture::S390x.node(&net, 2, &WAN);
     managers.join(&node, "manager");
     managers.ids.push(node.id());
     managers.nodes.push(node);

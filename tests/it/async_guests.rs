@@ -33,7 +33,7 @@ fn instances_serve_several_requests() {
         (requests > 1).then_some(()).ok_or(requests.to_string())
     });
     assert!((0..10).all(|_| requests(port) <= 3));
-    // A trap ends its instance, and no other request.
+    // A trap stops its instance, and no other request.
     assert_eq!(get(port, "/trap").0, 500);
     let (status, body) = get(port, "/wait/1");
     assert_eq!(status, 200);
@@ -43,7 +43,7 @@ fn instances_serve_several_requests() {
     assert!(cut.is_err(), "{cut:?}");
 }
 
-/// Waits until the only place for a request is free again. A request that has queued for it may get
+/// Waits until the only slot for a request is free again. A request that has queued for it may get
 /// it just before its own deadline, which then cuts the response.
 fn wait_for_place(port: u16) {
     until("the place to be free", || {

@@ -127,7 +127,7 @@ fn containers_wake_and_follow_their_load() {
         );
         node.line_with(&create, &[command]).ok();
     };
-    // A tenth of a processor is the limit and thereby the whole share of a replica.
+    // A tenth of a CPU is the limit and thereby the whole share of a replica.
     create(
         "busy",
         "--limit-cpu 0.1 --label wsw.scale.target=cpu=50%",
@@ -158,7 +158,7 @@ fn containers_wake_and_follow_their_load() {
     assert_eq!(node.running("idle").len(), 2);
 }
 
-/// Flags of `service create`, and words of the error.
+/// Flags of `service create`, and part of the error message.
 const REFUSED: &[(&str, &[&str])] = &[
     (
         "--label wsw.scale.target=inflight=2",

@@ -178,7 +178,7 @@ const CASES: &[(&str, &str, Want)] = &[
         Ended,
     ),
     // `Transfer-Encoding` takes precedence (RFC 9112, section 6.3). Bytes after the chunks are not
-    // read as another request, because the connection ends.
+    // read as another request, because the connection closes.
     (
         "length, then chunks",
         "POST /count HTTP/1.1\r\nHost: a\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n0\r\n\r\nGET /request HTTP/1.1\r\nHost: x\r\n\r\n",
@@ -276,7 +276,7 @@ const CASES: &[(&str, &str, Want)] = &[
     ),
 ];
 
-/// Everything received until the connection ends; none if it stays open.
+/// Everything received until the connection closes; none if it stays open.
 fn exchange(port: u16, bytes: &[u8]) -> Option<String> {
     Client::saying(port, bytes).rest()
 }
@@ -308,7 +308,7 @@ fn judge(want: Want, answer: &str) -> Result<(), String> {
 fn malformed_requests_are_rejected_or_read_correctly() {
     let node = Node::swarm();
     let port = lab(&node, &[]);
-    // Sent now and checked last: incomplete requests are ended by a timeout.
+    // Sent now and checked last: incomplete requests are aborted by a timeout.
     let mut slow = ["GET /request HTTP/1.1\r\nHost: a\r\nX:", "", "PRI * HT"]
         .map(|begun| Client::saying(port, begun.as_bytes()));
     let mut wrong = Vec::new();
@@ -357,7 +357,7 @@ fn large(port: u16) {
     judge(Ended, &endless.rest().expect("it ends")).expect("an endless header");
 }
 
-/// The request timeout ends a slow or stalled body. The client gets an error response if none has
+/// The request timeout aborts a slow or stalled body. The client gets an error response if none has
 /// begun.
 #[test]
 fn slow_bodies_end_with_the_request_timeout() {

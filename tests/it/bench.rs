@@ -28,7 +28,7 @@ const FIGURES: [&str; 14] = [
     "run.elections",
 ];
 
-fn program() -> PathBuf {
+fn binary() -> PathBuf {
     wsw_test_support::programs::built("wsw-bench")
 }
 
@@ -48,13 +48,13 @@ fn read(json: &Path) -> Value {
 #[test]
 fn measures_a_small_swarm() {
     require!(Prerequisite::Path(
-        program(),
+        binary(),
         "run `cargo build -p wsw-bench`"
     ));
     multiply_limits(SLOWER);
     let parent = open_directory();
     let (directory, json) = (parent.path().join("run"), parent.path().join("json"));
-    let mut command = Command::new(program());
+    let mut command = Command::new(binary());
     command
         .args(["swarm", "--managers", "3", "--nodes", "20", "--tasks", "20"])
         .args(["--executor", "noop", "--nodes-per-process", "10"])
@@ -90,12 +90,12 @@ fn measures_a_small_swarm() {
 #[test]
 fn an_interrupted_run_leaves_nothing() {
     require!(Prerequisite::Path(
-        program(),
+        binary(),
         "run `cargo build -p wsw-bench`"
     ));
     let parent = open_directory();
     let (directory, json) = (parent.path().join("run"), parent.path().join("json"));
-    let mut command = Command::new(program());
+    let mut command = Command::new(binary());
     command
         .args(["swarm", "--managers", "1", "--nodes", "3", "--tasks", "6"])
         .args(["--executor", "wasm", "--idle-seconds", "0"])

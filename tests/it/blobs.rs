@@ -55,7 +55,7 @@ fn nodes_pass_a_managers_image_on() {
         .line("service create -q -d --name all --mode global large:latest")
         .ok();
     cluster.manager.wait_running("all", 7);
-    // An upload is logged when its connection ends.
+    // An upload is logged when its connection closes.
     let (first, others) = until("all uploads to be over", || {
         let (first, others): (u64, Vec<u64>) = (
             given(&cluster.manager),

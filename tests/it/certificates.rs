@@ -11,7 +11,7 @@ use time::{Duration, OffsetDateTime};
 use wsw_net::{Error, Protocol};
 
 /// Remaining lifetime of a certificate that is about to be renewed.
-const LIFE: Duration = Duration::seconds(100);
+const REMAINING_TTL: Duration = Duration::seconds(100);
 
 /// Starts a cluster with one worker and the test's own root.
 fn given() -> (RootAuthority, Cluster) {
@@ -51,12 +51,12 @@ fn renewal_keeps_connections_open() {
     // that renewal is due in 25 to 70 s.
     let brief = |claim: &CertificateSpec| CertificateSpec {
         from: -Duration::seconds(200),
-        until: LIFE,
+        until: REMAINING_TTL,
         ..claim.clone()
     };
     cluster.manager.terminate();
     cluster.workers[0].terminate();
-    let ends = OffsetDateTime::now_utc() + LIFE;
+    let ends = OffsetDateTime::now_utc() + REMAINING_TTL;
     let before = [
         put(&authority, &cluster.manager, &brief(&claims[0])),
         put(&authority, &cluster.workers[0], &brief(&claims[1])),
@@ -317,7 +317,7 @@ fn a_removed_node_has_no_access() {
 #[test]
 fn the_cluster_survives_a_flood_of_untrusted_peers() {
     let cluster = Cluster::of(1);
-    // Longer heartbeats, because the flood also takes processor time from the cluster's own nodes.
+    // Longer heartbeats, because the flood also takes CPU time from the cluster's own nodes.
     cluster.set_heartbeat("5s");
     let id = cluster.workers[0].id();
     let sessions = cluster.sessions(&id);

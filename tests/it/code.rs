@@ -203,7 +203,7 @@ fn prune_removes_unused_compiled_code() {
             records => Err(format!("{records:?}")),
         },
     );
-    // Containers that have ended would also be part of the output.
+    // Containers that have exited would also be part of the output.
     node.wsw(&["container", "prune", "-f"]).ok();
     assert_eq!(node.wsw(&["system", "prune", "-f"]).ok(), theirs);
 }

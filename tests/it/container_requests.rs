@@ -7,7 +7,7 @@ use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
 
-/// Command lines whose requests are compared. Words are separated by single spaces.
+/// Command lines whose requests are compared. Arguments are separated by single spaces.
 const REQUESTS: &[&str] = &[
     "create image",
     "create --name x -it -e A=1 -e NOSUCH_VARIABLE --entrypoint sh image -c ls",

@@ -49,7 +49,7 @@ fn stacks_start_in_the_order_of_dependencies() {
     node.line("node update --label-add disk=ssd self").ok();
     node.wait_running("shop_web", 1);
     node.wait_task("shop_migrate", "complete");
-    // A dependency that ends later stops nothing.
+    // A dependency that exits later stops nothing.
     let before = node.running("shop_web");
     node.line("service scale -d shop_db=0").ok();
     node.wait_running("shop_db", 0);

@@ -3,7 +3,7 @@
 use crate::harness::archive::tar_of;
 use crate::harness::containers::{config, docker_save, entry, system};
 use crate::harness::differential::{Engine, Results, compare};
-use crate::harness::{Root, TIME_LIMIT, require, until_value};
+use crate::harness::{Root, WAIT_TIMEOUT, require, until_value};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
@@ -68,7 +68,7 @@ fn upgrade(
     body: &str,
 ) -> (String, BufReader<UnixStream>) {
     let mut stream = UnixStream::connect(engine.directory().join("s")).unwrap();
-    stream.set_read_timeout(Some(TIME_LIMIT)).unwrap();
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     let length = body.len();
     let text = format!(
         "{request} HTTP/1.1\r\nHost: d\r\nConnection: Upgrade\r\n{headers}\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"

@@ -1,8 +1,6 @@
 //! `wsw doctor` on a node whose disk, DNS server and link to another node fail and recover.
 
-use crate::harness::{
-    Cluster, NameServer, Net, Node, Root, Setup, SmallDisk, require, until_value,
-};
+use crate::harness::{Cluster, DnsServer, Net, Node, Root, Setup, SmallDisk, require, until_value};
 
 #[test]
 fn names_each_problem_with_its_fix_until_it_is_gone() {
@@ -39,7 +37,7 @@ fn names_each_problem_with_its_fix_until_it_is_gone() {
     let same = found.out.replace("Problem: ", "WARNING: ");
     assert_eq!(manager.line("info").err, same.replace("\n    Fix", ". Fix"));
     std::fs::remove_file(filler).unwrap();
-    let _dns = NameServer::start(own, own.v4, &[]);
+    let _dns = DnsServer::start(own, own.v4, &[]);
 
     manager.line("swarm init --dispatcher-heartbeat 1m").ok();
     let workers = vec![net.node(1, &[])];

@@ -8,7 +8,7 @@ for_each_release!(a_release_refuses_an_upgraded_data_root);
 fn a_release_refuses_an_upgraded_data_root(version: Version) {
     let (release, net) = (Release::unpack(version, "one-manager"), Net::of(1));
     let format = || fs::read_to_string(release.data_root(1).join("format")).expect("it exists");
-    let mut node = release.start(&net, 1, Some(&release.program()));
+    let mut node = release.start(&net, 1, Some(&release.binary()));
     let mut released = node.daemon_command();
     node.terminate();
     assert_eq!(format(), "1\n");

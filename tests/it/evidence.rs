@@ -1,4 +1,4 @@
-//! The harness itself: a test that fails or is ended leaves the evidence of its nodes, and nothing else.
+//! The harness itself: a test that fails or is killed leaves the evidence of its nodes, and nothing else.
 
 use crate::harness::{Follow, Home, Node, guest_path, kill, processes_below};
 use rustix::process::Signal;

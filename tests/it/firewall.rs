@@ -13,7 +13,7 @@ pub const NODE: &str = "10.77.0.1";
 const NEIGHBOUR: &str = "10.77.0.2";
 const OPTION: &str = "-o com.docker.network.bridge";
 /// Wait for a connection that may be dropped. The kernel completes others during the call.
-const SILENCE: Duration = Duration::from_millis(300);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Network namespace of a host or container, with its address.
 pub struct Peer {
@@ -59,7 +59,7 @@ impl Peer {
     }
 
     fn connects(&self, address: SocketAddr) -> bool {
-        self.inside(|| TcpStream::connect_timeout(&address, SILENCE).is_ok())
+        self.inside(|| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).is_ok())
     }
 
     /// Connects to a port of another peer, and returns the client's address as that one sees it.

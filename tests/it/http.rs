@@ -1,7 +1,7 @@
 //! HTTP behaviour of a wasi:http service behind its published port: HTTP/1.1 and HTTP/2, streaming
 //! in both directions, and connections of slow or wrong clients.
 
-use crate::harness::{Client, Node, TIME_LIMIT, lab, settled, until};
+use crate::harness::{Client, Node, WAIT_TIMEOUT, lab, settled, until};
 use bytes::Bytes;
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, StreamBody};
@@ -129,7 +129,7 @@ fn supports_http_2_with_prior_knowledge() {
             assert_eq!(answer.await.expect("an answer").status(), 200);
         }
         drop(sender);
-        tokio::time::timeout(TIME_LIMIT, connection)
+        tokio::time::timeout(WAIT_TIMEOUT, connection)
             .await
             .expect("the connection ends")
             .expect("no panic")
@@ -199,7 +199,7 @@ fn a_stopping_service_sends_goaway() {
         }
         assert!(echoed.is_end_stream(), "the answer is whole");
         drop((sender, body, echoed));
-        tokio::time::timeout(TIME_LIMIT, connection)
+        tokio::time::timeout(WAIT_TIMEOUT, connection)
             .await
             .expect("the connection ends")
             .expect("no panic")
@@ -248,7 +248,7 @@ fn a_wrong_content_length_ends_the_connection() {
     let port = lab(&node, &["--container-label", "wsw.wasm.request-timeout=1h"]);
     let mut short = Client::connect(port);
     short.send("GET /short HTTP/1.1\r\nHost: lab\r\nConnection: close\r\n\r\n");
-    // The guest has normally ended when its response is checked. If it was interrupted, the head
+    // The guest has normally exited when its response is checked. If it was interrupted, the head
     // may already have been sent, and the connection breaks.
     let text = short.rest().expect("it ends");
     let is_reported =

@@ -42,7 +42,7 @@ fn disconnecting_with_an_unread_body_frees_the_instance() {
     }
 }
 
-/// Queued clients that disconnect free their place in the queue.
+/// Queued clients that disconnect free their slot in the queue.
 #[test]
 fn disconnecting_frees_the_place_in_the_queue() {
     let node = Node::swarm();
@@ -55,7 +55,7 @@ fn disconnecting_frees_the_place_in_the_queue() {
     .concat();
     let port = lab(&node, &labels);
     for _ in 0..5 {
-        // One of three clients finds no place. If several do, clients of the previous round have
+        // One of three clients finds no slot. If several do, clients of the previous round have
         // not been noticed yet.
         until("all but one to find a place", || {
             let mut clients = [(); 3].map(|()| Client::saying(port, b"POST /unread/3600000 HTTP/1.1\r\nHost: lab\r\nContent-Length: 100\r\n\r\nsome"));

@@ -2,7 +2,7 @@
 //! task sees, and how connections end.
 
 use crate::harness::{
-    Client, Cluster, Node, TIME_LIMIT, connect_from, free_tcp_port, free_udp_port, get_from,
+    Client, Cluster, Node, WAIT_TIMEOUT, connect_from, free_tcp_port, free_udp_port, get_from,
     guest_path, until, until_value,
 };
 use std::io::{ErrorKind, Read, Write};
@@ -47,8 +47,8 @@ fn wait_served(node: &Node, port: u16) {
 
 fn connect(node: &Node, port: u16) -> TcpStream {
     let stream = connect_from(CLIENT, at(node, port)).expect("the port is served");
-    stream.set_read_timeout(Some(TIME_LIMIT)).unwrap();
-    stream.set_write_timeout(Some(TIME_LIMIT)).unwrap();
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
+    stream.set_write_timeout(Some(WAIT_TIMEOUT)).unwrap();
     stream.set_nodelay(true).unwrap();
     stream
 }

@@ -113,7 +113,7 @@ fn a_dead_node_loses_only_requests_in_flight() {
     let mut died = Vec::new();
     let loads = loads(address);
     wait_for_answers(&loads);
-    // A killed shim ends its tasks; the node keeps running.
+    // Killing a shim stops its tasks; the node keeps running.
     died.push(Instant::now());
     for pid in shims_below(cluster.workers[0].directory()) {
         kill_and_wait(pid);

@@ -169,7 +169,7 @@ fn a_global_job_completes_on_every_node() {
         (1, &json!(1)),
         "earlier runs go: {tasks:#?}"
     );
-    // A task that never ends is stopped by the next iteration.
+    // A task that never exits is stopped by the next iteration.
     node.line(&format!(
         "service create -d --name ticking --mode global-job {}",
         guest_path("tick")

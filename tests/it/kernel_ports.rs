@@ -3,7 +3,7 @@
 use crate::harness::overlay::{SERVER, create_server, tun};
 use crate::harness::programs::{program_images, programs};
 use crate::harness::{
-    Cluster, Net, Node, Root, TIME_LIMIT, get_from, require, run, until, until_value,
+    Cluster, Net, Node, Root, WAIT_TIMEOUT, get_from, require, run, until, until_value,
 };
 use crate::oci_network::perl;
 use std::collections::BTreeMap;
@@ -158,8 +158,8 @@ fn datagrams_keep_their_address_and_follow_an_update() {
     let flows = [0, 1].map(|host| {
         let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
         socket.connect(at(&net, host, 5300)).unwrap();
-        let patience = Duration::from_millis(500);
-        socket.set_read_timeout(Some(patience)).unwrap();
+        let timeout = Duration::from_millis(500);
+        socket.set_read_timeout(Some(timeout)).unwrap();
         socket
     });
     let ask = |flow: &UdpSocket| {
@@ -177,10 +177,10 @@ fn datagrams_keep_their_address_and_follow_an_update() {
     }
 }
 
-/// Sends requests on one connection until a response ends it. Unlike a browser it repeats none.
+/// Sends requests on one connection until a response closes it. Unlike a browser it repeats none.
 fn use_connection(address: SocketAddr, goes_on: impl Fn() -> bool) {
     let mut stream = BufReader::new(TcpStream::connect(address).expect("a connection"));
-    let limited = stream.get_ref().set_read_timeout(Some(TIME_LIMIT));
+    let limited = stream.get_ref().set_read_timeout(Some(WAIT_TIMEOUT));
     limited.expect("the limit is not zero");
     loop {
         let request = b"GET / HTTP/1.1\r\nHost: web\r\n\r\n";
@@ -204,7 +204,7 @@ fn updates_lose_no_request_of_busy_connections() {
     let node = &cluster.manager;
     let [nginx, ..] = program_images(node.directory());
     node.line(&format!("load -q -i {}", nginx.display())).ok();
-    // It listens late, and is killed without a chance to end its connections.
+    // It listens late, and is killed without a chance to close its connections.
     let script = r#"echo 'daemon off; user root; pid /tmp/pid; events {} http { access_log off;
         keepalive_requests 1000000000; server { listen 80; return 200 hello; } }' >/tmp/conf
         busybox usleep 300000; exec nginx -e stderr -c /tmp/conf"#;
@@ -213,7 +213,7 @@ fn updates_lose_no_request_of_busy_connections() {
     node.line_with(create, &[&[script]]).ok();
     wait_rule(&net, "numgen inc mod 2");
     let (is_done, answers) = (AtomicBool::new(false), AtomicUsize::new(0));
-    let (address, end) = (at(&net, 0, 8080), Instant::now() + TIME_LIMIT);
+    let (address, end) = (at(&net, 0, 8080), Instant::now() + WAIT_TIMEOUT);
     let goes_on = || !is_done.load(Ordering::Relaxed) && Instant::now() < end;
     let client = |keeps: bool| {
         while goes_on() {

@@ -36,7 +36,7 @@ impl Lab {
         run(&mut self.node.client(&harness::newest_docker(), words))
     }
 
-    /// Runs docker with a line of words.
+    /// Runs docker with a line of arguments.
     #[track_caller]
     fn line(&self, typed: &str) -> String {
         let words: Vec<&str> = typed.split(' ').collect();
@@ -176,7 +176,7 @@ fn links_work_on_the_default_bridge() {
     lab.wait_page("web", "store", "db");
     let environment = lab.line("exec web env");
     assert!(environment.contains("STORE_PORT_80_TCP_PORT=80"));
-    assert_ne!(lab.load("db", "web").code, 0, "there is no name service");
+    assert_ne!(lab.load("db", "web").code, 0, "there is no DNS server");
 }
 
 #[test]

@@ -58,7 +58,7 @@ impl Client {
             .env("PATH", path);
         let mut done = run(&mut command);
         let directory = self.directory.display().to_string();
-        // The hint contains the program's name.
+        // The hint contains the binary's name.
         (done.out, done.err) = (
             done.out.replace(&directory, "DIRECTORY"),
             done.err

@@ -227,7 +227,7 @@ fn log_drivers_store_as_configured() {
     );
 }
 
-/// However a task ends, all of its output is in the log when its exit is reported, an incomplete
+/// However a task exits, all of its output is in the log when its exit is reported, an incomplete
 /// last line included.
 #[test]
 fn the_last_line_is_always_logged() {

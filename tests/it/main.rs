@@ -1,4 +1,4 @@
-//! Tests of the whole program: real daemons, shims and clients, in one test binary.
+//! Tests of the whole binary: real daemons, shims and clients, in one test binary.
 //!
 //! They need the guests (`make guests`) and docker clients (`scripts/setup`). Invariants: each test
 //! has its own nodes in a temporary directory, shares nothing with others and leaves nothing behind;

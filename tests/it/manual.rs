@@ -19,7 +19,7 @@ pub fn search_path(programs: &[&Path]) -> OsString {
     std::env::join_paths(directories.chain(std::env::split_paths(&path))).expect("no colons")
 }
 
-/// Client program that finds no daemon: it ends after its arguments were checked.
+/// Client program that finds no daemon: it exits after its arguments were checked.
 fn client(home: &Path, program: &Path) -> Command {
     let nowhere = format!("unix://{}", home.join("nowhere").display());
     let mut command = Command::new(program);

@@ -43,7 +43,7 @@ fn systemd_accepts_units_and_users() {
     for name in ["wsw.service", "wsw.socket", "wsw-docker.socket"] {
         let unit =
             std::fs::read_to_string(root().join("dist").join(name)).expect("the unit exists");
-        // systemd refuses a unit whose program is not installed.
+        // systemd refuses a unit whose binary is not installed.
         let unit = unit.replace("/usr/bin/wsw", *WSW);
         let file = home.path().join(name);
         std::fs::write(&file, unit).expect("the directory is writable");

@@ -5,8 +5,8 @@
 //! descriptors as the machine allows.
 
 use crate::harness::{
-    self, Client, Node, TIME_LIMIT, free_tcp_port, guest_path, lab, memory_kib, shims_below, until,
-    until_value,
+    self, Client, Node, WAIT_TIMEOUT, free_tcp_port, guest_path, lab, memory_kib, shims_below,
+    until, until_value,
 };
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io::{BufRead, BufReader};
@@ -40,7 +40,7 @@ const MEMORY_KIB: u64 = 1 << 20;
 struct Counts {
     /// Every request got a response.
     served: AtomicUsize,
-    /// Closed after at least one response, because others needed the connection's place.
+    /// Closed after at least one response, because others needed the connection's slot.
     ended: AtomicUsize,
     /// Closed before any response.
     refused: AtomicUsize,
@@ -127,7 +127,7 @@ async fn client(
     counts: &Counts,
 ) -> Option<TcpStream> {
     let permit = opening.acquire().await.expect("open");
-    let opened = tokio::time::timeout(TIME_LIMIT, async {
+    let opened = tokio::time::timeout(WAIT_TIMEOUT, async {
         let socket = TcpSocket::new_v4()?;
         socket.bind(source)?;
         socket
@@ -157,7 +157,7 @@ async fn client(
         _ => 1,
     };
     for done in 0..requests {
-        match tokio::time::timeout(TIME_LIMIT, exchange(&mut stream)).await {
+        match tokio::time::timeout(WAIT_TIMEOUT, exchange(&mut stream)).await {
             Ok(Answer::Right) => {}
             Ok(Answer::End) => {
                 add(if done == 0 {

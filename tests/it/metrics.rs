@@ -185,7 +185,7 @@ fn dashboard_queries() -> Vec<String> {
     queries.collect()
 }
 
-/// Running Prometheus, which ends with the test.
+/// Running Prometheus, which is stopped with the test.
 struct Server {
     child: Child,
     port: u16,

@@ -2,7 +2,7 @@
 //! IPv6, macvlan and config-only networks.
 
 use crate::harness::containers::{INFINITE, container_of, infinite};
-use crate::harness::{NameServer, Net};
+use crate::harness::{DnsServer, Net};
 use crate::harness::{Node, Root, Run, require, until};
 use std::net::Ipv4Addr;
 
@@ -60,7 +60,7 @@ fn from_lan(net: &Net, address: &str) -> String {
 fn daemon_flags_and_dns_settings_reach_containers() {
     require!(Root);
     let net = Net::of(2);
-    let _server = NameServer::start(&net.hosts[1], net.hosts[1].v4, &NAMES);
+    let _server = DnsServer::start(&net.hosts[1], net.hosts[1].v4, &NAMES);
     let node = start(
         &net,
         "--mtu 1400 --ipv6 --fixed-cidr-v6 fd00:5::/64 --dns 10.77.0.2 --dns-search test \

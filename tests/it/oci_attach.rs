@@ -99,7 +99,7 @@ impl AttachClient {
         }
     }
 
-    /// Panics with everything that the client has printed; it has ended.
+    /// Panics with everything that the client has printed; it has exited.
     fn fail(&mut self, awaited: &str) -> ! {
         let mut errors = String::new();
         if let Some(stderr) = &mut self.child.stderr {

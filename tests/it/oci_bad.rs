@@ -12,7 +12,7 @@ fn load(node: &Node, name: &str, layers: &[Vec<u8>], config: &Value) {
     node.wsw(&["load", "-i", &file.to_string_lossy()]).ok();
 }
 
-/// Creates a service without restarts and returns its task once that has ended.
+/// Creates a service without restarts and returns its task once that has exited.
 fn end_of(node: &Node, service: &str, arguments: &[&str]) -> Value {
     node.line_with(
         &format!("service create -d --restart-condition none --name {service}"),

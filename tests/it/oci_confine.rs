@@ -1,5 +1,5 @@
 //! Confinement of containers as their service requests it: capabilities, limits, kernel parameters,
-//! init, hosts and name servers, from flags and from a stack file.
+//! init, hosts and DNS servers, from flags and from a stack file.
 
 use crate::harness::containers::{contained, node_with_image};
 use crate::harness::{Node, Root, require};
@@ -155,7 +155,7 @@ fn stack_files_confine_the_container() {
         "queue 78",
         "first docker-init",
         "10.9.9.9 db",
-        // The name service of the stack's network asks the configured one.
+        // The DNS server of the stack's network asks the configured one.
         "nameserver 127.0.0.11",
         "search example.net",
         "read-only",

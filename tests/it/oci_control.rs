@@ -251,7 +251,7 @@ fn a_paused_container_keeps_its_task() {
         ),
         (1, 1, id.clone())
     );
-    // Stopping a service ends its paused containers, too.
+    // Stopping a service stops its paused containers, too.
     node.wsw(&["pause", &id]).ok();
     node.wsw(&["service", "scale", "web=0"]).ok();
     until("its exit", || {

@@ -60,7 +60,7 @@ fn tree(directory: &Path) -> BTreeMap<String, String> {
     found
 }
 
-/// Output without the program's name, the working directory, and log lines of docker's archive code
+/// Output without the binary's name, the working directory, and log lines of docker's archive code
 /// that appear when its reader disconnects.
 fn alike(ended: &Run, directory: &Path) -> (i32, String, String) {
     let words = |text: &str| {

@@ -195,7 +195,7 @@ fn exit_codes_survive_clients_and_daemon() {
     });
     node.wsw(&["exec", &id, "sh", "-c", "echo > /tmp/end"]).ok();
     assert_eq!(ended(&node, &kept), Some(6));
-    // The container exits, which ends its commands.
+    // The container exits, which kills its commands.
     let last = create(&node, &id, &body("sleep 7777"));
     let mut stream = start(&node, &last);
     node.wsw(&["kill", &id]).ok();

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 /// Time to watch for events that must not happen.
-const WHILE: Duration = Duration::from_secs(1);
+const QUIET_PERIOD: Duration = Duration::from_secs(1);
 
 fn code(task: &Value) -> Option<i64> {
     task["Status"]["ContainerStatus"]["ExitCode"].as_i64()
@@ -83,12 +83,14 @@ fn the_process_limit_is_enforced() {
         }
     });
     let before = node.running("many");
-    stays("no more than its limit", WHILE, || {
-        match contained(node.data_root()).len() {
+    stays(
+        "no more than its limit",
+        QUIET_PERIOD,
+        || match contained(node.data_root()).len() {
             count if (2..=20).contains(&count) => Ok(()),
             count => Err(format!("{count} processes")),
-        }
-    });
+        },
+    );
     // Other containers can still start processes.
     node.line("service create --name other --replicas 3 eon01/infinite")
         .ok();
@@ -127,7 +129,7 @@ fn crash_loops_follow_the_restart_policy() {
         }
     };
     let tasks = until("three further attempts", all_failed);
-    stays("no fifth", WHILE, || all_failed().map(drop));
+    stays("no fifth", QUIET_PERIOD, || all_failed().map(drop));
     let mut ends = tasks
         .iter()
         .map(|task| {

@@ -66,7 +66,7 @@ fn limits_are_in_force_and_displayed() {
     require!(Root);
     let mut node = node_with_image();
     let reserved = ["--reserve-memory", "16m", "--reserve-cpu", "0.1"];
-    // Endless computation, which must be limited to a quarter of a processor.
+    // Endless computation, which must be limited to a quarter of a CPU.
     let busy = ["eon01/infinite", "sh", "-c", "while true; do :; done"];
     node.line_with(
         "service create --name busy",
@@ -85,7 +85,7 @@ fn limits_are_in_force_and_displayed() {
         }
     };
     check();
-    until("the processor to be held back", || {
+    until("the CPU to be throttled", || {
         let text = read(&groups, &["cpu.stat"]).join("\n");
         let held = text
             .lines()

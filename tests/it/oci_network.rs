@@ -3,7 +3,7 @@
 
 use crate::harness::containers::{contained, infinite, network, node_with_image, wait_gone};
 use crate::harness::{
-    Follow, Net, Node, Root, TIME_LIMIT, connect_from, free_tcp_port, free_udp_port, get, kill,
+    Follow, Net, Node, Root, WAIT_TIMEOUT, connect_from, free_tcp_port, free_udp_port, get, kill,
     require, run, until,
 };
 use rustix::process::Signal;
@@ -16,7 +16,7 @@ use std::time::Duration;
 /// Client address that no node has.
 const CLIENT: Ipv4Addr = Ipv4Addr::new(127, 9, 9, 9);
 /// Timeout for a datagram's response, which may be lost.
-const DATAGRAM: Duration = Duration::from_millis(500);
+const DATAGRAM_TIMEOUT: Duration = Duration::from_millis(500);
 /// UDP echo server. Debian's busybox has none, so the machine's perl is mounted into the container.
 const ECHO: &str = r#"$s = IO::Socket::INET->new(Proto => "udp", LocalPort => 5000) or die; $| = 1; print "listens\n"; while ($p = $s->recv($b, 65000)) { $s->send($b, 0, $p) }"#;
 
@@ -42,7 +42,7 @@ pub fn perl() -> Vec<String> {
 fn echoed(port: u16, text: &str) -> Result<String, String> {
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).map_err(|error| error.to_string())?;
     socket
-        .set_read_timeout(Some(DATAGRAM))
+        .set_read_timeout(Some(DATAGRAM_TIMEOUT))
         .map_err(|error| error.to_string())?;
     // The socket is connected, so that it does not receive datagrams from elsewhere.
     socket
@@ -155,7 +155,7 @@ fn publishes_ports_in_both_modes() {
 pub fn heard(to: SocketAddr, says: &[u8]) -> Result<(Vec<u8>, SocketAddr), String> {
     let mut stream = connect_from(CLIENT, to).map_err(|error| error.to_string())?;
     stream
-        .set_read_timeout(Some(TIME_LIMIT))
+        .set_read_timeout(Some(WAIT_TIMEOUT))
         .map_err(|error| error.to_string())?;
     let client = stream.local_addr().map_err(|error| error.to_string())?;
     stream

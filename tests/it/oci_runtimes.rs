@@ -206,7 +206,7 @@ fn supports_version_3_of_the_task_api() {
     ))
     .ok();
     assert_eq!(versions(&node), BTreeSet::from([2, 3]));
-    // A killed shim ends its own tasks only.
+    // Killing a shim stops its own tasks only.
     let shims = shims_of(&node, "infinite_service");
     assert_eq!(shims.len(), 2, "sixteen tasks each");
     harness::kill(shims[1], rustix::process::Signal::KILL);

@@ -80,7 +80,7 @@ fn large_services_use_several_shims() {
         }
     });
     assert_eq!(shims_of(&node, "many"), shims);
-    // A killed shim ends its own tasks only.
+    // Killing a shim stops its own tasks only.
     kill(shims[1], Signal::KILL);
     until("the tasks of one shim to be replaced", || {
         let now = node.running("many");

@@ -7,7 +7,7 @@ use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 
 /// Servers on one address: TCP with a greeting, HTTP with one page, UDP with a response. They run
-/// until the process ends.
+/// until the process exits.
 struct Servers {
     tcp: SocketAddr,
     http: SocketAddr,
@@ -69,7 +69,7 @@ fn reach(
     reach_with("reach", node, name, list, words)
 }
 
-/// The same with another guest that takes these words.
+/// The same with another guest that takes these arguments.
 fn reach_with(
     guest: &str,
     node: &Node,

@@ -83,7 +83,7 @@ fn standalone_containers_join_networks_of_the_swarm() {
     manager.line("service rm web").ok();
     let used = manager.line("network rm open").failed();
     assert!(used.contains("is in use"), "{used}");
-    // A running container keeps a name service when its node leaves the swarm.
+    // A running container keeps a DNS server when its node leaves the swarm.
     worker.line("swarm leave").ok();
     let servers = worker.line("exec db cat /etc/resolv.conf").ok();
     assert!(!servers.contains("127.0.0.11"), "{servers}");

@@ -18,7 +18,7 @@ const LISTENS: &str = "busybox wget -q -O /dev/null http://127.0.0.1/";
 const MORE: usize = 20;
 /// Pause of a daemon: longer than a stopping task waits without new connections, and shorter than a
 /// leader waits for a node.
-const BUSY: Duration = Duration::from_millis(1_500);
+const BUSY_PERIOD: Duration = Duration::from_millis(1_500);
 
 /// Number of answered calls. Panics if one has failed.
 #[track_caller]
@@ -89,7 +89,7 @@ fn a_stopping_task_answers_a_node_that_learns_of_it_late() {
     // The worker's kernel goes on choosing between both tasks.
     worker.hold(true);
     manager.line("service scale -d api=1").ok();
-    stays("both tasks run", BUSY, || {
+    stays("both tasks run", BUSY_PERIOD, || {
         let tasks = manager.tasks("api");
         let running = tasks.iter().filter(|it| it["Status"]["State"] == "running");
         match running.count() {

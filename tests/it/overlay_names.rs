@@ -2,12 +2,12 @@
 //! root.
 
 use crate::harness::overlay::{Container, SERVER, create_server, tun, vip};
-use crate::harness::{Cluster, NameServer, Net, Node, Root, newest_docker, require, run, until};
+use crate::harness::{Cluster, DnsServer, Net, Node, Root, newest_docker, require, run, until};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-/// Name server of the services, on the address of their node.
+/// DNS server of the services, on the address of their node.
 const UPSTREAM: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 1);
 /// Names outside of the cluster.
 const OUTSIDE: [(&str, Ipv4Addr); 2] = [
@@ -51,7 +51,7 @@ fn deploy(node: &Node) {
 fn names_of_a_stack_lead_to_its_services() {
     require!(Root, tun());
     let net = Net::of(1);
-    let upstream = NameServer::start(&net.hosts[0], UPSTREAM, &OUTSIDE);
+    let upstream = DnsServer::start(&net.hosts[0], UPSTREAM, &OUTSIDE);
     let cluster = Cluster::on(&net);
     let node = &cluster.manager;
     deploy(node);
@@ -89,7 +89,7 @@ fn names_of_a_stack_lead_to_its_services() {
         let refused = web.look_up("a", name).expect_err("it does not exist");
         assert!(refused.contains("NXDOMAIN"), "{refused}");
     }
-    // A question may be repeated.
+    // A query may be repeated.
     let asked: BTreeSet<String> = upstream.asked().drain(before..).collect();
     let forwarded = ["lone", "outside.test"].map(str::to_owned);
     assert_eq!(asked, BTreeSet::from(forwarded));
@@ -102,13 +102,13 @@ fn names_of_a_stack_lead_to_its_services() {
     }
     check_own_settings(node, &web);
 
-    // A container on the network of its node has the node's links.
+    // A container on the network of its node has the node's interfaces.
     create_server(node, "near", "--network host");
     let links = Container::only(node, "near").run(&["ip", "addr"]).ok();
     assert!(links.contains(&net.hosts[0].v4.to_string()), "{links}");
 }
 
-/// Addresses in the containers are those of the API, and only an internal network has no way out.
+/// Addresses in the containers are those of the API, and only an internal network has no outbound access.
 fn check_links(web: &Container, db: &Container) {
     for container in [web, db] {
         let links = container.run(&["ip", "-o", "-4", "addr"]).ok();
@@ -123,11 +123,11 @@ fn check_links(web: &Container, db: &Container) {
         });
         assert!(is_overlay, "eth0 leads to an overlay network: {links}");
     }
-    let has_way_out = |container: &Container| {
+    let has_outbound_access = |container: &Container| {
         let routes = container.run(&["ip", "route"]).ok();
         routes.lines().any(|line| line.starts_with("default "))
     };
-    assert!(has_way_out(web) && !has_way_out(db));
+    assert!(has_outbound_access(web) && !has_outbound_access(db));
 }
 
 /// A container has its own resolver settings, and its own server on port 53.

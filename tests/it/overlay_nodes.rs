@@ -5,7 +5,7 @@ use crate::harness::{Cluster, Net, Root, kill, require, until, until_value};
 use rustix::process::Signal;
 use std::collections::BTreeSet;
 
-/// Packet size of a link behind a tunnel: the smallest that IPv6 permits.
+/// MTU of a link behind a tunnel: the smallest that IPv6 permits.
 const NARROW: u32 = 1_280;
 
 /// Checks that the containers of `web`, one on each node, reach each other by name and address.

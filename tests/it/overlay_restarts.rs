@@ -3,7 +3,7 @@
 use crate::harness::containers::node_with_image;
 use crate::harness::overlay::{create_server, net_shim, tun};
 use crate::harness::{
-    Cluster, Net, Root, TIME_LIMIT, free_tcp_port, kill, require, sized, until, until_value,
+    Cluster, Net, Root, WAIT_TIMEOUT, free_tcp_port, kill, require, sized, until, until_value,
 };
 use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Write};
@@ -22,7 +22,7 @@ impl Echo {
     fn open(port: u16) -> Result<Self, String> {
         let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port));
         let stream = stream.map_err(|error| error.to_string())?;
-        let limited = stream.set_read_timeout(Some(TIME_LIMIT));
+        let limited = stream.set_read_timeout(Some(WAIT_TIMEOUT));
         limited.map_err(|error| error.to_string())?;
         let mut echo = Self(BufReader::new(stream));
         echo.say("hello\n")?;

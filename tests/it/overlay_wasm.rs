@@ -19,7 +19,7 @@ fn wasm_tasks_and_containers_call_each_other() {
     require!(Root, tun());
     let mut cluster = Cluster::of(1);
     cluster.load_infinite();
-    // Its tasks have no links to networks; other nodes relay their connections.
+    // Its tasks have no interfaces in networks; other nodes relay their connections.
     let rootless = Cluster::apart_of(Setup {
         ordinary_user: true,
         ..Setup::default()

@@ -257,7 +257,7 @@ fn generic_resources_are_assigned_exclusively() {
             "{line} is not in {shown}"
         );
     }
-    // Two units are available once the first task has ended.
+    // Two units are available once the first task has exited.
     create("both", &["gpu=2"], &[&guest_path("tick")]);
     shows(
         &node,
@@ -350,7 +350,7 @@ fn swarm_settings_apply_immediately() {
             .failed()
             .contains("attempting to demote the last manager of the swarm")
     );
-    // The history keeps one ended task per slot now.
+    // The history keeps one terminated task per slot now.
     node.wsw(&[
         "service",
         "create",

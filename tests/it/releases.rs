@@ -1,4 +1,4 @@
-//! Data roots of the released versions, opened with the program under test: every object that a
+//! Data roots of the released versions, opened with the binary under test: every object that a
 //! release printed before it was stopped is there and unchanged.
 
 use crate::harness::raft_log::{SWITCHED, encodings};
@@ -186,7 +186,7 @@ fn timeless(service: &Value) -> Value {
     ])
 }
 
-/// Tasks of the release: ended ones as they were, running ones continued or replaced.
+/// Tasks of the release: terminated ones as they were, running ones continued or replaced.
 fn same_tasks(node: &Node, recorded: &ReleaseOutput) {
     let commands = recorded.by_command.keys();
     for service in commands.filter_map(|command| command.strip_prefix("service ps ")) {
@@ -233,7 +233,7 @@ fn stored_lines(data_root: &Path, task: &str) -> usize {
     bytes.windows(5).filter(|bytes| bytes == b" tick").count()
 }
 
-/// Ended tasks of `tick` with a log on this node.
+/// Terminated tasks of `tick` with a log on this node.
 fn logged(data_root: &Path, recorded: &ReleaseOutput) -> Vec<String> {
     let tasks = recorded.ticking().into_iter();
     tasks

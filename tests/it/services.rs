@@ -117,7 +117,7 @@ fn the_task_history_is_limited() {
         guest_path("sum")
     ))
     .ok();
-    // Swarm keeps five ended tasks per slot. The test watches until more than that have run.
+    // Swarm keeps five terminated tasks per slot. The test watches until more than that have run.
     let mut seen = std::collections::BTreeSet::new();
     until("twelve runs of one slot", || {
         let tasks = node.tasks("busy");

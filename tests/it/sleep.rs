@@ -2,7 +2,7 @@
 //! and a service that never becomes ready.
 
 use crate::harness::{
-    Cluster, Node, Response, TIME_LIMIT, free_tcp_port, get_from, guest_path, until, until_value,
+    Cluster, Node, Response, WAIT_TIMEOUT, free_tcp_port, get_from, guest_path, until, until_value,
 };
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -86,7 +86,7 @@ fn first_requests_are_held_or_refused() {
     let mut patient = crowd.swap_remove(0);
     drop(crowd);
     patient
-        .set_read_timeout(Some(TIME_LIMIT))
+        .set_read_timeout(Some(WAIT_TIMEOUT))
         .expect("a time limit");
     let mut answer = String::new();
     patient

@@ -9,7 +9,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
-const TIME_LIMIT: Duration = Duration::from_secs(60);
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn create(node: &Node, name: &str, guest_name: &str, publish: &str, more: &[&str], args: &[&str]) {
     let guest = guest_path(guest_name);
@@ -30,7 +30,7 @@ fn logs(node: &Node, service: &str) -> String {
 fn greeted(port: u16) -> Result<(String, BufReader<TcpStream>), String> {
     let stream = TcpStream::connect(("127.0.0.1", port)).map_err(|error| error.to_string())?;
     stream
-        .set_read_timeout(Some(TIME_LIMIT))
+        .set_read_timeout(Some(READ_TIMEOUT))
         .map_err(|error| error.to_string())?;
     let (mut reader, mut name) = (BufReader::new(stream), String::new());
     match reader.read_line(&mut name) {
@@ -118,7 +118,7 @@ fn half_closes_and_resets_are_forwarded() {
                 .and_then(|()| writer.shutdown(Shutdown::Write))
         });
         stream
-            .set_read_timeout(Some(TIME_LIMIT))
+            .set_read_timeout(Some(READ_TIMEOUT))
             .map_err(|error| error.to_string())?;
         let mut received = Vec::new();
         let read = stream.read_to_end(&mut received);
@@ -137,7 +137,7 @@ fn half_closes_and_resets_are_forwarded() {
     );
     // A reset arrives as a reset.
     let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-    stream.set_read_timeout(Some(TIME_LIMIT)).unwrap();
+    stream.set_read_timeout(Some(READ_TIMEOUT)).unwrap();
     stream.write_all(b"some").unwrap();
     stream.read_exact(&mut [0; 4]).unwrap();
     rustix::net::sockopt::set_socket_linger(&stream, Some(Duration::ZERO)).unwrap();
@@ -196,7 +196,7 @@ fn a_stopping_server_completes_its_connections() {
             Err(_) => Ok(()),
             Ok(stream) => {
                 stream
-                    .set_read_timeout(Some(TIME_LIMIT))
+                    .set_read_timeout(Some(READ_TIMEOUT))
                     .map_err(|error| error.to_string())?;
                 let mut byte = [0];
                 match (&stream).read(&mut byte) {
@@ -241,7 +241,7 @@ fn the_proxy_protocol_names_the_client() {
         let mut stream =
             TcpStream::connect(("127.0.0.1", port)).map_err(|error| error.to_string())?;
         stream
-            .set_read_timeout(Some(TIME_LIMIT))
+            .set_read_timeout(Some(READ_TIMEOUT))
             .map_err(|error| error.to_string())?;
         let mut header = [0; 28];
         stream
@@ -325,7 +325,7 @@ fn other_local_processes_are_rejected() {
         .collect();
     assert_eq!(listening.len(), 1, "the task's port: {table}");
     let mut direct = TcpStream::connect(("127.0.0.1", listening[0])).unwrap();
-    direct.set_read_timeout(Some(TIME_LIMIT)).unwrap();
+    direct.set_read_timeout(Some(READ_TIMEOUT)).unwrap();
     let mut text = String::new();
     let _ = direct.read_to_string(&mut text);
     assert_eq!(text, "", "dropped before the guest saw it");
@@ -382,7 +382,7 @@ fn datagram_flows_stay_with_a_replica() {
                 Ok((two, slot))
             }
         });
-        // An answer may be late; then it precedes that to the next question.
+        // An answer may be late; then it precedes that to the next request.
         let slot_of = |client: &UdpSocket, text: &str| until("an answer", || ask(client, text));
         stays(
             "each flow stays where it is",
@@ -398,7 +398,7 @@ fn datagram_flows_stay_with_a_replica() {
         );
         node.wsw(&["service", "scale", &format!("{name}=1")]).ok();
         let left = node.wait_running(name, 1);
-        // A stopping replica may respond until it has ended.
+        // A stopping replica may respond until it has exited.
         until("both flows to be with the one that is left", || {
             let slots = [ask(&one, "again")?, ask(&two.0, "again")?];
             if slots[0] == slots[1] {

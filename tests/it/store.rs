@@ -12,7 +12,7 @@ use std::time::Duration;
 /// Number of kills. Each comes a little later in the operation than the one before, so that
 /// together they cover a pull, a load and a prune.
 const ROUNDS: u32 = 15;
-const STEP: Duration = Duration::from_millis(23);
+const KILL_DELAY: Duration = Duration::from_millis(23);
 /// Images in the registry, and as archives: several megabytes each, all different.
 const IMAGES: usize = 4;
 
@@ -145,13 +145,17 @@ fn the_store_survives_kills_at_any_time() {
             clients.push(begin(&node, &["image", "prune", "-a", "-f"]));
         }
         let pid = node.pid();
-        stays("the daemon lives until it is killed", STEP * round, || {
-            if Path::new(&format!("/proc/{pid}")).exists() {
-                Ok(())
-            } else {
-                Err("it is gone".into())
-            }
-        });
+        stays(
+            "the daemon lives until it is killed",
+            KILL_DELAY * round,
+            || {
+                if Path::new(&format!("/proc/{pid}")).exists() {
+                    Ok(())
+                } else {
+                    Err("it is gone".into())
+                }
+            },
+        );
         node.kill();
         for mut client in clients {
             client.wait().expect("it is a child process");

@@ -17,7 +17,7 @@ use wsw_planner::Encoding;
 
 for_each_release!(a_rolling_upgrade_loses_nothing);
 
-/// What the programs of both releases report as their version.
+/// What the binaries of both releases report as their version.
 const OLD: &str = "0.1.0";
 const NEW: &str = env!("CARGO_PKG_VERSION");
 /// Published port of the service `hello` in the released data roots.
@@ -99,10 +99,10 @@ impl Stop {
     }
 }
 
-/// Starts three managers on the released data roots, the first with the released program, and a
-/// worker with the released program.
+/// Starts three managers on the released data roots, the first with the released binary, and a
+/// worker with the released binary.
 fn mixed_cluster(release: &Release, net: &Net) -> ([Node; 3], Node) {
-    let old = release.program();
+    let old = release.binary();
     let managers = [
         release.start(net, 1, Some(&old)),
         release.start(net, 2, None),

@@ -119,11 +119,11 @@ impl Options {
                 guest.display()
             );
         }
-        let program = self.program()?;
+        let binary = self.binary()?;
         ensure!(
-            program.is_file(),
+            binary.is_file(),
             "--wsw {}: there is no such program; build it with `cargo build -p wsw`",
-            program.display()
+            binary.display()
         );
         let descriptors = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
         let largest = most_nodes(descriptors);
@@ -134,10 +134,10 @@ impl Options {
         Ok(())
     }
 
-    /// Program of the managers and shims.
-    pub fn program(&self) -> Result<PathBuf> {
-        if let Some(program) = &self.wsw {
-            return std::path::absolute(program).context("--wsw");
+    /// Binary of the managers and shims.
+    pub fn binary(&self) -> Result<PathBuf> {
+        if let Some(binary) = &self.wsw {
+            return std::path::absolute(binary).context("--wsw");
         }
         let own = std::env::current_exe().context("cannot find this program's own file")?;
         Ok(own.with_file_name("wsw"))

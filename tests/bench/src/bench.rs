@@ -108,7 +108,7 @@ impl Bench {
         }
     }
 
-    /// Ends all tasks of a service and removes it. Waits until their nodes have reported their ends,
+    /// Stops all tasks of a service and removes it. Waits until their nodes have reported their exits,
     /// which would be part of the next measurement otherwise.
     pub async fn remove(&mut self, name: &str) -> Result<()> {
         self.scale(name, 0).await?;
@@ -124,7 +124,7 @@ impl Bench {
         self.api.delete(&format!("/services/{name}")).await
     }
 
-    /// Returns the tasks of a service, including ended ones.
+    /// Returns the tasks of a service, including terminated ones.
     pub async fn tasks(&mut self, name: &str) -> Result<Vec<Task>> {
         self.api.get(&filtered("/tasks", "service", name)).await
     }

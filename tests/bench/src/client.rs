@@ -19,9 +19,9 @@ use std::time::{Duration, Instant};
 use tokio::net::UnixStream;
 
 /// Period in which a read is repeated: longer than any election.
-const PATIENCE: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pause before it is repeated.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Reason why a manager gave no answer now, although it may give one later.
 #[derive(Debug)]
@@ -55,8 +55,8 @@ impl Client {
         let begun = Instant::now();
         loop {
             match self.call(Method::GET, path, None).await {
-                Err(error) if error.is::<Unavailable>() && begun.elapsed() < PATIENCE => {
-                    tokio::time::sleep(PAUSE).await;
+                Err(error) if error.is::<Unavailable>() && begun.elapsed() < REQUEST_TIMEOUT => {
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
                 done => return done,
             }

@@ -2,7 +2,7 @@
 //!
 //! Owns: their creation and removal.
 //! Invariants: a directory is new, so nothing that others made is removed. Shims outlive their daemon by
-//! design; they are found by the paths in their arguments and ended by process id.
+//! design; they are found by the paths in their arguments and killed by process id.
 
 use crate::progress::say;
 use anyhow::{Context, Result};
@@ -23,10 +23,10 @@ const ROOM_OF_NODE: u64 = 4 << 20;
 /// containers has.
 const HELPER: &str = "wsw";
 const HELPERS: [&str; 2] = ["wasm-shim", "wasm-compile"];
-/// Attempts to end all processes and to remove a cgroup, and the pause between them. The kernel
+/// Attempts to kill all processes and to remove a cgroup, and the pause between them. The kernel
 /// needs a moment for processes that were killed.
 const ATTEMPTS: u32 = 200;
-const PAUSE: Duration = Duration::from_millis(5);
+const RETRY_DELAY: Duration = Duration::from_millis(5);
 
 /// New directory, removed on drop.
 #[derive(Debug)]
@@ -104,7 +104,7 @@ fn remove(directory: &Path) -> io::Result<()> {
     for _ in 0..ATTEMPTS {
         match fs::remove_dir_all(directory) {
             Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => {
-                std::thread::sleep(PAUSE);
+                std::thread::sleep(RETRY_DELAY);
             }
             done => return done,
         }
@@ -122,7 +122,7 @@ fn subdirectories(directory: &Path) -> Vec<PathBuf> {
     paths.filter(|path| path.is_dir()).collect()
 }
 
-/// Ends the helper processes whose arguments name a path below the directory.
+/// Kills the helper processes whose arguments name a path below the directory.
 pub fn end_helpers(directory: &Path) {
     for _ in 0..ATTEMPTS {
         let found = helpers(directory);
@@ -130,10 +130,10 @@ pub fn end_helpers(directory: &Path) {
             return;
         }
         for pid in found {
-            // Fails for a process that has just ended.
+            // Fails for a process that has just exited.
             let _ = kill_process(pid, Signal::KILL);
         }
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(RETRY_DELAY);
     }
 }
 
@@ -151,7 +151,7 @@ fn helpers(directory: &Path) -> Vec<Pid> {
     pids.filter(is_helper).collect()
 }
 
-/// Checks a command line, whose words end with zero bytes.
+/// Checks a command line, whose arguments end with zero bytes.
 fn is_helper_of(line: &str, below: &str) -> bool {
     let mut words = line.split('\0');
     words.next() == Some(HELPER)
@@ -179,7 +179,7 @@ fn remove_group(group: &Path) {
     for _ in 0..ATTEMPTS {
         match fs::remove_dir(group) {
             Err(error) if error.kind() == ErrorKind::ResourceBusy => {
-                std::thread::sleep(PAUSE);
+                std::thread::sleep(RETRY_DELAY);
             }
             _ => return,
         }

@@ -49,7 +49,7 @@ impl LostNodes {
     }
 }
 
-/// Reads one manager's events, a JSON object on each line, until the stream ends.
+/// Reads one manager's events, a JSON object on each line, until the stream closes.
 async fn read(mut events: Incoming, seen: LossEvents) {
     let mut text = Vec::new();
     while let Some(Ok(frame)) = events.frame().await {

@@ -33,7 +33,7 @@ const SLEEP: &str = r#"
 /// Makes the image available to all nodes and returns its name.
 pub async fn prepare(
     options: &Options,
-    program: &Path,
+    binary: &Path,
     manager: &Manager,
     directory: &Path,
 ) -> Result<String> {
@@ -45,7 +45,7 @@ pub async fn prepare(
         None => write_sleep(directory)?,
     };
     // The client packs the file as an image and loads it into the manager.
-    let done = Command::new(program)
+    let done = Command::new(binary)
         .arg("-H")
         .arg(format!("unix://{}", manager.socket().display()))
         .args([
@@ -60,7 +60,7 @@ pub async fn prepare(
         .arg(std::path::absolute(&guest)?)
         .output()
         .await
-        .with_context(|| format!("cannot run {}", program.display()))?;
+        .with_context(|| format!("cannot run {}", binary.display()))?;
     ensure!(
         done.status.success(),
         "{} cannot be loaded: {}",

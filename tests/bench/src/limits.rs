@@ -1,6 +1,6 @@
-//! Limits of the figures, for a swarm of 1,000 nodes with 50,000 tasks on two processors.
+//! Limits of the figures, for a swarm of 1,000 nodes with 50,000 tasks on two CPUs.
 //!
-//! Never: ends a run. A missed limit is a result.
+//! Never: stops a run. A missed limit is a result.
 
 use crate::args::Executor;
 use crate::figures::{Figures, number};

@@ -6,8 +6,8 @@
 //!                       └─ member × nodes           identity, store, session and worker of its own
 //! ```
 //! Owns: the choice of the subcommand.
-//! Invariants: all addresses are on loopback, and root is not needed. Every process that the program
-//! starts ends with it, also after an error, SIGINT, SIGTERM or SIGHUP.
+//! Invariants: all addresses are on loopback, and root is not needed. Every process that the benchmark
+//! starts exits with it, also after an error, SIGINT, SIGTERM or SIGHUP.
 //! Never: contacts a registry or another machine.
 
 mod address;

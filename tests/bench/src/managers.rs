@@ -1,7 +1,7 @@
 //! The managers: real daemons, each a process with a directory and an address of its own.
 //!
 //! Owns: their start, the swarm's creation, and their end.
-//! Invariants: managers run no tasks, so that their processor time is that of the managers alone. A
+//! Invariants: managers run no tasks, so that their CPU time is that of the managers alone. A
 //! manager is killed when its handle is dropped.
 
 use crate::address::Addresses;
@@ -19,8 +19,8 @@ use std::process::{Child, Command, Stdio};
 
 /// Proxy address at which nothing listens: no request for an image leaves the machine.
 const NOWHERE: &str = "http://127.0.0.1:1";
-/// This program, also after its file was replaced in the course of a run.
-const OWN_PROGRAM: &str = "/proc/self/exe";
+/// This binary, also after its file was replaced in the course of a run.
+const OWN_BINARY: &str = "/proc/self/exe";
 /// Log message of a manager that was the leader and is not any more.
 const LOST: &str = "leadership lost";
 
@@ -35,7 +35,7 @@ pub fn without_registries(command: &mut Command) {
 /// Settings that all managers share.
 #[derive(Debug, Clone)]
 pub struct Setup {
-    pub program: PathBuf,
+    pub binary: PathBuf,
     pub raft_timing: String,
 }
 
@@ -73,10 +73,10 @@ impl Manager {
             .append(true)
             .open(self.log())?;
         let path = |name: &str| self.directory.join(name);
-        let mut command = Command::new(OWN_PROGRAM);
+        let mut command = Command::new(OWN_BINARY);
         command
             .arg("manager")
-            .arg(&self.setup.program)
+            .arg(&self.setup.binary)
             .arg("daemon")
             .arg("-H")
             .arg(format!("unix://{}", self.socket().display()))
@@ -144,10 +144,10 @@ impl Manager {
         }
     }
 
-    /// Ends it as a power failure does.
+    /// Kills it as a power failure does.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // Both fail only for a process that has ended.
+            // Both fail only for a process that has exited.
             let _ = child.kill();
             let _ = child.wait();
         }

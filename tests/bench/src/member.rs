@@ -36,9 +36,9 @@ use wsw_settings::Paths;
 use wsw_worker::Worker;
 
 /// Longest wait for a certificate: managers refuse some of many requests that arrive at once.
-const ADMISSION: Duration = Duration::from_secs(100);
+const ADMISSION_TIMEOUT: Duration = Duration::from_secs(100);
 /// Pause between two attempts.
-const RETRY: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Parts that all nodes of a process share.
 pub struct Shared {
@@ -49,7 +49,7 @@ pub struct Shared {
     pub assignments: Arc<Assignments>,
 }
 
-/// A running node. Dropping it ends its session.
+/// A running node. Dropping it closes its session.
 pub struct Member {
     network: Arc<Network>,
     record: Arc<Record>,
@@ -185,9 +185,9 @@ async fn admission(order: &Order, hostname: &str, address: SocketAddr) -> Result
         let target = Target::at(&order.token, order.managers.clone())?;
         match target.join(&UnknownCluster, &request, key).await {
             Ok(admission) => return Ok(admission),
-            Err(error) if error.is_retryable() && begun.elapsed() < ADMISSION => {}
+            Err(error) if error.is_retryable() && begun.elapsed() < ADMISSION_TIMEOUT => {}
             Err(error) => return Err(error).with_context(|| format!("{hostname} cannot join")),
         }
-        tokio::time::sleep(RETRY).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }

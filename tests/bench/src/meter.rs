@@ -1,4 +1,4 @@
-//! Cost of a part of the run: time, the managers' processor time, and traffic between nodes.
+//! Cost of a part of the run: time, the managers' CPU time, and traffic between nodes.
 //!
 //! Invariant: all nodes have loopback addresses, so the traffic of the whole swarm passes the loopback
 //! interface. That of other programs counts, too.
@@ -10,7 +10,7 @@ use std::time::Instant;
 
 /// Interface of the swarm's traffic in `/proc/net/dev`.
 const LOOPBACK: &str = "lo:";
-/// Place of the sent bytes after the interface's name.
+/// Position of the sent bytes after the interface's name.
 const SENT: usize = 8;
 
 /// Counters at the beginning of a part.
@@ -51,7 +51,7 @@ impl Meter {
 }
 
 impl Cost {
-    /// Adds three figures: time, processor time, traffic.
+    /// Adds three figures: time, CPU time, traffic.
     pub fn add_to(self, figures: &mut Figures, names: [&'static str; 3], what: String) {
         let [time, cpu, traffic] = names;
         figures.add(time, what, "s", self.seconds);

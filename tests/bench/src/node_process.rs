@@ -32,7 +32,7 @@ pub struct NodeProcess {
 }
 
 impl NodeProcess {
-    /// Starts a process and sends it the order. Its nodes join while this program does other things.
+    /// Starts a process and sends it the order. Its nodes join while this benchmark does other things.
     pub async fn start(order: &Order) -> Result<Self> {
         let directory = order.directory.clone();
         create_dir_all(&directory)
@@ -88,7 +88,7 @@ impl NodeProcess {
         }
     }
 
-    /// Ends its nodes and their tasks as a power failure does.
+    /// Kills its nodes and their tasks as a power failure does.
     pub async fn kill(mut self) -> Result<()> {
         self.child.kill().await?;
         directory::end_helpers(&self.directory);

@@ -1,7 +1,7 @@
 //! The process of many nodes, `wsw-bench nodes`.
 //!
 //! Owns: the parts that its nodes share, and the answers to the process that measures.
-//! Invariant: it ends with its standard input, so it never outlives the process that started it.
+//! Invariant: it exits with its standard input, so it never outlives the process that started it.
 
 use crate::assignments::Assignments;
 use crate::member::{Member, Shared};
@@ -22,7 +22,7 @@ use wsw_node::capacity;
 use wsw_node::host::Host;
 use wsw_runtime::{ContainerDefaults, Executor, Runtime};
 
-/// Runs the nodes of the order on standard input until the input ends.
+/// Runs the nodes of the order on standard input until the input closes.
 pub async fn run() -> Result<()> {
     tracing_subscriber::fmt()
         .with_max_level(LevelFilter::WARN)
@@ -36,7 +36,7 @@ pub async fn run() -> Result<()> {
     let order: Order =
         serde_json::from_str(&line).context("the order on standard input cannot be read")?;
     let runtime = match &order.shims {
-        Some(program) => Some(open_runtime(&order, program).await?),
+        Some(binary) => Some(open_runtime(&order, binary).await?),
         None => None,
     };
     let (executor, handover): (Arc<dyn Executor>, Arc<dyn Handover>) = match &runtime {
@@ -85,12 +85,12 @@ async fn join_all(shared: &Arc<Shared>) -> Result<Vec<Member>> {
 }
 
 /// Opens the runtime that the nodes of this process share.
-async fn open_runtime(order: &Order, program: &Path) -> Result<Arc<Runtime>> {
+async fn open_runtime(order: &Order, binary: &Path) -> Result<Arc<Runtime>> {
     let directory = order.directory.join("shared");
     let runtime = Runtime::open(wsw_runtime::Config {
         data_root: directory.join("d"),
         exec_root: directory.join("e"),
-        exe: program.to_owned(),
+        exe: binary.to_owned(),
         engine: wsw_wasm_shim::engine(),
         node: None,
         shim_capacity: capacity::of_shim(&capacity::Limits::read()),

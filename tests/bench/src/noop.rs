@@ -20,7 +20,7 @@ use wsw_runtime::{
 
 /// Signal of [`Controller::terminate`].
 const SIGKILL: u32 = 9;
-/// Exit code of a process that a signal ended is this number more than the signal's.
+/// Exit code of a process that a signal killed is this number more than the signal's.
 const SIGNALLED: u32 = 128;
 
 /// See the module's documentation.

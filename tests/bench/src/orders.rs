@@ -23,7 +23,7 @@ pub struct Order {
     pub joining: u32,
     /// Directory of its nodes' data.
     pub directory: PathBuf,
-    /// Program of the Wasm shims; none if tasks run nothing.
+    /// Binary of the Wasm shims; none if tasks run nothing.
     pub shims: Option<PathBuf>,
 }
 
@@ -36,7 +36,7 @@ impl std::fmt::Debug for Order {
     }
 }
 
-/// Further lines of its standard input. The process ends with its input.
+/// Further lines of its standard input. The process exits with its input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
     /// Asks for the assignments since the previous request.

@@ -86,7 +86,7 @@ impl Run {
         })
     }
 
-    /// Value of a figure; none if it was not measured or is zero, which has no place on the scale.
+    /// Value of a figure; none if it was not measured or is zero, which has no position on the scale.
     fn value(&self, name: &str, value: &str) -> Option<f64> {
         let is_named = |figure: &&Value| figure.get("name").and_then(Value::as_str) == Some(name);
         let figure = self.figures.iter().find(is_named)?;
@@ -99,7 +99,7 @@ impl Run {
 struct Scale {
     first: i32,
     last: i32,
-    /// Place of the first power, and the distance to the last one.
+    /// Position of the first power, and the distance to the last one.
     start: f64,
     length: f64,
 }
@@ -127,7 +127,7 @@ impl Scale {
         self.start + self.length * (value.log10() - f64::from(self.first)) / powers
     }
 
-    /// Numbers of the scale with their places.
+    /// Numbers of the scale with their positions.
     fn marks(&self) -> impl Iterator<Item = (String, f64)> {
         (self.first..=self.last).map(move |power| {
             let value = 10_f64.powi(power);

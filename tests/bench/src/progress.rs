@@ -1,6 +1,6 @@
 //! Progress on standard error, and the limit of waits without progress.
 //!
-//! Invariant: a wait fails only when nothing has changed for [`STALLED`], however long it takes in all:
+//! Invariant: a wait fails only when nothing has changed for [`STALL_TIMEOUT`], however long it takes in all:
 //! the size of the swarm and the speed of the machine are unknown.
 
 use anyhow::{Result, bail};
@@ -8,13 +8,13 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 /// Longest period without any progress: longer than a lost node or leader delays anything.
-const STALLED: Duration = Duration::from_secs(120);
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 /// Interval between two lines.
-const SHOWN: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Shortest and longest pause between two checks of an awaited state. Figures that are measured by
 /// waiting have this resolution.
-const PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Ratio of a pause to the check before it: a list of all nodes takes managers so long that they would
 /// do little else.
 const REST: u32 = 10;
@@ -51,14 +51,14 @@ impl Progress {
         if seen != self.seen {
             (self.seen, self.changed) = (seen, now);
         }
-        if now.duration_since(self.changed) > STALLED {
+        if now.duration_since(self.changed) > STALL_TIMEOUT {
             bail!(
                 "{}: {seen} of {wanted}, and nothing has changed for {} s",
                 self.what,
-                STALLED.as_secs()
+                STALL_TIMEOUT.as_secs()
             );
         }
-        if now.duration_since(self.shown) >= SHOWN {
+        if now.duration_since(self.shown) >= REPORT_INTERVAL {
             self.shown = now;
             say(&format!("  {}: {seen} of {wanted}", self.what));
         }
@@ -80,14 +80,16 @@ impl Progress {
 
 /// Pause after a check that took so long.
 fn pause_after(check: Duration) -> Duration {
-    check.saturating_mul(REST).clamp(PAUSE, LONGEST_PAUSE)
+    check
+        .saturating_mul(REST)
+        .clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)
 }
 
-/// Waits for a message, which must arrive within [`STALLED`].
+/// Waits for a message, which must arrive within [`STALL_TIMEOUT`].
 pub async fn within<T>(what: &str, message: impl Future<Output = Result<T>>) -> Result<T> {
-    let arrived = tokio::time::timeout(STALLED, message).await;
+    let arrived = tokio::time::timeout(STALL_TIMEOUT, message).await;
     arrived.unwrap_or_else(|_| {
-        let seconds = STALLED.as_secs();
+        let seconds = STALL_TIMEOUT.as_secs();
         bail!("{what}: nothing has changed for {seconds} s")
     })
 }
@@ -116,7 +118,9 @@ mod tests {
     fn a_stalled_wait_names_both_numbers() {
         let mut progress = Progress::new("nodes joined");
         progress.note(3, 10).unwrap();
-        progress.changed = Instant::now().checked_sub(STALLED + SHOWN).unwrap();
+        progress.changed = Instant::now()
+            .checked_sub(STALL_TIMEOUT + REPORT_INTERVAL)
+            .unwrap();
         let error = progress.note(3, 10).unwrap_err().to_string();
         assert!(error.starts_with("nodes joined: 3 of 10"), "{error}");
         progress.note(4, 10).unwrap();

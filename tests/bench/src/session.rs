@@ -1,9 +1,9 @@
 //! Sessions of the processes that a run starts.
 //!
-//! Linux may divide processor time among sessions before it divides it among processes
+//! Linux may divide CPU time among sessions before it divides it among processes
 //! (`sched_autogroup_enabled`). Each Wasm shim has a session of its own. In a single session, all
 //! managers and nodes together would get as much time as one shim, and managers would lose elections.
-//! Invariant: signals of the terminal do not reach these processes; `wsw-bench swarm` ends them.
+//! Invariant: signals of the terminal do not reach these processes; `wsw-bench swarm` stops them.
 
 use anyhow::{Context, Result};
 use rustix::process::{nice, setsid};

@@ -57,7 +57,7 @@ fn print(figures: &Figures, compared: &[Comparison]) {
         let table = limits::table(compared);
         text = format!("{text}\n{}\n{table}", limits::HEADING);
     }
-    // `print` would end the program if nobody reads the output any more, before it has written the
+    // `print` would end the benchmark if nobody reads the output any more, before it has written the
     // file.
     let _ = std::io::stdout().write_all(text.as_bytes());
 }
@@ -90,14 +90,14 @@ fn write(
 
 async fn measure(options: Options, managers: &Path, nodes: &Path, figures: Figures) -> Result<()> {
     let setup = Setup {
-        program: options.program()?,
+        binary: options.binary()?,
         raft_timing: options.raft_timing.clone(),
     };
     let (addresses, _reservation) = Addresses::choose()?;
     step(&format!("{} managers", options.managers));
     let started = Managers::start(managers, addresses, options.managers, &setup).await?;
     let first = started.all.first().context("there is no manager")?;
-    let image = images::prepare(&options, &setup.program, first, managers).await?;
+    let image = images::prepare(&options, &setup.binary, first, managers).await?;
     let mut bench = Bench {
         api: Client::new(&first.socket()),
         lost_nodes: LostNodes::follow(started.all.iter().map(Manager::socket)).await?,

@@ -1,4 +1,4 @@
-//! Processor time and memory of a process, from `/proc`.
+//! CPU time and memory of a process, from `/proc`.
 //!
 //! Invariant: reads only files that are open to all users: a daemon hides the others, even from its own
 //! user.

@@ -1,5 +1,5 @@
-//! The program's command line. These tests also make cargo build the program, which a test of the
-//! whole program runs (`tests/it/bench.rs`).
+//! The binary's command line. These tests also make cargo build the binary, which a test of the
+//! whole binary runs (`tests/it/bench.rs`).
 
 #![allow(clippy::unwrap_used, reason = "a failed test is a panic")]
 

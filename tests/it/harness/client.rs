@@ -1,12 +1,12 @@
 //! HTTP client of a published port with control over every byte sent, which parses responses line
 //! by line.
 //!
-//! Invariant: no read or write takes longer than [`TIME_LIMIT`].
+//! Invariant: no read or write takes longer than [`WAIT_TIMEOUT`].
 
 use super::guests::guest;
 use super::node::Node;
 use super::ports::free_tcp_port;
-use super::wait::TIME_LIMIT;
+use super::wait::WAIT_TIMEOUT;
 use rustix::net::{AddressFamily, SocketType};
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -56,10 +56,10 @@ impl Client {
 
     pub fn of(stream: TcpStream) -> Self {
         stream
-            .set_read_timeout(Some(TIME_LIMIT))
+            .set_read_timeout(Some(WAIT_TIMEOUT))
             .expect("a time limit");
         stream
-            .set_write_timeout(Some(TIME_LIMIT))
+            .set_write_timeout(Some(WAIT_TIMEOUT))
             .expect("a time limit");
         Self(BufReader::new(stream))
     }

@@ -1,6 +1,6 @@
 //! Client programs: run to completion with a time limit, or followed line by line.
 
-use super::wait::{TIME_LIMIT, limit};
+use super::wait::{WAIT_TIMEOUT, limit};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
@@ -42,7 +42,7 @@ impl std::fmt::Display for Run {
     }
 }
 
-/// Words of a command line; a template such as `{{json .x}}` is part of one word.
+/// Arguments of a command line; a template such as `{{json .x}}` is part of one argument.
 pub fn words_of(typed: &str) -> Vec<String> {
     let is_open = |word: &str| word.matches("{{").count() > word.matches("}}").count();
     let mut words: Vec<String> = Vec::new();
@@ -182,7 +182,7 @@ impl Follow {
         Self { child, lines }
     }
 
-    /// Next line that `wanted` accepts. Panics if none arrives within [`TIME_LIMIT`].
+    /// Next line that `wanted` accepts. Panics if none arrives within [`WAIT_TIMEOUT`].
     #[track_caller]
     pub fn line(&self, what: &str, wanted: impl Fn(&str) -> bool) -> String {
         let start = Instant::now();
@@ -190,12 +190,12 @@ impl Follow {
         loop {
             match self
                 .lines
-                .recv_timeout(TIME_LIMIT.saturating_sub(start.elapsed()))
+                .recv_timeout(WAIT_TIMEOUT.saturating_sub(start.elapsed()))
             {
                 Ok(line) if wanted(&line) => return line,
                 Ok(line) => seen.push(line),
                 Err(RecvTimeoutError::Timeout) => {
-                    panic!("waited {TIME_LIMIT:?} for {what}; lines: {seen:#?}")
+                    panic!("waited {WAIT_TIMEOUT:?} for {what}; lines: {seen:#?}")
                 }
                 Err(RecvTimeoutError::Disconnected) => {
                     panic!("the program ended before {what}; lines: {seen:#?}")
@@ -219,9 +219,9 @@ impl Follow {
     /// Waits until the program exits by itself and returns its exit code.
     #[track_caller]
     pub fn end(mut self) -> i32 {
-        wait(&mut self.child, TIME_LIMIT)
+        wait(&mut self.child, WAIT_TIMEOUT)
             .map(code)
-            .unwrap_or_else(|| panic!("did not end within {TIME_LIMIT:?}"))
+            .unwrap_or_else(|| panic!("did not end within {WAIT_TIMEOUT:?}"))
     }
 }
 

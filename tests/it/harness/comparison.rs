@@ -1,7 +1,7 @@
 //! Comparison of docker's client with `wsw`: the same output, errors and exit codes for the same
 //! arguments.
 //!
-//! By default only the program's name is normalized. Clocks advance between the two runs ("5
+//! By default only the binary's name is normalized. Clocks advance between the two runs ("5
 //! seconds ago"), so a difference counts once it has persisted over several attempts, and no earlier
 //! than ages are shown in minutes; commands that change something run once. Invariant: all differences
 //! of a test are reported together.
@@ -9,7 +9,7 @@
 use super::WSW;
 use super::command::{Run, run, words_of};
 use super::node::Node;
-use super::wait::TIME_LIMIT;
+use super::wait::WAIT_TIMEOUT;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
@@ -75,7 +75,7 @@ impl Comparison {
         self.run(&title, |program| run(&mut node.client(program, words)))
     }
 
-    /// Runs a command that depends on the client's program. Returns what `wsw` printed.
+    /// Runs a command that depends on the client's binary. Returns what `wsw` printed.
     pub fn run(&mut self, title: &str, run: impl Fn(&Path) -> Run) -> Run {
         let (mut attempt, begun) = (1, Instant::now());
         loop {
@@ -98,7 +98,7 @@ impl Comparison {
             }
             // On a busy machine a second passes in each attempt.
             let shows_seconds = docker.out.contains(" second");
-            let may_age = shows_seconds && self.attempts > 1 && begun.elapsed() < TIME_LIMIT;
+            let may_age = shows_seconds && self.attempts > 1 && begun.elapsed() < WAIT_TIMEOUT;
             if attempt >= self.attempts && !may_age {
                 self.differ(title, &docker, &wsw);
                 return wsw;
@@ -142,7 +142,7 @@ impl Comparison {
     }
 }
 
-/// Docker's output as it would be if its program were called `wsw`. Labels keep Docker's names.
+/// Docker's output as it would be if its binary were called `wsw`. Labels keep Docker's names.
 pub fn renamed(text: &str) -> String {
     text.replace("DOCKER", "WSW")
         .replace("docker", "wsw")

@@ -50,7 +50,7 @@ pub fn entry(name: &str, kind: EntryType, mode: u32, link: &str, content: &[u8])
     [header.as_bytes().as_slice(), content, &padding].concat()
 }
 
-/// Processor architecture as images name it.
+/// CPU architecture as images name it.
 pub fn architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -182,7 +182,7 @@ pub fn contained(data_root: &Path) -> Vec<i32> {
         .collect()
 }
 
-/// Traces of a node's containers on the machine: processes, mounts, links, cgroups and
+/// Traces of a node's containers on the machine: processes, mounts, interfaces, cgroups and
 /// runc's state. Empty after a complete cleanup.
 pub fn traces(data_root: &Path, exec_root: &Path) -> Vec<String> {
     let id = digits(data_root);
@@ -304,7 +304,7 @@ pub fn group_bases(data_root: &Path) -> Vec<PathBuf> {
     hierarchies.map(|entry| own(entry.path())).collect()
 }
 
-/// Network links of a node's containers: the ports of its bridge.
+/// Network interfaces of a node's containers: the ports of its bridge.
 pub fn network(node: &Node) -> Vec<String> {
     let ports = std::fs::read_dir(bridge(node.data_root()).join("brif"))
         .into_iter()

@@ -1,4 +1,4 @@
-//! Programs for other processors, which the kernel starts with an emulator of `qemu-user`.
+//! Binaries for other architectures, which the kernel starts with an emulator of `qemu-user`.
 //!
 //! `scripts/test-architectures` builds them and registers the emulators. An emulated process is an
 //! ordinary one otherwise: it has the machine's kernel, network namespaces and files.
@@ -14,9 +14,9 @@ use std::process::{Command, Stdio};
 /// states.
 const SLOWDOWN: u32 = 4;
 
-/// Processor that this machine emulates.
+/// Architecture that this machine emulates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Processor {
+pub enum Architecture {
     /// 32-bit ARM with hardware floating point, without a compiler for modules.
     Armhf,
     /// 64-bit ARM.
@@ -25,7 +25,7 @@ pub enum Processor {
     S390x,
 }
 
-impl Processor {
+impl Architecture {
     /// Name that `node inspect` prints.
     pub const fn name(self) -> &'static str {
         match self {
@@ -35,8 +35,8 @@ impl Processor {
         }
     }
 
-    /// The program under test, built for this processor.
-    fn program(self) -> PathBuf {
+    /// The binary under test, built for this architecture.
+    fn binary(self) -> PathBuf {
         let variable = match self {
             Self::Armhf => "WSW_ARMHF",
             Self::Arm64 => "WSW_ARM64",
@@ -45,16 +45,16 @@ impl Processor {
         std::env::var_os(variable).map_or_else(|| PathBuf::from(variable), PathBuf::from)
     }
 
-    /// Prerequisite of tests with this processor: its variable names a program, and the kernel starts
+    /// Prerequisite of tests with this architecture: its variable names a binary, and the kernel starts
     /// it, which may be impossible in a container.
     pub fn runs(self) -> Prerequisite<'static> {
-        let mut command = Command::new(self.program());
+        let mut command = Command::new(self.binary());
         let status = command.arg("--version").stdout(Stdio::null()).status();
         let runs = status.is_ok_and(|status| status.success());
         Prerequisite::Feature("emulation", runs)
     }
 
-    /// Starts a node with this processor on a host of a test network. The calling test's time limits
+    /// Starts a node with this architecture on a host of a test network. The calling test's time limits
     /// grow.
     pub fn node(self, net: &Net, host: usize, flags: &[&str]) -> Node {
         multiply_limits(SLOWDOWN);
@@ -62,7 +62,7 @@ impl Processor {
         net.node_with(
             host,
             Setup {
-                binary: Some(self.program()),
+                binary: Some(self.binary()),
                 flags: flags.iter().map(|flag| (*flag).to_owned()).collect(),
                 ..Setup::default()
             },

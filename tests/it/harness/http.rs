@@ -1,7 +1,7 @@
 //! Minimal HTTP/1.1 exchange over a Unix or TCP socket, which sends exactly the given bytes,
 //! malformed requests included.
 
-use super::wait::{TIME_LIMIT, until};
+use super::wait::{WAIT_TIMEOUT, until};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
@@ -60,7 +60,7 @@ pub fn over_unix(
     path: &str,
     body: &[u8],
 ) -> std::io::Result<Response> {
-    over_unix_within(TIME_LIMIT, socket, method, path, body)
+    over_unix_within(WAIT_TIMEOUT, socket, method, path, body)
 }
 
 /// The same with another time limit for each read and write.
@@ -83,7 +83,7 @@ pub fn over_unix_with(
     body: &[u8],
 ) -> std::io::Result<Response> {
     exchange(
-        &mut connect(socket, TIME_LIMIT)?,
+        &mut connect(socket, WAIT_TIMEOUT)?,
         method,
         path,
         headers,
@@ -106,8 +106,8 @@ pub fn over_tcp(
     body: &[u8],
 ) -> std::io::Result<Response> {
     let mut stream = TcpStream::connect(address)?;
-    stream.set_read_timeout(Some(TIME_LIMIT))?;
-    stream.set_write_timeout(Some(TIME_LIMIT))?;
+    stream.set_read_timeout(Some(WAIT_TIMEOUT))?;
+    stream.set_write_timeout(Some(WAIT_TIMEOUT))?;
     exchange(&mut stream, method, path, &[], body)
 }
 
@@ -120,7 +120,7 @@ pub fn get(port: u16, path: &str) -> Result<Response, String> {
 /// The same for an answer of this media type.
 pub fn get_as(port: u16, path: &str, media_type: &str) -> std::io::Result<Response> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
-    stream.set_read_timeout(Some(TIME_LIMIT))?;
+    stream.set_read_timeout(Some(WAIT_TIMEOUT))?;
     exchange(&mut stream, "GET", path, &[("Accept", media_type)], &[])
 }
 

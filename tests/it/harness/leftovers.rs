@@ -53,9 +53,9 @@ pub fn kill(pid: i32, signal: Signal) {
     let _ = kill_process(Pid::from_raw(pid).expect("a pid is positive"), signal);
 }
 
-/// Kills a process and waits until it has ended. Returns false if it had exited by itself.
+/// Kills a process and waits until it has exited. Returns false if it had exited by itself.
 ///
-/// A killed thread ends when it is next scheduled, and may accept a connection until then.
+/// A killed thread exits when it is next scheduled, and may accept a connection until then.
 pub fn kill_and_wait(pid: i32) -> bool {
     let pid = Pid::from_raw(pid).expect("a pid is positive");
     let Ok(process) = pidfd_open(pid, PidfdFlags::empty()) else {

@@ -6,7 +6,7 @@
 use super::http::{Response, get_from};
 use super::net::Host;
 use super::sized;
-use super::wait::TIME_LIMIT;
+use super::wait::WAIT_TIMEOUT;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// Pause of a client after a failed request.
-const PAUSE: Duration = Duration::from_millis(5);
+const RETRY_DELAY: Duration = Duration::from_millis(5);
 /// Time from one request of a client to its next one, except in a run at full size. Without it a few
 /// clients take all CPUs from the other tests.
 const INTERVAL: Duration = Duration::from_millis(10);
@@ -124,7 +124,7 @@ impl Load {
                                 ended: Instant::now(),
                                 error,
                             });
-                            std::thread::sleep(PAUSE);
+                            std::thread::sleep(RETRY_DELAY);
                         }
                     }
                 }
@@ -174,7 +174,7 @@ impl PersistentClient {
         }
         let connect = || -> std::io::Result<_> {
             let stream = TcpStream::connect(self.address)?;
-            stream.set_read_timeout(Some(TIME_LIMIT))?;
+            stream.set_read_timeout(Some(WAIT_TIMEOUT))?;
             let mut stream = BufReader::new(stream);
             let answer = Self::ask(&mut stream, path)?
                 .ok_or_else(|| std::io::Error::other("closed without an answer"))?;
@@ -193,7 +193,7 @@ impl PersistentClient {
         Ok(answer)
     }
 
-    /// Sends a request; none if the connection ends before the response begins.
+    /// Sends a request; none if the connection closes before the response begins.
     fn ask(stream: &mut BufReader<TcpStream>, path: &str) -> std::io::Result<Option<Response>> {
         // A failed write shows when the response is read.
         let _ = stream

@@ -1,4 +1,4 @@
-//! Harness of the whole-program tests: nodes in temporary directories, clients, guests, and functions
+//! Harness of the whole-binary tests: nodes in temporary directories, clients, guests, and functions
 //! that wait for a state.
 //!
 //! Owns: starting, stopping and cleaning up real processes.
@@ -14,6 +14,7 @@ mod comparison;
 pub mod containers;
 pub mod differential;
 mod disk;
+mod dns_server;
 pub mod dockerd;
 mod emulation;
 mod guests;
@@ -23,7 +24,6 @@ mod leftovers;
 mod load;
 mod managers;
 mod memory;
-mod name_server;
 mod net;
 mod node;
 pub mod overlay;
@@ -46,7 +46,8 @@ pub use cluster::{Cluster, load_everywhere};
 pub use command::{Follow, Run, run, run_with_input};
 pub use comparison::{Comparison, renamed};
 pub use disk::SmallDisk;
-pub use emulation::Processor;
+pub use dns_server::DnsServer;
+pub use emulation::Architecture;
 pub use guests::{foreign, foreign_guest, guest, guest_path, image_tar, large_guest, module, wat};
 pub use home::Home;
 pub use http::{Response, get, get_as, get_from, over_unix, wait_body};
@@ -54,7 +55,6 @@ pub use leftovers::{kill, kill_and_wait, kill_below, processes_below, remove_gro
 pub use load::{Failure, Load};
 pub use managers::{Managers, WAN};
 pub use memory::{memory_kib, peak_memory_kib};
-pub use name_server::NameServer;
 pub use net::Net;
 pub use node::{Node, Setup};
 pub use ports::{free_tcp_port, free_udp_port};
@@ -65,14 +65,14 @@ pub(crate) use release::for_each_release;
 pub use release::{Release, Version};
 pub use terminal::on_a_terminal;
 pub use user::{give_to_ordinary_user, ordinary_user};
-pub use wait::{TIME_LIMIT, multiply_limits, settled, stays, until, until_value};
+pub use wait::{WAIT_TIMEOUT, multiply_limits, settled, stays, until, until_value};
 pub use wsw_test_support::prerequisites::Prerequisite::{self, Root};
 pub use wsw_test_support::require;
 pub use wsw_test_support::size::sized;
 
 use std::sync::LazyLock;
 
-/// Program under test.
+/// Binary under test.
 pub static WSW: LazyLock<&str> = LazyLock::new(|| {
     let path = wsw_test_support::programs::built("wsw");
     path.display().to_string().leak()

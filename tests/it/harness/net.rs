@@ -5,7 +5,7 @@
 //!   host 1 (eth0: 10.77.0.1, fd77::1) ──h1─┐
 //!   host 2 (eth0: 10.77.0.2, fd77::2) ──h2─┤ switch: a bridge in its own namespace, with nftables rules that drop frames
 //! ```
-//! Owns: namespaces, links, rules.
+//! Owns: namespaces, veth pairs, rules.
 //! Invariants: names contain this process's ID, so that concurrent runs do not collide; everything
 //! is removed on drop, after a panic too, and leftovers of a killed run when the next one starts.
 //! Requires root. Clients reach the daemons over Unix sockets and need no namespace.
@@ -207,7 +207,7 @@ impl Net {
         }
     }
 
-    /// Applies netem options to a host's link in each direction. Returns false if the kernel has no
+    /// Applies netem options to a host's interface in each direction. Returns false if the kernel has no
     /// netem.
     pub fn impair(&self, host: usize, options: &str) -> bool {
         self.ends(host).into_iter().all(|(namespace, device)| {
@@ -220,7 +220,7 @@ impl Net {
         })
     }
 
-    /// Removes limits and netem options from a host's link.
+    /// Removes limits and netem options from a host's interface.
     pub fn mend(&self, host: usize) {
         for (namespace, device) in self.ends(host) {
             feed(
@@ -230,7 +230,7 @@ impl Net {
         }
     }
 
-    /// Limits the packet size of a host's link. Larger packets are lost without a message, as in a
+    /// Limits the MTU of a host's interface. Larger packets are lost without a message, as in a
     /// tunnel on the way.
     pub fn narrow(&self, host: usize, bytes: u32) {
         for (namespace, device) in self.ends(host) {
@@ -246,7 +246,7 @@ impl Net {
         }
     }
 
-    /// Both ends of a host's link.
+    /// Both ends of a host's veth pair.
     fn ends(&self, host: usize) -> [(&str, String); 2] {
         let host = &self.hosts[host];
         [
@@ -285,7 +285,7 @@ impl Drop for Net {
     }
 }
 
-/// Removes the namespaces of runs that have ended.
+/// Removes the namespaces of runs that have exited.
 fn sweep() {
     for entry in std::fs::read_dir("/run/netns")
         .into_iter()
@@ -302,7 +302,7 @@ fn sweep() {
     }
 }
 
-/// Removes a namespace, which ends with the last process in it. Its links end with the switch.
+/// Removes a namespace, which ends with the last process in it. Its veth pairs disappear with the switch.
 fn remove(namespace: &str) {
     let _ = Command::new("ip")
         .args(["netns", "del", namespace])

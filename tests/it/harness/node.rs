@@ -33,8 +33,8 @@ pub struct Setup {
     pub ordinary_user: bool,
     /// HTTP proxy for registries that are not on loopback.
     pub proxy: Option<String>,
-    /// Program to run instead of the one under test: that of an earlier release, or one for another
-    /// processor.
+    /// Binary to run instead of the one under test: that of an earlier release, or one for another
+    /// architecture.
     pub binary: Option<PathBuf>,
     /// Address of a node among several; 127.0.0.1 otherwise.
     pub addr: Option<IpAddr>,
@@ -293,7 +293,7 @@ impl Node {
         });
     }
 
-    /// Starts the program under test on the data root of a stopped daemon.
+    /// Starts the binary under test on the data root of a stopped daemon.
     pub fn restart_upgraded(&mut self) {
         self.binary = PathBuf::from(*WSW);
         self.restart();
@@ -341,14 +341,14 @@ impl Node {
         run(&mut self.client(Path::new(*WSW), arguments))
     }
 
-    /// Runs `wsw` with this command line against this node. Spaces separate the words, except in a
+    /// Runs `wsw` with this command line against this node. Spaces separate the arguments, except in a
     /// template such as `{{json .x}}`.
     #[track_caller]
     pub fn line(&self, typed: &str) -> Run {
         self.line_with(typed, &[])
     }
 
-    /// Does the same with further words, which may contain spaces.
+    /// Does the same with further arguments, which may contain spaces.
     #[track_caller]
     pub fn line_with(&self, typed: &str, more: &[&[&str]]) -> Run {
         let typed = words_of(typed);
@@ -386,7 +386,7 @@ impl Node {
         answer.json()
     }
 
-    /// All tasks of a service, including ended ones.
+    /// All tasks of a service, including terminated ones.
     #[track_caller]
     pub fn tasks(&self, service: &str) -> Vec<Value> {
         let filters = format!("%7B%22service%22%3A%7B%22{service}%22%3Atrue%7D%7D");

@@ -7,7 +7,7 @@ use super::cluster::Cluster;
 use super::command::{Run, run};
 use super::leftovers::processes_below;
 use super::node::Node;
-use super::wait::{TIME_LIMIT, until_value};
+use super::wait::{WAIT_TIMEOUT, until_value};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
@@ -196,7 +196,7 @@ impl Container {
         Ok(address.trim_start_matches("::ffff:").to_owned())
     }
 
-    /// Asks the name service for the records of a name: `a`, `aaaa`. The name is asked as it is,
+    /// Asks the DNS server for the records of a name: `a`, `aaaa`. The name is asked as it is,
     /// without the search list.
     #[track_caller]
     pub fn look_up(&self, kind: &str, name: &str) -> Result<BTreeSet<String>, String> {
@@ -276,7 +276,7 @@ impl Conversation {
     #[track_caller]
     pub fn say(&mut self, line: &str) {
         writeln!(self.input, "{line}").expect("the connection is open");
-        match self.lines.recv_timeout(TIME_LIMIT) {
+        match self.lines.recv_timeout(WAIT_TIMEOUT) {
             Ok(answer) => assert_eq!(answer, line),
             Err(error) => panic!("{line:?} did not come back: {error}"),
         }

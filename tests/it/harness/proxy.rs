@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 
-/// Proxy that listens until the test process ends.
+/// Proxy that listens until the test process exits.
 #[derive(Clone)]
 pub struct Proxy {
     port: u16,

@@ -12,7 +12,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 /// Pause between two writes of a client.
-const PAUSE: Duration = Duration::from_millis(25);
+const WRITE_INTERVAL: Duration = Duration::from_millis(25);
 /// Number of label pairs per client, which are then overwritten. It limits the service's size,
 /// which must fit into one log entry.
 const LABELS: usize = 400;
@@ -58,7 +58,7 @@ impl Recorder {
                     } else {
                         record.unknown.push(number);
                     }
-                    std::thread::sleep(PAUSE);
+                    std::thread::sleep(WRITE_INTERVAL);
                 }
                 records
             })

@@ -169,7 +169,7 @@ impl Registry {
         let mut stream =
             TcpStream::connect(("127.0.0.1", self.port)).map_err(|error| error.to_string())?;
         stream
-            .set_read_timeout(Some(super::wait::TIME_LIMIT))
+            .set_read_timeout(Some(super::wait::WAIT_TIMEOUT))
             .map_err(|error| error.to_string())?;
         stream
             .write_all(head.as_bytes())

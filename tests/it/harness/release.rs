@@ -1,4 +1,4 @@
-//! The released versions that later ones stay compatible with: their programs, and data roots that
+//! The released versions that later ones stay compatible with: their binaries, and data roots that
 //! they wrote.
 //!
 //! They are no part of the source tree: `WSW_RELEASES` names their directory, by default
@@ -91,8 +91,8 @@ impl Release {
         Self { version, directory }
     }
 
-    /// Unpacks the released program.
-    pub fn program(&self) -> PathBuf {
+    /// Unpacks the released binary.
+    pub fn binary(&self) -> PathBuf {
         let file = self.directory.path().join("wsw");
         let mut zstd = Command::new("zstd");
         let packed = self.version.source().join("wsw-x86_64.zst");
@@ -113,7 +113,7 @@ impl Release {
         Ipv4Addr::new(127, 0, 0, 20 + number)
     }
 
-    /// Starts the node with this number on its data root, with the program under test unless
+    /// Starts the node with this number on its data root, with the binary under test unless
     /// `binary` names another.
     pub fn start(&self, net: &Net, number: u8, binary: Option<&Path>) -> Node {
         Node::start_with(Setup {

@@ -1,6 +1,6 @@
 //! The end of a node: the evidence of a failed test is kept, everything else is removed.
 //!
-//! Invariant: this also happens when the test runner ends a test at its time limit, or on Ctrl-C,
+//! Invariant: this also happens when the test runner kills a test at its time limit, or on Ctrl-C,
 //! although no destructor runs then.
 
 use super::containers::remove_containers;
@@ -20,7 +20,7 @@ const LISTS: [(&str, &str); 4] = [
     ("containers.json", "/containers/json?all=1"),
 ];
 /// Time for each list. The daemon of a failed test may be stopped, or have no leader.
-const LIST_WITHIN: Duration = Duration::from_secs(2);
+const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Logs below a node's directory, and the names that they are kept under.
 const LOGS: [(&str, &str); 2] = [("daemon.log", "log"), ("net-shim.log", "e/net/shim.log")];
 /// Lines of a daemon's log that are also printed, for CI systems that keep no files.
@@ -75,7 +75,7 @@ impl Remains {
         }
         let socket = self.directory.join("s");
         for (name, path) in LISTS {
-            if let Ok(answer) = over_unix_within(LIST_WITHIN, &socket, "GET", path, &[]) {
+            if let Ok(answer) = over_unix_within(LIST_TIMEOUT, &socket, "GET", path, &[]) {
                 let _ = std::fs::write(self.kept_in.join(name), answer.body);
             }
         }
@@ -100,7 +100,7 @@ impl Remains {
     }
 }
 
-/// Waits for SIGTERM or SIGINT, then ends all nodes and this process.
+/// Waits for SIGTERM or SIGINT, then stops all nodes and this process.
 #[tokio::main(flavor = "current_thread")]
 async fn end_on_signal() {
     let listen = |kind| signal(kind).expect("the signal can be caught");

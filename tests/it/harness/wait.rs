@@ -8,30 +8,30 @@ use std::time::{Duration, Instant};
 
 /// Time limit for one state. It is generous because CI machines are slow and busy; no test asserts
 /// that something is fast.
-pub const TIME_LIMIT: Duration = Duration::from_secs(90);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 /// Pauses between two checks. They grow, because most states come at once, and a check may start a client.
-const FIRST_PAUSE: Duration = Duration::from_millis(5);
-const LONGEST_PAUSE: Duration = Duration::from_millis(200);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 thread_local! {
-    /// Factor of [`TIME_LIMIT`] in the test that runs on this thread.
+    /// Factor of [`WAIT_TIMEOUT`] in the test that runs on this thread.
     static FACTOR: Cell<u32> = const { Cell::new(1) };
 }
 
 /// Multiplies the time limits of the calling thread's test, for nodes that need more time than this
-/// machine's processor.
+/// machine's CPU.
 pub fn multiply_limits(factor: u32) {
     FACTOR.set(factor);
 }
 
 /// Time limit for one state in the calling thread's test.
 pub fn limit() -> Duration {
-    TIME_LIMIT * FACTOR.get()
+    WAIT_TIMEOUT * FACTOR.get()
 }
 
-/// Sleeps for a quarter of the time since `start`, within the bounds of a pause.
+/// Sleeps for a quarter of the time since `start`, within the limits of a pause.
 fn pause(start: Instant) {
-    std::thread::sleep((start.elapsed() / 4).clamp(FIRST_PAUSE, LONGEST_PAUSE));
+    std::thread::sleep((start.elapsed() / 4).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL));
 }
 
 /// Repeats `look` until it returns a value. Panics with `what` and the last error after [`limit`].

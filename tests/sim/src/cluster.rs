@@ -15,7 +15,7 @@ use crate::pki;
 use crate::runtime::{Machine, block_on, one_is_slow_in};
 use crate::settle;
 use crate::trace::{Trace, event};
-use crate::worker::{STEP, description};
+use crate::worker::{POLL_INTERVAL, description};
 use std::cell::Cell;
 use std::sync::{Arc, Once};
 use std::time::Duration;
@@ -257,7 +257,7 @@ impl World {
         // Tasks continue without the daemon.
         let _runs = outside.spawn(async move {
             loop {
-                sleep(STEP).await;
+                sleep(POLL_INTERVAL).await;
                 tasks.lock().advance();
             }
         });
@@ -278,7 +278,7 @@ impl World {
         }
     }
 
-    /// Ends all daemons.
+    /// Stops all daemons.
     pub fn end(&mut self) {
         let files = self
             .hosts

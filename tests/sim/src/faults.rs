@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 /// Entries that a manager without faults may lack at any moment.
 const ON_THE_WAY: u64 = 2;
 /// Time in which a restored manager receives everything again.
-const CATCH_UP: Duration = Duration::from_secs(4);
+const CATCH_UP_PERIOD: Duration = Duration::from_secs(4);
 
 /// A fault.
 #[derive(Debug, Clone)]
@@ -91,7 +91,7 @@ pub async fn play(world: &mut World, length: Duration) {
             if restored {
                 // The next fault must come after it has caught up. The other faults keep their
                 // time.
-                next = end + CATCH_UP;
+                next = end + CATCH_UP_PERIOD;
                 until += next - now;
             }
         }

@@ -29,7 +29,7 @@ const MAX_ATTEMPTS: usize = 50;
 /// Largest number of log entries for the return of all workers. Each of them reports a session, the
 /// end of a task and several states of the next one.
 const MAX_ENTRIES: usize = 2 * WORKERS;
-/// Words of the report about too many attempts at a time.
+/// Part of the report about too many attempts at a time.
 pub const STORM: &str = "attempts within";
 
 /// Sets the cluster's heartbeat period.

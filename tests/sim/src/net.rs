@@ -19,7 +19,7 @@ use wsw_manager::Manager;
 use wsw_manager::raft::types::RaftId;
 
 /// Silence after which a connection is over.
-pub const SILENT: Duration = Duration::from_secs(3);
+pub const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A running manager, as others reach it.
 #[derive(Clone)]
@@ -154,7 +154,7 @@ impl Net {
 
     /// Sends one frame of a connection, in order; false when the connection is over.
     pub async fn pass(&self, from: usize, to: usize) -> bool {
-        let until = Instant::now() + SILENT;
+        let until = Instant::now() + IDLE_TIMEOUT;
         while !self.leg(from, to).await {
             if Instant::now() > until {
                 return false;

@@ -16,10 +16,10 @@ use wsw_api::spec::{Availability, NodeRole};
 use wsw_api::trust::RootChange;
 
 /// Time in which a cluster without faults accepts a new manager.
-const JOIN: Duration = Duration::from_secs(30);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Attempts of a join, and the pause between two of them: the first may meet an election.
 const TRIES: u32 = 50;
-const RETRY: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Lets a host join the cluster; its daemon runs when this returns.
 pub async fn join(world: &World, number: usize, role: NodeRole) -> Result<(), String> {
@@ -29,7 +29,7 @@ pub async fn join(world: &World, number: usize, role: NodeRole) -> Result<(), St
         let store = world.common.checks.newest();
         let Some(tokens) = store.and_then(|store| Some(store.cluster()?.join_tokens.clone()))
         else {
-            sleep(RETRY).await;
+            sleep(RETRY_DELAY).await;
             continue;
         };
         let token = match role {
@@ -50,14 +50,14 @@ pub async fn join(world: &World, number: usize, role: NodeRole) -> Result<(), St
             }
             Err(error) => last = error.message,
         }
-        sleep(RETRY).await;
+        sleep(RETRY_DELAY).await;
     }
     Err(format!("host {number} cannot join: {last}"))
 }
 
 async fn enrolled(world: &World, number: usize) -> Result<(), String> {
     let node = world.hosts[number].node;
-    for _ in 0..JOIN.as_millis() / 100 {
+    for _ in 0..JOIN_TIMEOUT.as_millis() / 100 {
         sleep(Duration::from_millis(100)).await;
         let known = world
             .common

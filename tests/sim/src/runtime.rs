@@ -53,7 +53,7 @@ impl Machine {
         task
     }
 
-    /// Ends all of its tasks.
+    /// Stops all of its tasks.
     pub fn kill(&self) {
         self.dead.store(true, Ordering::Relaxed);
         self.tasks.lock().drain(..).for_each(|task| task.abort());

@@ -11,15 +11,15 @@ use tokio::time::sleep;
 use wsw_api::spec::NodeRole;
 
 /// Virtual time that suffices for an election or a change of membership.
-const CHANGE_TIME: Duration = Duration::from_secs(10);
+const CHANGE_PERIOD: Duration = Duration::from_secs(10);
 /// Virtual time that a slow snapshot takes: longer than everything that happens meanwhile.
-const SLOW_SNAPSHOT_TIME: Duration = Duration::from_secs(120);
+const SLOW_SNAPSHOT_DELAY: Duration = Duration::from_secs(120);
 /// Writes of [`grow_log`] that are enough for several snapshots and purges.
 const WRITES: usize = 40;
 
 async fn set_role(small: &SmallCluster, host: usize, role: NodeRole) -> Result<(), String> {
     small.update_node(host, |spec| spec.role = role).await?;
-    sleep(CHANGE_TIME).await;
+    sleep(CHANGE_PERIOD).await;
     Ok(())
 }
 
@@ -40,7 +40,7 @@ pub async fn overtake_a_snapshot(bug: Option<Bug>) -> Result<(), String> {
     let net = small.world.common.net.clone();
     let door = net.door(FOLLOWER).ok_or("the follower is down")?;
     // The only blocking work of a follower that keeps up is its own snapshot.
-    door.machine.delay_next_blocking(SLOW_SNAPSHOT_TIME);
+    door.machine.delay_next_blocking(SLOW_SNAPSHOT_DELAY);
     for _ in 0..WRITES {
         grow_log(&small).await?;
     }
@@ -53,7 +53,7 @@ pub async fn overtake_a_snapshot(bug: Option<Bug>) -> Result<(), String> {
     }
     net.set_door(FOLLOWER, Some(door));
     small.isolate(FOLLOWER, false);
-    sleep(SLOW_SNAPSHOT_TIME).await;
+    sleep(SLOW_SNAPSHOT_DELAY).await;
     settle(&mut small.world)
         .await
         .expect("only a restart reads the snapshot");
@@ -87,7 +87,7 @@ fn leader_that_was_demoted_while_cut_off_becomes_a_worker() {
     play(async {
         let mut small = SmallCluster::with_managers(3, None).await?;
         small.isolate(0, true);
-        sleep(CHANGE_TIME).await;
+        sleep(CHANGE_PERIOD).await;
         set_role(&small, 0, NodeRole::Worker).await?;
         small.isolate(0, false);
         settle(&mut small.world).await?;
@@ -105,7 +105,7 @@ fn returning_manager_follows_a_former_worker() {
         let mut small = SmallCluster::with_managers(3, None).await?;
         small.add(2, NodeRole::Worker).await?;
         small.world.hosts[AWAY].kill();
-        sleep(CHANGE_TIME).await;
+        sleep(CHANGE_PERIOD).await;
         for (promoted, demoted) in [(3, 1), (4, 0)] {
             set_role(&small, promoted, NodeRole::Manager).await?;
             set_role(&small, demoted, NodeRole::Worker).await?;

@@ -1,7 +1,7 @@
 //! The end of a run: without faults everything settles, and the last state agrees with the history.
 //!
 //! Owns: the definition of "settled".
-//! Invariants: within [`TIME_LIMIT`] of virtual time there is one leader, all managers have the same
+//! Invariants: within [`SETTLE_TIMEOUT`] of virtual time there is one leader, all managers have the same
 //! state, every node trusts the current root, each service has its replicas, the running tasks are
 //! those of the state, and a full sweep plans nothing.
 
@@ -21,22 +21,22 @@ use wsw_manager::Leadership;
 use wsw_planner::{Dirty, Store, checks, plan};
 
 /// Longer than any election, restart delay, rollout and grace period of a run.
-const TIME_LIMIT: Duration = Duration::from_secs(120);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Enough for a run with an injected bug: it must be found, not survived.
-const WITH_BUG: Duration = Duration::from_secs(40);
-const LOOK: Duration = Duration::from_millis(500);
+const INJECTED_BUG_TIMEOUT: Duration = Duration::from_secs(40);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Waits until everything is settled; the error names what is not after the limit.
 pub async fn settle(world: &mut World) -> Result<(), String> {
     operator::change_availability(world, true).await;
     let mut missing = String::new();
     let limit = if world.common.bug.is_some() {
-        WITH_BUG
+        INJECTED_BUG_TIMEOUT
     } else {
-        TIME_LIMIT
+        SETTLE_TIMEOUT
     };
-    for look in 0..limit.as_millis() / LOOK.as_millis() {
-        sleep(LOOK).await;
+    for look in 0..limit.as_millis() / POLL_INTERVAL.as_millis() {
+        sleep(POLL_INTERVAL).await;
         if look % 20 == 19 {
             // The first attempt may have met an election.
             operator::change_availability(world, true).await;

@@ -2,12 +2,12 @@
 //!
 //! Owns: sessions, certificate requests and join requests. The certificates of both sides are
 //! verified when a connection opens.
-//! Invariants: frames of a session arrive in order or the session ends; a session on which nothing
-//! passes for long ends; a request to a manager that dies is never answered.
+//! Invariants: frames of a session arrive in order or the session closes; a session on which nothing
+//! passes for long closes; a request to a manager that dies is never answered.
 
 use crate::host::Common;
 use crate::net::forms::{decode, encode};
-use crate::net::{Door, SILENT};
+use crate::net::{Door, IDLE_TIMEOUT};
 use crate::pki::{ShownIdentity, handshake};
 use crate::trace::event;
 use async_trait::async_trait;
@@ -125,11 +125,11 @@ impl Dialer for SimTransport {
     ) -> Result<JoinAnswer, Error> {
         let (to, door) = self.dial(manager).await?;
         let (_, peer) = self.shown.get().ok_or_else(|| unreachable(manager))?;
-        let question = encode(request);
+        let encoded = encode(request);
         let manager = door.manager.clone();
         let answering = door
             .machine
-            .spawn(async move { encode(&manager.renew(&peer, &decode(&question)).await) });
+            .spawn(async move { encode(&manager.renew(&peer, &decode(&encoded)).await) });
         drop(door);
         self.answer(to, answering).await
     }
@@ -154,11 +154,11 @@ impl JoinDialer for SimTransport {
             let reason = "remote CA does not match fingerprint".into();
             return Err(Error::Untrusted(manager, reason));
         }
-        let question = encode(request);
+        let encoded = encode(request);
         let manager = door.manager.clone();
         let answering = door
             .machine
-            .spawn(async move { encode(&manager.admit(decode(&question)).await) });
+            .spawn(async move { encode(&manager.admit(decode(&encoded)).await) });
         drop(door);
         Ok((self.answer(to, answering).await?, root))
     }
@@ -222,7 +222,7 @@ impl SessionStream for Session {
         };
         let silence = async {
             let mut passed = Instant::now();
-            while passed.elapsed() < SILENT {
+            while passed.elapsed() < IDLE_TIMEOUT {
                 sleep(Duration::from_millis(250)).await;
                 if !net.is_cut(host, to) && !net.is_cut(to, host) {
                     passed = Instant::now();

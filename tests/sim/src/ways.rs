@@ -33,7 +33,7 @@ use wsw_manager::raft::wire::{AppendReply, Hello, PeerRequest, Reply};
 use wsw_net::Protocol;
 
 /// A manager that has answered within this time counts as reachable.
-const HEARD: Duration = Duration::from_millis(800);
+const REACHABLE_WINDOW: Duration = Duration::from_millis(800);
 /// Bytes of a snapshot that are read at a time.
 const PIECE: usize = 4 << 10;
 
@@ -62,7 +62,7 @@ impl Ways {
         sent: &AtomicBool,
     ) -> Result<Reply, Failure> {
         let away = |why: String| Failure::Away(raft.unwrap_or(0), why);
-        let question = encode(ask);
+        let encoded = encode(ask);
         sent.store(!self.net.is_cut(self.host, to), Ordering::Relaxed);
         if !self.net.leg(self.host, to).await {
             return pending().await;
@@ -97,7 +97,7 @@ impl Ways {
         let answer = match greeted {
             Err(refused) => Err(away(refused)),
             Ok(()) => {
-                let asked = self.put(&door, question, bytes);
+                let asked = self.put(&door, encoded, bytes);
                 drop(door);
                 match asked.await {
                     Ok(answer) => Ok(answer),
@@ -130,11 +130,11 @@ impl Ways {
     }
 
     /// Runs a request on the other manager.
-    fn put(&self, door: &Door, question: Vec<u8>, bytes: Vec<Bytes>) -> JoinHandle<Vec<u8>> {
+    fn put(&self, door: &Door, encoded: Vec<u8>, bytes: Vec<Bytes>) -> JoinHandle<Vec<u8>> {
         let (manager, node, id) = (door.manager.clone(), self.node, door.raft);
         let (checks, bug) = (self.checks.clone(), self.bug);
         door.machine.spawn(async move {
-            let (ask, before) = (decode(&question), checks.promises.of(id));
+            let (ask, before) = (decode(&encoded), checks.promises.of(id));
             let wanted = promises::wanted(&ask);
             let pieces = stream::iter(bytes.into_iter().map(Ok));
             let reply = manager
@@ -238,6 +238,6 @@ impl Transport for Ways {
         self.heard
             .lock()
             .get(&to)
-            .is_some_and(|at| at.elapsed() < HEARD)
+            .is_some_and(|at| at.elapsed() < REACHABLE_WINDOW)
     }
 }

@@ -24,13 +24,13 @@ use wsw_api::trust::Issuer;
 use wsw_node::seams::LocalWorker;
 
 /// Interval at which the tasks are checked.
-pub const STEP: Duration = Duration::from_millis(100);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval of heartbeats.
-const HEARTBEAT: Duration = Duration::from_millis(500);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
 type Channels = (mpsc::Sender<WorkerFrame>, mpsc::Receiver<ManagerFrame>);
 
-/// One run of a worker, until its host's daemon ends.
+/// One run of a worker, until its host's daemon exits.
 pub struct Worker {
     sessions: mpsc::UnboundedSender<Channels>,
     connected: watch::Receiver<bool>,
@@ -79,7 +79,7 @@ impl LocalWorker for Worker {
         to_manager: mpsc::Sender<WorkerFrame>,
         from_manager: mpsc::Receiver<ManagerFrame>,
     ) {
-        // An error means that the daemon has ended.
+        // An error means that the daemon has exited.
         let _ = self.sessions.send((to_manager, from_manager));
     }
 
@@ -146,7 +146,7 @@ impl Agent {
             let frame = tokio::select! {
                 biased;
                 frame = received.recv() => frame,
-                () = sleep(STEP) => Some(ManagerFrame::Heartbeat { heartbeat_ns: 0 }),
+                () = sleep(POLL_INTERVAL) => Some(ManagerFrame::Heartbeat { heartbeat_ns: 0 }),
             };
             match frame {
                 None | Some(ManagerFrame::Refused { .. }) => return,
@@ -171,7 +171,7 @@ impl Agent {
             } else if described != description() {
                 described = description();
                 WorkerFrame::Describe(Arc::new(described.clone()))
-            } else if beat.elapsed() >= HEARTBEAT {
+            } else if beat.elapsed() >= HEARTBEAT_INTERVAL {
                 let demand = self.tasks.lock().demand();
                 demand.unwrap_or(WorkerFrame::Heartbeat)
             } else {

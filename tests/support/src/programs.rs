@@ -1,8 +1,8 @@
-//! Finds the programs that cargo builds together with the tests.
+//! Finds the binaries that cargo builds together with the tests.
 
 use std::path::PathBuf;
 
-/// Path of the workspace's program `name`.
+/// Path of the workspace's binary `name`.
 ///
 /// It is derived from the path of the running test. Cargo does not compile a test again when the
 /// target directory moves, so a path that is compiled in can be outdated.

@@ -19,6 +19,8 @@ mod links;
 mod sources;
 #[cfg(test)]
 mod summary;
+#[cfg(test)]
+mod vocabulary;
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;

@@ -80,7 +80,7 @@ fn no_stubs_or_ignored_tests() {
     );
 }
 
-/// Checkouts share compiled tests, and a cache can be restored in another place.
+/// Checkouts share compiled tests, and a cache can be restored at another path.
 #[test]
 fn no_path_is_compiled_in() {
     let words = ["MANIFEST_DIR", "BIN_EXE", "TARGET_TMPDIR"];

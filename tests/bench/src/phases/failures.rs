@@ -17,8 +17,8 @@ use wsw_api::TaskId;
 /// Smallest number of managers that still elects a leader after one was killed.
 const MIN_MANAGERS: usize = 3;
 /// Longest wait for one write while there is no leader, and the pause before the next attempt.
-const ATTEMPT: Duration = Duration::from_secs(1);
-const PAUSE: Duration = Duration::from_millis(5);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_millis(5);
 
 /// Kills the last node and waits until its tasks run elsewhere. Returns its name.
 pub async fn node(bench: &mut Bench) -> Result<String> {
@@ -116,12 +116,12 @@ async fn write(api: &mut Client) -> Result<()> {
         // The previous attempt may have been accepted without an answer.
         let network = json!({"Name": format!("after-{number}"), "Driver": "overlay"});
         let write = api.post::<Value>("/networks/create", &network);
-        if let Ok(Ok(_)) = tokio::time::timeout(ATTEMPT, write).await {
+        if let Ok(Ok(_)) = tokio::time::timeout(WRITE_TIMEOUT, write).await {
             return Ok(());
         }
         number += 1;
         progress.note(0, 1)?;
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 

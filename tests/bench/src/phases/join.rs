@@ -20,7 +20,7 @@ pub async fn run(bench: &mut Bench, addresses: Addresses, directory: &Path) -> R
     let options = &bench.options;
     step(&format!("{} nodes join", options.nodes));
     let shims = match options.executor {
-        Executor::Wasm => Some(options.program()?),
+        Executor::Wasm => Some(options.binary()?),
         Executor::Noop => None,
     };
     let nodes = u64::from(options.nodes);
@@ -127,7 +127,7 @@ pub async fn wait_ready(bench: &mut Bench, progress: &mut Progress, wanted: u64)
     }
 }
 
-/// Measures the processor time of all managers and of the leader while nothing happens but heartbeats.
+/// Measures the CPU time of all managers and of the leader while nothing happens but heartbeats.
 /// The names are those of the two figures.
 pub async fn idle(bench: &mut Bench, names: [&'static str; 2], state: &str) -> Result<()> {
     let seconds = bench.options.idle_seconds;

@@ -382,7 +382,7 @@ impl Host {
         self.common.net.door(self.number).is_some()
     }
 
-    /// Ends the daemon as a power failure does.
+    /// Kills the daemon as a power failure does.
     pub fn kill(&self) {
         let daemon = self.daemon.lock().take();
         if daemon.is_some() {
@@ -410,7 +410,7 @@ impl Host {
         copied.is_some() && copied == self.raft()
     }
 
-    /// Ends its daemon and restores the copy of its disk.
+    /// Kills its daemon and restores the copy of its disk.
     pub fn restore(&self) {
         self.kill();
         if !self.has_backup() {

@@ -21,7 +21,7 @@ use wsw_node::member::Membership;
 use wsw_node::seams::{Parts, Platform};
 
 /// Interval at which a node checks its certificate and root.
-const CHECK: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 #[async_trait]
 impl Platform for Host {
@@ -99,7 +99,7 @@ impl Platform for Host {
     }
 
     fn changes(&self) -> BoxFuture<'static, ()> {
-        Box::pin(sleep(CHECK))
+        Box::pin(sleep(CHECK_INTERVAL))
     }
 
     async fn compare_clock(&self, _identity: &Identity, _membership: &Membership) -> Clock {

@@ -1,4 +1,4 @@
-//! Name server of a test: answers for a few names, and remembers all questions.
+//! DNS server of a test: answers for a few names, and remembers all queries.
 
 use super::net::Host;
 use parking_lot::Mutex;
@@ -7,17 +7,17 @@ use std::sync::{Arc, mpsc};
 
 /// Length of a message's header.
 const HEADER: usize = 12;
-/// Length of what follows the name in a question.
+/// Length of what follows the name in a query.
 const TYPE_AND_CLASS: usize = 4;
 /// Record type of an IPv4 address.
 const A: [u8; 2] = [0, 1];
 
-/// Server on port 53 of an address. Its thread runs until the process ends.
-pub struct NameServer {
+/// Server on port 53 of an address. Its thread runs until the process exits.
+pub struct DnsServer {
     asked: Arc<Mutex<Vec<String>>>,
 }
 
-impl NameServer {
+impl DnsServer {
     /// Starts the server in the network of a host. Other names than these do not exist.
     pub fn start(
         host: &Host,
@@ -33,9 +33,9 @@ impl NameServer {
             ready.send(()).expect("the test waits");
             let mut buffer = [0; 512];
             while let Ok((length, client)) = socket.recv_from(&mut buffer) {
-                let question = &buffer[..length];
-                let name = name(question);
-                let reply = answer(question, &name, names);
+                let query = &buffer[..length];
+                let name = name(query);
+                let reply = answer(query, &name, names);
                 list.lock().push(name);
                 let _ = socket.send_to(&reply, client);
             }
@@ -50,8 +50,8 @@ impl NameServer {
     }
 }
 
-fn name(question: &[u8]) -> String {
-    let mut rest = question.get(HEADER..).unwrap_or_default();
+fn name(query: &[u8]) -> String {
+    let mut rest = query.get(HEADER..).unwrap_or_default();
     let mut labels = Vec::new();
     while let Some((length, after)) = rest.split_first().filter(|(length, _)| **length > 0) {
         let (label, after) = after.split_at(usize::from(*length).min(after.len()));
@@ -61,20 +61,20 @@ fn name(question: &[u8]) -> String {
     labels.join(".")
 }
 
-fn answer(question: &[u8], name: &str, names: &[(&str, Ipv4Addr)]) -> Vec<u8> {
+fn answer(query: &[u8], name: &str, names: &[(&str, Ipv4Addr)]) -> Vec<u8> {
     // The name has a length byte before each label and a zero at its end.
     let kind = HEADER + name.len() + 1 + usize::from(!name.is_empty());
-    let end = (kind + TYPE_AND_CLASS).min(question.len());
+    let end = (kind + TYPE_AND_CLASS).min(query.len());
     let known = names.iter().find(|(known, _)| *known == name);
-    let is_address = question.get(kind..kind + 2) == Some(&A[..]);
+    let is_address = query.get(kind..kind + 2) == Some(&A[..]);
     let address = known.filter(|_| is_address).map(|(_, address)| address);
     let code = if known.is_some() { 0 } else { 3 };
     let count = u8::from(address.is_some());
-    let mut reply = question[..2].to_vec();
+    let mut reply = query[..2].to_vec();
     reply.extend([0x81, 0x80 | code, 0, 1, 0, count, 0, 0, 0, 0]);
-    reply.extend(&question[HEADER..end]);
+    reply.extend(&query[HEADER..end]);
     if let Some(address) = address {
-        // Pointer to the question's name, type, class, five seconds, length.
+        // Pointer to the query's name, type, class, five seconds, length.
         reply.extend([0xc0, 0x0c, 0, 1, 0, 1, 0, 0, 0, 5, 0, 4]);
         reply.extend(address.octets());
     }
