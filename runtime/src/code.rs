@@ -1,4 +1,4 @@
-//! Releases resident pages of this program's own file.
+//! Releases resident pages of this binary.
 //!
 //! Starting touches code all over a large file, the kernel maps the surroundings of each touched
 //! page as well, and everything counts as resident from then on. An idle daemon uses a fraction of
@@ -14,7 +14,7 @@ use std::io;
 /// Start and length of a mapping.
 type Range = (usize, usize);
 
-/// Unmaps the pages of this program's code and constants; returns the size of the address space
+/// Unmaps the pages of this binary's code and constants; returns the size of the address space
 /// covered, in bytes.
 pub fn unmap_unused() -> io::Result<usize> {
     let details = std::fs::read_to_string("/proc/self/smaps")?;
@@ -32,7 +32,7 @@ pub fn unmap_unused() -> io::Result<usize> {
 }
 
 /// True if the list of mappings contains these. `qemu-user` translates the addresses in this list to
-/// those of the emulated program, but not the ones in `smaps`.
+/// those of the emulated binary, but not the ones in `smaps`.
 fn has_all(maps: &str, found: &[Range]) -> bool {
     let ranges = maps
         .lines()
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn selects_only_clean_pages_of_the_program() {
+    fn selects_only_clean_pages_of_the_binary() {
         let resident = |range: &str, rights: &str, inode: u32, resident: u32, anonymous: u32| {
             format!(
                 "{range} {rights} 00000000 08:01 {inode}      /usr/bin/a b\nSize:  4 kB\nRss: {resident} kB\nAnonymous:     {anonymous} kB\nVmFlags: rd ex mr mw me\n"

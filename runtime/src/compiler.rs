@@ -49,7 +49,7 @@ const MAX_MESSAGES: u64 = 1 << 20;
 /// module, and becomes part of a task's status.
 const MAX_REASON: usize = 2_000;
 
-/// Size limit of the cache: some hundred programs of the usual 10 MB and more. The image store
+/// Size limit of the cache: some hundred modules of the usual 10 MB and more. The image store
 /// removes what exceeds it.
 const MAX_CODE: u64 = 4 << 30;
 
@@ -63,12 +63,12 @@ const MAX_WORD: usize = 1_024;
 /// Module with an empty function `_start`. An engine that it compiles for is supported.
 const PROBE: &[u8] = b"\0asm\x01\0\0\0\x01\x04\x01\x60\0\0\x03\x02\x01\0\x07\x0a\x01\x06_start\0\0\x0a\x04\x01\x02\0\x0b";
 
-/// End of the names of all compiled code.
+/// Suffix of the names of all compiled code.
 const EXTENSION: &str = ".cwasm";
 
 /// Precision of recorded uses: each change of a file's time also costs a write to the disk's
 /// journal.
-const NOTED: Duration = Duration::from_secs(1);
+const TOUCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Compiler process and its cache.
 pub(crate) struct Compiler {
@@ -76,7 +76,7 @@ pub(crate) struct Compiler {
     user: Option<User>,
     directory: PathBuf,
     engine: Engine,
-    /// End of the names of all files that this engine made.
+    /// Suffix of the names of all files that this engine made.
     suffix: String,
     is_eager: bool,
     slots: Semaphore,
@@ -97,12 +97,12 @@ fn short_digest(text: &str) -> String {
     hex::encode(Sha256::digest(text)).chars().take(16).collect()
 }
 
-/// End of the names of all files that the engine with this key made.
+/// Suffix of the names of all files that the engine with this key made.
 fn suffix(key: &str) -> String {
     format!("-{}{EXTENSION}", short_digest(key))
 }
 
-/// Returns false for words that could be read as another argument of the compiler.
+/// Returns false for values that could be read as another argument of the compiler.
 fn is_word(text: &str) -> bool {
     let is_first = |letter: char| letter.is_ascii_alphanumeric();
     text.len() <= MAX_WORD && text.starts_with(is_first) && !text.contains(char::is_control)
@@ -369,7 +369,10 @@ impl Compile for Compiler {
         let now = SystemTime::now();
         let noted = std::fs::metadata(code).and_then(|data| data.modified());
         // Thousands of tasks of one module ask for it at once.
-        if noted.is_ok_and(|noted| now.duration_since(noted).is_ok_and(|since| since < NOTED)) {
+        if noted.is_ok_and(|noted| {
+            now.duration_since(noted)
+                .is_ok_and(|since| since < TOUCH_INTERVAL)
+        }) {
             return;
         }
         // If the time cannot be stored, the cache may drop code in use too early, and compiles it

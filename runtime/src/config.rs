@@ -13,9 +13,9 @@ pub struct Config {
     pub data_root: PathBuf,
     /// On a tmpfs where there is one.
     pub exec_root: PathBuf,
-    /// This program's own file: shims and the compiler are hidden subcommands of it.
+    /// This binary's own path: shims and the compiler are hidden subcommands of it.
     pub exe: PathBuf,
-    /// Wasm engine of this program: compiled code with another key is unusable.
+    /// Wasm engine of this binary: compiled code with another key is unusable.
     pub engine: Engine,
     /// Id of the node, once it has one.
     pub node: Option<NodeId>,
@@ -27,7 +27,7 @@ pub struct Config {
     pub registry_mirrors: Vec<String>,
     /// Directory of certificates by registry (docker's `certs.d`).
     pub registry_certs: PathBuf,
-    /// Additional container shims: name and program.
+    /// Additional container shims: name and binary.
     pub runtimes: BTreeMap<String, PathBuf>,
     pub containers: ContainerDefaults,
     /// Limits by the size of the machine.

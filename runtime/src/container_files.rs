@@ -3,7 +3,7 @@
 //! Owns: finding the root of a running container (`/proc/<pid>/root`, held by descriptor), and the
 //! limit on concurrent copies.
 //! Invariants: the process is verified to be the container's before its root is used; a slow client
-//! slows the copy down, and a disconnected one ends it.
+//! slows the copy down, and a disconnected one aborts it.
 
 use crate::kernel;
 use bytes::Bytes;
@@ -50,7 +50,7 @@ impl Drop for RootMount {
     fn drop(&mut self) {
         for point in kernel::mounted_below(&self.0) {
             if let Err(error) = kernel::detach(&point) {
-                tracing::warn!(path = %point.display(), %error, "cannot unmount root of ended container");
+                tracing::warn!(path = %point.display(), %error, "cannot unmount root of exited container");
             }
         }
         let _ = std::fs::remove_dir(&self.0);

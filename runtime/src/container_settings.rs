@@ -1,6 +1,6 @@
 //! Settings of containers from the daemon's flags.
 //!
-//! Owns: their defaults, and `--add-runtime`. Programs without containers check the flags, too, so
+//! Owns: their defaults, and `--add-runtime`. Binaries without containers check the flags, too, so
 //! that the same configuration works on every node.
 
 use std::collections::BTreeMap;

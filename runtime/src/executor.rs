@@ -101,7 +101,7 @@ pub struct Capabilities {
 pub trait Executor: Send + Sync + 'static {
     fn describe(&self) -> Capabilities;
     fn controller(&self, task: TaskRequest) -> Arc<dyn Controller>;
-    /// Keeps the volumes of tasks that ended under a previous daemon process and were not removed.
+    /// Keeps the volumes of tasks that exited under a previous daemon process and were not removed.
     /// Called once, before [`Self::adopt`].
     fn keep(&self, _ended: Vec<TaskRequest>) {}
     /// Finds the tasks of a previous daemon process, standalone containers among them
@@ -115,15 +115,15 @@ pub trait Executor: Send + Sync + 'static {
     async fn create_files(&self, _container: TaskRequest) -> Result<()> {
         Ok(())
     }
-    /// Files of an ended task whose controller was [removed](Controller::remove) without them.
+    /// Files of an exited task whose controller was [removed](Controller::remove) without them.
     async fn ended_files(&self, _task: TaskId) -> Result<Arc<ContainerFiles>> {
         Err(Error::Unsupported(NO_FILES.into()))
     }
-    /// Removes the files that an ended task left.
+    /// Removes the files that an exited task left.
     async fn discard(&self, _task: TaskId) -> Result<()> {
         Ok(())
     }
-    /// Frees the volumes of an ended task that is removed from the node. `volumes`: also removes
+    /// Frees the volumes of an exited task that is removed from the node. `volumes`: also removes
     /// those that were made for it alone.
     async fn forget(&self, _task: TaskId, _volumes: bool) {}
     /// Sets the way in which Wasm tasks reach their overlay networks, which works without
@@ -140,7 +140,7 @@ pub trait Executor: Send + Sync + 'static {
     }
 }
 
-/// Life cycle of one task.
+/// Lifecycle of one task.
 #[async_trait]
 pub trait Controller: Send + Sync + 'static {
     /// Does everything up to the moment before the guest runs.
@@ -148,7 +148,7 @@ pub trait Controller: Send + Sync + 'static {
     async fn start(&self) -> Result<ProcessStart>;
     /// Admits connections: the task is running and, if it has a health check, healthy.
     fn serve(&self) {}
-    /// Returns when the task has ended; later calls return the same result at once.
+    /// Returns when the task has exited; later calls return the same result at once.
     async fn wait(&self) -> Result<Exit>;
     /// Admits no new connections, and waits until the open ones have answered their requests. Takes a
     /// part of the grace period at most. Called before [`Self::shutdown`]; may be cancelled at any
@@ -202,7 +202,7 @@ pub trait Controller: Send + Sync + 'static {
     }
 }
 
-/// Operations on a running container beyond its life cycle, on a user's request.
+/// Operations on a running container beyond its lifecycle, on a user's request.
 #[async_trait]
 pub trait Interactive: Send + Sync {
     /// Freezes the container's processes, or resumes them.
@@ -232,7 +232,7 @@ pub trait Interactive: Send + Sync {
     async fn resize(&self, size: Size) -> Result<()>;
     /// File system of the running container.
     async fn files(&self) -> Result<Arc<ContainerFiles>>;
-    /// Place in the node's network while the container runs.
+    /// Endpoint in the node's network while the container runs.
     fn sandbox(&self) -> Option<Sandbox>;
     /// Applies the changed limits of a standalone container's record while it runs.
     async fn update(&self, _changed: &Standalone) -> Result<()> {
@@ -264,10 +264,10 @@ pub trait Exec: Send + Sync + 'static {
 
 /// Streams of a command for its client.
 pub struct Streams {
-    /// Dropping it ends the process's input, once the owner of the [`Exec`] has also closed the
+    /// Dropping it closes the process's input, once the owner of the [`Exec`] has also closed the
     /// shim's end ([`Exec::input_over`]).
     pub input: Option<mpsc::Sender<Bytes>>,
-    /// Ends with the process's output.
+    /// Closes with the process's output.
     pub output: mpsc::Receiver<(Stream, Bytes)>,
     /// Cancelled once all input is written and this side is closed.
     pub(crate) input_over: CancellationToken,
@@ -276,10 +276,10 @@ pub struct Streams {
 /// Streams of a running container.
 #[derive(Debug)]
 pub struct AttachStreams {
-    /// Dropping it ends the input of this client. The container reads an end of file only if its
+    /// Dropping it closes the input of this client. The container reads an end of file only if its
     /// settings say so (`stdin_once`).
     pub input: Option<mpsc::Sender<Bytes>>,
-    /// Ends with the container's output.
+    /// Closes with the container's output.
     pub output: mpsc::Receiver<(Stream, Bytes)>,
 }
 
@@ -316,12 +316,12 @@ pub enum RestartStep {
 /// Callback that receives each [`RestartStep`].
 pub type ReportRestart<'a> = &'a (dyn Fn(RestartStep) + Send + Sync);
 
-/// Result of an ended task.
+/// Result of an exited task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Exit {
     /// The guest's own code, 128 + signal when stopped, 134 for a trap, 137 for killed.
     pub code: u32,
-    /// Limit or trap that ended the task; none for an ordinary exit.
+    /// Limit or trap that stopped the task; none for an ordinary exit.
     pub reason: Option<String>,
     /// False when no guest code ran.
     pub ran: bool,

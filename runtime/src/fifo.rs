@@ -1,8 +1,8 @@
 //! Writes a client's input to the FIFO of a container or a Wasm task.
 //!
 //! Owns: the way to open a writing end, and the time for which input waits.
-//! Invariant: input that ends with its client is written completely, however late the task reads it.
-//! That of other clients is dropped when they have left and the task reads nothing for [`LINGER`].
+//! Invariant: input that closes with its client is written completely, however late the task reads it.
+//! That of other clients is dropped when they have left and the task reads nothing for [`LINGER_TIMEOUT`].
 
 use bytes::Bytes;
 use rustix::fs::{CWD, FileType, Mode};
@@ -17,12 +17,12 @@ use tokio::sync::mpsc;
 /// Queued chunks for a container that reads slowly; then the client waits.
 pub(crate) const PIECES: usize = 4;
 /// Time that input of a disconnected client waits for the container.
-const LINGER: Duration = Duration::from_secs(2);
+const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// First and longest pause between two attempts to open the FIFO. A shim opens its end within a
 /// millisecond of the process's start.
-const FIRST_PAUSE: Duration = Duration::from_millis(1);
-const MAX_PAUSE: Duration = Duration::from_millis(8);
+const FIRST_BACKOFF: Duration = Duration::from_millis(1);
+const MAX_BACKOFF: Duration = Duration::from_millis(8);
 
 /// Opens the writing end as soon as the FIFO has a reader.
 ///
@@ -31,14 +31,14 @@ const MAX_PAUSE: Duration = Duration::from_millis(8);
 /// holder closes the FIFO the kernel drops the written data, and the shim then blocks in `open` for
 /// a writer that never comes, so the process reads neither input nor end of file.
 pub(crate) async fn once_read(path: PathBuf) -> io::Result<Sender> {
-    let mut pause = FIRST_PAUSE;
+    let mut pause = FIRST_BACKOFF;
     loop {
         match OpenOptions::new().open_sender(&path) {
             Err(error) if error.raw_os_error() == Some(Errno::NXIO.raw_os_error()) => {}
             opened => return opened,
         }
         tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(MAX_PAUSE);
+        pause = (pause * 2).min(MAX_BACKOFF);
     }
 }
 
@@ -53,7 +53,7 @@ pub(crate) fn make(path: &Path) -> io::Result<()> {
     )?)
 }
 
-/// Writes the input of one client. `is_all`: the task's input ends with it.
+/// Writes the input of one client. `is_all`: the task's input closes with it.
 pub(crate) async fn write(path: PathBuf, mut pieces: mpsc::Receiver<Bytes>, is_all: bool) {
     let Some(Ok(mut pipe)) = unless_left(once_read(path), &pieces).await else {
         return;
@@ -72,7 +72,7 @@ pub(crate) async fn write(path: PathBuf, mut pieces: mpsc::Receiver<Bytes>, is_a
     }
 }
 
-/// Waits for `doing` without a limit while the client is connected, then for at most [`LINGER`].
+/// Waits for `doing` without a limit while the client is connected, then for at most [`LINGER_TIMEOUT`].
 async fn unless_left<T>(
     doing: impl Future<Output = T>,
     pieces: &mpsc::Receiver<Bytes>,
@@ -81,7 +81,7 @@ async fn unless_left<T>(
     loop {
         tokio::select! {
             done = &mut doing => return Some(done),
-            () = tokio::time::sleep(LINGER) => if pieces.is_closed() { return None },
+            () = tokio::time::sleep(LINGER_TIMEOUT) => if pieces.is_closed() { return None },
         }
     }
 }
@@ -140,7 +140,7 @@ mod tests {
         send.send(Bytes::from(vec![0; 2 << 20])).await.unwrap();
         drop(send);
         tokio::spawn(write(path, pieces, true));
-        tokio::time::sleep(LINGER * 10).await;
+        tokio::time::sleep(LINGER_TIMEOUT * 10).await;
         let read = tokio::io::copy(&mut reader, &mut tokio::io::sink()).await;
         assert_eq!(read.unwrap(), 2 << 20);
     }

@@ -198,7 +198,7 @@ pub(crate) fn attach(tree: BorrowedFd<'_>, place: &Path) -> io::Result<()> {
     )?)
 }
 
-/// Attaches a detached tree to a descriptor of [`open_place`].
+/// Attaches a detached tree to a descriptor of [`open_path`].
 pub(crate) fn attach_to(tree: BorrowedFd<'_>, place: BorrowedFd<'_>) -> io::Result<()> {
     let flags = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
     Ok(rustix::mount::move_mount(tree, c"", place, c"", flags)?)
@@ -248,7 +248,7 @@ fn peers_in(table: &[u8], path: &Path) -> Peers {
         shared: false,
         slave: false,
     };
-    // Of mounts at the same place the last one is visible.
+    // Of mounts at the same path the last one is visible.
     for line in table.split(|byte| *byte == b'\n') {
         let Some(point) = points(line).pop() else {
             continue;
@@ -350,7 +350,7 @@ pub(crate) fn open_in_root(root: BorrowedFd<'_>, path: &Path) -> io::Result<Owne
 }
 
 /// Opens any file of a container's root by a path as the container sees it.
-pub(crate) fn open_place(root: BorrowedFd<'_>, path: &Path) -> io::Result<OwnedFd> {
+pub(crate) fn open_path(root: BorrowedFd<'_>, path: &Path) -> io::Result<OwnedFd> {
     use rustix::fs::{OFlags, ResolveFlags};
     Ok(wsw_archive::open_resolved(
         root,

@@ -3,7 +3,7 @@
 //! ```text
 //! <place>/root     all files          <place>/upper work   what was written
 //! ```
-//! Invariants: nothing is mounted below the place once the value is dropped, and the place is
+//! Invariants: nothing is mounted below the directory once the value is dropped, and the directory is
 //! removed. What was written is synced when it becomes a layer. Without layers nothing is mounted, so
 //! that images with one layer can also be built by nodes without containers.
 
@@ -23,7 +23,7 @@ pub struct LayerMount {
 }
 
 impl LayerMount {
-    /// Mounts the layers at a new place; missing ones are unpacked first.
+    /// Mounts the layers at a new directory; missing ones are unpacked first.
     pub async fn open(images: &Images, layers: &[Layer], place: PathBuf) -> wsw_api::Result<Self> {
         let directories = images.layer_directories(layers).await?;
         Ok(files::blocking(move || Self::mount(&directories, place)).await??)
@@ -62,7 +62,7 @@ impl LayerMount {
         .await??)
     }
 
-    /// Removes what an interrupted daemon process has left in the directory of all places. Blocking.
+    /// Removes what an interrupted daemon process has left in the directory of all mounts. Blocking.
     pub fn clear(directory: &Path) -> wsw_api::Result<()> {
         Ok(remove(directory)?)
     }

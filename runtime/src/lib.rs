@@ -3,12 +3,12 @@
 //!
 //! ```text
 //! worker ── Runtime (Executor, Controller) ─┬─ images, volumes   the node's stores
-//!                                           ├─ wasm              Wasm tasks: compiler, bundles, shims (Task API v3, hand-off of connections)
+//!                                           ├─ wasm              Wasm tasks: compiler, bundles, shims (Task API v3, handover of connections)
 //!                                           └─ oci               containers: bundles, network, containerd's shims (Task API v2 and v3)
 //! ```
 //!
 //! Invariants:
-//! - Tasks outlive the daemon: nothing here ends a task because the daemon exits; running tasks are
+//! - Tasks outlive the daemon: nothing here stops a task because the daemon exits; running tasks are
 //!   adopted from their bundles.
 //! - A file that another process may read is complete: written under a temporary name, then
 //!   renamed.

@@ -77,7 +77,7 @@ impl Runtime {
         self.with_networks()?.remove_network(id).await
     }
 
-    /// Connects a running container, also one of a service, to a network of this node until it ends.
+    /// Connects a running container, also one of a service, to a network of this node until it exits.
     pub async fn connect_network(
         &self,
         container: ConnectedContainer,

@@ -9,7 +9,7 @@ use wsw_api::usage::ServedCount;
 
 /// Longest wait for the counters of the net shim. They are missing then, but a shim that hangs or is
 /// being replaced must not make the whole scrape fail.
-const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Numbers of shim processes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -41,6 +41,6 @@ impl Runtime {
     /// it does not answer in time.
     pub async fn traffic(&self) -> Option<Counters> {
         let counters = self.containers().ok()?.traffic();
-        tokio::time::timeout(ANSWER_LIMIT, counters).await.ok()?
+        tokio::time::timeout(ANSWER_TIMEOUT, counters).await.ok()?
     }
 }

@@ -119,12 +119,12 @@ impl Runtime {
             containers.close().await;
         }
         let images = self.images.clone();
-        // An error means that the daemon is ending already.
+        // An error means that the daemon is shutting down already.
         let _ = files::blocking(move || images.flush()).await;
         self.payloads.close();
     }
 
-    /// Ends the overlay networks of the swarm that this node has left. Its tasks have ended, and it
+    /// Removes the overlay networks of the swarm that this node has left. Its tasks have exited, and it
     /// may join another one.
     pub async fn leave(&self) {
         self.wasm.set_dialer(None);
@@ -221,7 +221,7 @@ impl Runtime {
     }
 
     /// Returns true while the task at this address takes the datagrams of its flows. The port of a
-    /// Wasm task is on loopback and closes when the task ends; the address of a container may belong
+    /// Wasm task is on loopback and closes when the task exits; the address of a container may belong
     /// to another one then.
     pub fn accepts_flow(&self, service: ServiceId, task: SocketAddr) -> bool {
         let (containers, address) = (self.containers.as_ref(), task.ip().to_canonical());

@@ -1,4 +1,4 @@
-//! Replacement of the module `oci` in programs that are built without containers.
+//! Replacement of the module `oci` in binaries that are built without containers.
 //!
 //! Owns: the reason that such a node reports. [`Containers`] has no values, so the other methods are
 //! never called.

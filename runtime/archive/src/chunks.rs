@@ -7,7 +7,7 @@ const CHUNK: usize = 64 << 10;
 /// Collects written bytes and passes them on in chunks of at least 64 KiB (the last one may be
 /// shorter).
 ///
-/// `send` may block: a slow receiver then slows the packer down. Its error ends the packing.
+/// `send` may block: a slow receiver then slows the packer down. Its error aborts the packing.
 #[derive(Debug)]
 pub struct ChunkWriter<F> {
     buffer: Vec<u8>,

@@ -1,8 +1,8 @@
 //! Chooses the entry of a platform index (OCI index, Docker manifest list) that this node uses.
 //!
 //! Owns: the order of preference: the requested platform; else Wasm; else this machine's platform
-//! (on arm64 then 32-bit ARM, if the processor runs it); else an entry without a platform. Of several
-//! variants of one processor, the newest that runs here ([`crate::variant`]) is chosen. Attestations
+//! (on arm64 then 32-bit ARM, if the CPU runs it); else an entry without a platform. Of several
+//! variants of one architecture, the newest that runs here ([`crate::variant`]) is chosen. Attestations
 //! (platform "unknown") are never chosen. A requested variant is part of the architecture: `arm/v7`.
 
 use crate::variant;
@@ -81,7 +81,7 @@ fn normal(architecture: &str) -> String {
     }
 }
 
-/// Platform of this program. A 32-bit program on a 64-bit kernel is of the 32-bit platform.
+/// Platform of this binary. A 32-bit binary on a 64-bit kernel is of the 32-bit platform.
 pub(crate) fn native() -> Platform {
     Platform {
         os: std::env::consts::OS.into(),
@@ -115,7 +115,7 @@ pub fn fits(found: &Platform, asked: &Platform) -> bool {
         || (same(&asked.os, &found.os) && same(architecture, &normal(&found.architecture)))
 }
 
-/// Ranks an entry of a matching platform by processor variant. Lower is better; `None` does not run
+/// Ranks an entry of a matching platform by architecture variant. Lower is better; `None` does not run
 /// there.
 fn rank(entry: &Descriptor, asked: &Platform) -> Option<u8> {
     let found = entry.platform().as_ref()?;
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn resolves_one_index_for_each_processor() {
+    fn resolves_one_index_for_each_architecture() {
         let taken = |platforms: &[&str], machine: &[&str]| {
             let machine: Vec<_> = machine
                 .iter()

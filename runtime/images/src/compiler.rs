@@ -32,7 +32,7 @@ pub trait Compile: Send + Sync + 'static {
     fn artifact_for(&self, request: &CodeRequest) -> PathBuf;
     /// Returns true if this file of the cache exists and is undamaged. Blocking.
     fn is_intact(&self, code: &Path) -> bool;
-    /// Moves verified code of another node to its place in the cache. Blocking.
+    /// Moves verified code of another node to its path in the cache. Blocking.
     fn publish(&self, file: &Path, code: &Path) -> std::io::Result<()>;
     /// Removes all code of a module.
     fn forget(&self, digest: &str);

@@ -1,7 +1,7 @@
-//! Processor variants: `arm/v6`, `arm64/v8`, `amd64/v3`.
+//! Architecture variants: `arm/v6`, `arm64/v8`, `amd64/v3`.
 //!
 //! Owns: compatibility and preference of variants, by containerd's rules, and what this machine's
-//! processor runs. A platform without a variant is the oldest common one (`arm` is v7).
+//! CPU runs. A platform without a variant is the oldest common one (`arm` is v7).
 
 use std::sync::OnceLock;
 
@@ -21,7 +21,7 @@ fn level(architecture: &str, variant: &str) -> Option<u8> {
     }
 }
 
-/// Ranks code of variant `found` for a processor of variant `wanted`. Lower is better; `None` does
+/// Ranks code of variant `found` for a CPU of variant `wanted`. Lower is better; `None` does
 /// not run there.
 pub(crate) fn rank(architecture: &str, found: &str, wanted: &str) -> Option<u8> {
     if found == wanted {
@@ -45,8 +45,8 @@ pub(crate) fn own(architecture: &str) -> &'static str {
     }
 }
 
-/// Maps the kernel's machine name to a 32-bit variant. A 64-bit processor runs the newest one, also
-/// for a 32-bit program on a 64-bit kernel (Raspberry Pi OS).
+/// Maps the kernel's machine name to a 32-bit variant. A 64-bit CPU runs the newest one, also
+/// for a 32-bit binary on a 64-bit kernel (Raspberry Pi OS).
 fn of_machine(machine: &str) -> &'static str {
     match machine {
         name if name.starts_with("armv5") => "v5",
@@ -57,7 +57,7 @@ fn of_machine(machine: &str) -> &'static str {
     }
 }
 
-/// Processor as the kernel names it (`uname -m`): `x86_64`, `aarch64`, `armv7l`, `s390x`.
+/// Architecture as the kernel names it (`uname -m`): `x86_64`, `aarch64`, `armv7l`, `s390x`.
 pub fn machine() -> &'static str {
     static NAME: OnceLock<String> = OnceLock::new();
     NAME.get_or_init(current_machine)
@@ -70,8 +70,8 @@ fn current_machine() -> String {
         .into_owned()
 }
 
-/// True on a 64-bit ARM machine whose processor and kernel run 32-bit programs, too. Many server
-/// processors have no such mode.
+/// True on a 64-bit ARM machine whose CPU and kernel run 32-bit binaries, too. Many server
+/// CPUs have no such mode.
 pub(crate) fn has_arm32() -> bool {
     static FOUND: OnceLock<bool> = OnceLock::new();
     *FOUND.get_or_init(|| {
@@ -80,10 +80,10 @@ pub(crate) fn has_arm32() -> bool {
     })
 }
 
-/// Returns the machine name that the kernel reports to 32-bit programs; none if it refuses them. A
+/// Returns the machine name that the kernel reports to 32-bit binaries; none if it refuses them. A
 /// kernel that cannot run any may also report the usual name.
 fn machine_of_32_bits() -> Option<String> {
-    // The setting applies to one thread, which ends with it.
+    // The setting applies to one thread, which exits with it.
     let thread = std::thread::Builder::new()
         .name("wsw-uname".into())
         .spawn(|| sets_32_bits().then(current_machine));
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn kernel_names_the_processor_for_32_bits() {
+    fn kernel_names_the_architecture_for_32_bits() {
         let before = current_machine();
         let narrow = machine_of_32_bits();
         let known = ["i686", "armv8l", "s390", "armv7l", "armv6l"];

@@ -24,11 +24,11 @@ use wsw_api::shim::{
 use wsw_api::spec::Protocol;
 use wsw_api::{ServiceId, TaskId};
 
-/// Maximum number of unanswered hand-offs per shim; beyond it the shim counts as full.
+/// Maximum number of unanswered handovers per shim; beyond it the shim counts as full.
 const MAX_PENDING: usize = 1_024;
 /// Time limit of an answer. A Wasm shim only reads its tables for it, the net shim connects to a
 /// container for at most four seconds; a longer delay means that the shim hangs.
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Pending = Mutex<BTreeMap<u64, oneshot::Sender<HandoverOutcome>>>;
 
@@ -39,7 +39,7 @@ pub struct Handovers {
     next: AtomicU64,
     /// Version of the contract that the shim accepts.
     contract: u32,
-    /// Cancelled when the socket has ended.
+    /// Cancelled when the socket has closed.
     closed: CancellationToken,
 }
 
@@ -68,7 +68,7 @@ impl Handovers {
         }
     }
 
-    /// True if the channel has ended; the shim may still run and accept a new one.
+    /// True if the channel has closed; the shim may still run and accept a new one.
     pub fn is_closed(&self) -> bool {
         self.closed.is_cancelled()
     }
@@ -126,7 +126,7 @@ impl Handovers {
             Err(error) if is_closed(&error) => return Ok(None),
             Err(error) => return Err(Error::io("hand over a connection", &error)),
         }
-        match tokio::time::timeout(ANSWER_LIMIT, answered).await {
+        match tokio::time::timeout(ANSWER_TIMEOUT, answered).await {
             Ok(answer) => Ok(answer.ok()),
             Err(_) => Err(Error::Temporary(
                 "the shim does not answer a hand-off".into(),
@@ -147,7 +147,7 @@ impl Drop for PendingEntry<'_> {
     }
 }
 
-/// Passes each answer to its caller until the socket ends, which it does with the shim. Remaining
+/// Passes each answer to its caller until the socket closes, which it does with the shim. Remaining
 /// callers then learn that their connection was not taken.
 async fn receive(socket: Arc<Seqpacket>, pending: Arc<Pending>, closed: CancellationToken) {
     let mut buffer = [0_u8; MAX_HANDOVER];

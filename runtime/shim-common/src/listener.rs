@@ -20,7 +20,7 @@ const MAX_CONNECTIONS: usize = 16;
 const BACKLOG: i32 = 16;
 /// Pause after a failure to accept, probably for want of descriptors: the listener stays readable,
 /// so a retry without a pause would spin.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Binds a listening socket, which a shim does before it enters its sandbox. A file that a dead
 /// process has left is replaced.
@@ -57,7 +57,7 @@ where
             Ok((connection, _)) => connection,
             Err(error) => {
                 tracing::error!("{name}: accept: {error}");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
                 continue;
             }
         };

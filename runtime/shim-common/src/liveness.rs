@@ -12,7 +12,7 @@ use std::time::Duration;
 use wsw_archive::files;
 
 /// Pause between two looks at a process.
-const PAUSE: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Looks in a row that have to find a process idle: half a minute.
 const IDLE_LOOKS: u32 = 15;
 
@@ -31,7 +31,7 @@ enum Activity {
 pub async fn hung(pid: u32) {
     let mut idle = 0;
     while idle < IDLE_LOOKS {
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
         idle = match files::blocking(move || activity(pid)).await {
             Ok(Activity::Idle) => idle + 1,
             Ok(Activity::Stopped) => {
@@ -101,7 +101,7 @@ mod tests {
         while script == "read line" && activity(pid) != Activity::Idle {
             std::thread::yield_now();
         }
-        let hung = tokio::time::timeout(PAUSE * IDLE_LOOKS * 3, hung(pid)).await;
+        let hung = tokio::time::timeout(CHECK_INTERVAL * IDLE_LOOKS * 3, hung(pid)).await;
         shell.kill().unwrap();
         shell.wait().unwrap();
         hung.is_ok()

@@ -1,4 +1,4 @@
-//! Starts this program again as a helper process, with another user and its own session.
+//! Starts this binary again as a helper process, with another user and its own session.
 //!
 //! Owns: the environment of such a process: argv[0], no variables, its own session, no new
 //! privileges, no core dumps. The file is opened once, so a shim always runs the daemon's own build
@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use wsw_api::runtime::{Error, Result};
 
-/// This program's own file.
+/// The daemon's own binary.
 #[derive(Debug)]
 pub struct Program {
     /// Path to execute: the opened file by its descriptor.

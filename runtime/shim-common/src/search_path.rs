@@ -1,11 +1,11 @@
-//! Finds the installed programs that the daemon runs.
+//! Finds the installed binaries that the daemon runs.
 
 use std::path::{Path, PathBuf};
 
 /// Default search path, which is used even if the daemon was started without it.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// Search path for programs.
+/// Search path for binaries.
 pub fn current() -> String {
     match std::env::var("PATH") {
         Ok(own) if !own.is_empty() => format!("{own}:{PATH}"),
@@ -13,7 +13,7 @@ pub fn current() -> String {
     }
 }
 
-/// Finds a program by its name.
+/// Finds a binary by its name.
 pub fn find(path: &str, name: &str) -> Option<PathBuf> {
     path.split(':')
         .filter(|directory| directory.starts_with('/'))

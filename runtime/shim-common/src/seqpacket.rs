@@ -61,14 +61,14 @@ impl Seqpacket {
         self.0.async_io(Interest::WRITABLE, send).await
     }
 
-    /// Receives the bytes of a message and returns their number; 0 at the connection's end. The
+    /// Receives the bytes of a message and returns their number; 0 once the connection is closed. The
     /// kernel closes descriptors that come with it.
     pub async fn receive(&self, buffer: &mut [u8]) -> io::Result<usize> {
         self.read(|| Ok(rustix::net::recv(&self.0, &mut *buffer, RecvFlags::empty())?.1))
             .await
     }
 
-    /// Receives a message of at most `limit` bytes with its descriptors; none at the connection's end.
+    /// Receives a message of at most `limit` bytes with its descriptors; none once the connection is closed.
     pub async fn receive_message(&self, limit: usize) -> io::Result<Option<Message>> {
         self.read(|| receive(&self.0, limit)).await
     }
@@ -103,7 +103,7 @@ pub fn send(socket: impl AsFd, message: &[u8], descriptors: &[BorrowedFd<'_>]) -
     Ok(())
 }
 
-/// Receives one message of at most `limit` bytes; none at the connection's end.
+/// Receives one message of at most `limit` bytes; none once the connection is closed.
 pub fn receive(socket: impl AsFd, limit: usize) -> io::Result<Option<Message>> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_DESCRIPTORS))];
     let mut control = RecvAncillaryBuffer::new(&mut space);

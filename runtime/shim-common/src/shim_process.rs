@@ -16,8 +16,8 @@ use tokio::io::unix::AsyncFd;
 use tokio::process::Child;
 
 /// Time limit for a shim to exit after its connection was closed; then it is killed.
-const EXIT_LIMIT: Duration = Duration::from_millis(500);
-/// Length of the quoted end of its log if it fails to start.
+const EXIT_TIMEOUT: Duration = Duration::from_millis(500);
+/// Length of the quoted tail of its log if it fails to start.
 const LOG_TAIL: u64 = 2_048;
 
 /// Opens a shim's log without following links, because the directory belongs to the shims' user.
@@ -73,7 +73,7 @@ impl Process {
             .map_or(Self::None, Self::Adopted)
     }
 
-    /// Returns how the process ended, once it has.
+    /// Returns how the process exited, once it has.
     pub async fn ended(&mut self) -> String {
         match self {
             Self::Child(child) => match child.wait().await {
@@ -88,14 +88,14 @@ impl Process {
         }
     }
 
-    /// Kills the process unless it exits in time, and returns how it ended. A shim that cannot be
+    /// Kills the process unless it exits in time, and returns how it exited. A shim that cannot be
     /// reached must not keep running tasks.
     pub async fn terminate(mut self) -> String {
-        if let Ok(how) = tokio::time::timeout(EXIT_LIMIT, self.ended()).await {
+        if let Ok(how) = tokio::time::timeout(EXIT_TIMEOUT, self.ended()).await {
             return how;
         }
         self.kill();
-        match tokio::time::timeout(EXIT_LIMIT, self.ended()).await {
+        match tokio::time::timeout(EXIT_TIMEOUT, self.ended()).await {
             Ok(_) => "its connection was closed; it was killed".into(),
             Err(_) => "its connection was closed; it cannot be killed".into(),
         }

@@ -18,7 +18,7 @@ pub(super) const SUFFIX: &str = ".sha256";
 /// Size limit of a checksum's file, which has one digest.
 const MAX_CHECKSUM: u64 = 128;
 /// Time for which an unchanged file is not read again. A failing disk changes no timestamp.
-const VERIFIED_FOR: Duration = Duration::from_secs(300);
+const VERIFICATION_TTL: Duration = Duration::from_secs(300);
 
 /// Inode, size and change time, which differ after any write.
 type Version = (u64, u64, i64, i64);
@@ -38,7 +38,7 @@ fn digest(code: &Path) -> io::Result<String> {
     Ok(copy_hashed(&mut File::open(code)?, &mut io::sink())?.0)
 }
 
-/// Moves complete code to its place in the cache, with its checksum.
+/// Moves complete code to its path in the cache, with its checksum.
 pub(super) fn publish(file: &Path, code: &Path) -> io::Result<()> {
     files::write_synced(&checksum_file(code), digest(file)?.as_bytes(), 0o444)?;
     files::publish(file, code, 0o444)
@@ -51,7 +51,7 @@ pub(super) struct Verified(Mutex<BTreeMap<PathBuf, (Version, Instant)>>);
 impl Verified {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<PathBuf, (Version, Instant)>> {
         let mut known = self.0.lock();
-        known.retain(|_, (_, at)| at.elapsed() < VERIFIED_FOR);
+        known.retain(|_, (_, at)| at.elapsed() < VERIFICATION_TTL);
         known
     }
 

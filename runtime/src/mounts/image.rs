@@ -1,6 +1,6 @@
 //! Files of a Wasm task's image: its read-only root directory.
 //!
-//! A guest only receives whole directories. The one that is made for a secret, a config or a bound
+//! A guest only receives whole directories. The one that is made for a secret, a config or a bind-mounted
 //! file would hide the image's directory of that name, so it gets a copy of what the image has there.
 
 use super::{MountSource, Mounts, ResolvedMount, place};

@@ -417,10 +417,10 @@ impl Mounts {
         self.volumes.used_by(task)
     }
 
-    /// Removes the mounts, secrets and configs of an ended task. It keeps its volumes until it is
+    /// Removes the mounts, secrets and configs of an exited task. It keeps its volumes until it is
     /// removed from the node.
     pub(crate) async fn release(&self, task: TaskId, bundle: PathBuf) -> Result<()> {
-        // Most tasks have none, and ten thousand of them may end at once.
+        // Most tasks have none, and ten thousand of them may exit at once.
         if self.volumes.used_by(task).is_empty()
             && !bundle.join(DIRECTORY).exists()
             && !self.payloads.has(task)

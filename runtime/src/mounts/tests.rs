@@ -19,13 +19,13 @@ const SHIM: User = User {
 };
 
 /// Data root, exec root and bundle; unmounts everything when dropped.
-struct Place {
+struct Fixture {
     dir: tempfile::TempDir,
     exec_root: tempfile::TempDir,
     mounts: Mounts,
 }
 
-impl Place {
+impl Fixture {
     fn new(shim: Option<User>) -> Self {
         let dir = tempfile::tempdir().unwrap();
         fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
@@ -67,7 +67,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Fixture {
     fn drop(&mut self) {
         Mounts::sweep(self.dir.path(), |_| false);
     }
@@ -113,16 +113,16 @@ fn as_user(user: User, line: &str) -> bool {
 async fn maps_the_services_user_to_the_shims() {
     require!(Root);
     for (user, uid) in [("", 0), ("1234:1235", 1_234)] {
-        let place = Place::new(Some(SHIM));
-        let source = place.directory("src", 0o700);
+        let fixture = Fixture::new(Some(SHIM));
+        let source = fixture.directory("src", 0o700);
         std::os::unix::fs::chown(&source, Some(uid), Some(0)).unwrap();
-        let ready = place
+        let ready = fixture
             .mounted(user, vec![bind(&source, "/data"), named("vol", "/vol")])
             .await
             .unwrap();
         for (ready, disk) in ready
             .iter()
-            .zip([PathBuf::from(&source), place.mounts.volumes.data("vol")])
+            .zip([PathBuf::from(&source), fixture.mounts.volumes.data("vol")])
         {
             assert!(
                 as_shim(&format!("echo hello > {}/new", ready.source.display())),
@@ -135,15 +135,19 @@ async fn maps_the_services_user_to_the_shims() {
                 SHIM.uid
             );
         }
-        assert_eq!(place.mounts.volumes_of(task()), ["vol"]);
-        place.mounts.release(task(), place.bundle()).await.unwrap();
+        assert_eq!(fixture.mounts.volumes_of(task()), ["vol"]);
+        fixture
+            .mounts
+            .release(task(), fixture.bundle())
+            .await
+            .unwrap();
         assert_eq!(
-            kernel::mounted_below(place.dir.path()),
+            kernel::mounted_below(fixture.dir.path()),
             Vec::<PathBuf>::new()
         );
         assert!(
-            place.mounts.volumes.data("vol").join("new").exists()
-                && fs::read_dir(place.bundle().join("m/0")).unwrap().count() == 0
+            fixture.mounts.volumes.data("vol").join("new").exists()
+                && fs::read_dir(fixture.bundle().join("m/0")).unwrap().count() == 0
         );
     }
 }
@@ -151,9 +155,9 @@ async fn maps_the_services_user_to_the_shims() {
 #[tokio::test]
 async fn read_only_mounts_include_nested_mounts() {
     require!(Root);
-    let place = Place::new(Some(SHIM));
-    let source = place.directory("src", 0o777);
-    let below = place.directory("src/below", 0o777);
+    let fixture = Fixture::new(Some(SHIM));
+    let source = fixture.directory("src", 0o777);
+    let below = fixture.directory("src/below", 0o777);
     let tree = kernel::tmpfs(
         &kernel::Tmpfs {
             size: 1 << 20,
@@ -166,7 +170,7 @@ async fn read_only_mounts_include_nested_mounts() {
     )
     .unwrap();
     kernel::attach(tree.as_fd(), Path::new(&below)).unwrap();
-    let ready = place
+    let ready = fixture
         .mounted(
             "",
             vec![Mount {
@@ -200,12 +204,12 @@ async fn read_only_mounts_include_nested_mounts() {
 #[tokio::test]
 async fn tmpfs_respects_its_size() {
     require!(Root);
-    let place = Place::new(Some(SHIM));
+    let fixture = Fixture::new(Some(SHIM));
     let options = TmpfsOptions {
         size_bytes: 1 << 20,
         mode: 0o700,
     };
-    let ready = place
+    let ready = fixture
         .mounted(
             "",
             vec![Mount {
@@ -230,13 +234,13 @@ async fn tmpfs_respects_its_size() {
 #[tokio::test]
 async fn tasks_share_a_tmpfs_volume() {
     require!(Root);
-    let place = Place::new(Some(SHIM));
+    let fixture = Fixture::new(Some(SHIM));
     let words = [("type", "tmpfs"), ("device", "tmpfs"), ("o", "size=1m")];
     let options = words
         .iter()
         .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
         .collect();
-    place
+    fixture
         .mounts
         .volumes
         .create(NewVolume {
@@ -246,22 +250,26 @@ async fn tasks_share_a_tmpfs_volume() {
         })
         .await
         .unwrap();
-    let ready = place.mounted("", vec![named("mem", "/a")]).await.unwrap();
+    let ready = fixture.mounted("", vec![named("mem", "/a")]).await.unwrap();
     assert!(as_shim(&format!(
         "head -c 500000 /dev/zero > {0}/a && ! head -c 800000 /dev/zero > {0}/b",
         ready[0].source.display()
     )));
     let other = TaskId::from_bytes([8; 16]);
-    place.mounts.volumes.adopt(other, &["mem".into()]);
-    place.mounts.release(task(), place.bundle()).await.unwrap();
+    fixture.mounts.volumes.adopt(other, &["mem".into()]);
+    fixture
+        .mounts
+        .release(task(), fixture.bundle())
+        .await
+        .unwrap();
     assert!(
-        place.mounts.volumes.data("mem").join("a").exists(),
+        fixture.mounts.volumes.data("mem").join("a").exists(),
         "another task has it"
     );
-    place.mounts.volumes.release(other).unwrap();
-    assert!(!place.mounts.volumes.data("mem").join("a").exists());
+    fixture.mounts.volumes.release(other).unwrap();
+    assert!(!fixture.mounts.volumes.data("mem").join("a").exists());
     assert_eq!(
-        kernel::mounted_below(place.dir.path()),
+        kernel::mounted_below(fixture.dir.path()),
         Vec::<PathBuf>::new()
     );
 }
@@ -269,8 +277,8 @@ async fn tasks_share_a_tmpfs_volume() {
 #[tokio::test]
 async fn mounts_files_in_separate_directories() {
     require!(Root);
-    let place = Place::new(Some(SHIM));
-    let source = place.directory("src", 0o755);
+    let fixture = Fixture::new(Some(SHIM));
+    let source = fixture.directory("src", 0o755);
     for name in ["a", "b"] {
         fs::write(format!("{source}/{name}"), name).unwrap();
     }
@@ -278,7 +286,7 @@ async fn mounts_files_in_separate_directories() {
         read_only: true,
         ..bind(&format!("{source}/b"), "/etc/app/two")
     };
-    let ready = place
+    let ready = fixture
         .mounted(
             "",
             vec![bind(&format!("{source}/a"), "/etc/app/one"), read_only],
@@ -294,12 +302,16 @@ async fn mounts_files_in_separate_directories() {
         "echo new > {at}/one && ! echo new > {at}/two && ! echo new > {at}/three && test $(cat {at}/two) = b"
     )));
     assert_eq!(fs::read_to_string(format!("{source}/a")).unwrap(), "new\n");
-    place.mounts.release(task(), place.bundle()).await.unwrap();
+    fixture
+        .mounts
+        .release(task(), fixture.bundle())
+        .await
+        .unwrap();
     assert_eq!(
-        kernel::mounted_below(place.dir.path()),
+        kernel::mounted_below(fixture.dir.path()),
         Vec::<PathBuf>::new()
     );
-    let error = place
+    let error = fixture
         .mounted(
             "",
             vec![
@@ -316,8 +328,8 @@ async fn mounts_files_in_separate_directories() {
 #[tokio::test]
 async fn failed_mounts_leave_no_volume_in_use() {
     require!(Root);
-    let place = Place::new(Some(SHIM));
-    let closed = place.directory("closed", 0o700);
+    let fixture = Fixture::new(Some(SHIM));
+    let closed = fixture.directory("closed", 0o700);
     for (user, mount, expected) in [
         (
             "",
@@ -348,21 +360,21 @@ async fn failed_mounts_leave_no_volume_in_use() {
             "volume vol: cannot access path no".to_owned(),
         ),
     ] {
-        let error = place
+        let error = fixture
             .mounted(user, vec![named("other", "/o"), mount])
             .await
             .unwrap_err();
         assert!(error.to_string().contains(&expected), "{error}");
         assert!(!error.is_temporary());
-        assert_eq!(place.mounts.volumes_of(task()), Vec::<String>::new());
+        assert_eq!(fixture.mounts.volumes_of(task()), Vec::<String>::new());
     }
 }
 
 #[tokio::test]
 async fn opens_volumes_in_place_without_root() {
-    let place = Place::new(None);
-    let source = place.directory("src", 0o755);
-    let ready = place
+    let fixture = Fixture::new(None);
+    let source = fixture.directory("src", 0o755);
+    let ready = fixture
         .mounted("", vec![bind(&source, "/data"), named("vol", "/vol")])
         .await
         .unwrap();
@@ -374,8 +386,8 @@ async fn opens_volumes_in_place_without_root() {
             read_only: false
         }
     );
-    assert_eq!(ready[1].source, place.mounts.volumes.data("vol"));
-    let error = place
+    assert_eq!(ready[1].source, fixture.mounts.volumes.data("vol"));
+    let error = fixture
         .mounted(
             "",
             vec![Mount {
@@ -388,7 +400,7 @@ async fn opens_volumes_in_place_without_root() {
         .to_string();
     assert!(error.contains("does not run as root"), "{error}");
     fs::write(format!("{source}/f"), "x").unwrap();
-    let error = place
+    let error = fixture
         .mounted("", vec![bind(&format!("{source}/f"), "/f")])
         .await
         .unwrap_err()
@@ -399,26 +411,26 @@ async fn opens_volumes_in_place_without_root() {
 #[tokio::test]
 async fn sweep_unmounts_leftovers_of_dead_tasks() {
     require!(Root);
-    let place = Place::new(Some(SHIM));
-    let source = place.directory("src", 0o755);
-    place
+    let fixture = Fixture::new(Some(SHIM));
+    let source = fixture.directory("src", 0o755);
+    fixture
         .mounted(
             "",
             vec![bind(&source, "/a"), bind("/etc/hostname", "/b/hostname")],
         )
         .await
         .unwrap();
-    assert_eq!(kernel::mounted_below(place.dir.path()).len(), 2);
-    let bundle = place.bundle();
-    Mounts::sweep(place.dir.path(), |path| path == bundle);
+    assert_eq!(kernel::mounted_below(fixture.dir.path()).len(), 2);
+    let bundle = fixture.bundle();
+    Mounts::sweep(fixture.dir.path(), |path| path == bundle);
     assert_eq!(
-        kernel::mounted_below(place.dir.path()).len(),
+        kernel::mounted_below(fixture.dir.path()).len(),
         2,
         "its bundle is known"
     );
-    Mounts::sweep(place.dir.path(), |_| false);
+    Mounts::sweep(fixture.dir.path(), |_| false);
     assert_eq!(
-        kernel::mounted_below(place.dir.path()),
+        kernel::mounted_below(fixture.dir.path()),
         Vec::<PathBuf>::new()
     );
     assert!(Path::new(&source).is_dir());

@@ -2,8 +2,8 @@
 //!
 //! Owns: checking the records against the shims, whose `State` decides. A task that was prepared
 //! and never created is prepared again by the worker, so its preparations are removed. One whose
-//! shim is dead has ended. One whose shim does not answer at once counts as running until the shim
-//! answers or is killed, and delays no other task. Directories, mounts, namespaces, links,
+//! shim is dead has exited. One whose shim does not answer at once counts as running until the shim
+//! answers or is killed, and delays no other task. Directories, mounts, namespaces, interfaces,
 //! cgroups and shims without a record are removed.
 //! Invariant: a standalone container keeps its files and volumes in each case.
 
@@ -27,9 +27,9 @@ use wsw_api::TaskId;
 /// Directory in which shims for runc keep its state, by namespace.
 const STATES: &str = "/run/containerd/runc";
 /// Time limit of runc's `delete`: it takes some 20 ms, on a busy machine a second.
-const DELETE_LIMIT: Duration = Duration::from_secs(10);
+const DELETE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for a shim's first answer; later ones are asked again by `wait`.
-const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Concurrently checked records: each may run a program.
 const CONCURRENT_CHECKS: usize = 16;
 
@@ -141,7 +141,7 @@ async fn forgotten(oci: &Arc<Containers>, kept: &BTreeSet<TaskId>) {
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .kill_on_drop(true);
-        let ended = tokio::time::timeout(DELETE_LIMIT, command.status()).await;
+        let ended = tokio::time::timeout(DELETE_TIMEOUT, command.status()).await;
         if !matches!(ended, Ok(Ok(status)) if status.success()) {
             tracing::warn!(container = name, "cannot delete unknown container");
         }
@@ -219,7 +219,7 @@ async fn ask(oci: &Arc<Containers>, record: &Record, state: &mut State) -> Optio
         if shim.is_suspect() {
             None
         } else {
-            tokio::time::timeout(ANSWER_LIMIT, shim.state(&id))
+            tokio::time::timeout(ANSWER_TIMEOUT, shim.state(&id))
                 .await
                 .ok()
         }
@@ -259,14 +259,14 @@ async fn ask(oci: &Arc<Containers>, record: &Record, state: &mut State) -> Optio
         }
     }
     if let AdoptedState::Exited(exit) = &found {
-        let group = cgroup::of(&oci.tools, &record.cgroup_parent, record.task);
+        let group = cgroup::task_path(&oci.tools, &record.cgroup_parent, record.task);
         let reason = cgroup::killed_for_memory(&oci.tools, &group)
             .then(|| "out of memory: the memory limit was reached".to_owned());
         let exit = Exit {
             reason,
             ..exit.clone()
         };
-        if let Err(error) = oci.bundles.write_end(record.task, &exit) {
+        if let Err(error) = oci.bundles.write_exit(record.task, &exit) {
             tracing::warn!(task = %record.task, %error, "cannot record container exit");
         }
         oci.delete_task(&shim, record.task, Some(record)).await;

@@ -16,7 +16,7 @@ const ROOT: &str = "/sys/fs/cgroup";
 
 /// Cgroup of a task. `parent` is the one that its settings name; empty for that of all
 /// containers.
-pub(super) fn of(tools: &Tools, parent: &str, task: TaskId) -> String {
+pub(super) fn task_path(tools: &Tools, parent: &str, task: TaskId) -> String {
     match parent.trim_matches('/') {
         "" => format!("{}/{task}", tools.cgroups),
         parent => format!("/{parent}/{task}"),

@@ -9,10 +9,10 @@ use crate::executor::{Exit, ProcessStart, RunState, TaskRequest};
 use crate::oci::bundle::{self, Record, resources};
 use crate::oci::io::logs::Pump;
 use crate::oci::io::stdin::Reader;
-use crate::oci::network::removals::EndedProcess;
+use crate::oci::network::removals::ExitedProcess;
 use crate::oci::shim::client::Shim;
 use crate::oci::shim::error_text;
-use crate::oci::shim::groups::{Place, Reservation, is_gone};
+use crate::oci::shim::groups::{Reservation, Slot, is_gone};
 use crate::oci::{Containers, cgroup, create};
 use crate::task_api::{Refusal, TaskState};
 use bytes::Bytes;
@@ -30,14 +30,14 @@ use wsw_archive::files;
 pub(super) const SIGKILL: u32 = 9;
 /// Exit code of a task that is gone although its exit was not observed.
 const LOST: u32 = 137;
-/// Time after which a start releases its permit: it waits for something other than the processor
+/// Time after which a start releases its permit: it waits for something other than the CPU
 /// then, such as a hanging shim.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// Time limit for a killed process to end: it does so at once unless the kernel blocks it.
-pub(super) const KILL_LIMIT: Duration = Duration::from_secs(30);
-/// Time limit for the rest of an ended container's output: the shim copies it at once, unless an
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time limit for a killed process to exit: it does so at once unless the kernel blocks it.
+pub(super) const KILL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time limit for the rest of an exited container's output: the shim copies it at once, unless an
 /// attached client is slow.
-const OUTPUT_LIMIT: Duration = Duration::from_secs(1);
+const OUTPUT_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) struct Container {
     oci: Weak<Containers>,
@@ -63,11 +63,11 @@ pub(super) struct State {
     pub record: Option<Record>,
     /// Held from preparation until the container has a shim.
     pub reservation: Option<Reservation>,
-    /// Held until the container has ended.
-    pub place: Option<Place>,
+    /// Held until the container has exited.
+    pub place: Option<Slot>,
     pub shim: Option<Arc<Shim>>,
     /// Set from the exit of a standalone container until its removal.
-    pub ended: Option<EndedProcess>,
+    pub ended: Option<ExitedProcess>,
     pub pump: Option<Pump>,
     pub created: bool,
     /// The container was adopted without an answer of its shim: whether it ever ran has to be
@@ -164,7 +164,7 @@ impl Container {
     }
 
     pub(super) async fn start_with_permit(&self, oci: &Containers) -> Result<ProcessStart> {
-        let slot = oci
+        let permit = oci
             .starting
             .acquire()
             .await
@@ -172,7 +172,7 @@ impl Container {
         let mut begin = std::pin::pin!(self.start_in_shim(oci));
         tokio::select! {
             begun = &mut begin => return begun,
-            () = tokio::time::sleep(PATIENCE) => drop(slot),
+            () = tokio::time::sleep(PERMIT_TIMEOUT) => drop(permit),
         }
         begin.await
     }
@@ -264,7 +264,7 @@ impl Container {
                     .record
                     .as_ref()
                     .map(|one| one.cgroup_parent.clone());
-                let group = cgroup::of(&oci.tools, &parent.unwrap_or_default(), self.task);
+                let group = cgroup::task_path(&oci.tools, &parent.unwrap_or_default(), self.task);
                 let reason = cgroup::killed_for_memory(&oci.tools, &group)
                     .then(|| "out of memory: the memory limit was reached".to_owned());
                 Exit {
@@ -284,7 +284,7 @@ impl Container {
         self.close(oci, shim, exit).await
     }
 
-    /// Leaves it to the removal of a standalone container to delete the ended process from its shim.
+    /// Leaves it to the removal of a standalone container to delete the exited process from its shim.
     /// Does nothing if the output would not be complete without that.
     async fn postpone_deletion(&self, oci: &Containers) {
         let output = {
@@ -300,7 +300,7 @@ impl Container {
         let Some(output) = output else {
             return;
         };
-        if tokio::time::timeout(OUTPUT_LIMIT, output.wait())
+        if tokio::time::timeout(OUTPUT_TIMEOUT, output.wait())
             .await
             .is_err()
         {
@@ -312,7 +312,7 @@ impl Container {
         };
         let record = state.record.clone();
         let place = state.place.take();
-        state.ended = place.map(|place| EndedProcess {
+        state.ended = place.map(|place| ExitedProcess {
             shim,
             place,
             record,
@@ -321,7 +321,7 @@ impl Container {
 
     pub(super) async fn close(&self, oci: &Containers, shim: &Shim, exit: Exit) -> Result<Exit> {
         oci.services.remove_task(self.service, self.task);
-        oci.bundles.write_end(self.task, &exit)?;
+        oci.bundles.write_exit(self.task, &exit)?;
         self.release(oci, shim).await;
         oci.volumes.end(self.task);
         let mut state = self.lock();
@@ -401,14 +401,14 @@ impl Container {
         files::blocking(move || bundle::config_file::update_resources(&bundle, &resources)).await?
     }
 
-    /// Sends a signal that is meant to end the task.
+    /// Sends a signal that is meant to stop the task.
     pub(super) async fn signal(&self, signal: u32) -> Result<()> {
         self.lock().stopping = true;
         let Ok((shim, _)) = self.running() else {
             return Ok(());
         };
         let sent = match shim.kill(&self.task.to_string(), "", signal, false).await {
-            // The task has ended already; `wait` reports it.
+            // The task has exited already; `wait` reports it.
             Ok(()) | Err(Refusal::Died(_)) => Ok(()),
             Err(refusal) if is_gone(&refusal) => Ok(()),
             Err(refusal) => Err(refusal.into()),
@@ -419,14 +419,14 @@ impl Container {
 }
 
 impl Containers {
-    /// Deletes a task from its shim, or ends it by other means if the shim is dead.
+    /// Deletes a task from its shim, or stops it by other means if the shim is dead.
     pub(super) async fn delete_task(&self, shim: &Shim, task: TaskId, record: Option<&Record>) {
         match shim.delete(&task.to_string(), "").await {
             Ok(()) => {}
             Err(Refusal::Died(_)) => self.clean_up(task, record).await,
             Err(refusal) if is_gone(&refusal) => {}
             Err(refusal) => {
-                tracing::warn!(%task, error = %Error::from(refusal), "cannot delete ended container")
+                tracing::warn!(%task, error = %Error::from(refusal), "cannot delete exited container")
             }
         }
     }

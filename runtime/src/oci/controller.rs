@@ -1,4 +1,4 @@
-//! Life cycle of one container.
+//! Lifecycle of one container.
 //!
 //! ```text
 //! prepare   layers → root mounted → network → bundle (record)
@@ -38,8 +38,8 @@ use wsw_container_net::overlay;
 /// Part of the grace period that a drain may take. The rest is left to the container, which writes
 /// its data after the stop signal.
 const DRAIN_PART: u32 = 2;
-/// Longest drain, however long the grace period is: some clients never end their connections.
-const MAX_DRAIN: Duration = Duration::from_secs(30);
+/// Longest drain, however long the grace period is: some clients never close their connections.
+const MAX_DRAIN_PERIOD: Duration = Duration::from_secs(30);
 
 #[async_trait]
 impl Controller for Container {
@@ -129,7 +129,7 @@ impl Controller for Container {
                 }
             };
             let answer = self.wait_for_exit(&shim).await;
-            // A restart in progress decides whether this was the end.
+            // A restart in progress decides whether this exit is final.
             let _step = self.stepping.lock().await;
             if let Some(exit) = &self.lock().exit {
                 return Ok(exit.clone());
@@ -150,7 +150,7 @@ impl Controller for Container {
         let limit = if self.is_paused() {
             Duration::ZERO
         } else {
-            MAX_DRAIN.min(grace / DRAIN_PART)
+            MAX_DRAIN_PERIOD.min(grace / DRAIN_PART)
         };
         let published = oci.services.drain(self.service, self.task, limit);
         let running = self.running().ok().zip(self.pid());

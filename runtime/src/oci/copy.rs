@@ -161,7 +161,7 @@ fn copy_metadata(file: &OwnedFd, original: &OwnedFd, status: &Stat) -> io::Resul
     Ok(metadata.apply(file)?)
 }
 
-/// Reads all extended attributes: capabilities of programs, access control lists, a user's own.
+/// Reads all extended attributes: capabilities of executables, access control lists, a user's own.
 fn attributes(from: &OwnedFd) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
     let mut attributes = Vec::new();
     // Most files have none.

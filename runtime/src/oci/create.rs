@@ -88,22 +88,28 @@ pub(super) async fn prepare(
     .await?;
     oci.image_uses.begin(task, &image.digest);
     oci.removals.ended(task).await;
-    if request.standalone.as_deref().is_some_and(has_fixed_place) {
-        // An ended container may have had the same address.
+    if request
+        .standalone
+        .as_deref()
+        .is_some_and(has_fixed_endpoint)
+    {
+        // An exited container may have had the same address.
         oci.removals.all_ended().await;
     }
     // Files of a standalone container may be copied at this moment.
     let root_lock = if is_standalone {
-        Some(oci.ended_roots.lock_root(task).await)
+        Some(oci.exited_roots.lock_root(task).await)
     } else {
         None
     };
-    let copied = oci.ended_roots.of(task);
+    let copied = oci.exited_roots.of(task);
     let own = oci.clone();
     let request = request.clone();
     let image = image.clone();
     let mut made = files::blocking(move || {
-        let mounted = copied.as_ref().map(|(place, _)| place.as_path());
+        let mounted = copied
+            .as_ref()
+            .map(|(mount_point, _)| mount_point.as_path());
         make(&own, &request, &image, &layers, mounted)
     })
     .await?;
@@ -128,14 +134,14 @@ pub(super) async fn prepare(
 }
 
 /// True for a container whose user has chosen its address in a network.
-fn has_fixed_place(container: &Standalone) -> bool {
+fn has_fixed_endpoint(container: &Standalone) -> bool {
     let mut endpoints = container.settings.endpoints.iter();
     endpoints.any(|endpoint| {
         endpoint.ipv4.is_some() || endpoint.ipv6.is_some() || endpoint.mac.is_some()
     })
 }
 
-/// `mounted`: place where the container's root is mounted for a copy of its files.
+/// `mounted`: path where the container's root is mounted for a copy of its files.
 fn make(
     oci: &Containers,
     request: &TaskRequest,
@@ -155,7 +161,7 @@ fn make(
     let standalone = request.standalone.as_ref();
     let is_temporary = standalone.is_some_and(|one| one.settings.auto_remove);
     match mounted {
-        Some(place) => rootfs::share(place, &root)?,
+        Some(mount_point) => rootfs::share(mount_point, &root)?,
         None if is_temporary => rootfs::mount_unsynced(&layers.own, &writable, &root)?,
         None => rootfs::mount(&layers.own, &writable, &root)?,
     }
@@ -283,7 +289,7 @@ fn write_spec(
         &writable,
     )?);
     let shm = joined::shm(oci, host, parts.bundle)?;
-    // A mount of the user's at the same place replaces it.
+    // A mount of the user's at the same path replaces it.
     let is_free = |shm: &Mount| {
         mounts
             .iter()
@@ -306,7 +312,7 @@ fn write_spec(
             .unwrap_or(false)
             .then(|| confine::init(&oci.tools.path))
             .transpose()?,
-        cgroup: cgroup::of(&oci.tools, &host.cgroup_parent, request.task),
+        cgroup: cgroup::task_path(&oci.tools, &host.cgroup_parent, request.task),
         limits: cgroup::kernel_limits(&oci.tools),
         ulimits: &oci.defaults.ulimits,
         kernel: &oci.kernel,
@@ -324,7 +330,7 @@ fn write_spec(
     Ok(spec)
 }
 
-/// Returns the name of the tasks that share shims with this one, and the program of the shim.
+/// Returns the name of the tasks that share shims with this one, and the binary of the shim.
 pub(super) fn group_and_runtime(
     oci: &Containers,
     request: &TaskRequest,

@@ -36,8 +36,8 @@ use wsw_api::spec::{Mount, MountKind};
 use wsw_archive::files;
 
 pub(super) const NOTE: &str = "remains.json";
-/// Beginning of the names of places where roots are mounted for copies; a number follows.
-const PLACE: &str = "m";
+/// Prefix of the names of directories where roots are mounted for copies; a number follows.
+const MOUNT_PREFIX: &str = "m";
 /// Size limit of the record. A container's mounts are limited by its spec, which fits into a Raft
 /// entry.
 const MAX_NOTE: u64 = 1 << 20;
@@ -67,16 +67,16 @@ struct Bind {
     non_recursive: bool,
 }
 
-/// Roots that are mounted for copies, by task, with their places; concurrent copies share one.
+/// Roots that are mounted for copies, by task, with their paths; concurrent copies share one.
 #[derive(Default)]
-pub(super) struct EndedRoots {
+pub(super) struct ExitedRoots {
     roots: Mutex<BTreeMap<TaskId, (PathBuf, Weak<ContainerFiles>)>>,
     /// Locks by container, see [`Self::lock_root`].
     locks: Mutex<BTreeMap<TaskId, Weak<tokio::sync::Mutex<()>>>>,
     next: AtomicU64,
 }
 
-impl EndedRoots {
+impl ExitedRoots {
     /// Locks the root of a container. Held while it is looked up and mounted, for a copy or for a run.
     /// Roots of other containers are mounted meanwhile.
     pub(super) async fn lock_root(&self, task: TaskId) -> OwnedMutexGuard<()> {
@@ -93,12 +93,12 @@ impl EndedRoots {
         lock.lock_owned().await
     }
 
-    /// Returns a container's files that are being copied, and the place of its mounted root. It stays
+    /// Returns a container's files that are being copied, and the path of its mounted root. It stays
     /// mounted while the files are held.
     pub(super) fn of(&self, task: TaskId) -> Option<(PathBuf, Arc<ContainerFiles>)> {
         let roots = self.roots.lock();
-        let (place, files) = roots.get(&task)?;
-        Some((place.clone(), files.upgrade()?))
+        let (mount_point, files) = roots.get(&task)?;
+        Some((mount_point.clone(), files.upgrade()?))
     }
 }
 
@@ -107,7 +107,9 @@ impl EndedRoots {
 pub(super) fn unmount_copies(writable: &Path) -> Result<()> {
     for entry in std::fs::read_dir(writable).into_iter().flatten().flatten() {
         let name = entry.file_name();
-        let number = name.to_str().and_then(|name| name.strip_prefix(PLACE));
+        let number = name
+            .to_str()
+            .and_then(|name| name.strip_prefix(MOUNT_PREFIX));
         if number.is_some_and(|number| number.parse::<u64>().is_ok()) {
             rootfs::unmount(&entry.path())?;
             let _ = std::fs::remove_dir(entry.path());
@@ -231,10 +233,10 @@ pub(super) fn user(user: &oci::User) -> Option<(u32, u32)> {
 }
 
 impl Containers {
-    /// Files of a container that has ended.
+    /// Files of a container that has exited.
     pub(crate) async fn ended_files(&self, task: TaskId) -> Result<Arc<ContainerFiles>> {
-        let _permit = self.ended_roots.lock_root(task).await;
-        if let Some((_, inside)) = self.ended_roots.of(task) {
+        let _permit = self.exited_roots.lock_root(task).await;
+        if let Some((_, inside)) = self.exited_roots.of(task) {
             return Ok(inside);
         }
         let writable = self.writable.join(task.to_string());
@@ -251,18 +253,18 @@ impl Containers {
             .resolve(&note.image)
             .map_err(|_| Error::Conflict(format!("its image {} was removed", note.image)))?;
         let layers = self.images.layers(&image).await?;
-        let place = writable.join(format!(
-            "{PLACE}{}",
-            self.ended_roots.next.fetch_add(1, Ordering::Relaxed)
+        let mount_point = writable.join(format!(
+            "{MOUNT_PREFIX}{}",
+            self.exited_roots.next.fetch_add(1, Ordering::Relaxed)
         ));
         // A standalone container that is being started.
         let root = self.bundles.path(task).join(bundle::ROOT);
-        let (mounted, roots) = (place.clone(), self.roots.clone());
+        let (mounted, roots) = (mount_point.clone(), self.roots.clone());
         let mount_root = move || show(&note, &layers, &writable, mounted, &root, &roots);
         let inside = Arc::new(files::blocking(mount_root).await??);
-        let mut roots = self.ended_roots.roots.lock();
+        let mut roots = self.exited_roots.roots.lock();
         roots.retain(|_, (_, root)| root.strong_count() > 0);
-        roots.insert(task, (place, Arc::downgrade(&inside)));
+        roots.insert(task, (mount_point, Arc::downgrade(&inside)));
         Ok(inside)
     }
 
@@ -281,7 +283,7 @@ impl Containers {
             .collect()
     }
 
-    /// Removes the files of an ended container.
+    /// Removes the files of an exited container.
     pub(crate) async fn discard(&self, task: TaskId) -> Result<()> {
         let writable = self.writable.join(task.to_string());
         files::blocking(move || rootfs::remove(&writable)).await?
@@ -292,16 +294,16 @@ fn show(
     note: &Note,
     layers: &[PathBuf],
     writable: &Path,
-    place: PathBuf,
+    mount_point: PathBuf,
     running: &Path,
     roots: &Roots,
 ) -> Result<ContainerFiles> {
     if rootfs::is_mounted(running) {
-        rootfs::share(running, &place)?;
+        rootfs::share(running, &mount_point)?;
     } else {
-        rootfs::mount(layers, writable, &place)?;
+        rootfs::mount(layers, writable, &mount_point)?;
     }
-    let mounted = RootMount(place);
+    let mounted = RootMount(mount_point);
     let failed = |e: io::Error| Error::io("show the files of an ended container", &e);
     let root = kernel::open_source(&mounted.0).map_err(failed)?;
     for bind in &note.binds {
@@ -312,7 +314,7 @@ fn show(
                     error.kind(),
                     io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
                 ) => {}
-            // Without the mount, files would be copied to a place that the container never sees.
+            // Without the mount, files would be copied to a path that the container never sees.
             done => {
                 done.map_err(|e| Error::io(format_args!("mount {}", bind.target.display()), &e))?
             }
@@ -333,7 +335,7 @@ fn put(bind: &Bind, root: &OwnedFd, roots: &Roots) -> io::Result<()> {
     }
     let tree = roots.clone_tree(source.as_fd(), !bind.non_recursive)?;
     kernel::restrict(tree.as_fd(), bind.read_only, true)?;
-    let target = kernel::open_place(root.as_fd(), &bind.target)?;
+    let target = kernel::open_path(root.as_fd(), &bind.target)?;
     kernel::attach_to(tree.as_fd(), target.as_fd())
 }
 
@@ -368,7 +370,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_the_same_root_is_locked() {
-        let (roots, task) = (EndedRoots::default(), TaskId::from_bytes([1; 16]));
+        let (roots, task) = (ExitedRoots::default(), TaskId::from_bytes([1; 16]));
         let first = roots.lock_root(task).await;
         drop(roots.lock_root(TaskId::from_bytes([2; 16])).await);
         assert!(roots.lock_root(task).now_or_never().is_none());
@@ -381,14 +383,14 @@ mod tests {
     fn interrupted_copies_leave_no_mount() {
         wsw_test_support::require!(Prerequisite::Root);
         let dir = tempfile::tempdir().unwrap();
-        let place = dir.path().join("m7");
-        rootfs::mount(&[], dir.path(), &place).unwrap();
+        let mount_point = dir.path().join("m7");
+        rootfs::mount(&[], dir.path(), &mount_point).unwrap();
         let done = unmount_copies(dir.path());
         let left = kernel::mounted_below(dir.path());
         // Before the checks: the directory cannot be removed with mounts in it.
         rootfs::unmount(dir.path()).unwrap();
         done.unwrap();
         assert_eq!(left, Vec::<PathBuf>::new());
-        assert!(!place.exists() && dir.path().join("upper").exists());
+        assert!(!mount_point.exists() && dir.path().join("upper").exists());
     }
 }

@@ -62,7 +62,7 @@ fn join(
 ) -> Result<(TaskId, PathBuf)> {
     let found = running(oci, id, what)?;
     let held = hold(found.1, kind, bundle);
-    // Also if the namespace is missing: the container has just ended then.
+    // Also if the namespace is missing: the container has just exited then.
     if running(oci, id, what)? != found {
         return Err(Error::Temporary(format!(
             "joining {what} namespace of container: container {id} was restarted meanwhile"

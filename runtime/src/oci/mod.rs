@@ -45,7 +45,7 @@ use crate::volumes::Volumes;
 use crate::wasm::bundle::boot_id;
 use bundle::{Bundles, Record};
 use container::Container;
-use ended_files::EndedRoots;
+use ended_files::ExitedRoots;
 use host::tools::{self, Tools};
 use host::{apparmor, runtime_probe, runtime_select};
 use io::logs::Pump;
@@ -53,7 +53,7 @@ use network::removals::Removals;
 use parking_lot::Mutex;
 use shim::events;
 use shim::group;
-use shim::groups::{Groups, IDLE_TIME, Place};
+use shim::groups::{Groups, IDLE_TIMEOUT, Slot};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::BorrowedFd;
@@ -103,8 +103,8 @@ pub(crate) struct Containers {
     ports: Arc<Ports>,
     /// Directory of the files that containers write.
     writable: PathBuf,
-    /// Mounted roots of ended containers.
-    ended_roots: EndedRoots,
+    /// Mounted roots of exited containers.
+    exited_roots: ExitedRoots,
     logs: PathBuf,
     boot: String,
     /// Version of the kernel.
@@ -200,7 +200,7 @@ impl Containers {
             services: Services::new(net_shim, ports.clone(), &adopted.targets),
             ports,
             writable: config.data_root.join("containers"),
-            ended_roots: EndedRoots::default(),
+            exited_roots: ExitedRoots::default(),
             logs: stores.logs.clone(),
             boot: boot_id(),
             kernel,
@@ -345,7 +345,7 @@ impl Containers {
         self.services.accepts(service, address)
     }
 
-    /// Ends the overlay networks of the swarm that this node has left.
+    /// Removes the overlay networks of the swarm that this node has left.
     pub(crate) async fn leave(&self) {
         self.router.close().await;
     }
@@ -393,15 +393,15 @@ impl Containers {
         )
     }
 
-    /// Removes an ended container from its shim. One of standalone containers without any ends later,
+    /// Removes an exited container from its shim. One of standalone containers that is empty exits later,
     /// and with it what [`Self::tidy`] removes.
-    async fn leave_shim(&self, place: Place) {
+    async fn leave_shim(&self, place: Slot) {
         let Some(idle) = self.groups.leave(place).await else {
             return;
         };
         let this = self.me.clone();
         tokio::spawn(async move {
-            tokio::time::sleep(IDLE_TIME).await;
+            tokio::time::sleep(IDLE_TIMEOUT).await;
             let Some(this) = this.upgrade() else {
                 return;
             };
@@ -429,7 +429,7 @@ impl Containers {
         .await
     }
 
-    /// Ends what a dead shim left running of a task.
+    /// Kills what a dead shim left running of a task.
     async fn clean_up(&self, task: TaskId, record: Option<&Record>) {
         let runtime = record.map_or(&self.tools.shim, |record| &record.runtime);
         if let Err(error) = group::clean_up(
@@ -440,12 +440,12 @@ impl Containers {
         )
         .await
         {
-            tracing::warn!(%task, %error, "cannot end leftovers of dead shim");
+            tracing::warn!(%task, %error, "cannot kill leftovers of dead shim");
         }
     }
 }
 
-/// Finds the programs and kernel features that containers need; the error says what is missing.
+/// Finds the binaries and kernel features that containers need; the error says what is missing.
 async fn find_tools(config: &Config, directory: &Path, id: &str) -> Result<Tools, String> {
     let writable = config.data_root.join("containers");
     let path = search_path::current();

@@ -3,7 +3,7 @@
 //! Owns: the order of removal.
 //! Invariants: a container is removed completely whatever part of it was made, by names that follow
 //! from its id. The files and volumes of a standalone container outlast its runs, also those that fail
-//! to start. Links are removed last, after the answer to the client, and so is an ended process that
+//! to start. Interfaces are removed last, after the answer to the client, and so is an exited process that
 //! its shim still knows, with the bundle.
 
 use crate::oci::Containers;
@@ -17,7 +17,7 @@ use wsw_api::runtime::{Error, Result};
 use wsw_archive::files;
 use wsw_container_net::EndedLinks;
 
-/// Removes everything that an ended task has except its volumes, which it keeps until it is removed
+/// Removes everything that an exited task has except its volumes, which it keeps until it is removed
 /// from the node.
 pub(super) async fn remove(
     oci: &Arc<Containers>,
@@ -28,7 +28,7 @@ pub(super) async fn remove(
     oci.discard(container.task).await
 }
 
-/// Removes everything that an ended task has except its volumes and the files that it wrote.
+/// Removes everything that an exited task has except its volumes and the files that it wrote.
 pub(super) async fn retire(
     oci: &Arc<Containers>,
     container: &Container,

@@ -4,15 +4,15 @@
 //! pause     the shim freezes the cgroup                       unpause   and resumes it
 //! restart   signal … SIGKILL → Delete → the root is mounted again → Create → Start
 //! ```
-//! Invariants: root, network and log stay the same; a signal that is meant to end a paused process
+//! Invariants: root, network and log stay the same; a signal that is meant to stop a paused process
 //! also resumes it, because a frozen process does not receive it; an exit is reported only if no
 //! start follows (`stepping` is held from the signal to the start).
-//! Never: restarts a container that its service wants to end.
+//! Never: restarts a container that its service wants to stop.
 
 use crate::clock::now;
 use crate::executor::{Exit, ProcessStart, ReportRestart, RestartStep, Stop};
 use crate::kernel;
-use crate::oci::container::{Container, KILL_LIMIT, SIGKILL};
+use crate::oci::container::{Container, KILL_TIMEOUT, SIGKILL};
 use crate::oci::io::stdin::Reader;
 use crate::oci::shim::client::Shim;
 use crate::oci::shim::groups::is_gone;
@@ -66,11 +66,11 @@ impl Container {
         Ok(())
     }
 
-    /// Resumes a paused container after a signal that is meant to end it.
+    /// Resumes a paused container after a signal that is meant to stop it.
     pub(super) async fn resume_if_paused(&self, shim: &Shim) {
         if self.is_paused() {
             if let Err(refusal) = shim.freeze(&self.task.to_string(), false).await {
-                tracing::warn!(task = %self.task, error = %Error::from(refusal), "cannot resume paused container that has to end");
+                tracing::warn!(task = %self.task, error = %Error::from(refusal), "cannot resume paused container that has to stop");
             }
             self.set_paused(false);
         }
@@ -157,16 +157,16 @@ impl Container {
         }
         self.end_by(shim, SIGKILL).await?;
         report(RestartStep::Signalled(SIGKILL));
-        let answer = tokio::time::timeout(KILL_LIMIT, ended).await;
+        let answer = tokio::time::timeout(KILL_TIMEOUT, ended).await;
         Ok(answer.map_err(|_| {
             Error::Temporary(format!(
                 "the container did not end within {} s of SIGKILL",
-                KILL_LIMIT.as_secs()
+                KILL_TIMEOUT.as_secs()
             ))
         })??)
     }
 
-    /// Deletes the ended process from the shim. The shim unmounts the root then, so it is mounted
+    /// Deletes the exited process from the shim. The shim unmounts the root then, so it is mounted
     /// again.
     async fn renew(&self, shim: &Shim, bundle: PathBuf) -> Result<()> {
         let root = bundle.join(bundle::ROOT);
@@ -189,7 +189,7 @@ impl Container {
         files::blocking(mounted).await?.map_err(failed)
     }
 
-    /// Sends a signal that is meant to end the process; does nothing if it has ended already.
+    /// Sends a signal that is meant to stop the process; does nothing if it has exited already.
     async fn end_by(&self, shim: &Shim, signal: u32) -> Result<()> {
         match shim.kill(&self.task.to_string(), "", signal, false).await {
             Ok(()) | Err(Refusal::Died(_)) => {}
@@ -200,7 +200,7 @@ impl Container {
         Ok(())
     }
 
-    /// Ends a running process and leaves the shim. Returns the address to release.
+    /// Stops a running process and leaves the shim. Returns the address to release.
     pub(super) async fn end_and_leave(&self, oci: &Containers) -> Result<Option<Ipv4Addr>> {
         oci.services.remove_task(self.service, self.task);
         // A client that a rule leads to a removed interface would wait for minutes.
@@ -210,11 +210,11 @@ impl Container {
             self.signal(SIGKILL).await?;
             if self.lock().started.is_some() {
                 let id = self.task.to_string();
-                let answer = tokio::time::timeout(KILL_LIMIT, shim.wait(&id, "")).await;
+                let answer = tokio::time::timeout(KILL_TIMEOUT, shim.wait(&id, "")).await;
                 let answer = answer.map_err(|_| {
                     Error::Temporary(format!(
                         "the container did not end within {} s of SIGKILL",
-                        KILL_LIMIT.as_secs()
+                        KILL_TIMEOUT.as_secs()
                     ))
                 })?;
                 self.ended(oci, &shim, answer).await?;

@@ -4,7 +4,7 @@
 //! <memory>/<task id>/<i>/<name>    <i>: one directory for each directory of the task that has such files
 //!                    private/      files of the daemon that contain secrets
 //! ```
-//! Owns: these directories (`memory` has their place), the content of the files with its placeholders
+//! Owns: these directories (`memory` has their path), the content of the files with its placeholders
 //! replaced, and their owners.
 //! Invariants: content is written to a tmpfs only; a task's directory is complete before anything
 //! refers to it, stays while the task runs, with or without a daemon, and is removed with the task.

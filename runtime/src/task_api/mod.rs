@@ -16,7 +16,7 @@ use wsw_api::runtime::Error;
 pub(crate) enum Refusal {
     /// Status returned by the shim; the text is for the user.
     Status(Code, String),
-    /// The process is gone; the text says how it ended.
+    /// The process is gone; the text says how it exited.
     Died(String),
     /// The process exists but does not answer.
     Silent(String),

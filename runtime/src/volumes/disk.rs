@@ -43,7 +43,7 @@ impl Meta {
     }
 }
 
-/// Describes metadata that cannot be read, and the way out.
+/// Describes metadata that cannot be read, and the remedy.
 pub(super) fn damage(directory: &Path, name: &str) -> String {
     format!(
         "{} is damaged, so the labels and options of the volume are unknown. Fix: run `wsw volume create {name}` with them, which keeps its files",

@@ -45,7 +45,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Words of the flags that every mount of the volume has.
+    /// Names of the flags that every mount of the volume has.
     pub(crate) fn flags(&self) -> Vec<&'static str> {
         let (Self::Tmpfs { flags, .. } | Self::Bind { flags, .. }) = self else {
             return Vec::new();
@@ -103,7 +103,7 @@ impl Kind {
     }
 }
 
-/// Splits the option `o` into mount flags and other words.
+/// Splits the option `o` into mount flags and other options.
 fn split(text: &str) -> (MountFlags, Vec<&str>) {
     let (mut flags, mut words) = (MountFlags::empty(), Vec::new());
     for word in text.split(',') {
@@ -123,7 +123,7 @@ fn tmpfs(flags: MountFlags, words: &[&str]) -> Result<Kind, String> {
     let mut data = BTreeMap::new();
     for word in words {
         let (key, value) = word.split_once('=').unwrap_or((word, ""));
-        // Written anew, because the kernel reads a number with a leading zero as octal.
+        // Written again, because the kernel reads a number with a leading zero as octal.
         let value = match (key, value.strip_suffix('%')) {
             ("size", Some(part)) => part
                 .parse::<NonZeroU8>()

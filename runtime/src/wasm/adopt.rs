@@ -1,8 +1,8 @@
 //! Adopts the Wasm tasks of a previous daemon process.
 //!
 //! Owns: checking the records against the shims, whose `State` decides. A record without a task in
-//! its shim belongs to a task that ended (it has an exit report), whose shim died, or that was
-//! never created. Tasks that the worker does not know are ended by it.
+//! its shim belongs to a task that exited (it has an exit report), whose shim died, or that was
+//! never created. Tasks that the worker does not know are stopped by it.
 
 use super::Wasm;
 use super::controller::{TaskController, lost};
@@ -36,7 +36,7 @@ pub(super) async fn adopt(wasm: &Wasm) -> Vec<AdoptedTask> {
         .map(|(record, report)| one(wasm, record, report))
         .buffer_unordered(CONCURRENT_CALLS);
     let adopted = found.filter_map(std::future::ready).collect().await;
-    // Now all tasks have their places: shims of older builds, and spare ones, can exit if they are
+    // Now all tasks have their slots: shims of older builds, and spare ones, can exit if they are
     // empty.
     wasm.pool.end_idle(false).await;
     wasm.pool.sweep();
@@ -56,7 +56,7 @@ async fn one(wasm: &Wasm, record: Record, report: Option<ExitReport>) -> Option<
         None
     };
     let (state, lease, pid) = match (report, lease) {
-        // The report is written before the exit is reported: the task has ended whatever the shim
+        // The report is written before the exit is reported: the task has exited whatever the shim
         // still says.
         (Some(report), lease) => {
             release(&record, lease).await;
@@ -143,12 +143,12 @@ async fn ask(
     }
 }
 
-/// Deletes an ended task from its shim.
+/// Deletes an exited task from its shim.
 async fn release(record: &Record, lease: Option<Lease>) {
     let Some(lease) = lease else { return };
     let id = record.task.to_string();
     let deleted = match lease.shim.delete(&id).await {
-        // The report is written shortly before the task's end.
+        // The report is written shortly before the task's exit.
         Err(refusal) if refusal.is(Code::FAILED_PRECONDITION) => {
             let _ = tokio::time::timeout(END_DELAY, lease.shim.wait(&id)).await;
             lease.shim.delete(&id).await
@@ -159,7 +159,7 @@ async fn release(record: &Record, lease: Option<Lease>) {
         Ok(()) | Err(Refusal::Died(_)) => {}
         Err(refusal) if refusal.is(Code::NOT_FOUND) => {}
         Err(refusal) => {
-            tracing::warn!(task = %record.task, error = %crate::Error::from(refusal), "cannot delete ended task")
+            tracing::warn!(task = %record.task, error = %crate::Error::from(refusal), "cannot delete exited task")
         }
     }
 }

@@ -1,8 +1,8 @@
-//! Life cycle of one Wasm task.
+//! Lifecycle of one Wasm task.
 //!
-//! Owns: the task's place in a shim, its readiness for connections, and its exit.
-//! Invariants: a step that succeeded returns the same result again; the place is returned once,
-//! when the task has ended; an exit is reported once it is known and never changes.
+//! Owns: the task's slot in a shim, its readiness for connections, and its exit.
+//! Invariants: a step that succeeded returns the same result again; the slot is returned once,
+//! when the task has exited; an exit is reported once it is known and never changes.
 
 mod create;
 mod streams;
@@ -34,12 +34,12 @@ const SIGKILL: u32 = 9;
 const SIGTERM: u32 = 15;
 /// Exit code of a task that is gone although its exit was not observed.
 const LOST: u32 = 137;
-/// Time limit for a killed guest to end: it is dropped at its next interruption point, and a host
+/// Time limit for a killed guest to exit: it is dropped at its next interruption point, and a host
 /// call may delay that.
-const KILL_LIMIT: Duration = Duration::from_secs(30);
+const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time until the other nodes know that the task does not serve its networks any more. New
 /// connections may arrive until then.
-const ANNOUNCEMENT: Duration = Duration::from_millis(500);
+const ANNOUNCEMENT_DELAY: Duration = Duration::from_millis(500);
 
 pub(super) struct TaskController {
     wasm: Weak<Wasm>,
@@ -56,9 +56,9 @@ struct State {
     request: Option<Box<TaskRequest>>,
     /// Image, if it was resolved before.
     image: Option<Box<Image>>,
-    /// Held until the task has ended.
+    /// Held until the task has exited.
     lease: Option<Lease>,
-    /// Keeps the compiled code until the task has ended.
+    /// Keeps the compiled code until the task has exited.
     code: Option<CodeUse>,
     /// Number of the shim whose directory contains the bundle.
     shim: Option<u32>,
@@ -93,7 +93,7 @@ impl TaskController {
         this
     }
 
-    /// Makes the controller of an adopted task, which is in a shim or has ended.
+    /// Makes the controller of an adopted task, which is in a shim or has exited.
     pub(super) fn adopted(
         wasm: &Wasm,
         record: &Record,
@@ -186,7 +186,7 @@ impl TaskController {
                 ran: true,
                 at,
             },
-            // The task ended before its shim did.
+            // The task exited before its shim did.
             (
                 Err(Refusal::Died(_) | Refusal::Status(..)),
                 Some(ExitReport { code, reason, ran }),
@@ -203,10 +203,10 @@ impl TaskController {
             (Err(refusal), _) => return Err(refusal.into()),
         };
         self.refuse_connections();
-        // From now on the bundle records the exit; the shim may forget the task, and its place is
+        // From now on the bundle records the exit; the shim may forget the task, and its slot is
         // free.
         if let Err(refusal @ Refusal::Silent(_)) = shim.delete(&self.task.to_string()).await {
-            tracing::warn!(task = %self.task, error = %Error::from(refusal), "cannot delete ended task");
+            tracing::warn!(task = %self.task, error = %Error::from(refusal), "cannot delete exited task");
         }
         wasm.volumes.end(self.task);
         wasm.image_uses.end(self.task);
@@ -230,7 +230,7 @@ impl TaskController {
             return Ok(());
         };
         match shim.kill(&self.task.to_string(), signal).await {
-            // The task has ended already; `wait` reports it.
+            // The task has exited already; `wait` reports it.
             Ok(()) | Err(Refusal::Died(_)) => Ok(()),
             Err(refusal)
                 if refusal.is(Code::NOT_FOUND) || refusal.is(Code::FAILED_PRECONDITION) =>
@@ -336,7 +336,7 @@ impl Controller for TaskController {
         let is_attached = |state: &State| state.lease.as_ref().is_some_and(Lease::is_in_networks);
         let waits = is_attached(&self.lock());
         if waits {
-            tokio::time::sleep(ANNOUNCEMENT.min(grace / 2)).await;
+            tokio::time::sleep(ANNOUNCEMENT_DELAY.min(grace / 2)).await;
         }
     }
 
@@ -353,7 +353,7 @@ impl Controller for TaskController {
             .shim()
             .ok_or_else(|| Error::Refused("the task does not run".into()))?;
         shim.kill(&self.task.to_string(), signal).await?;
-        // Only now, because a refused signal does not end the task.
+        // Only now, because a refused signal does not stop the task.
         self.refuse_connections();
         Ok(())
     }
@@ -373,11 +373,11 @@ impl Controller for TaskController {
             let id = self.task.to_string();
             self.signal(SIGKILL).await?;
             if self.pid().is_some() {
-                let answer = tokio::time::timeout(KILL_LIMIT, shim.wait(&id)).await;
+                let answer = tokio::time::timeout(KILL_TIMEOUT, shim.wait(&id)).await;
                 let answer = answer.map_err(|_| {
                     Error::Temporary(format!(
                         "the task did not end within {} s of SIGKILL",
-                        KILL_LIMIT.as_secs()
+                        KILL_TIMEOUT.as_secs()
                     ))
                 })?;
                 self.ended(&wasm, &shim, answer).await?;

@@ -1,9 +1,9 @@
 //! Executor of Wasm tasks: combines images, compiled code, bundles and shims.
 //!
 //! ```text
-//! prepare   image → compiled code → place in a shim → bundle (record) → Create
+//! prepare   image → compiled code → slot in a shim → bundle (record) → Create
 //! start     Start → connections to the service are admitted
-//! wait      Wait → exit report → Delete → the place is free; the bundle stays and records the exit
+//! wait      Wait → exit report → Delete → the slot is free; the bundle stays and records the exit
 //! remove    Kill and Delete if needed → bundle removed
 //! ```
 //!
@@ -178,7 +178,7 @@ impl Wasm {
         &self.pool
     }
 
-    /// Ends shims without tasks; the others keep running.
+    /// Stops shims without tasks; the others keep running.
     pub async fn close(&self) {
         self.pool.end_idle(true).await;
     }

@@ -9,7 +9,7 @@ use wsw_api::shim::{Kind, Network};
 
 /// Returns the requirements of a task. The directories that a shim may open are fixed at its start, so a
 /// task with such directories gets a shim of its own.
-pub(super) fn of(
+pub(super) fn for_task(
     request: &TaskRequest,
     labels: &WasmLabels,
     kind: Option<Kind>,

@@ -1,7 +1,7 @@
 //! Selects a shim with ready tasks of a service for each connection.
 //!
-//! Owns: the ready tasks, and their number by shim. A task counts from its start until it is told to
-//! stop or has ended, so a task that is chosen to stop gets no new connections.
+//! Owns: the ready tasks, and their number by shim. A task counts from its start until it is asked to
+//! stop or has exited, so a task that is chosen to stop gets no new connections.
 //! Never: chooses the replica, unless the client connected to the address of one; the shim does, for
 //! each request.
 

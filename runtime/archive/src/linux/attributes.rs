@@ -4,7 +4,7 @@ use super::node::proc_path;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 
-/// Linux's own attribute of programs, the only one outside of `user.` that is kept.
+/// Linux's own attribute of executables, the only one outside of `user.` that is kept.
 const CAPABILITY: &str = "security.capability";
 /// Attributes of overlays that were mounted by users.
 const OVERLAY_OF_USER: &str = "user.overlay.";

@@ -115,7 +115,7 @@ struct Target<'a> {
 
 /// Names of one entry.
 #[derive(Clone, Copy)]
-struct Place<'a> {
+struct Location<'a> {
     child: Child<'a>,
     /// Name below the target directory.
     name: &'a str,
@@ -123,7 +123,7 @@ struct Place<'a> {
     shown: &'a str,
 }
 
-impl Place<'_> {
+impl Location<'_> {
     fn failed(&self, operation: &str, error: impl Into<io::Error>) -> CopyError {
         CopyError::from_io(operation, self.shown, error)
     }
@@ -146,13 +146,13 @@ impl Target<'_> {
         }
         let (directory, file) = name.rsplit_once('/').unwrap_or(("", name));
         let parent = self.parent(directory)?;
-        let place = Place {
+        let location = Location {
             child: Child::new(parent.as_fd(), file.as_bytes())
                 .map_err(|error| CopyError::from_io("lstat", &shown, error))?,
             name,
             shown: &shown,
         };
-        self.create(place, entry)
+        self.create(location, entry)
             .map_err(|error| self.explain(error, directory))
     }
 
@@ -217,22 +217,24 @@ impl Target<'_> {
         })
     }
 
-    fn create(&mut self, place: Place<'_>, entry: &mut Entry<'_>) -> Result<(), CopyError> {
-        self.clear(place, &entry.kind)?;
-        let (child, metadata) = (place.child, self.metadata(entry));
+    fn create(&mut self, location: Location<'_>, entry: &mut Entry<'_>) -> Result<(), CopyError> {
+        self.clear(location, &entry.kind)?;
+        let (child, metadata) = (location.child, self.metadata(entry));
         let created = match &entry.kind {
-            EntryKind::File => return create_file(place, entry, &metadata),
-            EntryKind::Directory => return self.create_directory(place, entry.modified, &metadata),
-            EntryKind::HardLink(to) => return self.create_hard_link(place, utf8(to)?),
+            EntryKind::File => return create_file(location, entry, &metadata),
+            EntryKind::Directory => {
+                return self.create_directory(location, entry.modified, &metadata);
+            }
+            EntryKind::HardLink(to) => return self.create_hard_link(location, utf8(to)?),
             EntryKind::Symlink(to) => {
                 let to = utf8(to)?;
                 // Docker's rule with its error text. Safety does not depend on it: nothing is ever
                 // opened through a link that leads out of the root.
-                let target = path::join(&path::parent(place.shown), to);
+                let target = path::join(&path::parent(location.shown), to);
                 if !target.starts_with(self.options.shown_directory) {
                     return Err(CopyError::Invalid(format!(
                         "invalid symlink {:?} -> {to:?}",
-                        place.shown
+                        location.shown
                     )));
                 }
                 child.create_symlink(to.as_bytes(), &metadata)
@@ -244,19 +246,19 @@ impl Target<'_> {
             } => child.create_device(*block, (*major, *minor), &metadata),
             EntryKind::Fifo => child.create_special(FileType::Fifo, 0, &metadata),
         };
-        created.map_err(|error| place.failed(error.operation, error))
+        created.map_err(|error| location.failed(error.operation, error))
     }
 
     /// Removes what exists under the entry's name, except a directory that the entry is to update.
-    fn clear(&self, place: Place<'_>, new: &EntryKind) -> Result<(), CopyError> {
-        let existing = place.child.existing();
-        let Some(existing) = existing.map_err(|error| place.failed("lstat", error))? else {
+    fn clear(&self, location: Location<'_>, new: &EntryKind) -> Result<(), CopyError> {
+        let existing = location.child.existing();
+        let Some(existing) = existing.map_err(|error| location.failed("lstat", error))? else {
             return Ok(());
         };
         let refused = |existing: &str, new: &str| {
             CopyError::Invalid(format!(
                 "cannot overwrite {existing} {:?} with {new} {:?}",
-                place.shown, self.options.shown_directory
+                location.shown, self.options.shown_directory
             ))
         };
         match (
@@ -267,15 +269,15 @@ impl Target<'_> {
             (true, false) if self.options.keeps_kinds => Err(refused("directory", "non-directory")),
             (false, true) if self.options.keeps_kinds => Err(refused("non-directory", "directory")),
             _ => {
-                let removed = self.root.remove(&place.child, existing);
-                removed.map_err(|error| place.failed("unlinkat", error))
+                let removed = self.root.remove(&location.child, existing);
+                removed.map_err(|error| location.failed("unlinkat", error))
             }
         }
     }
 
     /// Links to a file below the target directory, from the archive or there before.
-    fn create_hard_link(&self, place: Place<'_>, to: &str) -> Result<(), CopyError> {
-        let shown = place.shown;
+    fn create_hard_link(&self, location: Location<'_>, to: &str) -> Result<(), CopyError> {
+        let shown = location.shown;
         let name = path::clean(to);
         if leads_out(&name) {
             return Err(CopyError::Invalid(format!(
@@ -283,7 +285,7 @@ impl Target<'_> {
             )));
         }
         let target = path::join(self.options.directory, &name);
-        let linked = self.root.hard_link(target.as_bytes(), &place.child);
+        let linked = self.root.hard_link(target.as_bytes(), &location.child);
         linked.map_err(|error| {
             let reason = go_error_text(&error.into());
             CopyError::Failed(format!("link {target} {shown}: {reason}"))
@@ -293,23 +295,23 @@ impl Target<'_> {
     /// Creates or updates a directory, and remembers its time for the end.
     fn create_directory(
         &mut self,
-        place: Place<'_>,
+        location: Location<'_>,
         modified: i64,
         metadata: &Metadata,
     ) -> Result<(), CopyError> {
-        let directory = match place.child.create_directory(0o700) {
-            Err(Errno::EXIST) => place
+        let directory = match location.child.create_directory(0o700) {
+            Err(Errno::EXIST) => location
                 .child
                 .open_directory()
-                .map_err(|error| place.failed("open", error))?,
-            created => created.map_err(|error| place.failed("mkdir", error))?,
+                .map_err(|error| location.failed("open", error))?,
+            created => created.map_err(|error| location.failed("mkdir", error))?,
         };
         let directory = self.root.unless_excluded(directory);
-        let directory = directory.map_err(|error| place.failed("chmod", error))?;
-        set_metadata(directory.as_fd(), place, metadata)?;
-        if self.directory_bytes + place.name.len() <= MAX_DIRECTORY_BYTES {
-            self.directory_bytes += place.name.len();
-            let path = path::join(self.options.directory, place.name);
+        let directory = directory.map_err(|error| location.failed("chmod", error))?;
+        set_metadata(directory.as_fd(), location, metadata)?;
+        if self.directory_bytes + location.name.len() <= MAX_DIRECTORY_BYTES {
+            self.directory_bytes += location.name.len();
+            let path = path::join(self.options.directory, location.name);
             self.directory_times.push((path, modified));
         }
         Ok(())
@@ -345,37 +347,41 @@ fn leads_out(name: &str) -> bool {
 }
 
 fn create_file(
-    place: Place<'_>,
+    location: Location<'_>,
     entry: &mut Entry<'_>,
     metadata: &Metadata,
 ) -> Result<(), CopyError> {
-    let file = place.child.create_file();
-    let mut file = file.map_err(|error| place.failed("open", error))?;
+    let file = location.child.create_file();
+    let mut file = file.map_err(|error| location.failed("open", error))?;
     if entry.sparse.is_some() {
         return Err(CopyError::Invalid(
             "sparse entries are not supported".into(),
         ));
     }
-    copy_content(entry, &mut file, place)?;
-    set_metadata(file.as_fd(), place, metadata)
+    copy_content(entry, &mut file, location)?;
+    set_metadata(file.as_fd(), location, metadata)
 }
 
 fn set_metadata(
     file: BorrowedFd<'_>,
-    place: Place<'_>,
+    location: Location<'_>,
     metadata: &Metadata,
 ) -> Result<(), CopyError> {
     metadata.apply(file).map_err(|error| match metadata.owner {
         Some((uid, gid)) if error.operation == CHOWN => CopyError::Failed(format!(
             "failed to Lchown {:?} for UID {uid}, GID {gid}: {}",
-            place.shown,
+            location.shown,
             go_error_text(&error.cause)
         )),
-        _ => place.failed(error.operation, error),
+        _ => location.failed(error.operation, error),
     })
 }
 
-fn copy_content(entry: &mut Entry<'_>, file: &mut File, place: Place<'_>) -> Result<(), CopyError> {
+fn copy_content(
+    entry: &mut Entry<'_>,
+    file: &mut File,
+    location: Location<'_>,
+) -> Result<(), CopyError> {
     let size = usize::try_from(entry.size).unwrap_or(BUFFER);
     let mut buffer = vec![0_u8; size.clamp(1, BUFFER)];
     let mut copied = 0;
@@ -388,7 +394,7 @@ fn copy_content(entry: &mut Entry<'_>, file: &mut File, place: Place<'_>) -> Res
             Err(error) => return Err(Error::from(error).into()),
         };
         file.write_all(buffer.get(..read).unwrap_or_default())
-            .map_err(|error| place.failed("write", error))?;
+            .map_err(|error| location.failed("write", error))?;
         copied += read as u64;
     }
 }

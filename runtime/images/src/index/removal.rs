@@ -2,7 +2,7 @@
 //!
 //! Owns: moby's rules for what may be removed, and its error texts.
 //! Invariant: an image that a container uses stays, without names if the removal is forced: one that
-//! has ended needs its files for the next start.
+//! has exited needs its files for the next start.
 
 use super::Index;
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ const SHORT_ID: usize = 12;
 pub struct ImageUser {
     /// Its id.
     pub container: String,
-    /// False for one that has ended or was never started: its image may lose its names by force.
+    /// False for one that has exited or was never started: its image may lose its names by force.
     pub is_running: bool,
 }
 
@@ -89,7 +89,7 @@ impl Index {
         Ok(done)
     }
 
-    /// Removes an image with all its names; one that an ended container was made of only loses these.
+    /// Removes an image with all its names; one that an exited container was made of only loses these.
     fn remove_image(
         &mut self,
         digest: &str,

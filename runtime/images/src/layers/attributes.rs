@@ -5,7 +5,7 @@
 use std::os::fd::{AsRawFd, OwnedFd};
 pub(super) use wsw_archive::kept_attributes as kept;
 
-/// Linux's own attribute of programs, the only one outside of `user.` that a layer keeps.
+/// Linux's own attribute of executables, the only one outside of `user.` that a layer keeps.
 pub(super) const CAPABILITY: &str = "security.capability";
 /// Set by overlayfs on a renamed directory, whose content stays in the lower layers.
 pub(super) const REDIRECT: &str = "trusted.overlay.redirect";

@@ -25,7 +25,7 @@ use wsw_archive::{DIRECTORY, HANDLE, MAX_LAYER_ENTRIES};
 pub(super) const MAX_DEPTH: u32 = 256;
 /// Total length of the names that are sorted at a time. A directory with 100,000 files has some MiB.
 const MAX_NAME_BYTES: usize = 64 << 20;
-/// Directories and files that a container runtime creates as places for its mounts. Docker has them in
+/// Directories and files that a container runtime creates as mount points. Docker has them in
 /// a layer that belongs to no image.
 const MOUNT_DIRECTORIES: [&[u8]; 4] = [b"dev", b"etc", b"proc", b"sys"];
 const MOUNT_FILES: [&[u8]; 4] = [
@@ -39,7 +39,7 @@ const MOUNT_FILES: [&[u8]; 4] = [
 #[derive(Debug, Clone)]
 pub struct WrittenDirectory {
     pub path: PathBuf,
-    /// A container ran in the overlay: empty files and directories that its runtime created as places
+    /// A container ran in the overlay: empty files and directories that its runtime created as targets
     /// for mounts are left out, if the image does not have them.
     pub had_container: bool,
 }

@@ -35,7 +35,7 @@ const MAX_CONNECTIONS: u32 = 200;
 /// Time after which an abandoned partial download is deleted.
 const MAX_AGE: Duration = Duration::from_secs(24 * 3_600);
 /// Interval between progress messages of one blob.
-const TICK: Duration = Duration::from_millis(100);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A blob to download.
 #[derive(Debug, Clone)]
@@ -325,7 +325,7 @@ impl PartialBlob {
     }
 }
 
-/// Downloads over one connection until the blob is complete or the connection ends.
+/// Downloads over one connection until the blob is complete or the connection closes.
 async fn download_part(
     session: &Session,
     want: &BlobSpec,
@@ -365,7 +365,7 @@ async fn download_part(
             return Err(lies(have.size + piece.len() as u64));
         }
         have.add(&piece).await?;
-        if reported.elapsed() >= TICK {
+        if reported.elapsed() >= PROGRESS_INTERVAL {
             reported = std::time::Instant::now();
             sink.figures(id, "Downloading", have.size, want.size);
         }

@@ -47,7 +47,7 @@ pub(crate) fn certificate(error: &reqwest::Error) -> Option<String> {
             Some(rustls::Error::InvalidCertificate(wrong)) => {
                 return Some(format!(
                     "tls: failed to verify certificate: x509: {}",
-                    words(wrong)
+                    certificate_error_text(wrong)
                 ));
             }
             Some(rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)) => {
@@ -60,7 +60,7 @@ pub(crate) fn certificate(error: &reqwest::Error) -> Option<String> {
     None
 }
 
-fn words(wrong: &Wrong) -> String {
+fn certificate_error_text(wrong: &Wrong) -> String {
     match wrong {
         Wrong::UnknownIssuer => "certificate signed by unknown authority".into(),
         Wrong::Expired
@@ -99,7 +99,7 @@ mod tests {
     #[test]
     fn certificate_errors_have_docker_s_text() {
         assert_eq!(
-            words(&Wrong::UnknownIssuer),
+            certificate_error_text(&Wrong::UnknownIssuer),
             "certificate signed by unknown authority"
         );
         let expected = rustls::pki_types::ServerName::try_from("reg.example").unwrap();
@@ -108,7 +108,7 @@ mod tests {
             presented: vec!["DnsName(\"other.example\")".into()],
         };
         assert_eq!(
-            words(&wrong),
+            certificate_error_text(&wrong),
             "certificate is valid for other.example, not reg.example"
         );
     }

@@ -20,7 +20,7 @@ use tokio::sync::OnceCell;
 use wsw_api::runtime::{Error, Result};
 
 /// Time to connect, including TLS. A registry on the other side of the world takes a second.
-const CONNECT_LIMIT: Duration = Duration::from_secs(15);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Redirects of one request. Registries redirect to external storage once or twice.
 const MAX_REDIRECTS: usize = 5;
 /// Size read from the body of an error response.
@@ -60,12 +60,12 @@ impl Transport {
         } else {
             &self.secure
         };
-        // The only TLS provider of this program. An error means that it is already installed.
+        // The only TLS provider of this binary. An error means that it is already installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let make = || async move {
             let builder = Client::builder()
                 .user_agent(USER_AGENT)
-                .connect_timeout(CONNECT_LIMIT)
+                .connect_timeout(CONNECT_TIMEOUT)
                 .redirect(Policy::none());
             let builder = if insecure {
                 builder.tls_danger_accept_invalid_certs(true)

@@ -20,7 +20,7 @@ use wsw_api::runtime::Error;
 /// Interrupted requests of one upload, with or without progress.
 const MAX_TRIES: u32 = 200;
 /// Interval between progress messages of one blob.
-const TICK: Duration = Duration::from_millis(100);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 const OCTETS: HeaderValue = HeaderValue::from_static("application/octet-stream");
 
 /// A blob that the registry may not have.
@@ -34,7 +34,7 @@ pub(crate) struct Upload<'a> {
 
 /// Progress of an upload.
 #[derive(Clone)]
-struct Place {
+struct Position {
     url: Url,
     /// Bytes that the registry has received.
     at: u64,
@@ -44,22 +44,26 @@ impl Upload<'_> {
     /// Uploads the blob. Returns docker's status text for the result.
     pub(crate) async fn run(&self) -> Result<&'static str, Failure> {
         let policy = self.session.transport().policy;
-        let (mut place, mut piece, mut fruitless) = (None, u64::MAX, 0);
+        let (mut position, mut piece, mut fruitless) = (None, u64::MAX, 0);
         for _ in 0..MAX_TRIES {
             // Check again after a failure: the blob may be complete and only the response lost.
             if self.exists().await? {
-                return Ok(if fruitless == 0 && place.is_none() {
+                return Ok(if fruitless == 0 && position.is_none() {
                     "Layer already exists"
                 } else {
                     "Pushed"
                 });
             }
-            let before = place.as_ref().map_or(0, |place: &Place| place.at);
-            let failure = match self.go_on(&mut place, piece).await {
+            let before = position
+                .as_ref()
+                .map_or(0, |position: &Position| position.at);
+            let failure = match self.go_on(&mut position, piece).await {
                 Ok(()) => return Ok("Pushed"),
                 Err(failure) => failure,
             };
-            let came_on = place.as_ref().is_some_and(|place| place.at > before);
+            let came_on = position
+                .as_ref()
+                .is_some_and(|position| position.at > before);
             fruitless = if came_on { 1 } else { fruitless + 1 };
             // A whole blob may take longer than the token is valid, or exceed a proxy's limit. A
             // part does neither.
@@ -75,7 +79,7 @@ impl Upload<'_> {
                 return Err(failure);
             }
             if stale {
-                place = None;
+                position = None;
             }
             let Some(pause) = policy.next_pause(fruitless, failure.retry_after()) else {
                 return Err(failure);
@@ -101,18 +105,18 @@ impl Upload<'_> {
     }
 
     /// Sends the missing bytes, at most `most` in one request, and commits.
-    async fn go_on(&self, known: &mut Option<Place>, most: u64) -> Result<(), Failure> {
-        let mut place = match known.take() {
-            Some(place) => self.look(place).await?,
+    async fn go_on(&self, known: &mut Option<Position>, most: u64) -> Result<(), Failure> {
+        let mut position = match known.take() {
+            Some(position) => self.look(position).await?,
             None => self.begin().await?,
         };
-        *known = Some(place.clone());
-        while place.at < self.size {
-            let length = most.min(self.size - place.at);
-            place = self.send(&place, length).await?;
-            *known = Some(place.clone());
+        *known = Some(position.clone());
+        while position.at < self.size {
+            let length = most.min(self.size - position.at);
+            position = self.send(&position, length).await?;
+            *known = Some(position.clone());
         }
-        let mut url = place.url;
+        let mut url = position.url;
         url.query_pairs_mut().append_pair("digest", self.digest);
         let headers = HeaderMap::from_iter([(CONTENT_TYPE, OCTETS)]);
         self.session
@@ -121,7 +125,7 @@ impl Upload<'_> {
             .map(drop)
     }
 
-    async fn begin(&self) -> Result<Place, Failure> {
+    async fn begin(&self) -> Result<Position, Failure> {
         let answer = self
             .session
             .send_body(
@@ -131,30 +135,30 @@ impl Upload<'_> {
                 Body::Bytes(Vec::new()),
             )
             .await?;
-        let url = self.place_of(&answer)?.ok_or_else(|| {
+        let url = self.location_of(&answer)?.ok_or_else(|| {
             Error::Invalid("the registry began an upload without saying where".into())
         })?;
-        Ok(Place { url, at: 0 })
+        Ok(Position { url, at: 0 })
     }
 
     /// Queries how much of an interrupted upload has arrived.
-    async fn look(&self, place: Place) -> Result<Place, Failure> {
+    async fn look(&self, position: Position) -> Result<Position, Failure> {
         let answer = self
             .session
-            .send(Method::GET, place.url.clone(), HeaderMap::new())
+            .send(Method::GET, position.url.clone(), HeaderMap::new())
             .await?;
         let at = received(answer.headers()).filter(|at| *at <= self.size);
         match at {
-            Some(at) => Ok(Place {
-                url: self.place_of(&answer)?.unwrap_or(place.url),
+            Some(at) => Ok(Position {
+                url: self.location_of(&answer)?.unwrap_or(position.url),
                 at,
             }),
             None => self.begin().await,
         }
     }
 
-    async fn send(&self, place: &Place, length: u64) -> Result<Place, Failure> {
-        let (from, end) = (place.at, place.at + length);
+    async fn send(&self, position: &Position, length: u64) -> Result<Position, Failure> {
+        let (from, end) = (position.at, position.at + length);
         let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, OCTETS)]);
         if length < self.size {
             let range = HeaderValue::from_str(&format!("{from}-{}", end - 1))
@@ -168,26 +172,31 @@ impl Upload<'_> {
             length,
             sent: sent.clone(),
         };
-        let sending =
-            self.session
-                .send_body(Method::PATCH, place.url.clone(), headers, Body::File(piece));
+        let sending = self.session.send_body(
+            Method::PATCH,
+            position.url.clone(),
+            headers,
+            Body::File(piece),
+        );
         tokio::pin!(sending);
         let answer = loop {
             tokio::select! {
                 answer = &mut sending => break answer?,
-                () = tokio::time::sleep(TICK) => {
+                () = tokio::time::sleep(PROGRESS_INTERVAL) => {
                     self.sink.figures(&short(self.digest), "Pushing", from + sent.load(Ordering::Relaxed), self.size);
                 }
             }
         };
-        Ok(Place {
-            url: self.place_of(&answer)?.unwrap_or_else(|| place.url.clone()),
+        Ok(Position {
+            url: self
+                .location_of(&answer)?
+                .unwrap_or_else(|| position.url.clone()),
             at: end,
         })
     }
 
     /// Address for the next request of the upload.
-    fn place_of(&self, answer: &Response) -> Result<Option<Url>, Failure> {
+    fn location_of(&self, answer: &Response) -> Result<Option<Url>, Failure> {
         let text = answer
             .headers()
             .get(LOCATION)

@@ -25,9 +25,9 @@ use wsw_api::runtime::{Error, Result};
 /// 40 MiB.
 const MAX_SIZE: u64 = 64 << 20;
 /// Longest wait for the image's manifest, so that an unreachable registry delays a service briefly.
-const MANIFEST_LIMIT: Duration = Duration::from_secs(5);
+const MANIFEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest check. The client waits for it: docker's without a limit, Docker's SDKs for a minute.
-const TIME_LIMIT: Duration = Duration::from_secs(20);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Images {
     /// Fails if the image of a new service is a Wasm image at a registry that cannot run here.
@@ -46,13 +46,13 @@ impl Images {
             platform: None,
             auth: auth.cloned(),
         };
-        let reason = match timeout(TIME_LIMIT, Box::pin(self.check(&request))).await {
+        let reason = match timeout(CHECK_TIMEOUT, Box::pin(self.check(&request))).await {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(error @ (Error::Invalid(_) | Error::Unsupported(_)))) => {
                 return Err(error.into());
             }
             Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("it takes longer than {} s", TIME_LIMIT.as_secs()),
+            Err(_) => format!("it takes longer than {} s", CHECK_TIMEOUT.as_secs()),
         };
         tracing::debug!(image = name, reason, "cannot check the image of a service");
         Ok(())
@@ -90,7 +90,7 @@ impl Images {
             let image = self.choose(&session, request, &top).await?;
             Ok::<_, Failure>((session, top, image))
         });
-        let (session, top, image) = timeout(MANIFEST_LIMIT, lookup)
+        let (session, top, image) = timeout(MANIFEST_TIMEOUT, lookup)
             .await
             .map_err(|_| Failure::Network("the registry does not answer in time".into()))??;
         let manifest: ImageManifest = read(&image)?;

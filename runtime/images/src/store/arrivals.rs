@@ -101,7 +101,7 @@ impl Images {
         }
     }
 
-    /// Compiles a module, and looks for its code on the managers meanwhile. The first result ends
+    /// Compiles a module, and looks for its code on the managers meanwhile. The first result cancels
     /// the other attempt, so unreachable managers delay nothing.
     async fn compile_or_copy(&self, digest: &str, module: &Path) -> Result<Kind> {
         // A manager compiles at once: it is the one that others ask.

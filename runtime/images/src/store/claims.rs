@@ -3,8 +3,8 @@
 //! Owns: the order of a creation and a removal that happen at the same time. A container uses its
 //! image only once it exists; until then its claim takes its place.
 //! Invariants: a claimed image stays in the index, and one whose removal has begun cannot be claimed.
-//! A claim that ends during a removal counts until the removal has ended, because the removal's list
-//! of images in use may be older than the container.
+//! A claim that is released during a removal counts until the removal has finished, because the
+//! removal's list of images in use may be older than the container.
 //! Never: outlasts the process.
 
 use super::Images;
@@ -21,7 +21,7 @@ const NEW_CONTAINER: &str = "(new)";
 struct Table {
     /// Number of claims of each image, by digest.
     claimed: BTreeMap<String, usize>,
-    /// Images with a claim that ended during a removal.
+    /// Images with a claim that was released during a removal.
     released: BTreeSet<String>,
     /// Images that the removals in progress take.
     removed: BTreeSet<String>,
@@ -146,7 +146,7 @@ impl Images {
         let missing = || Error::NoSuchImage(reference.to_owned());
         let digest = self.find(reference)?.digest;
         let claimed = self.claims.add(digest).ok_or_else(missing)?;
-        // A removal may have ended just before the claim.
+        // A removal may have finished just before the claim.
         let image = self.snapshot().image(&claimed.digest);
         image.ok_or_else(missing)?;
         Ok(claimed)

@@ -4,7 +4,7 @@
 //! are not repeated for a while.
 //! Never: compiles.
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -17,40 +17,36 @@ const AT_ONCE: usize = 2;
 
 /// Time for which a failed compilation is not repeated, while tasks that need it are restarted, so
 /// that such a module does not keep the compiler busy.
-const FAILED_FOR: Duration = Duration::from_secs(120);
+const FAILURE_TTL: Duration = Duration::from_secs(120);
 
 /// Number of remembered failures. Each has a text of up to 2 KB.
 const MAX_FAILURES: usize = 1_000;
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
-}
-
 /// Nodes for which modules are being compiled: one module for each, so that a node with many
 /// modules does not keep the others waiting.
 #[derive(Debug, Default)]
-pub(super) struct Places(Mutex<BTreeSet<Option<NodeId>>>);
+pub(super) struct Slots(Mutex<BTreeSet<Option<NodeId>>>);
 
 /// Permission to compile a module for a node.
 #[derive(Debug)]
-pub(super) struct Place<'a> {
-    places: &'a Places,
+pub(super) struct Slot<'a> {
+    slots: &'a Slots,
     node: Option<NodeId>,
 }
 
-impl Drop for Place<'_> {
+impl Drop for Slot<'_> {
     fn drop(&mut self) {
-        lock(&self.places.0).remove(&self.node);
+        self.slots.0.lock().remove(&self.node);
     }
 }
 
-impl Places {
-    pub(super) fn take(&self, node: Option<NodeId>) -> Option<Place<'_>> {
-        let mut taken = lock(&self.0);
+impl Slots {
+    pub(super) fn take(&self, node: Option<NodeId>) -> Option<Slot<'_>> {
+        let mut taken = self.0.lock();
         if taken.len() >= AT_ONCE || !taken.insert(node) {
             return None;
         }
-        Some(Place { places: self, node })
+        Some(Slot { slots: self, node })
     }
 }
 
@@ -60,13 +56,13 @@ pub(super) struct Failures(Mutex<BTreeMap<PathBuf, (Instant, Error)>>);
 
 impl Failures {
     pub(super) fn get(&self, path: &Path, now: Instant) -> Option<Error> {
-        let failures = lock(&self.0);
+        let failures = self.0.lock();
         let (at, error) = failures.get(path)?;
         is_recent(*at, now).then(|| error.clone())
     }
 
     pub(super) fn add(&self, path: PathBuf, error: Error, now: Instant) {
-        let mut failures = lock(&self.0);
+        let mut failures = self.0.lock();
         failures.retain(|_, (at, _)| is_recent(*at, now));
         // Without room it is compiled again when it is requested again.
         if failures.len() < MAX_FAILURES {
@@ -76,7 +72,7 @@ impl Failures {
 }
 
 fn is_recent(at: Instant, now: Instant) -> bool {
-    now.saturating_duration_since(at) < FAILED_FOR
+    now.saturating_duration_since(at) < FAILURE_TTL
 }
 
 #[cfg(test)]
@@ -84,16 +80,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_node_has_one_place() {
-        let places = Places::default();
+    fn each_node_has_one_slot() {
+        let slots = Slots::default();
         let [a, b, c] = [1, 2, 3].map(|number| Some(NodeId::from_bytes([number; 16])));
-        let first = places.take(a);
+        let first = slots.take(a);
         assert!(first.is_some());
-        assert!(places.take(a).is_none());
-        let _second = places.take(b).unwrap();
-        assert!(places.take(c).is_none(), "all places are taken");
+        assert!(slots.take(a).is_none());
+        let _second = slots.take(b).unwrap();
+        assert!(slots.take(c).is_none(), "all slots are taken");
         drop(first);
-        assert!(places.take(c).is_some());
+        assert!(slots.take(c).is_some());
     }
 
     #[test]
@@ -104,11 +100,11 @@ mod tests {
         failures.add(path.into(), error.clone(), now);
         assert_eq!(failures.get(path, now), Some(error.clone()));
         assert_eq!(failures.get(Path::new("b"), now), None);
-        let later = now + FAILED_FOR;
+        let later = now + FAILURE_TTL;
         assert_eq!(failures.get(path, later), None);
         for number in 0..=MAX_FAILURES {
             failures.add(number.to_string().into(), error.clone(), later);
         }
-        assert_eq!(lock(&failures.0).len(), MAX_FAILURES);
+        assert_eq!(failures.0.lock().len(), MAX_FAILURES);
     }
 }

@@ -61,7 +61,7 @@ use crate::staging::{MAX_JSON, StagingArea};
 use arrivals::Compilation;
 use claims::Claims;
 use code::Uses;
-use compilations::{Failures, Places};
+use compilations::{Failures, Slots};
 use offers::Offers;
 use parking_lot::{Mutex, RwLock};
 use prune::LastUses;
@@ -110,7 +110,7 @@ pub struct Images {
     /// Code that this node's tasks wait for, by module.
     arrivals: Shared<Result<()>>,
     offers: Arc<Offers>,
-    places: Places,
+    slots: Slots,
     failures: Failures,
 }
 
@@ -165,7 +165,7 @@ impl Inner {
             Ok(()) => self.is_ahead.store(false, Ordering::Relaxed),
             // The next change of the images writes them, or reports the error.
             Err(error) => {
-                tracing::warn!(%error, "the build cache loses its latest steps when the daemon ends")
+                tracing::warn!(%error, "the build cache loses its latest steps when the daemon exits")
             }
         }
     }
@@ -307,7 +307,7 @@ impl Images {
             compilations: Shared::default(),
             arrivals: Shared::default(),
             offers: Arc::default(),
-            places: Places::default(),
+            slots: Slots::default(),
             failures: Failures::default(),
         })
     }

@@ -62,7 +62,7 @@ impl Offers {
         known.insert(path, code);
     }
 
-    /// Moves a verified file to its place in the cache, and registers its digest. Blocking.
+    /// Moves a verified file to its path in the cache, and registers its digest. Blocking.
     pub(super) fn publish(
         &self,
         cache: &dyn Compile,
@@ -177,7 +177,7 @@ impl Images {
             return Err(failure);
         }
         let _place = self
-            .places
+            .slots
             .take(from)
             .ok_or_else(|| Error::Waiting("waiting for other compilations".into()))?;
         // Keeps the new code until it is described.

@@ -37,7 +37,7 @@ use wsw_api::runtime::{Error, Result};
 /// all peers.
 const FRUITLESS: u32 = 3;
 /// Pause between attempts. A restarting manager is back within a few of them.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Attempts for one blob, with or without progress.
 const MAX_TRIES: u32 = 100;
 /// Attempts for one blob while all peers that have it are busy. This is ten minutes, in which a
@@ -425,7 +425,7 @@ async fn copy(
             Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
                 (busy, tries) = (busy + 1, tries - 1);
                 last = error.to_string();
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(RETRY_DELAY).await;
                 continue;
             }
             Err(error) => last = error.to_string(),
@@ -442,7 +442,7 @@ async fn copy(
                 reason = last,
                 "resuming a transfer from a peer"
             );
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
     Err(Error::Temporary(format!("blob {}: {last}", want.digest)))

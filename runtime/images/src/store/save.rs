@@ -96,7 +96,7 @@ impl Images {
         let plan = plan.await??;
         let (reader, writer) = tokio::io::duplex(PIPE);
         let bridge = SyncIoBridge::new(writer);
-        // Dropping the writer ends the stream. If the client disconnects, the thread ends with a
+        // Dropping the writer closes the stream. If the client disconnects, the thread exits with a
         // broken pipe.
         tokio::task::spawn_blocking(move || {
             if let Err(error) = plan.write(bridge) {

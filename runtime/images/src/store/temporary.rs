@@ -1,7 +1,7 @@
 //! Images in memory only: the root of a build's `RUN`, which needs layers and a platform, but no
-//! manifest, no name and no place in a list.
+//! manifest, no name and no entry in a list.
 //!
-//! Invariant: such an image ends with its [`TemporaryImage`], and with the process.
+//! Invariant: such an image is removed with its [`TemporaryImage`], and with the process.
 //! Never: keeps layers; the caller does (`Images::hold_layers`).
 
 use super::Images;

@@ -100,7 +100,7 @@ async fn removes_leftovers_of_a_previous_daemon_process() {
     let store = store.reopen();
     assert_eq!(store.files(), files);
     assert!(!store.dir.path().join(".tmp-1-1").exists());
-    // Complete, but possibly not on disk when the previous daemon process ended.
+    // Complete, but possibly not on disk when the previous daemon process exited.
     let left = std::fs::read_dir(store.dir.path().join("downloads"))
         .unwrap()
         .map(|entry| entry.unwrap().file_name().into_string().unwrap());

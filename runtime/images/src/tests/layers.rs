@@ -257,7 +257,7 @@ async fn lists_changes_like_docker() {
     fs::create_dir(root.join("d")).unwrap();
     fs::write(root.join("d/z"), "").unwrap();
     fs::set_permissions(root.join("e"), fs::Permissions::from_mode(0o700)).unwrap();
-    // Opened for writing, but not changed; and places for mounts.
+    // Opened for writing, but not changed; and mount points.
     drop(
         fs::OpenOptions::new()
             .append(true)

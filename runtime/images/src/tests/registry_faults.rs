@@ -15,14 +15,14 @@ enum Outcome {
 use Outcome::{Fails, Pulled};
 
 /// Request with the fault. All others are answered correctly.
-enum Place {
+enum Endpoint {
     Greeting,
     Manifest,
     Layer,
     Token,
 }
 
-struct Row(&'static str, Place, Response, Outcome);
+struct Row(&'static str, Endpoint, Response, Outcome);
 
 const MANIFEST: &str = "/v2/app/manifests/1";
 const ROUND: &str = "/v2/app/manifests/round";
@@ -44,7 +44,7 @@ fn manifest() -> Vec<u8> {
     .into_bytes()
 }
 
-async fn check(Row(name, place, response, outcome): Row) {
+async fn check(Row(name, endpoint, response, outcome): Row) {
     let (store, registry) = (Store::new(), FakeRegistry::start().await);
     registry.respond(ROUND, Response::Redirect(ROUND.into()));
     let layer = registry.offer(&good(), Response::Send);
@@ -52,11 +52,11 @@ async fn check(Row(name, place, response, outcome): Row) {
         "WWW-Authenticate: Bearer realm=\"http://127.0.0.1:{}/token\",service=\"reg\"",
         registry.port
     );
-    let path = match place {
-        Place::Greeting => "/v2/",
-        Place::Manifest => MANIFEST,
-        Place::Layer => &layer,
-        Place::Token => {
+    let path = match endpoint {
+        Endpoint::Greeting => "/v2/",
+        Endpoint::Manifest => MANIFEST,
+        Endpoint::Layer => &layer,
+        Endpoint::Token => {
             registry.respond("/v2/", status_with(401, &challenge));
             "/token"
         }
@@ -112,7 +112,7 @@ async fn survives_or_reports_faults_in_layers() {
         ])
     };
     let lies = Fails("the manifest says 5008");
-    let row = |name, response, outcome| Row(name, Place::Layer, response, outcome);
+    let row = |name, response, outcome| Row(name, Endpoint::Layer, response, outcome);
     all(vec![
         row(
             "other content",
@@ -250,7 +250,7 @@ async fn survives_or_reports_faults_in_manifests() {
     };
     let sized = |size: serde_json::Value| json!({"mediaType": WASM, "digest": digest_of(b"y"), "size": size});
     let then_good = |first: Response| Response::Sequence(vec![first, Response::Send(manifest())]);
-    let row = |name, response, outcome| Row(name, Place::Manifest, response, outcome);
+    let row = |name, response, outcome| Row(name, Endpoint::Manifest, response, outcome);
     let index = json!({"mediaType": "application/vnd.oci.image.index.v1+json", "digest": digest_of(b"i"), "size": 1});
     let many = vec![
         json!({"mediaType": "application/vnd.oci.image.manifest.v1+json", "digest": digest_of(b"m"), "size": 1});
@@ -405,8 +405,8 @@ const OTHER_DIGEST: &str = r#"{"schemaVersion":2,"config":{"mediaType":"applicat
 
 #[tokio::test]
 async fn survives_or_reports_faults_in_authentication() {
-    let greeting = |name, response, outcome| Row(name, Place::Greeting, response, outcome);
-    let token = |name, response, outcome| Row(name, Place::Token, response, outcome);
+    let greeting = |name, response, outcome| Row(name, Endpoint::Greeting, response, outcome);
+    let token = |name, response, outcome| Row(name, Endpoint::Token, response, outcome);
     let text = |text: &str| Response::Send(text.as_bytes().to_vec());
     let gives = || text(r#"{"token":"t0ken"}"#);
     all(vec![

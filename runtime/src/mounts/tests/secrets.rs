@@ -16,8 +16,8 @@ fn with_payloads(mounts: Vec<Mount>) -> TaskRequest {
 }
 
 /// Number of tasks with files in memory.
-fn stored(place: &Place) -> usize {
-    fs::read_dir(place.exec_root.path().join("payloads"))
+fn stored(fixture: &Fixture) -> usize {
+    fs::read_dir(fixture.exec_root.path().join("payloads"))
         .unwrap()
         .count()
 }
@@ -25,8 +25,8 @@ fn stored(place: &Place) -> usize {
 #[tokio::test]
 async fn only_shims_can_read_secrets() {
     require!(Root);
-    let place = Place::new(Some(SHIM));
-    let ready = place.provided(with_payloads(Vec::new())).await.unwrap();
+    let fixture = Fixture::new(Some(SHIM));
+    let ready = fixture.provided(with_payloads(Vec::new())).await.unwrap();
     let directories = ready
         .iter()
         .map(|ready| (ready.target.as_str(), ready.read_only));
@@ -48,31 +48,39 @@ async fn only_shims_can_read_secrets() {
             .kind(),
         std::io::ErrorKind::ReadOnlyFilesystem
     );
-    place.mounts.release(task(), place.bundle()).await.unwrap();
+    fixture
+        .mounts
+        .release(task(), fixture.bundle())
+        .await
+        .unwrap();
     assert_eq!(
-        kernel::mounted_below(place.dir.path()),
+        kernel::mounted_below(fixture.dir.path()),
         Vec::<PathBuf>::new()
     );
-    assert_eq!(stored(&place), 0);
+    assert_eq!(stored(&fixture), 0);
 }
 
 #[tokio::test]
 async fn opens_secrets_in_place_without_root() {
-    let place = Place::new(None);
-    let ready = place.provided(with_payloads(Vec::new())).await.unwrap();
+    let fixture = Fixture::new(None);
+    let ready = fixture.provided(with_payloads(Vec::new())).await.unwrap();
     assert!(ready.iter().all(|ready| ready.read_only));
     let secrets = &ready[1];
-    assert!(secrets.source.starts_with(place.exec_root.path()));
+    assert!(secrets.source.starts_with(fixture.exec_root.path()));
     assert_eq!(fs::read(secrets.source.join("key")).unwrap(), b"hidden");
-    place.mounts.release(task(), place.bundle()).await.unwrap();
-    assert_eq!(stored(&place), 0);
+    fixture
+        .mounts
+        .release(task(), fixture.bundle())
+        .await
+        .unwrap();
+    assert_eq!(stored(&fixture), 0);
 }
 
 #[tokio::test]
 async fn secrets_and_mounts_need_separate_directories() {
-    let place = Place::new(None);
-    let source = place.directory("src", 0o755);
-    let error = place
+    let fixture = Fixture::new(None);
+    let source = fixture.directory("src", 0o755);
+    let error = fixture
         .provided(with_payloads(vec![bind(&source, "/run/secrets/")]))
         .await
         .unwrap_err();
@@ -82,5 +90,5 @@ async fn secrets_and_mounts_need_separate_directories() {
             .contains("in /run/secrets/, which is a mount"),
         "{error}"
     );
-    assert_eq!(stored(&place), 0);
+    assert_eq!(stored(&fixture), 0);
 }

@@ -1,4 +1,4 @@
-//! Place of the runtime spec of one container.
+//! Path of the runtime spec of one container.
 //!
 //! Owns: keeping a spec whose environment has secrets off the disk. It is written beside the task's
 //! secrets, in memory, and mounted on the bundle's `config.json`.
@@ -32,10 +32,15 @@ pub(crate) fn write(
     }
     let directory = payloads.private(request.task)?;
     super::write(&directory, CONFIG, &spec)?;
-    let place = bundle.join(CONFIG);
-    fs::write(&place, b"")
-        .and_then(|()| Ok(rustix::mount::mount_bind(directory.join(CONFIG), &place)?))
-        .map_err(|e| Error::io(format_args!("mount {}", place.display()), &e))
+    let mount_point = bundle.join(CONFIG);
+    fs::write(&mount_point, b"")
+        .and_then(|()| {
+            Ok(rustix::mount::mount_bind(
+                directory.join(CONFIG),
+                &mount_point,
+            )?)
+        })
+        .map_err(|e| Error::io(format_args!("mount {}", mount_point.display()), &e))
 }
 
 /// Reads the settings of the container's first process. Blocking.

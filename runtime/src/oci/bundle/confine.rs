@@ -1,7 +1,7 @@
-//! Capabilities, resource limits, kernel parameters and init program of a container.
+//! Capabilities, resource limits, kernel parameters and init binary of a container.
 //!
-//! Owns: Docker's rules: adding takes precedence over dropping, defaults, the places of init
-//! programs. Pure except for reading this process's capabilities and finding programs on the node.
+//! Owns: Docker's rules: adding takes precedence over dropping, defaults, the paths of init
+//! binaries. Pure except for reading this process's capabilities and finding binaries on the node.
 
 use crate::oci::bundle::entries::{constant, invalid};
 use oci_spec::runtime::{
@@ -30,9 +30,9 @@ pub(crate) const DEFAULT: [&str; 14] = [
     "CAP_KILL",
     "CAP_AUDIT_WRITE",
 ];
-/// Path of the init program in a container.
+/// Path of the init binary in a container.
 pub(crate) const INIT: &str = "/sbin/docker-init";
-/// Programs equivalent to Docker's init. Static ones, because an image need not contain a C
+/// Binaries equivalent to Docker's init. Static ones, because an image need not contain a C
 /// library.
 const INITS: [&str; 3] = ["docker-init", "tini-static", "catatonit"];
 
@@ -58,10 +58,10 @@ pub(crate) fn in_set(bits: u64) -> Vec<&'static str> {
 
 /// Names of a container's capabilities (moby's `TweakCapabilities`).
 pub(crate) fn names(asked: &Confinement) -> Vec<&str> {
-    of(asked, &own())
+    select_capabilities(asked, &own())
 }
 
-fn of<'a>(asked: &'a Confinement, all: &[&'a str]) -> Vec<&'a str> {
+fn select_capabilities<'a>(asked: &'a Confinement, all: &[&'a str]) -> Vec<&'a str> {
     let has = |list: &[String], name: &str| list.iter().any(|known| known == name);
     let add = &asked.capability_add;
     let drop = &asked.capability_drop;
@@ -132,7 +132,7 @@ pub(crate) fn sysctls(asked: &Confinement, has_own_network: bool) -> HashMap<Str
     all
 }
 
-/// Finds the node's program for `--init`.
+/// Finds the node's binary for `--init`.
 pub(crate) fn init(path: &str) -> Result<PathBuf> {
     INITS.iter().find_map(|name| search_path::find(path, name)).ok_or_else(|| {
         Error::Unsupported(format!("ContainerSpec.Init: none of {} is on this node (Debian: package tini); install one, or leave out --init", INITS.join(", ")))
@@ -153,7 +153,7 @@ mod tests {
                 capability_drop: list(drop),
                 ..Confinement::default()
             };
-            super::of(&asked, &CAPABILITIES)
+            super::select_capabilities(&asked, &CAPABILITIES)
                 .into_iter()
                 .map(str::to_owned)
                 .collect::<Vec<_>>()

@@ -69,10 +69,10 @@ pub(crate) fn find(
 }
 
 /// Mounts a directory of an image. Links cannot lead out of the image.
-fn show_part(root: &Path, subpath: &str, place: &Path) -> io::Result<()> {
+fn show_part(root: &Path, subpath: &str, mount_point: &Path) -> io::Result<()> {
     let root = kernel::open_source(root)?;
     let part = kernel::open_in_root(root.as_fd(), Path::new(subpath))?;
     let tree = kernel::clone_tree(part.as_fd(), false)?;
     kernel::isolate(tree.as_fd())?;
-    kernel::attach(tree.as_fd(), place)
+    kernel::attach(tree.as_fd(), mount_point)
 }

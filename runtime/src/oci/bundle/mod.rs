@@ -61,7 +61,7 @@ pub(crate) struct Record {
     pub volumes: Vec<String>,
     /// Address in the node's network.
     pub address: Option<Ipv4Addr>,
-    /// Links to overlay networks.
+    /// Interfaces in overlay networks.
     #[serde(default, skip_serializing_if = "Attachments::is_empty")]
     pub overlay: Attachments,
     pub tty: bool,
@@ -74,7 +74,7 @@ pub(crate) struct Record {
     pub log_files: u32,
     #[serde(default)]
     pub log_buffer: u32,
-    /// Program of the shim.
+    /// Binary of the shim.
     pub runtime: PathBuf,
     /// The shim was asked to create the container.
     pub started: bool,
@@ -90,7 +90,7 @@ pub(crate) struct Record {
     /// in the node's network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub router_address: Option<IpAddr>,
-    /// The container's input ends with that of the first client that closes its own.
+    /// The container's input closes with that of the first client that closes its own.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stdin_once: bool,
     /// Parent of its cgroup; empty for that of all containers.
@@ -141,7 +141,7 @@ impl Bundles {
         self.directory.join(task.to_string())
     }
 
-    /// Returns true when no container is left, not even an ended one.
+    /// Returns true when no container is left, not even an exited one.
     pub(crate) fn is_empty(&self) -> bool {
         fs::read_dir(&self.directory).is_ok_and(|mut entries| entries.next().is_none())
     }
@@ -237,7 +237,7 @@ impl Bundles {
     }
 
     /// Records an exit.
-    pub(crate) fn write_end(&self, task: TaskId, exit: &Exit) -> Result<()> {
+    pub(crate) fn write_exit(&self, task: TaskId, exit: &Exit) -> Result<()> {
         let end = End {
             code: exit.code,
             reason: exit.reason.clone(),

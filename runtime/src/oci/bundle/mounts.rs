@@ -239,7 +239,7 @@ impl MountInputs<'_> {
     }
 }
 
-/// Mounts an opened source, without the mounts below it, at a place in the bundle.
+/// Mounts an opened source, without the mounts below it, at a path in the bundle.
 fn hold(source: &Source, place: &Path) -> io::Result<()> {
     if source.is_directory() {
         std::fs::create_dir_all(place)?;

@@ -129,7 +129,7 @@ pub(crate) fn is_mounted(root: &Path) -> bool {
     device(root).is_some_and(|own| parent != Some(own))
 }
 
-/// Mounts a root that is mounted elsewhere at a second place. A second overlay with the same writable
+/// Mounts a root that is mounted elsewhere at a second path. A second overlay with the same writable
 /// layer would have undefined contents.
 pub(crate) fn share(mounted: &Path, root: &Path) -> Result<()> {
     files::directory(root, 0o755)?;

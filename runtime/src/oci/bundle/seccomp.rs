@@ -29,7 +29,7 @@ struct Profile {
     syscalls: Vec<Rule>,
 }
 
-/// Architecture with others whose programs it can run.
+/// Architecture with others whose binaries it can run.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Architecture {

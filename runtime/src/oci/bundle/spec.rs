@@ -39,7 +39,7 @@ pub(crate) struct BundleInputs<'a> {
     /// Namespaces of other containers, by their type in the runtime spec.
     pub joined: BTreeMap<&'static str, PathBuf>,
     pub devices: Devices,
-    /// The node's init program, if requested (`--init`).
+    /// The node's init binary, if requested (`--init`).
     pub init: Option<PathBuf>,
     pub cgroup: String,
     pub limits: KernelLimits,

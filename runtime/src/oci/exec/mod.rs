@@ -35,7 +35,7 @@ use wsw_archive::files;
 const DIRECTORY: &str = "x";
 const RECORD: &str = "record.json";
 const MAX_RECORD: u64 = 4 << 20;
-/// Exit code of a command whose end was not observed.
+/// Exit code of a command whose exit was not observed.
 const LOST: u32 = 137;
 const SIGKILL: u32 = 9;
 
@@ -169,7 +169,7 @@ impl Exec for ContainerExec {
             Ok(()) | Err(Refusal::Died(_)) => {}
             Err(refusal) if is_gone(&refusal) => {}
             Err(refusal) => {
-                tracing::warn!(task = self.task, exec = self.id, error = %Error::from(refusal), "cannot delete ended command")
+                tracing::warn!(task = self.task, exec = self.id, error = %Error::from(refusal), "cannot delete exited command")
             }
         }
         remove(self.directory.clone()).await;
@@ -195,7 +195,7 @@ impl Exec for ContainerExec {
 }
 
 /// Adopts the commands of a container that a previous daemon process started. Their clients are
-/// gone: the input ends and the output is discarded.
+/// gone: the input closes and the output is discarded.
 pub(crate) async fn adopt(
     bundle: &Path,
     shim: &Arc<Shim>,
@@ -284,6 +284,6 @@ async fn remove(directory: PathBuf) {
     let shown = directory.clone();
     let done = files::blocking(move || files::remove_tree(&directory)).await;
     if let Ok(Err(error)) = done {
-        tracing::warn!(path = %shown.display(), %error, "cannot remove files of ended command");
+        tracing::warn!(path = %shown.display(), %error, "cannot remove files of exited command");
     }
 }

@@ -3,8 +3,8 @@
 //! Owns: this side of the FIFOs, with one task each.
 //! Invariants: at most [`PIECES`] chunks of [`PIECE`] bytes wait for a slow reader, then the
 //! process blocks; without a reader the output is discarded and the process continues, as with
-//! Docker; the output ends when all processes that hold it have closed it, or after [`LINGER`] of
-//! silence once the command has ended (a child may hold it for ever).
+//! Docker; the output ends when all processes that hold it have closed it, or after [`LINGER_TIMEOUT`] of
+//! silence once the command has exited (a child may hold it for ever).
 //! Never: frames the output or interprets keys.
 
 use crate::executor::Streams;
@@ -27,8 +27,8 @@ use wsw_api::runtime::{Error, Result};
 const PIECE: usize = 64 << 10;
 /// Chunks that wait in a channel.
 const PIECES: usize = 4;
-/// Time that output held open by a child of an ended process is waited for, as in moby.
-const LINGER: Duration = Duration::from_secs(2);
+/// Time that output held open by a child of an exited process is waited for, as in moby.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// FIFOs that are open on this side, or about to be, before the shim opens them, so that neither side
 /// blocks.
@@ -123,7 +123,7 @@ impl PendingStreams {
 }
 
 impl StreamEnds {
-    /// Reads the rest of the output of an ended process.
+    /// Reads the rest of the output of an exited process.
     pub(crate) async fn finish(self) {
         self.ended.cancel();
         for reader in self.readers {
@@ -165,7 +165,7 @@ async fn read(
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 let silence = async {
                     ended.cancelled().await;
-                    tokio::time::sleep(LINGER).await;
+                    tokio::time::sleep(LINGER_TIMEOUT).await;
                 };
                 tokio::select! {
                     ready = pipe.readable() => if ready.is_err() { return },

@@ -1,4 +1,4 @@
-//! Requirements of containers on the node: programs, cgroups, AppArmor. Checked once, when the
+//! Requirements of containers on the node: binaries, cgroups, AppArmor. Checked once, when the
 //! daemon starts.
 
 pub(crate) mod apparmor;

@@ -4,7 +4,7 @@
 //! daemon ── wsw container-probe (adopts and reaps orphaned processes) ── runc create, runc delete
 //! ```
 //! Owns: that subcommand, its request and its answer. A container's first process outlives the runc
-//! that made it and ends with the container: the subcommand is the parent that reaps it.
+//! that made it and exits with the container: the subcommand is the parent that reaps it.
 //! Invariant: a probe leaves no file, no process and no zombie.
 //! Never: runs a process in the container.
 
@@ -21,17 +21,17 @@ use wsw_archive::files;
 /// Hidden subcommand of the probe.
 pub const SUBCOMMAND: &str = "container-probe";
 /// Time limit of one of the two steps: it takes some 30 ms, on a busy machine a second.
-const STEP_LIMIT: Duration = Duration::from_secs(10);
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit of the whole probe.
-const PROBE_LIMIT: Duration = Duration::from_secs(25);
-/// Time limit for killed processes to end.
-const KILL_LIMIT: Duration = Duration::from_secs(2);
-const REAP_PAUSE: Duration = Duration::from_millis(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(25);
+/// Time limit for killed processes to exit.
+const KILL_TIMEOUT: Duration = Duration::from_secs(2);
+const REAP_INTERVAL: Duration = Duration::from_millis(2);
 /// Length limit of a program's error text.
 const MAX_ERROR: usize = 400;
 const MAX_OUTPUT: u64 = 64 << 10;
 
-/// Program to probe, and the directory and cgroup to use.
+/// Binary to probe, and the directory and cgroup to use.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ProbeRequest {
     pub directory: PathBuf,
@@ -64,7 +64,7 @@ pub(crate) async fn run_probe(exe: &Path, request: &ProbeRequest) -> Result<Dura
         .env_clear()
         .stdin(Stdio::null())
         .kill_on_drop(true);
-    let ended = tokio::time::timeout(PROBE_LIMIT, command.output())
+    let ended = tokio::time::timeout(PROBE_TIMEOUT, command.output())
         .await
         .map_err(|_| ProbeError::Slow)?;
     let output = ended.map_err(|error| error.to_string())?;
@@ -103,10 +103,10 @@ pub fn main(words: &[String]) -> ExitCode {
 /// Reaps all children, its own and adopted ones.
 fn reap_all() {
     let begin = Instant::now();
-    while begin.elapsed() < KILL_LIMIT {
+    while begin.elapsed() < KILL_TIMEOUT {
         match wait(WaitOptions::NOHANG) {
             Ok(Some(_)) => {}
-            Ok(None) => std::thread::sleep(REAP_PAUSE),
+            Ok(None) => std::thread::sleep(REAP_INTERVAL),
             Err(_) => return,
         }
     }
@@ -184,7 +184,7 @@ async fn run(
         .stdout(Stdio::null())
         .stderr(output)
         .kill_on_drop(true);
-    let ended = tokio::time::timeout(STEP_LIMIT, command.status())
+    let ended = tokio::time::timeout(STEP_TIMEOUT, command.status())
         .await
         .map_err(|_| ProbeError::Slow)?;
     let status = ended.map_err(|error| error.to_string())?;
@@ -209,7 +209,7 @@ mod tests {
     use std::os::unix::process::CommandExt;
 
     /// Fake runtime. Its container's first process writes the id of its parent once the creating
-    /// process has ended, and ends with the container.
+    /// process has exited, and exits with the container.
     const PROGRAM: &str = r#"#!/bin/sh
 case "$3" in
 create) maker=$$ sh -c 'echo $$ >first; while parent=$(sed -n "s/^PPid:.//p" /proc/$$/status); [ "$parent" = "$maker" ]; do sleep 0.01; done; echo $parent >parent; exec sleep 600' & ;;

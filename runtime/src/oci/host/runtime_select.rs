@@ -1,10 +1,10 @@
-//! Selects the program with which containerd's shim runs containers: crun or runc, whichever is
+//! Selects the binary with which containerd's shim runs containers: crun or runc, whichever is
 //! faster on this node.
 //!
-//! Owns: the choice. Each installed program creates and removes one empty container
-//! ([`super::runtime_probe`]), and the fastest is taken. A program that fails (crun refuses
+//! Owns: the choice. Each installed binary creates and removes one empty container
+//! ([`super::runtime_probe`]), and the fastest is taken. A binary that fails (crun refuses
 //! machines with cgroups of both versions) is skipped, and its error is reported if none is
-//! left. The result is stored next to the shims and stays valid while the programs are the same
+//! left. The result is stored next to the shims and stays valid while the binaries are the same
 //! files, unless a probe was too slow: then the next daemon process chooses again.
 //! Never: runs a container itself.
 
@@ -27,7 +27,7 @@ const OPTIONS: &str = "containerd.runc.v1.Options";
 /// Protobuf tag of the option `binary_name`: field 6, a string.
 const BINARY_NAME: u8 = 6 << 3 | 2;
 
-/// Selected program.
+/// Selected binary.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct OciRuntime {
     pub name: String,
@@ -37,7 +37,7 @@ pub(crate) struct OciRuntime {
 }
 
 impl OciRuntime {
-    /// True if the program knows the mount option `rro`; earlier versions ignore it. Blocking.
+    /// True if the binary knows the mount option `rro`; earlier versions ignore it. Blocking.
     pub(crate) fn has_rro(&self) -> bool {
         // A failure is not kept: it may pass.
         static KNOWN: OnceLock<bool> = OnceLock::new();
@@ -68,7 +68,7 @@ fn knows_rro(version: &str) -> bool {
     parts.ge(if name == "crun" { [1_u32, 8] } else { [1, 1] })
 }
 
-/// Returns the fastest working program, or why none works. `probe` tries a program and returns the
+/// Returns the fastest working binary, or why none works. `probe` tries a binary and returns the
 /// time it took.
 pub(crate) async fn choose(
     directory: &Path,
@@ -173,7 +173,7 @@ mod tests {
                 probe(&request(program)).await
             })
         };
-        // The programs of the machine itself are not used.
+        // The binaries of the machine itself are not used.
         program(&path, "crun", "echo refused here >&2; exit 1");
         program(&path, "runc", "echo warning >&2; echo broken >&2; exit 2");
         let why = choose().await.unwrap_err();

@@ -1,4 +1,4 @@
-//! Programs and kernel features that containers need, checked once at the daemon's start.
+//! Binaries and kernel features that containers need, checked once at the daemon's start.
 //!
 //! Owns: finding the shim, and the error texts for what is missing.
 //! Never: installs or changes anything.
@@ -23,7 +23,7 @@ pub(crate) struct Tools {
     /// containerd's namespace; separates runc's ids and the shims' sockets of two daemons.
     pub namespace: String,
     pub path: String,
-    /// Program with which a shim for runc runs containers.
+    /// Binary with which a shim for runc runs containers.
     pub oci_runtime: OciRuntime,
     /// Additional shims from the daemon's flags, by name.
     pub added: BTreeMap<String, PathBuf>,
@@ -41,7 +41,7 @@ pub(crate) struct Tools {
 }
 
 impl Tools {
-    /// Finds the program of a runtime that a task names, by name or path.
+    /// Finds the binary of a runtime that a task names, by name or path.
     pub(crate) fn runtime(&self, asked: &str) -> Result<PathBuf> {
         match self.added.get(asked) {
             Some(file) if is_program(file) => Ok(file.clone()),

@@ -4,7 +4,7 @@
 //! Invariants: the FIFOs are held open for writing as well, so they report no end of file and lose
 //! nothing while no daemon runs (once they are full, the container blocks); everything read is
 //! written at once, an incomplete line as a partial record; the times of a log strictly increase.
-//! When a task has ended, the readers take what is left and end. They can also wait for the shim to
+//! When a task has exited, the readers take what is left and stop. They can also wait for the shim to
 //! close the FIFOs, which it does after the last output.
 //! Never: reads faster than the disk writes, unless the log is non-blocking.
 
@@ -110,7 +110,7 @@ pub(crate) struct Pump {
 /// Signals to the readers.
 #[derive(Clone, Default)]
 struct Signals {
-    /// The process has ended: its output ends once nobody else has the FIFO open for writing.
+    /// The process has exited: its output ends once nobody else has the FIFO open for writing.
     ended: CancellationToken,
     /// Nothing more will come.
     over: CancellationToken,
@@ -160,19 +160,19 @@ impl Pump {
         })
     }
 
-    /// Subscribes to the output from now on; the receiver ends with the container's output.
+    /// Subscribes to the output from now on; the receiver closes with the container's output.
     pub(crate) fn subscribe(&self) -> mpsc::Receiver<(Stream, Bytes)> {
         self.broadcast.subscribe()
     }
 
-    /// Lets the readers end once the shim has closed the FIFOs of an ended process, and returns them.
-    /// All of the output is written when they have ended.
+    /// Lets the readers stop once the shim has closed the FIFOs of an exited process, and returns them.
+    /// All of the output is written when they have stopped.
     pub(crate) fn end(&self) -> TaskTracker {
         self.signals.ended.cancel();
         self.readers.clone()
     }
 
-    /// Writes what is left in the FIFOs and ends the readers.
+    /// Writes what is left in the FIFOs and stops the readers.
     pub(crate) async fn finish(self) {
         self.signals.over.cancel();
         self.readers.wait().await;

@@ -2,7 +2,7 @@
 //!
 //! Owns: the list of clients.
 //! Invariants: each client receives all bytes in order; a slow client slows the container down, as
-//! with Docker; one that accepts nothing for [`PATIENCE`] is disconnected, so that a suspended
+//! with Docker; one that accepts nothing for [`SEND_TIMEOUT`] is disconnected, so that a suspended
 //! client does not block a container for ever.
 //! Never: buffers output without clients.
 
@@ -15,11 +15,11 @@ use wsw_api::log::Stream;
 /// Queued chunks per client, each at most the capacity of a pipe.
 const CHUNKS: usize = 4;
 /// Time limit for a client to accept output: one on a bad connection is back within seconds.
-const PATIENCE: Duration = Duration::from_secs(30);
+const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 
 type Client = mpsc::Sender<(Stream, Bytes)>;
 
-/// Clients of one container. Dropping this ends all their streams.
+/// Clients of one container. Dropping this closes all their streams.
 #[derive(Debug, Default)]
 pub(crate) struct OutputBroadcast(Mutex<Vec<Client>>);
 
@@ -43,7 +43,7 @@ impl OutputBroadcast {
         let chunk = Bytes::copy_from_slice(bytes);
         let sends = clients
             .iter()
-            .map(|client| client.send_timeout((stream, chunk.clone()), PATIENCE));
+            .map(|client| client.send_timeout((stream, chunk.clone()), SEND_TIMEOUT));
         let done = futures_util::future::join_all(sends).await;
         let lost: Vec<_> = clients
             .iter()

@@ -2,7 +2,7 @@
 //!
 //! Owns: a writing end for each attached client. The shim holds the FIFO open too, so the container
 //! reads no end of file when a client or the daemon exits, unless its settings say that the first
-//! client ends the input.
+//! client closes the input.
 //! Invariant: a FIFO is written to, and closed, only while the shim reads it.
 
 use crate::fifo::{PIECES, write};
@@ -25,7 +25,7 @@ pub(crate) enum Reader {
     Ended,
 }
 
-/// Opens the input for a client, which may send before the container starts. Dropping the sender ends
+/// Opens the input for a client, which may send before the container starts. Dropping the sender closes
 /// the client's input, and that of the task `ends` if there is one.
 pub(crate) fn open(
     bundle: &Path,

@@ -1,7 +1,7 @@
-//! Changes of the node's own networks on a user's request, and of the places of running containers.
+//! Changes of the node's own networks on a user's request, and of the endpoints of running containers.
 //!
 //! Owns: the steps after a change that concern more than the networks: published connections and the
-//! name service.
+//! DNS server.
 
 use super::standalone;
 use crate::oci::Containers;
@@ -51,7 +51,7 @@ impl Containers {
         files::blocking(move || local.remove(id)).await?
     }
 
-    /// Connects a running container. It continues when the caller gives up, so that no place is left
+    /// Connects a running container. It continues when the caller gives up, so that no endpoint is left
     /// half made.
     pub(crate) async fn connect_network(
         &self,
@@ -138,8 +138,8 @@ impl Containers {
         self.changed(task)
     }
 
-    /// Returns true for a standalone container that was started in networks of the swarm: the link to
-    /// the default bridge is its way out, whether it is connected to that network or not.
+    /// Returns true for a standalone container that was started in networks of the swarm: the interface to
+    /// the default bridge gives it outbound access, whether it is connected to that network or not.
     fn keeps_bridge(&self, task: TaskId) -> bool {
         self.router.has_links(task)
             && !self.local.is_standalone(task)
@@ -201,7 +201,7 @@ impl Containers {
         self.local.refresh_running(task)
     }
 
-    /// Returns the network namespace of a running container that has links of its own.
+    /// Returns the network namespace of a running container that has interfaces of its own.
     fn linked(&self, task: TaskId) -> Result<PathBuf> {
         if !self.bundles.path(task).exists() {
             return Err(Error::Unsupported(
@@ -218,7 +218,7 @@ impl Containers {
         ))
     }
 
-    /// Describes a container that has no place in the node's own networks yet.
+    /// Describes a container that has no endpoint in the node's own networks yet.
     fn described(&self, container: &ConnectedContainer) -> ContainerRecord {
         let task = container.task;
         let file = self.bundles.path(task).join("hostname");
@@ -232,7 +232,7 @@ impl Containers {
         }
     }
 
-    /// Lets everything else follow the changed places of a container.
+    /// Lets everything else follow the changed endpoints of a container.
     fn changed(&self, task: TaskId) -> Result<()> {
         if self.local.is_standalone(task) {
             // A standalone container is a service of its own.

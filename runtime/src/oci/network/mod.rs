@@ -1,4 +1,4 @@
-//! Network steps in the life of a container, on top of [`wsw_container_net`].
+//! Network steps in the lifecycle of a container, on top of [`wsw_container_net`].
 
 mod changes;
 pub(crate) mod removals;

@@ -1,7 +1,7 @@
-//! Removal of the links and namespaces of ended containers, and of their processes from the shims,
+//! Removal of the interfaces and namespaces of exited containers, and of their processes from the shims,
 //! after the answer to the client.
 //!
-//! The kernel takes some 40 ms to remove a link, because it waits until no processor uses it any more.
+//! The kernel takes some 40 ms to remove an interface, because it waits until no CPU uses it any more.
 //! A shim runs runc to delete a process, which takes some 20 ms.
 //! Owns: the removals in progress.
 //! Invariants: a container has at most one; its address is free once it is done; the bundle stays until
@@ -13,7 +13,7 @@ use crate::oci::Containers;
 use crate::oci::bundle::Record;
 use crate::oci::container::Container;
 use crate::oci::shim::client::Shim;
-use crate::oci::shim::groups::Place;
+use crate::oci::shim::groups::Slot;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,12 +24,12 @@ use wsw_api::TaskId;
 use wsw_archive::files;
 use wsw_container_net::EndedLinks;
 
-/// Maximum number of removals in progress. Each one holds a thread. Beyond them a container that ends
+/// Maximum number of removals in progress. Each one holds a thread. Beyond them a container that exits
 /// waits for others.
 const MAX_REMOVALS: usize = 32;
 /// Attempts of one removal, which fails only if the kernel or the daemon lacks memory or descriptors.
 const ATTEMPTS: u32 = 5;
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// See the module's documentation.
 pub(crate) struct Removals {
@@ -47,10 +47,10 @@ impl Default for Removals {
     }
 }
 
-/// Process of an ended container that its shim still knows.
-pub(crate) struct EndedProcess {
+/// Process of an exited container that its shim still knows.
+pub(crate) struct ExitedProcess {
     pub shim: Arc<Shim>,
-    pub place: Place,
+    pub place: Slot,
     pub record: Option<Record>,
 }
 
@@ -89,7 +89,7 @@ impl Removals {
 }
 
 impl Containers {
-    /// Removes the links and the namespace of an ended container, and releases its address. Its shim
+    /// Removes the interfaces and the namespace of an exited container, and releases its address. Its shim
     /// deletes the process if that was postponed. Returns before that is done.
     pub(in crate::oci) async fn remove_rest(
         self: &Arc<Self>,
@@ -110,30 +110,30 @@ impl Containers {
         tokio::spawn(async move {
             let own = this.clone();
             let links = files::blocking(move || own.remove_links(&ended));
-            let (removed, ()) = tokio::join!(links, this.delete_ended(task, process));
+            let (removed, ()) = tokio::join!(links, this.delete_exited(task, process));
             if let Err(error) = removed {
-                tracing::warn!(%task, %error, "cannot remove the network of an ended container");
+                tracing::warn!(%task, %error, "cannot remove the network of an exited container");
             }
             this.removals.end(task, done);
             drop(permit);
         });
     }
 
-    /// Removes links and namespace, if necessary repeatedly. Blocking.
+    /// Removes interfaces and namespace, if necessary repeatedly. Blocking.
     fn remove_links(&self, ended: &EndedLinks) {
         for attempt in 1..=ATTEMPTS {
             match self.network.remove_ended(ended) {
                 Ok(()) => break,
                 Err(error) if attempt == ATTEMPTS => {
-                    tracing::warn!(task = %ended.task, %error, "the network of an ended container stays until the daemon starts again");
+                    tracing::warn!(task = %ended.task, %error, "the network of an exited container stays until the daemon starts again");
                 }
-                Err(_) => std::thread::sleep(PAUSE),
+                Err(_) => std::thread::sleep(RETRY_DELAY),
             }
         }
     }
 
-    /// Lets the shim delete an ended process, and removes the bundle, which it needs until then.
-    async fn delete_ended(self: &Arc<Self>, task: TaskId, process: Option<EndedProcess>) {
+    /// Lets the shim delete an exited process, and removes the bundle, which it needs until then.
+    async fn delete_exited(self: &Arc<Self>, task: TaskId, process: Option<ExitedProcess>) {
         let Some(process) = process else {
             return;
         };
@@ -143,7 +143,7 @@ impl Containers {
         let this = self.clone();
         let removed = files::blocking(move || this.bundles.remove(task)).await;
         if let Err(error) = removed.and_then(|removed| removed) {
-            tracing::warn!(%task, %error, "the bundle of an ended container stays until its next run");
+            tracing::warn!(%task, %error, "the bundle of an exited container stays until its next run");
         }
     }
 }

@@ -24,7 +24,7 @@ use wsw_container_net::overlay::Attachments;
 /// moby's prefix of errors about a container's networks.
 const SETTING_UP: &str = "failed to set up container networking";
 
-/// Makes a container's network namespace with its links. Returns the address for published
+/// Makes a container's network namespace with its interfaces. Returns the address for published
 /// connections and the file of the namespace. Blocking.
 pub(crate) fn attach(
     oci: &Containers,
@@ -55,7 +55,7 @@ pub(crate) fn attach(
         )
     };
     let Some(container) = container.filter(|container| has_places(&container.settings)) else {
-        // Without a network (`--network none`) it has the loopback link alone.
+        // Without a network (`--network none`) it has the loopback interface alone.
         let has_none =
             container.is_some_and(|container| container.settings.network == NetworkMode::None);
         let reaches_outside = reaches_outside && !has_none;
@@ -84,8 +84,8 @@ pub(crate) fn attach(
     Ok((oci.local.published_address(task), path))
 }
 
-/// Connects the task of a service with macvlan networks. Their gateway is its way out, unless it needs
-/// the default bridge for published ports.
+/// Connects the task of a service with macvlan networks. Their gateway gives it outbound access, unless
+/// it needs the default bridge for published ports.
 fn attach_to_lan(
     oci: &Containers,
     request: &TaskRequest,
@@ -189,7 +189,7 @@ fn join(oci: &Containers, task: TaskId, settings: &Settings) -> Result<()> {
     Ok(())
 }
 
-/// Connects a container to the default bridge, as its link `eth<position>`.
+/// Connects a container to the default bridge, as its interface `eth<position>`.
 pub(super) fn join_bridge(
     oci: &Containers,
     task: TaskId,

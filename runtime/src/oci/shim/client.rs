@@ -3,8 +3,8 @@
 //! Owns: the ttrpc connection, time limits, the translation of answers. The two versions have the
 //! same messages under two service names, so requests are built by hand.
 //! Invariant: once the connection is closed, or the shim was killed as unresponsive
-//! ([`super::watchdog`]), it is dead, and every pending or new call ends with [`Refusal::Died`].
-//! Never: starts or ends a process.
+//! ([`super::watchdog`]), it is dead, and every pending or new call fails with [`Refusal::Died`].
+//! Never: starts or stops a process.
 
 use crate::oci::shim::address::Address;
 use crate::oci::shim::order::in_order;
@@ -28,7 +28,7 @@ use wsw_api::exec::Size;
 
 /// Time limit of a call, at which the shim kills its runc. It is meant for a runc that never returns:
 /// calls wait for each other, and on an overloaded machine for minutes.
-pub(super) const CALL_LIMIT: Duration = Duration::from_secs(600);
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(600);
 /// Concurrent calls per shim that run runc. The shim reports each exit (of a container, of a runc)
 /// to queues of 32 entries, and a call blocks those of its own container until the exit of its runc
 /// is reported: once a queue is full, containerd 1.6 shims deadlock. With so few calls at a time a
@@ -36,9 +36,9 @@ pub(super) const CALL_LIMIT: Duration = Duration::from_secs(600);
 const RUNC_CALLS: usize = 3;
 /// Time limit of the first answer when reconnecting: a healthy shim answers within a millisecond,
 /// and the daemon's start waits for this.
-const RECONNECT_LIMIT: Duration = Duration::from_secs(2);
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time until a closed connection is noticed after a call failed on it.
-const NOTICE_LIMIT: Duration = Duration::from_secs(2);
+const NOTICE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Service names of the Task API, version 2 and version 3.
 const SERVICES: [&str; 2] = ["containerd.task.v2.Task", "containerd.task.v3.Task"];
 /// containerd's type name of the OCI runtime specification's `Process`.
@@ -73,7 +73,7 @@ impl Shim {
     /// marked as suspect; the watchdog decides about it.
     pub(crate) async fn reconnect(address: &Address) -> Result<Self, Refusal> {
         let mut shim = Self::open(address).await?;
-        match tokio::time::timeout(RECONNECT_LIMIT, shim.handshake()).await {
+        match tokio::time::timeout(RECONNECT_TIMEOUT, shim.handshake()).await {
             Ok(answer) => answer?,
             Err(_) => shim.set_suspect(true),
         }
@@ -127,7 +127,7 @@ impl Shim {
 
     async fn call_connect(&self) -> Result<api::ConnectResponse, Refusal> {
         let request = api::ConnectRequest::default();
-        self.call("Connect", &request, Some(CALL_LIMIT)).await
+        self.call("Connect", &request, Some(CALL_TIMEOUT)).await
     }
 
     /// Version of the Task API that the shim serves.
@@ -155,7 +155,7 @@ impl Shim {
         let _ = self.reason.set(reason);
     }
 
-    /// Ends all calls.
+    /// Fails all calls.
     pub(crate) fn disconnect(&self) {
         self.closed.cancel();
     }
@@ -193,7 +193,7 @@ impl Shim {
         Ok(answer.pid)
     }
 
-    /// Returns exit code and time when the process has ended.
+    /// Returns exit code and time when the process has exited.
     pub(crate) async fn wait(&self, id: &str, exec: &str) -> Result<(u32, Time), Refusal> {
         let request = api::WaitRequest {
             id: id.into(),
@@ -288,7 +288,7 @@ impl Shim {
             spec: Some(spec).into(),
             ..Default::default()
         };
-        let _: api::Empty = self.call("Exec", &request, Some(CALL_LIMIT)).await?;
+        let _: api::Empty = self.call("Exec", &request, Some(CALL_TIMEOUT)).await?;
         Ok(())
     }
 
@@ -298,7 +298,7 @@ impl Shim {
             id: id.into(),
             ..Default::default()
         };
-        let answer: api::PidsResponse = self.call("Pids", &request, Some(CALL_LIMIT)).await?;
+        let answer: api::PidsResponse = self.call("Pids", &request, Some(CALL_TIMEOUT)).await?;
         Ok(answer.processes.iter().map(|process| process.pid).collect())
     }
 
@@ -310,7 +310,7 @@ impl Shim {
             stdin: true,
             ..Default::default()
         };
-        let _: api::Empty = self.call("CloseIO", &request, Some(CALL_LIMIT)).await?;
+        let _: api::Empty = self.call("CloseIO", &request, Some(CALL_TIMEOUT)).await?;
         Ok(())
     }
 
@@ -325,7 +325,7 @@ impl Shim {
             height,
             ..Default::default()
         };
-        let _: api::Empty = self.call("ResizePty", &request, Some(CALL_LIMIT)).await?;
+        let _: api::Empty = self.call("ResizePty", &request, Some(CALL_TIMEOUT)).await?;
         Ok(())
     }
 
@@ -334,7 +334,7 @@ impl Shim {
             id: id.into(),
             ..Default::default()
         };
-        let answer: api::StateResponse = self.call("State", &request, Some(CALL_LIMIT)).await?;
+        let answer: api::StateResponse = self.call("State", &request, Some(CALL_TIMEOUT)).await?;
         Ok(match answer.status.enum_value_or_default() {
             api::Status::CREATED => TaskState::Created,
             api::Status::STOPPED => TaskState::Stopped {
@@ -356,8 +356,8 @@ impl Shim {
             ..Default::default()
         };
         let _: Result<api::Empty, Refusal> =
-            self.call("Shutdown", &request, Some(NOTICE_LIMIT)).await;
-        let _ = tokio::time::timeout(NOTICE_LIMIT, self.closed.cancelled()).await;
+            self.call("Shutdown", &request, Some(NOTICE_TIMEOUT)).await;
+        let _ = tokio::time::timeout(NOTICE_TIMEOUT, self.closed.cancelled()).await;
     }
 
     /// Makes a call that runs runc. Its time limit starts with its permit.
@@ -367,7 +367,7 @@ impl Shim {
         message: &impl Message,
     ) -> Result<T, Refusal> {
         let permit = self.runc_permits.acquire().await;
-        let answer = self.call(method, message, Some(CALL_LIMIT)).await;
+        let answer = self.call(method, message, Some(CALL_TIMEOUT)).await;
         drop(permit);
         answer
     }
@@ -422,7 +422,7 @@ impl Shim {
             }
             Err(other) => other,
         };
-        match tokio::time::timeout(NOTICE_LIMIT, self.closed.cancelled()).await {
+        match tokio::time::timeout(NOTICE_TIMEOUT, self.closed.cancelled()).await {
             Ok(()) => Err(self.died()),
             Err(_) => Err(silent(error.to_string())),
         }

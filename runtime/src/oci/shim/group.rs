@@ -6,7 +6,7 @@
 
 use crate::oci::host::tools::Tools;
 use crate::oci::shim::address::Address;
-use crate::oci::shim::client::{CALL_LIMIT, Shim};
+use crate::oci::shim::client::{CALL_TIMEOUT, Shim};
 use crate::oci::shim::process::Process;
 use crate::oci::shim::watchdog;
 use parking_lot::Mutex;
@@ -33,7 +33,7 @@ pub(crate) struct Group {
     pub name: String,
     pub(super) directory: PathBuf,
     pub(super) tools: Arc<Tools>,
-    /// Held while the shim is started, while tasks are created, and while it ends.
+    /// Held while the shim is started, while tasks are created, and while it exits.
     pub(super) live: tokio::sync::RwLock<Option<LiveShim>>,
     pub(super) members: Mutex<Members>,
     /// Cloned while a task is created, see [`Self::is_busy`].
@@ -168,9 +168,9 @@ impl Group {
         let failed = |why: String| {
             Error::Temporary(format!("shim {} did not start: {why}", runtime.display()))
         };
-        let output = tokio::time::timeout(CALL_LIMIT, command.output()).await;
+        let output = tokio::time::timeout(CALL_TIMEOUT, command.output()).await;
         let output = output
-            .map_err(|_| failed(format!("no answer within {} s", CALL_LIMIT.as_secs())))?
+            .map_err(|_| failed(format!("no answer within {} s", CALL_TIMEOUT.as_secs())))?
             .map_err(|error| failed(error.to_string()))?;
         if !output.status.success() {
             let errors = String::from_utf8_lossy(&output.stderr);
@@ -225,7 +225,7 @@ impl Group {
     }
 }
 
-/// Ends what a dead shim left running of a task, by means of the shim's own `delete` action.
+/// Kills what a dead shim left running of a task, by means of the shim's own `delete` action.
 pub(crate) async fn clean_up(
     tools: &Tools,
     runtime: &Path,
@@ -249,7 +249,7 @@ pub(crate) async fn clean_up(
         .env("TTRPC_ADDRESS", &tools.events)
         .stdin(Stdio::null())
         .kill_on_drop(true);
-    let output = tokio::time::timeout(CALL_LIMIT, command.output())
+    let output = tokio::time::timeout(CALL_TIMEOUT, command.output())
         .await
         .map_err(|_| Error::Temporary("the shim's delete does not end".into()))?;
     let output = output.map_err(|e| Error::io("run the shim's delete", &e))?;

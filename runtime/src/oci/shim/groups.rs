@@ -1,10 +1,10 @@
 //! Shims of this node's containers: one for up to [`MAX_TASKS`] tasks of a service, or as many
 //! standalone containers.
 //!
-//! Owns: the number of tasks in each shim, and when a shim ends. [`super::group`] starts them.
-//! Invariants: the directory exists for as long as the shim; creating tasks and ending the shim
-//! exclude each other, so no task is created in a shim that ends; a shim without tasks ends, and
-//! one that does not is killed. One of standalone containers ends [`IDLE_TIME`] after its last task.
+//! Owns: the number of tasks in each shim, and when a shim exits. [`super::group`] starts them.
+//! Invariants: the directory exists for as long as the shim; creating tasks and stopping the shim
+//! exclude each other, so no task is created in a shim that exits; a shim without tasks exits, and
+//! one that does not is killed. One of standalone containers exits [`IDLE_TIMEOUT`] after its last task.
 //! Never: decides what a dead shim means for a task.
 
 use crate::oci::host::tools::Tools;
@@ -13,7 +13,7 @@ use crate::oci::shim::group::{Group, read_record};
 use crate::oci::shim::process::Process;
 use crate::oci::shim::watchdog;
 use crate::task_api::Refusal;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -31,7 +31,7 @@ const MAX_TASKS: usize = 16;
 const MAX_CREATING: usize = 8;
 /// Time for which a shim of standalone containers stays without any. The steps of a build and the
 /// commands of a script follow each other, and each of them would start a shim again.
-pub(crate) const IDLE_TIME: Duration = Duration::from_secs(3);
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Group of all standalone containers.
 pub(crate) const STANDALONE: &str = "standalone";
 
@@ -52,16 +52,12 @@ pub(crate) struct Reservation {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        let mut all = lock(&self.all);
+        let mut all = self.all.lock();
         match all.get_mut(&self.service) {
             Some(count) if *count > 1 => *count -= 1,
             _ => drop(all.remove(&self.service)),
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }
 
 /// True for the shims of standalone containers, by the name of a group or the beginning of it.
@@ -104,8 +100,8 @@ fn limit_busy(loads: &mut [Load]) {
     }
 }
 
-/// Place of a task in a group; taken back by [`Groups::leave`].
-pub(crate) struct Place {
+/// Slot of a task in a group; taken back by [`Groups::leave`].
+pub(crate) struct Slot {
     pub group: Arc<Group>,
     /// Marks the shim as busy from the choice on, until the task's creation takes it over.
     pub creating: Option<Arc<()>>,
@@ -131,7 +127,7 @@ impl Groups {
 
     /// Announces a task of this service.
     pub(crate) fn reserve(&self, service: ServiceId) -> Reservation {
-        *lock(&self.expected).entry(service).or_default() += 1;
+        *self.expected.lock().entry(service).or_default() += 1;
         Reservation {
             service,
             all: self.expected.clone(),
@@ -139,12 +135,14 @@ impl Groups {
     }
 
     /// Assigns a shim to a task, see [`choose`].
-    pub(crate) fn join(&self, tasks: &str, service: ServiceId) -> Place {
-        let expected = lock(&self.expected)
+    pub(crate) fn join(&self, tasks: &str, service: ServiceId) -> Slot {
+        let expected = self
+            .expected
+            .lock()
             .get(&service)
             .copied()
             .unwrap_or_default();
-        let mut groups = lock(&self.groups);
+        let mut groups = self.groups.lock();
         let prefix = format!("{tasks}.");
         // Nobody announces how many containers users will start, so they are spread as they come.
         let is_standalone = is_standalone(tasks);
@@ -152,7 +150,7 @@ impl Groups {
             let number = name.strip_prefix(&prefix)?.parse().ok()?;
             Some(Load {
                 number,
-                tasks: lock(&group.members).tasks,
+                tasks: group.members.lock().tasks,
                 suspect: group.is_suspect(),
                 busy: is_standalone && group.is_busy(),
             })
@@ -165,18 +163,18 @@ impl Groups {
         limit_busy(&mut loads);
         let name = format!("{prefix}{}", choose(&loads, expected));
         let place = self.enter(&mut groups, &name);
-        Place {
+        Slot {
             creating: Some(place.group.creating.clone()),
             ..place
         }
     }
 
-    /// Restores the place of a task that a previous daemon process assigned.
-    pub(crate) fn rejoin(&self, name: &str) -> Place {
-        self.enter(&mut lock(&self.groups), name)
+    /// Restores the slot of a task that a previous daemon process assigned.
+    pub(crate) fn rejoin(&self, name: &str) -> Slot {
+        self.enter(&mut self.groups.lock(), name)
     }
 
-    fn enter(&self, groups: &mut BTreeMap<String, Arc<Group>>, name: &str) -> Place {
+    fn enter(&self, groups: &mut BTreeMap<String, Arc<Group>>, name: &str) -> Slot {
         let make = || {
             Arc::new(Group {
                 name: name.to_owned(),
@@ -189,22 +187,22 @@ impl Groups {
         };
         let group = groups.entry(name.to_owned()).or_insert_with(make).clone();
         {
-            let mut members = lock(&group.members);
+            let mut members = group.members.lock();
             members.tasks += 1;
             members.joined += 1;
         }
-        Place {
+        Slot {
             group,
             creating: None,
         }
     }
 
-    /// Removes a task from its group. The last one ends the shim. A shim of standalone containers is
-    /// returned instead: the caller ends it later.
-    pub(crate) async fn leave(&self, place: Place) -> Option<IdleShim> {
+    /// Removes a task from its group. The last one stops the shim. A shim of standalone containers is
+    /// returned instead: the caller stops it later.
+    pub(crate) async fn leave(&self, place: Slot) -> Option<IdleShim> {
         let group = place.group;
         let joined = {
-            let mut members = lock(&group.members);
+            let mut members = group.members.lock();
             members.tasks = members.tasks.saturating_sub(1);
             if members.tasks > 0 {
                 return None;
@@ -218,33 +216,33 @@ impl Groups {
         None
     }
 
-    /// Ends a shim that has got no task since it was idle.
+    /// Stops a shim that has got no task since it was idle.
     pub(crate) async fn end_idle(&self, idle: IdleShim) {
         // Otherwise it has a task, or the last one of them has left a new `IdleShim`.
-        let is_idle = lock(&idle.group.members).joined == idle.joined;
+        let is_idle = idle.group.members.lock().joined == idle.joined;
         if is_idle {
             self.end_unused(&idle.group).await;
         }
     }
 
-    /// Ends all shims without tasks.
+    /// Stops all shims without tasks.
     pub(crate) async fn end_all_idle(&self) {
-        let all: Vec<Arc<Group>> = lock(&self.groups).values().cloned().collect();
+        let all: Vec<Arc<Group>> = self.groups.lock().values().cloned().collect();
         for group in &all {
             self.end_unused(group).await;
         }
     }
 
-    /// Ends the shim of a group without tasks, and removes the group.
+    /// Stops the shim of a group without tasks, and removes the group.
     async fn end_unused(&self, group: &Arc<Group>) {
-        let is_used = || lock(&group.members).tasks > 0;
+        let is_used = || group.members.lock().tasks > 0;
         if is_used() {
             return;
         }
         // A task that joins meanwhile waits for the lock and then starts a new shim.
         let mut live = group.live.write().await;
         // A later group of the same name has the same directory.
-        let known = lock(&self.groups).get(&group.name).cloned();
+        let known = self.groups.lock().get(&group.name).cloned();
         let is_current = known.is_some_and(|known| Arc::ptr_eq(&known, group));
         if is_used() || !is_current {
             return;
@@ -259,7 +257,7 @@ impl Groups {
         if let Err(error) = files::remove_tree(&group.directory) {
             tracing::warn!(group = group.name, %error, "cannot remove shim directory");
         }
-        let mut groups = lock(&self.groups);
+        let mut groups = self.groups.lock();
         if !is_used() {
             groups.remove(&group.name);
         }
@@ -267,18 +265,18 @@ impl Groups {
 
     /// Number of shims.
     pub(crate) fn count(&self) -> u64 {
-        lock(&self.groups).len() as u64
+        self.groups.lock().len() as u64
     }
 
     /// Runs `work` if there is no shim; none is started meanwhile.
     pub(crate) fn if_no_shim(&self, work: impl FnOnce()) {
-        let groups = lock(&self.groups);
+        let groups = self.groups.lock();
         if groups.is_empty() {
             work();
         }
     }
 
-    /// Ends shims of a previous daemon process that have no known task, and removes their files.
+    /// Stops shims of a previous daemon process that have no known task, and removes their files.
     pub(crate) async fn sweep(&self) {
         for entry in std::fs::read_dir(&self.directory)
             .into_iter()
@@ -288,7 +286,7 @@ impl Groups {
             let Some(name) = entry.file_name().to_str().map(str::to_owned) else {
                 continue;
             };
-            if lock(&self.groups).contains_key(&name) {
+            if self.groups.lock().contains_key(&name) {
                 continue;
             }
             if let Some(record) = read_record(&entry.path()) {
@@ -302,7 +300,7 @@ impl Groups {
     }
 }
 
-/// Ends a shim without tasks.
+/// Stops a shim without tasks.
 async fn end(shim: &Shim, process: Option<Process>, group: &str) {
     if !shim.is_suspect() {
         shim.shutdown(group).await;

@@ -2,7 +2,7 @@
 
 use parking_lot::Mutex;
 
-/// Serializes the first polls of requests. A request takes its number and its place in the
+/// Serializes the first polls of requests. A request takes its number and its position in the
 /// connection's queue in two steps of its first poll, and shims of containerd 1.7 and newer refuse
 /// a request whose number is lower than that of one before it.
 pub(super) async fn in_order<T>(order: &Mutex<()>, request: impl Future<Output = T>) -> T {

@@ -1,9 +1,9 @@
 //! A shim's process, identified by its id and start time.
 //!
-//! Owns: finding the process and ending it.
+//! Owns: finding the process and stopping it.
 //! Invariants: another process that reuses the id is never signalled, nor one whose working
-//! directory is not the shim's directory, whatever the shim reports; ending takes at most
-//! [`KILL_LIMIT`].
+//! directory is not the shim's directory, whatever the shim reports; stopping takes at most
+//! [`KILL_TIMEOUT`].
 //! Never: calls the shim.
 
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
@@ -14,7 +14,7 @@ use tokio::io::Interest;
 use wsw_shim_common::reactor::register;
 
 /// Time limit for a killed process to disappear: it does so at once unless the kernel blocks it.
-const KILL_LIMIT: Duration = Duration::from_secs(5);
+const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Index of the start time in `/proc/<pid>/stat`, after the program's name.
 const START_TIME: usize = 19;
 
@@ -56,7 +56,7 @@ impl Process {
         let Ok(fd) = register(fd, Interest::READABLE) else {
             return false;
         };
-        tokio::time::timeout(KILL_LIMIT, fd.readable())
+        tokio::time::timeout(KILL_TIMEOUT, fd.readable())
             .await
             .is_ok()
     }

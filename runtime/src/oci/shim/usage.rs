@@ -1,6 +1,6 @@
 //! Resource usage of a task, from the shim's metrics of cgroup v1 or v2.
 
-use crate::oci::shim::client::{CALL_LIMIT, Shim};
+use crate::oci::shim::client::{CALL_TIMEOUT, Shim};
 use crate::task_api::Refusal;
 use containerd_shim_protos::api;
 use containerd_shim_protos::cgroups::metrics::Metrics as MetricsV1;
@@ -18,7 +18,7 @@ impl Shim {
             id: id.into(),
             ..Default::default()
         };
-        let answer: api::StatsResponse = self.call("Stats", &request, Some(CALL_LIMIT)).await?;
+        let answer: api::StatsResponse = self.call("Stats", &request, Some(CALL_TIMEOUT)).await?;
         let any = answer.stats.unwrap_or_default();
         let wrong = |error: containerd_shim_protos::protobuf::Error| {
             Refusal::Silent(format!("Stats: {error}"))

@@ -14,9 +14,9 @@ use tokio_util::task::AbortOnDropHandle;
 use wsw_shim_common::liveness;
 
 /// Pause between two checks.
-const PAUSE: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Time without an answer after which new tasks go to other shims.
-const LATE: Duration = Duration::from_secs(4);
+const SLOW_ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Checks the shim until the handle is dropped or the shim is dead.
 pub(crate) fn watch(
@@ -27,7 +27,7 @@ pub(crate) fn watch(
     AbortOnDropHandle::new(tokio::spawn(async move {
         while !shim.is_dead() {
             if !shim.is_suspect() {
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(CHECK_INTERVAL).await;
             }
             tokio::select! {
                 biased;
@@ -42,7 +42,7 @@ pub(crate) fn watch(
 }
 
 async fn deadlocked(shim: &Shim, process: Option<Process>) {
-    tokio::time::sleep(LATE).await;
+    tokio::time::sleep(SLOW_ANSWER_TIMEOUT).await;
     shim.set_suspect(true);
     match process {
         Some(process) => liveness::hung(process.pid).await,
@@ -50,7 +50,7 @@ async fn deadlocked(shim: &Shim, process: Option<Process>) {
     }
 }
 
-/// Kills the shim's process and ends its calls.
+/// Kills the shim's process and fails its calls.
 pub(crate) async fn kill(shim: &Shim, process: Option<Process>, reason: String) {
     shim.set_reason(reason);
     let gone = match process {

@@ -1,4 +1,4 @@
-//! Creation of a Wasm task in a shim: its place, its bundle and its mounts.
+//! Creation of a Wasm task in a shim: its slot, its bundle and its mounts.
 
 use super::{TaskController, streams};
 use crate::executor::TaskRequest;
@@ -51,7 +51,7 @@ impl TaskController {
             };
             let opened = Mounts::opened(&found);
             let requirements =
-                requirements::of(request, &labels, image.wasm_kind, !opened.is_empty());
+                requirements::for_task(request, &labels, image.wasm_kind, !opened.is_empty());
             let lease = wasm.pool.take_with(requirements, opened).await?;
             let lease = if request.networks.is_empty() {
                 lease

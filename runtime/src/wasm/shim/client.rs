@@ -1,10 +1,10 @@
 //! Client of one running Wasm shim: its Task API as plain calls.
 //!
 //! Owns: the ttrpc connection, time limits, the translation of answers.
-//! Invariant: once the shim is dead every pending or new call ends with [`Refusal::Died`].
+//! Invariant: once the shim is dead every pending or new call fails with [`Refusal::Died`].
 //! Never: decides what an answer means for the task.
 
-use super::process::Place;
+use super::process::ShimPaths;
 use crate::task_api::{MonitoredStream, Refusal, TaskState, timestamp};
 use crate::wasm::shim::guests::{Admission, Guests, SharedDialer};
 use containerd_shim_protos::api;
@@ -29,41 +29,41 @@ use wsw_shim_common::liveness;
 use wsw_shim_common::shim_process::Process;
 
 /// Time after which a missing answer is a reason to look at the process.
-const LATE: Duration = Duration::from_secs(10);
+const SLOW_ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for a new process to listen.
-const START_LIMIT: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// First and last pause between two attempts to connect; the pause doubles.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
+const CONNECT_BACKOFF: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
 /// Time until a closed connection is noticed after a call failed on it.
-const NOTICE_LIMIT: Duration = Duration::from_secs(2);
+const NOTICE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Connection to a shim that answered `Connect`.
 pub(crate) struct Shim {
     pub number: u32,
     pid: u32,
     confinement: Confinement,
-    place: Place,
+    paths: ShimPaths,
     tasks: TaskClient,
-    life: Arc<Life>,
+    life: Arc<ExitWatch>,
     /// Version of the contract that it was started with.
     contract: u32,
     guests: Arc<Guests>,
     handovers: Mutex<Option<Arc<Handovers>>>,
 }
 
-/// State of a shim's process, and how it ended.
+/// State of a shim's process, and how it exited.
 #[derive(Default)]
-pub(crate) struct Life {
+pub(crate) struct ExitWatch {
     dead: CancellationToken,
     how: OnceLock<String>,
 }
 
-impl Life {
+impl ExitWatch {
     pub(crate) fn is_over(&self) -> bool {
         self.dead.is_cancelled()
     }
 
-    /// Returns how the shim ended, once it is dead.
+    /// Returns how the shim exited, once it is dead.
     pub(crate) async fn ended(&self) -> String {
         self.dead.cancelled().await;
         self.how.get().cloned().unwrap_or_default()
@@ -71,25 +71,25 @@ impl Life {
 }
 
 impl Shim {
-    /// Waits until the process listens and answers. If it ends before, the error says how and
+    /// Waits until the process listens and answers. If it exits before, the error says how and
     /// quotes its log.
     pub(crate) async fn await_start(
         number: u32,
-        place: Place,
+        paths: ShimPaths,
         mut process: Process,
     ) -> Result<Self> {
         let connected = tokio::select! {
-            connected = tokio::time::timeout(START_LIMIT, connect_soon(&place)) => {
-                connected.map_err(|_| format!("it did not listen within {} s", START_LIMIT.as_secs()))
+            connected = tokio::time::timeout(START_TIMEOUT, connect_soon(&paths)) => {
+                connected.map_err(|_| format!("it did not listen within {} s", START_TIMEOUT.as_secs()))
             }
             how = process.ended() => Err(how),
         };
         match connected {
-            Ok(stream) => Self::attach(number, place, stream, process).await,
+            Ok(stream) => Self::attach(number, paths, stream, process).await,
             Err(how) => {
                 process.terminate().await;
-                let tail = place.log_tail();
-                place.remove_sockets();
+                let tail = paths.log_tail();
+                paths.remove_sockets();
                 Err(Error::Temporary(format!(
                     "Wasm shim {number} did not start: {how}{}{tail}",
                     if tail.is_empty() { "" } else { ": " }
@@ -101,13 +101,13 @@ impl Shim {
     /// Connects to the shim of a previous daemon process; none if it no longer listens.
     pub(crate) async fn reconnect(
         number: u32,
-        place: Place,
+        paths: ShimPaths,
         expected: Option<u32>,
     ) -> Option<Self> {
-        let stream = UnixStream::connect(&place.socket).await.ok()?;
+        let stream = UnixStream::connect(&paths.socket).await.ok()?;
         let peer = stream.peer_cred().ok()?;
         if expected.is_some_and(|uid| uid != peer.uid()) {
-            tracing::warn!(socket = %place.socket.display(), uid = peer.uid(), "shim socket served by another user");
+            tracing::warn!(socket = %paths.socket.display(), uid = peer.uid(), "shim socket served by another user");
             return None;
         }
         let pid = peer
@@ -115,12 +115,12 @@ impl Shim {
             .and_then(|pid| u32::try_from(pid).ok())
             .filter(|pid| *pid != std::process::id());
         let process = pid.map_or(Process::None, Process::adopt);
-        Self::attach(number, place, stream, process).await.ok()
+        Self::attach(number, paths, stream, process).await.ok()
     }
 
     async fn attach(
         number: u32,
-        place: Place,
+        paths: ShimPaths,
         stream: UnixStream,
         process: Process,
     ) -> Result<Self> {
@@ -130,13 +130,13 @@ impl Shim {
             stream,
             closed.clone(),
         ))));
-        let life = Arc::new(Life::default());
-        tokio::spawn(watch(closed, process, life.clone(), place.clone()));
+        let life = Arc::new(ExitWatch::default());
+        tokio::spawn(watch(closed, process, life.clone(), paths.clone()));
         let mut shim = Self {
             number,
             pid: peer.map_or(0, i32::unsigned_abs),
             confinement: Confinement::default(),
-            place,
+            paths,
             tasks,
             life,
             contract: CONTRACT,
@@ -163,13 +163,13 @@ impl Shim {
 
     /// Answers requests for a task until the result is dropped.
     pub(crate) fn serve_guests(&self, task: TaskId) -> Admission {
-        if let Err(error) = self.guests.serve(&self.place.handover()) {
+        if let Err(error) = self.guests.serve(&self.paths.handover()) {
             tracing::warn!(shim = self.number, %error, "its tasks cannot reach overlay networks");
         }
         self.guests.admit(task)
     }
 
-    pub(crate) fn life(&self) -> &Arc<Life> {
+    pub(crate) fn life(&self) -> &Arc<ExitWatch> {
         &self.life
     }
 
@@ -189,7 +189,7 @@ impl Shim {
         if let Some(handovers) = open.as_ref().filter(|handovers| !handovers.is_closed()) {
             return Ok(handovers.clone());
         }
-        let handovers = Handovers::connect(&self.place.handover())?;
+        let handovers = Handovers::connect(&self.paths.handover())?;
         let handovers = Arc::new(handovers.speaking(self.contract));
         *open = Some(handovers.clone());
         Ok(handovers)
@@ -221,7 +221,7 @@ impl Shim {
             .map(|answer| answer.pid)
     }
 
-    /// Returns exit code and time when the task has ended.
+    /// Returns exit code and time when the task has exited.
     pub(crate) async fn wait(&self, id: &str) -> Result<(u32, Time), Refusal> {
         let request = api::WaitRequest {
             id: id.into(),
@@ -248,7 +248,7 @@ impl Shim {
             .map(drop)
     }
 
-    /// Ends the input of a task.
+    /// Closes the input of a task.
     pub(crate) async fn close_io(&self, id: &str) -> Result<(), Refusal> {
         let request = api::CloseIORequest {
             id: id.into(),
@@ -358,7 +358,7 @@ impl Shim {
         call: impl Future<Output = ttrpc::Result<T>>,
     ) -> Result<T, Refusal> {
         let hung = async {
-            tokio::time::sleep(LATE).await;
+            tokio::time::sleep(SLOW_ANSWER_TIMEOUT).await;
             Box::pin(liveness::hung(self.pid)).await;
         };
         tokio::select! {
@@ -385,7 +385,7 @@ impl Shim {
             }
             Err(other) => other,
         };
-        match tokio::time::timeout(NOTICE_LIMIT, self.life.ended()).await {
+        match tokio::time::timeout(NOTICE_TIMEOUT, self.life.ended()).await {
             Ok(how) => Err(Refusal::Died(how)),
             Err(_) => Err(Refusal::Silent(format!(
                 "Wasm shim {}: {name}: {error}",
@@ -395,23 +395,28 @@ impl Shim {
     }
 }
 
-async fn connect_soon(place: &Place) -> UnixStream {
-    let mut pause = PAUSES.0;
+async fn connect_soon(paths: &ShimPaths) -> UnixStream {
+    let mut pause = CONNECT_BACKOFF.0;
     loop {
-        if let Ok(stream) = UnixStream::connect(&place.socket).await {
+        if let Ok(stream) = UnixStream::connect(&paths.socket).await {
             return stream;
         }
         tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(PAUSES.1);
+        pause = (pause * 2).min(CONNECT_BACKOFF.1);
     }
 }
 
 /// Marks the shim as dead when its connection is closed, and cleans up.
-async fn watch(closed: CancellationToken, process: Process, life: Arc<Life>, place: Place) {
+async fn watch(
+    closed: CancellationToken,
+    process: Process,
+    life: Arc<ExitWatch>,
+    paths: ShimPaths,
+) {
     closed.cancelled().await;
     let how = process.terminate().await;
-    let how = place.cgroup.killed().unwrap_or(how);
-    place.remove_sockets();
+    let how = paths.cgroup.killed().unwrap_or(how);
+    paths.remove_sockets();
     let _ = life.how.set(how);
     life.dead.cancel();
 }

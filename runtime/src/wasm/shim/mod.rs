@@ -3,12 +3,12 @@
 //! ```text
 //! Pool ── entry per shim ── Shim ── connection (ttrpc, Task API v3)      <n>.sock
 //!   │                        └───── handovers  (SEQPACKET, descriptors)  <n>.sock.fd
-//!   └── Lease: one task's place in a shim, with the permission of its guests to send requests
+//!   └── Lease: one task's slot in a shim, with the permission of its guests to send requests
 //! ```
 //!
-//! Invariants: a closed connection means a dead shim: all calls end with "shim died", its process
+//! Invariants: a closed connection means a dead shim: all calls fail with "shim died", its process
 //! is killed, its sockets are removed. A shim of another engine or contract gets no new task.
-//! Never: ends a shim that has tasks.
+//! Never: stops a shim that has tasks.
 
 mod cgroup;
 mod check;

@@ -18,7 +18,7 @@ pub(crate) const HOMES: &str = "x";
 
 /// Files of one shim.
 #[derive(Debug, Clone)]
-pub(crate) struct Place {
+pub(crate) struct ShimPaths {
     pub socket: PathBuf,
     pub log: PathBuf,
     /// Directory that contains everything its tasks may access, directly or as mounts.
@@ -29,7 +29,7 @@ pub(crate) struct Place {
     pub cgroup: Cgroup,
 }
 
-impl Place {
+impl ShimPaths {
     /// `directory` is `<exec root>/wasm`, `logs` the directory of all tasks' logs.
     pub(crate) fn new(directory: &Path, logs: &Path, number: u32) -> Self {
         let file = |ending| directory.join(SOCKETS).join(format!("{number}.{ending}"));
@@ -92,29 +92,29 @@ pub(crate) struct ShimArgs<'a> {
     pub directories: &'a [DirectoryAccess],
 }
 
-/// Starts a shim that will listen on `place`.
+/// Starts a shim that will listen on `paths`.
 pub(crate) fn start(
     program: &Program,
     user: Option<User>,
-    place: &Place,
+    paths: &ShimPaths,
     args: &ShimArgs<'_>,
 ) -> Result<Process> {
-    place.remove_sockets();
-    place.make(user)?;
-    let _ = files::remove(&place.log);
-    let log = open_log(&place.log, true)
-        .map_err(|e| Error::io(format_args!("write {}", place.log.display()), &e))?;
+    paths.remove_sockets();
+    paths.make(user)?;
+    let _ = files::remove(&paths.log);
+    let log = open_log(&paths.log, true)
+        .map_err(|e| Error::io(format_args!("write {}", paths.log.display()), &e))?;
     let second = log
         .try_clone()
         .map_err(|e| Error::io("duplicate a descriptor", &e))?;
     let mut command = program.command("wasm-shim", user, None);
     command
         .arg("--socket")
-        .arg(&place.socket)
+        .arg(&paths.socket)
         .arg("--tasks")
-        .arg(&place.home)
+        .arg(&paths.home)
         .arg("--logs")
-        .arg(&place.logs)
+        .arg(&paths.logs)
         .arg("--code")
         .arg(args.code);
     command
@@ -136,6 +136,6 @@ pub(crate) fn start(
     child
         .id()
         .into_iter()
-        .for_each(|pid| place.cgroup.enter(pid));
+        .for_each(|pid| paths.cgroup.enter(pid));
     Ok(Process::Child(Box::new(child)))
 }

@@ -72,7 +72,7 @@ pub(crate) fn read_all(directory: &Path) -> Vec<Record> {
     records
 }
 
-/// Returns the keys of the engines of all recorded shims. Some of these shims may have ended.
+/// Returns the keys of the engines of all recorded shims. Some of these shims may have exited.
 pub(crate) fn engines(directory: &Path) -> BTreeSet<String> {
     let records = read_all(directory).into_iter();
     records.map(|record| record.engine).collect()

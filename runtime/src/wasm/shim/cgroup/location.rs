@@ -95,7 +95,7 @@ fn vacate_group(top: &Path) -> io::Result<()> {
         if found.is_empty() {
             break;
         }
-        // A process that has ended meanwhile need not be moved.
+        // A process that has exited meanwhile need not be moved.
         found
             .into_iter()
             .for_each(|pid| drop(fs::write(own.join("cgroup.procs"), pid)));

@@ -23,7 +23,7 @@ impl Channel {
         Seqpacket::connect(path).map(Self)
     }
 
-    /// Answers requests until the shim ends or closes the channel.
+    /// Answers requests until the shim exits or closes the channel.
     pub(super) async fn serve(self: Arc<Self>, guests: Arc<Guests>) -> io::Result<()> {
         self.send(&GuestFrame::Serve).await?;
         while let Some(message) = self.0.receive_message(MAX_HANDOVER).await? {

@@ -24,7 +24,7 @@ use wsw_container_net::ServiceDialer;
 /// Maximum number of running requests per shim. Each may hold a connection's descriptor.
 const MAX_REQUESTS: usize = 512;
 /// Time for a new worker to get the table of networks from a leader.
-const TABLE_LIMIT: Duration = Duration::from_secs(4);
+const TABLE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The worker's [`ServiceDialer`], shared by all shims; none until it knows the networks.
 pub(crate) type SharedDialer = watch::Sender<Option<Arc<dyn ServiceDialer>>>;
@@ -137,12 +137,12 @@ impl Guests {
 
     async fn dialer(&self) -> Option<Arc<dyn ServiceDialer>> {
         let mut dialer = self.dialer.subscribe();
-        let known = tokio::time::timeout(TABLE_LIMIT, dialer.wait_for(Option::is_some)).await;
+        let known = tokio::time::timeout(TABLE_TIMEOUT, dialer.wait_for(Option::is_some)).await;
         known.ok()?.ok()?.clone()
     }
 }
 
-/// Permission of a shim to send requests for one task; ends when dropped.
+/// Permission of a shim to send requests for one task; revoked when dropped.
 pub(crate) struct Admission {
     guests: Arc<Guests>,
     task: TaskId,

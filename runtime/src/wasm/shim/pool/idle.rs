@@ -1,4 +1,4 @@
-//! Shims without tasks: one shared shim per network stays for the next task, the others are ended.
+//! Shims without tasks: one shared shim per network stays for the next task, the others are stopped.
 
 use super::table::{Entry, State};
 use super::{Group, Pool};
@@ -9,7 +9,7 @@ use wsw_api::ServiceId;
 use wsw_api::shim::Network;
 
 /// Time limit for a shim without tasks to exit.
-const END_LIMIT: Duration = Duration::from_secs(2);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Pool {
     pub(super) fn give_back(
@@ -45,7 +45,7 @@ impl Pool {
         }
     }
 
-    /// Ends an empty shim, except for one current shared shim per network, which stays for the next
+    /// Stops an empty shim, except for one current shared shim per network, which stays for the next
     /// task.
     fn retire(&self, state: &mut State, number: u32, spare: bool) {
         let Some(entry) = state.shims.get_mut(&number) else {
@@ -62,7 +62,7 @@ impl Pool {
         tokio::spawn(async move { shim.shutdown().await });
     }
 
-    /// Ends all shims without tasks: after adoption the unneeded ones (`all` is false), before the
+    /// Stops all shims without tasks: after adoption the unneeded ones (`all` is false), before the
     /// daemon exits the spare ones as well.
     pub(crate) async fn end_idle(&self, all: bool) {
         let idle = {
@@ -94,7 +94,7 @@ impl Pool {
             shim.shutdown().await;
             // The record is removed as well, so that the next daemon process does not look for the
             // shim.
-            if tokio::time::timeout(END_LIMIT, shim.life().ended())
+            if tokio::time::timeout(EXIT_TIMEOUT, shim.life().ended())
                 .await
                 .is_ok()
             {

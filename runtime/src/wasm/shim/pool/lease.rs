@@ -1,6 +1,6 @@
-//! Place of one task in a shim: reserved while the shim starts, leased while the task exists.
+//! Slot of one task in a shim: reserved while the shim starts, leased while the task exists.
 //!
-//! Invariant: every place is returned when it is dropped.
+//! Invariant: every slot is returned when it is dropped.
 
 use super::Pool;
 use crate::wasm::shim::client::Shim;
@@ -8,7 +8,7 @@ use crate::wasm::shim::guests::Admission;
 use std::sync::Arc;
 use wsw_api::{ServiceId, TaskId};
 
-/// Place of one task in a shim; returned when dropped.
+/// Slot of one task in a shim; returned when dropped.
 pub(crate) struct Lease {
     pub pool: Arc<Pool>,
     pub service: ServiceId,
@@ -33,7 +33,7 @@ impl Lease {
     pub(crate) fn refused(self) {
         let mut state = self.pool.lock();
         if let Some(entry) = state.shims.get_mut(&self.shim.number) {
-            // Excludes this place. At least one, otherwise a shim that refuses everything would be
+            // Excludes this slot. At least one, otherwise a shim that refuses everything would be
             // replaced for ever.
             entry.room = entry.count().saturating_sub(1).max(1);
         }
@@ -47,7 +47,7 @@ impl Drop for Lease {
     }
 }
 
-/// Counted place without a lease yet.
+/// Counted slot without a lease yet.
 pub(super) struct Reservation<'a> {
     pub pool: &'a Arc<Pool>,
     pub number: u32,

@@ -1,5 +1,5 @@
-//! Life of a shim: started for its first task or found again after a restart of the daemon, and
-//! forgotten when its process ends.
+//! Lifecycle of a shim: started for its first task or found again after a restart of the daemon, and
+//! forgotten when its process exits.
 
 use super::table::Entry;
 use super::{Group, Pool, Settings};
@@ -26,14 +26,14 @@ impl Pool {
                 .for_each(|number| self.skip_number(number));
         }
         for record in record::read_all(&self.settings.directory) {
-            let place = self.place(record.number);
+            let paths = self.paths(record.number);
             let expected = self
                 .settings
                 .user
                 .map_or_else(|| rustix::process::geteuid().as_raw(), |user| user.uid);
             let same_boot = record.boot == self.settings.boot;
             let shim = if same_boot {
-                Shim::reconnect(record.number, place.clone(), Some(expected)).await
+                Shim::reconnect(record.number, paths.clone(), Some(expected)).await
             } else {
                 None
             };
@@ -45,7 +45,7 @@ impl Pool {
                     shim = record.number,
                     "shim of previous daemon process is gone"
                 );
-                place.remove_sockets();
+                paths.remove_sockets();
                 record::remove(&self.settings.directory, number);
                 continue;
             };
@@ -75,7 +75,7 @@ impl Pool {
     /// Removes the files of a process that is gone. Its directories stay until they are empty.
     pub(super) fn forget(&self, number: u32) {
         record::remove(&self.settings.directory, number);
-        self.place(number).remove_empty();
+        self.paths(number).remove_empty();
     }
 
     /// Removes the empty directories of shims that are gone.
@@ -95,7 +95,7 @@ impl Pool {
     pub(crate) fn sweep_one(&self, number: u32) {
         // The table also contains shims that are being started.
         if !self.lock().shims.contains_key(&number) {
-            self.place(number).remove_empty();
+            self.paths(number).remove_empty();
         }
     }
 
@@ -132,11 +132,11 @@ impl Pool {
             boot: boot.clone(),
         };
         record.write(directory)?;
-        let place = self.place(number);
+        let paths = self.paths(number);
         let process = process::start(
             program,
             *user,
-            &place,
+            &paths,
             &ShimArgs {
                 code,
                 network,
@@ -144,7 +144,7 @@ impl Pool {
                 directories,
             },
         )?;
-        let shim = Shim::await_start(number, place, process).await?;
+        let shim = Shim::await_start(number, paths, process).await?;
         let shim = Arc::new(shim.speaking(CONTRACT, &self.settings.dialer));
         if shim.confinement() != self.settings.confinement {
             tracing::warn!(shim = number, got = ?shim.confinement(), "confinement of Wasm shim differs from node's");
@@ -173,8 +173,8 @@ impl Pool {
                 return;
             };
             if entry.tasks.is_empty() {
-                tracing::info!(shim = number, how, "Wasm shim ended");
-                let _ = files::remove(&pool.place(number).log);
+                tracing::info!(shim = number, how, "Wasm shim exited");
+                let _ = files::remove(&pool.paths(number).log);
                 return;
             }
             tracing::warn!(shim = number, how, tasks = entry.count(), "Wasm shim died");

@@ -1,9 +1,9 @@
 //! Assigns tasks to Wasm shims.
 //!
-//! Owns: the shims of this node, the number of tasks in each, and when shims are started and ended.
-//! Invariants: a task's place (its [`Lease`]) is taken before the shim gets the task and returned
-//! when it has ended; a shim of another engine, contract or group is never chosen, nor one that is
-//! being ended.
+//! Owns: the shims of this node, the number of tasks in each, and when shims are started and stopped.
+//! Invariants: a task's slot (its [`Lease`]) is taken before the shim gets the task and returned
+//! when it has exited; a shim of another engine, contract or group is never chosen, nor one that is
+//! being stopped.
 //! Never: knows more of a task than its service.
 
 mod idle;
@@ -15,7 +15,7 @@ mod table;
 use super::cgroup::{Budget, Cgroups};
 use super::client::Shim;
 use super::guests::SharedDialer;
-use super::process::{HOMES, Place, SOCKETS};
+use super::process::{HOMES, SOCKETS, ShimPaths};
 use crate::mounts::DirectoryAccess;
 pub(crate) use lease::Lease;
 use lease::Reservation;
@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
-use table::{Entry, SUSPICION, Starting, State};
+use table::{CRASH_WINDOW, Entry, Starting, State};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{Confinement, Network};
 use wsw_api::{ServiceId, TaskId};
@@ -102,15 +102,15 @@ impl Pool {
         self.state.lock()
     }
 
-    fn place(&self, number: u32) -> Place {
-        let mut place = Place::new(&self.settings.directory, &self.settings.logs, number);
+    fn paths(&self, number: u32) -> ShimPaths {
+        let mut paths = ShimPaths::new(&self.settings.directory, &self.settings.logs, number);
         if let Some(cgroups) = &self.settings.cgroups {
-            place.cgroup = cgroups.at(number);
+            paths.cgroup = cgroups.at(number);
         }
-        place
+        paths
     }
 
-    /// Returns a place for an adopted task that is already in a shim.
+    /// Returns a slot for an adopted task that is already in a shim.
     pub(crate) fn resume(
         self: &Arc<Self>,
         number: u32,
@@ -135,7 +135,7 @@ impl Pool {
         self.settings.dialer.send_replace(dialer);
     }
 
-    /// Returns a place for a task without mounts and without a memory limit.
+    /// Returns a slot for a task without mounts and without a memory limit.
     #[cfg(test)]
     pub(crate) async fn take(
         self: &Arc<Self>,
@@ -155,9 +155,9 @@ impl Pool {
         .await
     }
 
-    /// Returns a place for a new task and starts a shim if none has room; all tasks that wait for
+    /// Returns a slot for a new task and starts a shim if none has room; all tasks that wait for
     /// the same start share its result. `directories` are those outside its own that the new shim may
-    /// open for its whole life, so the group must be the task's own.
+    /// open for its whole lifetime, so the group must be the task's own.
     pub(crate) async fn take_with(
         self: &Arc<Self>,
         requirements: Requirements,
@@ -167,7 +167,7 @@ impl Pool {
             service, memory, ..
         } = requirements;
         let (number, cell) = self.choose(requirements, directories);
-        // This guard returns the place until the lease exists, because the caller may be cancelled.
+        // This guard returns the slot until the lease exists, because the caller may be cancelled.
         let guard = Reservation {
             pool: self,
             number,
@@ -194,7 +194,7 @@ impl Pool {
         let suspected = state
             .deaths
             .get(&service)
-            .is_some_and(|(deaths, last)| *deaths > 1 && last.elapsed() < SUSPICION);
+            .is_some_and(|(deaths, last)| *deaths > 1 && last.elapsed() < CRASH_WINDOW);
         let group = if suspected && group == Group::Shared {
             Group::Service(service)
         } else {

@@ -1,7 +1,7 @@
 //! Requests of all Wasm tasks of the node, for its metrics.
 //!
 //! Owns: the last counts of each shim.
-//! Invariants: the sum never falls, neither when a shim ends nor when one does not answer. It begins
+//! Invariants: the sum never falls, neither when a shim exits nor when one does not answer. It begins
 //! at zero with the first call: an earlier daemon process has reported the requests before.
 //! Never: is part of a request; the shims count by themselves.
 
@@ -13,7 +13,7 @@ use wsw_api::shim::ALL_TASKS;
 use wsw_api::usage::ServedCount;
 
 /// Longest wait for the counts of a shim; they are part of a later sum then.
-const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Sum of the shims' counts.
 #[derive(Debug, Default)]
@@ -60,7 +60,7 @@ impl Pool {
                 .collect()
         };
         let counts = shims.into_iter().map(|(number, shim)| async move {
-            let answer = tokio::time::timeout(ANSWER_LIMIT, shim.usage(ALL_TASKS)).await;
+            let answer = tokio::time::timeout(ANSWER_TIMEOUT, shim.usage(ALL_TASKS)).await;
             let usage = answer.ok().and_then(Result::ok);
             (number, usage.map(|usage| usage.served))
         });

@@ -12,7 +12,7 @@ use wsw_api::runtime::Result;
 use wsw_api::shim::Network;
 
 /// Services whose shims died twice within this time get shims of their own.
-pub(super) const SUSPICION: Duration = Duration::from_secs(600);
+pub(super) const CRASH_WINDOW: Duration = Duration::from_secs(600);
 /// Maximum number of services whose shims' deaths are remembered; the oldest is dropped first.
 const MAX_SUSPECTS: usize = 4_096;
 
@@ -34,7 +34,7 @@ pub(super) struct Entry {
     pub network: Network,
     /// Started by this build: takes new tasks.
     pub current: bool,
-    /// Being ended: takes no new tasks.
+    /// Being stopped: takes no new tasks.
     pub ending: bool,
     /// Number of tasks by service.
     pub tasks: BTreeMap<ServiceId, u32>,
@@ -76,7 +76,7 @@ impl State {
             self.deaths.remove(&oldest);
         }
         let entry = self.deaths.entry(service).or_insert((0, Instant::now()));
-        let fresh = entry.1.elapsed() < SUSPICION;
+        let fresh = entry.1.elapsed() < CRASH_WINDOW;
         *entry = (if fresh { entry.0 + 1 } else { 1 }, Instant::now());
     }
 }

@@ -62,7 +62,7 @@ async fn dead_shim_ends_all_calls() {
     assert!(matches!(waited, Err(Refusal::Died(_))), "{waited:?}");
     assert!(matches!(shim.state("t").await, Err(Refusal::Died(_))));
     shim.life().ended().await;
-    assert!(!listening.place.socket.exists() && !listening.place.handover().exists());
+    assert!(!listening.paths.socket.exists() && !listening.paths.handover().exists());
 }
 
 #[tokio::test]

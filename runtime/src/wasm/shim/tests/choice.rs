@@ -5,7 +5,7 @@ use super::fixture::*;
 use wsw_api::TaskId;
 use wsw_api::shim::Network;
 
-/// Program that never becomes a shim: a test that starts one by mistake fails with its message.
+/// Binary that never becomes a shim: a test that starts one by mistake fails with its message.
 const BROKEN: &str = "echo 'cannot map the pool' >&2; exit 3";
 
 #[tokio::test]
@@ -103,7 +103,7 @@ async fn skips_a_shim_that_reports_no_room() {
             .number,
         2
     );
-    // Of two empty shims of one group one is ended.
+    // Of two empty shims of one group one is stopped.
     drop(kept);
     assert_eq!(
         pool.take(Group::Shared, Network::None, service(9))

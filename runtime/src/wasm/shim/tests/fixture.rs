@@ -1,6 +1,6 @@
 //! Fake shim: tasks change their state on command, nothing runs.
 
-use super::super::process::Place;
+use super::super::process::ShimPaths;
 use super::super::record::Record;
 use super::super::{Group, Pool, Settings, SharedDialer, Shim};
 use async_trait::async_trait;
@@ -51,7 +51,7 @@ fn status<T>(code: Code, text: &str) -> ttrpc::Result<T> {
 }
 
 impl Fake {
-    /// Ends a task.
+    /// Stops a task.
     pub fn end(&self, id: &str, code: u32) {
         let tasks = self.tasks.lock();
         let report = ExitReport {
@@ -214,7 +214,7 @@ impl shim_async::Task for Api {
 /// Fake shim that listens in a directory as shim `number`.
 pub(crate) struct ListeningShim {
     pub fake: Arc<Fake>,
-    pub place: Place,
+    pub paths: ShimPaths,
     streams: Streams,
     _server: Server,
 }
@@ -226,10 +226,10 @@ impl ListeningShim {
     pub async fn new(directory: &Path, number: u32) -> Self {
         std::fs::create_dir_all(directory.join("s")).unwrap();
         let fake = Arc::new(Fake::default());
-        let place = Place::new(directory, &directory.join("logs"), number);
-        place.make(None).unwrap();
+        let paths = ShimPaths::new(directory, &directory.join("logs"), number);
+        paths.make(None).unwrap();
         let service = shim_async::create_task(Arc::new(Api(fake.clone())));
-        let listener = tokio::net::UnixListener::bind(&place.socket).unwrap();
+        let listener = tokio::net::UnixListener::bind(&paths.socket).unwrap();
         let streams = Streams::default();
         let accepted = futures_util::stream::unfold(
             (listener, streams.clone()),
@@ -243,10 +243,10 @@ impl ListeningShim {
             .add_listener(Listener::new(accepted))
             .register_service(service);
         server.start().await.unwrap();
-        serve_handovers(&place.handover());
+        serve_handovers(&paths.handover());
         Self {
             fake,
-            place,
+            paths,
             streams,
             _server: server,
         }
@@ -260,7 +260,7 @@ impl ListeningShim {
     }
 
     pub async fn shim(&self, number: u32) -> Shim {
-        Shim::reconnect(number, self.place.clone(), None)
+        Shim::reconnect(number, self.paths.clone(), None)
             .await
             .unwrap()
     }

@@ -1,4 +1,4 @@
-//! Tests of the client side of Wasm shims with a real ttrpc server and a real hand-off socket in
+//! Tests of the client side of Wasm shims with a real ttrpc server and a real handover socket in
 //! this process.
 
 mod calls;
