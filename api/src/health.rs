@@ -19,7 +19,7 @@ pub const MAX_LOG: usize = 5;
 /// Bytes of a probe's output that are kept.
 pub const MAX_OUTPUT: usize = 4_096;
 /// Shorter durations than a millisecond are refused, as Docker does.
-pub const SHORTEST: Nanos = SECOND / 1_000;
+pub const MIN_PERIOD: Nanos = SECOND / 1_000;
 /// Docker's shell of `CMD-SHELL`, where an image names no other.
 const SHELL: [&str; 2] = ["/bin/sh", "-c"];
 

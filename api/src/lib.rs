@@ -8,6 +8,7 @@
 //! Never: decides anything (crate `planner`), knows a Docker spelling (crate `dockerapi`) or a file
 //! path on disk.
 
+pub mod architecture;
 pub mod automation;
 pub mod budget;
 pub mod cgroup;
@@ -41,7 +42,6 @@ pub mod overlay;
 mod owner;
 pub mod payload;
 pub mod placeholders;
-pub mod processor;
 pub mod ranges;
 pub mod reference;
 pub mod registry;

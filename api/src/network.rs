@@ -204,7 +204,7 @@ pub fn mac_of(ipv4: Ipv4Addr, ipv6: Option<Ipv6Addr>) -> [u8; 6] {
 
 /// Interface (one end of a veth pair) that connects a container to the bridge of its node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct BridgeLink {
+pub struct BridgeInterface {
     pub address: Ipv4Addr,
     /// Prefix length of the subnet.
     pub prefix: u8,
@@ -213,7 +213,7 @@ pub struct BridgeLink {
 
 /// IPv6 address of a container in a network of its node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ipv6Link {
+pub struct Ipv6Interface {
     pub address: Ipv6Addr,
     pub prefix: u8,
     pub gateway: Ipv6Addr,

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use wsw_api::Time;
+use wsw_api::architecture::Architecture;
 use wsw_api::feature;
 use wsw_api::generic::GenericResource;
 use wsw_api::object::NodeDescription;
-use wsw_api::processor::Processor;
 use wsw_api::spec::{Platform, Resources};
 
 /// Facts that do not change while the daemon runs.
@@ -57,7 +57,7 @@ impl Host {
             kernel_version: uname.release().to_string_lossy().into_owned(),
             platform: Platform {
                 os: "linux".into(),
-                architecture: Processor::parse(std::env::consts::ARCH).architecture,
+                architecture: Architecture::parse(std::env::consts::ARCH).architecture,
             },
             machine: uname.machine().to_string_lossy().into_owned(),
             cpus: std::thread::available_parallelism().map_or(1, |n| n.get() as u64),

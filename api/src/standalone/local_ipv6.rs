@@ -2,7 +2,7 @@
 
 use super::LocalNetwork;
 use crate::error::{Error, Result};
-use crate::network::{Ipv6Link, Pool, ipv6_of};
+use crate::network::{Ipv6Interface, Pool, ipv6_of};
 use crate::subnet::Subnet;
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -24,8 +24,8 @@ impl LocalNetwork {
     }
 
     /// Completes a container's address with prefix and gateway.
-    pub fn ipv6_link(&self, address: Option<Ipv6Addr>) -> Option<Ipv6Link> {
-        Some(Ipv6Link {
+    pub fn ipv6_interface(&self, address: Option<Ipv6Addr>) -> Option<Ipv6Interface> {
+        Some(Ipv6Interface {
             address: address?,
             prefix: self.ipv6?.prefix(),
             gateway: self.ipv6_gateway()?,

@@ -6,8 +6,8 @@
 
 use std::borrow::Cow;
 use std::net::IpAddr;
+use wsw_api::architecture::Architecture;
 use wsw_api::object::Node;
-use wsw_api::processor::Processor;
 use wsw_api::spec::NodeRole;
 
 const NODE_LABEL: &str = "node.labels.";
@@ -106,8 +106,8 @@ impl Constraint {
             Some(Attribute::Ip) => self.address(&node.status.addr),
             // Docker's nodes report `x86_64` where its images have `amd64`; constraints use both.
             Some(Attribute::Architecture) => {
-                let own = Processor::parse(&node.description.platform.architecture);
-                Processor::parse(&self.value).is_same(&own) == self.equal
+                let own = Architecture::parse(&node.description.platform.architecture);
+                Architecture::parse(&self.value).is_same(&own) == self.equal
             }
             Some(attribute) => self.same(&attribute.of(node)),
             None => false,

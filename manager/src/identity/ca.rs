@@ -28,7 +28,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 /// Validity of a root certificate, the same as SwarmKit's: 20 years.
 const ROOT_TTL: Duration = Duration::days(20 * 365);
 /// Default validity of a node's certificate, the same as SwarmKit's: 90 days.
-pub const NODE_LIFE: Duration = Duration::days(90);
+pub const NODE_TTL: Duration = Duration::days(90);
 /// Backdating of new certificates. A node whose clock is behind by less accepts them.
 const BACKDATE_PERIOD: Duration = Duration::seconds(BACKDATE_SECONDS as i64);
 /// Part of the backdating that cluster time may use up.
@@ -394,7 +394,7 @@ mod tests {
                 .issue(
                     NodeId::from_bytes([1; 16]),
                     ClusterId::from_bytes([2; 16]),
-                    NODE_LIFE,
+                    NODE_TTL,
                 )
                 .unwrap();
             assert!(
@@ -423,7 +423,7 @@ mod tests {
                 read.node(),
                 ClusterId::from_bytes([2; 16]),
                 NodeRole::Worker,
-                (crate::leader::clock::wall(), Time(0), NODE_LIFE),
+                (crate::leader::clock::wall(), Time(0), NODE_TTL),
             )
             .unwrap();
         assert!(certificate.starts_with("-----BEGIN CERTIFICATE-----"));

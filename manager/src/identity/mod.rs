@@ -226,7 +226,7 @@ mod tests {
     fn identity() -> Identity {
         let root = ca::Root::generate().unwrap();
         let (node, cluster) = (NodeId::from_bytes([1; 16]), ClusterId::from_bytes([2; 16]));
-        let issued = root.issue(node, cluster, ca::NODE_LIFE).unwrap();
+        let issued = root.issue(node, cluster, ca::NODE_TTL).unwrap();
         Identity {
             node,
             cluster,

@@ -83,7 +83,7 @@ fn begin(cluster: &Cluster, new: Root) -> Result<RootChange> {
     );
     let new = new.crossed(&cross_signed).map_err(|error| failed(&error))?;
     let sample = new
-        .issue(SAMPLE, cluster.id, ca::NODE_LIFE)
+        .issue(SAMPLE, cluster.id, ca::NODE_TTL)
         .map_err(|error| {
             invalid(format!(
                 "the desired CA certificate cannot issue certificates: {}",
@@ -287,7 +287,7 @@ mod tests {
     fn shown(cluster: &Cluster, root: &str) -> Result<Credentials, wsw_net::Error> {
         let issued = Root::of(cluster)
             .unwrap()
-            .issue(NodeId::from_bytes([7; 16]), cluster.id, ca::NODE_LIFE)
+            .issue(NodeId::from_bytes([7; 16]), cluster.id, ca::NODE_TTL)
             .unwrap();
         let shown = Credentials::from_pem(root, &issued.certificate, &issued.key).unwrap();
         shown.check().map(|()| shown)

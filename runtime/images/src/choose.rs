@@ -7,7 +7,7 @@
 
 use crate::variant;
 use oci_spec::image::{Descriptor, ImageIndex};
-use wsw_api::processor::Processor;
+use wsw_api::architecture::Architecture;
 use wsw_api::spec::Platform;
 
 pub(crate) const INDEXES: [&str; 2] = [
@@ -55,7 +55,7 @@ pub fn parse_platform(text: &str) -> Result<Option<Platform>, String> {
         // As in containerd: Debian's names mean a variant.
         ("armhf", "") => "v7".into(),
         ("armel", "") => "v6".into(),
-        (name, "") => Processor::parse(name).variant,
+        (name, "") => Architecture::parse(name).variant,
         _ => variant,
     };
     Ok(Some(Platform {
@@ -77,7 +77,7 @@ pub(crate) fn with_variant(architecture: &str, variant: &str) -> String {
 fn normal(architecture: &str) -> String {
     match architecture {
         "wasm32" | "wasm64" => "wasm".into(),
-        other => Processor::parse(other).architecture,
+        other => Architecture::parse(other).architecture,
     }
 }
 

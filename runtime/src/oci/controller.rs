@@ -27,7 +27,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use wsw_api::exec::{Command, Size};
 use wsw_api::health::Check;
-use wsw_api::network::BridgeLink;
+use wsw_api::network::BridgeInterface;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::sandbox::Sandbox;
 use wsw_api::standalone::Standalone;
@@ -328,7 +328,7 @@ impl Interactive for Container {
         self.running().ok()?;
         let oci = self.oci().ok()?;
         let bridge = oci.network.bridge.endpoint(self.task);
-        let bridge = bridge.map(|(address, prefix, gateway)| BridgeLink {
+        let bridge = bridge.map(|(address, prefix, gateway)| BridgeInterface {
             address,
             prefix,
             gateway,

@@ -79,7 +79,7 @@ pub fn first(key: String, cluster: ClusterId, now: Time) -> Identity {
             node,
             cluster,
             NodeRole::Manager,
-            (now, now, ca::NODE_LIFE),
+            (now, now, ca::NODE_TTL),
         )
         .unwrap();
     Identity::new(node, cluster, ROOT.0.to_owned(), certificate, Secret(key)).unwrap()

@@ -7,12 +7,12 @@ use super::nodes::Row;
 use crate::Store;
 use crate::constraint::Constraint;
 use crate::store::is_container;
+use wsw_api::architecture::Architecture;
 use wsw_api::feature::{Feature, announced};
 use wsw_api::generic::GenericReservation;
 use wsw_api::labels;
 use wsw_api::mount::{LOCAL_DRIVER, Mount};
 use wsw_api::object::{CONTAINERS_LABEL, Node, Template};
-use wsw_api::processor::Processor;
 use wsw_api::spec::{Platform, Protocol, PublishMode, Resources};
 
 /// Filters in the order in which they are checked.
@@ -250,7 +250,8 @@ fn fits(wanted: &Platform, has: &Platform) -> bool {
     let is_system = wanted.os.is_empty() || wanted.os.eq_ignore_ascii_case(&has.os);
     is_system
         && (wanted.architecture.is_empty()
-            || Processor::parse(&wanted.architecture).is_same(&Processor::parse(&has.architecture)))
+            || Architecture::parse(&wanted.architecture)
+                .is_same(&Architecture::parse(&has.architecture)))
 }
 
 #[cfg(test)]

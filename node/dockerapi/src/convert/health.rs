@@ -4,7 +4,7 @@
 
 use super::{go_nanos, some_list};
 use crate::time;
-use wsw_api::health::{Health, HealthConfig, SHORTEST};
+use wsw_api::health::{Health, HealthConfig, MIN_PERIOD};
 use wsw_api::{Error, Result};
 use wsw_engine_types::container as results;
 use wsw_engine_types::task as api;
@@ -18,7 +18,7 @@ pub fn read(config: api::HealthConfig) -> Result<HealthConfig> {
     };
     let nanos = |name: &str, value: Option<i64>| match u64::try_from(value.unwrap_or_default()) {
         Ok(0) => Ok(0),
-        Ok(nanos) if nanos >= SHORTEST => Ok(nanos),
+        Ok(nanos) if nanos >= MIN_PERIOD => Ok(nanos),
         _ => Err(invalid(format!(
             "{name} in HealthConfig cannot be less than 1ms"
         ))),

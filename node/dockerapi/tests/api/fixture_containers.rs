@@ -7,7 +7,7 @@ use std::sync::Arc;
 use wsw_api::event::{Event, TaskEvent, What};
 use wsw_api::exec::{Command, NO_SHELL, Status};
 use wsw_api::health::{Health, HealthConfig, Probe, State};
-use wsw_api::network::{Bridge, BridgeLink};
+use wsw_api::network::{Bridge, BridgeInterface};
 use wsw_api::overlay::Attachment;
 use wsw_api::sandbox::Sandbox;
 use wsw_api::spec::Platform;
@@ -62,7 +62,7 @@ impl Fixture {
 
 pub fn sandbox(task: TaskId, networks: Vec<Attachment>) -> Sandbox {
     Sandbox {
-        bridge: Some(BridgeLink {
+        bridge: Some(BridgeInterface {
             address: Ipv4Addr::new(10, 128, 0, 2),
             prefix: 22,
             gateway: GATEWAY,

@@ -12,7 +12,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use wsw_api::confine::Dns;
-use wsw_api::network::Ipv6Link;
+use wsw_api::network::Ipv6Interface;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::{ContainerPort, LocalNetwork};
 use wsw_api::{NetworkId, TaskId};
@@ -85,7 +85,7 @@ pub struct BridgeMember {
     pub address: Ipv4Addr,
     pub gateway: Ipv4Addr,
     #[serde(default)]
-    pub ipv6: Option<Ipv6Link>,
+    pub ipv6: Option<Ipv6Interface>,
     #[serde(default)]
     pub gateway_priority: i64,
 }

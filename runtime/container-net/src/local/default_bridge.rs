@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::watch;
 use wsw_api::network::{
-    BRIDGE, Bridge, Ipam, Ipv6Link, NetworkDefaults, NetworkScope, NetworkSpec, mac,
+    BRIDGE, Bridge, Ipam, Ipv6Interface, NetworkDefaults, NetworkScope, NetworkSpec, mac,
 };
 use wsw_api::overlay::MTU_OPTION;
 use wsw_api::runtime::{Error, Result};
@@ -168,10 +168,10 @@ impl DefaultBridge {
     }
 
     /// IPv6 address of a container.
-    pub fn ipv6_of(&self, task: TaskId) -> Option<Ipv6Link> {
+    pub fn ipv6_of(&self, task: TaskId) -> Option<Ipv6Interface> {
         let range = self.template.ipv6?;
         let offset = u32::from(self.address_of(task)?).checked_sub(self.subnet()?.base)?;
-        self.template.ipv6_link(range.nth_v6(offset))
+        self.template.ipv6_interface(range.nth_v6(offset))
     }
 
     /// Marks the address of an adopted container as taken.

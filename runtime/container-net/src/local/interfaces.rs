@@ -175,7 +175,7 @@ pub(super) fn configure(
     if network.has_ipv4() {
         inside.add_address(index, member.address, network.subnet.prefix())?;
     }
-    if let Some(six) = network.ipv6_link(member.ipv6) {
+    if let Some(six) = network.ipv6_interface(member.ipv6) {
         inside.add_address6(index, six.address, six.prefix)?;
     }
     inside.up(index)?;

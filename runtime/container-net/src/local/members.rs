@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use wsw_api::network::{CONFIG_ONLY, Ipv6Link, ipv6_of, mac_of};
+use wsw_api::network::{CONFIG_ONLY, Ipv6Interface, ipv6_of, mac_of};
 use wsw_api::overlay::Attachment;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::{Endpoint, LocalNetwork};
@@ -230,7 +230,7 @@ impl LocalNetworks {
     }
 
     /// IPv6 addresses of a container, by network.
-    pub fn ipv6_links(&self, task: TaskId) -> BTreeMap<Option<NetworkId>, Ipv6Link> {
+    pub fn ipv6_links(&self, task: TaskId) -> BTreeMap<Option<NetworkId>, Ipv6Interface> {
         let state = self.lock();
         let place = state.containers.get(&task).into_iter();
         let links = place
@@ -239,7 +239,7 @@ impl LocalNetworks {
                 let link = state
                     .networks
                     .get(&member.network)?
-                    .ipv6_link(member.ipv6)?;
+                    .ipv6_interface(member.ipv6)?;
                 Some((Some(member.network), link))
             });
         links.collect()

@@ -6,7 +6,7 @@ use crate::filters::Filters;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use wsw_api::NetworkId;
-use wsw_api::network::{BridgeLink, Ipv6Link, ipv6_of, mac, mac_of};
+use wsw_api::network::{BridgeInterface, Ipv6Interface, ipv6_of, mac, mac_of};
 use wsw_api::overlay::Attachment;
 use wsw_api::sandbox::Sandbox;
 use wsw_api::standalone::NetworkMode;
@@ -117,7 +117,7 @@ impl Container<'_> {
 
     pub(super) fn on_bridge(
         &self,
-        link: &BridgeLink,
+        link: &BridgeInterface,
         sandbox: Option<&Sandbox>,
     ) -> api::EndpointSettings {
         let six = sandbox.and_then(|sandbox| sandbox.ipv6.get(&None));
@@ -175,7 +175,10 @@ impl Container<'_> {
     }
 }
 
-fn with_ipv6(mut found: api::EndpointSettings, link: Option<&Ipv6Link>) -> api::EndpointSettings {
+fn with_ipv6(
+    mut found: api::EndpointSettings,
+    link: Option<&Ipv6Interface>,
+) -> api::EndpointSettings {
     if let Some(link) = link {
         found.global_ipv6 = link.address.to_string();
         found.global_ipv6_prefix = link.prefix.into();

@@ -6,14 +6,14 @@
 
 /// CPU architecture by Go's name, with its variant.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Processor {
+pub struct Architecture {
     /// `amd64`, `arm`, `arm64`, `s390x`; an unknown name in lower case.
     pub architecture: String,
     /// `v7`; empty if the name has none, and for the only variant of `arm64` (`v8`).
     pub variant: String,
 }
 
-impl Processor {
+impl Architecture {
     /// Reads a name in any spelling, such as `armv7l`, `arm/v7`, `aarch64` or `X86_64`.
     pub fn parse(name: &str) -> Self {
         let name = name.trim().to_ascii_lowercase();
@@ -73,7 +73,7 @@ mod tests {
             ("arm\u{e9}", "arm\u{e9}", ""),
             ("", "", ""),
         ] {
-            let read = Processor::parse(name);
+            let read = Architecture::parse(name);
             assert_eq!(
                 (&*read.architecture, &*read.variant),
                 (architecture, variant),
@@ -94,7 +94,7 @@ mod tests {
             ("amd64", "x86_64", true),
             ("s390x", "s390", false),
         ] {
-            let [left, right] = [left, right].map(Processor::parse);
+            let [left, right] = [left, right].map(Architecture::parse);
             assert_eq!(left.is_same(&right), same, "{left:?} {right:?}");
             assert_eq!(right.is_same(&left), same, "{left:?} {right:?}");
         }
