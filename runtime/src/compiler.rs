@@ -36,7 +36,7 @@ use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{CompileReport, Kind};
 use wsw_archive::files;
 use wsw_images::{Compile, MAX_ARTIFACT};
-use wsw_shim_common::program::Program;
+use wsw_shim_common::binary::Binary;
 use wsw_shim_common::users::User;
 
 /// Memory limit of a compilation. A 13 MB guest takes 0.5 GB.
@@ -72,7 +72,7 @@ const TOUCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Compiler process and its cache.
 pub(crate) struct Compiler {
-    program: Arc<Program>,
+    binary: Arc<Binary>,
     user: Option<User>,
     directory: PathBuf,
     engine: Engine,
@@ -141,7 +141,7 @@ impl Compiler {
     /// Opens the cache in `directory` and removes what other versions of the engine made, except those
     /// with the keys `running`, whose shims may still open it.
     pub(crate) fn open(
-        program: Arc<Program>,
+        binary: Arc<Binary>,
         user: Option<User>,
         directory: PathBuf,
         engine: Engine,
@@ -153,7 +153,7 @@ impl Compiler {
             .map(|key| suffix(key))
             .collect();
         let this = Self {
-            program,
+            binary,
             user,
             directory,
             suffix: suffix(&engine.key),
@@ -228,7 +228,7 @@ impl Compiler {
     async fn run(&self, module: &Path, output: Stdio, arguments: &[String]) -> Result<Kind> {
         let input = File::open(module)
             .map_err(|e| Error::io(format_args!("read {}", module.display()), &e))?;
-        let mut command = tokio::process::Command::from(self.program.command(
+        let mut command = tokio::process::Command::from(self.binary.command(
             "wasm-compile",
             self.user,
             Some(MAX_ARTIFACT),

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use wsw_api::runtime::{Error, Result};
 use wsw_archive::files;
 use wsw_images::{Compile, Images, Insecure, Mirrors, RetryPolicy, Trust};
-use wsw_shim_common::program::Program;
+use wsw_shim_common::binary::Binary;
 use wsw_shim_common::users::{self, User, Users};
 
 /// Length limit of a Unix socket's path in bytes (`sun_path` without its final zero).
@@ -30,7 +30,7 @@ pub(crate) struct Stores {
     pub volumes: Volumes,
     pub roots: Roots,
     pub payloads: Payloads,
-    pub program: Arc<Program>,
+    pub binary: Arc<Binary>,
     pub users: Users,
     /// Directory of compiled Wasm code.
     pub code: PathBuf,
@@ -78,9 +78,9 @@ impl Stores {
             open_to_shims(directory, users.shim)?;
         }
         let code = images.join("compiled");
-        let program = Arc::new(Program::open(&config.exe)?);
+        let binary = Arc::new(Binary::open(&config.exe)?);
         let compiler: Arc<dyn Compile> = Arc::new(Compiler::open(
-            program.clone(),
+            binary.clone(),
             users.compiler,
             code.clone(),
             config.engine.clone(),
@@ -97,7 +97,7 @@ impl Stores {
             volumes,
             roots,
             payloads: Payloads::new(&config.exec_root),
-            program,
+            binary,
             users,
             code,
             logs,

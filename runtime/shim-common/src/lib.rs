@@ -1,7 +1,7 @@
 //! What all kinds of shim, and the daemon's code for them, have in common.
 //!
 //! ```text
-//! in the daemon   program, users            start a shim as a user of its own
+//! in the daemon   binary, users             start a shim as a user of its own
 //!                 shim_process, liveness    notice that it has exited or hangs
 //!                 handovers                 offer connections to it
 //! in a shim       listener                  accepts the daemon's connections
@@ -10,11 +10,11 @@
 //! ```
 //! Invariant: code that runs in a shim makes only system calls that the Wasm shim's sandbox allows.
 
+pub mod binary;
 pub mod handovers;
 pub mod listener;
 pub mod liveness;
 pub mod log;
-pub mod program;
 pub mod reactor;
 pub mod search_path;
 pub mod seqpacket;

@@ -36,7 +36,7 @@ fn fixture(script: &str) -> (tempfile::TempDir, Compiler, PathBuf) {
     let module = dir.path().join("m.wasm");
     fs::write(&module, b"\0asm").unwrap();
     let compiler = Compiler::open(
-        Arc::new(Program::script(&path)),
+        Arc::new(Binary::script(&path)),
         None,
         dir.path().join("compiled"),
         engine("engine-1"),
@@ -62,7 +62,7 @@ async fn caches_code_per_engine() {
         0o444
     );
     let other = Compiler::open(
-        compiler.program.clone(),
+        compiler.binary.clone(),
         None,
         dir.path().join("compiled"),
         engine("engine-2"),
@@ -82,7 +82,7 @@ async fn removes_checksums_without_code() {
     let count = || std::fs::read_dir(&cache).unwrap().count();
     assert_eq!(count(), 1);
     let (same, running) = (engine("engine-1"), BTreeSet::new());
-    Compiler::open(old.program, None, cache.clone(), same, &running).unwrap();
+    Compiler::open(old.binary, None, cache.clone(), same, &running).unwrap();
     assert_eq!(count(), 0);
 }
 
@@ -95,7 +95,7 @@ async fn keeps_code_of_running_shims_after_an_update() {
         let directory = dir.path().join("compiled");
         let running = running.iter().map(|&key| key.to_owned()).collect();
         Compiler::open(
-            old.program.clone(),
+            old.binary.clone(),
             None,
             directory,
             engine("engine-2"),
@@ -173,8 +173,8 @@ async fn compiles_for_other_engines() {
 
     let open = |key: &str| {
         let directory = dir.path().join("compiled");
-        let program = compiler.program.clone();
-        Compiler::open(program, None, directory, engine(key), &BTreeSet::new()).unwrap()
+        let binary = compiler.binary.clone();
+        Compiler::open(binary, None, directory, engine(key), &BTreeSet::new()).unwrap()
     };
     let again = open("engine-1");
     assert!(path.exists(), "the same version uses it after a restart");

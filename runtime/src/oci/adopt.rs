@@ -207,9 +207,9 @@ async fn ask(oci: &Arc<Containers>, record: &Record, state: &mut State) -> Optio
         clear(oci, record).await;
         return None;
     }
-    let place = oci.groups.rejoin(&record.group);
-    let Some(shim) = place.group.resume().await else {
-        oci.leave_shim(place).await;
+    let shim_slot = oci.groups.rejoin(&record.group);
+    let Some(shim) = shim_slot.group.resume().await else {
+        oci.leave_shim(shim_slot).await;
         oci.clean_up(record.task, Some(record)).await;
         return Some(AdoptedState::Exited(lost(
             "shim died: its process ended while the daemon was away".into(),
@@ -227,7 +227,7 @@ async fn ask(oci: &Arc<Containers>, record: &Record, state: &mut State) -> Optio
     // A shim that dies or is silent says nothing about the task: `wait` asks again and cleans up.
     let Some(answer @ (Ok(_) | Err(Refusal::Status(..)))) = asked.await else {
         state.pump = oci.pump(record).ok();
-        (state.shim, state.place, state.start_unknown) = (Some(shim), Some(place), true);
+        (state.shim, state.shim_slot, state.start_unknown) = (Some(shim), Some(shim_slot), true);
         return Some(AdoptedState::Running(
             oci.bundles
                 .started(record.task, oci.bundles.pid(record.task)),
@@ -247,7 +247,7 @@ async fn ask(oci: &Arc<Containers>, record: &Record, state: &mut State) -> Optio
         // Not started, or not even created.
         _ => {
             oci.delete_task(&shim, record.task, Some(record)).await;
-            oci.leave_shim(place).await;
+            oci.leave_shim(shim_slot).await;
             clear(oci, record).await;
             return None;
         }
@@ -273,16 +273,16 @@ async fn ask(oci: &Arc<Containers>, record: &Record, state: &mut State) -> Optio
         if let Some(pump) = state.pump.take() {
             pump.finish().await;
         }
-        oci.leave_shim(place).await;
+        oci.leave_shim(shim_slot).await;
         return Some(AdoptedState::Exited(exit));
     }
-    (state.shim, state.place) = (Some(shim), Some(place));
+    (state.shim, state.shim_slot) = (Some(shim), Some(shim_slot));
     Some(found)
 }
 
 async fn forget(oci: &Arc<Containers>, record: &Record) {
-    let place = oci.groups.rejoin(&record.group);
-    let shim = place.group.resume().await;
+    let shim_slot = oci.groups.rejoin(&record.group);
+    let shim = shim_slot.group.resume().await;
     if shim.as_ref().is_some_and(|shim| shim.is_suspect()) {
         oci.clean_up(record.task, Some(record)).await;
     } else if let Some(shim) = shim {
@@ -291,7 +291,7 @@ async fn forget(oci: &Arc<Containers>, record: &Record) {
             pump.finish().await;
         }
     }
-    oci.leave_shim(place).await;
+    oci.leave_shim(shim_slot).await;
 }
 
 async fn clear(oci: &Arc<Containers>, record: &Record) {

@@ -64,7 +64,7 @@ pub(super) struct State {
     /// Held from preparation until the container has a shim.
     pub reservation: Option<Reservation>,
     /// Held until the container has exited.
-    pub place: Option<Slot>,
+    pub shim_slot: Option<Slot>,
     pub shim: Option<Arc<Shim>>,
     /// Set from the exit of a standalone container until its removal.
     pub ended: Option<ExitedProcess>,
@@ -153,7 +153,7 @@ impl Container {
         let group = {
             let mut state = self.lock();
             let join = || oci.groups.join(&tasks, self.service);
-            state.place.get_or_insert_with(join).group.clone()
+            state.shim_slot.get_or_insert_with(join).group.clone()
         };
         let (record, shim) =
             tokio::join!(create::prepare(oci, request, image), group.shim(&runtime));
@@ -182,14 +182,15 @@ impl Container {
             return Err(Error::Refused("the task is not prepared".into()));
         };
         let bundle = oci.bundles.path(self.task);
-        let place = self.lock().place.take();
-        let mut place = place.unwrap_or_else(|| oci.groups.join(&record.group, self.service));
-        let group = place.group.clone();
-        let creating = place.creating.take();
+        let shim_slot = self.lock().shim_slot.take();
+        let mut shim_slot =
+            shim_slot.unwrap_or_else(|| oci.groups.join(&record.group, self.service));
+        let group = shim_slot.group.clone();
+        let creating = shim_slot.creating.take();
         let _creating = creating.unwrap_or_else(|| group.creating.clone());
         {
             let mut state = self.lock();
-            (state.place, state.reservation) = (Some(place), None);
+            (state.shim_slot, state.reservation) = (Some(shim_slot), None);
         }
         let shim = group.shim(&record.runtime).await?;
         (record.started, record.group) = (true, group.name.clone());
@@ -311,10 +312,10 @@ impl Container {
             return;
         };
         let record = state.record.clone();
-        let place = state.place.take();
-        state.ended = place.map(|place| ExitedProcess {
+        let shim_slot = state.shim_slot.take();
+        state.ended = shim_slot.map(|shim_slot| ExitedProcess {
             shim,
-            place,
+            shim_slot,
             record,
         });
     }
@@ -339,16 +340,16 @@ impl Container {
         if !is_postponed {
             oci.delete_task(shim, self.task, record.as_ref()).await;
         }
-        let (pump, place) = {
+        let (pump, shim_slot) = {
             let mut state = self.lock();
             state.shim = None;
-            (state.pump.take(), state.place.take())
+            (state.pump.take(), state.shim_slot.take())
         };
         if let Some(pump) = pump {
             pump.finish().await;
         }
-        if let Some(place) = place {
-            oci.leave_shim(place).await;
+        if let Some(shim_slot) = shim_slot {
+            oci.leave_shim(shim_slot).await;
         }
     }
 

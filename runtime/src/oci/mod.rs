@@ -149,7 +149,7 @@ impl Containers {
             &config.containers.network,
         )?;
         let net_shim = NetShim::new(
-            stores.program.clone(),
+            stores.binary.clone(),
             stores.users.net,
             config.exec_root.join("net"),
         );
@@ -395,8 +395,8 @@ impl Containers {
 
     /// Removes an exited container from its shim. One of standalone containers that is empty exits later,
     /// and with it what [`Self::tidy`] removes.
-    async fn leave_shim(&self, place: Slot) {
-        let Some(idle) = self.groups.leave(place).await else {
+    async fn leave_shim(&self, shim_slot: Slot) {
+        let Some(idle) = self.groups.leave(shim_slot).await else {
             return;
         };
         let this = self.me.clone();

@@ -171,8 +171,8 @@ impl Container {
     async fn renew(&self, shim: &Shim, bundle: PathBuf) -> Result<()> {
         let root = bundle.join(bundle::ROOT);
         let failed = |e: std::io::Error| Error::io("mount the container's root again", &e);
-        let place = root.clone();
-        let tree: OwnedFd = files::blocking(move || kernel::clone_of(&place))
+        let root_path = root.clone();
+        let tree: OwnedFd = files::blocking(move || kernel::clone_of(&root_path))
             .await?
             .map_err(failed)?;
         match shim.delete(&self.task.to_string(), "").await {
@@ -224,16 +224,16 @@ impl Container {
         }
         // Clients may have attached to a container that was never started.
         self.reader.send_replace(Reader::Ended);
-        let (place, pump) = {
+        let (shim_slot, pump) = {
             let mut state = self.lock();
             state.reservation = None;
-            (state.place.take(), state.pump.take())
+            (state.shim_slot.take(), state.pump.take())
         };
         if let Some(pump) = pump {
             pump.finish().await;
         }
-        if let Some(place) = place {
-            oci.leave_shim(place).await;
+        if let Some(shim_slot) = shim_slot {
+            oci.leave_shim(shim_slot).await;
         }
         Ok(self
             .lock()

@@ -23,7 +23,7 @@ pub(super) async fn open(config: &Config, stores: &Stores) -> Result<Arc<Wasm>> 
     let isolation = isolation(&confinement, user, cgroups.as_ref());
     tracing::info!(isolation, "Wasm isolation");
     let pool = Pool::open(Settings {
-        program: stores.program.clone(),
+        binary: stores.binary.clone(),
         user,
         directory: stores.wasm.clone(),
         logs: stores.logs.clone(),
@@ -56,13 +56,13 @@ pub(super) async fn open(config: &Config, stores: &Stores) -> Result<Arc<Wasm>> 
 
 /// Determines which parts of the sandbox and which cgroups this machine supports.
 async fn probe(stores: &Stores) -> Result<(Confinement, Option<Cgroups>)> {
-    let program = stores.program.clone();
+    let binary = stores.binary.clone();
     let user = stores.users.shim;
     let code = stores.code.clone();
     let directory = stores.wasm.clone();
     let id = stores.id.clone();
     files::blocking(move || {
-        let confinement = shim::check(&program, user, &code);
+        let confinement = shim::check(&binary, user, &code);
         let is_root = rustix::process::geteuid().is_root();
         let cgroups = is_root.then(|| Cgroups::open(&directory, &id)).flatten();
         (confinement, cgroups)

@@ -30,8 +30,8 @@ use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{HandoverOutcome, OLDEST_HANDOVER};
 use wsw_api::spec::Protocol;
 use wsw_api::{ServiceId, TaskId};
+use wsw_shim_common::binary::Binary;
 use wsw_shim_common::handovers::Handovers;
-use wsw_shim_common::program::Program;
 use wsw_shim_common::shim_process::Process;
 use wsw_shim_common::users::User;
 
@@ -41,7 +41,7 @@ const RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// See the module's documentation.
 pub struct NetShim {
-    program: Arc<Program>,
+    binary: Arc<Binary>,
     user: Option<User>,
     place: Place,
     slot: tokio::sync::Mutex<Slot>,
@@ -76,9 +76,9 @@ struct Running {
 
 impl NetShim {
     /// `directory` is `<exec root>/net`. Starts nothing.
-    pub fn new(program: Arc<Program>, user: Option<User>, directory: PathBuf) -> Arc<Self> {
+    pub fn new(binary: Arc<Binary>, user: Option<User>, directory: PathBuf) -> Arc<Self> {
         Arc::new_cyclic(|me| Self {
-            program,
+            binary,
             user,
             place: Place { directory },
             slot: tokio::sync::Mutex::default(),
@@ -277,7 +277,7 @@ impl NetShim {
             }
             tokio::time::sleep_until(next).await;
         }
-        let started = process::start(&self.program, self.user, &self.place).await;
+        let started = process::start(&self.binary, self.user, &self.place).await;
         slot.last_start = Some(Instant::now());
         slot.failure = started.as_ref().err().cloned();
         let (control, process) = started?;

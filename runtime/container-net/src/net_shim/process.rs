@@ -10,7 +10,7 @@ use wsw_api::overlay::shim::{SOCKET, SUBCOMMAND};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::HANDOVER_SUFFIX;
 use wsw_archive::files;
-use wsw_shim_common::program::Program;
+use wsw_shim_common::binary::Binary;
 use wsw_shim_common::shim_process::{Process, log_tail, open_log};
 use wsw_shim_common::users::User;
 
@@ -59,7 +59,7 @@ impl Place {
 /// Starts the process as root, whose rights it drops itself, and connects to it. If it exits before, the
 /// error says how and quotes its log.
 pub(super) async fn start(
-    program: &Program,
+    binary: &Binary,
     user: Option<User>,
     place: &Place,
 ) -> Result<(Control, Process)> {
@@ -72,7 +72,7 @@ pub(super) async fn start(
             .map_err(|e| Error::io("make the network between containers", &e))
     })
     .await??;
-    let mut process = spawn(program, user, place)?;
+    let mut process = spawn(binary, user, place)?;
     let socket = place.socket();
     let connected = tokio::select! {
         connected = tokio::time::timeout(START_TIMEOUT, connect_soon(&socket)) => {
@@ -94,11 +94,11 @@ pub(super) async fn start(
     }
 }
 
-fn spawn(program: &Program, user: Option<User>, place: &Place) -> Result<Process> {
+fn spawn(binary: &Binary, user: Option<User>, place: &Place) -> Result<Process> {
     let path = place.log();
     let log = open_log(&path, true)
         .map_err(|e| Error::io(format_args!("write {}", path.display()), &e))?;
-    let mut command = program.command(SUBCOMMAND, None, None);
+    let mut command = binary.command(SUBCOMMAND, None, None);
     command
         .arg("--folder")
         .arg(&place.directory)

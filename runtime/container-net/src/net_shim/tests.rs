@@ -15,7 +15,7 @@ use wsw_api::overlay::shim::{
 use wsw_api::runtime::Error;
 use wsw_api::shim::{Handover, HandoverAnswer, HandoverOutcome};
 use wsw_api::{ServiceId, TaskId};
-use wsw_shim_common::program::Program;
+use wsw_shim_common::binary::Binary;
 
 pub(crate) const SERVICE: ServiceId = ServiceId::from_bytes([1; 16]);
 
@@ -132,8 +132,8 @@ impl Shim {
     /// Daemon's side.
     pub(crate) fn client(&self) -> Arc<NetShim> {
         // No test starts a process.
-        let program = Program::script(Path::new("/nonexistent"));
-        NetShim::new(Arc::new(program), None, self.directory.path().to_owned())
+        let binary = Binary::script(Path::new("/nonexistent"));
+        NetShim::new(Arc::new(binary), None, self.directory.path().to_owned())
     }
 
     /// Commands since the last call, without queries for the state.

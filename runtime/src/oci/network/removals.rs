@@ -50,7 +50,7 @@ impl Default for Removals {
 /// Process of an exited container that its shim still knows.
 pub(crate) struct ExitedProcess {
     pub shim: Arc<Shim>,
-    pub place: Slot,
+    pub shim_slot: Slot,
     pub record: Option<Record>,
 }
 
@@ -139,7 +139,7 @@ impl Containers {
         };
         let record = process.record.as_ref();
         self.delete_task(&process.shim, task, record).await;
-        self.leave_shim(process.place).await;
+        self.leave_shim(process.shim_slot).await;
         let this = self.clone();
         let removed = files::blocking(move || this.bundles.remove(task)).await;
         if let Err(error) = removed.and_then(|removed| removed) {

@@ -162,10 +162,10 @@ impl Groups {
             .collect::<Vec<_>>();
         limit_busy(&mut loads);
         let name = format!("{prefix}{}", choose(&loads, expected));
-        let place = self.enter(&mut groups, &name);
+        let slot = self.enter(&mut groups, &name);
         Slot {
-            creating: Some(place.group.creating.clone()),
-            ..place
+            creating: Some(slot.group.creating.clone()),
+            ..slot
         }
     }
 
@@ -199,8 +199,8 @@ impl Groups {
 
     /// Removes a task from its group. The last one stops the shim. A shim of standalone containers is
     /// returned instead: the caller stops it later.
-    pub(crate) async fn leave(&self, place: Slot) -> Option<IdleShim> {
-        let group = place.group;
+    pub(crate) async fn leave(&self, slot: Slot) -> Option<IdleShim> {
+        let group = slot.group;
         let joined = {
             let mut members = group.members.lock();
             members.tasks = members.tasks.saturating_sub(1);

@@ -7,12 +7,12 @@
 use std::path::Path;
 use std::process::Stdio;
 use wsw_api::shim::Confinement;
-use wsw_shim_common::program::Program;
+use wsw_shim_common::binary::Binary;
 use wsw_shim_common::users::User;
 
 /// Runs `wsw wasm-shim --check`. Blocking; takes as long as starting a process.
-pub(crate) fn check(program: &Program, user: Option<User>, code: &Path) -> Confinement {
-    let mut command = program.command("wasm-shim", user, None);
+pub(crate) fn check(binary: &Binary, user: Option<User>, code: &Path) -> Confinement {
+    let mut command = binary.command("wasm-shim", user, None);
     // The directories are not accessed; those of a shim do not exist yet.
     for name in ["--socket", "--tasks", "--logs", "--code"] {
         command.arg(name).arg(code);

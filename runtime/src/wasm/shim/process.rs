@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{HANDOVER_SUFFIX, Network};
 use wsw_archive::files;
-use wsw_shim_common::program::Program;
+use wsw_shim_common::binary::Binary;
 use wsw_shim_common::shim_process::{Process, log_tail, open_log};
 use wsw_shim_common::users::User;
 
@@ -94,7 +94,7 @@ pub(crate) struct ShimArgs<'a> {
 
 /// Starts a shim that will listen on `paths`.
 pub(crate) fn start(
-    program: &Program,
+    binary: &Binary,
     user: Option<User>,
     paths: &ShimPaths,
     args: &ShimArgs<'_>,
@@ -107,7 +107,7 @@ pub(crate) fn start(
     let second = log
         .try_clone()
         .map_err(|e| Error::io("duplicate a descriptor", &e))?;
-    let mut command = program.command("wasm-shim", user, None);
+    let mut command = binary.command("wasm-shim", user, None);
     command
         .arg("--socket")
         .arg(&paths.socket)

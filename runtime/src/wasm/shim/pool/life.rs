@@ -112,7 +112,7 @@ impl Pool {
         directories: &[DirectoryAccess],
     ) -> Result<Arc<Shim>> {
         let Settings {
-            program,
+            binary,
             user,
             directory,
             code,
@@ -134,7 +134,7 @@ impl Pool {
         record.write(directory)?;
         let paths = self.paths(number);
         let process = process::start(
-            program,
+            binary,
             *user,
             &paths,
             &ShimArgs {

@@ -31,7 +31,7 @@ use wsw_api::shim::{Confinement, Network};
 use wsw_api::{ServiceId, TaskId};
 use wsw_archive::files;
 use wsw_container_net::ServiceDialer;
-use wsw_shim_common::program::Program;
+use wsw_shim_common::binary::Binary;
 use wsw_shim_common::users::User;
 
 /// Tasks that share a shim.
@@ -54,7 +54,7 @@ pub(crate) struct Requirements {
 
 /// Settings of the pool.
 pub(crate) struct Settings {
-    pub program: Arc<Program>,
+    pub binary: Arc<Binary>,
     pub user: Option<User>,
     /// `<exec root>/wasm`: records. Sockets are in `s/` below it, the shims' own directories in `x/`.
     pub directory: PathBuf,

@@ -21,7 +21,7 @@ use wsw_api::shim::{
     CONTRACT, Confinement, EXIT_REPORT, ExitReport, Handover, HandoverAnswer, HandoverOutcome,
     MAX_HANDOVER, Network,
 };
-use wsw_shim_common::program::Program;
+use wsw_shim_common::binary::Binary;
 use wsw_shim_common::seqpacket;
 
 pub(crate) const ENGINE: &str = "engine-1";
@@ -332,12 +332,12 @@ pub(crate) fn pool(directory: &Path, script: &str) -> Arc<Pool> {
     let path = directory.join("program");
     std::fs::write(&path, format!("#!/bin/sh\n{script}\n")).unwrap();
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
-    let program = Arc::new(Program::script(&path));
+    let binary = Arc::new(Binary::script(&path));
     let logs = directory.join("logs");
     let code = directory.join("code");
     let confinement = Confinement::default();
     Pool::open(Settings {
-        program,
+        binary,
         user: None,
         directory: directory.to_owned(),
         logs,

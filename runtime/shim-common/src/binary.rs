@@ -17,13 +17,13 @@ use wsw_api::runtime::{Error, Result};
 
 /// The daemon's own binary.
 #[derive(Debug)]
-pub struct Program {
+pub struct Binary {
     /// Path to execute: the opened file by its descriptor.
     path: PathBuf,
     _file: Option<File>,
 }
 
-impl Program {
+impl Binary {
     /// Opens the file at `path`.
     pub fn open(path: &Path) -> Result<Self> {
         let file =
