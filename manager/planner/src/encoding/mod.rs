@@ -10,6 +10,7 @@
 //! its peers.
 
 mod numbered;
+mod strict;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +19,7 @@ use rmp_serde::{decode, encode};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::io::{self, Read, Write};
+use strict::Strict;
 
 /// Encoding of structs. All other values are the same in both.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,23 +47,12 @@ impl Encoding {
 
 /// Decodes a value of either encoding.
 pub fn from_slice<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, decode::Error> {
-    refuse_unknown_fields(&mut decode::Deserializer::from_read_ref(bytes))
+    T::deserialize(Strict::new(&mut decode::Deserializer::from_read_ref(bytes)))
 }
 
 /// Decodes a value of either encoding from a stream.
 pub fn from_reader<T: DeserializeOwned>(reader: impl Read) -> Result<T, decode::Error> {
-    refuse_unknown_fields(&mut decode::Deserializer::new(reader))
-}
-
-/// The types cannot have `deny_unknown_fields`: sessions send them too, and ignore such fields.
-fn refuse_unknown_fields<'a, T: Deserialize<'a>>(
-    decoder: impl serde::Deserializer<'a, Error = decode::Error>,
-) -> Result<T, decode::Error> {
-    let mut unknown = None;
-    let value = serde_ignored::deserialize(decoder, |path| {
-        unknown.get_or_insert_with(|| format!("unknown field {path}"));
-    })?;
-    unknown.map_or(Ok(value), |field| Err(decode::Error::Syntax(field)))
+    T::deserialize(Strict::new(&mut decode::Deserializer::new(reader)))
 }
 
 /// Length in the larger of the two encodings, which limits specs and splits entries. A value that

@@ -59,7 +59,7 @@ fn earlier_version_refuses_a_used_field() {
     let written = bytes(Numbered, &new);
     assert_eq!(written, [0x82, 0, 0, 2, 5]);
     for read in [from_slice::<Old>(&written), from_reader(&written[..])] {
-        assert_eq!(read.unwrap_err().to_string(), "unknown field 2");
+        assert_eq!(read.unwrap_err().to_string(), "unknown field in Old");
     }
 }
 

@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
+use wsw_planner::encoding;
 
 /// Unencrypted length of a chunk, which a reader holds in memory.
 pub(super) const CHUNK_BYTES: usize = 1024 * 1024;
@@ -167,8 +168,7 @@ impl Reader {
 
     /// Decodes the state.
     pub fn state<T: DeserializeOwned>(mut self) -> io::Result<T> {
-        // The check for unknown fields cannot read maps whose keys are IDs, which a snapshot has.
-        let state = rmp_serde::from_read(&mut self).map_err(|err| {
+        let state = encoding::from_reader(&mut self).map_err(|err| {
             io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!("snapshot {}: {err}", self.path.display()),

@@ -364,6 +364,17 @@ fn scaled_snapshot() -> Snapshot {
     }
 }
 
+/// A snapshot with a failure on a node: the only stored map whose keys are IDs.
+fn failures_snapshot() -> Snapshot {
+    // The fields are private: the template, and the times of failures by node.
+    let fields = (1, BTreeMap::from([(node_id(), [store().time()])]));
+    let failures = rmp_serde::from_slice(&rmp_serde::to_vec(&fields).unwrap()).unwrap();
+    Snapshot {
+        failures: vec![(service_id(), failures)],
+        ..store().to_snapshot()
+    }
+}
+
 /// A state with a row in each table.
 pub fn store() -> Store {
     let (mut own, mut service) = (task(), service());
@@ -443,6 +454,7 @@ fn encoded(encoding: Encoding) -> Vec<Form> {
         ("snapshot.retired-network", retired_network_snapshot()),
         ("snapshot.containers", fourth_level_snapshot()),
         ("snapshot.scales", scaled_snapshot()),
+        ("snapshot.failures", failures_snapshot()),
     ];
     entries(encoding)
         .iter()
