@@ -161,7 +161,7 @@ impl Control {
                 let [udp, tcp] = exactly(descriptors)?;
                 self.resolvers
                     .serve(resolver, udp, tcp, inside)
-                    .map_err(|error| format!("name service: {error}"))?;
+                    .map_err(|error| format!("DNS server: {error}"))?;
             }
             Command::StopResolving(task) => self.resolvers.stop(task).await,
             Command::Served(services) => {

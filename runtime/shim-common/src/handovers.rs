@@ -104,7 +104,7 @@ impl Handovers {
             client,
             task,
         });
-        let message = message.map_err(|error| Error::Invalid(format!("hand-off: {error}")))?;
+        let message = message.map_err(|error| Error::Invalid(format!("handover: {error}")))?;
         let (answer, answered) = oneshot::channel();
         {
             let mut pending = self.pending.lock();
@@ -129,7 +129,7 @@ impl Handovers {
         match tokio::time::timeout(ANSWER_TIMEOUT, answered).await {
             Ok(answer) => Ok(answer.ok()),
             Err(_) => Err(Error::Temporary(
-                "the shim does not answer a hand-off".into(),
+                "the shim does not answer a handover".into(),
             )),
         }
     }
@@ -164,7 +164,7 @@ async fn receive(socket: Arc<Seqpacket>, pending: Arc<Pending>, closed: Cancella
                 // The caller may have timed out: its connection is closed then.
                 waiting.map(|waiting| waiting.send(answer.outcome));
             }
-            Err(error) => tracing::warn!(%error, "invalid hand-off answer"),
+            Err(error) => tracing::warn!(%error, "invalid handover answer"),
         }
     }
     let mut pending = pending.lock();

@@ -125,7 +125,7 @@ impl Services {
                 Ok(handovers) => handovers,
                 // Nothing was sent yet: the next shim may have the connection.
                 Err(error) => {
-                    tracing::warn!(shim = number, %error, "cannot connect to hand-off socket");
+                    tracing::warn!(shim = number, %error, "cannot connect to handover socket");
                     continue;
                 }
             };

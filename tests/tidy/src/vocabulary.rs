@@ -14,8 +14,8 @@ const TERMS: [(&str, &str); 8] = [
     ("planted fault", "injected bug"),
     ("earlier life", "previous daemon process"),
 ];
-/// A flag of the net shim and of `wsw-bench`, as it is used and as it is declared.
-const EXCEPTIONS: [&str; 2] = ["--folder", "long = \"folder\""];
+/// A flag of the net shim and of `wsw-bench`, as it is used and as it is declared; Docker's help of `cp`.
+const EXCEPTIONS: [&str; 3] = ["--folder", "long = \"folder\"", "files/folders"];
 
 #[test]
 fn standard_terms_are_used() {

@@ -236,7 +236,7 @@ impl Router {
         let opened = files::blocking(move || dns::open(&path, servers)).await?;
         opened
             .map(Some)
-            .map_err(|e| Error::io("open the name service of a container", &e))
+            .map_err(|e| Error::io("open the DNS server of a container", &e))
     }
 }
 

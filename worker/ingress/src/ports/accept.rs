@@ -383,7 +383,7 @@ impl Port {
             Ok(HandoverOutcome::None) => OfferOutcome::None,
             Ok(HandoverOutcome::Full) => OfferOutcome::Full,
             Err(error) => {
-                tracing::debug!(%error, service = %self.target.name, "hand-off failed");
+                tracing::debug!(%error, service = %self.target.name, "handover failed");
                 OfferOutcome::Lost
             }
         }
@@ -417,7 +417,7 @@ impl Port {
             Ok(Delivery::Final(HandoverOutcome::Full)) => OfferOutcome::Full,
             Ok(Delivery::Final(HandoverOutcome::None)) => OfferOutcome::None,
             Err(error) => {
-                tracing::debug!(%error, service = %self.target.name, "hand-off failed");
+                tracing::debug!(%error, service = %self.target.name, "handover failed");
                 OfferOutcome::Lost
             }
         }

@@ -347,7 +347,7 @@ impl Relay {
             Ok(Ok(socket)) => socket,
             Ok(Err(outcome)) => return refuse(send, outcome).await,
             Err(error) => {
-                tracing::debug!(%error, service = %opening.service, "hand-off failed");
+                tracing::debug!(%error, service = %opening.service, "handover failed");
                 return refuse(send, HandoverOutcome::None).await;
             }
         };
@@ -370,7 +370,7 @@ impl Relay {
             Ok(Ok(socket)) => socket,
             Ok(Err(outcome)) => return refuse(send, outcome).await,
             Err(error) => {
-                tracing::debug!(%error, service = %opening.service, "hand-off of a UDP flow failed");
+                tracing::debug!(%error, service = %opening.service, "handover of a UDP flow failed");
                 return refuse(send, HandoverOutcome::None).await;
             }
         };

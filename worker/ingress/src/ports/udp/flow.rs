@@ -231,7 +231,7 @@ impl Flow {
             Ok(_) => None,
             Err(error) => {
                 // Not counted: the flow tries again, and is counted once by its result.
-                tracing::debug!(%error, service = %target.name, "hand-off of a UDP flow failed");
+                tracing::debug!(%error, service = %target.name, "handover of a UDP flow failed");
                 None
             }
         }
