@@ -22,7 +22,7 @@ families! {
     START_TIME = Gauge "process_start_time_seconds":
         "Start of the daemon in Unix time.";
     CPU = Counter "process_cpu_seconds":
-        "Processor time of the daemon, without shims and tasks.";
+        "CPU time of the daemon, without shims and tasks.";
     MEMORY = Gauge "process_resident_memory_bytes":
         "Memory of the daemon, without shims and tasks.";
     OPEN_FILES = Gauge "process_open_fds":
@@ -33,9 +33,9 @@ families! {
     NODE_TASKS = Gauge "wsw_node_tasks" by "state":
         "Tasks of services on this node.";
     ENDING_TASKS = Gauge "wsw_node_ending_tasks":
-        "Running tasks that were told to end and finish their open requests.";
+        "Running tasks that are stopping and finishing their open requests.";
     TASK_STOPS = Histogram "wsw_node_task_stop_duration_seconds":
-        "Time from the decision to end a running task to its end.";
+        "Time from the decision to stop a running task to its exit.";
     CONTAINERS = Gauge "wsw_node_containers" by "state":
         "Standalone containers on this node.";
     SHIMS = Gauge "wsw_shims" by "kind":
@@ -95,7 +95,7 @@ families! {
     SWARM_NODES = Gauge "wsw_swarm_nodes" by "state":
         "Nodes of the swarm.";
     SWARM_TASKS = Gauge "wsw_swarm_tasks" by "state":
-        "Tasks of the swarm, with the ended ones in the history of services.";
+        "Tasks of the swarm, with the exited ones in the history of services.";
     SWARM_SERVICES = Gauge "wsw_swarm_services":
         "Services of the swarm.";
     MISSING_REPLICAS = Gauge "wsw_swarm_missing_replicas":
