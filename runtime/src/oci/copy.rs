@@ -152,21 +152,16 @@ impl Copier {
 }
 
 fn copy_metadata(file: &OwnedFd, original: &OwnedFd, status: &Stat) -> io::Result<()> {
-    let metadata = Metadata {
-        attributes: attributes(original)?,
-        // Some belong to the node alone (`security.selinux`).
-        ignored_attribute_errors: &[Errno::PERM, Errno::ACCESS],
-        ..Metadata::of_status(status)
-    };
-    Ok(metadata.apply(file)?)
+    Metadata::of_status(status).apply(file)?;
+    copy_attributes(original, file)
 }
 
-/// Reads all extended attributes: capabilities of executables, access control lists, a user's own.
-fn attributes(from: &OwnedFd) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
-    let mut attributes = Vec::new();
+/// Copies extended attributes: capabilities of executables, access control lists, a user's own.
+/// One is in memory at a time, because XFS does not limit their total size.
+fn copy_attributes(from: &OwnedFd, to: &OwnedFd) -> io::Result<()> {
     // Most files have none.
     let length = match rustix::fs::flistxattr_query(from) {
-        Ok(0) | Err(Errno::OPNOTSUPP) => return Ok(attributes),
+        Ok(0) | Err(Errno::OPNOTSUPP) => return Ok(()),
         length => length?,
     };
     let mut names = vec![0_u8; length.min(MAX_ATTRIBUTES)];
@@ -182,9 +177,15 @@ fn attributes(from: &OwnedFd) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
             length => length?,
         };
         let value = value.get(..length).unwrap_or_default();
-        attributes.push((name.to_vec(), value.to_vec()));
+        let metadata = Metadata {
+            attributes: vec![(name.to_vec(), value.to_vec())],
+            // Some belong to the node alone (`security.selinux`).
+            ignored_attribute_errors: &[Errno::PERM, Errno::ACCESS],
+            ..Metadata::default()
+        };
+        metadata.apply(to)?;
     }
-    Ok(attributes)
+    Ok(())
 }
 
 #[cfg(test)]
