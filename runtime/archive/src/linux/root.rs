@@ -164,7 +164,12 @@ impl Root {
 
     /// Opens a directory and follows symbolic links. Those of an excluded file system are refused.
     pub fn directory(&self, path: impl AsRef<[u8]>) -> Result<OwnedFd, Errno> {
-        self.unless_excluded(self.open_path(path, DIRECTORY)?)
+        let directory = self.open_path(path, DIRECTORY)?;
+        if self.resolve.contains(ResolveFlags::NO_XDEV) {
+            // It is on the file system of the top, which the caller has chosen.
+            return Ok(directory);
+        }
+        self.unless_excluded(directory)
     }
 
     pub(super) fn unless_excluded(&self, directory: OwnedFd) -> Result<OwnedFd, Errno> {

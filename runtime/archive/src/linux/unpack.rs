@@ -223,7 +223,7 @@ impl Target<'_> {
         let created = match &entry.kind {
             EntryKind::File => return create_file(location, entry, &metadata),
             EntryKind::Directory => {
-                return self.create_directory(location, entry.modified, &metadata);
+                return self.create_directory(location, entry.modified, metadata);
             }
             EntryKind::HardLink(to) => return self.create_hard_link(location, utf8(to)?),
             EntryKind::Symlink(to) => {
@@ -297,7 +297,7 @@ impl Target<'_> {
         &mut self,
         location: Location<'_>,
         modified: i64,
-        metadata: &Metadata,
+        mut metadata: Metadata,
     ) -> Result<(), CopyError> {
         let directory = match location.child.create_directory(0o700) {
             Err(Errno::EXIST) => location
@@ -308,13 +308,13 @@ impl Target<'_> {
         };
         let directory = self.root.unless_excluded(directory);
         let directory = directory.map_err(|error| location.failed("chmod", error))?;
-        set_metadata(directory.as_fd(), location, metadata)?;
         if self.directory_bytes + location.name.len() <= MAX_DIRECTORY_BYTES {
             self.directory_bytes += location.name.len();
             let path = path::join(self.options.directory, location.name);
             self.directory_times.push((path, modified));
+            metadata.modified = None;
         }
-        Ok(())
+        set_metadata(directory.as_fd(), location, &metadata)
     }
 
     fn metadata(&self, entry: &Entry<'_>) -> Metadata {

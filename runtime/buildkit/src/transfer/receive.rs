@@ -89,7 +89,7 @@ pub struct Receiver {
 impl Receiver {
     pub fn new(tree: Root, limits: Limits) -> Self {
         Self {
-            tree: tree.without_symlinks(),
+            tree: tree.without_symlinks().without_mounts(),
             limits,
             next: 0,
             wanted: VecDeque::new(),

@@ -19,6 +19,7 @@ use crate::module_search::{
 use crate::snapshots::guest_files_name;
 use crate::staging::MAX_JSON;
 use oci_spec::image::ImageManifest;
+use rustix::io::Errno;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -98,7 +99,7 @@ fn unpack(blobs: &Blobs, image: &Image, root: &Path) -> Result<()> {
     }
     files::directory(root, DIRECTORY_MODE)?;
     let confined = Root::open(root).map_err(|e| Error::io("open the layer's directory", &e))?;
-    let confined = confined.without_symlinks();
+    let confined = confined.without_symlinks().without_mounts();
     directories.remove(Path::new(""));
     for directory in directories {
         create_directory(&confined, directory).map_err(|e| {
@@ -140,8 +141,9 @@ fn create_symlink(root: &Root, path: &str, target: &Path) -> io::Result<()> {
 /// Creates an empty file. A layer may have its name twice.
 fn replace_file(root: &Root, path: &str) -> io::Result<File> {
     let child = root.child(path.as_bytes())?;
-    if child.existing()?.is_some() {
-        child.remove_file()?;
+    match child.create_file() {
+        Err(Errno::EXIST) => child.remove_file()?,
+        created => return Ok(created?),
     }
     Ok(child.create_file()?)
 }
