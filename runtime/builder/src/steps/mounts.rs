@@ -12,11 +12,11 @@ use crate::files;
 use crate::host::HostMount;
 use crate::language::{Mount, MountFlag, MountKind};
 use std::collections::BTreeMap;
-use std::os::fd::AsRawFd;
+use std::os::fd::AsFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use wsw_api::payload::PayloadData;
-use wsw_archive::{Root, path};
+use wsw_archive::{Root, path, proc_path};
 
 /// Beginning of the paths of agents, which end with their ids.
 const AGENTS: &str = "/run/buildkit/ssh_agent.";
@@ -207,7 +207,7 @@ impl Session {
             let failed = |error| files::at("mount", &name, error);
             let node = files::single(&opened.tree, &name)?.node;
             if is_direct {
-                let link = format!("/proc/self/fd/{}", node.fd.as_raw_fd());
+                let link = proc_path(node.fd.as_fd());
                 return Ok((std::fs::read_link(link).map_err(failed)?, opened));
             }
             let tree = std::fs::create_dir(&place).and_then(|()| Root::open(&place));

@@ -13,13 +13,13 @@ use rustix::fs::{Mode, OFlags, openat};
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, Read};
-use std::os::fd::{AsFd, AsRawFd};
+use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use wsw_archive::{ChunkWriter, Packer, Root};
+use wsw_archive::{ChunkWriter, Packer, Root, proc_path};
 
 const FILE_SEND: &str = "/moby.filesync.v1.FileSend/DiffCopy";
 /// Messages that the client has not received yet, with up to [`PIECE`] bytes each.
@@ -44,7 +44,7 @@ pub async fn send_archive(channel: &Channel, files: Files) -> Result<u64, Status
             send(&frames, encode(&Piece { data }))
         });
         let mut packer = Packer::new(&root, &mut out).with_user_attributes();
-        let place = PathBuf::from(format!("/proc/self/fd/{}", node.as_raw_fd()));
+        let place = PathBuf::from(proc_path(node.as_fd()));
         for name in names(&place)? {
             let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
             let entry = openat(&node, &name, flags, Mode::empty())?;
@@ -69,7 +69,7 @@ pub async fn send_directory(channel: &Channel, files: Files) -> Result<u64, Stat
     let (frames, queue) = mpsc::channel(QUEUE);
     let (requests, asked) = mpsc::channel(QUEUE);
     let sending = tokio::task::spawn_blocking(move || {
-        let root = PathBuf::from(format!("/proc/self/fd/{}", files.as_fd().as_raw_fd()));
+        let root = PathBuf::from(proc_path(files.as_fd()));
         let mut listed = Vec::new();
         list(&root, Path::new(""), 0, &mut listed)?;
         std::thread::scope(|threads| {

@@ -7,7 +7,7 @@
 //! Sockets are left out. Holes are written as zeros, which unpacking turns into holes again: not
 //! every tool can read and repeat the sparse forms of tar.
 
-use super::attributes::{self, handle_path};
+use super::attributes;
 use super::unpack::{OPAQUE, WHITEOUT, shown};
 use super::written::{Item, Present, Purpose, WrittenDirectory, walk};
 use crate::limits::{MAX_LAYER, MAX_UNPACKED_LAYER, check_room};
@@ -19,11 +19,12 @@ use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use tar::EntryType;
 use wsw_api::runtime::{Error, Result};
 use wsw_archive::path::split_bytes;
-use wsw_archive::{BLOCK, EntryHeader, write_padding};
+use wsw_archive::{BLOCK, EntryHeader, proc_path, write_padding};
 
 /// Total length of the names remembered for files with several hard links. Beyond it, such a file is
 /// written again under each name.
@@ -283,7 +284,7 @@ impl<W: Write> LayerWriter<W> {
             }
         }
         let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
-        let file = rustix::fs::open(handle_path(found.node), flags, Mode::empty())?;
+        let file = rustix::fs::open(proc_path(found.node.as_fd()), flags, Mode::empty())?;
         header.attributes = attributes::kept(found.node)?;
         self.write_header(&header)?;
         let size = header.size;
