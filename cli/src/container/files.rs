@@ -1,6 +1,7 @@
 //! `commit`, `diff` and `export`: the files of a container.
 
 use http::Method;
+use wsw_api::reference::DEFAULT_TAG;
 use wsw_engine_types::{
     Decode,
     image::{Committed, FileChange},
@@ -21,7 +22,7 @@ pub async fn commit(session: Session, matches: Matches) -> Result<(), Error> {
             ));
         }
         query.push(("repo", parsed.full_name()));
-        query.push(("tag", parsed.tag.unwrap_or("latest").to_owned()));
+        query.push(("tag", parsed.tag.unwrap_or(DEFAULT_TAG).to_owned()));
     }
     for (name, flag) in [("comment", "message"), ("author", "author")] {
         if let Some(value) = matches.text(flag) {

@@ -1,7 +1,7 @@
 //! `pull` and `push`.
 
 use http::Method;
-use wsw_api::reference::Parts;
+use wsw_api::reference::{DEFAULT_TAG, Parts};
 
 use super::progress;
 use crate::{
@@ -27,7 +27,7 @@ fn named<'a>(given: &'a str, matches: &Matches) -> Result<(&'a str, Option<Strin
             if !quiet {
                 output::line("Using default tag: latest")?;
             }
-            Some("latest".to_owned())
+            Some(DEFAULT_TAG.to_owned())
         }
     };
     Ok((repository, tag))
@@ -71,7 +71,7 @@ pub async fn fetch(
     or_copy: bool,
 ) -> Result<(), Error> {
     let parsed = reference::validate(image).map_err(Error::Plain)?;
-    let tag = parsed.digest.or(parsed.tag).unwrap_or("latest");
+    let tag = parsed.digest.or(parsed.tag).unwrap_or(DEFAULT_TAG);
     let mut query = vec![
         ("fromImage", parsed.repository.to_owned()),
         ("tag", tag.to_owned()),

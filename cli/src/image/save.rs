@@ -1,7 +1,7 @@
 //! `save` and `tag`.
 
 use http::Method;
-use wsw_api::reference::Parts;
+use wsw_api::reference::{DEFAULT_TAG, Parts};
 
 use crate::{
     Session, args::Matches, download::Target, errors::Error, format::reference,
@@ -51,7 +51,7 @@ pub async fn tag(session: Session, matches: Matches) -> Result<(), Error> {
     };
     let query = [
         ("repo", repository.to_owned()),
-        ("tag", tag.unwrap_or("latest").to_owned()),
+        ("tag", tag.unwrap_or(DEFAULT_TAG).to_owned()),
     ];
     session
         .client

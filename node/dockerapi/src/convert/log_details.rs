@@ -6,6 +6,7 @@
 //! Never: reads logs.
 
 use super::container::swarm_labels;
+use super::image::name_and_digest;
 use super::log_tag::{self, Tagged};
 use crate::{filters, resolve};
 use std::collections::BTreeMap;
@@ -46,7 +47,7 @@ pub fn of_task(store: &Store, task: &Task) -> BTreeMap<String, String> {
     .into_iter()
     .collect();
     let spec = &template.spec;
-    let (_, digest) = spec.container.image.split_once('@').unwrap_or_default();
+    let (_, digest) = name_and_digest(&spec.container.image);
     of_spec(task.id, &task.name(service), digest, spec, swarm)
 }
 

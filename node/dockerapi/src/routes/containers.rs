@@ -5,6 +5,7 @@
 use crate::backend::{Image, LocalNode};
 use crate::call::{self, Call};
 use crate::convert::container::{Container, ConversionContext};
+use crate::convert::image::name_and_digest;
 use crate::convert::task::{container_id, ids_from};
 use crate::error::{Answer, ApiError};
 use crate::filters::Filters;
@@ -103,12 +104,7 @@ impl NodeView {
         }
         let tasks = self.tasks.iter().filter(|task| task.standalone.is_none());
         for template in tasks.filter_map(|task| task.template.as_ref()) {
-            let (name, digest) = template
-                .spec
-                .container
-                .image
-                .split_once('@')
-                .unwrap_or((&template.spec.container.image, ""));
+            let (name, digest) = name_and_digest(&template.spec.container.image);
             for reference in [digest, name]
                 .into_iter()
                 .filter(|reference| !reference.is_empty())

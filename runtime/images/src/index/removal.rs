@@ -7,7 +7,7 @@
 use super::Index;
 use std::collections::BTreeMap;
 use wsw_api::image::ImageRemoval;
-use wsw_api::reference::{Reference, familiar};
+use wsw_api::reference::{Parts, Reference, familiar};
 use wsw_api::runtime::{Error, Result};
 
 /// Characters of an id in an error text.
@@ -54,7 +54,7 @@ impl Index {
                 alias = self
                     .aliases(&digest)
                     .into_iter()
-                    .filter(|alias| alias.split('@').next() == Some(&repository))
+                    .filter(|alias| Parts::split(alias).repository == repository)
                     .collect();
             }
         }

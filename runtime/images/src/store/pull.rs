@@ -19,7 +19,7 @@ use crate::registry::{Credentials, Failure, Rights, Session};
 use crate::staging::{MAX_JSON, StagingArea};
 use oci_spec::image::{Descriptor, ImageIndex, ImageManifest};
 use wsw_api::image::ImageDescriptor;
-use wsw_api::reference::{Reference, familiar};
+use wsw_api::reference::{DEFAULT_TAG, Reference, familiar};
 use wsw_api::registry::RegistryAuth;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::Platform;
@@ -52,7 +52,7 @@ pub(super) fn tag_or_digest(reference: &Reference) -> &str {
         .digest
         .as_deref()
         .or(reference.tag.as_deref())
-        .unwrap_or("latest")
+        .unwrap_or(DEFAULT_TAG)
 }
 
 /// Name for errors, as the user writes it: `app:v1`, `app@sha256:…`.

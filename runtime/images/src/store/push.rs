@@ -14,7 +14,7 @@ use futures_util::{StreamExt, TryStreamExt};
 use oci_spec::image::ImageManifest;
 use reqwest::Method;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
-use wsw_api::reference::{Reference, familiar};
+use wsw_api::reference::{DEFAULT_TAG, Reference, familiar};
 use wsw_api::registry::RegistryAuth;
 use wsw_api::runtime::{Error, Result};
 
@@ -51,7 +51,7 @@ impl Images {
             let reference = Reference::parse(&name)?;
             let bytes = self.blob(&digest).await?;
             self.send(&reference, auth, &bytes, sink).await?;
-            let tag = reference.tag.as_deref().unwrap_or("latest");
+            let tag = reference.tag.as_deref().unwrap_or(DEFAULT_TAG);
             sink.message("", format!("{tag}: digest: {digest} size: {}", bytes.len()))
                 .await;
         }
@@ -118,7 +118,7 @@ impl Images {
         let url = session
             .url(&format!(
                 "manifests/{}",
-                reference.tag.as_deref().unwrap_or("latest")
+                reference.tag.as_deref().unwrap_or(DEFAULT_TAG)
             ))
             .map_err(named)?;
         let sent = session

@@ -9,6 +9,7 @@ mod networks;
 mod ports;
 pub(super) mod standalone;
 
+use super::image::name_and_digest;
 use super::task::container_id;
 use crate::backend::{Backend, Image, LocalNode};
 use crate::filters::Filters;
@@ -88,7 +89,7 @@ impl<'a> ConversionContext<'a> {
 
 /// Finds an image by the pinned digest, else by name.
 fn find_image<'a>(images: &'a [Image], reference: &str) -> Option<&'a Image> {
-    let (name, digest) = reference.split_once('@').unwrap_or((reference, ""));
+    let (name, digest) = name_and_digest(reference);
     let name = with_tag(name);
     images
         .iter()
@@ -322,7 +323,7 @@ impl Container<'_> {
     /// Matches the filters of `docker ps`. Filters for unsupported features were refused before.
     pub fn matches(&self, filters: &Filters) -> bool {
         let image = self.image_name();
-        let bare = image.split('@').next().unwrap_or_default();
+        let (bare, _) = name_and_digest(&image);
         let full = with_tag(bare);
         let ancestor =
             |value: &str| image == value || full == with_tag(value) || self.image_id() == value;
