@@ -55,18 +55,25 @@ impl IndexFiles {
                 .map_err(|e| Error::io(format_args!("read {}", path.display()), &e))
         };
         let (base, bytes) = (digest_of(&read(&whole)?), read(&journal)?);
-        let mut lines = bytes.split_inclusive(|byte| *byte == b'\n').peekable();
+        let lines = bytes.split_inclusive(|byte| *byte == b'\n');
+        let mut lines = lines
+            .filter(|line| !line.trim_ascii().is_empty())
+            .peekable();
         while let Some(line) = lines.next() {
             let images = match serde_json::from_slice::<Addition>(line) {
                 Ok(addition) if addition.base == base => addition.images,
-                Err(error) if lines.peek().is_some() => {
+                // The index has it already.
+                Ok(_) => continue,
+                Err(error) if lines.peek().is_none() && is_torn(line) => {
+                    tracing::warn!(%error, "skipping the incomplete last line of the image journal");
+                    continue;
+                }
+                Err(error) => {
                     return Err(Error::Invalid(format!(
                         "{}: {error}; move it away to start without the latest images",
                         journal.display()
                     )));
                 }
-                // The index has it already, or a crash has interrupted it.
-                _ => continue,
             };
             for (record, names) in images {
                 let digest = record.image.digest.clone();
@@ -136,6 +143,11 @@ impl IndexFiles {
     }
 }
 
+/// True if a crash may have interrupted the write: the line has no end, or unwritten blocks.
+fn is_torn(line: &[u8]) -> bool {
+    !matches!(line.last(), Some(b'\n' | b'\r')) || line.contains(&0)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -172,6 +184,11 @@ mod tests {
         for (length, count) in [(0, 1), (9, 1), (bytes.len() - 9, 2)] {
             std::fs::write(&path, &bytes[..length]).unwrap();
             assert_eq!(IndexFiles::open(dir.path()).unwrap().1.count(), count);
+        }
+        for (end, count) in [("\n\n", Some(3)), ("\0\0}\n", Some(3)), ("{,}\n", None)] {
+            std::fs::write(&path, [&bytes[..], end.as_bytes()].concat()).unwrap();
+            let opened = IndexFiles::open(dir.path()).ok();
+            assert_eq!(opened.map(|(_, index)| index.count()), count, "{end:?}");
         }
         bytes[0] = 0;
         std::fs::write(&path, bytes).unwrap();
