@@ -245,7 +245,11 @@ impl DefaultBridge {
         }
         let kept = self.subnet().filter(|_| exists);
         let subnet = kept.map_or_else(|| self.choose_subnet(), Ok)?;
-        interfaces::make_bridge(&self.network(subnet)).map_err(|e| failed("make a bridge", &e))?;
+        // Without an MTU of its own the bridge has the lowest of its ports, which differ once `--mtu`
+        // has changed.
+        Socket::open()
+            .and_then(|host| interfaces::ensure_bridge(&host, &self.network(subnet)))
+            .map_err(|e| failed("make a bridge", &e))?;
         if exists {
             firewall::prepare_bridge(self.link());
         }

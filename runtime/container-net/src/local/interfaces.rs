@@ -28,6 +28,13 @@ pub(super) fn make_bridge(network: &LocalNetwork) -> io::Result<()> {
         _ => {}
     }
     let host = Socket::open()?;
+    let index = ensure_bridge(&host, network)?;
+    host.set_mtu(index, network.row().mtu.into())?;
+    host.up(index)
+}
+
+/// Creates a bridge and its addresses, as far as they are missing. Returns its index.
+pub(super) fn ensure_bridge(host: &Socket, network: &LocalNetwork) -> io::Result<u32> {
     if host.index(&network.link)?.is_none() {
         host.add_bridge(&network.link, Some(network.gateway))?;
         firewall::prepare_bridge(&network.link);
@@ -47,8 +54,7 @@ pub(super) fn make_bridge(network: &LocalNetwork) -> io::Result<()> {
     {
         host.add_address6(index, gateway, range.prefix())?;
     }
-    host.set_mtu(index, network.row().mtu.into())?;
-    host.up(index)
+    Ok(index)
 }
 
 /// Keeps the hardware addresses of the networks' bridges from changing with their ports, and

@@ -51,6 +51,22 @@ pub(crate) fn mac_of(name: &str) -> [u8; 6] {
 }
 
 #[test]
+fn bridge_keeps_the_mtu_of_adopted_containers() {
+    require!(Root);
+    on_node(|network| {
+        let bridge = network.bridge.link();
+        ip(&format!("link add {bridge} up type bridge"));
+        ip(&format!("link add old mtu 1400 master {bridge} type veth"));
+        network.bridge.adopt(task(2), Ipv4Addr::new(10, 128, 0, 9));
+        drop(namespace::make(&network.namespace(task(1))).unwrap());
+        network.join(task(1), 0, &Endpoint::default()).unwrap();
+        let shown = program::run("ip", &["link", "show", bridge], None).unwrap();
+        network.detach(task(1)).unwrap();
+        assert!(shown.contains(" mtu 1400 "), "{shown}");
+    });
+}
+
+#[test]
 fn the_bridge_keeps_its_hardware_address() {
     require!(Root);
     on_node(|network| {
