@@ -125,14 +125,7 @@ impl Network {
     /// Removes the network before the daemon exits, if no container uses it, and the firewall rules
     /// unless the node has other containers.
     pub fn close(&self, has_other_containers: bool) {
-        if !self.bridge.remove_if_unused() {
-            return;
-        }
-        if has_other_containers {
-            let _ = self.firewall.apply();
-        } else {
-            self.firewall.close();
-        }
+        self.bridge.close(has_other_containers);
     }
 }
 

@@ -318,16 +318,20 @@ impl DefaultBridge {
         }
     }
 
-    /// Removes the bridge. Returns false if a container uses it.
-    pub(crate) fn remove_if_unused(&self) -> bool {
+    /// Removes the bridge unless a container uses it. None can join until the rules are updated.
+    pub(crate) fn close(&self, has_other_containers: bool) {
         let mut state = self.lock();
         if !state.taken.is_empty() {
-            return false;
+            return;
         }
         let _ = interfaces::remove_bridge(&self.template);
         state.is_up = false;
         self.declare(None);
-        true
+        if has_other_containers {
+            let _ = self.firewall.apply();
+        } else {
+            self.firewall.close();
+        }
     }
 }
 
