@@ -315,6 +315,35 @@ mod tests {
     }
 
     #[test]
+    fn keeps_every_name_of_the_runtime_spec() {
+        let names = |prefix: &str, all: &str| -> Vec<String> {
+            all.split(' ')
+                .map(|name| format!("{prefix}_{name}"))
+                .collect()
+        };
+        let args: Vec<_> = names("SCMP_CMP", "NE LT LE EQ GE GT MASKED_EQ")
+            .iter()
+            .map(|op| json!({"index": 1, "value": u64::MAX, "valueTwo": 0, "op": op}))
+            .collect();
+        let actions = "KILL KILL_THREAD KILL_PROCESS TRAP ERRNO NOTIFY TRACE LOG ALLOW";
+        let rules: Vec<_> = names("SCMP_ACT", actions)
+            .iter()
+            .map(|action| json!({"names": ["a"], "action": action, "errnoRet": 1, "args": args}))
+            .collect();
+        let architectures = "X86 X86_64 X32 ARM AARCH64 MIPS MIPS64 MIPS64N32 MIPSEL MIPSEL64 \
+            MIPSEL64N32 PPC PPC64 PPC64LE S390 S390X PARISC PARISC64 RISCV64 LOONGARCH64 M68K SH SHEB";
+        let given = json!({
+            "defaultAction": "SCMP_ACT_ERRNO",
+            "defaultErrnoRet": 38,
+            "architectures": names("SCMP_ARCH", architectures),
+            "flags": names("SECCOMP_FILTER_FLAG", "LOG TSYNC SPEC_ALLOW WAIT_KILLABLE_RECV"),
+            "syscalls": rules,
+        });
+        let custom = Seccomp::Custom(given.to_string());
+        assert_eq!(profile(&custom, &[], "6.1").unwrap(), Some(given));
+    }
+
+    #[test]
     fn sockets_of_two_families_are_refused() {
         let profile = profile(&Seccomp::Default, &[], "6.1").unwrap().unwrap();
         let rules = profile["syscalls"].as_array().unwrap().iter();
