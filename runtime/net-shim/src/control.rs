@@ -9,8 +9,8 @@ mod tests;
 
 use crate::dns::Resolvers;
 use crate::forward::{Bypass, BypassRequest, Services};
-use crate::frames::{Frames, Refusal};
 use crate::shared::Shared;
+use crate::tunnel::{Frames, Refusal};
 use parking_lot::{Mutex, MutexGuard};
 use std::io;
 use std::os::fd::OwnedFd;

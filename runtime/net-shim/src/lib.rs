@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! daemon ── control ──► table, keys, descriptors
-//! TUN device ◄── frames ──► UDP port of the node          packets between nodes
+//! TUN device ◄── tunnel ──► UDP port of the node          packets between nodes
 //! containers ── dns ──► table, upstream DNS servers       127.0.0.11 in each container
 //! daemon ── forward ──► containers                        published connections, as descriptors
 //!              └── bypass ──► net shims of other nodes    the same, to their containers
@@ -15,12 +15,12 @@ mod args;
 mod control;
 mod dns;
 mod forward;
-mod frames;
 mod router;
 mod sandbox;
 mod shared;
 #[cfg(test)]
 mod tests;
+mod tunnel;
 
 use args::Args;
 use control::Control;

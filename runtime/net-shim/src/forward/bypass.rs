@@ -5,7 +5,7 @@
 //! but the opening from another node before a container has accepted. Neither end needs its daemon
 //! afterwards.
 //! Never: checks who connects. The listener belongs to the TUN device, and only nodes with keys reach
-//! that, each from its own address (`frames/routes.rs`).
+//! that, each from its own address (`tunnel/routes.rs`).
 
 use super::connection::{Connection, configure};
 use super::services::{Services, stream};

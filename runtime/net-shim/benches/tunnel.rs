@@ -11,17 +11,17 @@
 )]
 #![allow(clippy::expect_used, reason = "all input is valid")]
 
-#[path = "../src/frames/codec.rs"]
+#[path = "../src/tunnel/codec.rs"]
 mod codec;
-#[path = "../src/frames/join.rs"]
+#[path = "../src/tunnel/join.rs"]
 mod join;
-#[path = "../src/frames/offload.rs"]
+#[path = "../src/tunnel/offload.rs"]
 mod offload;
-#[path = "../src/frames/packet.rs"]
+#[path = "../src/tunnel/packet.rs"]
 mod packet;
-#[path = "../src/frames/replay.rs"]
+#[path = "../src/tunnel/replay.rs"]
 mod replay;
-#[path = "../src/frames/segments.rs"]
+#[path = "../src/tunnel/segments.rs"]
 mod segments;
 
 use codec::{HEADER, Header, OVERHEAD, Opener, Sealer};
