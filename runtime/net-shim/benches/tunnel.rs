@@ -59,26 +59,26 @@ fn seal(sealer: &mut Sealer, packet: &mut [u8], out: &mut [u8]) -> Vec<usize> {
     let mut sizes = Vec::with_capacity(SEGMENTS);
     let mut from = 0;
     while let Some(length) = cut.next_length() {
-        let frame = &mut out[from..from + length + OVERHEAD];
-        cut.write(codec::text_mut(frame));
-        sealer.seal(frame).expect("there is room");
-        from += frame.len();
-        sizes.push(frame.len());
+        let tunnel_packet = &mut out[from..from + length + OVERHEAD];
+        cut.write(codec::text_mut(tunnel_packet));
+        sealer.seal(tunnel_packet).expect("there is room");
+        from += tunnel_packet.len();
+        sizes.push(tunnel_packet.len());
     }
     sizes
 }
 
-fn open(opener: &mut Opener, mut frames: &mut [u8], sizes: &[usize]) {
+fn open(opener: &mut Opener, mut tunnel_packets: &mut [u8], sizes: &[usize]) {
     let mut joiner = Joiner::default();
     let mut write = |slices: &[IoSlice<'_>]| {
         black_box(slices);
     };
     for size in sizes {
-        let (frame, rest) = std::mem::take(&mut frames).split_at_mut(*size);
-        frames = rest;
-        let header = Header::parse(frame).expect("it is a frame");
-        let opened = opener.open(header, frame).expect("it is authentic");
-        let packet = Packet::new(&mut frame[..HEADER + opened.length], HEADER + KIND);
+        let (tunnel_packet, rest) = std::mem::take(&mut tunnel_packets).split_at_mut(*size);
+        tunnel_packets = rest;
+        let header = Header::parse(tunnel_packet).expect("it is a tunnel packet");
+        let opened = opener.open(header, tunnel_packet).expect("it is authentic");
+        let packet = Packet::new(&mut tunnel_packet[..HEADER + opened.length], HEADER + KIND);
         let packet = packet.expect("there is room");
         let headers = Headers::parse(packet.get()).expect("the packet is valid");
         joiner.push(packet, headers, true, &mut write);
@@ -86,8 +86,8 @@ fn open(opener: &mut Opener, mut frames: &mut [u8], sizes: &[usize]) {
     joiner.flush(&mut write);
 }
 
-fn frames(criterion: &mut Criterion) {
-    let mut group = criterion.benchmark_group("frames");
+fn tunnel(criterion: &mut Criterion) {
+    let mut group = criterion.benchmark_group("tunnel");
     group.throughput(Throughput::Bytes((SEGMENT * SEGMENTS) as u64));
     for cipher in [Cipher::Aes128Gcm, Cipher::ChaCha20Poly1305] {
         let mut sealer = Sealer::new(1, cipher, &SECRET).expect("the key is valid");
@@ -103,7 +103,7 @@ fn frames(criterion: &mut Criterion) {
                     let sizes = seal(&mut sealer, &mut packet, &mut out);
                     (out.clone(), sizes)
                 },
-                |(frames, sizes)| open(&mut opener, frames, sizes),
+                |(tunnel_packets, sizes)| open(&mut opener, tunnel_packets, sizes),
                 BatchSize::SmallInput,
             );
         });
@@ -111,5 +111,5 @@ fn frames(criterion: &mut Criterion) {
     group.finish();
 }
 
-criterion_group!(benches, frames);
+criterion_group!(benches, tunnel);
 criterion_main!(benches);

@@ -10,7 +10,7 @@ mod tests;
 use crate::dns::Resolvers;
 use crate::forward::{Bypass, BypassRequest, Services};
 use crate::shared::Shared;
-use crate::tunnel::{Frames, Refusal};
+use crate::tunnel::{Refusal, Transport};
 use parking_lot::{Mutex, MutexGuard};
 use std::io;
 use std::os::fd::OwnedFd;
@@ -41,7 +41,7 @@ pub struct Control {
     bypass: Arc<Bypass>,
     resolvers: Resolvers,
     /// Node whose packets are carried.
-    carrier: Mutex<Option<(NodeId, Frames)>>,
+    carrier: Mutex<Option<(NodeId, Transport)>>,
     drains: Arc<Semaphore>,
     exit: CancellationToken,
 }
@@ -149,11 +149,11 @@ impl Control {
     ) -> Result<Answer, String> {
         match command {
             Command::Carry { node } => self.carry(node, exactly(descriptors)?)?,
-            Command::Receive(keys) => self.with_frames(|frames| frames.receive(keys))?,
-            Command::Send(keys) => self.with_frames(|frames| frames.send(keys))?,
+            Command::Receive(keys) => self.with_transport(|transport| transport.receive(keys))?,
+            Command::Send(keys) => self.with_transport(|transport| transport.send(keys))?,
             Command::Forget(node) => {
-                if let Some((_, frames)) = &*self.carrier() {
-                    frames.forget(node);
+                if let Some((_, transport)) = &*self.carrier() {
+                    transport.forget(node);
                 }
             }
             Command::Resolve(resolver) => {
@@ -190,17 +190,17 @@ impl Control {
     fn carry(&self, node: NodeId, [device, socket]: [OwnedFd; 2]) -> Result<(), String> {
         let mut carrier = self.carrier();
         let known = carrier.as_ref().filter(|(known, _)| *known == node);
-        let before = known.map(|(_, frames)| frames);
-        let frames = Frames::start(node, device, socket, self.shared.clone(), before)
+        let before = known.map(|(_, transport)| transport);
+        let transport = Transport::start(node, device, socket, self.shared.clone(), before)
             .map_err(|error| format!("carry packets: {error}"))?;
-        *carrier = Some((node, frames));
+        *carrier = Some((node, transport));
         Ok(())
     }
 
     fn apply(&self, change: &TableChange) {
         self.shared.table_mut().apply(change);
-        if let Some((_, frames)) = &*self.carrier() {
-            frames.table_changed(change);
+        if let Some((_, transport)) = &*self.carrier() {
+            transport.table_changed(change);
         }
     }
 
@@ -238,7 +238,7 @@ impl Control {
             Ok([client]) => client,
             Err(reason) => return Some(Err(reason)),
         };
-        let reaches = |(_, frames): &(NodeId, Frames)| frames.reaches(request.node);
+        let reaches = |(_, transport): &(NodeId, Transport)| transport.reaches(request.node);
         if !self.carrier().as_ref().is_some_and(reaches) {
             return Some(Ok(Answer::Bypassed(None)));
         }
@@ -257,7 +257,7 @@ impl Control {
 
     fn state(&self) -> State {
         let (carries, tunnels) = match &*self.carrier() {
-            Some((node, frames)) if frames.is_running() => (Some(*node), frames.tunnels()),
+            Some((node, transport)) if transport.is_running() => (Some(*node), transport.tunnels()),
             _ => (None, Vec::new()),
         };
         State {
@@ -271,18 +271,18 @@ impl Control {
         }
     }
 
-    fn with_frames(
+    fn with_transport(
         &self,
-        action: impl FnOnce(&Frames) -> Result<(), Refusal>,
+        action: impl FnOnce(&Transport) -> Result<(), Refusal>,
     ) -> Result<(), String> {
         let carrier = self.carrier();
-        let (_, frames) = carrier
+        let (_, transport) = carrier
             .as_ref()
             .ok_or("keys without a device: `Carry` comes first")?;
-        action(frames).map_err(|refusal| format!("keys refused: {refusal}"))
+        action(transport).map_err(|refusal| format!("keys refused: {refusal}"))
     }
 
-    fn carrier(&self) -> MutexGuard<'_, Option<(NodeId, Frames)>> {
+    fn carrier(&self) -> MutexGuard<'_, Option<(NodeId, Transport)>> {
         self.carrier.lock()
     }
 }

@@ -145,7 +145,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn frames_and_quic_share_a_port() {
+    fn tunnel_packets_and_quic_share_a_port() {
         let daemon = UdpSocket::bind("127.0.0.1:0").unwrap();
         // As the daemon's endpoint does, after the port was free.
         rustix::net::sockopt::set_socket_reuseport(&daemon, true).unwrap();

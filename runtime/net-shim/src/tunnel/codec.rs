@@ -6,7 +6,7 @@
 //! Numbers are big-endian. The first 13 bytes are authenticated, not encrypted. The nonce is the
 //! key's IV, combined with the counter by exclusive or.
 //!
-//! Invariants: a sealer never repeats a counter, and replaces its key after [`KEY_FRAMES`] tunnel packets.
+//! Invariants: a sealer never repeats a counter, and replaces its key after [`PACKETS_PER_KEY`] tunnel packets.
 //! An opener changes its state only for authentic tunnel packets.
 
 use super::replay::Window;
@@ -22,7 +22,7 @@ pub const OVERHEAD: usize = HEADER + TAG;
 /// Bit of the first byte that all QUIC packets have, and no tunnel packet.
 pub const QUIC_BIT: u8 = 0x40;
 /// Tunnel packets under one key: the limit of AES-GCM in QUIC (RFC 9001, section 6.6).
-pub const KEY_FRAMES: u64 = 1 << 23;
+pub const PACKETS_PER_KEY: u64 = 1 << 23;
 
 const TYPE: u8 = 1;
 const TAG: usize = 16;
@@ -39,11 +39,11 @@ pub struct Header {
 
 impl Header {
     /// Reads the header; none if the bytes are no tunnel packet.
-    pub fn parse(frame: &[u8]) -> Option<Self> {
-        if frame.len() < OVERHEAD {
+    pub fn parse(tunnel_packet: &[u8]) -> Option<Self> {
+        if tunnel_packet.len() < OVERHEAD {
             return None;
         }
-        let (kind, rest) = frame.split_first()?;
+        let (kind, rest) = tunnel_packet.split_first()?;
         let (index, rest) = rest.split_first_chunk()?;
         let (counter, _) = rest.split_first_chunk()?;
         (*kind == TYPE).then_some(Self {
@@ -60,9 +60,9 @@ impl Header {
 }
 
 /// Plaintext's position in a tunnel packet that is to be sealed.
-pub fn text_mut(frame: &mut [u8]) -> &mut [u8] {
-    let end = frame.len().saturating_sub(TAG);
-    frame.get_mut(HEADER..end).unwrap_or_default()
+pub fn text_mut(tunnel_packet: &mut [u8]) -> &mut [u8] {
+    let end = tunnel_packet.len().saturating_sub(TAG);
+    tunnel_packet.get_mut(HEADER..end).unwrap_or_default()
 }
 
 struct IvLength;
@@ -105,7 +105,7 @@ impl Root {
     }
 }
 
-/// Key for [`KEY_FRAMES`] consecutive counters.
+/// Key for [`PACKETS_PER_KEY`] consecutive counters.
 struct Key {
     number: u64,
     aead: LessSafeKey,
@@ -150,13 +150,15 @@ impl Sealer {
     }
 
     /// Seals a tunnel packet whose plaintext lies between room for header and tag.
-    pub fn seal(&mut self, frame: &mut [u8]) -> Result<(), Unspecified> {
+    pub fn seal(&mut self, tunnel_packet: &mut [u8]) -> Result<(), Unspecified> {
         let counter = self.counter;
         self.counter = counter.checked_add(1).ok_or(Unspecified)?;
-        if counter / KEY_FRAMES != self.key.number {
-            self.key = self.root.key(counter / KEY_FRAMES)?;
+        if counter / PACKETS_PER_KEY != self.key.number {
+            self.key = self.root.key(counter / PACKETS_PER_KEY)?;
         }
-        let (header, rest) = frame.split_first_chunk_mut::<HEADER>().ok_or(Unspecified)?;
+        let (header, rest) = tunnel_packet
+            .split_first_chunk_mut::<HEADER>()
+            .ok_or(Unspecified)?;
         let (text, tag) = rest.split_last_chunk_mut::<TAG>().ok_or(Unspecified)?;
         let index = self.index;
         *header = Header { index, counter }.bytes();
@@ -186,7 +188,7 @@ pub struct Opener {
 
 /// Result of opening an authentic tunnel packet. Its plaintext begins behind the header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct OpenedFrame {
+pub struct OpenedPacket {
     pub length: usize,
     /// No tunnel packet with a higher counter has arrived before.
     pub is_newest: bool,
@@ -206,11 +208,15 @@ impl Opener {
     }
 
     /// Opens a tunnel packet in place. After an error its bytes are useless.
-    pub fn open(&mut self, header: Header, frame: &mut [u8]) -> Result<OpenedFrame, Unspecified> {
+    pub fn open(
+        &mut self,
+        header: Header,
+        tunnel_packet: &mut [u8],
+    ) -> Result<OpenedPacket, Unspecified> {
         if !self.window.accepts(header.counter) {
             return Err(Unspecified);
         }
-        let number = header.counter / KEY_FRAMES;
+        let number = header.counter / PACKETS_PER_KEY;
         // The sender derives later keys without notice. A forged counter costs this derivation, about
         // as much as checking a few tunnel packets.
         let later = (number > self.key.number)
@@ -225,7 +231,7 @@ impl Opener {
                 .or_else(|| previous.filter(|key| key.number == number))
                 .ok_or(Unspecified)?
         };
-        let sealed = frame.get_mut(HEADER..).ok_or(Unspecified)?;
+        let sealed = tunnel_packet.get_mut(HEADER..).ok_or(Unspecified)?;
         let associated = Aad::from(header.bytes());
         let nonce = key.nonce(header.counter);
         let length = key.aead.open_in_place(nonce, associated, sealed)?.len();
@@ -233,7 +239,7 @@ impl Opener {
             self.previous = Some(std::mem::replace(&mut self.key, later));
         }
         let is_newest = self.window.record(header.counter);
-        Ok(OpenedFrame { length, is_newest })
+        Ok(OpenedPacket { length, is_newest })
     }
 }
 
@@ -245,16 +251,16 @@ mod tests {
     const SECRET: Secret = Secret::new([7; 32]);
 
     fn sealed(sealer: &mut Sealer, text: &[u8]) -> Vec<u8> {
-        let mut frame = [&[0; HEADER], text, &[0; TAG]].concat();
-        sealer.seal(&mut frame).unwrap();
-        frame
+        let mut tunnel_packet = [&[0; HEADER], text, &[0; TAG]].concat();
+        sealer.seal(&mut tunnel_packet).unwrap();
+        tunnel_packet
     }
 
-    fn opened(opener: &mut Opener, frame: &[u8]) -> Option<Vec<u8>> {
-        let mut frame = frame.to_vec();
-        let header = Header::parse(&frame)?;
-        let length = opener.open(header, &mut frame).ok()?.length;
-        Some(frame[HEADER..HEADER + length].to_vec())
+    fn opened(opener: &mut Opener, tunnel_packet: &[u8]) -> Option<Vec<u8>> {
+        let mut tunnel_packet = tunnel_packet.to_vec();
+        let header = Header::parse(&tunnel_packet)?;
+        let length = opener.open(header, &mut tunnel_packet).ok()?.length;
+        Some(tunnel_packet[HEADER..HEADER + length].to_vec())
     }
 
     fn pair(cipher: Cipher) -> (Sealer, Opener) {
@@ -263,18 +269,22 @@ mod tests {
     }
 
     #[test]
-    fn frames_open_once_with_both_ciphers() {
+    fn tunnel_packets_open_once_with_both_ciphers() {
         for cipher in [Cipher::Aes128Gcm, Cipher::ChaCha20Poly1305] {
             let (mut sealer, mut opener) = pair(cipher);
-            let frames = [b"".as_slice(), b"one", b"two"].map(|text| sealed(&mut sealer, text));
-            assert_eq!(frames[1][..HEADER], [1, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 1]);
-            assert_eq!(opened(&mut opener, &frames[2]).unwrap(), b"two");
-            assert_eq!(opened(&mut opener, &frames[0]).unwrap(), b"");
-            assert_eq!(opened(&mut opener, &frames[1]).unwrap(), b"one");
+            let tunnel_packets =
+                [b"".as_slice(), b"one", b"two"].map(|text| sealed(&mut sealer, text));
+            assert_eq!(
+                tunnel_packets[1][..HEADER],
+                [1, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 1]
+            );
+            assert_eq!(opened(&mut opener, &tunnel_packets[2]).unwrap(), b"two");
+            assert_eq!(opened(&mut opener, &tunnel_packets[0]).unwrap(), b"");
+            assert_eq!(opened(&mut opener, &tunnel_packets[1]).unwrap(), b"one");
             assert!(
-                frames
+                tunnel_packets
                     .iter()
-                    .all(|frame| opened(&mut opener, frame).is_none())
+                    .all(|tunnel_packet| opened(&mut opener, tunnel_packet).is_none())
             );
         }
     }
@@ -282,32 +292,35 @@ mod tests {
     #[test]
     fn each_changed_bit_is_detected() {
         let (mut sealer, mut opener) = pair(Cipher::Aes128Gcm);
-        let frame = sealed(&mut sealer, b"text");
-        for bit in 0..frame.len() * 8 {
-            let mut changed = frame.clone();
+        let tunnel_packet = sealed(&mut sealer, b"text");
+        for bit in 0..tunnel_packet.len() * 8 {
+            let mut changed = tunnel_packet.clone();
             changed[bit / 8] ^= 1 << (bit % 8);
             // The index selects the opener, which tests of tunnels cover.
-            let is_same = Header::parse(&changed) == Header::parse(&frame);
+            let is_same = Header::parse(&changed) == Header::parse(&tunnel_packet);
             assert!(
                 opened(&mut opener, &changed).is_none(),
                 "bit {bit}, {is_same}"
             );
         }
-        assert!(opened(&mut opener, &frame).is_some());
+        assert!(opened(&mut opener, &tunnel_packet).is_some());
     }
 
     #[test]
     fn keys_change_without_a_message() {
         let (mut sealer, mut opener) = pair(Cipher::Aes128Gcm);
-        sealer.skip_to(KEY_FRAMES - 2);
-        let frames: Vec<_> = (0..4).map(|_| sealed(&mut sealer, b"text")).collect();
+        sealer.skip_to(PACKETS_PER_KEY - 2);
+        let tunnel_packets: Vec<_> = (0..4).map(|_| sealed(&mut sealer, b"text")).collect();
         for late in [0, 2, 1, 3] {
-            assert!(opened(&mut opener, &frames[late]).is_some(), "{late}");
+            assert!(
+                opened(&mut opener, &tunnel_packets[late]).is_some(),
+                "{late}"
+            );
         }
-        sealer.skip_to(9 * KEY_FRAMES);
+        sealer.skip_to(9 * PACKETS_PER_KEY);
         let after_gap = sealed(&mut sealer, b"text");
         assert!(opened(&mut opener, &after_gap).is_some());
-        sealer.skip_to(KEY_FRAMES + 9);
+        sealer.skip_to(PACKETS_PER_KEY + 9);
         let old = sealed(&mut sealer, b"text");
         assert!(opened(&mut opener, &old).is_none());
     }
@@ -323,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn corrupted_frames_are_refused() {
+    fn corrupted_tunnel_packets_are_refused() {
         let (mut sealer, mut opener) = pair(Cipher::Aes128Gcm);
         let valid = sealed(&mut sealer, &[1; 60]);
         let mut mutator = Mutator::new(3);

@@ -1,8 +1,8 @@
 //! Tunnel packets between nodes: packets of containers, sealed, on the node's UDP port.
 //!
 //! ```text
-//! TUN device ─ read ─> segments ─> codec (seal) ─> port        thread `frames-send`
-//! TUN device <─ write ─ join, parts <─ codec (open) <─ port    thread `frames-receive`
+//! TUN device ─ read ─> segments ─> codec (seal) ─> port        thread `tunnel-send`
+//! TUN device <─ write ─ join, parts <─ codec (open) <─ port    thread `tunnel-receive`
 //!              routes: address -> node      tunnels: node -> keys and path
 //! ```
 //! Owns: both threads and all keys. Neither thread waits for the daemon. `docs/tunnels.md` describes
@@ -46,7 +46,7 @@ const STACK: usize = 128 << 10;
 
 /// Running threads. They end when this value is dropped.
 #[derive(Debug)]
-pub struct Frames {
+pub struct Transport {
     state: Arc<State>,
     threads: Vec<JoinHandle<()>>,
 }
@@ -90,7 +90,7 @@ impl State {
     }
 }
 
-impl Frames {
+impl Transport {
     /// Begins to carry packets. `device` is a non-blocking TUN device with `IFF_NO_PI` and
     /// `IFF_VNET_HDR`, `socket` a UDP socket on the node's port. The keys of `before` are taken
     /// over, with their counters: the same node carries packets on another device or port.
@@ -115,13 +115,13 @@ impl Frames {
             started,
             stop: rustix::event::eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?,
         };
-        let mut frames = Self {
+        let mut transport = Self {
             state: Arc::new(state),
             threads: Vec::new(),
         };
-        frames.spawn("frames-send", send::run)?;
-        frames.spawn("frames-receive", receive::run)?;
-        Ok(frames)
+        transport.spawn("tunnel-send", send::run)?;
+        transport.spawn("tunnel-receive", receive::run)?;
+        Ok(transport)
     }
 
     fn spawn(&mut self, name: &str, run: fn(&State)) -> io::Result<()> {
@@ -179,7 +179,7 @@ impl Frames {
     }
 }
 
-impl Drop for Frames {
+impl Drop for Transport {
     fn drop(&mut self) {
         // An event descriptor takes the first event in any case.
         let _ = rustix::io::write(&self.state.stop, &1_u64.to_ne_bytes());

@@ -3,7 +3,7 @@
 //! Invariant: the device gets only packets that [`is_allowed`] admits. Nothing of a tunnel packet is used
 //! before its tag was checked, but the index and the counter that select the key.
 
-use super::codec::{HEADER, Header, OpenedFrame, QUIC_BIT};
+use super::codec::{HEADER, Header, OpenedPacket, QUIC_BIT};
 use super::join::{Joiner, Packet, Write, write_alone};
 use super::packet::{Addresses, Headers};
 use super::parts::Parts;
@@ -36,7 +36,7 @@ pub fn run(state: &State) {
         parts: Parts::default(),
         now: state.now(),
         recent: None,
-        frames: 0,
+        tunnel_packets: 0,
     };
     let mut buffer = vec![0; BUFFER * BUFFERS];
     loop {
@@ -72,7 +72,7 @@ struct Receiving<'s> {
     /// Index and keys of the last tunnel packet, within one batch.
     recent: Option<(u32, Arc<Receiver>)>,
     /// Authentic tunnel packets of this batch.
-    frames: u64,
+    tunnel_packets: u64,
 }
 
 impl Receiving<'_> {
@@ -90,8 +90,10 @@ impl Receiving<'_> {
         for (bytes, meta) in chains {
             let bytes = bytes.get_mut(..meta.len).unwrap_or_default();
             let mut newest = None;
-            for frame in bytes.chunks_mut(meta.stride.max(1)) {
-                newest = self.frame(frame, &mut joiner, &mut write).or(newest);
+            for tunnel_packet in bytes.chunks_mut(meta.stride.max(1)) {
+                newest = self
+                    .handle(tunnel_packet, &mut joiner, &mut write)
+                    .or(newest);
             }
             if let Some(receiver) = newest {
                 state.tunnels().follow(&receiver, meta.addr);
@@ -99,28 +101,33 @@ impl Receiving<'_> {
         }
         joiner.flush(&mut write);
         self.recent = None;
-        let frames = std::mem::take(&mut self.frames);
-        count(&state.shared.counters.frames_received, frames);
+        let tunnel_packets = std::mem::take(&mut self.tunnel_packets);
+        count(&state.shared.counters.frames_received, tunnel_packets);
         Ok(())
     }
 
     /// Takes one datagram. Returns its keys if it is the newest tunnel packet under them.
-    fn frame<'a>(
+    fn handle<'a>(
         &mut self,
-        frame: &'a mut [u8],
+        tunnel_packet: &'a mut [u8],
         joiner: &mut Joiner<'a>,
         write: Write<'_>,
     ) -> Option<Arc<Receiver>> {
-        if frame.first().is_none_or(|first| first & QUIC_BIT != 0) {
+        if tunnel_packet
+            .first()
+            .is_none_or(|first| first & QUIC_BIT != 0)
+        {
             return None;
         }
         let counters = &self.state.shared.counters;
-        let Some((receiver, opened)) = self.open(frame) else {
+        let Some((receiver, opened)) = self.open(tunnel_packet) else {
             count(&counters.frames_rejected, 1);
             return None;
         };
-        self.frames += 1;
-        let text = frame.get_mut(..HEADER + opened.length).unwrap_or_default();
+        self.tunnel_packets += 1;
+        let text = tunnel_packet
+            .get_mut(..HEADER + opened.length)
+            .unwrap_or_default();
         let is_refused =
             opened.length > 0 && self.text(receiver.peer, text, joiner, write).is_none();
         if is_refused {
@@ -130,15 +137,15 @@ impl Receiving<'_> {
     }
 
     /// Opens a tunnel packet in place.
-    fn open(&mut self, frame: &mut [u8]) -> Option<(Arc<Receiver>, OpenedFrame)> {
-        let header = Header::parse(frame)?;
+    fn open(&mut self, tunnel_packet: &mut [u8]) -> Option<(Arc<Receiver>, OpenedPacket)> {
+        let header = Header::parse(tunnel_packet)?;
         let recent = self.recent.take();
         let receiver = match recent.filter(|(index, _)| *index == header.index) {
             Some((_, receiver)) => receiver,
             None => Arc::clone(self.state.tunnels().receiver(header.index)?),
         };
         self.recent = Some((header.index, Arc::clone(&receiver)));
-        let opened = receiver.opener().open(header, frame).ok()?;
+        let opened = receiver.opener().open(header, tunnel_packet).ok()?;
         Some((receiver, opened))
     }
 
@@ -146,16 +153,16 @@ impl Receiving<'_> {
     fn text<'a>(
         &mut self,
         peer: NodeId,
-        frame: &'a mut [u8],
+        tunnel_packet: &'a mut [u8],
         joiner: &mut Joiner<'a>,
         write: Write<'_>,
     ) -> Option<()> {
-        let kind = *frame.get(HEADER)?;
+        let kind = *tunnel_packet.get(HEADER)?;
         if kind & !(PARTIAL_CHECKSUM | PART) != 0 {
             return None;
         }
         if kind & PART != 0 {
-            let text = frame.get(HEADER..)?;
+            let text = tunnel_packet.get(HEADER..)?;
             let Some(mut joined) = self.parts.add(peer, text, self.now).ok()? else {
                 return Some(());
             };
@@ -167,7 +174,7 @@ impl Receiving<'_> {
             return Some(());
         }
         let is_partial = kind & PARTIAL_CHECKSUM != 0;
-        let packet = Packet::new(frame, HEADER + KIND)?;
+        let packet = Packet::new(tunnel_packet, HEADER + KIND)?;
         let headers = self.admit(peer, packet.get(), is_partial)?;
         joiner.push(packet, headers, is_partial, write);
         Some(())

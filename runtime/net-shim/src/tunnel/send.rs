@@ -36,7 +36,7 @@ struct Outbox<'a> {
     addr: Option<SocketAddr>,
     /// Size of each tunnel packet but the last.
     size: usize,
-    frames: usize,
+    tunnel_packets: usize,
     state: &'a State,
 }
 
@@ -49,12 +49,12 @@ impl Outbox<'_> {
         size: usize,
         seal: impl FnOnce(&mut [u8]) -> Result<(), Unspecified>,
     ) -> Option<()> {
-        let ends_with_shorter = self.length < self.size * self.frames;
+        let ends_with_shorter = self.length < self.size * self.tunnel_packets;
         let belongs = self.addr == Some(addr)
             && size <= self.size
             && !ends_with_shorter
             && self.length + size <= MAX_SEND
-            && self.frames < self.port.max_segments();
+            && self.tunnel_packets < self.port.max_segments();
         if !belongs {
             self.flush();
             self.addr = Some(addr);
@@ -63,21 +63,21 @@ impl Outbox<'_> {
         let end = self.length + size;
         seal(self.buffer.get_mut(self.length..end)?).ok()?;
         self.length = end;
-        self.frames += 1;
+        self.tunnel_packets += 1;
         Some(())
     }
 
     /// Sends all tunnel packets.
     fn flush(&mut self) {
-        let frames = self.frames as u64;
+        let tunnel_packets = self.tunnel_packets as u64;
         let datagrams = self.buffer.get(..self.length).unwrap_or_default();
-        if let Some(addr) = self.addr.take().filter(|_| frames > 0) {
+        if let Some(addr) = self.addr.take().filter(|_| tunnel_packets > 0) {
             let counters = &self.state.shared.counters;
             match self.port.send(addr, datagrams, self.size) {
-                Ok(()) => super::count(&counters.frames_sent, frames),
+                Ok(()) => super::count(&counters.frames_sent, tunnel_packets),
                 Err(error) => {
                     tracing::debug!(%addr, %error, "cannot send tunnel packets");
-                    super::count(&counters.packets_dropped, frames);
+                    super::count(&counters.packets_dropped, tunnel_packets);
                     if Errno::from_io_error(&error) == Some(Errno::MSGSIZE) {
                         self.state.tunnels().narrow(addr);
                     }
@@ -85,7 +85,7 @@ impl Outbox<'_> {
             }
         }
         self.length = 0;
-        self.frames = 0;
+        self.tunnel_packets = 0;
     }
 }
 
@@ -100,7 +100,7 @@ pub fn run(state: &State) {
             length: 0,
             addr: None,
             size: 0,
-            frames: 0,
+            tunnel_packets: 0,
             state,
         },
         number: 0,
@@ -176,10 +176,11 @@ impl Sending<'_> {
         let mut cut = CutPacket::new(offload, packet, path.capacity, self.number)?;
         let mut sealer = sender.sealer();
         while let Some(length) = cut.next_length() {
-            self.outbox.push(path.addr, length + OVERHEAD, |frame| {
-                cut.write(text_mut(frame));
-                sealer.seal(frame)
-            })?;
+            self.outbox
+                .push(path.addr, length + OVERHEAD, |tunnel_packet| {
+                    cut.write(text_mut(tunnel_packet));
+                    sealer.seal(tunnel_packet)
+                })?;
         }
         Some(())
     }
@@ -197,9 +198,9 @@ impl Sending<'_> {
     fn keep_alive(&mut self, sender: &Sender, now: Duration) {
         let path = sender.begin(now);
         let mut sealer = sender.sealer();
-        let sealed = self
-            .outbox
-            .push(path.addr, OVERHEAD, |frame| sealer.seal(frame));
+        let sealed = self.outbox.push(path.addr, OVERHEAD, |tunnel_packet| {
+            sealer.seal(tunnel_packet)
+        });
         if sealed.is_none() {
             tracing::error!(addr = %path.addr, "cannot seal a tunnel packet");
         }

@@ -296,10 +296,12 @@ mod tests {
     }
 
     fn counter(tunnels: &Tunnels) -> u64 {
-        let mut frame = [0; OVERHEAD];
+        let mut tunnel_packet = [0; OVERHEAD];
         let sender = tunnels.sender(PEER).unwrap();
-        sender.sealer().seal(&mut frame).unwrap();
-        super::super::codec::Header::parse(&frame).unwrap().counter
+        sender.sealer().seal(&mut tunnel_packet).unwrap();
+        super::super::codec::Header::parse(&tunnel_packet)
+            .unwrap()
+            .counter
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! TCP between two TUN devices. Devices and ports are in network namespaces of the test's own.
 
-use super::super::Frames;
+use super::super::Transport;
 use super::{OTHER, OWN, receive_keys, send_keys, shared};
 use rustix::net::{AddressFamily, SocketType};
 use std::fs::File;
@@ -68,12 +68,18 @@ fn device(task: u8) -> OwnedFd {
     file.into()
 }
 
-fn carry(node: NodeId, peer: NodeId, device: OwnedFd, port: UdpSocket, to: SocketAddr) -> Frames {
-    let frames = Frames::start(node, device, port.into(), shared(), None).unwrap();
+fn carry(
+    node: NodeId,
+    peer: NodeId,
+    device: OwnedFd,
+    port: UdpSocket,
+    to: SocketAddr,
+) -> Transport {
+    let transport = Transport::start(node, device, port.into(), shared(), None).unwrap();
     let [in_secret, out_secret] = if node == OWN { [1, 2] } else { [2, 1] };
-    frames.receive(receive_keys(peer, in_secret)).unwrap();
-    frames.send(send_keys(peer, to, out_secret)).unwrap();
-    frames
+    transport.receive(receive_keys(peer, in_secret)).unwrap();
+    transport.send(send_keys(peer, to, out_secret)).unwrap();
+    transport
 }
 
 fn pattern(from: usize, bytes: &mut [u8]) {

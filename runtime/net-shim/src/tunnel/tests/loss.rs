@@ -88,15 +88,15 @@ fn fates() -> impl Strategy<Value = Vec<Fate>> {
 fn seal(packet: &mut [u8], offload: Offload, max_datagram: usize) -> Vec<Vec<u8>> {
     let mut sealer = Sealer::new(1, Cipher::Aes128Gcm, &SECRET).unwrap();
     let mut cut = CutPacket::new(offload, packet, max_datagram - OVERHEAD, 7).unwrap();
-    let mut frames = Vec::new();
+    let mut tunnel_packets = Vec::new();
     while let Some(length) = cut.next_length() {
-        let mut frame = vec![0; length + OVERHEAD];
-        assert!(frame.len() <= max_datagram);
-        cut.write(codec::text_mut(&mut frame));
-        sealer.seal(&mut frame).unwrap();
-        frames.push(frame);
+        let mut tunnel_packet = vec![0; length + OVERHEAD];
+        assert!(tunnel_packet.len() <= max_datagram);
+        cut.write(codec::text_mut(&mut tunnel_packet));
+        sealer.seal(&mut tunnel_packet).unwrap();
+        tunnel_packets.push(tunnel_packet);
     }
-    frames
+    tunnel_packets
 }
 
 /// Order in which tunnel packets arrive, by number. The fates repeat.
@@ -125,7 +125,7 @@ fn arrivals(count: usize, fates: &[Fate]) -> Vec<usize> {
 }
 
 /// Opens and joins tunnel packets. Returns what is written to the device.
-fn open(frames: &mut [Vec<u8>]) -> Vec<Vec<u8>> {
+fn open(tunnel_packets: &mut [Vec<u8>]) -> Vec<Vec<u8>> {
     let mut opener = Opener::new(Cipher::Aes128Gcm, &SECRET).unwrap();
     let mut written = Vec::new();
     let mut write = |slices: &[IoSlice<'_>]| {
@@ -133,14 +133,14 @@ fn open(frames: &mut [Vec<u8>]) -> Vec<Vec<u8>> {
     };
     let mut joiner = Joiner::default();
     let mut parts = Parts::default();
-    for frame in frames {
-        let header = Header::parse(frame).unwrap();
-        let Ok(opened) = opener.open(header, frame) else {
+    for tunnel_packet in tunnel_packets {
+        let header = Header::parse(tunnel_packet).unwrap();
+        let Ok(opened) = opener.open(header, tunnel_packet) else {
             continue;
         };
-        let kind = frame[HEADER];
+        let kind = tunnel_packet[HEADER];
         let is_partial = kind & PARTIAL_CHECKSUM != 0;
-        let text = &mut frame[..HEADER + opened.length];
+        let text = &mut tunnel_packet[..HEADER + opened.length];
         if kind & PART == 0 {
             let packet = Packet::new(text, HEADER + KIND).unwrap();
             let headers = Headers::parse(packet.get()).unwrap();
@@ -205,17 +205,17 @@ proptest! {
             checksum: Some((start, 16)),
             segment: (payload > segment).then_some(segment as u16),
         };
-        let frames = seal(&mut original.clone(), offload, max_datagram);
+        let tunnel_packets = seal(&mut original.clone(), offload, max_datagram);
         let headers = Headers::parse(&original).unwrap();
         let size = match offload.segment {
             Some(segment) => usize::from(segment),
             None => payload,
         }
         .min(max_datagram - OVERHEAD - KIND - headers.payload);
-        prop_assert_eq!(frames.len(), payload.div_ceil(size));
+        prop_assert_eq!(tunnel_packets.len(), payload.div_ceil(size));
 
-        let order = arrivals(frames.len(), &fates);
-        let mut arrived: Vec<_> = order.iter().map(|number| frames[*number].clone()).collect();
+        let order = arrivals(tunnel_packets.len(), &fates);
+        let mut arrived: Vec<_> = order.iter().map(|number| tunnel_packets[*number].clone()).collect();
         let mut survivors: Vec<_> = order.iter().map(|number| number * size).collect();
         survivors.sort_unstable();
         survivors.dedup();
@@ -227,7 +227,7 @@ proptest! {
             let offset = headers.sequence(packet).wrapping_sub(SEQUENCE) as usize;
             let bytes = &packet[headers.payload..];
             let step = offload.segment.map_or(bytes.len(), usize::from);
-            prop_assert!(step <= segment || frames.len() == 1);
+            prop_assert!(step <= segment || tunnel_packets.len() == 1);
             prop_assert!(offload.segment.is_none() || bytes.len() > step);
             for (at, piece) in bytes.chunks(step).enumerate() {
                 prop_assert!(found.insert(offset + at * step, piece.len()).is_none());
@@ -261,10 +261,10 @@ proptest! {
             checksum: Some((if is_v6 { 40 } else { 20 }, 6)),
             segment: None,
         };
-        let frames = seal(&mut original.clone(), offload, max_datagram);
-        let order = arrivals(frames.len(), &fates);
-        let is_complete = (0..frames.len()).all(|number| order.contains(&number));
-        let mut arrived: Vec<_> = order.iter().map(|number| frames[*number].clone()).collect();
+        let tunnel_packets = seal(&mut original.clone(), offload, max_datagram);
+        let order = arrivals(tunnel_packets.len(), &fates);
+        let is_complete = (0..tunnel_packets.len()).all(|number| order.contains(&number));
+        let mut arrived: Vec<_> = order.iter().map(|number| tunnel_packets[*number].clone()).collect();
         let written = open(&mut arrived);
         prop_assert_eq!(written.len(), usize::from(is_complete));
         for written in written {
@@ -299,8 +299,8 @@ fn indivisible_segments_are_sent_in_parts() {
         checksum: Some((20, 16)),
         segment: None,
     };
-    let mut frames = seal(&mut original.clone(), offload, 1_200);
-    assert_eq!(frames.len(), 2);
-    let written = open(&mut frames);
+    let mut tunnel_packets = seal(&mut original.clone(), offload, 1_200);
+    assert_eq!(tunnel_packets.len(), 2);
+    let written = open(&mut tunnel_packets);
     assert_eq!(check(&written[0]).2, &original[..]);
 }

@@ -1,6 +1,6 @@
 //! Both threads of a node, with a socket pair as device, against another node's tunnel packets.
 
-use super::super::Frames;
+use super::super::Transport;
 use super::super::codec::{self, OVERHEAD, Sealer};
 use super::super::offload;
 use super::{OTHER, OWN, receive_keys, send_keys, shared, until};
@@ -18,7 +18,7 @@ use wsw_test_support::corrupt::{Input, Mutator, cases};
 
 /// A node under test, and the other node's socket and keys.
 struct Pair {
-    frames: Frames,
+    transport: Transport,
     shared: Arc<Shared>,
     /// The other end of the device.
     device: OwnedFd,
@@ -36,12 +36,12 @@ impl Pair {
         socket.set_read_timeout(Some(super::TEST_TIMEOUT)).unwrap();
         socket.connect(port.local_addr().unwrap()).unwrap();
         let shared = shared();
-        let frames = Frames::start(OWN, end, port.into(), Arc::clone(&shared), None).unwrap();
-        frames.receive(receive_keys(OTHER, INDEX)).unwrap();
+        let transport = Transport::start(OWN, end, port.into(), Arc::clone(&shared), None).unwrap();
+        transport.receive(receive_keys(OTHER, INDEX)).unwrap();
         let keys = send_keys(OTHER, socket.local_addr().unwrap(), 9);
-        frames.send(keys).unwrap();
+        transport.send(keys).unwrap();
         Self {
-            frames,
+            transport,
             shared,
             device,
             socket,
@@ -53,7 +53,7 @@ impl Pair {
         self.shared.counters.read()
     }
 
-    fn frame(&mut self, text: &[u8]) -> Vec<u8> {
+    fn seal(&mut self, text: &[u8]) -> Vec<u8> {
         sealed(&mut self.sealer, text)
     }
 
@@ -84,10 +84,10 @@ fn sealer(index: u8, secret: u8) -> Sealer {
 }
 
 fn sealed(sealer: &mut Sealer, text: &[u8]) -> Vec<u8> {
-    let mut frame = vec![0; text.len() + OVERHEAD];
-    codec::text_mut(&mut frame).copy_from_slice(text);
-    sealer.seal(&mut frame).unwrap();
-    frame
+    let mut tunnel_packet = vec![0; text.len() + OVERHEAD];
+    codec::text_mut(&mut tunnel_packet).copy_from_slice(text);
+    sealer.seal(&mut tunnel_packet).unwrap();
+    tunnel_packet
 }
 
 /// ICMP packet between tasks of network 1.
@@ -105,43 +105,48 @@ fn whole(packet: &[u8]) -> Vec<u8> {
 #[test]
 fn packets_pass_in_both_directions() {
     let mut pair = Pair::new();
-    let request = pair.frame(&whole(&ping(4, 3, 1)));
+    let request = pair.seal(&whole(&ping(4, 3, 1)));
     pair.socket.send(&request).unwrap();
     assert_eq!(pair.delivered(), ping(4, 3, 1));
 
     let answer = [&offload::COMPLETE, ping(3, 4, 2).as_slice()].concat();
     send(&pair.device, &answer, rustix::net::SendFlags::empty()).unwrap();
-    let mut frame = [0; 2_000];
-    let length = pair.socket.recv(&mut frame).unwrap();
-    let header = codec::Header::parse(&frame[..length]).unwrap();
+    let mut tunnel_packet = [0; 2_000];
+    let length = pair.socket.recv(&mut tunnel_packet).unwrap();
+    let header = codec::Header::parse(&tunnel_packet[..length]).unwrap();
     assert_eq!((header.index, header.counter), (9, 0));
     let mut opener = codec::Opener::new(Cipher::Aes128Gcm, &Secret::new([9; 32])).unwrap();
-    let opened = opener.open(header, &mut frame[..length]).unwrap();
-    let text = &frame[codec::HEADER..codec::HEADER + opened.length];
+    let opened = opener.open(header, &mut tunnel_packet[..length]).unwrap();
+    let text = &tunnel_packet[codec::HEADER..codec::HEADER + opened.length];
     assert_eq!(text, whole(&ping(3, 4, 2)));
     until(|| pair.counters().frames_sent == 1 && pair.counters().frames_received == 1);
-    assert_eq!(pair.frames.tunnels(), [OTHER]);
+    assert_eq!(pair.transport.tunnels(), [OTHER]);
 }
 
 #[test]
 fn keys_stay_on_another_device() {
     let mut pair = Pair::new();
     let answer = [&offload::COMPLETE, ping(3, 4, 2).as_slice()].concat();
-    let request = pair.frame(&whole(&ping(4, 3, 1)));
+    let request = pair.seal(&whole(&ping(4, 3, 1)));
     pair.socket.send(&request).unwrap();
     assert_eq!(pair.delivered(), ping(4, 3, 1));
     let mut counters = Vec::new();
     for _ in 0..2 {
         send(&pair.device, &answer, rustix::net::SendFlags::empty()).unwrap();
-        let mut frame = [0; 2_000];
-        let (length, _) = pair.socket.recv_from(&mut frame).unwrap();
-        counters.push(codec::Header::parse(&frame[..length]).unwrap().counter);
+        let mut tunnel_packet = [0; 2_000];
+        let (length, _) = pair.socket.recv_from(&mut tunnel_packet).unwrap();
+        counters.push(
+            codec::Header::parse(&tunnel_packet[..length])
+                .unwrap()
+                .counter,
+        );
 
         let (device, end) = device();
         let port = UdpSocket::bind("127.0.0.1:0").unwrap();
         pair.socket.connect(port.local_addr().unwrap()).unwrap();
         let shared = Arc::clone(&pair.shared);
-        pair.frames = Frames::start(OWN, end, port.into(), shared, Some(&pair.frames)).unwrap();
+        pair.transport =
+            Transport::start(OWN, end, port.into(), shared, Some(&pair.transport)).unwrap();
         pair.device = device;
     }
     assert_eq!(counters, [0, 1]);
@@ -153,9 +158,9 @@ fn keys_stay_on_another_device() {
 #[test]
 fn failed_device_is_reported() {
     let mut pair = Pair::new();
-    assert!(pair.frames.is_running());
+    assert!(pair.transport.is_running());
     pair.device = device().0;
-    until(|| !pair.frames.is_running());
+    until(|| !pair.transport.is_running());
 }
 
 #[test]
@@ -170,10 +175,10 @@ fn packets_without_a_way_are_dropped() {
 }
 
 #[test]
-fn frames_of_untrusted_peers_are_rejected() {
+fn tunnel_packets_of_untrusted_peers_are_rejected() {
     let mut pair = Pair::new();
     let text = whole(&ping(4, 3, 1));
-    let valid = pair.frame(&text);
+    let valid = pair.seal(&text);
     let mut changed = valid.clone();
     changed[20] ^= 1;
     pair.socket.send(&changed).unwrap();
@@ -181,8 +186,8 @@ fn frames_of_untrusted_peers_are_rejected() {
     pair.socket.send(&[1, 2, 3]).unwrap();
     // An index without keys, and other keys for a known index.
     let foreign = [sealer(77, INDEX), sealer(INDEX, 78)].map(|mut other| sealed(&mut other, &text));
-    for frame in &foreign {
-        pair.socket.send(frame).unwrap();
+    for tunnel_packet in &foreign {
+        pair.socket.send(tunnel_packet).unwrap();
     }
     until(|| pair.counters().frames_rejected == 5);
     assert!(pair.is_idle());
@@ -191,11 +196,11 @@ fn frames_of_untrusted_peers_are_rejected() {
     assert_eq!(pair.delivered(), ping(4, 3, 1));
     pair.socket.send(&valid).unwrap();
     until(|| pair.counters().frames_rejected == 6);
-    pair.frames.forget(OTHER);
-    let late = pair.frame(&text);
+    pair.transport.forget(OTHER);
+    let late = pair.seal(&text);
     pair.socket.send(&late).unwrap();
     until(|| pair.counters().frames_rejected == 7);
-    assert!(pair.is_idle() && pair.frames.tunnels().is_empty());
+    assert!(pair.is_idle() && pair.transport.tunnels().is_empty());
 }
 
 #[test]
@@ -209,8 +214,8 @@ fn nodes_cannot_use_addresses_of_others() {
         vec![0x80],
     ];
     for text in &packets {
-        let frame = pair.frame(text);
-        pair.socket.send(&frame).unwrap();
+        let tunnel_packet = pair.seal(text);
+        pair.socket.send(&tunnel_packet).unwrap();
     }
     until(|| pair.counters().packets_rejected == packets.len() as u64);
     assert!(pair.is_idle());
@@ -219,7 +224,7 @@ fn nodes_cannot_use_addresses_of_others() {
 #[test]
 fn changes_of_the_table_count_at_once() {
     let mut pair = Pair::new();
-    let first = pair.frame(&whole(&ping(4, 3, 1)));
+    let first = pair.seal(&whole(&ping(4, 3, 1)));
     pair.socket.send(&first).unwrap();
     assert_eq!(pair.delivered(), ping(4, 3, 1));
     let row = task_row(1, 1, 4, OTHER);
@@ -228,20 +233,20 @@ fn changes_of_the_table_count_at_once() {
         ..TableChange::default()
     };
     pair.shared.table_mut().apply(&change);
-    pair.frames.table_changed(&change);
-    let second = pair.frame(&whole(&ping(4, 3, 2)));
+    pair.transport.table_changed(&change);
+    let second = pair.seal(&whole(&ping(4, 3, 2)));
     pair.socket.send(&second).unwrap();
     until(|| pair.counters().packets_rejected == 1);
     assert!(pair.is_idle());
 }
 
 #[test]
-fn paths_follow_authentic_frames_only() {
+fn paths_follow_authentic_tunnel_packets_only() {
     let mut pair = Pair::new();
     let moved = UdpSocket::bind("127.0.0.1:0").unwrap();
     moved.set_read_timeout(Some(super::TEST_TIMEOUT)).unwrap();
     let port = pair.socket.peer_addr().unwrap();
-    let request = pair.frame(&whole(&ping(4, 3, 1)));
+    let request = pair.seal(&whole(&ping(4, 3, 1)));
     let mut forged = request.clone();
     forged[30] ^= 1;
     moved.send_to(&forged, port).unwrap();
@@ -262,7 +267,7 @@ fn quic_packets_are_ignored() {
     let mut pair = Pair::new();
     pair.socket.send(&[0x40; 1_200]).unwrap();
     pair.socket.send(&[0xc0; 1_200]).unwrap();
-    let last = pair.frame(&whole(&ping(4, 3, 1)));
+    let last = pair.seal(&whole(&ping(4, 3, 1)));
     pair.socket.send(&last).unwrap();
     assert_eq!(pair.delivered(), ping(4, 3, 1));
     assert_eq!(pair.counters().frames_rejected, 0);
@@ -284,15 +289,15 @@ fn corrupted_plaintexts_do_no_harm() {
     for (number, sent) in cases(3_000).zip(1..) {
         let mut text = mutator.mutant(&valid[number % valid.len()]);
         text.truncate(1_400);
-        let what = "frames::receive";
+        let what = "tunnel::receive";
         let input = Input { what, bytes: &text };
-        let frame = pair.frame(input.bytes);
-        pair.socket.send(&frame).unwrap();
+        let tunnel_packet = pair.seal(input.bytes);
+        pair.socket.send(&tunnel_packet).unwrap();
         // All of them are authentic, so none is lost or refused before its packet is read.
         until(|| pair.shared.counters.frames_received.load(Ordering::Relaxed) == sent);
         while !pair.is_idle() {}
     }
-    let last = pair.frame(&whole(&ping(4, 3, 1)));
+    let last = pair.seal(&whole(&ping(4, 3, 1)));
     pair.socket.send(&last).unwrap();
     assert_eq!(pair.delivered(), ping(4, 3, 1));
 }
