@@ -131,29 +131,29 @@ impl Network {
 
 /// Parts of an exited container's network.
 #[derive(Debug, Clone)]
-pub struct EndedLinks {
+pub struct EndedInterfaces {
     pub task: TaskId,
     /// Address on the default bridge.
     pub address: Option<Ipv4Addr>,
     /// Interfaces to the node's own networks.
-    pub links: Vec<String>,
+    pub veths: Vec<String>,
 }
 
 impl Network {
     /// Returns true if something is left to remove.
-    pub fn has_traces(&self, ended: &EndedLinks) -> bool {
-        let has_links = ended.address.is_some() || !ended.links.is_empty();
-        has_links
+    pub fn has_traces(&self, ended: &EndedInterfaces) -> bool {
+        let has_interfaces = ended.address.is_some() || !ended.veths.is_empty();
+        has_interfaces
             || self.namespace(ended.task).exists()
             || self.bridge.address_of(ended.task).is_some()
     }
 
     /// Removes the interfaces and the namespace of an exited container. Blocking.
-    pub fn remove_ended(&self, ended: &EndedLinks) -> Result<()> {
-        if !ended.links.is_empty() {
+    pub fn remove_ended(&self, ended: &EndedInterfaces) -> Result<()> {
+        if !ended.veths.is_empty() {
             let host = Socket::open().map_err(|e| failed("open a netlink socket", &e))?;
-            for link in &ended.links {
-                host.remove(link).map_err(|e| failed("remove a link", &e))?;
+            for veth in &ended.veths {
+                host.remove(veth).map_err(|e| failed("remove a veth", &e))?;
             }
         }
         self.detach(ended.task)

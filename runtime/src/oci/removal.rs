@@ -15,7 +15,7 @@ use std::sync::Arc;
 use wsw_api::TaskId;
 use wsw_api::runtime::{Error, Result};
 use wsw_archive::files;
-use wsw_container_net::EndedLinks;
+use wsw_container_net::EndedInterfaces;
 
 /// Removes everything that an exited task has except its volumes, which it keeps until it is removed
 /// from the node.
@@ -74,9 +74,9 @@ async fn take_away(
     oci.removals.ended(task).await;
     let has_process = container.is_some_and(|container| container.lock().ended.is_some());
     let this = oci.clone();
-    let links = files::blocking(move || {
+    let veths = files::blocking(move || {
         this.router.disconnect(task)?;
-        let links = this.local.leave(task);
+        let veths = this.local.leave(task);
         this.services.forget_address(task);
         let bundle = this.bundles.path(task);
         rootfs::unmount(&bundle)?;
@@ -86,14 +86,14 @@ async fn take_away(
         if !has_process {
             this.bundles.remove(task)?;
         }
-        Ok::<_, Error>(links)
+        Ok::<_, Error>(veths)
     });
-    let links = links.await??;
-    let links = EndedLinks {
+    let veths = veths.await??;
+    let veths = EndedInterfaces {
         task,
         address,
-        links,
+        veths,
     };
-    oci.remove_rest(links, container).await;
+    oci.remove_rest(veths, container).await;
     Ok(())
 }

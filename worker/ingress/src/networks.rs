@@ -125,7 +125,7 @@ impl Networks {
         addresses.iter().filter_map(attachment).collect()
     }
 
-    /// Returns the attachments of a running task, also of one without links.
+    /// Returns the attachments of a running task, also of one without interfaces.
     pub fn of_running(&self, task: TaskId) -> Vec<Attachment> {
         let table = self.table();
         let attachment = |network: &Arc<NetworkRow>| {

@@ -15,7 +15,7 @@ const FIREWALLD_PANIC: &str = "firewalld_policy_drop";
 #[derive(Debug)]
 pub(super) struct Foreign {
     chain: String,
-    links: Vec<String>,
+    interfaces: Vec<String>,
 }
 
 /// Returns true if iptables-legacy has a filter table.
@@ -31,19 +31,19 @@ impl Foreign {
     pub fn new(id: &str) -> Self {
         Self {
             chain: format!("wsw-{id}"),
-            links: Vec::new(),
+            interfaces: Vec::new(),
         }
     }
 
     /// The bridges of the last call of [`Self::exempt`].
-    pub fn links(&self) -> &[String] {
-        &self.links
+    pub fn interfaces(&self) -> &[String] {
+        &self.interfaces
     }
 
     /// Exempts these bridges and no others. The error names a firewall that may block them.
-    pub fn exempt(&mut self, links: Vec<String>) -> Result<(), String> {
-        let mut removed = std::mem::replace(&mut self.links, links);
-        removed.retain(|link| !self.links.contains(link));
+    pub fn exempt(&mut self, interfaces: Vec<String>) -> Result<(), String> {
+        let mut removed = std::mem::replace(&mut self.interfaces, interfaces);
+        removed.retain(|interface| !self.interfaces.contains(interface));
         let has_nft = is_installed("nft");
         let mut results = Vec::new();
         for ((family, name), forwards) in watch::tables().unwrap_or_default() {
@@ -56,7 +56,8 @@ impl Foreign {
                 ("ip6", "filter") if !has_nft => self.in_iptables("ip6tables"),
                 (_, "mangle" | "security") if !has_nft => Ok(()),
                 (_, FIREWALLD) => self.in_firewalld(&table, &removed),
-                _ => list(&table).and_then(|listed| self.in_nftables(&table, &listed, &self.links)),
+                _ => list(&table)
+                    .and_then(|listed| self.in_nftables(&table, &listed, &self.interfaces)),
             };
             results.push((format!("table {table}"), result));
         }
@@ -70,13 +71,13 @@ impl Foreign {
             });
             results.push((legacy, result));
         }
-        results.retain(|_| !self.links.is_empty());
+        results.retain(|_| !self.interfaces.is_empty());
         results.into_iter().try_for_each(|(firewall, result)| {
             result.map_err(|error| {
                 format!(
                     "cannot exempt them from the host's firewall ({firewall}): {}. Fix: allow forwarding from and to {} there",
                     first_line(&error),
-                    self.links.join(", ")
+                    self.interfaces.join(", ")
                 )
             })
         })
@@ -93,10 +94,16 @@ impl Foreign {
         (!is_in_place).then_some((jumps, is_needed))
     }
 
-    fn in_nftables(&self, table: &str, listed: &Table, links: &[String]) -> Result<(), String> {
-        let rules =
-            |link| ["iifname", "oifname"].map(|key| format!("{key} \"{link}\" counter accept"));
-        let rules: Vec<String> = links.iter().flat_map(rules).collect();
+    fn in_nftables(
+        &self,
+        table: &str,
+        listed: &Table,
+        interfaces: &[String],
+    ) -> Result<(), String> {
+        let rules = |interface| {
+            ["iifname", "oifname"].map(|key| format!("{key} \"{interface}\" counter accept"))
+        };
+        let rules: Vec<String> = interfaces.iter().flat_map(rules).collect();
         let Some((jumps, is_needed)) = self.plan(listed, &rules) else {
             return Ok(());
         };
@@ -143,8 +150,8 @@ impl Foreign {
 
     fn in_iptables(&self, program: &str) -> Result<(), String> {
         let listed = Table::of_iptables(&run(program, &["-w", "-S"], None)?);
-        let rules = |link| ["-i", "-o"].map(|flag| format!("{flag} {link} -j ACCEPT"));
-        let mut rules: Vec<String> = self.links.iter().flat_map(rules).collect();
+        let rules = |interface| ["-i", "-o"].map(|flag| format!("{flag} {interface} -j ACCEPT"));
+        let mut rules: Vec<String> = self.interfaces.iter().flat_map(rules).collect();
         // Without nft the own filter is in this table, where an accepted packet would skip it.
         let filter = format!("{}-rules", self.chain);
         match listed.0.get(&filter) {
@@ -188,9 +195,9 @@ impl Foreign {
         let listed = list(table)?;
         let chains = listed.0.iter().filter(|(name, _)| **name != self.chain);
         let rules = chains.flat_map(|(_, chain)| &chain.rules);
-        let mut unzoned = self.links.clone();
-        unzoned.retain(|link| {
-            let quoted = format!("\"{link}\"");
+        let mut unzoned = self.interfaces.clone();
+        unzoned.retain(|interface| {
+            let quoted = format!("\"{interface}\"");
             !rules.clone().any(|rule| rule.text.contains(&quoted))
         });
         let exempted = self.in_nftables(table, &listed, &unzoned);
@@ -205,13 +212,13 @@ fn list(table: &str) -> Result<Table, String> {
     Ok(Table::of_nft(&listing))
 }
 
-fn change_zone(action: &str, links: &[String]) -> Result<(), String> {
-    if links.is_empty() {
+fn change_zone(action: &str, interfaces: &[String]) -> Result<(), String> {
+    if interfaces.is_empty() {
         return Ok(());
     }
-    let flags: Vec<String> = links
+    let flags: Vec<String> = interfaces
         .iter()
-        .map(|link| format!("--{action}-interface={link}"))
+        .map(|interface| format!("--{action}-interface={interface}"))
         .collect();
     let mut words = vec!["--zone=trusted"];
     words.extend(flags.iter().map(String::as_str));

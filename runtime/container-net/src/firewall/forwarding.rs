@@ -66,7 +66,7 @@ impl Forwarding {
             links.retain(|link| link.is_bridge && !guard.host_bridges.contains(&link.index));
             let is_unused = links
                 .iter()
-                .all(|link| own.iter().any(|bridge| bridge.link == link.name));
+                .all(|link| own.iter().any(|bridge| bridge.interface == link.name));
             if is_unused && fs::write(path(guard.family), "0").is_ok() {
                 let _ = fs::remove_file(self.record(guard.family));
             }
@@ -112,12 +112,12 @@ pub(super) fn enable(family: Family) {
 }
 
 /// Sets the sysctls of a bridge. Returns false if it cannot have the rules of [`super::routing`].
-pub(crate) fn prepare_bridge(link: &str) -> bool {
+pub(crate) fn prepare_bridge(name: &str) -> bool {
     // A container must not become the node's router.
-    let _ = fs::write(format!("{IPV6_INTERFACES}/{link}/accept_ra"), "0");
+    let _ = fs::write(format!("{IPV6_INTERFACES}/{name}/accept_ra"), "0");
     // The reverse path filter looks up the route to the container, which needs the packet's mark.
     fs::write(
-        format!("{SYSCTLS}/net/ipv4/conf/{link}/src_valid_mark"),
+        format!("{SYSCTLS}/net/ipv4/conf/{name}/src_valid_mark"),
         "1",
     )
     .is_ok()

@@ -58,12 +58,12 @@ pub(super) fn replace(id: &str, bridges: &[Bridge], guards: &[Guard]) -> Result<
     for family in Family::ALL {
         let filter = rules::filter(bridges);
         let filter = filter.iter().flat_map(|rule| expand(rule, family));
-        let nat = rules::translated(bridges, family).map(|(link, subnet, source)| {
+        let nat = rules::translated(bridges, family).map(|(interface, subnet, source)| {
             let target = source.map_or_else(
                 || "MASQUERADE".into(),
                 |source| format!("SNAT --to-source {source}"),
             );
-            format!("-s {subnet} ! -o {link} -j {target}")
+            format!("-s {subnet} ! -o {interface} -j {target}")
         });
         let contents: [Vec<String>; 2] = [filter.collect(), nat.collect()];
         for ((table, base, chain), rules) in chains(id).into_iter().zip(contents) {
@@ -112,10 +112,14 @@ fn expand(rule: &Rule<'_>, family: Family) -> Vec<String> {
         Verdict::Reject => "REJECT",
         Verdict::Drop => "DROP",
     };
-    let [from, to] = [("-i", &rule.from), ("-o", &rule.to)].map(|(flag, links)| match links {
-        Some(links) => links.iter().map(|link| format!("{flag} {link} ")).collect(),
-        None => vec![String::new()],
-    });
+    let [from, to] =
+        [("-i", &rule.from), ("-o", &rule.to)].map(|(flag, interfaces)| match interfaces {
+            Some(interfaces) => interfaces
+                .iter()
+                .map(|interface| format!("{flag} {interface} "))
+                .collect(),
+            None => vec![String::new()],
+        });
     let pairs = from
         .iter()
         .flat_map(|from| to.iter().map(move |to| (from, to)));

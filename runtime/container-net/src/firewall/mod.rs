@@ -38,7 +38,7 @@ use wsw_shim_common::search_path;
 /// Bridge of containers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Bridge {
-    pub link: String,
+    pub interface: String,
     /// At most one of each address family.
     pub subnets: Vec<Subnet>,
     /// Its containers reach nothing else.
@@ -299,7 +299,7 @@ impl Firewall {
             }
         }
         let mut marked: Vec<&Bridge> = bridges.iter().collect();
-        marked.retain(|bridge| prepare_bridge(&bridge.link) && !state.uses_iptables);
+        marked.retain(|bridge| prepare_bridge(&bridge.interface) && !state.uses_iptables);
         if let Err(error) = routing::replace(&state.written, &marked) {
             tracing::warn!(%error, "no policy routing: networks are not isolated while the firewall is reloaded");
         }
@@ -363,15 +363,15 @@ impl Firewall {
     /// Exempts the bridges from other firewalls, if these may have changed or the bridges have.
     fn exempt(&self, has_changed: bool) {
         let mut foreign = self.foreign.lock();
-        let links: Vec<String> = self
+        let interfaces: Vec<String> = self
             .state
             .lock()
             .written
             .iter()
-            .map(|bridge| bridge.link.clone())
+            .map(|bridge| bridge.interface.clone())
             .collect();
-        if foreign.links() != links || (has_changed && !links.is_empty()) {
-            let problem = foreign.exempt(links).err();
+        if foreign.interfaces() != interfaces || (has_changed && !interfaces.is_empty()) {
+            let problem = foreign.exempt(interfaces).err();
             report(&mut self.problems.lock().foreign, problem);
         }
     }

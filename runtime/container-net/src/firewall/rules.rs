@@ -43,12 +43,12 @@ pub(super) enum Verdict {
 
 pub(super) fn filter<'a>(bridges: &'a [Bridge]) -> Vec<Rule<'a>> {
     use Verdict::{Accept, Drop, Reject};
-    let links = |wanted: fn(&Bridge) -> bool| -> Option<Vec<&'a str>> {
+    let interfaces = |wanted: fn(&Bridge) -> bool| -> Option<Vec<&'a str>> {
         let found = bridges.iter().filter(|bridge| wanted(bridge));
-        Some(found.map(|bridge| bridge.link.as_str()).collect())
+        Some(found.map(|bridge| bridge.interface.as_str()).collect())
     };
-    let all = || links(|_| true);
-    let only = |bridge: &'a Bridge| Some(vec![bridge.link.as_str()]);
+    let all = || interfaces(|_| true);
+    let only = |bridge: &'a Bridge| Some(vec![bridge.interface.as_str()]);
     let mut rules = Vec::new();
     let mut add = |from, to, packets, verdict| {
         rules.push(Rule {
@@ -63,10 +63,15 @@ pub(super) fn filter<'a>(bridges: &'a [Bridge]) -> Vec<Rule<'a>> {
     for bridge in bridges.iter().filter(|bridge| !bridge.options.no_icc) {
         add(only(bridge), only(bridge), Packets::All, Accept);
     }
-    add(links(|bridge| bridge.internal), None, Packets::All, Reject);
+    add(
+        interfaces(|bridge| bridge.internal),
+        None,
+        Packets::All,
+        Reject,
+    );
     add(
         None,
-        links(|bridge| !bridge.internal),
+        interfaces(|bridge| !bridge.internal),
         Packets::Dnat,
         Accept,
     );
@@ -96,7 +101,7 @@ pub(super) fn filter<'a>(bridges: &'a [Bridge]) -> Vec<Rule<'a>> {
         rule.from
             .iter()
             .chain(&rule.to)
-            .all(|links| !links.is_empty())
+            .all(|interfaces| !interfaces.is_empty())
     });
     rules
 }
@@ -114,7 +119,7 @@ pub(super) fn translated(
             return None;
         }
         Some((
-            bridge.link.as_str(),
+            bridge.interface.as_str(),
             family.subnet(bridge)?,
             options.source(is_ipv6),
         ))
@@ -140,13 +145,15 @@ pub(super) fn script(table: &str, bridges: &[Bridge], guards: &[Guard]) -> Strin
     let (mut nat, mut mark) = (Vec::new(), Vec::new());
     for family in Family::ALL {
         let ip = family.choose("ip", "ip6");
-        nat.extend(translated(bridges, family).map(|(link, subnet, source)| {
-            let action = source.map_or_else(
-                || "masquerade".into(),
-                |source| format!("snat {ip} to {source}"),
-            );
-            format!("{ip} saddr {subnet} oifname != \"{link}\" {action}")
-        }));
+        nat.extend(
+            translated(bridges, family).map(|(interface, subnet, source)| {
+                let action = source.map_or_else(
+                    || "masquerade".into(),
+                    |source| format!("snat {ip} to {source}"),
+                );
+                format!("{ip} saddr {subnet} oifname != \"{interface}\" {action}")
+            }),
+        );
         let subnets = bridges
             .iter()
             .filter_map(|bridge| Some(family.subnet(bridge)?.to_string()));
@@ -176,10 +183,10 @@ pub(super) fn script(table: &str, bridges: &[Bridge], guards: &[Guard]) -> Strin
 }
 
 fn line(rule: &Rule<'_>) -> String {
-    let [from, to] = [("iifname", &rule.from), ("oifname", &rule.to)].map(|(key, links)| {
-        let set = links
+    let [from, to] = [("iifname", &rule.from), ("oifname", &rule.to)].map(|(key, interfaces)| {
+        let set = interfaces
             .as_ref()
-            .map(|links| format!("{key} {{ \"{}\" }} ", links.join("\", \"")));
+            .map(|interfaces| format!("{key} {{ \"{}\" }} ", interfaces.join("\", \"")));
         set.unwrap_or_default()
     });
     let packets = match rule.packets {

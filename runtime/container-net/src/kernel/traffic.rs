@@ -18,22 +18,22 @@ pub fn traffic_of(pid: u32) -> Option<Traffic> {
 
 /// Adds up the counters of all interfaces but the loopback; none without such an interface.
 fn read(table: &str) -> Option<Traffic> {
-    let links = table.lines().filter_map(|line| line.split_once(':'));
-    links
+    let interfaces = table.lines().filter_map(|line| line.split_once(':'));
+    interfaces
         .filter(|(name, _)| name.trim() != LOOPBACK)
         .filter_map(|(_, columns)| counters(columns))
-        .reduce(|sum, link| Traffic {
-            received: add(sum.received, link.received),
-            sent: add(sum.sent, link.sent),
+        .reduce(|sum, interface| Traffic {
+            received: add(sum.received, interface.received),
+            sent: add(sum.sent, interface.sent),
         })
 }
 
-fn add(sum: Counts, link: Counts) -> Counts {
+fn add(sum: Counts, interface: Counts) -> Counts {
     Counts {
-        bytes: sum.bytes.saturating_add(link.bytes),
-        packets: sum.packets.saturating_add(link.packets),
-        errors: sum.errors.saturating_add(link.errors),
-        dropped: sum.dropped.saturating_add(link.dropped),
+        bytes: sum.bytes.saturating_add(interface.bytes),
+        packets: sum.packets.saturating_add(interface.packets),
+        errors: sum.errors.saturating_add(interface.errors),
+        dropped: sum.dropped.saturating_add(interface.dropped),
     }
 }
 

@@ -136,11 +136,11 @@ impl ContainerRecord {
 
     /// Addresses in the order of the container's interfaces.
     pub fn addresses(&self) -> Vec<IpAddr> {
-        let bridge = self.bridge.map(|link| {
+        let bridge = self.bridge.map(|member| {
             (
-                link.position,
-                link.address,
-                link.ipv6.map(|six| six.address),
+                member.position,
+                member.address,
+                member.ipv6.map(|six| six.address),
             )
         });
         let members = self.members.iter();

@@ -100,7 +100,7 @@ impl DefaultBridge {
             state: Mutex::default(),
         };
         // The first rules of this process must include the bridge of running containers.
-        if let Ok(true) = interfaces::exists(this.link()) {
+        if let Ok(true) = interfaces::exists(this.name()) {
             this.declare(subnet);
         }
         this
@@ -111,7 +111,7 @@ impl DefaultBridge {
     }
 
     /// Name of the bridge.
-    pub(crate) fn link(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         &self.template.link
     }
 
@@ -138,7 +138,7 @@ impl DefaultBridge {
     pub fn describe(&self) -> Option<Bridge> {
         let subnet = self.subnet()?;
         Some(Bridge {
-            name: self.link().to_owned(),
+            name: self.name().to_owned(),
             subnet: subnet.to_string(),
             gateway: subnet.gateway(),
             ipv6: self.template.ipv6,
@@ -149,7 +149,7 @@ impl DefaultBridge {
     /// Chooses the subnet, because scripts read it before they start a container. The bridge gets
     /// another one only if the node has a route to it by then.
     pub fn reserve(&self) -> Option<pools::Subnet> {
-        if let Ok(false) = interfaces::exists(self.link()) {
+        if let Ok(false) = interfaces::exists(self.name()) {
             // The first container reports the error.
             let _ = self.choose_subnet();
         }
@@ -227,14 +227,15 @@ impl DefaultBridge {
     /// Removes a container's veth and releases its address. Blocking.
     pub fn disconnect(&self, task: TaskId) -> Result<()> {
         Socket::open()
-            .and_then(|host| remove_link(&host, task))
-            .map_err(|e| failed("remove a link", &e))?;
+            .and_then(|host| remove_interface(&host, task))
+            .map_err(|e| failed("remove a veth", &e))?;
         self.lock().taken.remove(&task);
         Ok(())
     }
 
     fn bring_up(&self, state: &mut State) -> Result<pools::Subnet> {
-        let mut exists = interfaces::exists(self.link()).map_err(|e| failed("list links", &e))?;
+        let mut exists =
+            interfaces::exists(self.name()).map_err(|e| failed("list interfaces", &e))?;
         if let Some(subnet) = self.subnet().filter(|_| exists && state.is_up) {
             return Ok(subnet);
         }
@@ -251,7 +252,7 @@ impl DefaultBridge {
             .and_then(|host| interfaces::ensure_bridge(&host, &self.network(subnet)))
             .map_err(|e| failed("make a bridge", &e))?;
         if exists {
-            firewall::prepare_bridge(self.link());
+            firewall::prepare_bridge(self.name());
         }
         self.declare(Some(subnet));
         state.is_up = true;
@@ -298,7 +299,7 @@ impl DefaultBridge {
 
     /// Adopts the bridge of a previous daemon process, and removes the veths of all other containers.
     pub(crate) fn sweep(&self, keeps: &BTreeSet<TaskId>) {
-        let links = keeps
+        let veths = keeps
             .iter()
             .flat_map(|task| interface_names(*task))
             .collect::<BTreeSet<_>>();
@@ -312,7 +313,7 @@ impl DefaultBridge {
         }
         for link in all
             .iter()
-            .filter(|link| link.master == bridge.index && !links.contains(&link.name))
+            .filter(|link| link.master == bridge.index && !veths.contains(&link.name))
         {
             let _ = host.remove(&link.name);
         }
@@ -348,7 +349,7 @@ fn interface_names(task: TaskId) -> [String; 2] {
     ]
 }
 
-fn remove_link(host: &Socket, task: TaskId) -> io::Result<()> {
+fn remove_interface(host: &Socket, task: TaskId) -> io::Result<()> {
     interface_names(task)
         .iter()
         .try_for_each(|name| host.remove(name))

@@ -32,12 +32,12 @@ impl LocalNetworks {
     pub fn refresh_running(&self, task: TaskId) -> Result<()> {
         self.refresh(task)?;
         let place = self.place(task)?;
-        let has_links = self.router.has_links(task);
+        let has_interfaces = self.router.has_interfaces(task);
         // Containers that were started in overlay networks ask the DNS server anyway.
-        if place.joined.has_overlay && has_links {
+        if place.joined.has_overlay && has_interfaces {
             return Ok(());
         }
-        let has_names = has_links || !place.joined.members.is_empty();
+        let has_names = has_interfaces || !place.joined.members.is_empty();
         let settings = etc_files::resolver_settings(&place.joined.dns, has_names);
         container::replace_resolver(&place.bundle, &settings)
     }

@@ -119,7 +119,7 @@ pub(super) fn free_position(container: &Path) -> io::Result<u32> {
     };
     (0..=999)
         .find(is_free)
-        .ok_or_else(|| io::Error::other("the container has too many links"))
+        .ok_or_else(|| io::Error::other("the container has too many interfaces"))
 }
 
 /// Gives a container an interface on the bridge of a network, without addresses.
@@ -177,7 +177,7 @@ pub(super) fn configure(
     let name = container_interface(member.position as usize);
     let index = inside
         .index(&name)?
-        .ok_or_else(|| io::Error::other("the link did not arrive"))?;
+        .ok_or_else(|| io::Error::other("the interface did not arrive"))?;
     if network.has_ipv4() {
         inside.add_address(index, member.address, network.subnet.prefix())?;
     }

@@ -19,7 +19,7 @@ use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::{LocalNetwork, Macvlan};
 
 /// Returns the interface that the node has to create for a new network; empty if there is none.
-pub(super) fn own_link(
+pub(super) fn own_interface(
     spec: &NetworkSpec,
     bridge: &str,
     others: &[Arc<LocalNetwork>],
@@ -28,7 +28,7 @@ pub(super) fn own_link(
     let Some(parent) = options.parent else {
         return Ok(bridge.to_owned());
     };
-    let exists = |name| interfaces::exists(name).map_err(|e| failed("list links", &e));
+    let exists = |name| interfaces::exists(name).map_err(|e| failed("list interfaces", &e));
     // A VLAN interface is removed with the last network on it.
     let is_shared = others
         .iter()

@@ -230,19 +230,19 @@ impl LocalNetworks {
     }
 
     /// IPv6 addresses of a container, by network.
-    pub fn ipv6_links(&self, task: TaskId) -> BTreeMap<Option<NetworkId>, Ipv6Interface> {
+    pub fn ipv6_interfaces(&self, task: TaskId) -> BTreeMap<Option<NetworkId>, Ipv6Interface> {
         let state = self.lock();
         let place = state.containers.get(&task).into_iter();
-        let links = place
+        let all = place
             .flat_map(|place| &place.joined.members)
             .filter_map(|member| {
-                let link = state
+                let interface = state
                     .networks
                     .get(&member.network)?
                     .ipv6_interface(member.ipv6)?;
-                Some((Some(member.network), link))
+                Some((Some(member.network), interface))
             });
-        links.collect()
+        all.collect()
     }
 
     /// Address at which the node reaches the published ports of a standalone container; none if it
@@ -259,7 +259,7 @@ impl LocalNetworks {
     /// Lowest number of an interface that a running container does not have yet. Blocking.
     pub fn free_position(&self, task: TaskId) -> Result<u32> {
         interfaces::free_position(&self.place(task)?.namespace)
-            .map_err(|e| failed("list the links of a container", &e))
+            .map_err(|e| failed("list the interfaces of a container", &e))
     }
 
     /// Returns the environment that the container's links on the default bridge imply. As in Docker,

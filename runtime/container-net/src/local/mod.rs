@@ -236,7 +236,7 @@ impl LocalNetworks {
                 .map_err(|e| failed(format_args!("create {}", network.link), &e))
         });
         if let Err(error) = made {
-            let _ = self.remove_link(&network);
+            let _ = self.remove_interface(&network);
             let _ = store::remove(&self.directory, id);
             return Err(error);
         }
@@ -286,7 +286,7 @@ impl LocalNetworks {
             network
         };
         // The record last: an interrupted removal can be repeated.
-        self.remove_link(&network)
+        self.remove_interface(&network)
             .map_err(|e| failed("remove a bridge", &e))?;
         store::remove(&self.directory, id)?;
         {
@@ -299,7 +299,7 @@ impl LocalNetworks {
     }
 
     /// Removes the interface that was created for a network, unless another network has it, too.
-    fn remove_link(&self, network: &LocalNetwork) -> std::io::Result<()> {
+    fn remove_interface(&self, network: &LocalNetwork) -> std::io::Result<()> {
         let shares =
             |other: &Arc<LocalNetwork>| other.id != network.id && other.link == network.link;
         if self.list().iter().any(shares) {

@@ -53,14 +53,14 @@ impl LocalNetworks {
             return Ok(network);
         }
         let mut others = self.list();
-        if interfaces::exists(&plan.link).map_err(|e| failed("list links", &e))? {
+        if interfaces::exists(&plan.link).map_err(|e| failed("list interfaces", &e))? {
             return Err(Error::Conflict(format!(
                 "the node has a link with the name {} already",
                 plan.link
             )));
         }
         if network.spec.driver == MACVLAN {
-            network.link = macvlan::own_link(&network.spec, &plan.link, &others)?;
+            network.link = macvlan::own_interface(&network.spec, &plan.link, &others)?;
             // Without a parent there is no gateway.
             network.spec.internal |= network.link == plan.link;
         } else {

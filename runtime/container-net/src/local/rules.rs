@@ -55,7 +55,7 @@ pub(super) fn bridge(
     let options = network.options();
     let ipv4 = network.has_ipv4().then_some(network.subnet);
     Bridge {
-        link: network.link.clone(),
+        interface: network.link.clone(),
         subnets: ipv4.into_iter().chain(network.ipv6).collect(),
         internal: network.spec.internal,
         ports: if options.has_direct_ports() {

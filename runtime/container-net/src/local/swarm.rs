@@ -47,7 +47,7 @@ impl LocalNetworks {
                 state.networks.remove(&network.id);
                 state.last.remove(&network.id);
             }
-            if let Err(error) = self.remove_link(network) {
+            if let Err(error) = self.remove_interface(network) {
                 tracing::warn!(interface = network.link, %error, "cannot remove an interface");
             }
         }

@@ -196,7 +196,7 @@ async fn bridges_keep_their_hardware_addresses() {
 }
 
 #[tokio::test]
-async fn links_of_earlier_versions_are_removed() {
+async fn veths_of_earlier_versions_are_removed() {
     require!(Root);
     Node::run(|node| {
         let network = node.create(1, spec("front", ""));

@@ -54,7 +54,7 @@ pub(crate) fn mac_of(name: &str) -> [u8; 6] {
 fn bridge_keeps_the_mtu_of_adopted_containers() {
     require!(Root);
     on_node(|network| {
-        let bridge = network.bridge.link();
+        let bridge = network.bridge.name();
         ip(&format!("link add {bridge} up type bridge"));
         ip(&format!("link add old mtu 1400 master {bridge} type veth"));
         network.bridge.adopt(task(2), Ipv4Addr::new(10, 128, 0, 9));
@@ -72,10 +72,10 @@ fn the_bridge_keeps_its_hardware_address() {
     on_node(|network| {
         drop(namespace::make(&network.namespace(task(1))).unwrap());
         network.join(task(1), 0, &Endpoint::default()).unwrap();
-        let known = mac_of(network.bridge.link());
-        add_lowest_port(network.bridge.link());
+        let known = mac_of(network.bridge.name());
+        add_lowest_port(network.bridge.name());
         network.detach(task(1)).unwrap();
-        assert_eq!(mac_of(network.bridge.link()), known);
+        assert_eq!(mac_of(network.bridge.name()), known);
     });
 }
 
@@ -83,20 +83,20 @@ fn the_bridge_keeps_its_hardware_address() {
 fn a_bridge_of_an_earlier_version_keeps_its_hardware_address() {
     require!(Root);
     on_node(|network| {
-        ip(&format!("link add {} type bridge", network.bridge.link()));
-        add_lowest_port(network.bridge.link());
-        let known = mac_of(network.bridge.link());
+        ip(&format!("link add {} type bridge", network.bridge.name()));
+        add_lowest_port(network.bridge.name());
+        let known = mac_of(network.bridge.name());
         network.sweep(&BTreeSet::new());
         assert_eq!(Socket::open().unwrap().index("low").unwrap(), None);
-        assert_eq!(mac_of(network.bridge.link()), known);
+        assert_eq!(mac_of(network.bridge.name()), known);
     });
 }
 
 #[test]
-fn links_of_earlier_versions_are_adopted() {
+fn veths_of_earlier_versions_are_adopted() {
     require!(Root);
     on_node(|network| {
-        let (bridge, name) = (network.bridge.link(), "wsw010000000000");
+        let (bridge, name) = (network.bridge.name(), "wsw010000000000");
         ip(&format!("link add {bridge} type bridge"));
         ip(&format!("link add {name} master {bridge} type veth"));
         let exists = || Socket::open().unwrap().index(name).unwrap().is_some();
@@ -127,8 +127,8 @@ async fn internal_containers_never_join_the_bridge() {
     );
     let task = task(1);
     // As on a node without overlay networks.
-    let links = Attachments::default();
-    let (address, path) = network.attach(task, &links, false, &router).unwrap();
+    let networks = Attachments::default();
+    let (address, path) = network.attach(task, &networks, false, &router).unwrap();
     let found = namespace::enter(&path, || Socket::open()?.links()).unwrap();
     network.detach(task).unwrap();
     assert_eq!(address, None);

@@ -19,7 +19,7 @@ const MAX_INTERFACES: u8 = 100;
 #[serde(default)]
 pub struct Attachments {
     /// In the order of the container's interfaces (`eth0`, …).
-    pub networks: Vec<NetworkLink>,
+    pub networks: Vec<NetworkInterface>,
     /// DNS servers for all names that the networks do not have; none if nothing is forwarded.
     pub servers: Vec<IpAddr>,
     pub own: OwnDns,
@@ -27,7 +27,7 @@ pub struct Attachments {
 
 /// Interface of a container to a network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NetworkLink {
+pub struct NetworkInterface {
     pub network: Arc<NetworkRow>,
     pub address: Ipv4Addr,
     /// Number of the interface in the router namespace; by default its position in the list.
@@ -39,7 +39,7 @@ impl Attachments {
     /// Collects what a task's request says. A container whose networks are all internal gets no
     /// answers from outside.
     pub fn new(asked: &[Attachment], dns: &Dns) -> Self {
-        let networks = asked.iter().map(|attachment| NetworkLink {
+        let networks = asked.iter().map(|attachment| NetworkInterface {
             network: namespace::supported(&attachment.network),
             address: attachment.address,
             number: None,
@@ -60,15 +60,15 @@ impl Attachments {
     }
 
     /// Interfaces with their numbers in the router namespace.
-    pub(crate) fn numbered(&self) -> impl Iterator<Item = (usize, &NetworkLink)> {
-        let links = self.networks.iter().enumerate();
-        links.map(|(place, link)| (link.number.map_or(place, usize::from), link))
+    pub(crate) fn numbered(&self) -> impl Iterator<Item = (usize, &NetworkInterface)> {
+        let veths = self.networks.iter().enumerate();
+        veths.map(|(place, veth)| (veth.number.map_or(place, usize::from), veth))
     }
 
     /// Gives each interface its number, so that none changes with the list.
     fn fix_numbers(&mut self) {
-        for (place, link) in self.networks.iter_mut().enumerate() {
-            link.number = link.number.or_else(|| u8::try_from(place).ok());
+        for (place, veth) in self.networks.iter_mut().enumerate() {
+            veth.number = veth.number.or_else(|| u8::try_from(place).ok());
         }
     }
 
@@ -76,11 +76,11 @@ impl Attachments {
     pub(crate) fn add(&mut self, new: &Attachment, dns: &Dns) -> Option<usize> {
         self.fix_numbers();
         let is_free = |number: &u8| {
-            let mut links = self.networks.iter();
-            links.all(|link| link.number != Some(*number))
+            let mut veths = self.networks.iter();
+            veths.all(|veth| veth.number != Some(*number))
         };
         let number = (0..MAX_INTERFACES).find(is_free)?;
-        self.networks.push(NetworkLink {
+        self.networks.push(NetworkInterface {
             network: namespace::supported(&new.network),
             address: new.address,
             number: Some(number),
@@ -93,8 +93,8 @@ impl Attachments {
     /// such network.
     pub(crate) fn take(&mut self, network: NetworkId) -> Option<usize> {
         self.fix_numbers();
-        let mut links = self.networks.iter();
-        let place = links.position(|link| link.network.id == network)?;
+        let mut veths = self.networks.iter();
+        let place = veths.position(|veth| veth.network.id == network)?;
         self.networks.remove(place).number.map(usize::from)
     }
 
@@ -108,37 +108,37 @@ impl Attachments {
 
     /// True if the container must not reach anything outside of its networks.
     pub fn is_internal(&self) -> bool {
-        !self.is_empty() && self.networks.iter().all(|link| link.network.internal)
+        !self.is_empty() && self.networks.iter().all(|veth| veth.network.internal)
     }
 
     /// Ids of the networks, in order.
     pub(crate) fn ids(&self) -> Vec<NetworkId> {
-        self.networks.iter().map(|link| link.network.id).collect()
+        self.networks.iter().map(|veth| veth.network.id).collect()
     }
 
     /// Addresses, in the order of the interfaces.
     pub fn addresses(&self) -> impl Iterator<Item = Ipv4Addr> {
-        self.networks.iter().map(|link| link.address)
+        self.networks.iter().map(|veth| veth.address)
     }
 
     /// True if one of the container's interfaces has this address.
     pub(crate) fn has(&self, address: IpAddr) -> bool {
-        self.networks.iter().any(|link| match address {
-            IpAddr::V4(four) => link.address == four,
+        self.networks.iter().any(|veth| match address {
+            IpAddr::V4(four) => veth.address == four,
             IpAddr::V6(six) => {
-                let range = link.network.ipv6.as_ref();
-                range.and_then(|range| ipv6_of(range, link.address)) == Some(six)
+                let range = veth.network.ipv6.as_ref();
+                range.and_then(|range| ipv6_of(range, veth.address)) == Some(six)
             }
         })
     }
 
     /// The networks as the executor's interface describes them.
     pub(crate) fn describe(&self) -> Vec<Attachment> {
-        let links = self.networks.iter().map(|link| Attachment {
-            network: link.network.clone(),
-            address: link.address,
+        let veths = self.networks.iter().map(|veth| Attachment {
+            network: veth.network.clone(),
+            address: veth.address,
         });
-        links.collect()
+        veths.collect()
     }
 }
 
@@ -156,9 +156,9 @@ mod tests {
         let dns = Dns::default();
         let mut all = Attachments::new(&[attachment(1), attachment(2)], &dns);
         let numbers = |all: &Attachments| {
-            let links = all.numbered();
-            links
-                .map(|(number, link)| (number, link.network.name.clone()))
+            let veths = all.numbered();
+            veths
+                .map(|(number, veth)| (number, veth.network.name.clone()))
                 .collect::<Vec<_>>()
         };
         assert_eq!(all.take(numbered(3).id), None);

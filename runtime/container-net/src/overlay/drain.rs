@@ -60,7 +60,7 @@ fn has_inbound(lists: &str, networks: &Attachments) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::overlay::attachments::NetworkLink;
+    use crate::overlay::attachments::NetworkInterface;
     use crate::overlay::fixture::network;
     use std::net::{IpAddr, SocketAddr};
 
@@ -95,7 +95,7 @@ mod tests {
     #[test]
     fn waits_only_for_inbound_overlay_connections() {
         let networks = Attachments {
-            networks: vec![NetworkLink {
+            networks: vec![NetworkInterface {
                 network: network(),
                 address: [10, 0, 1, 3].into(),
                 number: None,

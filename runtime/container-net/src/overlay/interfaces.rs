@@ -5,7 +5,7 @@
 //! address is dropped (for IPv6, [`super::rules`] do that); it has the gateway's address, from which
 //! hairpin connections come.
 
-use super::attachments::{Attachments, NetworkLink};
+use super::attachments::{Attachments, NetworkInterface};
 use super::namespace::{TUN, set};
 use crate::kernel::netlink::{Pair, Route, Socket, Way};
 use crate::kernel::{container_interface, namespace};
@@ -41,9 +41,9 @@ pub(super) fn connect(
     inside: &Socket,
     container: &Path,
 ) -> io::Result<()> {
-    for (number, link) in networks.numbered() {
+    for (number, veth) in networks.numbered() {
         let names = (interface_name(task, number), container_interface(number));
-        connect_one(router, names, link, inside, container)?;
+        connect_one(router, names, veth, inside, container)?;
     }
     Ok(())
 }
@@ -52,49 +52,54 @@ pub(super) fn connect(
 pub(super) fn join(
     router: &Path,
     name: String,
-    link: &NetworkLink,
+    veth: &NetworkInterface,
     inside: &Socket,
     container: &Path,
 ) -> io::Result<()> {
     let links = inside.links()?;
     let mut inner = (0..=links.len()).map(container_interface);
     let inner = inner.find(|inner| links.iter().all(|link| link.name != *inner));
-    let inner = inner.ok_or_else(|| io::Error::other("the container has too many links"))?;
-    connect_one(router, (name, inner), link, inside, container)
+    let inner = inner.ok_or_else(|| io::Error::other("the container has too many interfaces"))?;
+    connect_one(router, (name, inner), veth, inside, container)
 }
 
 /// Makes the interface to a network, with these names in the router and in the container.
 fn connect_one(
     router: &Path,
     (name, inner): (String, String),
-    link: &NetworkLink,
+    veth: &NetworkInterface,
     inside: &Socket,
     container: &Path,
 ) -> io::Result<()> {
-    let pool = link.network.pool_of(link.address).ok_or_else(|| {
-        let name = &link.network.name;
-        let why = format!("address {} is not in network {name}", link.address);
+    let pool = veth.network.pool_of(veth.address).ok_or_else(|| {
+        let name = &veth.network.name;
+        let why = format!("address {} is not in network {name}", veth.address);
         io::Error::new(io::ErrorKind::InvalidInput, why)
     })?;
     let end = RouterEnd {
         name,
         inside: inner.clone(),
         gateway: pool.gateway,
-        link: link.clone(),
+        veth: veth.clone(),
         container: File::open(container)?,
     };
     namespace::enter(router, move || end.make())?;
     let index = inside
         .index(&inner)?
-        .ok_or_else(|| io::Error::other("the link did not arrive"))?;
-    configure(inside, index, link, pool)
+        .ok_or_else(|| io::Error::other("the interface did not arrive"))?;
+    configure(inside, index, veth, pool)
 }
 
 /// Configures the container's end.
-fn configure(inside: &Socket, index: u32, link: &NetworkLink, pool: &PoolRow) -> io::Result<()> {
-    inside.add_address(index, link.address, pool.subnet.prefix())?;
+fn configure(
+    inside: &Socket,
+    index: u32,
+    veth: &NetworkInterface,
+    pool: &PoolRow,
+) -> io::Result<()> {
+    inside.add_address(index, veth.address, pool.subnet.prefix())?;
     inside.up(index)?;
-    for other in &link.network.pools {
+    for other in &veth.network.pools {
         if other != pool {
             inside.put_route(&Route {
                 destination: other.subnet.base(),
@@ -104,7 +109,7 @@ fn configure(inside: &Socket, index: u32, link: &NetworkLink, pool: &PoolRow) ->
             })?;
         }
     }
-    if let Some((range, address)) = ipv6(link) {
+    if let Some((range, address)) = ipv6(veth) {
         inside.add_address6(index, address, 128)?;
         inside.put_route(&Route {
             destination: range.base(),
@@ -116,9 +121,9 @@ fn configure(inside: &Socket, index: u32, link: &NetworkLink, pool: &PoolRow) ->
     Ok(())
 }
 
-fn ipv6(link: &NetworkLink) -> Option<(wsw_api::subnet::Subnet, Ipv6Addr)> {
-    let range = link.network.ipv6?;
-    Some((range, ipv6_of(&range, link.address)?))
+fn ipv6(veth: &NetworkInterface) -> Option<(wsw_api::subnet::Subnet, Ipv6Addr)> {
+    let range = veth.network.ipv6?;
+    Some((range, ipv6_of(&range, veth.address)?))
 }
 
 /// The router's end of a veth pair.
@@ -126,7 +131,7 @@ struct RouterEnd {
     name: String,
     inside: String,
     gateway: Ipv4Addr,
-    link: NetworkLink,
+    veth: NetworkInterface,
     container: File,
 }
 
@@ -134,23 +139,23 @@ impl RouterEnd {
     /// Makes the veth pair. Runs in the router namespace.
     fn make(self) -> io::Result<()> {
         let socket = Socket::open()?;
-        put_network(&socket, &self.link.network)?;
+        put_network(&socket, &self.veth.network)?;
         socket.add_pair(&Pair {
             name: &self.name,
             bridge: None,
             inside: &self.inside,
             namespace: self.container.as_fd(),
-            mac: mac(self.link.address),
-            mtu: Some(self.link.network.mtu),
+            mac: mac(self.veth.address),
+            mtu: Some(self.veth.network.mtu),
         })?;
         // The kernel would wait for up to a second before it answers for another machine.
         set(&format!("ipv4/neigh/{}/proxy_delay", self.name), "0")?;
         let index = socket
             .index(&self.name)?
-            .ok_or_else(|| io::Error::other("the new link is gone"))?;
+            .ok_or_else(|| io::Error::other("the new interface is gone"))?;
         socket.add_address(index, self.gateway, 32)?;
-        socket.put_route(&to_host(self.link.address.into(), index, Way::Link))?;
-        if let Some((range, address)) = ipv6(&self.link) {
+        socket.put_route(&to_host(self.veth.address.into(), index, Way::Link))?;
+        if let Some((range, address)) = ipv6(&self.veth) {
             socket.add_address6(index, ROUTER, 64)?;
             // Connections from this namespace need a source address that all tasks can answer.
             if let Some(gateway) = ipv6_of(&range, self.gateway) {
@@ -209,8 +214,8 @@ pub(super) fn part(name: &str) -> io::Result<()> {
 /// router namespace.
 pub(super) fn disconnect(task: TaskId, networks: &Attachments) -> io::Result<()> {
     let socket = Socket::open()?;
-    let mut links = networks.numbered();
-    links.try_for_each(|(number, _)| socket.remove(&interface_name(task, number)))
+    let mut veths = networks.numbered();
+    veths.try_for_each(|(number, _)| socket.remove(&interface_name(task, number)))
 }
 
 /// Removes the interfaces of a container that may not be connected to all its networks. Runs in the router

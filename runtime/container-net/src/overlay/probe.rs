@@ -23,7 +23,7 @@ pub(super) fn missing() -> Option<String> {
 
 /// Names of interfaces to containers and virtual machines of this node begin with these. Their routes
 /// come and go, and lead to nothing that a container would need.
-const LOCAL_LINKS: [&str; 6] = ["wsw", "docker", "br-", "veth", "cni", "virbr"];
+const LOCAL_INTERFACES: [&str; 6] = ["wsw", "docker", "br-", "veth", "cni", "virbr"];
 
 /// Returns the node's routes, separated by commas, without default routes and those to containers.
 pub fn routes() -> String {
@@ -33,7 +33,11 @@ pub fn routes() -> String {
 
 fn parse(table: &str) -> String {
     let mut routes: Vec<Subnet> = tables::routes(table)
-        .filter(|(link, _)| !LOCAL_LINKS.iter().any(|local| link.starts_with(local)))
+        .filter(|(interface, _)| {
+            !LOCAL_INTERFACES
+                .iter()
+                .any(|local| interface.starts_with(local))
+        })
         .map(|(_, subnet)| subnet)
         .filter(|subnet| subnet.prefix() >= SHORTEST_PREFIX)
         .collect();
@@ -54,7 +58,7 @@ mod tests {
 
     #[test]
     fn lists_routes_without_default_and_bridge() {
-        let line = |link: &str, subnet: &str| {
+        let line = |interface: &str, subnet: &str| {
             let subnet: Subnet = subnet.parse().unwrap();
             let IpAddr::V4(base) = subnet.base() else {
                 unreachable!()
@@ -62,7 +66,7 @@ mod tests {
             let mask = u32::MAX.checked_shl(32 - u32::from(subnet.prefix()));
             let number = |value: u32| u32::from_ne_bytes(value.to_be_bytes());
             let (base, mask) = (number(base.into()), number(mask.unwrap_or(0)));
-            format!("{link}\t{base:08X}\t00000000\t0001\t0\t0\t0\t{mask:08X}\t0\t0\t0\n")
+            format!("{interface}\t{base:08X}\t00000000\t0001\t0\t0\t0\t{mask:08X}\t0\t0\t0\n")
         };
         let table =
             "Iface\tDestination\tGateway\tFlags\tRefCnt\tUse\tMetric\tMask\tMTU\tWindow\tIRTT\n"

@@ -13,7 +13,7 @@
 //! Invariants: a script is one transaction; a change of one task writes only its own elements; an
 //! address that is in no set is rejected at once, also for open connections.
 
-use super::attachments::{Attachments, NetworkLink};
+use super::attachments::{Attachments, NetworkInterface};
 use super::changes::Changes;
 use super::interfaces::interface_name;
 use super::plain::{self, Nodes};
@@ -60,7 +60,7 @@ struct Balancer {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Place {
     /// A container of this node.
-    Link,
+    Veth,
     /// Another node, by tunnel packets.
     Remote,
     /// Another node, with this address, without encryption.
@@ -100,9 +100,9 @@ impl Update {
 pub(super) fn additions(containers: &Containers, new: &BTreeSet<TaskId>) -> String {
     let mut script = Script::new(true);
     for task in new {
-        let links = containers.get(task).into_iter();
-        for (number, link) in links.flat_map(|of| of.numbered()) {
-            write_link(&mut script, &interface_name(*task, number), link, true);
+        let veths = containers.get(task).into_iter();
+        for (number, veth) in veths.flat_map(|of| of.numbered()) {
+            write_veth(&mut script, &interface_name(*task, number), veth, true);
         }
     }
     script.finish(false)
@@ -207,10 +207,10 @@ impl Rules {
                 Some(new) => self.containers.insert(*task, new.clone()),
                 None => self.containers.remove(task),
             };
-            for (is_new, links) in [(false, old.as_ref()), (true, new)] {
-                for (number, link) in links.into_iter().flat_map(|of| of.numbered()) {
+            for (is_new, veths) in [(false, old.as_ref()), (true, new)] {
+                for (number, veth) in veths.into_iter().flat_map(|of| of.numbered()) {
                     let name = interface_name(*task, number);
-                    write_link(script, &name, link, is_new);
+                    write_veth(script, &name, veth, is_new);
                 }
             }
         }
@@ -240,8 +240,8 @@ impl Rules {
         }
         // A new container changes the way to its addresses.
         for task in &changes.containers {
-            let links = containers.get(task).into_iter();
-            addresses.extend(links.flat_map(|of| of.addresses()));
+            let veths = containers.get(task).into_iter();
+            addresses.extend(veths.flat_map(|of| of.addresses()));
         }
         for address in addresses {
             let old = self.places.get(&address).cloned();
@@ -264,7 +264,7 @@ impl Rules {
                 };
                 let ipv6 = network.ipv6;
                 match place {
-                    Place::Link => {}
+                    Place::Veth => {}
                     Place::Remote => script.address(Set::Remote, address, ipv6.as_ref(), is_new),
                     Place::Plain(node) => {
                         script.plain(address, network, is_new);
@@ -411,23 +411,23 @@ fn place(
         };
     }
     match containers.get(&row.task) {
-        Some(links) if links.addresses().any(|address| address == row.address) => Some(Place::Link),
+        Some(veths) if veths.addresses().any(|address| address == row.address) => Some(Place::Veth),
         _ => (row.serving || was_stream).then_some(Place::Stream),
     }
 }
 
-fn write_link(script: &mut Script, name: &str, link: &NetworkLink, is_new: bool) {
-    let ipv6 = link.network.ipv6.as_ref();
-    for pool in &link.network.pools {
-        script.link(name, &pool.subnet, is_new);
+fn write_veth(script: &mut Script, name: &str, veth: &NetworkInterface, is_new: bool) {
+    let ipv6 = veth.network.ipv6.as_ref();
+    for pool in &veth.network.pools {
+        script.veth(name, &pool.subnet, is_new);
     }
     if let Some(range) = ipv6 {
-        script.link(name, range, is_new);
-        if let Some(address) = ipv6_of(range, link.address) {
+        script.veth(name, range, is_new);
+        if let Some(address) = ipv6_of(range, veth.address) {
             script.source(name, address, is_new);
         }
     }
-    script.own(link.address, ipv6, is_new);
+    script.own(veth.address, ipv6, is_new);
 }
 
 /// True if the networks have a range in common.

@@ -101,7 +101,7 @@ impl Script {
     }
 
     /// Subnet that an interface may reach.
-    pub fn link(&mut self, name: &str, subnet: &Subnet, is_new: bool) {
+    pub fn veth(&mut self, name: &str, subnet: &Subnet, is_new: bool) {
         let family = if subnet.base().is_ipv4() {
             Family::Ipv4
         } else {

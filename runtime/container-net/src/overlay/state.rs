@@ -29,7 +29,7 @@ pub(super) struct State {
     pub version: u64,
     pub containers: Containers,
     /// Containers that this process has given interfaces in the router namespace, perhaps not all of them.
-    pub linked: BTreeSet<TaskId>,
+    pub with_veths: BTreeSet<TaskId>,
     /// Network namespaces of the containers.
     pub namespaces: BTreeMap<TaskId, PathBuf>,
     pub nodes: Nodes,

@@ -211,7 +211,7 @@ pub(super) fn write(update: &Update, retired: &RetiredFlows) -> io::Result<()> {
     plain::write(&socket, &update.plain, update.is_complete)?;
     if !update.streams.is_empty() {
         let link = socket.index(STREAMS)?;
-        let link = link.ok_or_else(|| io::Error::other("the link for streams is gone"))?;
+        let link = link.ok_or_else(|| io::Error::other("the interface for streams is gone"))?;
         for (address, range, is_new) in &update.streams {
             let four = IpAddr::V4(*address);
             let six = range.and_then(|range| ipv6_of(&range, *address));

@@ -1,7 +1,7 @@
 //! Tests of the kernel's part in network namespaces of their own: containers that reach each other,
 //! VIPs, isolation, and what happens to connections of tasks that end.
 
-use super::attachments::{Attachments, NetworkLink};
+use super::attachments::{Attachments, NetworkInterface};
 use super::changes::Changes;
 use super::fixture::{OWN, network, nodes, numbered, service, task, task_id};
 use super::plain::Nodes;
@@ -82,7 +82,7 @@ impl Node {
         let inside = namespaces::make(&path).unwrap();
         inside.up(1).unwrap();
         let attachments = Attachments {
-            networks: vec![NetworkLink {
+            networks: vec![NetworkInterface {
                 network: network.clone(),
                 address,
                 number: None,

@@ -141,7 +141,7 @@ impl Containers {
     /// Returns true for a standalone container that was started in networks of the swarm: the interface to
     /// the default bridge gives it outbound access, whether it is connected to that network or not.
     fn keeps_bridge(&self, task: TaskId) -> bool {
-        self.router.has_links(task)
+        self.router.has_interfaces(task)
             && !self.local.is_standalone(task)
             && self.bundles.is_standalone(task)
     }
@@ -165,7 +165,7 @@ impl Containers {
             )));
         }
         let task = container.task;
-        let path = self.linked(task)?;
+        let path = self.network_namespace(task)?;
         let dns = container.dns.or(&self.defaults.network.dns);
         let networks = self.router.join(task, new, &dns, &path)?;
         self.bundles.set_overlay(task, networks)?;
@@ -184,7 +184,7 @@ impl Containers {
 
     fn leave_overlay_now(&self, container: &ConnectedContainer, network: NetworkId) -> Result<()> {
         let task = container.task;
-        let path = self.linked(task)?;
+        let path = self.network_namespace(task)?;
         let networks = self.router.part(task, network, &path)?;
         self.bundles.set_overlay(task, networks)?;
         self.follow_overlay(container, path)
@@ -202,7 +202,7 @@ impl Containers {
     }
 
     /// Returns the network namespace of a running container that has interfaces of its own.
-    fn linked(&self, task: TaskId) -> Result<PathBuf> {
+    fn network_namespace(&self, task: TaskId) -> Result<PathBuf> {
         if !self.bundles.path(task).exists() {
             return Err(Error::Unsupported(
                 "the networks of a running WebAssembly program cannot be changed: it has no links"
@@ -227,7 +227,7 @@ impl Containers {
             name: container.name.clone(),
             hostname: String::from_utf8_lossy(&hostname).trim().to_owned(),
             dns: container.dns.or(&self.defaults.network.dns),
-            has_overlay: self.router.has_links(task),
+            has_overlay: self.router.has_interfaces(task),
             ..ContainerRecord::default()
         }
     }

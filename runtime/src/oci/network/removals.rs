@@ -22,7 +22,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use wsw_api::TaskId;
 use wsw_archive::files;
-use wsw_container_net::EndedLinks;
+use wsw_container_net::EndedInterfaces;
 
 /// Maximum number of removals in progress. Each one holds a thread. Beyond them a container that exits
 /// waits for others.
@@ -93,7 +93,7 @@ impl Containers {
     /// deletes the process if that was postponed. Returns before that is done.
     pub(in crate::oci) async fn remove_rest(
         self: &Arc<Self>,
-        ended: EndedLinks,
+        ended: EndedInterfaces,
         container: Option<&Container>,
     ) {
         let has_process = container.is_some_and(|container| container.lock().ended.is_some());
@@ -109,8 +109,8 @@ impl Containers {
         let this = self.clone();
         tokio::spawn(async move {
             let own = this.clone();
-            let links = files::blocking(move || own.remove_links(&ended));
-            let (removed, ()) = tokio::join!(links, this.delete_exited(task, process));
+            let veths = files::blocking(move || own.remove_interfaces(&ended));
+            let (removed, ()) = tokio::join!(veths, this.delete_exited(task, process));
             if let Err(error) = removed {
                 tracing::warn!(%task, %error, "cannot remove the network of an exited container");
             }
@@ -120,7 +120,7 @@ impl Containers {
     }
 
     /// Removes interfaces and namespace, if necessary repeatedly. Blocking.
-    fn remove_links(&self, ended: &EndedLinks) {
+    fn remove_interfaces(&self, ended: &EndedInterfaces) {
         for attempt in 1..=ATTEMPTS {
             match self.network.remove_ended(ended) {
                 Ok(()) => break,

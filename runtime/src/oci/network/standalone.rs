@@ -157,9 +157,9 @@ fn attach_to_swarm(
     let is_outside = reaches_outside || has_bridge;
     let attached = oci.network.attach(task, overlay, is_outside, &oci.router)?;
     places.retain(|place| {
-        let mut links = overlay.networks.iter();
+        let mut veths = overlay.networks.iter();
         let is_of_swarm = oci.local.find(&place.network).is_none()
-            && links.any(|link| link.network.is_named(&place.network));
+            && veths.any(|veth| veth.network.is_named(&place.network));
         !is_of_swarm && !place.is_default_bridge()
     });
     if !places.is_empty() {

@@ -27,7 +27,7 @@ impl Router {
             return Ok(());
         }
         namespace::prepare_router(&self.namespace)?;
-        self.lock().linked.insert(task);
+        self.lock().with_veths.insert(task);
         interfaces::connect(&self.namespace, task, networks, inside, container)
             .map_err(|e| Error::io("connect a container to its networks", &e))?;
         self.adopt(task, networks, container);
@@ -71,9 +71,9 @@ impl Router {
         })?;
         namespace::prepare_router(&self.namespace)?;
         let inside = namespaces::enter(container, Socket::open).map_err(failed)?;
-        if let Some(link) = networks.networks.last() {
+        if let Some(veth) = networks.networks.last() {
             let name = interfaces::interface_name(task, number);
-            interfaces::join(&self.namespace, name, link, &inside, container).map_err(failed)?;
+            interfaces::join(&self.namespace, name, veth, &inside, container).map_err(failed)?;
         }
         self.replace(task, &networks, container);
         Ok(networks)
@@ -123,26 +123,26 @@ impl Router {
     }
 
     /// Returns true for a container in overlay networks.
-    pub fn has_links(&self, task: TaskId) -> bool {
+    pub fn has_interfaces(&self, task: TaskId) -> bool {
         self.lock().containers.contains_key(&task)
     }
 
     /// Removes the interfaces of a container, if it has any. Blocking.
     pub fn disconnect(&self, task: TaskId) -> Result<()> {
-        let (may_have_links, connected) = {
+        let (may_have_interfaces, connected) = {
             let state = self.lock();
             let connected = state.containers.get(&task).cloned();
-            let is_known = state.linked.contains(&task) || connected.is_some();
+            let is_known = state.with_veths.contains(&task) || connected.is_some();
             // Before the sweep there may be interfaces of an earlier daemon process.
             (is_known || !state.is_settled, connected)
         };
-        if may_have_links && namespaces::exists(&self.namespace) {
+        if may_have_interfaces && namespaces::exists(&self.namespace) {
             namespaces::enter(&self.namespace, move || match connected {
                 Some(networks) => interfaces::disconnect(task, &networks),
                 None => interfaces::remove(task),
             })
             .map_err(|e| Error::io("disconnect a container from its networks", &e))?;
-            self.lock().linked.remove(&task);
+            self.lock().with_veths.remove(&task);
         }
         if self.lock().containers.contains_key(&task) {
             self.change(|state| {

@@ -32,8 +32,8 @@ impl Fixture {
     }
 
     fn connect(&mut self, task: u8, address: &str) {
-        let links = Attachments {
-            networks: vec![NetworkLink {
+        let networks = Attachments {
+            networks: vec![NetworkInterface {
                 network: network(),
                 address: address.parse().unwrap(),
                 number: None,
@@ -41,7 +41,7 @@ impl Fixture {
             servers: Vec::new(),
             own: Default::default(),
         };
-        self.containers.insert(task_id(task), Arc::new(links));
+        self.containers.insert(task_id(task), Arc::new(networks));
     }
 
     fn update(&mut self, changes: &Changes) -> Update {
@@ -137,7 +137,7 @@ fn ended_tasks_leave_no_elements() {
 }
 
 #[test]
-fn tasks_without_links_are_served_as_streams() {
+fn tasks_without_veths_are_served_as_streams() {
     let mut fixture = Fixture::new();
     let mut wasm = task(5, 4, "10.0.1.7");
     wasm.node = OWN;
