@@ -2,33 +2,33 @@
 
 use super::{
     attached::{self, AttachedClient},
-    create::{self, FAILED, Request, with_help},
+    create::{self, FAILED, with_help},
 };
 use crate::{Session, args::Matches, errors::Error, output, terminal};
 
 /// Exit codes for a command that cannot be executed, and for one that does not exist.
 const NOT_EXECUTABLE: u8 = 126;
 const NOT_FOUND: u8 = 127;
-/// Fields of `Config` that connect a client.
-const STREAMS: [&str; 3] = ["AttachStdin", "AttachStdout", "AttachStderr"];
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let refused = |why: &dyn std::fmt::Display| with_help(FAILED, &why, "run");
     create::check_pull(&matches).map_err(|why| refused(&why))?;
-    let mut request = Request::new(&session, &matches).map_err(|why| refused(&why))?;
-    let tty = request.config.is_on("Tty");
+    let mut request =
+        create::request(session.client.host(), &matches).map_err(|why| refused(&why))?;
+    let tty = request.tty();
     if matches.on("detach") {
         if !matches.list("attach").is_empty() {
             return Err(Error::plain(
                 "conflicting options: cannot specify both --attach and --detach",
             ));
         }
-        for name in STREAMS {
-            request.config.unset(name);
-        }
-        request.config.unset("StdinOnce");
+        request.attach_stdin = None;
+        request.attach_stdout = None;
+        request.attach_stderr = None;
+        request.stdin_once = None;
     }
-    let [stdin, stdout, stderr] = STREAMS.map(|name| request.config.is_on(name));
+    let stdin = request.attach_stdin();
+    let (stdout, stderr) = (request.attach_stdout(), request.attach_stderr());
     if tty && stdin && !terminal::stdin_is_terminal() {
         return Err(Error::plain("the input device is not a TTY"));
     }

@@ -1,10 +1,9 @@
 //! `update`: limits and restart policy of existing containers.
 
-use serde_json::Value;
 use wsw_engine_types::{Decode, Updated};
 
-use super::create::{Fields, host};
-use crate::{Session, args::Matches, client::escape, errors::Error, output};
+use super::create::host;
+use crate::{Session, args::Matches, client::escape, errors::Error, output, request::part};
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     if matches.changed_flags().next().is_none() {
@@ -12,21 +11,13 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
             "you must provide one or more flags when using this command",
         ));
     }
-    let mut update = Fields::default();
-    host::resources(&mut update, &matches);
-    for (name, flag) in [("CpusetCpus", "cpuset-cpus"), ("CpusetMems", "cpuset-mems")] {
-        update.set(name, matches.text_or(flag, ""));
-    }
-    if let Some(limit) = matches.int("pids-limit") {
-        update.always("PidsLimit", limit);
-    }
+    let mut update = host::resources(&matches);
+    // Zero is sent: it removes the limit.
+    update.pids = matches.int("pids-limit");
     if let Some(policy) = matches.text("restart").filter(|policy| !policy.is_empty()) {
-        update.set(
-            "RestartPolicy",
-            host::restart(policy).map_err(Error::Plain)?,
-        );
+        update.restart = Some(host::restart(policy).map_err(Error::Plain)?);
     }
-    let update = Value::from(update);
+    let update = part(&update);
     let (mut errors, mut warnings) = (Vec::new(), Vec::new());
     for name in &matches.args {
         let path = format!("/containers/{}/update", escape(name));

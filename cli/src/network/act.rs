@@ -1,6 +1,6 @@
 //! `network inspect`, `rm`, `prune`, `connect` and `disconnect`.
 
-use serde_json::{Value, json};
+use wsw_engine_types::create::Connection;
 
 use crate::{
     Session,
@@ -11,6 +11,7 @@ use crate::{
     format::inspect::{Inspection, Inspector},
     output,
     prune::{self, Report},
+    request::part,
 };
 
 pub async fn inspect(session: Session, matches: Matches) -> Result<(), Error> {
@@ -70,8 +71,11 @@ pub async fn prune(session: Session, matches: Matches) -> Result<(), Error> {
 
 pub async fn connect(session: Session, matches: Matches) -> Result<(), Error> {
     let endpoint = endpoint(&matches).map_err(Error::Plain)?;
-    let body =
-        json!({"Container": matches.args[1], "EndpointConfig": Value::from(endpoint.endpoint())});
+    let body = Connection {
+        container: Some(matches.args[1].clone()),
+        endpoint: Some(endpoint.endpoint()),
+        force: None,
+    };
     act(&session, &matches, "connect", &body).await
 }
 
@@ -99,11 +103,24 @@ fn endpoint(matches: &Matches) -> Result<Network, String> {
 }
 
 pub async fn disconnect(session: Session, matches: Matches) -> Result<(), Error> {
-    let body = json!({"Container": matches.args[1], "Force": matches.on("force")});
+    let body = Connection {
+        container: Some(matches.args[1].clone()),
+        endpoint: None,
+        force: Some(matches.on("force")),
+    };
     act(&session, &matches, "disconnect", &body).await
 }
 
-async fn act(session: &Session, matches: &Matches, verb: &str, body: &Value) -> Result<(), Error> {
+async fn act(
+    session: &Session,
+    matches: &Matches,
+    verb: &str,
+    body: &Connection,
+) -> Result<(), Error> {
     let path = format!("/networks/{}/{verb}", escape(&matches.args[0]));
-    session.client.post(&path, &[], Some(body)).await.map(drop)
+    session
+        .client
+        .post(&path, &[], Some(&part(body)))
+        .await
+        .map(drop)
 }

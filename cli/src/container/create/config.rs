@@ -2,60 +2,53 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use wsw_engine_types::{
+    create::{Config, Words},
+    task::HealthConfig,
+};
 
-use super::{fields::Fields, ports::Ports, volumes::Volumes};
 use crate::{
     args::{Matches, values::pairs},
     errors::Error,
+    request::set,
     service::environment,
     settings,
     text_file::{self, Unreadable},
 };
 
-/// Builds `Config` without the image.
-pub fn config(
-    matches: &Matches,
-    command: &[String],
-    ports: Ports,
-    volumes: Volumes,
-) -> Result<Fields, Error> {
-    let mut config = Fields::default();
-    for (name, flag) in [
-        ("Hostname", "hostname"),
-        ("Domainname", "domainname"),
-        ("User", "user"),
-        ("WorkingDir", "workdir"),
-        ("StopSignal", "stop-signal"),
-    ] {
-        config.set(name, matches.text_or(flag, ""));
-    }
+/// Builds `Config` without the image, ports and volumes.
+pub fn config(matches: &Matches, command: &[String]) -> Result<Config, Error> {
+    let text = |flag| set(matches.text_or(flag, "").to_owned());
     let attached = |stream: &str| {
         let given = matches.list("attach");
         given.iter().any(|one| one.eq_ignore_ascii_case(stream))
     };
     let (stdin, is_default) = (matches.on("interactive"), matches.list("attach").is_empty());
-    config.set("AttachStdin", stdin || attached("stdin"));
-    config.set("AttachStdout", is_default || attached("stdout"));
-    config.set("AttachStderr", is_default || attached("stderr"));
-    config.set("Tty", matches.on("tty"));
-    config.set("OpenStdin", stdin);
-    // The client's end of input is the container's.
-    config.set("StdinOnce", stdin);
-    config.set("ExposedPorts", json!(ports.exposed));
-    config.set("Volumes", json!(volumes.anonymous));
-    config.set("Cmd", command);
-    if let Some(entrypoint) = matches.text("entrypoint") {
+    Ok(Config {
+        hostname: text("hostname"),
+        domain_name: text("domainname"),
+        user: text("user"),
+        working_dir: text("workdir"),
+        stop_signal: text("stop-signal"),
+        stop_timeout: matches.int("stop-timeout"),
+        attach_stdin: set(stdin || attached("stdin")),
+        attach_stdout: set(is_default || attached("stdout")),
+        attach_stderr: set(is_default || attached("stderr")),
+        tty: set(matches.on("tty")),
+        open_stdin: set(stdin),
+        // The client's end of input is the container's.
+        stdin_once: set(stdin),
+        cmd: set(Words(command.to_vec())),
         // An empty text removes the image's.
-        config.always("Entrypoint", json!([entrypoint]));
-    }
-    config.set("Env", env(matches)?);
-    config.set("Labels", json!(labels(matches)?));
-    if let Some(seconds) = matches.int("stop-timeout") {
-        config.always("StopTimeout", seconds);
-    }
-    config.set("Healthcheck", health(matches).map_err(Error::Plain)?);
-    Ok(config)
+        entrypoint: matches
+            .text("entrypoint")
+            .map(|word| Words(vec![word.into()])),
+        env: set(env(matches)?),
+        labels: set(labels(matches)?),
+        healthcheck: set(health(matches).map_err(Error::Plain)?),
+        ..Config::default()
+    })
 }
 
 /// Variables of the client's proxies, of files and of flags, in this order.
@@ -118,29 +111,27 @@ fn labels(matches: &Matches) -> Result<BTreeMap<String, String>, Error> {
     Ok(pairs(&lines))
 }
 
-fn health(matches: &Matches) -> Result<Fields, String> {
-    let mut health = Fields::default();
-    let command = matches.text_or("health-cmd", "");
-    if !command.is_empty() {
-        health.set("Test", json!(["CMD-SHELL", command]));
-    }
-    for (name, flag) in [
-        ("Interval", "health-interval"),
-        ("Timeout", "health-timeout"),
-        ("StartPeriod", "health-start-period"),
-        ("StartInterval", "health-start-interval"),
-    ] {
-        health.set(name, not_negative(flag, matches.nanos(flag))?);
-    }
-    let retries = not_negative("health-retries", matches.int("health-retries"))?;
-    health.set("Retries", retries);
+fn health(matches: &Matches) -> Result<HealthConfig, String> {
+    let duration = |flag| not_negative(flag, matches.nanos(flag));
+    let command = set(matches.text_or("health-cmd", ""));
+    let mut health = HealthConfig {
+        test: command.map(|command| vec!["CMD-SHELL".into(), command.into()]),
+        interval: set(duration("health-interval")?),
+        timeout: set(duration("health-timeout")?),
+        start_period: set(duration("health-start-period")?),
+        start_interval: set(duration("health-start-interval")?),
+        retries: set(not_negative(
+            "health-retries",
+            matches.int("health-retries"),
+        )?),
+    };
     if !matches.on("no-healthcheck") {
         return Ok(health);
     }
-    if !health.is_empty() {
+    if health != HealthConfig::default() {
         return Err("--no-healthcheck conflicts with --health-* options".into());
     }
-    health.set("Test", json!(["NONE"]));
+    health.test = Some(vec!["NONE".into()]);
     Ok(health)
 }
 

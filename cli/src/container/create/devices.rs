@@ -1,6 +1,9 @@
 //! `--device`, `--gpus`, and limits of block devices.
 
-use serde_json::{Value, json};
+use wsw_engine_types::{
+    Map,
+    create::{Device, DeviceRequest, ThrottleDevice, WeightDevice},
+};
 
 use crate::args::{
     Matches,
@@ -12,8 +15,8 @@ const FULL_ACCESS: &str = "rwm";
 
 /// Devices of the node, and requests that a driver fulfils.
 pub struct Devices {
-    pub mapped: Vec<Value>,
-    pub requested: Vec<Value>,
+    pub mapped: Vec<Device>,
+    pub requested: Vec<DeviceRequest>,
 }
 
 pub fn devices(matches: &Matches) -> Result<Devices, String> {
@@ -31,7 +34,11 @@ pub fn devices(matches: &Matches) -> Result<Devices, String> {
         requested.push(gpus(text)?);
     }
     if !names.is_empty() {
-        requested.push(json!({"Driver": "cdi", "DeviceIDs": names}));
+        requested.push(DeviceRequest {
+            driver: Some("cdi".into()),
+            ids: Some(names),
+            ..DeviceRequest::default()
+        });
     }
     Ok(Devices { mapped, requested })
 }
@@ -47,7 +54,7 @@ fn is_qualified(device: &str) -> bool {
 }
 
 /// Parses `/dev/x[:/dev/y][:rwm]`.
-fn map(device: &str) -> Result<Value, String> {
+fn map(device: &str) -> Result<Device, String> {
     let is_mode = |text: &str| !text.is_empty() && text.chars().all(|c| FULL_ACCESS.contains(c));
     let bad = || format!("bad format for path: {device}");
     let parts: Vec<&str> = device.split(':').collect();
@@ -65,13 +72,22 @@ fn map(device: &str) -> Result<Value, String> {
     if !target.starts_with('/') {
         return Err(format!("{target} is not an absolute path"));
     }
-    Ok(json!({"PathOnHost": source, "PathInContainer": target, "CgroupPermissions": mode}))
+    Ok(Device {
+        path: Some(source.into()),
+        target: Some(target.into()),
+        permissions: Some(mode.into()),
+    })
 }
 
 /// Parses one `--gpus`: `all`, a number, or `device=…,capabilities=…`.
-pub fn gpus(text: &str) -> Result<Value, String> {
+pub fn gpus(text: &str) -> Result<DeviceRequest, String> {
     let mut seen: Vec<String> = Vec::new();
-    let mut request = json!({"Driver": "", "Capabilities": [["gpu"]], "Options": {}});
+    let mut request = DeviceRequest {
+        driver: Some(String::new()),
+        capabilities: Some(vec![vec!["gpu".into()]]),
+        options: Some(Map::new()),
+        ..DeviceRequest::default()
+    };
     let list = |value: &str| value.split(',').map(str::to_owned).collect::<Vec<_>>();
     for field in values::split_csv(text)? {
         let (key, value) = match field.split_once('=') {
@@ -85,20 +101,20 @@ pub fn gpus(text: &str) -> Result<Value, String> {
         }
         seen.push(key.to_owned());
         match key {
-            "driver" => request["Driver"] = json!(value),
-            "count" => request["Count"] = json!(count(value)?),
-            "device" => request["DeviceIDs"] = json!(list(value)),
+            "driver" => request.driver = Some(value.into()),
+            "count" => request.count = Some(count(value)?),
+            "device" => request.ids = Some(list(value)),
             "capabilities" => {
                 let mut wanted = list(value);
                 wanted.push("gpu".into());
-                request["Capabilities"] = json!([wanted]);
+                request.capabilities = Some(vec![wanted]);
             }
-            "options" => request["Options"] = json!(pairs(&values::split_csv(value)?)),
+            "options" => request.options = Some(pairs(&values::split_csv(value)?)),
             key => return Err(format!("unexpected key '{key}' in '{field}'")),
         }
     }
-    if request.get("Count").is_none() && request.get("DeviceIDs").is_none() {
-        request["Count"] = json!(1);
+    if request.count.is_none() && request.ids.is_none() {
+        request.count = Some(1);
     }
     Ok(request)
 }
@@ -114,19 +130,40 @@ fn count(text: &str) -> Result<i64, String> {
     })
 }
 
-/// Limits of block devices: `/dev/sda:100` becomes a path and a number under `key`.
-pub fn limits(matches: &Matches, flag: &str, key: &str) -> Vec<Value> {
-    let limit = |text: &String| {
+/// Converts `--blkio-weight-device`.
+pub fn weights(given: &[String]) -> Vec<WeightDevice> {
+    limits(given)
+        .map(|(path, weight)| WeightDevice {
+            path: Some(path),
+            weight: Some(weight),
+        })
+        .collect()
+}
+
+/// Converts `--device-read-bps` and the other limits per second.
+pub fn rates(given: &[String]) -> Vec<ThrottleDevice> {
+    limits(given)
+        .map(|(path, rate)| ThrottleDevice {
+            path: Some(path),
+            rate: Some(rate),
+        })
+        .collect()
+}
+
+/// Splits each `/dev/sda:100` into a path and a number.
+fn limits<T: TryFrom<i64>>(given: &[String]) -> impl Iterator<Item = (String, T)> {
+    given.iter().filter_map(|text| {
         let (path, number) = text.split_once(':')?;
         // The flag's check has accepted the number.
         let number = values::parse_bytes(number).ok()?;
-        Some(json!({"Path": path, key: number}))
-    };
-    matches.list(flag).iter().filter_map(limit).collect()
+        Some((path.to_owned(), number.try_into().ok()?))
+    })
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -138,7 +175,7 @@ mod tests {
             ("/dev/a:/dev/b", mapped("/dev/a", "/dev/b", "rwm")),
             ("/dev/a:/dev/b:rw", mapped("/dev/a", "/dev/b", "rw")),
         ] {
-            assert_eq!(map(text), Ok(expected), "{text}");
+            assert_eq!(json!(map(text).unwrap()), expected, "{text}");
         }
         for (text, why) in [
             ("a:b:c:d", "bad format for path: a:b:c:d"),
@@ -152,12 +189,12 @@ mod tests {
 
     #[test]
     fn parses_gpu_requests() {
-        assert_eq!(gpus("all").unwrap()["Count"], json!(-1));
+        assert_eq!(gpus("all").unwrap().count, Some(-1));
         let some = gpus("\"device=0,1\",capabilities=utility").unwrap();
-        assert_eq!(some["DeviceIDs"], json!(["0", "1"]));
-        assert_eq!(some["Capabilities"], json!([["utility", "gpu"]]));
-        assert_eq!(some.get("Count"), None);
-        assert_eq!(gpus("driver=x").unwrap()["Count"], json!(1));
+        assert_eq!(some.ids(), ["0", "1"]);
+        assert_eq!(some.capabilities(), [["utility", "gpu"]]);
+        assert_eq!(some.count, None);
+        assert_eq!(gpus("driver=x").unwrap().count, Some(1));
         assert_eq!(gpus("a=b").unwrap_err(), "unexpected key 'a' in 'a=b'");
         assert!(gpus("x").unwrap_err().starts_with("invalid count (x): "));
     }

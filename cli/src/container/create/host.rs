@@ -1,167 +1,135 @@
 //! Settings of a container that belong to the node: `HostConfig` in the API.
 
-use serde_json::{Value, json};
-
-use super::{
-    devices,
-    fields::Fields,
-    security,
-    volumes::{self, Volumes},
+use wsw_engine_types::{
+    create::{HostConfig, LogConfig, RestartPolicy, Words},
+    mount::Mount,
 };
+
+use super::{devices, security, volumes};
 use crate::{
-    args::{Matches, ulimit, values::pairs},
-    request::part,
+    args::{
+        Matches, ulimit,
+        values::{extra_host, pairs},
+    },
+    request::set,
     service::{capabilities, mounts},
     terminal,
 };
 
-/// Texts that are sent as they are.
-const TEXTS: &[(&str, &str)] = &[
-    ("ContainerIDFile", "cidfile"),
-    ("VolumeDriver", "volume-driver"),
-    ("CgroupParent", "cgroup-parent"),
-    ("CpusetCpus", "cpuset-cpus"),
-    ("CpusetMems", "cpuset-mems"),
-    ("IpcMode", "ipc"),
-    ("Isolation", "isolation"),
-    ("Runtime", "runtime"),
-];
-const SWITCHES: &[(&str, &str)] = &[
-    ("AutoRemove", "rm"),
-    ("Privileged", "privileged"),
-    ("PublishAllPorts", "publish-all"),
-    ("ReadonlyRootfs", "read-only"),
-    ("OomKillDisable", "oom-kill-disable"),
-];
-const LISTS: &[(&str, &str)] = &[
-    ("VolumesFrom", "volumes-from"),
-    ("Dns", "dns"),
-    ("DnsSearch", "dns-search"),
-    ("GroupAdd", "group-add"),
-    ("Links", "link"),
-    ("DeviceCgroupRules", "device-cgroup-rule"),
-];
-const CAPABILITIES: &[(&str, &str)] = &[("CapAdd", "cap-add"), ("CapDrop", "cap-drop")];
-/// Namespaces with the values that docker's client accepts; `container:` needs a name behind it.
-const MODES: &[(&str, &str, &str, &[&str])] = &[
-    ("PidMode", "pid", "PID", &["host", "container:"]),
-    ("UTSMode", "uts", "UTS", &["host"]),
-    ("UsernsMode", "userns", "USER", &["host"]),
-    ("CgroupnsMode", "cgroupns", "CGROUP", &["private", "host"]),
-];
 const SWAPPINESS: std::ops::RangeInclusive<i64> = -1..=100;
 
-/// Builds `HostConfig` without networks and ports. `socket` is that of the daemon.
-pub fn host(matches: &Matches, volumes: &Volumes, socket: Option<&str>) -> Result<Fields, String> {
-    let mut host = Fields::default();
-    for (name, flag) in TEXTS {
-        host.set(name, matches.text_or(flag, ""));
-    }
-    for (name, flag) in SWITCHES {
-        host.set(name, matches.on(flag));
-    }
-    for (name, flag) in LISTS {
-        host.set(name, matches.list(flag));
-    }
-    for (name, flag) in CAPABILITIES {
-        let names = capabilities::normal(matches.list(flag));
-        host.set(name, names.into_iter().collect::<Vec<String>>());
-    }
-    for (name, flag, title, allowed) in MODES {
-        host.set(name, mode(matches.text_or(flag, ""), flag, title, allowed)?);
-    }
-    let options = [matches.list("dns-option"), matches.list("dns-opt")].concat();
-    host.set("DnsOptions", options);
-    host.set("Binds", volumes.binds.as_slice());
-    host.set("Tmpfs", json!(volumes::tmpfs(matches)));
-    host.set("Mounts", mounted(matches, socket)?);
-    host.set("ConsoleSize", terminal::console());
-    let mut hosts = Vec::new();
-    for text in matches.list("add-host") {
-        hosts.push(crate::args::values::extra_host(text)?);
-    }
-    host.set("ExtraHosts", hosts);
-    host.set("OomScoreAdj", matches.int("oom-score-adj").unwrap_or(0));
-    host.set("ShmSize", matches.bytes("shm-size").unwrap_or(0));
-    host.set("Sysctls", json!(pairs(matches.list("sysctl"))));
-    host.set("Annotations", json!(pairs(matches.list("annotation"))));
-    if matches.changed("init") {
-        host.always("Init", matches.on("init"));
-    }
+/// Builds `HostConfig` without binds, networks and ports. `socket` is that of the daemon.
+pub fn host(matches: &Matches, socket: Option<&str>) -> Result<HostConfig, String> {
+    let text = |flag| set(matches.text_or(flag, "").to_owned());
+    let list = |flag| set(matches.list(flag).to_vec());
+    let capabilities = |flag| Words(Vec::from_iter(capabilities::normal(matches.list(flag))));
+    let mode =
+        |flag, title, allowed: &[&str]| mode(matches.text_or(flag, ""), flag, title, allowed);
+    let mut host = HostConfig {
+        container_id_file: text("cidfile"),
+        volume_driver: text("volume-driver"),
+        cgroup_parent: text("cgroup-parent"),
+        ipc: text("ipc"),
+        isolation: text("isolation"),
+        runtime: text("runtime"),
+        auto_remove: set(matches.on("rm")),
+        privileged: set(matches.on("privileged")),
+        publish_all: set(matches.on("publish-all")),
+        read_only: set(matches.on("read-only")),
+        oom_kill_disable: set(matches.on("oom-kill-disable")),
+        volumes_from: list("volumes-from"),
+        dns: list("dns"),
+        dns_search: list("dns-search"),
+        dns_options: set([matches.list("dns-option"), matches.list("dns-opt")].concat()),
+        groups: list("group-add"),
+        links: list("link"),
+        device_rules: list("device-cgroup-rule"),
+        capability_add: set(capabilities("cap-add")),
+        capability_drop: set(capabilities("cap-drop")),
+        pid: set(mode("pid", "PID", &["host", "container:"])?),
+        uts: set(mode("uts", "UTS", &["host"])?),
+        user_namespace: set(mode("userns", "USER", &["host"])?),
+        cgroup_namespace: set(mode("cgroupns", "CGROUP", &["private", "host"])?),
+        tmpfs: set(volumes::tmpfs(matches)),
+        mounts: set(mounted(matches, socket)?),
+        console_size: Some(terminal::console()),
+        hosts: set(parse_all(matches.list("add-host"), extra_host)?),
+        oom_score_adj: matches.int("oom-score-adj").and_then(set),
+        shm_size: matches.bytes("shm-size").and_then(set),
+        sysctls: set(pairs(matches.list("sysctl"))),
+        annotations: set(pairs(matches.list("annotation"))),
+        init: matches.changed("init").then(|| matches.on("init")),
+        ..resources(matches)
+    };
     let security = security::security(matches.list("security-opt"))?;
-    host.set("SecurityOpt", security.options);
-    if security.hidden_paths.is_array() {
-        host.always("MaskedPaths", security.hidden_paths.clone());
-        host.always("ReadonlyPaths", security.hidden_paths);
-    }
-    host.set("LogConfig", log(matches)?);
+    host.security = set(security.options);
+    host.masked_paths = security.hidden_paths.clone();
+    host.read_only_paths = security.hidden_paths;
+    host.log = set(log(matches)?);
     let storage = matches.list("storage-opt");
     if storage.iter().any(|option| !option.contains('=')) {
         return Err("invalid storage option".into());
     }
-    host.set("StorageOpt", json!(pairs(storage)));
+    host.storage = set(pairs(storage));
     let restart = restart(matches.text_or("restart", "no"))?;
-    if matches.on("rm") && !["", "no"].contains(&restart["Name"].as_str().unwrap_or_default()) {
+    if matches.on("rm") && !["", "no"].contains(&restart.name()) {
         return Err("conflicting options: cannot specify both --restart and --rm".into());
     }
-    host.set("RestartPolicy", restart);
+    host.restart = Some(restart);
     let devices = devices::devices(matches)?;
-    host.set("Devices", devices.mapped);
-    host.set("DeviceRequests", devices.requested);
-    limits(&mut host, matches)?;
-    Ok(host)
+    host.devices = set(devices.mapped);
+    host.device_requests = set(devices.requested);
+    with_limits(host, matches)
 }
 
-/// Adds the limits that `run` and `create` share with `update`, and those of block devices.
-fn limits(host: &mut Fields, matches: &Matches) -> Result<(), String> {
-    resources(host, matches);
+/// Adds the limits that are not among the [`resources`].
+fn with_limits(host: HostConfig, matches: &Matches) -> Result<HostConfig, String> {
     let swappiness = matches.int("memory-swappiness").unwrap_or(-1);
     if !SWAPPINESS.contains(&swappiness) {
         return Err(format!(
             "invalid value: {swappiness}. Valid memory swappiness range is 0-100"
         ));
     }
-    host.always("MemorySwappiness", swappiness);
-    host.set("PidsLimit", matches.int("pids-limit").unwrap_or(0));
-    let mut ulimits = Vec::new();
-    for text in matches.list("ulimit") {
-        ulimits.push(part(&ulimit::parse(text)?));
-    }
-    host.set("Ulimits", ulimits);
-    for (name, flag, key) in [
-        ("BlkioWeightDevice", "blkio-weight-device", "Weight"),
-        ("BlkioDeviceReadBps", "device-read-bps", "Rate"),
-        ("BlkioDeviceWriteBps", "device-write-bps", "Rate"),
-        ("BlkioDeviceReadIOps", "device-read-iops", "Rate"),
-        ("BlkioDeviceWriteIOps", "device-write-iops", "Rate"),
-    ] {
-        host.set(name, devices::limits(matches, flag, key));
-    }
-    Ok(())
+    let rates = |flag| set(devices::rates(matches.list(flag)));
+    Ok(HostConfig {
+        memory_swappiness: Some(swappiness),
+        pids: matches.int("pids-limit").and_then(set),
+        ulimits: set(parse_all(matches.list("ulimit"), ulimit::parse)?),
+        block_weight_device: set(devices::weights(matches.list("blkio-weight-device"))),
+        block_read_bytes: rates("device-read-bps"),
+        block_write_bytes: rates("device-write-bps"),
+        block_reads: rates("device-read-iops"),
+        block_writes: rates("device-write-iops"),
+        ..host
+    })
 }
 
-/// Adds CPU time, memory and the weight of a container, as `update` changes them, too.
-pub fn resources(host: &mut Fields, matches: &Matches) {
-    for (name, flag) in [
-        ("BlkioWeight", "blkio-weight"),
-        ("CpuPeriod", "cpu-period"),
-        ("CpuQuota", "cpu-quota"),
-        ("CpuRealtimePeriod", "cpu-rt-period"),
-        ("CpuRealtimeRuntime", "cpu-rt-runtime"),
-        ("CpuShares", "cpu-shares"),
-    ] {
-        host.set(name, matches.int(flag).unwrap_or(0));
+/// Converts the flags for CPUs, memory and the block I/O weight, which `update` has, too.
+pub fn resources(matches: &Matches) -> HostConfig {
+    let int = |flag| matches.int(flag).and_then(set);
+    HostConfig {
+        // The flag's check has accepted the range.
+        block_weight: int("blkio-weight").and_then(|weight| weight.try_into().ok()),
+        cpu_period: int("cpu-period"),
+        cpu_quota: int("cpu-quota"),
+        cpu_realtime_period: int("cpu-rt-period").map(Into::into),
+        cpu_realtime_runtime: int("cpu-rt-runtime").map(Into::into),
+        cpu_shares: int("cpu-shares"),
+        cpuset_cpus: set(matches.text_or("cpuset-cpus", "").to_owned()),
+        cpuset_mems: set(matches.text_or("cpuset-mems", "").to_owned()),
+        nano_cpus: matches.cpus("cpus").and_then(set),
+        memory: matches.bytes("memory").and_then(set),
+        memory_reservation: matches.bytes("memory-reservation").and_then(set),
+        memory_swap: set(matches.swap()),
+        ..HostConfig::default()
     }
-    for (name, flag) in [
-        ("Memory", "memory"),
-        ("MemoryReservation", "memory-reservation"),
-    ] {
-        host.set(name, matches.bytes(flag).unwrap_or(0));
-    }
-    host.set("MemorySwap", matches.swap());
-    host.set("NanoCpus", matches.cpus("cpus").unwrap_or(0));
 }
 
+fn parse_all<T>(given: &[String], parse: fn(&str) -> Result<T, String>) -> Result<Vec<T>, String> {
+    given.iter().map(|text| parse(text)).collect()
+}
+
+/// Checks a namespace's mode like docker's client; `container:` needs a name behind it.
 fn mode(given: &str, flag: &str, title: &str, allowed: &[&str]) -> Result<String, String> {
     let is_allowed = given.is_empty()
         || allowed.iter().any(|one| match one.strip_suffix(':') {
@@ -175,32 +143,34 @@ fn mode(given: &str, flag: &str, title: &str, allowed: &[&str]) -> Result<String
     }
 }
 
-fn mounted(matches: &Matches, socket: Option<&str>) -> Result<Vec<Value>, String> {
-    let mut all = Vec::new();
-    for text in matches.list("mount") {
-        all.push(part(&mounts::parse(text)?));
-    }
+fn mounted(matches: &Matches, socket: Option<&str>) -> Result<Vec<Mount>, String> {
+    let mut all = parse_all(matches.list("mount"), mounts::parse)?;
     if matches.on("use-api-socket") {
         let source =
             socket.ok_or("flag --use-api-socket can't be used with a daemon over the network")?;
-        all.push(json!({"Type": "bind", "Source": source, "Target": "/var/run/docker.sock"}));
+        all.push(Mount {
+            kind: Some("bind".into()),
+            source: Some(source.into()),
+            target: Some("/var/run/docker.sock".into()),
+            ..Mount::default()
+        });
     }
     Ok(all)
 }
 
-fn log(matches: &Matches) -> Result<Fields, String> {
+fn log(matches: &Matches) -> Result<LogConfig, String> {
     let (driver, options) = (matches.text_or("log-driver", ""), matches.list("log-opt"));
     if driver == "none" && !options.is_empty() {
         return Err(format!("invalid logging opts for driver {driver}"));
     }
-    let mut log = Fields::default();
-    log.set("Type", driver);
-    log.set("Config", json!(pairs(options)));
-    Ok(log)
+    Ok(LogConfig {
+        kind: set(driver.to_owned()),
+        config: set(pairs(options)),
+    })
 }
 
 /// Parses `on-failure:3`.
-pub fn restart(text: &str) -> Result<Value, String> {
+pub fn restart(text: &str) -> Result<RestartPolicy, String> {
     let (name, count) = text.split_once(':').unwrap_or((text, ""));
     if name.is_empty() && text.contains(':') {
         return Err("invalid restart policy format: no policy provided before colon".into());
@@ -211,7 +181,10 @@ pub fn restart(text: &str) -> Result<Value, String> {
             .parse()
             .map_err(|_| "invalid restart policy format: maximum retry count must be an integer")?,
     };
-    Ok(json!({"Name": name, "MaximumRetryCount": count}))
+    Ok(RestartPolicy {
+        name: Some(name.into()),
+        retries: Some(count),
+    })
 }
 
 #[cfg(test)]
@@ -220,10 +193,8 @@ mod tests {
 
     #[test]
     fn parses_restart_policies_and_modes() {
-        assert_eq!(
-            restart("on-failure:3"),
-            Ok(json!({"Name": "on-failure", "MaximumRetryCount": 3}))
-        );
+        let policy = restart("on-failure:3").unwrap();
+        assert_eq!((policy.name(), policy.retries()), ("on-failure", 3));
         assert!(restart("on-failure:x").is_err() && restart(":3").is_err());
         let pid = |text: &str| mode(text, "pid", "PID", &["host", "container:"]);
         assert_eq!(pid("container:a"), Ok("container:a".into()));

@@ -11,7 +11,6 @@
 pub mod checks;
 mod config;
 mod devices;
-mod fields;
 pub mod flags;
 pub mod host;
 mod id_file;
@@ -21,53 +20,40 @@ mod security;
 mod send;
 mod volumes;
 
-use serde_json::{Value, json};
+use wsw_engine_types::create::{Config, HostConfig};
 
-use crate::{Session, args::Matches, binary, client::Host, errors::Error, output};
+use crate::{Session, args::Matches, binary, client::Host, errors::Error, output, request::set};
 
-pub use fields::Fields;
 pub use send::{check_pull, send};
 
 /// docker's exit code when a container could not be created.
 pub const FAILED: u8 = 125;
 
-/// A container to be created.
-#[derive(Debug)]
-pub struct Request {
-    pub config: Fields,
-    pub host: Fields,
-    pub endpoints: Value,
-}
-
-impl Request {
-    /// Converts the flags. The error texts are docker's, without the hint on `--help`.
-    pub fn new(session: &Session, matches: &Matches) -> Result<Self, Error> {
-        let command = matches.args.get(1..).unwrap_or_default();
-        let ports = ports::ports(matches).map_err(Error::Plain)?;
-        let volumes = volumes::volumes(matches.list("volume")).map_err(Error::Plain)?;
-        let socket = match session.client.host() {
-            Host::Unix(path) => path.to_str(),
-            _ => None,
-        };
-        let mut host = host::host(matches, &volumes, socket).map_err(Error::Plain)?;
-        let (mode, endpoints) = networks::endpoints(matches).map_err(Error::Plain)?;
-        host.set("NetworkMode", mode);
-        host.set("PortBindings", json!(ports.published));
-        Ok(Self {
-            config: config::config(matches, command, ports, volumes)?,
-            host,
-            endpoints,
-        })
-    }
-
-    /// Body of `POST /containers/create`.
-    pub fn body(self, image: &str) -> Value {
-        let mut body = Value::from(self.config);
-        body["Image"] = json!(image);
-        body["HostConfig"] = self.host.into();
-        body["NetworkingConfig"] = json!({"EndpointsConfig": self.endpoints});
-        body
-    }
+/// Converts the flags to the body of `POST /containers/create`, without the image. Zero values are
+/// omitted unless they have a meaning of their own. The error texts are docker's, without the hint on
+/// `--help`.
+pub fn request(daemon: &Host, matches: &Matches) -> Result<Config, Error> {
+    let command = matches.args.get(1..).unwrap_or_default();
+    let ports = ports::ports(matches).map_err(Error::Plain)?;
+    let volumes = volumes::volumes(matches.list("volume")).map_err(Error::Plain)?;
+    let socket = match daemon {
+        Host::Unix(path) => path.to_str(),
+        _ => None,
+    };
+    let host = host::host(matches, socket).map_err(Error::Plain)?;
+    let (mode, networking) = networks::endpoints(matches).map_err(Error::Plain)?;
+    Ok(Config {
+        exposed: set(ports.exposed),
+        volumes: set(volumes.anonymous),
+        host: Some(HostConfig {
+            binds: set(volumes.binds),
+            mode: set(mode),
+            port_bindings: set(ports.published),
+            ..host
+        }),
+        networking: Some(networking),
+        ..config::config(matches, command)?
+    })
 }
 
 /// Adds docker's hint on `--help` to an error, and an exit code.
@@ -81,8 +67,8 @@ pub fn with_help(code: u8, why: &impl std::fmt::Display, command: &str) -> Error
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     check_pull(&matches).map_err(|why| with_help(FAILED, &why, "create"))?;
-    let request =
-        Request::new(&session, &matches).map_err(|why| with_help(FAILED, &why, "create"))?;
+    let request = request(session.client.host(), &matches)
+        .map_err(|why| with_help(FAILED, &why, "create"))?;
     let id = send(&session, &matches, request).await?;
     output::line(&id)
 }

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Map, Value, json};
+use wsw_engine_types::create::{EndpointIpam, EndpointSettings, NetworkingConfig};
 
-use super::fields::Fields;
 use crate::{
     args::{Matches, values},
+    request::set,
     service::ports::is_long,
 };
 
@@ -147,24 +147,24 @@ impl Network {
     }
 
     /// `EndpointSettings` of the API.
-    pub fn endpoint(&self) -> Fields {
-        let mut addresses = Fields::default();
-        addresses.set("IPv4Address", self.ipv4.as_str());
-        addresses.set("IPv6Address", self.ipv6.as_str());
-        addresses.set("LinkLocalIPs", self.link_local.as_slice());
-        let mut endpoint = Fields::default();
-        endpoint.set("IPAMConfig", addresses);
-        endpoint.set("Links", self.links.as_slice());
-        endpoint.set("Aliases", self.aliases.as_slice());
-        endpoint.set("MacAddress", self.mac.as_str());
-        endpoint.set("DriverOpts", json!(self.options));
-        endpoint.set("GwPriority", self.gateway_priority);
-        endpoint
+    pub fn endpoint(&self) -> EndpointSettings {
+        EndpointSettings {
+            ipam: set(EndpointIpam {
+                ipv4: set(self.ipv4.clone()),
+                ipv6: set(self.ipv6.clone()),
+                link_local: set(self.link_local.clone()),
+            }),
+            links: set(self.links.clone()),
+            aliases: set(self.aliases.clone()),
+            mac: set(self.mac.clone()),
+            options: set(self.options.clone()),
+            gateway_priority: set(self.gateway_priority),
+        }
     }
 }
 
 /// Returns the network mode and the endpoints by their networks.
-pub fn endpoints(matches: &Matches) -> Result<(String, Value), String> {
+pub fn endpoints(matches: &Matches) -> Result<(String, NetworkingConfig), String> {
     let mut networks = Vec::new();
     for text in matches.list("network").iter().chain(matches.list("net")) {
         networks.push(parse(text)?);
@@ -180,7 +180,7 @@ pub fn endpoints(matches: &Matches) -> Result<(String, Value), String> {
     }
     let (named, builtin): (Vec<_>, Vec<_>) = networks.iter().partition(|one| one.is_user_defined());
     let is_single = networks.len() == 1;
-    let mut all = Map::new();
+    let mut all = BTreeMap::new();
     for network in &networks {
         if network.name.trim().is_empty() {
             return Err("no name set for network".into());
@@ -201,24 +201,27 @@ pub fn endpoints(matches: &Matches) -> Result<(String, Value), String> {
         }
         let endpoint = network.endpoint();
         // The network mode says it all.
-        if is_single && endpoint.is_empty() {
+        if is_single && endpoint == EndpointSettings::default() {
             continue;
         }
-        all.insert(network.name.clone(), endpoint.into());
+        all.insert(network.name.clone(), Some(endpoint));
     }
     let mode = networks.first().map(|first| first.name.clone());
-    Ok((mode.unwrap_or_default(), Value::Object(all)))
+    let endpoints = Some(all);
+    Ok((mode.unwrap_or_default(), NetworkingConfig { endpoints }))
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
     fn parses_the_long_form() {
         let network = parse("name=n,alias=a,ip=10.0.0.9,driver-opt=k=v,gw-priority=3").unwrap();
         assert_eq!(
-            Value::from(network.endpoint()),
+            json!(network.endpoint()),
             json!({"Aliases": ["a"], "IPAMConfig": {"IPv4Address": "10.0.0.9"}, "DriverOpts": {"k": "v"}, "GwPriority": 3})
         );
         assert_eq!(parse("a,b=c").unwrap_err(), "invalid field a");

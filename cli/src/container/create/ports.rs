@@ -2,7 +2,8 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use serde_json::{Value, json};
+use serde_json::json;
+use wsw_engine_types::create::{Binding, Keys};
 
 use crate::{
     args::{Matches, values},
@@ -12,8 +13,8 @@ use crate::{
 /// Published ports by container port (`80/tcp`), and exposed ones.
 #[derive(Debug, Default)]
 pub struct Ports {
-    pub published: BTreeMap<String, Vec<Value>>,
-    pub exposed: BTreeMap<String, Value>,
+    pub published: BTreeMap<String, Option<Vec<Binding>>>,
+    pub exposed: Keys,
 }
 
 pub fn ports(matches: &Matches) -> Result<Ports, String> {
@@ -97,7 +98,10 @@ fn publish(all: &mut Ports, text: &str) -> Result<(), String> {
         let name = format!("{port}/{protocol}");
         all.exposed.insert(name.clone(), json!({}));
         let bindings = all.published.entry(name).or_default();
-        bindings.push(json!({"HostIp": bare, "HostPort": host_port}));
+        bindings.get_or_insert_default().push(Binding {
+            ip: Some(bare.into()),
+            port: Some(host_port),
+        });
     }
     Ok(())
 }
@@ -136,7 +140,7 @@ fn range(text: &str) -> Result<(u64, u64), String> {
 mod tests {
     use super::*;
 
-    fn published(text: &str) -> Result<Value, String> {
+    fn published(text: &str) -> Result<serde_json::Value, String> {
         let mut all = Ports::default();
         publish(&mut all, &short(text)?).map(|()| json!(all.published))
     }

@@ -1,6 +1,6 @@
 //! `--security-opt`: profiles are read here, because their files belong to the client.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::errors::os_text;
 
@@ -8,8 +8,8 @@ use crate::errors::os_text;
 #[derive(Debug, Default, PartialEq)]
 pub struct Security {
     pub options: Vec<String>,
-    /// An empty list for `systempaths=unconfined`, else null for the daemon's own.
-    pub hidden_paths: Value,
+    /// An empty list for `systempaths=unconfined`, else `None` for the daemon's own.
+    pub hidden_paths: Option<Vec<String>>,
 }
 
 pub fn security(given: &[String]) -> Result<Security, String> {
@@ -24,7 +24,7 @@ pub fn security(given: &[String]) -> Result<Security, String> {
             return Err(format!("Invalid --security-opt: {option:?}"));
         }
         match (name, value) {
-            ("systempaths", "unconfined") => security.hidden_paths = json!([]),
+            ("systempaths", "unconfined") => security.hidden_paths = Some(Vec::new()),
             ("seccomp", "builtin" | "unconfined") => security.options.push(option.clone()),
             ("seccomp", file) => security.options.push(format!("seccomp={}", profile(file)?)),
             _ => security.options.push(option.clone()),
@@ -61,7 +61,7 @@ mod tests {
         ];
         let security = security(&given).unwrap();
         assert_eq!(security.options, ["seccomp={\"a\":1}", "no-new-privileges"]);
-        assert_eq!(security.hidden_paths, json!([]));
+        assert_eq!(security.hidden_paths, Some(Vec::new()));
         assert_eq!(
             super::security(&["a".into()]).unwrap_err(),
             "Invalid --security-opt: \"a\""

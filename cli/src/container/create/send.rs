@@ -1,12 +1,15 @@
 //! Sends the request for a new container, with the image: a local Wasm file is loaded, and a
 //! missing image is pulled.
 
-use serde_json::Value;
-use wsw_engine_types::{Decode, container::ContainerCreated};
+use wsw_engine_types::{
+    Decode,
+    container::ContainerCreated,
+    create::{Config, HostConfig},
+};
 
-use super::{Request, id_file::IdFile};
+use super::id_file::IdFile;
 use crate::{
-    Session, args::Matches, errors::Error, format::reference, image, json::text, output, pack,
+    Session, args::Matches, errors::Error, format::reference, image, output, pack, request::part,
 };
 
 /// Value of `--pull` by default: only an image that the node does not have.
@@ -22,10 +25,10 @@ pub fn check_pull(matches: &Matches) -> Result<(), String> {
 }
 
 /// Creates the container and returns its id.
-pub async fn send(session: &Session, matches: &Matches, request: Request) -> Result<String, Error> {
+pub async fn send(session: &Session, matches: &Matches, request: Config) -> Result<String, Error> {
     let given = matches.args.first().map(String::as_str).unwrap_or_default();
     let pull = matches.text_or("pull", MISSING);
-    warn(&request);
+    warn(request.host());
     let id_file = IdFile::create(matches.text_or("cidfile", ""))?;
     let is_file = pack::is_path(given);
     let image = if is_file {
@@ -46,7 +49,10 @@ pub async fn send(session: &Session, matches: &Matches, request: Request) -> Res
             query.push((flag, value.to_owned()));
         }
     }
-    let body = request.body(&image);
+    let body = part(&Config {
+        image: Some(image.clone()),
+        ..request
+    });
     let create = || {
         session
             .client
@@ -73,14 +79,13 @@ pub async fn send(session: &Session, matches: &Matches, request: Request) -> Res
 }
 
 /// Prints docker's warnings about settings that often are mistakes.
-fn warn(request: &Request) {
-    if request.host.is_on("OomKillDisable") && *request.host.get("Memory") == Value::Null {
+fn warn(host: &HostConfig) {
+    if host.oom_kill_disable() && host.memory() == 0 {
         output::warn(
             "WARNING: Disabling the OOM killer on containers without setting a '-m/--memory' limit may be dangerous.",
         );
     }
-    for server in request.host.get("Dns").as_array().into_iter().flatten() {
-        let server = text(server);
+    for server in host.dns() {
         if server.starts_with("127.") || server == "::1" {
             output::warn(&format!(
                 "WARNING: Localhost DNS setting (--dns={server}) may fail in containers."

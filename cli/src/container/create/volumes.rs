@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use serde_json::json;
+use wsw_engine_types::create::Keys;
 
 use crate::args::Matches;
 
@@ -14,7 +15,7 @@ pub struct Volumes {
     /// `source:target[:options]`.
     pub binds: Vec<String>,
     /// Targets of anonymous volumes.
-    pub anonymous: BTreeMap<String, Value>,
+    pub anonymous: Keys,
 }
 
 pub fn volumes(given: &[String]) -> Result<Volumes, String> {
