@@ -13,14 +13,16 @@ use std::sync::Once;
 
 use base64::{Engine, engine::general_purpose::STANDARD, engine::general_purpose::URL_SAFE};
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use wsw_api::reference::{DEFAULT_DOMAIN, Parts};
+use wsw_engine_types::system::AuthConfig;
 use wsw_gojson::field;
 
 use super::{
     errors::Error,
     json::text,
     output,
+    request::set,
     settings::{self, Settings},
 };
 
@@ -120,7 +122,7 @@ struct EnvironmentEntry {
 }
 
 /// Finds the credentials of a server in the variable's text.
-fn in_environment(given: &str, server: &str) -> Result<Option<Value>, String> {
+fn in_environment(given: &str, server: &str) -> Result<Option<AuthConfig>, String> {
     if given.trim().is_empty() {
         return Ok(None);
     }
@@ -146,7 +148,7 @@ fn in_environment(given: &str, server: &str) -> Result<Option<Value>, String> {
             .filter(|(user, _)| !user.is_empty())
             .ok_or_else(|| format!("invalid auth configuration for {address}"))?;
         if address == server {
-            found = Some(json!({"username": user, "password": password, "serveraddress": server}));
+            found = Some(basic(server, &user, &password));
         }
     }
     Ok(found)
@@ -162,7 +164,7 @@ fn pair(auth: &str) -> Option<(String, String)> {
 /// Returns the credentials of a server in the API's form, or an empty object without any. The
 /// environment has precedence. When a helper fails, the registry is accessed anonymously, as docker
 /// does.
-pub fn find(server: &str) -> Value {
+pub fn find(server: &str) -> AuthConfig {
     static WARNED: Once = Once::new();
     let given = std::env::var(VARIABLE).unwrap_or_default();
     match in_environment(&given, server) {
@@ -182,11 +184,13 @@ pub fn find(server: &str) -> Value {
             text(field(&found, "Username")),
             text(field(&found, "Secret")),
         ) {
-            ("", _) => json!({}),
-            ("<token>", secret) => json!({"identitytoken": secret, "serveraddress": server}),
-            (user, secret) => {
-                json!({"username": user, "password": secret, "serveraddress": server})
-            }
+            ("", _) => AuthConfig::default(),
+            ("<token>", secret) => AuthConfig {
+                identity_token: Some(secret.into()),
+                server: Some(server.into()),
+                ..AuthConfig::default()
+            },
+            (user, secret) => basic(server, user, secret),
         };
     }
     let auths = config["auths"].as_object();
@@ -198,31 +202,40 @@ pub fn find(server: &str) -> Value {
                 .map(|(_, value)| value)
         })
     });
-    found.map_or_else(|| json!({}), |entry| of_entry(entry, server))
+    found.map_or_else(AuthConfig::default, |entry| of_entry(entry, server))
 }
 
-fn of_entry(entry: &Value, server: &str) -> Value {
-    let mut out = Map::new();
-    if let Some((user, password)) = pair(text(field(entry, "auth"))) {
-        out.insert("username".into(), user.into());
-        out.insert("password".into(), password.into());
+/// Builds the credentials for a login with a password.
+pub fn basic(server: &str, user: &str, password: &str) -> AuthConfig {
+    AuthConfig {
+        user: Some(user.into()),
+        password: Some(password.into()),
+        server: Some(server.into()),
+        ..AuthConfig::default()
     }
-    for key in ["username", "password", "identitytoken", "registrytoken"] {
-        if let Some(value) = field(entry, key).as_str().filter(|value| !value.is_empty()) {
-            out.insert(key.into(), value.into());
-        }
+}
+
+fn of_entry(entry: &Value, server: &str) -> AuthConfig {
+    let given = |key| set(text(field(entry, key)).to_owned());
+    let (user, password) = pair(text(field(entry, "auth"))).unzip();
+    let mut found = AuthConfig {
+        user: given("username").or(user),
+        password: given("password").or(password),
+        server: None,
+        identity_token: given("identitytoken"),
+        registry_token: given("registrytoken"),
+    };
+    if found != AuthConfig::default() {
+        found.server = Some(server.into());
     }
-    if !out.is_empty() {
-        out.insert("serveraddress".into(), server.into());
-    }
-    Value::Object(out)
+    found
 }
 
 /// Builds `X-Registry-Auth` for an image; without credentials docker sends an empty object.
 pub fn header(image: &str) -> (&'static str, String) {
     (
         "x-registry-auth",
-        URL_SAFE.encode(find(&server_of(image)).to_string()),
+        URL_SAFE.encode(json!(find(&server_of(image))).to_string()),
     )
 }
 
@@ -230,12 +243,12 @@ pub fn header(image: &str) -> (&'static str, String) {
 /// several base images.
 pub fn all() -> (&'static str, String) {
     let config = settings::read();
-    let mut servers: BTreeMap<&str, Value> = BTreeMap::new();
+    let mut servers: BTreeMap<&str, AuthConfig> = BTreeMap::new();
     for section in ["auths", "credHelpers"] {
         let known = config[section].as_object().into_iter().flatten();
         servers.extend(known.map(|(server, _)| (server.as_str(), find(server))));
     }
-    servers.retain(|_, found| *found != json!({}));
+    servers.retain(|_, found| *found != AuthConfig::default());
     (
         "x-registry-config",
         URL_SAFE.encode(json!(servers).to_string()),
@@ -304,24 +317,22 @@ mod tests {
     #[test]
     fn converts_entries_to_the_apis_form() {
         assert_eq!(
-            of_entry(&json!({"auth": "dTpwOng="}), "s"),
+            json!(of_entry(&json!({"auth": "dTpwOng="}), "s")),
             json!({"username": "u", "password": "p:x", "serveraddress": "s"})
         );
         assert_eq!(
-            of_entry(&json!({"identitytoken": "t"}), "s"),
+            json!(of_entry(&json!({"identitytoken": "t"}), "s")),
             json!({"identitytoken": "t", "serveraddress": "s"})
         );
-        assert_eq!(of_entry(&json!({}), "s"), json!({}));
+        assert_eq!(json!(of_entry(&json!({}), "s")), json!({}));
     }
 
     #[test]
     fn reads_the_environment_like_docker() {
         let given = r#"{"auths": {"r.test": {"auth": "dTpwOng="}, "s.test": {"auth": "dTpw"}}}"#;
         assert_eq!(
-            in_environment(given, "r.test"),
-            Ok(Some(
-                json!({"username": "u", "password": "p:x", "serveraddress": "r.test"})
-            ))
+            json!(in_environment(given, "r.test").unwrap()),
+            json!({"username": "u", "password": "p:x", "serveraddress": "r.test"})
         );
         for (given, server) in [
             (given, "other.test"),

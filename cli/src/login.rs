@@ -3,11 +3,10 @@
 
 use std::io::{BufRead, IsTerminal, Read, Write};
 
-use serde_json::json;
 use wsw_engine_types::{Decode, system::LoginAnswer};
 
 use super::{
-    Session, args::Matches, credentials, errors::Error, json::text, output, platform,
+    Session, args::Matches, credentials, errors::Error, output, platform, request::part,
     settings::Settings, text_file,
 };
 
@@ -80,7 +79,7 @@ pub async fn login(session: Session, matches: Matches) -> Result<(), Error> {
 /// Logs in with stored credentials; returns false when new ones are needed.
 async fn login_again(session: &Session, server: &str) -> Result<bool, Error> {
     let kept = credentials::find(server);
-    let (user, password) = (text(&kept["username"]), text(&kept["password"]));
+    let (user, password) = (kept.user(), kept.password());
     if user.is_empty() || password.is_empty() {
         return Ok(false);
     }
@@ -104,7 +103,7 @@ async fn try_out(
     user: &str,
     password: &str,
 ) -> Result<String, Error> {
-    let body = json!({"username": user, "password": password, "serveraddress": server});
+    let body = part(&credentials::basic(server, user, password));
     let answer = session
         .client
         .post("/auth", &[], Some(&body))

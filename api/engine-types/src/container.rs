@@ -49,6 +49,8 @@ answers! {
     WaitResponse { error: WaitError = "Error", code: u32 = "StatusCode" }
     /// Reason why there is no exit code, or why the container was not removed.
     WaitError { message: String = "Message" }
+    /// The header `X-Docker-Container-Path-Stat`, as far as the client reads it.
+    PathStat { mode: u64 = "mode", link_target: String = "linkTarget" }
     /// Processes of a container.
     Processes { titles: Vec<String> = "Titles", processes: Vec<Vec<String>> = "Processes" }
 }

@@ -79,6 +79,8 @@ answers! {
         data_path_port: u32 = "DataPathPort",
         join_tokens: JoinTokens = "JoinTokens",
     }
+    /// An item of `ExternalCAs` in [`CaConfig`].
+    ExternalCa { protocol: String = "Protocol", url: String = "URL", options: Map = "Options", certificate: String = "CACert" }
     /// Tokens that admit a node.
     JoinTokens { worker: String = "Worker", manager: String = "Manager" }
     /// `GET /swarm/unlockkey`.

@@ -7,6 +7,14 @@ use super::{Map, Nothing, Unserved, Version, answers, whole};
 use std::collections::BTreeMap;
 
 answers! {
+    /// Credentials for a registry: the body of `POST /auth`, and the header `X-Registry-Auth`.
+    AuthConfig {
+        user: String = "username",
+        password: String = "password",
+        server: String = "serveraddress",
+        identity_token: String = "identitytoken",
+        registry_token: String = "registrytoken",
+    }
     /// Response of `POST /auth`.
     LoginAnswer { status: String = "Status", identity_token: String = "IdentityToken" }
     /// Membership of this node in a swarm.

@@ -1,8 +1,8 @@
 //! Parses `--external-ca protocol=cfssl,url=…[,cacert=FILE]`, and reads PEM files.
 
-use serde_json::{Map, Value, json};
+use wsw_engine_types::{Map, swarm::ExternalCa};
 
-use crate::{args::values, text_file};
+use crate::{args::values, request::set, text_file};
 
 pub fn check(value: &str) -> Result<(), String> {
     parse(value, "").map(drop)
@@ -23,7 +23,7 @@ pub fn pem(path: &str) -> Result<String, String> {
 }
 
 /// Parses one external authority; `root` is its certificate if none is named.
-pub fn parse(text: &str, root: &str) -> Result<Value, String> {
+pub fn parse(text: &str, root: &str) -> Result<ExternalCa, String> {
     let (mut protocol, mut url, mut certificate) = (None, None, root.to_owned());
     let mut options = Map::new();
     for field in values::split_csv(text)? {
@@ -44,15 +44,16 @@ pub fn parse(text: &str, root: &str) -> Result<Value, String> {
                 certificate = content;
             }
             _ => {
-                options.insert(key.to_owned(), json!(value));
+                options.insert(key.to_owned(), value.to_owned());
             }
         }
     }
     let protocol = protocol.ok_or("the external-ca option needs a protocol= parameter")?;
     let url = url.ok_or("the external-ca option needs a url= parameter")?;
-    let mut authority = json!({"Protocol": protocol, "URL": url, "CACert": certificate});
-    if !options.is_empty() {
-        authority["Options"] = Value::Object(options);
-    }
-    Ok(authority)
+    Ok(ExternalCa {
+        protocol: Some(protocol.into()),
+        url: Some(url),
+        options: set(options),
+        certificate: Some(certificate),
+    })
 }

@@ -3,7 +3,11 @@
 use std::fmt::Display;
 
 use serde_json::json;
-use wsw_engine_types::system::{Info, Registries, SwarmInfo};
+use wsw_engine_types::{
+    Decode,
+    swarm::ExternalCa,
+    system::{Info, Registries, SwarmInfo},
+};
 
 use super::version::client_facts;
 use crate::{
@@ -11,7 +15,6 @@ use crate::{
     args::Matches,
     errors::Error,
     format::{shape, units},
-    json::text,
     output,
     request::part,
     template::{Template, Val},
@@ -295,18 +298,14 @@ fn cluster(lines: &mut Lines, swarm: &SwarmInfo) {
     if !certificate.is_empty() {
         lines.add(&format!("   Signing CA Certificate: \n{certificate}\n"));
     }
-    if let Some(authorities) = spec
-        .ca()
-        .external_cas()
-        .as_array()
-        .filter(|authorities| !authorities.is_empty())
-    {
+    let authorities = Vec::<ExternalCa>::decode(spec.ca().external_cas().clone());
+    if !authorities.is_empty() {
         lines.add("   External CAs:");
         for authority in authorities {
             lines.add(&format!(
                 "     {}: {}",
-                text(&authority["Protocol"]),
-                text(&authority["URL"])
+                authority.protocol(),
+                authority.url()
             ));
         }
     }

@@ -3,13 +3,12 @@
 use base64::Engine;
 use http::{HeaderMap, Method};
 use hyper::body::Incoming;
-use serde_json::Value;
+use wsw_engine_types::{Decode, container::PathStat};
 
 use crate::{
     Session,
     client::escape,
     errors::Error,
-    json::text,
     output,
     stream::Reader,
     upload::{Body, TAR},
@@ -48,11 +47,12 @@ impl Stat {
         let decoded = base64::engine::general_purpose::STANDARD
             .decode(encoded)
             .map_err(|error| wrong(&error.to_string()))?;
-        let found: Value =
-            serde_json::from_slice(&decoded).map_err(|error| wrong(&error.to_string()))?;
+        let found = serde_json::from_slice(&decoded)
+            .map(PathStat::decode)
+            .map_err(|error| wrong(&error.to_string()))?;
         Ok(Stat {
-            mode: found["mode"].as_u64().unwrap_or_default(),
-            link_target: text(&found["linkTarget"]).to_owned(),
+            mode: found.mode(),
+            link_target: found.link_target().to_owned(),
         })
     }
 }
