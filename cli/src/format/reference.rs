@@ -30,6 +30,21 @@ pub fn validate(image: &str) -> Result<Parts<'_>, String> {
     })
 }
 
+/// Returns true for the full ID of an image, which no registry can serve.
+pub fn is_id(image: &str) -> bool {
+    let digits = image.strip_prefix("sha256:").unwrap_or(image);
+    let parts = Parts::split(digits);
+    parts.is_id() && parts.repository == digits
+}
+
+/// Checks the image of a container: a name or an ID.
+pub fn validate_name_or_id(image: &str) -> Result<(), String> {
+    if is_id(image) {
+        return Ok(());
+    }
+    validate(image).map(drop)
+}
+
 /// Shortens a valid name and adds the default tag, as docker does for a spec.
 pub fn normalize(image: &str) -> String {
     match validate(image) {
@@ -53,6 +68,15 @@ pub fn without_digest(image: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_id_is_an_image_but_not_a_name() {
+        let id = "0a".repeat(32);
+        assert_eq!(validate_name_or_id(&id), Ok(()));
+        assert!(validate(&id).is_err());
+        assert!(validate_name_or_id(&format!("{id}:1")).is_err());
+        assert!(is_id(&format!("sha256:{id}")) && !is_id("0a0a0a0a0a0a"));
+    }
 
     #[test]
     fn describes_invalid_names_like_docker() {

@@ -34,7 +34,7 @@ pub async fn send(session: &Session, matches: &Matches, request: Config) -> Resu
     let image = if is_file {
         let loaded = pack::load(session, given).await?;
         reference::without_digest(&loaded)
-    } else if let Err(why) = reference::validate(given) {
+    } else if let Err(why) = reference::validate_name_or_id(given) {
         return Err(Error::Plain(why));
     } else {
         given.to_owned()
@@ -58,8 +58,9 @@ pub async fn send(session: &Session, matches: &Matches, request: Config) -> Resu
             .client
             .post("/containers/create", &query, Some(&body))
     };
+    let pulls_missing = pull == MISSING && !is_file && !reference::is_id(given);
     let created = match create().await {
-        Err(error) if error.is_not_found() && pull == MISSING && !is_file => {
+        Err(error) if error.is_not_found() && pulls_missing => {
             if !quiet {
                 let name = reference::normalize(&image);
                 output::warn(&format!("Unable to find image '{name}' locally"));
