@@ -18,6 +18,8 @@ pub mod networks;
 mod ports;
 mod security;
 mod send;
+#[cfg(test)]
+mod tests;
 mod volumes;
 
 use wsw_engine_types::create::{Config, HostConfig};
