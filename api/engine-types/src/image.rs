@@ -5,7 +5,13 @@ use std::collections::BTreeMap;
 
 model! {
     /// Platform with OCI's field names.
-    OciPlatform { architecture: String = "architecture", os: String = "os", variant: String = "variant" }
+    OciPlatform {
+        architecture: String = "architecture",
+        os: String = "os",
+        os_version: String = "os.version",
+        os_features: Vec<String> = "os.features",
+        variant: String = "variant",
+    }
 }
 answers! {
     /// An item of `GET /images/json`.

@@ -279,14 +279,18 @@ fn ports(ports: &[PortSummary]) -> String {
 
 /// Converts the platform for templates.
 fn platform(found: &OciPlatform) -> Val {
+    let text = |text: &String| Val::from(text.as_str());
+    let list = |texts: &[String]| Val::list(texts.iter().map(text).collect());
     let fields = [
-        ("architecture", &found.architecture),
-        ("os", &found.os),
-        ("variant", &found.variant),
+        ("architecture", found.architecture.as_ref().map(text)),
+        ("os", found.os.as_ref().map(text)),
+        ("os.features", found.os_features.as_deref().map(list)),
+        ("os.version", found.os_version.as_ref().map(text)),
+        ("variant", found.variant.as_ref().map(text)),
     ];
     let fields = fields
         .into_iter()
-        .filter_map(|(key, value)| Some((key.to_owned(), Val::from(value.as_deref()?))));
+        .filter_map(|(key, value)| Some((key.to_owned(), value?)));
     Val::object(Kind::Row(PLATFORM), fields.collect())
 }
 
@@ -296,6 +300,17 @@ mod tests {
     use wsw_engine_types::Decode;
 
     use super::*;
+
+    #[test]
+    fn platform_has_all_fields_in_json() {
+        let json = r#"{"architecture":"arm","os":"windows","os.features":["win32k"],"os.version":"10","variant":"v7"}"#;
+        let found = OciPlatform::decode(serde_json::from_str(json).unwrap());
+        let template = Template::parse("", "{{.}} {{json .}}").unwrap();
+        assert_eq!(
+            template.render(&platform(&found)).unwrap(),
+            format!("windows/arm/v7 {json}")
+        );
+    }
 
     #[test]
     fn groups_consecutive_ports() {

@@ -76,6 +76,7 @@ fn platform(platform: &wsw_api::spec::Platform) -> api::OciPlatform {
         architecture: Some(architecture.to_owned()),
         os: Some(platform.os.clone()),
         variant: some_text(variant),
+        ..Default::default()
     }
 }
 

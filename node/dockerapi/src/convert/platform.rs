@@ -17,6 +17,7 @@ pub fn read(given: &str) -> Result<String> {
             os,
             architecture,
             variant,
+            ..
         } = wsw_gojson::from_str(&text)
             .map_err(|error| Error::invalid(format!("platform: {error}")))?;
         let parts = [os, architecture, variant].into_iter().flatten();
