@@ -20,7 +20,7 @@ type Piece = Box<dyn FnOnce() + Send>;
 #[derive(Clone)]
 pub(crate) struct Batch {
     queue: Arc<Mutex<Queue>>,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 #[derive(Default)]
@@ -34,7 +34,7 @@ impl Default for Batch {
     fn default() -> Self {
         Self {
             queue: Arc::default(),
-            places: Arc::new(Semaphore::new(MAX_WAITING)),
+            permits: Arc::new(Semaphore::new(MAX_WAITING)),
         }
     }
 }
@@ -50,7 +50,7 @@ impl Batch {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T> {
         let closed = || Error::Temporary("file work was cut off".into());
-        let _place = self.places.acquire().await.map_err(|_| closed())?;
+        let _permit = self.permits.acquire().await.map_err(|_| closed())?;
         let (done, result) = oneshot::channel();
         let start = {
             let mut queue = self.lock();

@@ -103,12 +103,12 @@ pub trait Executor: Send + Sync + 'static {
     fn controller(&self, task: TaskRequest) -> Arc<dyn Controller>;
     /// Keeps the volumes of tasks that exited under a previous daemon process and were not removed.
     /// Called once, before [`Self::adopt`].
-    fn keep(&self, _ended: Vec<TaskRequest>) {}
+    fn keep(&self, _exited: Vec<TaskRequest>) {}
     /// Finds the tasks of a previous daemon process, standalone containers among them
     /// ([`AdoptedTask::owner`]): its records, checked against the shims. Called once,
-    /// before any `controller`. The files of the tasks in `ended` are kept; all standalone
+    /// before any `controller`. The files of the tasks in `exited` are kept; all standalone
     /// containers belong there.
-    async fn adopt(&self, ended: &BTreeSet<TaskId>) -> Vec<AdoptedTask>;
+    async fn adopt(&self, exited: &BTreeSet<TaskId>) -> Vec<AdoptedTask>;
     /// Makes the volumes and the writable layer of a new standalone container, so that files can be
     /// copied into it ([`Self::ended_files`]) before its first start. Its image has to be on the node.
     /// After an error nothing is left. [`Self::discard`] and [`Self::forget`] remove them.

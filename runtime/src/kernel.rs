@@ -46,8 +46,8 @@ pub(crate) fn clone_tree(source: BorrowedFd<'_>, recursive: bool) -> io::Result<
 }
 
 /// Makes a detached copy of the mount on a directory, without the mounts in it.
-pub(crate) fn clone_of(place: &Path) -> io::Result<OwnedFd> {
-    clone_tree(open_source(place)?.as_fd(), false)
+pub(crate) fn clone_of(path: &Path) -> io::Result<OwnedFd> {
+    clone_tree(open_source(path)?.as_fd(), false)
 }
 
 /// Makes a detached tree private and safe, and read-only if requested (`deep` includes the mounts
@@ -188,26 +188,32 @@ pub(crate) fn tmpfs(options: &Tmpfs, read_only: bool) -> io::Result<OwnedFd> {
 }
 
 /// Attaches a detached tree to a directory or file that no other user can move.
-pub(crate) fn attach(tree: BorrowedFd<'_>, place: &Path) -> io::Result<()> {
+pub(crate) fn attach(tree: BorrowedFd<'_>, mount_point: &Path) -> io::Result<()> {
     Ok(rustix::mount::move_mount(
         tree,
         c"",
         CWD,
-        place,
+        mount_point,
         MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH,
     )?)
 }
 
 /// Attaches a detached tree to a descriptor of [`open_path`].
-pub(crate) fn attach_to(tree: BorrowedFd<'_>, place: BorrowedFd<'_>) -> io::Result<()> {
+pub(crate) fn attach_to(tree: BorrowedFd<'_>, mount_point: BorrowedFd<'_>) -> io::Result<()> {
     let flags = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
-    Ok(rustix::mount::move_mount(tree, c"", place, c"", flags)?)
+    Ok(rustix::mount::move_mount(
+        tree,
+        c"",
+        mount_point,
+        c"",
+        flags,
+    )?)
 }
 
-/// Removes all mounts on `place`. Processes with open files keep them.
-pub(crate) fn detach(place: &Path) -> io::Result<()> {
+/// Removes all mounts on `mount_point`. Processes with open files keep them.
+pub(crate) fn detach(mount_point: &Path) -> io::Result<()> {
     loop {
-        match rustix::mount::unmount(place, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW) {
+        match rustix::mount::unmount(mount_point, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW) {
             Ok(()) => {}
             // Nothing more is mounted there, or the path does not exist.
             Err(rustix::io::Errno::INVAL | rustix::io::Errno::NOENT) => return Ok(()),

@@ -1,7 +1,7 @@
 //! Layers with a writable directory above them, for files that a build copies into an image.
 //!
 //! ```text
-//! <place>/root     all files          <place>/upper work   what was written
+//! <base_dir>/root     all files          <base_dir>/upper work   what was written
 //! ```
 //! Invariants: nothing is mounted below the directory once the value is dropped, and the directory is
 //! removed. What was written is synced when it becomes a layer. Without layers nothing is mounted, so
@@ -17,31 +17,35 @@ use wsw_images::{Images, Layer};
 /// Mounted layers.
 #[derive(Debug)]
 pub struct LayerMount {
-    place: PathBuf,
+    base_dir: PathBuf,
     /// Directory with all files.
     root: PathBuf,
 }
 
 impl LayerMount {
     /// Mounts the layers at a new directory; missing ones are unpacked first.
-    pub async fn open(images: &Images, layers: &[Layer], place: PathBuf) -> wsw_api::Result<Self> {
+    pub async fn open(
+        images: &Images,
+        layers: &[Layer],
+        base_dir: PathBuf,
+    ) -> wsw_api::Result<Self> {
         let directories = images.layer_directories(layers).await?;
-        Ok(files::blocking(move || Self::mount(&directories, place)).await??)
+        Ok(files::blocking(move || Self::mount(&directories, base_dir)).await??)
     }
 
-    fn mount(directories: &[PathBuf], place: PathBuf) -> Result<Self> {
-        files::directory(&place, 0o700)?;
+    fn mount(directories: &[PathBuf], base_dir: PathBuf) -> Result<Self> {
+        files::directory(&base_dir, 0o700)?;
         if directories.is_empty() {
-            let root = place.join("upper");
+            let root = base_dir.join("upper");
             files::directory(&root, 0o755)?;
-            return Ok(Self { place, root });
+            return Ok(Self { base_dir, root });
         }
         // Made before the mount: dropping it removes what a failure has left.
         let this = Self {
-            root: place.join("root"),
-            place,
+            root: base_dir.join("root"),
+            base_dir,
         };
-        mount_overlay(directories, &this.place, &this.root)?;
+        mount_overlay(directories, &this.base_dir, &this.root)?;
         Ok(this)
     }
 
@@ -54,10 +58,10 @@ impl LayerMount {
     /// Unmounts the layers. Returns the directory with what was written, which is removed with this
     /// value unless it was moved.
     pub async fn unmount(&self) -> wsw_api::Result<PathBuf> {
-        let place = self.place.clone();
+        let base_dir = self.base_dir.clone();
         Ok(files::blocking(move || {
-            unmount(&place)?;
-            Ok::<_, Error>(place.join("upper"))
+            unmount(&base_dir)?;
+            Ok::<_, Error>(base_dir.join("upper"))
         })
         .await??)
     }
@@ -70,9 +74,9 @@ impl LayerMount {
 
 impl Drop for LayerMount {
     fn drop(&mut self) {
-        let place = std::mem::take(&mut self.place);
+        let base_dir = std::mem::take(&mut self.base_dir);
         let remove = move || {
-            if let Err(error) = remove(&place) {
+            if let Err(error) = remove(&base_dir) {
                 tracing::warn!(%error, "cannot remove the files of a build");
             }
         };
@@ -84,8 +88,8 @@ impl Drop for LayerMount {
 }
 
 #[cfg(feature = "containers")]
-fn mount_overlay(directories: &[PathBuf], place: &Path, root: &Path) -> Result<()> {
-    crate::oci::bundle::rootfs::mount_unsynced(directories, place, root)
+fn mount_overlay(directories: &[PathBuf], base_dir: &Path, root: &Path) -> Result<()> {
+    crate::oci::bundle::rootfs::mount_unsynced(directories, base_dir, root)
 }
 
 #[cfg(not(feature = "containers"))]
@@ -96,18 +100,18 @@ fn mount_overlay(_: &[PathBuf], _: &Path, _: &Path) -> Result<()> {
     ))
 }
 
-fn unmount(place: &Path) -> Result<()> {
-    for point in kernel::mounted_below(place) {
+fn unmount(base_dir: &Path) -> Result<()> {
+    for point in kernel::mounted_below(base_dir) {
         kernel::detach(&point)
             .map_err(|error| Error::io(format_args!("unmount {}", point.display()), &error))?;
     }
     Ok(())
 }
 
-fn remove(place: &Path) -> Result<()> {
-    unmount(place)?;
-    files::remove_tree(place)
-        .map_err(|error| Error::io(format_args!("remove {}", place.display()), &error))
+fn remove(base_dir: &Path) -> Result<()> {
+    unmount(base_dir)?;
+    files::remove_tree(base_dir)
+        .map_err(|error| Error::io(format_args!("remove {}", base_dir.display()), &error))
 }
 
 #[cfg(all(test, feature = "containers"))]
@@ -120,18 +124,18 @@ mod tests {
     fn written_files_are_separate_from_the_layers() {
         wsw_test_support::require!(Prerequisite::Root);
         let dir = tempfile::tempdir().unwrap();
-        let (layer, place) = (dir.path().join("layer"), dir.path().join("place"));
+        let (layer, base_dir) = (dir.path().join("layer"), dir.path().join("place"));
         fs::create_dir(&layer).unwrap();
         fs::write(layer.join("old"), "x").unwrap();
-        let mounted = LayerMount::mount(std::slice::from_ref(&layer), place.clone()).unwrap();
+        let mounted = LayerMount::mount(std::slice::from_ref(&layer), base_dir.clone()).unwrap();
         let seen = fs::read(mounted.root.join("old"));
         let written = fs::write(mounted.root.join("new"), "y");
-        unmount(&place).unwrap();
+        unmount(&base_dir).unwrap();
         assert_eq!(seen.unwrap(), b"x");
         written.unwrap();
-        assert!(place.join("upper/new").exists() && !layer.join("new").exists());
+        assert!(base_dir.join("upper/new").exists() && !layer.join("new").exists());
         drop(mounted);
-        assert!(!place.exists());
+        assert!(!base_dir.exists());
     }
 
     #[test]

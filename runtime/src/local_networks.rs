@@ -22,14 +22,14 @@ impl Runtime {
         &self,
         settings: &wsw_api::standalone::Settings,
     ) -> Option<Arc<LocalNetwork>> {
-        let places = settings.places(&|one, other| one == other).into_iter();
-        let candidates = places.filter_map(|place| {
-            let name = match self.local_network(&place.network) {
-                _ if place.is_default_bridge() => wsw_api::standalone::DEFAULT_BRIDGE.to_owned(),
+        let endpoints = settings.places(&|one, other| one == other).into_iter();
+        let candidates = endpoints.filter_map(|endpoint| {
+            let name = match self.local_network(&endpoint.network) {
+                _ if endpoint.is_default_bridge() => wsw_api::standalone::DEFAULT_BRIDGE.to_owned(),
                 Some(network) if !network.spec.internal => network.name().to_owned(),
                 _ => return None,
             };
-            Some((std::cmp::Reverse(place.gateway_priority), name))
+            Some((std::cmp::Reverse(endpoint.gateway_priority), name))
         });
         let (_, name) = candidates.min()?;
         self.local_network(&name)

@@ -62,21 +62,21 @@ pub(crate) fn check_linux(container: &ContainerSpec) -> Result<()> {
 /// name.
 pub(crate) fn merged<'a>(variables: impl Iterator<Item = &'a String>) -> Vec<String> {
     let mut merged: Vec<Option<&String>> = Vec::new();
-    let mut places: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut indexes: BTreeMap<&str, usize> = BTreeMap::new();
     for variable in variables {
         let (name, has_value) = variable
             .split_once('=')
             .map_or((variable.as_str(), false), |(name, _)| (name, true));
         // A name without a value removes the variable, as Docker does.
-        let place = if has_value {
-            places.get(name).copied()
+        let index = if has_value {
+            indexes.get(name).copied()
         } else {
-            places.remove(name)
+            indexes.remove(name)
         };
-        match place.and_then(|at| merged.get_mut(at)) {
+        match index.and_then(|at| merged.get_mut(at)) {
             Some(old) => *old = Some(variable).filter(|_| has_value),
             None if has_value => {
-                places.insert(name, merged.len());
+                indexes.insert(name, merged.len());
                 merged.push(Some(variable));
             }
             None => {}

@@ -352,7 +352,7 @@ impl Executor for Runtime {
         Arc::new(DeferredController::new(self.me.clone(), task))
     }
 
-    fn keep(&self, ended: Vec<TaskRequest>) {
+    fn keep(&self, exited: Vec<TaskRequest>) {
         let volumes = |request: &TaskRequest| {
             let mut names = named_volumes(request);
             if let (Some(_), Ok(containers)) = (&request.standalone, &self.containers) {
@@ -360,7 +360,7 @@ impl Executor for Runtime {
             }
             (request.task, names)
         };
-        self.volumes.keep(&ended.iter().map(volumes).collect());
+        self.volumes.keep(&exited.iter().map(volumes).collect());
     }
 
     async fn forget(&self, task: TaskId, with_own: bool) {
@@ -375,12 +375,12 @@ impl Executor for Runtime {
         }
     }
 
-    async fn adopt(&self, ended: &BTreeSet<TaskId>) -> Vec<AdoptedTask> {
+    async fn adopt(&self, exited: &BTreeSet<TaskId>) -> Vec<AdoptedTask> {
         let mut all = match &self.containers {
-            Ok(containers) => containers.adopt(ended).await,
+            Ok(containers) => containers.adopt(exited).await,
             Err(_) => Vec::new(),
         };
-        all.extend(self.wasm.adopt(ended).await);
+        all.extend(self.wasm.adopt(exited).await);
         // Only now all users of volumes are known.
         self.volumes.settle();
         let known = all.iter().map(|adopted| adopted.task).collect();

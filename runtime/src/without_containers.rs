@@ -70,7 +70,7 @@ impl Containers {
         match *self {}
     }
 
-    pub(crate) async fn adopt(&self, _ended: &BTreeSet<TaskId>) -> Vec<AdoptedTask> {
+    pub(crate) async fn adopt(&self, _exited: &BTreeSet<TaskId>) -> Vec<AdoptedTask> {
         match *self {}
     }
 

@@ -81,65 +81,65 @@ impl Glob {
     /// Returns the lengths of all beginnings of the text that match, in order.
     pub fn ends(&self, text: impl Iterator<Item = char>) -> Vec<usize> {
         let mut ends = Vec::new();
-        // A place is the number of tokens that have matched.
-        let mut places = vec![false; self.tokens.len() + 1];
-        self.reach(&mut places, 0);
-        if places.last() == Some(&true) {
+        // A state is the number of tokens that have matched.
+        let mut states = vec![false; self.tokens.len() + 1];
+        self.reach(&mut states, 0);
+        if states.last() == Some(&true) {
             ends.push(0);
         }
         for (position, letter) in text.enumerate() {
-            let mut next = vec![false; places.len()];
-            let reached = places.iter().enumerate().filter(|(_, reached)| **reached);
-            for (place, _) in reached {
-                if let Some(token) = self.tokens.get(place) {
-                    self.step(token, place, letter, &mut next);
+            let mut next = vec![false; states.len()];
+            let reached = states.iter().enumerate().filter(|(_, reached)| **reached);
+            for (state, _) in reached {
+                if let Some(token) = self.tokens.get(state) {
+                    self.step(token, state, letter, &mut next);
                 }
             }
-            places = next;
-            if places.last() == Some(&true) {
+            states = next;
+            if states.last() == Some(&true) {
                 ends.push(position + 1);
             }
-            if !places.contains(&true) {
+            if !states.contains(&true) {
                 break;
             }
         }
         ends
     }
 
-    /// Marks a place, and those that need no further letter.
-    fn reach(&self, places: &mut [bool], place: usize) {
-        let mut place = place;
+    /// Marks a state, and those that need no further letter.
+    fn reach(&self, states: &mut [bool], state: usize) {
+        let mut state = state;
         loop {
-            match places.get_mut(place) {
+            match states.get_mut(state) {
                 Some(reached) if !*reached => *reached = true,
                 _ => return,
             }
-            match self.tokens.get(place) {
-                Some(Token::Many | Token::Everything) => place += 1,
+            match self.tokens.get(state) {
+                Some(Token::Many | Token::Everything) => state += 1,
                 Some(Token::Directories) => {
-                    if let Some(inside) = places.get_mut(place + 1) {
+                    if let Some(inside) = states.get_mut(state + 1) {
                         *inside = true;
                     }
-                    place += 2;
+                    state += 2;
                 }
                 _ => return,
             }
         }
     }
 
-    fn step(&self, token: &Token, place: usize, letter: char, next: &mut [bool]) {
+    fn step(&self, token: &Token, state: usize, letter: char, next: &mut [bool]) {
         let is_separator = self.is_path && letter == '/';
         match token {
-            Token::One(wanted) if *wanted == letter => self.reach(next, place + 1),
-            Token::Any if !is_separator => self.reach(next, place + 1),
-            Token::Many if !is_separator => self.reach(next, place),
-            Token::Everything => self.reach(next, place),
+            Token::One(wanted) if *wanted == letter => self.reach(next, state + 1),
+            Token::Any if !is_separator => self.reach(next, state + 1),
+            Token::Many if !is_separator => self.reach(next, state),
+            Token::Everything => self.reach(next, state),
             Token::InDirectories => {
-                if let Some(inside) = next.get_mut(place) {
+                if let Some(inside) = next.get_mut(state) {
                     *inside = true;
                 }
                 if letter == '/' {
-                    self.reach(next, place + 1);
+                    self.reach(next, state + 1);
                 }
             }
             Token::Class { is_negated, ranges } if !is_separator => {
@@ -147,7 +147,7 @@ impl Glob {
                     .iter()
                     .any(|(first, last)| (*first..=*last).contains(&letter));
                 if is_listed != *is_negated {
-                    self.reach(next, place + 1);
+                    self.reach(next, state + 1);
                 }
             }
             _ => {}

@@ -291,18 +291,18 @@ impl Uses {
     /// Returns the key under which a new step keeps its layers, and holds it. It differs from the
     /// step's own key while a running build, also this one, uses the layers of an equal step: they
     /// must not be replaced.
-    pub(crate) fn place(&self, key: &str) -> String {
-        let place = {
+    pub(crate) fn reserve_key(&self, key: &str) -> String {
+        let layer_key = {
             let mut shared = self.cache.shared.lock();
             let others = (1_u64..).map(|number| format!("{key}-{number}"));
-            let mut places = std::iter::once(key.to_owned()).chain(others);
-            let free = places.find(|place| !shared.in_use.contains_key(place));
-            let place = free.unwrap_or_default();
-            shared.in_use.insert(place.clone(), 1);
-            place
+            let mut candidates = std::iter::once(key.to_owned()).chain(others);
+            let free = candidates.find(|layer_key| !shared.in_use.contains_key(layer_key));
+            let layer_key = free.unwrap_or_default();
+            shared.in_use.insert(layer_key.clone(), 1);
+            layer_key
         };
-        self.keys.lock().push(place.clone());
-        place
+        self.keys.lock().push(layer_key.clone());
+        layer_key
     }
 
     /// Finds an earlier step. Returns the time when it was made, with its layers if it has some.

@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_keep_their_place() {
+    fn variables_keep_their_position() {
         let mut config = RunConfig {
             env: vec!["PATH=/bin".into(), "A=1".into()],
             ..RunConfig::default()

@@ -17,7 +17,7 @@ use wsw_builder::BuiltImage;
 /// Builds at a time, including those that wait for their client.
 pub const MAX_BUILDS: usize = 256;
 /// Finished builds in the list. Each has at most the events that nobody read.
-const MAX_ENDED: usize = 64;
+const MAX_FINISHED: usize = 64;
 /// Time between the first call of a build and `Control/Solve`: the client sends all at once.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -80,7 +80,7 @@ impl Running {
     }
 
     /// Waits for the end, without its image.
-    pub async fn ended(&self) -> Result<(), Status> {
+    pub async fn finished(&self) -> Result<(), Status> {
         let mut end = self.end.subscribe();
         let result = match end.wait_for(Option::is_some).await {
             Ok(end) => end.clone(),
@@ -92,7 +92,7 @@ impl Running {
 
     /// Waits for the end. Returns the image; none if the client only asked for capabilities.
     pub async fn wait(&self) -> Result<Option<BuiltImage>, Status> {
-        self.ended().await?;
+        self.finished().await?;
         Ok(self.built())
     }
 
@@ -106,7 +106,7 @@ impl Running {
 struct BuildList {
     builds: BTreeMap<String, Arc<Running>>,
     /// Ids of finished builds, the oldest first.
-    ended: VecDeque<String>,
+    finished: VecDeque<String>,
 }
 
 pub struct Builds(watch::Sender<BuildList>);
@@ -126,7 +126,7 @@ impl Builds {
             if listed.builds.contains_key(id) {
                 let message = format!("build {id} already exists");
                 result = Err(Status::new(Code::ALREADY_EXISTS, message));
-            } else if listed.builds.len() - listed.ended.len() >= MAX_BUILDS {
+            } else if listed.builds.len() - listed.finished.len() >= MAX_BUILDS {
                 let message =
                     format!("{MAX_BUILDS} builds are running; wait for one to end and try again");
                 result = Err(Status::new(Code::UNAVAILABLE, message));
@@ -167,9 +167,9 @@ impl Drop for Entry<'_> {
             .end(Err(Status::new(Code::CANCELLED, "context canceled")));
         self.build.display.close();
         self.builds.0.send_modify(|listed| {
-            listed.ended.push_back(std::mem::take(&mut self.id));
-            if listed.ended.len() > MAX_ENDED
-                && let Some(oldest) = listed.ended.pop_front()
+            listed.finished.push_back(std::mem::take(&mut self.id));
+            if listed.finished.len() > MAX_FINISHED
+                && let Some(oldest) = listed.finished.pop_front()
             {
                 listed.builds.remove(&oldest);
             }
@@ -202,9 +202,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn remembers_a_limited_number_of_ended_builds() {
+    async fn remembers_a_limited_number_of_finished_builds() {
         let builds = Builds::default();
-        for number in 0..=MAX_ENDED {
+        for number in 0..=MAX_FINISHED {
             let id = number.to_string();
             drop(builds.add(&id, build(&id)).unwrap());
         }

@@ -161,9 +161,9 @@ mod tests {
         let started = events.recv().await.unwrap();
         assert_eq!(started.vertexes[0].name, "load");
         assert_eq!(events.recv().await.unwrap().statuses[0].current, 7);
-        let ended = events.recv().await.unwrap();
-        assert_eq!(ended.vertexes[0].digest, started.vertexes[0].digest);
-        assert!(ended.vertexes[0].completed.is_some());
+        let finished = events.recv().await.unwrap();
+        assert_eq!(finished.vertexes[0].digest, started.vertexes[0].digest);
+        assert!(finished.vertexes[0].completed.is_some());
         assert_eq!(events.recv().await, None);
     }
 

@@ -224,7 +224,7 @@ impl State {
         let result = tokio::select! {
             biased;
             // The client has given up, or the build was refused.
-            end = build.ended() => end,
+            end = build.finished() => end,
             result = self.run(&build, &request) => result,
         };
         if let Err(error) = result {
@@ -252,7 +252,7 @@ impl State {
         Ok(())
     }
 
-    /// `LLBBridge/Return`: the client's build function has ended.
+    /// `LLBBridge/Return`: the client's build function has finished.
     async fn end(&self, headers: &HeaderMap, body: Incoming) -> Result<Empty, Status> {
         let request: ReturnRequest = read(body).await?;
         let (_, build) = self.find(headers).await?;

@@ -128,19 +128,19 @@ mod tests {
             (&log.vertex, log.stream, &log.text[..]),
             (&vertex.digest, 2, &b"half a li"[..])
         );
-        let ended = Progress::Ended {
+        let finished = Progress::Ended {
             step: 2,
             cached: true,
             state: String::new(),
         };
-        let end = steps.convert(ended.clone(), at(3)).unwrap();
+        let end = steps.convert(finished.clone(), at(3)).unwrap();
         let expected = Vertex {
             cached: true,
             completed: Some(at(3)),
             ..vertex.clone()
         };
         assert_eq!(end.vertexes, [expected]);
-        assert_eq!(steps.convert(ended, at(4)), None, "it ended already");
+        assert_eq!(steps.convert(finished, at(4)), None, "it ended already");
     }
 
     #[test]
@@ -149,12 +149,12 @@ mod tests {
         let mut steps = Steps::new(&display, "sha256:d".into());
         steps.convert(started(1, "base"), at(1));
         steps.convert(started(2, "tests"), at(1));
-        let ended = Progress::Ended {
+        let finished = Progress::Ended {
             step: 1,
             cached: false,
             state: String::new(),
         };
-        steps.convert(ended, at(2));
+        steps.convert(finished, at(2));
         let failed = steps.fail("exit code: 1", at(3)).vertexes;
         assert_eq!(failed.len(), 1);
         assert_eq!(failed[0].name, "[tests 2/3] RUN make");

@@ -32,7 +32,7 @@ pub use kernel::namespace::exists as is_namespace;
 pub use kernel::traffic::traffic_of;
 pub use local::{BridgeMember, ContainerRecord, DefaultBridge, LocalNetworks};
 pub use net_shim::NetShim;
-pub use network::{EndedInterfaces, Network};
+pub use network::{ExitedInterfaces, Network};
 pub use pools::{Pool, parse as address_pools};
 pub use ports::Ports;
 pub use services::Services;

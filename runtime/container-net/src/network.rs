@@ -131,7 +131,7 @@ impl Network {
 
 /// Parts of an exited container's network.
 #[derive(Debug, Clone)]
-pub struct EndedInterfaces {
+pub struct ExitedInterfaces {
     pub task: TaskId,
     /// Address on the default bridge.
     pub address: Option<Ipv4Addr>,
@@ -141,22 +141,22 @@ pub struct EndedInterfaces {
 
 impl Network {
     /// Returns true if something is left to remove.
-    pub fn has_traces(&self, ended: &EndedInterfaces) -> bool {
-        let has_interfaces = ended.address.is_some() || !ended.veths.is_empty();
+    pub fn has_traces(&self, exited: &ExitedInterfaces) -> bool {
+        let has_interfaces = exited.address.is_some() || !exited.veths.is_empty();
         has_interfaces
-            || self.namespace(ended.task).exists()
-            || self.bridge.address_of(ended.task).is_some()
+            || self.namespace(exited.task).exists()
+            || self.bridge.address_of(exited.task).is_some()
     }
 
     /// Removes the interfaces and the namespace of an exited container. Blocking.
-    pub fn remove_ended(&self, ended: &EndedInterfaces) -> Result<()> {
-        if !ended.veths.is_empty() {
+    pub fn remove_exited(&self, exited: &ExitedInterfaces) -> Result<()> {
+        if !exited.veths.is_empty() {
             let host = Socket::open().map_err(|e| failed("open a netlink socket", &e))?;
-            for veth in &ended.veths {
+            for veth in &exited.veths {
                 host.remove(veth).map_err(|e| failed("remove a veth", &e))?;
             }
         }
-        self.detach(ended.task)
+        self.detach(exited.task)
     }
 }
 

@@ -149,11 +149,11 @@ impl Services {
         proxy_protocol: bool,
     ) {
         let moved = self.lock().moved.get(&task).copied();
-        let place = match moved {
+        let endpoint = match moved {
             Some(address) => address.map(|address| (address, false)),
             None => reachable_at,
         };
-        let (address, in_router) = place.unwrap_or((Ipv4Addr::UNSPECIFIED.into(), false));
+        let (address, in_router) = endpoint.unwrap_or((Ipv4Addr::UNSPECIFIED.into(), false));
         let target = Target {
             service,
             task,
@@ -162,7 +162,7 @@ impl Services {
             proxy_protocol,
             subnets: None,
         };
-        if place.is_some() {
+        if endpoint.is_some() {
             self.admit(target);
         } else {
             self.lock().apart.insert(task, target);

@@ -74,7 +74,7 @@ impl Process {
     }
 
     /// Returns how the process exited, once it has.
-    pub async fn ended(&mut self) -> String {
+    pub async fn exited(&mut self) -> String {
         match self {
             Self::Child(child) => match child.wait().await {
                 Ok(status) => status.to_string(),
@@ -91,11 +91,11 @@ impl Process {
     /// Kills the process unless it exits in time, and returns how it exited. A shim that cannot be
     /// reached must not keep running tasks.
     pub async fn terminate(mut self) -> String {
-        if let Ok(how) = tokio::time::timeout(EXIT_TIMEOUT, self.ended()).await {
+        if let Ok(how) = tokio::time::timeout(EXIT_TIMEOUT, self.exited()).await {
             return how;
         }
         self.kill();
-        match tokio::time::timeout(EXIT_TIMEOUT, self.ended()).await {
+        match tokio::time::timeout(EXIT_TIMEOUT, self.exited()).await {
             Ok(_) => "its connection was closed; it was killed".into(),
             Err(_) => "its connection was closed; it cannot be killed".into(),
         }

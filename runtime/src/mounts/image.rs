@@ -3,7 +3,7 @@
 //! A guest only receives whole directories. The one that is made for a secret, a config or a bind-mounted
 //! file would hide the image's directory of that name, so it gets a copy of what the image has there.
 
-use super::{MountSource, Mounts, ResolvedMount, place};
+use super::{MountSource, Mounts, ResolvedMount, layout};
 use std::fs;
 use std::io;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -19,7 +19,7 @@ const MIN_SIZE: u64 = 4 << 10;
 impl Mounts {
     /// Adds the image as `/`, unless the task has a directory there.
     pub(super) fn add_image(&self, found: &mut Vec<ResolvedMount>, image: &Path) -> Result<()> {
-        if !place::plan(found, Path::new(""))?
+        if !layout::plan(found, Path::new(""))?
             .iter()
             .any(|directory| is_root(&directory.target))
         {
@@ -37,7 +37,7 @@ pub(super) fn fill_around_files(
 ) -> Result<()> {
     for (index, one) in found.iter().enumerate() {
         if matches!(one.what, MountSource::Tree { is_file: true, .. }) {
-            let (first, parent, _) = place::file_place(found, &one.target)?;
+            let (first, parent, _) = layout::locate_file(found, &one.target)?;
             if first == index {
                 fill(image, &parent, &directory.join(index.to_string()))?;
             }

@@ -12,8 +12,8 @@
 //! Never: removes what a source contains.
 
 mod image;
+mod layout;
 mod owners;
-mod place;
 pub(crate) mod source;
 #[cfg(test)]
 mod tests;
@@ -23,8 +23,8 @@ use crate::executor::TaskRequest;
 use crate::kernel;
 use crate::payloads::{PayloadDirectory, Payloads, Readers};
 use crate::volumes::{Kind, NewVolume, Volumes};
+pub(crate) use layout::GuestDirectory;
 use owners::Owners;
-pub(crate) use place::GuestDirectory;
 use source::Source;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
@@ -147,7 +147,7 @@ impl Mounts {
         let PayloadDirectory { target, source, .. } = directory;
         if let Some(mount) = mounts
             .iter()
-            .find(|mount| place::clean(&mount.target) == target)
+            .find(|mount| layout::clean(&mount.target) == target)
         {
             return Err(Error::Unsupported(format!(
                 "a Wasm task cannot have secrets or configs in {}, which is a mount; use another target",
@@ -378,7 +378,7 @@ impl Mounts {
 
     /// Paths at which `put` will mount the sources; needed for the bundle, which is written first.
     pub(crate) fn plan(found: &[ResolvedMount], bundle: &Path) -> Result<Vec<GuestDirectory>> {
-        place::plan(found, &bundle.join(DIRECTORY))
+        layout::plan(found, &bundle.join(DIRECTORY))
     }
 
     /// Directories that the shim opens in place.
@@ -404,7 +404,7 @@ impl Mounts {
         }
         files::blocking(move || {
             let directory = bundle.join(DIRECTORY);
-            place::put(&found, &directory)?;
+            layout::put(&found, &directory)?;
             image.map_or(Ok(()), |image| {
                 image::fill_around_files(&image, &found, &directory)
             })
@@ -438,7 +438,7 @@ impl Mounts {
 
     /// Removes the mounts below a bundle.
     pub(crate) fn clear(bundle: &Path) -> Result<()> {
-        place::clear(&bundle.join(DIRECTORY))
+        layout::clear(&bundle.join(DIRECTORY))
             .map_err(|e| Error::io(format_args!("unmount below {}", bundle.display()), &e))
     }
 

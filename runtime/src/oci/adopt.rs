@@ -13,7 +13,7 @@ use crate::oci::bundle::Record;
 use crate::oci::bundle::rootfs;
 use crate::oci::container::{Container, State, lost};
 use crate::oci::network::standalone;
-use crate::oci::{Containers, cgroup, ended_files, removal};
+use crate::oci::{Containers, cgroup, exited_files, removal};
 use crate::task_api::{Refusal, TaskState};
 use futures_util::StreamExt;
 use std::collections::BTreeSet;
@@ -33,7 +33,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Concurrently checked records: each may run a program.
 const CONCURRENT_CHECKS: usize = 16;
 
-pub(super) async fn adopt(oci: &Arc<Containers>, ended: &BTreeSet<TaskId>) -> Vec<AdoptedTask> {
+pub(super) async fn adopt(oci: &Arc<Containers>, exited: &BTreeSet<TaskId>) -> Vec<AdoptedTask> {
     let (mut records, debris) = oci.bundles.scan();
     for (record, _) in &mut records {
         oci.volumes.adopt(record.task, &record.volumes);
@@ -68,7 +68,7 @@ pub(super) async fn adopt(oci: &Arc<Containers>, ended: &BTreeSet<TaskId>) -> Ve
             tracing::warn!(path = %directory.display(), %error, "cannot remove leftovers of container");
         }
     }
-    let mut with_files = ended.clone();
+    let mut with_files = exited.clone();
     with_files.extend(adopted.iter().map(|task| task.task));
     sweep(oci, &kept, with_files).await;
     adopted
@@ -107,7 +107,7 @@ async fn sweep(oci: &Arc<Containers>, kept: &BTreeSet<TaskId>, with_files: BTree
                 .to_str()
                 .is_some_and(|name| with_files.contains(name));
             let gone = if is_known {
-                ended_files::unmount_copies(&entry.path())
+                exited_files::unmount_copies(&entry.path())
             } else {
                 rootfs::remove(&entry.path())
             };
@@ -141,8 +141,8 @@ async fn forgotten(oci: &Arc<Containers>, kept: &BTreeSet<TaskId>) {
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .kill_on_drop(true);
-        let ended = tokio::time::timeout(DELETE_TIMEOUT, command.status()).await;
-        if !matches!(ended, Ok(Ok(status)) if status.success()) {
+        let result = tokio::time::timeout(DELETE_TIMEOUT, command.status()).await;
+        if !matches!(result, Ok(Ok(status)) if status.success()) {
             tracing::warn!(container = name, "cannot delete unknown container");
         }
     }
@@ -171,7 +171,7 @@ async fn one(oci: &Arc<Containers>, record: Record, end: Option<Exit>) -> Option
     if let AdoptedState::Running(started) = &found {
         state.started = Some(*started);
         let writable = oci.writable.join(record.task.to_string());
-        if let Some(image) = ended_files::image_of(&writable) {
+        if let Some(image) = exited_files::image_of(&writable) {
             oci.image_uses.begin(record.task, &image);
         }
         if record.check.is_none() || record.is_standalone() {

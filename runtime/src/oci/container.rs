@@ -67,7 +67,7 @@ pub(super) struct State {
     pub shim_slot: Option<Slot>,
     pub shim: Option<Arc<Shim>>,
     /// Set from the exit of a standalone container until its removal.
-    pub ended: Option<ExitedProcess>,
+    pub exited_process: Option<ExitedProcess>,
     pub pump: Option<Pump>,
     pub created: bool,
     /// The container was adopted without an answer of its shim: whether it ever ran has to be
@@ -251,7 +251,7 @@ impl Container {
     }
 
     /// Records the exit, then deletes the task from its shim and completes its output.
-    pub(super) async fn ended(
+    pub(super) async fn handle_exit(
         &self,
         oci: &Containers,
         shim: &Shim,
@@ -294,7 +294,8 @@ impl Container {
             let is_suitable =
                 |record: &Record| record.is_standalone() && record.runtime == oci.tools.shim;
             // It is postponed already if the exit could not be recorded at first.
-            let is_due = state.ended.is_none() && state.record.as_ref().is_some_and(is_suitable);
+            let is_due =
+                state.exited_process.is_none() && state.record.as_ref().is_some_and(is_suitable);
             let pump = state.pump.as_ref().filter(|_| is_due);
             pump.map(Pump::end)
         };
@@ -313,7 +314,7 @@ impl Container {
         };
         let record = state.record.clone();
         let shim_slot = state.shim_slot.take();
-        state.ended = shim_slot.map(|shim_slot| ExitedProcess {
+        state.exited_process = shim_slot.map(|shim_slot| ExitedProcess {
             shim,
             shim_slot,
             record,
@@ -331,11 +332,11 @@ impl Container {
 
     /// Deletes the task from its shim, unless that is postponed, and reads the rest of its output.
     pub(super) async fn release(&self, oci: &Containers, shim: &Shim) {
-        self.reader.send_replace(Reader::Ended);
+        self.reader.send_replace(Reader::Exited);
         oci.image_uses.end(self.task);
         let (record, is_postponed) = {
             let state = self.lock();
-            (state.record.clone(), state.ended.is_some())
+            (state.record.clone(), state.exited_process.is_some())
         };
         if !is_postponed {
             oci.delete_task(shim, self.task, record.as_ref()).await;

@@ -20,7 +20,7 @@ use crate::oci::container::{Container, SIGKILL};
 use crate::oci::exec::{self, ContainerExec};
 use crate::oci::io::stdin::{self, Reader};
 use crate::oci::shim::groups::is_gone;
-use crate::oci::{create, ended_files, removal};
+use crate::oci::{create, exited_files, removal};
 use async_trait::async_trait;
 use std::sync::Arc;
 use std::time::Duration;
@@ -135,7 +135,7 @@ impl Controller for Container {
                 return Ok(exit.clone());
             }
             if self.run_state.borrow().restarts == restarts {
-                return self.ended(&*self.oci()?, &shim, answer).await;
+                return self.handle_exit(&*self.oci()?, &shim, answer).await;
             }
         }
     }
@@ -314,7 +314,7 @@ impl Interactive for Container {
         let bundle = self.oci()?.bundles.path(self.task);
         let group = self.task.to_string();
         files::blocking(move || {
-            let user = ended_files::user(bundle::config_file::read_process(&bundle)?.user());
+            let user = exited_files::user(bundle::config_file::read_process(&bundle)?.user());
             ContainerFiles::of_running(pid, &group, user).map(Arc::new)
         })
         .await?

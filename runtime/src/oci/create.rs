@@ -14,7 +14,7 @@ use crate::oci::io::stdin;
 use crate::oci::network::standalone;
 use crate::oci::removal::undo;
 use crate::oci::shim::groups::STANDALONE;
-use crate::oci::{Containers, cgroup, devices, ended_files, joined};
+use crate::oci::{Containers, cgroup, devices, exited_files, joined};
 use crate::payloads::Readers;
 use containerd_shim_protos::api::CreateTaskRequest;
 use containerd_shim_protos::protobuf::MessageField;
@@ -87,14 +87,14 @@ pub(super) async fn prepare(
     )
     .await?;
     oci.image_uses.begin(task, &image.digest);
-    oci.removals.ended(task).await;
+    oci.removals.finished(task).await;
     if request
         .standalone
         .as_deref()
         .is_some_and(has_fixed_endpoint)
     {
         // An exited container may have had the same address.
-        oci.removals.all_ended().await;
+        oci.removals.all_finished().await;
     }
     // Files of a standalone container may be copied at this moment.
     let root_lock = if is_standalone {
@@ -156,7 +156,7 @@ fn make(
     let root = bundle.join(bundle::ROOT);
     let writable = oci.writable.join(request.task.to_string());
     // The volumes of a standalone container got their files when it was created.
-    let fills = !writable.join(ended_files::NOTE).exists();
+    let fills = !writable.join(exited_files::NOTE).exists();
     // One that removes itself does so after a failure of the machine, too.
     let standalone = request.standalone.as_ref();
     let is_temporary = standalone.is_some_and(|one| one.settings.auto_remove);
@@ -167,7 +167,7 @@ fn make(
     }
     let listed = mounts::list(
         request,
-        &ended_files::inherited(request, &writable)?,
+        &exited_files::inherited(request, &writable)?,
         &image.volumes,
     );
     let mut mounts = mounts::find(
@@ -235,8 +235,8 @@ fn make(
     let donated = mounts::to_donate(request.task, &listed);
     let mounts = spec.mounts().as_deref().unwrap_or_default();
     let process = spec.process().as_ref();
-    let user = process.and_then(|process| ended_files::user(process.user()));
-    ended_files::note(&writable, &image.digest, mounts, user, &bundle, donated)?;
+    let user = process.and_then(|process| exited_files::user(process.user()));
+    exited_files::note(&writable, &image.digest, mounts, user, &bundle, donated)?;
     let router_address = overlay.addresses().next().map(IpAddr::V4);
     let record = Record {
         address,

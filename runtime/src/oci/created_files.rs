@@ -10,7 +10,7 @@ use crate::executor::TaskRequest;
 use crate::kernel;
 use crate::oci::bundle::{self, entries, image_mounts, mounts, rootfs, users};
 use crate::oci::create::{ImageLayers, group_and_runtime};
-use crate::oci::{Containers, ended_files, removal};
+use crate::oci::{Containers, exited_files, removal};
 use crate::process_spec::cwd;
 use oci_spec::runtime::Mount as SpecMount;
 use rustix::fs::Mode;
@@ -68,11 +68,11 @@ fn build(
     if has_plain_root(request, image, &listed) {
         rootfs::make_directories(&writable)?;
         let bundle = oci.bundles.path(request.task);
-        ended_files::note(&writable, &image.digest, &[], None, &bundle, Vec::new())?;
+        exited_files::note(&writable, &image.digest, &[], None, &bundle, Vec::new())?;
         return if is_temporary {
             Ok(())
         } else {
-            ended_files::sync_note(&writable)
+            exited_files::sync_note(&writable)
         };
     }
     let bundle = oci.bundles.make(request.task)?;
@@ -120,11 +120,11 @@ fn build(
     };
     // An unknown user is an error of the start, as with Docker.
     let user = users::find(&root, user, &container.groups).unwrap_or_default();
-    let user = ended_files::user(&entries::user(&user));
+    let user = exited_files::user(&entries::user(&user));
     let donated = mounts::to_donate(request.task, &listed);
-    ended_files::note(&writable, &image.digest, &found, user, &bundle, donated)?;
+    exited_files::note(&writable, &image.digest, &found, user, &bundle, donated)?;
     if !has_volumes && !is_temporary {
-        ended_files::sync_note(&writable)?;
+        exited_files::sync_note(&writable)?;
     }
     drop(opened);
     rootfs::unmount(&bundle)?;
@@ -174,7 +174,7 @@ pub(super) fn make_directories(root: BorrowedFd<'_>, path: &Path, mode: u32) -> 
         }
     }
     let root = Root::untrusted(root.try_clone_to_owned()?);
-    let mut place = PathBuf::from("/");
+    let mut prefix = PathBuf::from("/");
     let last = names.len().saturating_sub(1);
     for (position, name) in names.into_iter().enumerate() {
         let mode = if position == last {
@@ -182,8 +182,8 @@ pub(super) fn make_directories(root: BorrowedFd<'_>, path: &Path, mode: u32) -> 
         } else {
             DIRECTORY_MODE
         };
-        place.push(name);
-        if let Some(new) = root.create_directory(place.as_os_str().as_bytes(), mode)? {
+        prefix.push(name);
+        if let Some(new) = root.create_directory(prefix.as_os_str().as_bytes(), mode)? {
             // The umask has reduced the mode.
             rustix::fs::fchmod(new, Mode::from_raw_mode(mode))?;
         }

@@ -68,17 +68,17 @@ fn join(
             "joining {what} namespace of container: container {id} was restarted meanwhile"
         )));
     }
-    let place =
+    let mount_point =
         held.map_err(|e| Error::io(format_args!("join the {what} namespace of {id}"), &e))?;
-    Ok((found.0, place))
+    Ok((found.0, mount_point))
 }
 
 /// Mounts a namespace of a process in the bundle; it is removed with the bundle's other mounts.
 fn hold(pid: u32, kind: &str, bundle: &Path) -> io::Result<PathBuf> {
-    let place = bundle.join(format!("ns-{kind}"));
-    File::create_new(&place)?;
-    rustix::mount::mount_bind(format!("/proc/{pid}/ns/{kind}"), &place)?;
-    Ok(place)
+    let mount_point = bundle.join(format!("ns-{kind}"));
+    File::create_new(&mount_point)?;
+    rustix::mount::mount_bind(format!("/proc/{pid}/ns/{kind}"), &mount_point)?;
+    Ok(mount_point)
 }
 
 /// Returns the network namespace of the container that the settings name, if they name one, and gives
@@ -158,8 +158,8 @@ pub(super) fn shm(oci: &Containers, host: &HostOptions, bundle: &Path) -> Result
 }
 
 fn make_shm(host: &HostOptions, bundle: &Path) -> Result<PathBuf> {
-    let place = bundle.join(SHM);
-    files::directory(&place, 0o755)?;
+    let mount_point = bundle.join(SHM);
+    files::directory(&mount_point, 0o755)?;
     let size = match host.shm_bytes {
         0 => SHM_BYTES,
         bytes => bytes,
@@ -172,9 +172,9 @@ fn make_shm(host: &HostOptions, bundle: &Path) -> Result<PathBuf> {
         files: 0,
     };
     kernel::tmpfs(&options, false)
-        .and_then(|tree| kernel::attach(tree.as_fd(), &place))
+        .and_then(|tree| kernel::attach(tree.as_fd(), &mount_point))
         .map_err(|e| Error::io("make the shared memory of a container", &e))?;
-    Ok(place)
+    Ok(mount_point)
 }
 
 #[cfg(test)]
@@ -192,11 +192,11 @@ mod tests {
         let held = hold(process.id(), "uts", bundle.path());
         process.kill().unwrap();
         process.wait().unwrap();
-        let place = held.unwrap();
+        let mount_point = held.unwrap();
         let inode = |path: &Path| std::fs::metadata(path).unwrap().ino();
-        let found = inode(&place);
+        let found = inode(&mount_point);
         // Before the check: the directory cannot be removed with a mount in it.
-        kernel::detach(&place).unwrap();
+        kernel::detach(&mount_point).unwrap();
         assert_eq!(found, inode(Path::new("/proc/self/ns/uts")));
     }
 }

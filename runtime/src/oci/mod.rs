@@ -23,8 +23,8 @@ mod copy;
 mod create;
 mod created_files;
 pub(crate) mod devices;
-mod ended_files;
 mod exec;
+mod exited_files;
 pub mod host;
 mod io;
 mod joined;
@@ -45,7 +45,7 @@ use crate::volumes::Volumes;
 use crate::wasm::bundle::boot_id;
 use bundle::{Bundles, Record};
 use container::Container;
-use ended_files::ExitedRoots;
+use exited_files::ExitedRoots;
 use host::tools::{self, Tools};
 use host::{apparmor, runtime_probe, runtime_select};
 use io::logs::Pump;
@@ -285,9 +285,9 @@ impl Containers {
         }
     }
 
-    pub(crate) async fn adopt(&self, ended: &BTreeSet<TaskId>) -> Vec<AdoptedTask> {
+    pub(crate) async fn adopt(&self, exited: &BTreeSet<TaskId>) -> Vec<AdoptedTask> {
         match self.me.upgrade() {
-            Some(this) => adopt::adopt(&this, ended).await,
+            Some(this) => adopt::adopt(&this, exited).await,
             None => Vec::new(),
         }
     }
@@ -357,7 +357,7 @@ impl Containers {
         };
         this.ports.close().await;
         // Their processes may be the last ones of their shims.
-        this.removals.all_ended().await;
+        this.removals.all_finished().await;
         this.groups.end_all_idle().await;
         // Clients of this node may be connected to containers of others.
         let has_clients = async || {

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use wsw_api::TaskId;
 use wsw_api::runtime::{Error, Result};
 use wsw_archive::files;
-use wsw_container_net::EndedInterfaces;
+use wsw_container_net::ExitedInterfaces;
 
 /// Removes everything that an exited task has except its volumes, which it keeps until it is removed
 /// from the node.
@@ -71,8 +71,8 @@ async fn take_away(
     free: fn(&Volumes, TaskId) -> Result<()>,
     container: Option<&Container>,
 ) -> Result<()> {
-    oci.removals.ended(task).await;
-    let has_process = container.is_some_and(|container| container.lock().ended.is_some());
+    oci.removals.finished(task).await;
+    let has_process = container.is_some_and(|container| container.lock().exited_process.is_some());
     let this = oci.clone();
     let veths = files::blocking(move || {
         this.router.disconnect(task)?;
@@ -89,7 +89,7 @@ async fn take_away(
         Ok::<_, Error>(veths)
     });
     let veths = veths.await??;
-    let veths = EndedInterfaces {
+    let veths = ExitedInterfaces {
         task,
         address,
         veths,

@@ -41,8 +41,8 @@ impl Container {
 
     pub(super) async fn freeze(&self, frozen: bool) -> Result<()> {
         let _step = self.stepping.lock().await;
-        let ended = || Error::Conflict("is not running".into());
-        let (shim, _) = self.running().map_err(|_| ended())?;
+        let not_running = || Error::Conflict("is not running".into());
+        let (shim, _) = self.running().map_err(|_| not_running())?;
         if self.is_paused() == frozen {
             return Err(Error::Conflict(
                 if frozen {
@@ -59,7 +59,7 @@ impl Container {
             None
         };
         match shim.freeze(&self.task.to_string(), frozen).await {
-            Err(refusal) if is_gone(&refusal) => return Err(ended()),
+            Err(refusal) if is_gone(&refusal) => return Err(not_running()),
             done => done?,
         }
         self.set_paused(frozen);
@@ -145,19 +145,19 @@ impl Container {
         report: ReportRestart<'_>,
     ) -> Result<(u32, Time)> {
         let id = self.task.to_string();
-        let mut ended = std::pin::pin!(shim.wait(&id, ""));
+        let mut exited = std::pin::pin!(shim.wait(&id, ""));
         self.end_by(shim, stop.signal).await?;
         report(RestartStep::Signalled(stop.signal));
         let answer = match stop.grace {
-            None => Some(ended.as_mut().await),
-            Some(grace) => tokio::time::timeout(grace, ended.as_mut()).await.ok(),
+            None => Some(exited.as_mut().await),
+            Some(grace) => tokio::time::timeout(grace, exited.as_mut()).await.ok(),
         };
         if let Some(answer) = answer {
             return Ok(answer?);
         }
         self.end_by(shim, SIGKILL).await?;
         report(RestartStep::Signalled(SIGKILL));
-        let answer = tokio::time::timeout(KILL_TIMEOUT, ended).await;
+        let answer = tokio::time::timeout(KILL_TIMEOUT, exited).await;
         Ok(answer.map_err(|_| {
             Error::Temporary(format!(
                 "the container did not end within {} s of SIGKILL",
@@ -217,13 +217,13 @@ impl Container {
                         KILL_TIMEOUT.as_secs()
                     ))
                 })?;
-                self.ended(oci, &shim, answer).await?;
+                self.handle_exit(oci, &shim, answer).await?;
             } else {
                 self.release(oci, &shim).await;
             }
         }
         // Clients may have attached to a container that was never started.
-        self.reader.send_replace(Reader::Ended);
+        self.reader.send_replace(Reader::Exited);
         let (shim_slot, pump) = {
             let mut state = self.lock();
             state.reservation = None;

@@ -3,7 +3,7 @@
 //! Owns: finding it, whether the container runs or not.
 //! Never: mounts or changes anything.
 
-use crate::oci::{Containers, ended_files};
+use crate::oci::{Containers, exited_files};
 use wsw_api::TaskId;
 use wsw_api::image::Image;
 use wsw_api::runtime::{Error, Result};
@@ -16,7 +16,7 @@ impl Containers {
         let writable = self.writable.join(task.to_string());
         let directory = writable.clone();
         let digest = files::blocking(move || {
-            ended_files::image_of(&directory).ok_or_else(|| ended_files::no_note(&directory))
+            exited_files::image_of(&directory).ok_or_else(|| exited_files::no_note(&directory))
         });
         let digest = digest.await??;
         let image = self

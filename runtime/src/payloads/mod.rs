@@ -182,10 +182,10 @@ fn write_all(
         let number = directories.len();
         let found = match directories.entry(parent) {
             Entry::Occupied(found) => found.into_mut(),
-            Entry::Vacant(place) => {
+            Entry::Vacant(vacant) => {
                 let source = directory.join(number.to_string());
                 make_directory(&source, readers)?;
-                place.insert(PayloadDirectory {
+                vacant.insert(PayloadDirectory {
                     target: parent.to_owned(),
                     source,
                     files: Vec::new(),

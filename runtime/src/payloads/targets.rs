@@ -53,8 +53,8 @@ pub(super) fn resolve(container: &ContainerSpec) -> Result<Targets<'_>> {
         }
     }
     for mount in &container.mounts {
-        let place = absolute("/", &mount.target);
-        let hidden = place
+        let mount_point = absolute("/", &mount.target);
+        let hidden = mount_point
             .ancestors()
             .find_map(|path| Some((path, targets.get(path)?)));
         if let Some((path, target)) = hidden {

@@ -263,10 +263,10 @@ impl Volumes {
 
     /// Registers the volumes of containers that exited under a previous daemon process, including
     /// those created for one of them alone.
-    pub(crate) fn keep(&self, ended: &BTreeMap<TaskId, BTreeSet<String>>) {
+    pub(crate) fn keep(&self, exited: &BTreeMap<TaskId, BTreeSet<String>>) {
         let mut state = self.lock();
         let State { volumes, users, .. } = &mut *state;
-        for (task, names) in ended {
+        for (task, names) in exited {
             names
                 .iter()
                 .filter(|name| volumes.contains_key(*name))
@@ -277,7 +277,7 @@ impl Volumes {
                 .labels
                 .get(OWNER)
                 .and_then(|owner| owner.parse::<TaskId>().ok());
-            if let Some(task) = owner.filter(|task| ended.contains_key(task)) {
+            if let Some(task) = owner.filter(|task| exited.contains_key(task)) {
                 users.adopt(task, name, false);
             }
         }

@@ -166,7 +166,7 @@ impl TaskController {
     }
 
     /// Determines the exit from the shim's answer and its exit report, and records it.
-    async fn ended(
+    async fn handle_exit(
         &self,
         wasm: &Wasm,
         shim: &Shim,
@@ -329,7 +329,7 @@ impl Controller for TaskController {
         if let Some(exit) = &self.lock().exit {
             return Ok(exit.clone());
         }
-        self.ended(&*self.wasm()?, &shim, answer).await
+        self.handle_exit(&*self.wasm()?, &shim, answer).await
     }
 
     async fn drain(&self, grace: Duration) {
@@ -380,7 +380,7 @@ impl Controller for TaskController {
                         KILL_TIMEOUT.as_secs()
                     ))
                 })?;
-                self.ended(&wasm, &shim, answer).await?;
+                self.handle_exit(&wasm, &shim, answer).await?;
             } else {
                 match shim.delete(&id).await {
                     Ok(()) | Err(Refusal::Died(_)) => {}

@@ -206,7 +206,7 @@ impl Executor for Wasm {
         Arc::new(TaskController::new(self.me.clone(), task))
     }
 
-    async fn adopt(&self, _ended: &BTreeSet<TaskId>) -> Vec<AdoptedTask> {
+    async fn adopt(&self, _exited: &BTreeSet<TaskId>) -> Vec<AdoptedTask> {
         adopt::adopt(self).await
     }
 }

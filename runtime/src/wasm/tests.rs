@@ -306,7 +306,7 @@ async fn new_daemon_process_adopts_existing_tasks() {
 }
 
 #[tokio::test]
-async fn all_tasks_have_ended_after_a_reboot() {
+async fn all_tasks_have_exited_after_a_reboot() {
     let node = Node::new().await;
     let task = node.controller(1, |_| ());
     task.prepare().await.unwrap();

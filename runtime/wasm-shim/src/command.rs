@@ -36,7 +36,7 @@ pub async fn run(task: Arc<Task>, program: Arc<Program>) {
         Ok(guest) => tokio::select! {
             biased;
             stop = stop_requested(&task) => stopped(stop),
-            ended = AssertUnwindSafe(guest).catch_unwind() => ended.unwrap_or_else(|_| {
+            result = AssertUnwindSafe(guest).catch_unwind() => result.unwrap_or_else(|_| {
                 ExitReport { code: TRAPPED, reason: Some("internal error of the shim while the guest ran".to_owned()), ran: true }
             }),
         },
@@ -54,7 +54,7 @@ fn with_reason(mut report: ExitReport, task: &Task) -> ExitReport {
 }
 
 /// Completes when the guest has to be interrupted: at once, or for a server when its connections
-/// have ended or the grace period is over.
+/// have closed or the grace period is over.
 async fn stop_requested(task: &Task) -> Stop {
     let stop = task.stopped().await;
     task.net.drain();
@@ -102,7 +102,7 @@ fn guest(task: &Arc<Task>, program: &Program) -> Result<Guest, ExitReport> {
                     .map_err(GuestFailure::Run)
             };
             Ok(Box::pin(
-                Metered::new(run, ticker, cpu).map(|ended| report(ended.map(|()| 0))),
+                Metered::new(run, ticker, cpu).map(|result| report(result.map(|()| 0))),
             ))
         }
         LinkedProgram::Command(pre) => {
@@ -120,7 +120,7 @@ fn guest(task: &Arc<Task>, program: &Program) -> Result<Guest, ExitReport> {
                     .map_err(GuestFailure::Run)
             };
             Ok(Box::pin(
-                Metered::new(run, ticker, cpu).map(|ended| report(ended.map(code))),
+                Metered::new(run, ticker, cpu).map(|result| report(result.map(code))),
             ))
         }
         LinkedProgram::AsyncCommand(pre) => {
@@ -131,16 +131,16 @@ fn guest(task: &Arc<Task>, program: &Program) -> Result<Guest, ExitReport> {
                     .instantiate_async(&mut store)
                     .await
                     .map_err(GuestFailure::Instantiate)?;
-                let ended = store.run_concurrent(async |calls: &Accessor<ComponentGuest>| {
+                let result = store.run_concurrent(async |calls: &Accessor<ComponentGuest>| {
                     let answer = command.wasi_cli_run().call_run(calls).await?;
                     // Tasks that the guest has started may still write its last output.
                     std::future::poll_fn(|cx| calls.poll_no_interesting_tasks(cx)).await;
                     wasmtime::Result::Ok(answer)
                 });
-                ended.await.flatten().map_err(GuestFailure::Run)
+                result.await.flatten().map_err(GuestFailure::Run)
             };
             Ok(Box::pin(
-                Metered::new(run, ticker, cpu).map(|ended| report(ended.map(code))),
+                Metered::new(run, ticker, cpu).map(|result| report(result.map(code))),
             ))
         }
         LinkedProgram::Http(_) | LinkedProgram::Service(_) => {
@@ -160,8 +160,8 @@ enum GuestFailure {
     Run(wasmtime::Error),
 }
 
-fn report(ended: Result<u32, GuestFailure>) -> ExitReport {
-    match ended {
+fn report(result: Result<u32, GuestFailure>) -> ExitReport {
+    match result {
         Ok(code) => ExitReport {
             code,
             reason: None,

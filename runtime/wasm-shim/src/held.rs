@@ -1,4 +1,4 @@
-//! Permits that last until a stream of WASI 0.3 has ended.
+//! Permits that last until a stream of WASI 0.3 has closed.
 //!
 //! wasmtime-wasi's streams keep the descriptor of their socket open after the guest has dropped the
 //! socket. Each of them has a future with its result, which resolves when the stream is dropped.
@@ -17,7 +17,7 @@ use wasmtime::{
 
 /// Result of a stream.
 pub trait StreamEnd: Lift + Lower + Send + Sync + 'static {
-    /// Result of a stream that ended without one.
+    /// Result of a stream that closed without one.
     fn interrupted() -> Self;
 }
 
@@ -37,21 +37,21 @@ impl<D: 'static, T: StreamEnd> FutureConsumer<D> for PermitHolder<T> {
         mut source: Source<'_, T>,
         _: bool,
     ) -> Poll<wasmtime::Result<()>> {
-        let mut ended = None;
-        source.read(&mut store, &mut ended)?;
-        if let (Some(ended), Some(result)) = (ended, self.result.take()) {
+        let mut outcome = None;
+        source.read(&mut store, &mut outcome)?;
+        if let (Some(outcome), Some(result)) = (outcome, self.result.take()) {
             // The guest may not wait for it.
-            let _ = result.send(ended);
+            let _ = result.send(outcome);
         }
         drop(self.permit.take());
         Poll::Ready(Ok(()))
     }
 }
 
-/// Returns a future with the same result; the permit is held until the stream has ended.
+/// Returns a future with the same result; the permit is held until the stream has closed.
 pub fn until_end<T: StreamEnd>(
     store: &mut impl AsContextMut,
-    ended: FutureReader<T>,
+    completion: FutureReader<T>,
     permit: Option<Arc<Permit>>,
 ) -> wasmtime::Result<FutureReader<T>> {
     let (result, answer) = oneshot::channel();
@@ -59,10 +59,10 @@ pub fn until_end<T: StreamEnd>(
         result: Some(result),
         permit,
     };
-    ended.pipe(&mut *store, held)?;
+    completion.pipe(&mut *store, held)?;
     let answer = async move {
-        let ended = answer.await;
-        Ok::<_, wasmtime::Error>(ended.unwrap_or_else(|_| T::interrupted()))
+        let outcome = answer.await;
+        Ok::<_, wasmtime::Error>(outcome.unwrap_or_else(|_| T::interrupted()))
     };
     FutureReader::new(&mut *store, answer)
 }

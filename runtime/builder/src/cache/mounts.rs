@@ -78,17 +78,19 @@ impl Cache {
             // BuildKit gives a second user of a private one a directory of its own; here it waits.
             Sharing::Private | Sharing::Locked => MountLock::Alone(users.write_owned().await),
         };
-        let place = self.directory.join("mounts").join(name);
-        let path = place.join("files");
+        let directory = self.directory.join("mounts").join(name);
+        let path = directory.join("files");
         let failed = |error| files::at("mkdir", "cache mount", error);
-        tokio::fs::create_dir_all(&place).await.map_err(failed)?;
+        tokio::fs::create_dir_all(&directory)
+            .await
+            .map_err(failed)?;
         let is_new = match tokio::fs::create_dir(&path).await {
             Ok(()) => true,
             Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => false,
             Err(error) => return Err(failed(error)),
         };
         // Changes the directory's time, which is the time of its last use.
-        let _ = tokio::fs::write(place.join("id"), id).await;
+        let _ = tokio::fs::write(directory.join("id"), id).await;
         Ok(MountDirectory {
             path,
             is_new,

@@ -45,7 +45,7 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn removes_only_new_and_empty_places() {
+    fn removes_only_new_and_empty_mount_points() {
         let dir = tempfile::tempdir().unwrap();
         let (written, below) = (dir.path().join("written"), dir.path().join("below"));
         for directory in [

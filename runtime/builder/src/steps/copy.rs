@@ -73,12 +73,13 @@ impl Session {
             state.set_files(key, &text, created, layers);
             return Ok(true);
         }
-        let place = self.uses.place(&key);
+        let layer_key = self.uses.reserve_key(&key);
         let layers = self
-            .copy_files(state, job, &origin, &place)
+            .copy_files(state, job, &origin, &layer_key)
             .await
             .map_err(explain)?;
-        self.settle_files(state, key, &place, &text, layers).await?;
+        self.settle_files(state, key, &layer_key, &text, layers)
+            .await?;
         Ok(false)
     }
 
@@ -301,13 +302,14 @@ impl Session {
             Ok((true, written))
         })
         .await?;
-        let place = self.uses.place(&key);
+        let layer_key = self.uses.reserve_key(&key);
         if is_new {
-            let layers = written.keep(&place).await?;
-            self.settle_files(state, key, &place, &text, layers).await?;
+            let layers = written.keep(&layer_key).await?;
+            self.settle_files(state, key, &layer_key, &text, layers)
+                .await?;
         } else {
             drop(written);
-            let created = self.uses.add(&place, &text, None).await;
+            let created = self.uses.add(&layer_key, &text, None).await;
             state.advance(key, &text, timestamp(created), true);
         }
         Ok(false)

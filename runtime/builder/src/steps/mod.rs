@@ -390,12 +390,12 @@ impl Session {
         Some((timestamp(created), layers?))
     }
 
-    /// Finishes a step that may have written files. `place` is the key under which its layers are kept.
+    /// Finishes a step that may have written files. `layer_key` is the key under which its layers are kept.
     async fn settle_files(
         &self,
         state: &mut State,
         key: String,
-        place: &str,
+        layer_key: &str,
         text: &str,
         layers: Vec<Layer>,
     ) -> Result<(), Error> {
@@ -409,7 +409,7 @@ impl Session {
             .last()
             .filter(|_| is_new)
             .map_or(0, |layer| layer.size);
-        let created = self.uses.add(place, text, Some(written)).await;
+        let created = self.uses.add(layer_key, text, Some(written)).await;
         state.set_files(key, text, timestamp(created), layers);
         Ok(())
     }

@@ -201,7 +201,7 @@ impl Session {
         let origin = self.origin(&mount.from).await?;
         let is_direct = is_read_only && matches!(origin, Origin::Directory(_));
         let (owner, opened) = (origin.ownership(), self.open_origin(&origin).await?);
-        let (name, place) = (mount.source.clone(), self.scratch.next_path());
+        let (name, directory) = (mount.source.clone(), self.scratch.next_path());
         // The thread owns the origin, which stays mounted as long as it works.
         let (source, _opened) = blocking(move || {
             let failed = |error| files::at("mount", &name, error);
@@ -210,9 +210,9 @@ impl Session {
                 let link = proc_path(node.fd.as_fd());
                 return Ok((std::fs::read_link(link).map_err(failed)?, opened));
             }
-            let tree = std::fs::create_dir(&place).and_then(|()| Root::open(&place));
+            let tree = std::fs::create_dir(&directory).and_then(|()| Root::open(&directory));
             files::duplicate(&node, &tree.map_err(failed)?, c"source", owner)?;
-            Ok((place.join("source"), opened))
+            Ok((directory.join("source"), opened))
         })
         .await?;
         Ok(source)

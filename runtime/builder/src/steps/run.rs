@@ -118,10 +118,11 @@ impl Session {
             ulimits: options.ulimits.clone(),
             limits: options.limits,
         };
-        let place = self.uses.place(&key);
-        let layers = self.execute(state, process, &place).await?;
+        let layer_key = self.uses.reserve_key(&key);
+        let layers = self.execute(state, process, &layer_key).await?;
         drop(prepared);
-        self.settle_files(state, key, &place, &text, layers).await?;
+        self.settle_files(state, key, &layer_key, &text, layers)
+            .await?;
         Ok(false)
     }
 

@@ -133,9 +133,9 @@ impl WrittenFiles for ChangedCopy {
                 digest,
                 size: 1,
             };
-            let place = self.store.directory_of(&layer);
-            if !place.exists() {
-                fs::rename(&self.directory, place).unwrap();
+            let target = self.store.directory_of(&layer);
+            if !target.exists() {
+                fs::rename(&self.directory, target).unwrap();
             }
             layers.push(layer);
         }

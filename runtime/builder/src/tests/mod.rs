@@ -207,13 +207,13 @@ async fn equal_steps_never_replace_layers_in_use() {
     let (first, second) = (machine.builder.cache.begin(), machine.builder.cache.begin());
     assert!(first.find("step").await.is_none());
     assert!(second.find("step").await.is_none());
-    assert_eq!(first.place("step"), "step");
-    assert_eq!(second.place("step"), "step-1");
-    assert_eq!(first.place("step"), "step-2");
+    assert_eq!(first.reserve_key("step"), "step");
+    assert_eq!(second.reserve_key("step"), "step-1");
+    assert_eq!(first.reserve_key("step"), "step-2");
     drop(first);
-    assert_eq!(second.place("step"), "step");
+    assert_eq!(second.reserve_key("step"), "step");
     drop(second);
-    assert_eq!(machine.builder.cache.begin().place("step"), "step");
+    assert_eq!(machine.builder.cache.begin().reserve_key("step"), "step");
 }
 
 #[tokio::test]

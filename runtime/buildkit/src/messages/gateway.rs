@@ -55,7 +55,7 @@ pub struct Reference {
     pub definition: Option<Definition>,
 }
 
-/// Last call of a client's build function: its result, or the error that ended it.
+/// Last call of a client's build function: its result, or the error that stopped it.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ReturnRequest {
     #[prost(message, optional, tag = "2")]

@@ -37,7 +37,7 @@ pub struct ReceivedRequests {
 enum State {
     New,
     Started,
-    Ended,
+    Finished,
 }
 
 pub struct Maker {
@@ -71,7 +71,7 @@ impl Maker {
     }
 
     pub async fn cancelled(&self) {
-        self.reach(State::Ended).await;
+        self.reach(State::Finished).await;
     }
 
     async fn reach(&self, wanted: State) {
@@ -85,7 +85,7 @@ struct End<'a>(&'a Work);
 
 impl Drop for End<'_> {
     fn drop(&mut self) {
-        self.0.state.send_replace(State::Ended);
+        self.0.state.send_replace(State::Finished);
     }
 }
 
@@ -183,12 +183,12 @@ impl ImageBuilder for Work {
             }
             Task::Wait => std::future::pending().await,
         }
-        let ended = Progress::Ended {
+        let finished = Progress::Ended {
             step: 1,
             cached: false,
             state: "sha256:state".into(),
         };
-        progress.send(ended).await.unwrap();
+        progress.send(finished).await.unwrap();
         Ok(BuiltImage {
             image: "sha256:image".into(),
             config: "sha256:config".into(),

@@ -25,8 +25,8 @@ const FILES: [(&str, &str, &str); 5] = [
 
 fn names(events: &[StatusResponse]) -> Vec<&str> {
     let lines = events.iter().flat_map(|event| &event.vertexes);
-    let ended = lines.filter(|line| line.completed.is_some());
-    ended.map(|line| line.name.as_str()).collect()
+    let finished = lines.filter(|line| line.completed.is_some());
+    finished.map(|line| line.name.as_str()).collect()
 }
 
 #[tokio::test]

@@ -157,7 +157,7 @@ impl User {
                     message: error.message,
                 });
             }
-            // Fails if the build has ended with an error.
+            // Fails if the build has finished with an error.
             let _ = self.gateway::<Empty>(&id, RETURN, &end).await;
         };
         let progress = async {
@@ -255,7 +255,7 @@ async fn answer(files: &[File], target: &RequestLog, request: Request<Incoming>)
 async fn receive(mut messages: Messages, answers: mpsc::Sender<Bytes>, target: RequestLog) {
     let mut files = Vec::new();
     let mut archive = Vec::new();
-    // The list and the requested files, until each has ended.
+    // The list and the requested files, until each has finished.
     let mut awaited = 1;
     // An archive's pieces have their content in the field of a packet's kind, but as bytes.
     while let Some(content) = messages.next_bytes().await.unwrap() {

@@ -3,7 +3,7 @@
 //!
 //! Owns: the calls with their metadata, and the threads that write the files.
 //! Invariants: files are written only below the given directory; a transfer that is over its limits is
-//! ended, and its error names the limit.
+//! stopped, and its error names the limit.
 
 mod receive;
 mod send;
@@ -75,7 +75,7 @@ pub async fn fetch(
     let written = writer
         .await
         .map_err(|error| Status::new(Code::INTERNAL, format!("a fault in the daemon: {error}")))?;
-    // A failed connection is the reason for a transfer that ended too early.
+    // A failed connection is the reason for a transfer that stopped too early.
     written.or_else(|error| read.and(Err(Status::failed(error))))
 }
 

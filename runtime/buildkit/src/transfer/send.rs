@@ -44,8 +44,8 @@ pub async fn send_archive(channel: &Channel, files: Files) -> Result<u64, Status
             send(&frames, encode(&Piece { data }))
         });
         let mut packer = Packer::new(&root, &mut out).with_user_attributes();
-        let place = PathBuf::from(proc_path(node.as_fd()));
-        for name in names(&place)? {
+        let fd_path = PathBuf::from(proc_path(node.as_fd()));
+        for name in names(&fd_path)? {
             let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
             let entry = openat(&node, &name, flags, Mode::empty())?;
             packer.pack(entry, name.as_bytes())?;

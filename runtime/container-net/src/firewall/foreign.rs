@@ -5,7 +5,7 @@
 //! Owns: the chain `wsw-<id>` in such tables and the jumps to it; the bridges' zone in firewalld.
 //! Invariant: nothing is written while all is in place, because each write causes another check.
 
-use super::listing::{Jumps, Place, Table};
+use super::listing::{JumpPosition, Jumps, Table};
 use super::{Family, first_line, iptables, is_installed, run, watch};
 
 const FIREWALLD: &str = "firewalld";
@@ -128,11 +128,11 @@ impl Foreign {
                     .iter()
                     .map(|handle| format!("delete rule {table} {base} handle {handle}")),
             );
-            lines.extend(wanted.map(|place| match place {
-                Place::Before(handle) => {
+            lines.extend(wanted.map(|jump_position| match jump_position {
+                JumpPosition::Before(handle) => {
                     format!("insert rule {table} {base} position {handle} counter jump {chain}")
                 }
-                Place::End => format!("add rule {table} {base} counter jump {chain}"),
+                JumpPosition::End => format!("add rule {table} {base} counter jump {chain}"),
             }));
         }
         if is_needed {
@@ -172,12 +172,12 @@ impl Foreign {
         } in jumps
         {
             lines.extend(present.iter().map(|_| format!("-D {base} -j {chain}")));
-            lines.extend(wanted.map(|place| match place {
-                Place::Before(position) => {
+            lines.extend(wanted.map(|jump_position| match jump_position {
+                JumpPosition::Before(position) => {
                     let deleted = present.iter().filter(|own| **own < position).count();
                     format!("-I {base} {} -j {chain}", position - deleted as u64)
                 }
-                Place::End => format!("-A {base} -j {chain}"),
+                JumpPosition::End => format!("-A {base} -j {chain}"),
             }));
         }
         if is_needed {

@@ -64,12 +64,12 @@ pub(super) struct Jumps<'a> {
     pub base: &'a str,
     /// Numbers of the present ones.
     pub present: Vec<u64>,
-    pub wanted: Option<Place>,
+    pub wanted: Option<JumpPosition>,
     pub is_in_place: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum JumpPosition {
     Before(u64),
     End,
 }
@@ -182,9 +182,9 @@ impl Table {
             let refusal = chain
                 .rules
                 .get(passed.len())
-                .map(|rule| Place::Before(rule.number));
+                .map(|rule| JumpPosition::Before(rule.number));
             let wanted = refusal
-                .or(chain.has_drop_policy.then_some(Place::End))
+                .or(chain.has_drop_policy.then_some(JumpPosition::End))
                 .filter(|_| has_bridges);
             let present: Vec<u64> = chain
                 .rules
@@ -212,11 +212,11 @@ impl Table {
 
 #[cfg(test)]
 mod tests {
-    use super::Place::{Before, End};
+    use super::JumpPosition::{Before, End};
     use super::*;
     use wsw_test_support::corrupt::{Mutator, cases};
 
-    fn plan(table: &Table) -> (Option<Place>, bool) {
+    fn plan(table: &Table) -> (Option<JumpPosition>, bool) {
         let jumps = table.jumps("wsw-a", true).remove(0);
         (jumps.wanted, jumps.is_in_place)
     }

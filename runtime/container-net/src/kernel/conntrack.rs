@@ -60,7 +60,7 @@ pub(crate) fn forget(retired: &RetiredFlows) -> io::Result<()> {
     for (family, original) in flows {
         let message = Message::new(DELETE, ACK, &[family, 0, 0, 0]);
         match socket.ask(message.attribute(TUPLE_ORIGINAL | NESTED, &original)) {
-            // It has just ended.
+            // It has just closed.
             Err(error) if error.raw_os_error() == Some(libc::ENOENT) => {}
             done => done?,
         }

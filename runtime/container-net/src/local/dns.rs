@@ -15,8 +15,8 @@ impl LocalNetworks {
     pub(super) fn resolver(&self, task: TaskId) -> Option<LocalContainer> {
         let has_outbound_access = !self.outbound_routes(task).is_empty();
         let state = self.lock();
-        let place = state.containers.get(&task)?;
-        let joined = &place.joined;
+        let entry = state.containers.get(&task)?;
+        let joined = &entry.joined;
         let networks: Vec<NetworkId> = joined.members.iter().map(|member| member.network).collect();
         let servers = if has_outbound_access || !joined.is_standalone {
             etc_files::forwarders(&joined.dns)
@@ -27,7 +27,7 @@ impl LocalNetworks {
             networks,
             servers,
             own: OwnDns::new(&joined.dns, &joined.links),
-            namespace: place.namespace.clone(),
+            namespace: entry.namespace.clone(),
         })
     }
 
@@ -45,12 +45,12 @@ impl LocalNetworks {
 pub(super) fn rows(state: &State, id: NetworkId) -> Option<LocalRows> {
     let network = state.networks.get(&id)?;
     let (mut services, mut tasks) = (Vec::new(), Vec::new());
-    for (task, place) in &state.containers {
-        let mut members = place.joined.members.iter();
+    for (task, entry) in &state.containers {
+        let mut members = entry.joined.members.iter();
         let Some(member) = members.find(|member| member.network == id) else {
             continue;
         };
-        let names = place.joined.names(*task, member);
+        let names = entry.joined.names(*task, member);
         // Each container is a service of its own, so that several can have the same alias.
         let service = service_of(*task);
         tasks.push(TaskRow {

@@ -4,7 +4,7 @@
 //! writers stay.
 
 use super::container::{self, ContainerRecord, Member};
-use super::{LocalNetworks, Place, State};
+use super::{ContainerEntry, LocalNetworks, State};
 use crate::etc_files;
 use wsw_api::TaskId;
 use wsw_api::runtime::Result;
@@ -17,9 +17,9 @@ impl LocalNetworks {
         let _changing = self.change();
         self.write_hosts(task)?;
         // Not with the new interface: its bridge needs a moment before it forwards.
-        if let Ok(place) = self.place(task) {
-            for member in place.joined.members.iter().filter(|own| own.ipv6.is_some()) {
-                if let Err(error) = super::interfaces::advertise(&place.namespace, member.position)
+        if let Ok(entry) = self.container_entry(task) {
+            for member in entry.joined.members.iter().filter(|own| own.ipv6.is_some()) {
+                if let Err(error) = super::interfaces::advertise(&entry.namespace, member.position)
                 {
                     tracing::debug!(%task, %error, "cannot advertise an IPv6 address");
                 }
@@ -31,39 +31,39 @@ impl LocalNetworks {
     /// Changes the files of a running container after its endpoints have changed.
     pub fn refresh_running(&self, task: TaskId) -> Result<()> {
         self.refresh(task)?;
-        let place = self.place(task)?;
+        let entry = self.container_entry(task)?;
         let has_interfaces = self.router.has_interfaces(task);
         // Containers that were started in overlay networks ask the DNS server anyway.
-        if place.joined.has_overlay && has_interfaces {
+        if entry.joined.has_overlay && has_interfaces {
             return Ok(());
         }
-        let has_names = has_interfaces || !place.joined.members.is_empty();
-        let settings = etc_files::resolver_settings(&place.joined.dns, has_names);
-        container::replace_resolver(&place.bundle, &settings)
+        let has_names = has_interfaces || !entry.joined.members.is_empty();
+        let settings = etc_files::resolver_settings(&entry.joined.dns, has_names);
+        container::replace_resolver(&entry.bundle, &settings)
     }
 
     pub(super) fn write_hosts(&self, task: TaskId) -> Result<()> {
         let overlay = self.router.attachments(task);
         let (bundle, old, new) = {
             let state = self.lock();
-            let Some(place) = state.containers.get(&task) else {
+            let Some(entry) = state.containers.get(&task) else {
                 return Ok(());
             };
-            let mut lines = place.joined.own_lines();
+            let mut lines = entry.joined.own_lines();
             // A container that was started in overlay networks has their lines already.
-            let joined_later = overlay.iter().filter(|_| place.joined.is_standalone);
-            lines.extend(joined_later.map(|own| place.joined.own_line(own.address)));
-            lines.extend(link_lines(&state, &place.joined));
-            (place.bundle.clone(), place.joined.lines.clone(), lines)
+            let joined_later = overlay.iter().filter(|_| entry.joined.is_standalone);
+            lines.extend(joined_later.map(|own| entry.joined.own_line(own.address)));
+            lines.extend(link_lines(&state, &entry.joined));
+            (entry.bundle.clone(), entry.joined.lines.clone(), lines)
         };
         container::replace_lines(&bundle, &old, &new)?;
         let joined = {
             let mut state = self.lock();
-            let Some(place) = state.containers.get_mut(&task) else {
+            let Some(entry) = state.containers.get_mut(&task) else {
                 return Ok(());
             };
-            place.joined.lines = new;
-            place.joined.clone()
+            entry.joined.lines = new;
+            entry.joined.clone()
         };
         joined.write(&bundle)
     }
@@ -74,8 +74,8 @@ impl LocalNetworks {
             let state = self.lock();
             let all = state.containers.iter();
             // Without lines its files do not exist yet.
-            let has_files = |place: &Place| !place.joined.lines.is_empty();
-            all.filter(|(_, place)| !place.joined.links.is_empty() && has_files(place))
+            let has_files = |entry: &ContainerEntry| !entry.joined.lines.is_empty();
+            all.filter(|(_, entry)| !entry.joined.links.is_empty() && has_files(entry))
                 .map(|(task, _)| *task)
                 .collect()
         };

@@ -6,7 +6,7 @@
 //! finds all of them in it.
 
 use super::container::{self, BridgeMember, ContainerRecord, Member};
-use super::{LocalNetworks, Place, failed, interfaces, refused, variables};
+use super::{ContainerEntry, LocalNetworks, failed, interfaces, refused, variables};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -27,12 +27,12 @@ impl LocalNetworks {
         bundle: PathBuf,
         namespace: PathBuf,
     ) {
-        let place = Place {
+        let entry = ContainerEntry {
             joined,
             bundle,
             namespace,
         };
-        self.lock().containers.insert(task, place);
+        self.lock().containers.insert(task, entry);
     }
 
     /// Returns true for a registered container.
@@ -43,15 +43,15 @@ impl LocalNetworks {
     /// Returns true for a container that asks the DNS server because of these networks.
     pub fn has_names(&self, task: TaskId) -> bool {
         let state = self.lock();
-        let place = state.containers.get(&task);
-        place.is_some_and(|place| !place.joined.members.is_empty())
+        let entry = state.containers.get(&task);
+        entry.is_some_and(|entry| !entry.joined.members.is_empty())
     }
 
     /// Returns true for a standalone container that has endpoints of its own.
     pub fn is_standalone(&self, task: TaskId) -> bool {
         let state = self.lock();
-        let place = state.containers.get(&task);
-        place.is_some_and(|place| place.joined.is_standalone)
+        let entry = state.containers.get(&task);
+        entry.is_some_and(|entry| entry.joined.is_standalone)
     }
 
     /// Registers a container of an earlier daemon process; none if it has no endpoint here.
@@ -112,7 +112,7 @@ impl LocalNetworks {
         if network.is_bridge() {
             self.check_isolation(network)?;
         }
-        let namespace = self.place(task)?.namespace;
+        let namespace = self.container_entry(task)?.namespace;
         let position = self.free_position(task)?;
         let member = self.add(task, network, endpoint, position)?;
         if let Err(error) = interfaces::connect(network, task, &member, &namespace) {
@@ -133,7 +133,7 @@ impl LocalNetworks {
                 "container {container} is not connected to the network {network}"
             ))
         })?;
-        interfaces::disconnect(task, &member, &self.place(task)?.namespace)
+        interfaces::disconnect(task, &member, &self.container_entry(task)?.namespace)
             .map_err(|e| failed("disconnect a container", &e))?;
         self.report(task, Some(network), false);
         self.joined(task, [network])
@@ -148,9 +148,9 @@ impl LocalNetworks {
         links: &[(String, String)],
     ) -> Result<()> {
         let _changing = self.change();
-        if let Some(place) = self.lock().containers.get_mut(&task) {
-            place.joined.bridge = bridge;
-            place.joined.links.extend_from_slice(links);
+        if let Some(entry) = self.lock().containers.get_mut(&task) {
+            entry.joined.bridge = bridge;
+            entry.joined.links.extend_from_slice(links);
         }
         self.report(task, None, bridge.is_some());
         self.joined(task, [])
@@ -163,26 +163,26 @@ impl LocalNetworks {
             return Vec::new();
         }
         let _changing = self.change();
-        let Some(place) = self.lock().containers.remove(&task) else {
+        let Some(entry) = self.lock().containers.remove(&task) else {
             return Vec::new();
         };
-        for member in &place.joined.members {
+        for member in &entry.joined.members {
             if member.is_macvlan {
                 // After a failure it goes with the namespace, a little later.
-                let _ = interfaces::disconnect(task, member, &place.namespace);
+                let _ = interfaces::disconnect(task, member, &entry.namespace);
             }
             self.report(task, Some(member.network), false);
         }
-        if place.joined.bridge.is_some() {
+        if entry.joined.bridge.is_some() {
             self.report(task, None, false);
         }
         self.follow_ports();
         self.router.serve_local(task, None);
-        let members = place.joined.members.iter();
+        let members = entry.joined.members.iter();
         self.publish(members.map(|member| member.network));
-        self.release(&place.joined.of_swarm);
+        self.release(&entry.joined.of_swarm);
         self.relink();
-        let members = place.joined.members.iter();
+        let members = entry.joined.members.iter();
         let names = members.flat_map(|member| interfaces::interface_names(task, member.position));
         names.collect()
     }
@@ -192,11 +192,11 @@ impl LocalNetworks {
         let _changing = self.change();
         let networks: Vec<NetworkId> = {
             let mut state = self.lock();
-            let Some(place) = state.containers.get_mut(&task) else {
+            let Some(entry) = state.containers.get_mut(&task) else {
                 return Ok(());
             };
-            name.clone_into(&mut place.joined.name);
-            let members = place.joined.members.iter();
+            name.clone_into(&mut entry.joined.name);
+            let members = entry.joined.members.iter();
             members.map(|member| member.network).collect()
         };
         self.joined(task, networks)
@@ -205,8 +205,8 @@ impl LocalNetworks {
     /// Removes a container's links with this alias.
     pub fn unlink(&self, task: TaskId, alias: &str) -> Result<()> {
         let _changing = self.change();
-        if let Some(place) = self.lock().containers.get_mut(&task) {
-            place.joined.links.retain(|(_, own)| own != alias);
+        if let Some(entry) = self.lock().containers.get_mut(&task) {
+            entry.joined.links.retain(|(_, own)| own != alias);
         }
         self.router.serve_local(task, self.resolver(task));
         self.write_hosts(task)
@@ -215,10 +215,10 @@ impl LocalNetworks {
     /// Networks of a container with its addresses, in the order of its interfaces.
     pub fn attachments(&self, task: TaskId) -> Vec<Attachment> {
         let state = self.lock();
-        let Some(place) = state.containers.get(&task) else {
+        let Some(entry) = state.containers.get(&task) else {
             return Vec::new();
         };
-        let mut members: Vec<&Member> = place.joined.members.iter().collect();
+        let mut members: Vec<&Member> = entry.joined.members.iter().collect();
         members.sort_by_key(|member| member.position);
         let found = members.into_iter().filter_map(|member| {
             Some(Attachment {
@@ -232,9 +232,9 @@ impl LocalNetworks {
     /// IPv6 addresses of a container, by network.
     pub fn ipv6_interfaces(&self, task: TaskId) -> BTreeMap<Option<NetworkId>, Ipv6Interface> {
         let state = self.lock();
-        let place = state.containers.get(&task).into_iter();
-        let all = place
-            .flat_map(|place| &place.joined.members)
+        let entry = state.containers.get(&task).into_iter();
+        let all = entry
+            .flat_map(|entry| &entry.joined.members)
             .filter_map(|member| {
                 let interface = state
                     .networks
@@ -258,7 +258,7 @@ impl LocalNetworks {
 
     /// Lowest number of an interface that a running container does not have yet. Blocking.
     pub fn free_position(&self, task: TaskId) -> Result<u32> {
-        interfaces::free_position(&self.place(task)?.namespace)
+        interfaces::free_position(&self.container_entry(task)?.namespace)
             .map_err(|e| failed("list the interfaces of a container", &e))
     }
 
@@ -266,8 +266,10 @@ impl LocalNetworks {
     /// their targets have to run.
     pub fn link_variables(&self, task: TaskId, links: &[(String, String)]) -> Result<Vec<String>> {
         let state = self.lock();
-        let place = state.containers.get(&task);
-        let Some(Place { joined, .. }) = place.filter(|place| place.joined.bridge.is_some()) else {
+        let entry = state.containers.get(&task);
+        let Some(ContainerEntry { joined, .. }) =
+            entry.filter(|entry| entry.joined.bridge.is_some())
+        else {
             return Ok(Vec::new());
         };
         let mut all = Vec::new();
@@ -293,9 +295,9 @@ impl LocalNetworks {
         Ok(all)
     }
 
-    pub(super) fn place(&self, task: TaskId) -> Result<Place> {
-        let place = self.lock().containers.get(&task).cloned();
-        place.ok_or_else(|| Error::Conflict("the container is not running".into()))
+    pub(super) fn container_entry(&self, task: TaskId) -> Result<ContainerEntry> {
+        let entry = self.lock().containers.get(&task).cloned();
+        entry.ok_or_else(|| Error::Conflict("the container is not running".into()))
     }
 
     /// Assigns an address and notes the endpoint.
@@ -313,13 +315,13 @@ impl LocalNetworks {
             .filter_map(|own| own.ipv6)
             .collect();
         let last = state.last.get(&network.id).copied();
-        let place = state.containers.get_mut(&task);
-        let place = place.ok_or_else(|| Error::Conflict("the container is not running".into()))?;
-        let mut members = place.joined.members.iter();
+        let entry = state.containers.get_mut(&task);
+        let entry = entry.ok_or_else(|| Error::Conflict("the container is not running".into()))?;
+        let mut members = entry.joined.members.iter();
         if members.any(|member| member.network == network.id) {
             return Err(Error::Forbidden(format!(
                 "endpoint with name {} already exists in network {}",
-                place.joined.name,
+                entry.joined.name,
                 network.name()
             )));
         }
@@ -339,8 +341,8 @@ impl LocalNetworks {
             aliases: endpoint.aliases.clone(),
             gateway_priority: endpoint.gateway_priority,
         };
-        place.joined.members.push(member.clone());
-        place.joined.links.extend_from_slice(&endpoint.links);
+        entry.joined.members.push(member.clone());
+        entry.joined.links.extend_from_slice(&endpoint.links);
         if endpoint.ipv4.is_none() {
             state.last.insert(network.id, address);
         }
@@ -358,9 +360,9 @@ impl LocalNetworks {
 
     /// Completes a change of a container's endpoints.
     fn joined(&self, task: TaskId, networks: impl IntoIterator<Item = NetworkId>) -> Result<()> {
-        let place = self.place(task)?;
-        place.joined.write(&place.bundle)?;
-        self.set_routes(task, &place.namespace, place.joined.is_standalone)?;
+        let entry = self.container_entry(task)?;
+        entry.joined.write(&entry.bundle)?;
+        self.set_routes(task, &entry.namespace, entry.joined.is_standalone)?;
         self.follow_ports();
         self.publish(networks);
         self.router.serve_local(task, self.resolver(task));

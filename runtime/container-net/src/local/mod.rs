@@ -70,14 +70,14 @@ struct State {
     networks: BTreeMap<NetworkId, Arc<LocalNetwork>>,
     /// Address that each network assigned last, so that a released one is not reused at once.
     last: BTreeMap<NetworkId, Ipv4Addr>,
-    containers: BTreeMap<TaskId, Place>,
+    containers: BTreeMap<TaskId, ContainerEntry>,
     /// Subnet of the default bridge, which may have no route yet.
     reserved: Option<pools::Subnet>,
 }
 
 /// Container with its endpoints, and where its files are.
 #[derive(Debug, Clone)]
-struct Place {
+struct ContainerEntry {
     joined: ContainerRecord,
     bundle: PathBuf,
     namespace: PathBuf,
@@ -86,7 +86,7 @@ struct Place {
 impl State {
     fn members(&self, network: NetworkId) -> impl Iterator<Item = &container::Member> {
         let members = self.containers.values();
-        let members = members.flat_map(|place| &place.joined.members);
+        let members = members.flat_map(|entry| &entry.joined.members);
         members.filter(move |member| member.network == network)
     }
 }
@@ -269,17 +269,17 @@ impl LocalNetworks {
                     "error while removing network: configuration network {name:?} is in use"
                 )));
             }
-            let is_in = |place: &Place| {
-                let mut members = place.joined.members.iter();
+            let is_in = |entry: &ContainerEntry| {
+                let mut members = entry.joined.members.iter();
                 members.any(|member| member.network == id)
             };
-            let mut users = state.containers.iter().filter(|(_, place)| is_in(place));
-            if let Some((task, place)) = users.next() {
+            let mut users = state.containers.iter().filter(|(_, entry)| is_in(entry));
+            if let Some((task, entry)) = users.next() {
                 // Clients look for the text `has active endpoints`.
                 return Err(Error::Forbidden(format!(
                     "error while removing network: network {} has active endpoints (name:{:?} id:{:?})",
                     network.name(),
-                    place.joined.name,
+                    entry.joined.name,
                     container::short_id(*task)
                 )));
             }

@@ -23,10 +23,10 @@ impl LocalNetworks {
     /// Lists the interfaces to other machines in Docker's order: by priority, then by the network's name.
     pub(super) fn outbound_routes(&self, task: TaskId) -> Vec<OutboundRoute> {
         let state = self.lock();
-        let Some(place) = state.containers.get(&task) else {
+        let Some(entry) = state.containers.get(&task) else {
             return Vec::new();
         };
-        let members = place.joined.members.iter().filter_map(|member| {
+        let members = entry.joined.members.iter().filter_map(|member| {
             let network = state.networks.get(&member.network)?;
             let way = OutboundRoute {
                 position: member.position,
@@ -38,7 +38,7 @@ impl LocalNetworks {
             let order = (Reverse(member.gateway_priority), network.name());
             (!network.spec.internal).then_some((order, way))
         });
-        let bridge = place.joined.bridge.map(|member| {
+        let bridge = entry.joined.bridge.map(|member| {
             let way = OutboundRoute {
                 position: member.position,
                 address: member.address,

@@ -70,7 +70,7 @@ pub(super) fn bridge(
 /// Published ports of a network's containers, at each of their addresses.
 fn ports(state: &State, network: &LocalNetwork) -> Vec<(IpAddr, ContainerPort)> {
     let mut ports = Vec::new();
-    for container in state.containers.values().map(|place| &place.joined) {
+    for container in state.containers.values().map(|entry| &entry.joined) {
         for member in container
             .members
             .iter()

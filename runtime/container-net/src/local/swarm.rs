@@ -28,8 +28,8 @@ impl LocalNetworks {
         };
         {
             let mut state = self.lock();
-            if let Some(place) = state.containers.get_mut(&task) {
-                place.joined.of_swarm.push(LocalNetwork::clone(&network));
+            if let Some(entry) = state.containers.get_mut(&task) {
+                entry.joined.of_swarm.push(LocalNetwork::clone(&network));
                 state.networks.insert(id, network.clone());
             }
         }

@@ -119,8 +119,8 @@ impl Control {
     }
 
     async fn exchange(&self, command: Command, descriptors: &[OwnedFd]) -> Result<Answer> {
-        let ended = || Error::Temporary("the net shim has ended".into());
-        let _room = self.room.acquire().await.map_err(|_| ended())?;
+        let exited = || Error::Temporary("the net shim has ended".into());
+        let _room = self.room.acquire().await.map_err(|_| exited())?;
         let (answer, answered) = oneshot::channel();
         let mut next = self.next.lock().await;
         let seq = *next;
@@ -137,7 +137,7 @@ impl Control {
             let mut pending = self.pending.lock();
             // The table is cleared once at the end, under this lock.
             if self.closed.is_cancelled() {
-                return Err(ended());
+                return Err(exited());
             }
             pending.insert(seq, answer);
         }
@@ -149,7 +149,7 @@ impl Control {
         let sent = self.socket.send(&message, &descriptors).await;
         sent.map_err(|e| Error::io("send a command to the net shim", &e))?;
         drop(next);
-        answered.await.map_err(|_| ended())
+        answered.await.map_err(|_| exited())
     }
 }
 

@@ -17,7 +17,7 @@ mod process;
 pub(crate) mod tests;
 
 use client::Control;
-use process::Place;
+use process::ShimPaths;
 use std::net::SocketAddr;
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::path::PathBuf;
@@ -43,7 +43,7 @@ const RESTART_DELAY: Duration = Duration::from_secs(1);
 pub struct NetShim {
     binary: Arc<Binary>,
     user: Option<User>,
-    place: Place,
+    paths: ShimPaths,
     slot: tokio::sync::Mutex<Slot>,
     process: watch::Sender<u64>,
     me: Weak<NetShim>,
@@ -80,7 +80,7 @@ impl NetShim {
         Arc::new_cyclic(|me| Self {
             binary,
             user,
-            place: Place { directory },
+            paths: ShimPaths { directory },
             slot: tokio::sync::Mutex::default(),
             process: watch::Sender::new(0),
             me: me.clone(),
@@ -195,7 +195,7 @@ impl NetShim {
         if let Some(handovers) = open.filter(|handovers| !handovers.is_closed()) {
             return Some(handovers.clone());
         }
-        match Handovers::connect(&self.place.handover()) {
+        match Handovers::connect(&self.paths.handover()) {
             Ok(handovers) => {
                 // A net shim outlives several versions of the daemon.
                 let handovers = Arc::new(handovers.speaking(OLDEST_HANDOVER));
@@ -214,7 +214,7 @@ impl NetShim {
         self.ensure().await?;
         let mut slot = self.slot.lock().await;
         let Some(running) = slot.connected() else {
-            return Err(ended());
+            return Err(exited());
         };
         let control = running.control.clone();
         if running.contract == CONTRACT || is_in_all_contracts(command) {
@@ -231,7 +231,7 @@ impl NetShim {
         drop(slot);
         self.ensure().await?;
         let mut slot = self.slot.lock().await;
-        let running = slot.connected().ok_or_else(ended)?;
+        let running = slot.connected().ok_or_else(exited)?;
         Ok(running.control.clone())
     }
 
@@ -241,9 +241,9 @@ impl NetShim {
         if self.slot.lock().await.connected().is_some() {
             return Ok(());
         }
-        let this = self.me.upgrade().ok_or_else(ended)?;
+        let this = self.me.upgrade().ok_or_else(exited)?;
         let starting = tokio::spawn(async move { this.revive().await });
-        starting.await.map_err(|_| ended())?
+        starting.await.map_err(|_| exited())?
     }
 
     /// Connects to the process again, or replaces it if it has exited.
@@ -259,7 +259,7 @@ impl NetShim {
         }
         if let Some(lost) = lost {
             let how = lost.process.terminate().await;
-            let log = self.place.log_tail();
+            let log = self.paths.log_tail();
             tracing::error!(
                 how,
                 log,
@@ -277,7 +277,7 @@ impl NetShim {
             }
             tokio::time::sleep_until(next).await;
         }
-        let started = process::start(&self.binary, self.user, &self.place).await;
+        let started = process::start(&self.binary, self.user, &self.paths).await;
         slot.last_start = Some(Instant::now());
         slot.failure = started.as_ref().err().cloned();
         let (control, process) = started?;
@@ -290,7 +290,7 @@ impl NetShim {
     /// Connects to a running process; none if nothing listens. A process that does not answer is
     /// killed.
     async fn find(&self, slot: &mut Slot) -> Option<State> {
-        let control = Control::connect(&self.place.socket()).ok()?;
+        let control = Control::connect(&self.paths.socket()).ok()?;
         let process = control.pid().map_or(Process::None, Process::adopt);
         match control.call(Command::State, &[]).await {
             Ok(Answer::State(state)) => {
@@ -349,11 +349,11 @@ impl NetShim {
         // The end of the connection is an answer, too.
         let _ = running.control.call(Command::Exit, &[]).await;
         running.process.terminate().await;
-        self.place.remove_sockets();
+        self.paths.remove_sockets();
     }
 }
 
-fn ended() -> Error {
+fn exited() -> Error {
     Error::Temporary("the net shim has ended".into())
 }
 

@@ -21,12 +21,12 @@ const CONNECT_BACKOFF: (Duration, Duration) = (Duration::from_millis(2), Duratio
 
 /// Files of the net shim.
 #[derive(Debug, Clone)]
-pub(super) struct Place {
+pub(super) struct ShimPaths {
     /// `<exec root>/net`
     pub directory: PathBuf,
 }
 
-impl Place {
+impl ShimPaths {
     pub(super) fn socket(&self) -> PathBuf {
         self.directory.join(SOCKET)
     }
@@ -61,9 +61,9 @@ impl Place {
 pub(super) async fn start(
     binary: &Binary,
     user: Option<User>,
-    place: &Place,
+    paths: &ShimPaths,
 ) -> Result<(Control, Process)> {
-    let own = place.clone();
+    let own = paths.clone();
     files::blocking(move || -> Result<()> {
         files::directory(&own.directory, 0o700)?;
         own.remove_sockets();
@@ -72,20 +72,20 @@ pub(super) async fn start(
             .map_err(|e| Error::io("make the network between containers", &e))
     })
     .await??;
-    let mut process = spawn(binary, user, place)?;
-    let socket = place.socket();
+    let mut process = spawn(binary, user, paths)?;
+    let socket = paths.socket();
     let connected = tokio::select! {
         connected = tokio::time::timeout(START_TIMEOUT, connect_soon(&socket)) => {
             connected.map_err(|_| format!("it did not listen within {} s", START_TIMEOUT.as_secs()))
         }
-        how = process.ended() => Err(how),
+        how = process.exited() => Err(how),
     };
     match connected {
         Ok(control) => Ok((control, process)),
         Err(how) => {
             process.terminate().await;
-            place.remove_sockets();
-            let tail = place.log_tail();
+            paths.remove_sockets();
+            let tail = paths.log_tail();
             let colon = if tail.is_empty() { "" } else { ": " };
             Err(Error::Temporary(format!(
                 "the net shim did not start: {how}{colon}{tail}"
@@ -94,16 +94,16 @@ pub(super) async fn start(
     }
 }
 
-fn spawn(binary: &Binary, user: Option<User>, place: &Place) -> Result<Process> {
-    let path = place.log();
+fn spawn(binary: &Binary, user: Option<User>, paths: &ShimPaths) -> Result<Process> {
+    let path = paths.log();
     let log = open_log(&path, true)
         .map_err(|e| Error::io(format_args!("write {}", path.display()), &e))?;
     let mut command = binary.command(SUBCOMMAND, None, None);
     command
         .arg("--folder")
-        .arg(&place.directory)
+        .arg(&paths.directory)
         .arg("--router")
-        .arg(place.router());
+        .arg(paths.router());
     if let Some(User { uid, gid }) = user {
         command.arg("--user").arg(format!("{uid}:{gid}"));
     }

@@ -62,13 +62,13 @@ impl Attachments {
     /// Interfaces with their numbers in the router namespace.
     pub(crate) fn numbered(&self) -> impl Iterator<Item = (usize, &NetworkInterface)> {
         let veths = self.networks.iter().enumerate();
-        veths.map(|(place, veth)| (veth.number.map_or(place, usize::from), veth))
+        veths.map(|(index, veth)| (veth.number.map_or(index, usize::from), veth))
     }
 
     /// Gives each interface its number, so that none changes with the list.
     fn fix_numbers(&mut self) {
-        for (place, veth) in self.networks.iter_mut().enumerate() {
-            veth.number = veth.number.or_else(|| u8::try_from(place).ok());
+        for (index, veth) in self.networks.iter_mut().enumerate() {
+            veth.number = veth.number.or_else(|| u8::try_from(index).ok());
         }
     }
 
@@ -94,8 +94,8 @@ impl Attachments {
     pub(crate) fn take(&mut self, network: NetworkId) -> Option<usize> {
         self.fix_numbers();
         let mut veths = self.networks.iter();
-        let place = veths.position(|veth| veth.network.id == network)?;
-        self.networks.remove(place).number.map(usize::from)
+        let index = veths.position(|veth| veth.network.id == network)?;
+        self.networks.remove(index).number.map(usize::from)
     }
 
     pub fn is_empty(&self) -> bool {

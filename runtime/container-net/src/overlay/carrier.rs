@@ -43,8 +43,8 @@ pub(super) fn open_tun() -> io::Result<OwnedFd> {
     let mut request = [0_u8; REQUEST];
     let name = request.iter_mut().zip(TUN.bytes());
     name.for_each(|(to, from)| *to = from);
-    let place = request.iter_mut().skip(FLAGS).zip(flags);
-    place.for_each(|(to, from)| *to = from);
+    let pairs = request.iter_mut().skip(FLAGS).zip(flags);
+    pairs.for_each(|(to, from)| *to = from);
     attach(&file, &mut request)?;
     set(&file, libc::TUNSETPERSIST, 1)?;
     let mut last = Ok(());

@@ -22,7 +22,7 @@ pub async fn drain(pid: u32, networks: &Attachments, limit: Duration) {
         let lists = read(pid, "tcp") + &read(pid, "tcp6");
         (lists, passive_opens(&read(pid, "snmp")))
     };
-    let ended = async {
+    let closed = async {
         let (mut known, mut quiet_since) = (None, Instant::now());
         while let Ok((lists, opens)) = files::blocking(look).await {
             if opens != known {
@@ -35,7 +35,7 @@ pub async fn drain(pid: u32, networks: &Attachments, limit: Duration) {
         }
     };
     // Whoever is still connected then sees the end of the container.
-    let _ = tokio::time::timeout(limit, ended).await;
+    let _ = tokio::time::timeout(limit, closed).await;
 }
 
 /// Number of TCP connections that a network namespace has accepted so far, from its table `snmp`.
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_connections_that_have_ended() {
+    fn counts_connections_that_have_closed() {
         let opens = || passive_opens(&read(std::process::id(), "snmp")).unwrap();
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let before = opens();

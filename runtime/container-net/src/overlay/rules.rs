@@ -40,7 +40,7 @@ pub(super) struct Rules {
     networks: BTreeMap<NetworkId, Arc<NetworkRow>>,
     services: BTreeMap<(NetworkId, ServiceId), Balancer>,
     tasks: BTreeMap<(NetworkId, TaskId), Ipv4Addr>,
-    places: BTreeMap<Ipv4Addr, (Place, Arc<NetworkRow>)>,
+    next_hops: BTreeMap<Ipv4Addr, (NextHop, Arc<NetworkRow>)>,
     containers: Containers,
     /// Numbers of tasks for which there is a chain.
     chains: BTreeSet<usize>,
@@ -58,7 +58,7 @@ struct Balancer {
 
 /// Way to the owner of an address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum NextHop {
     /// A container of this node.
     Veth,
     /// Another node, by tunnel packets.
@@ -147,7 +147,7 @@ impl Rules {
         };
         self.follow_networks(table, changes, &mut update);
         self.follow_containers(containers, changes, &mut script);
-        self.follow_places(table, containers, nodes, changes, &mut script, &mut update);
+        self.follow_next_hops(table, containers, nodes, changes, &mut script, &mut update);
         self.follow_services(table, changes, &mut script, &mut update);
         self.is_loaded = true;
         update.script = script.finish(is_complete);
@@ -217,7 +217,7 @@ impl Rules {
     }
 
     /// Finds out where the addresses of changed tasks are now.
-    fn follow_places(
+    fn follow_next_hops(
         &mut self,
         table: &Table,
         containers: &Containers,
@@ -244,13 +244,13 @@ impl Rules {
             addresses.extend(veths.flat_map(|of| of.addresses()));
         }
         for address in addresses {
-            let old = self.places.get(&address).cloned();
+            let old = self.next_hops.get(&address).cloned();
             let new = match table.owner(address.into()) {
                 Some(Owner::Task(row)) => {
-                    let was_stream = matches!(old, Some((Place::Stream, _)));
+                    let was_stream = matches!(old, Some((NextHop::Stream, _)));
                     table.network(&row.network).and_then(|network| {
-                        let place = place(row, network, containers, nodes, was_stream)?;
-                        Some((place, network.clone()))
+                        let hop = next_hop(row, network, containers, nodes, was_stream)?;
+                        Some((hop, network.clone()))
                     })
                 }
                 _ => None,
@@ -259,27 +259,27 @@ impl Rules {
                 continue;
             }
             for (is_new, entry) in [(false, &old), (true, &new)] {
-                let Some((place, network)) = entry else {
+                let Some((hop, network)) = entry else {
                     continue;
                 };
                 let ipv6 = network.ipv6;
-                match place {
-                    Place::Veth => {}
-                    Place::Remote => script.address(Set::Remote, address, ipv6.as_ref(), is_new),
-                    Place::Plain(node) => {
+                match hop {
+                    NextHop::Veth => {}
+                    NextHop::Remote => script.address(Set::Remote, address, ipv6.as_ref(), is_new),
+                    NextHop::Plain(node) => {
                         script.plain(address, network, is_new);
                         let node = is_new.then_some(*node);
                         plain::note(&mut update.plain, address, network, node);
                     }
-                    Place::Stream => {
+                    NextHop::Stream => {
                         script.address(Set::Streams, address, ipv6.as_ref(), is_new);
                         update.streams.push((address, ipv6, is_new));
                     }
                 }
             }
             match new {
-                Some(new) => self.places.insert(address, new),
-                None => self.places.remove(&address),
+                Some(new) => self.next_hops.insert(address, new),
+                None => self.next_hops.remove(&address),
             };
         }
     }
@@ -393,26 +393,28 @@ fn balancer(
 /// Returns the way to a task. One that is not yet connected, or not any more, has none, and so has one
 /// of a plain network if its node cannot get unencrypted packets. A Wasm task that stops keeps its
 /// address: its open connections go on.
-fn place(
+fn next_hop(
     row: &TaskRow,
     network: &NetworkRow,
     containers: &Containers,
     nodes: &Nodes,
     was_stream: bool,
-) -> Option<Place> {
+) -> Option<NextHop> {
     if row.relayed {
-        return Some(Place::Stream);
+        return Some(NextHop::Stream);
     }
     if nodes.own != Some(row.node) {
         return if network.plain {
-            nodes.plain(row.node).map(Place::Plain)
+            nodes.plain(row.node).map(NextHop::Plain)
         } else {
-            Some(Place::Remote)
+            Some(NextHop::Remote)
         };
     }
     match containers.get(&row.task) {
-        Some(veths) if veths.addresses().any(|address| address == row.address) => Some(Place::Veth),
-        _ => (row.serving || was_stream).then_some(Place::Stream),
+        Some(veths) if veths.addresses().any(|address| address == row.address) => {
+            Some(NextHop::Veth)
+        }
+        _ => (row.serving || was_stream).then_some(NextHop::Stream),
     }
 }
 

@@ -125,14 +125,14 @@ impl ShimRecord {
     }
 
     async fn send_resolvers(&mut self, router: &Router, changes: &Changes) -> Result<()> {
-        let ended: Vec<TaskId> = {
+        let exited: Vec<TaskId> = {
             let state = router.lock();
             // A changed container may have a new network namespace.
             let is_old =
                 |task: &&TaskId| !state.has_names(**task) || changes.containers.contains(task);
             self.resolvers.iter().filter(is_old).copied().collect()
         };
-        for task in ended {
+        for task in exited {
             let command = Command::StopResolving(task);
             router.shim.call(command, Vec::new()).await?;
             self.resolvers.remove(&task);

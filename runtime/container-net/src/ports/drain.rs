@@ -34,7 +34,7 @@ impl Inbound {
             .count()
     }
 
-    async fn ended(&self) {
+    async fn closed(&self) {
         loop {
             let this = self.clone();
             if files::blocking(move || this.count()).await.unwrap_or(0) == 0 {
@@ -78,7 +78,7 @@ impl Ports {
         self.apply().await;
         let Some(inbound) = inbound else { return };
         tokio::select! {
-            () = inbound.ended() => {}
+            () = inbound.closed() => {}
             () = inbound.announce_end() => {}
             () = tokio::time::sleep(limit) => {}
         }

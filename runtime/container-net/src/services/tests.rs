@@ -45,7 +45,7 @@ async fn offers_a_connection_again_after_a_disconnect() {
 }
 
 #[tokio::test]
-async fn dismisses_tasks_that_ended_without_daemon() {
+async fn dismisses_tasks_that_exited_without_daemon() {
     let shim = Shim::start(CONTRACT, vec![target(1), target(2)]);
     let services = adopted(&shim).await;
     services.admit(target(1));

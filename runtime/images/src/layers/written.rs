@@ -287,7 +287,7 @@ impl Walk<'_> {
         let is_unchanged = self.purpose == Purpose::List
             && old.is_some_and(|old| is_same(&old, &status))
             && self.has_same_capability(directory, name);
-        let is_mount_place = self.had_container
+        let is_mount_point = self.had_container
             && old.is_none()
             && status.st_size == 0
             && MOUNT_FILES.contains(&self.path.as_slice());
@@ -296,7 +296,7 @@ impl Walk<'_> {
             && self.path == b"etc/mtab"
             && rustix::fs::readlinkat(&node, "", Vec::new())
                 .is_ok_and(|target| target.as_bytes() == b"/proc/mounts");
-        if is_unchanged || is_mount_place || is_added_mtab {
+        if is_unchanged || is_mount_point || is_added_mtab {
             return Ok(());
         }
         self.report(Item::Present(Present {
@@ -335,7 +335,7 @@ impl Walk<'_> {
         let is_unchanged = old.is_some_and(|old| is_same(&old, &status))
             && !is_opaque
             && !(is_layer && has_attributes());
-        let is_mount_place = self.had_container
+        let is_mount_point = self.had_container
             && old.is_none()
             && MOUNT_DIRECTORIES.contains(&self.path.as_slice());
         let outer = self.pending.len();
@@ -346,7 +346,7 @@ impl Walk<'_> {
             is_new: old.is_none(),
             is_opaque,
         });
-        if !is_unchanged && !is_mount_place {
+        if !is_unchanged && !is_mount_point {
             self.report_pending()?;
         }
         self.directory(&inner, lower, levels_left)?;

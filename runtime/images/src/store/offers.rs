@@ -176,7 +176,7 @@ impl Images {
         if let Some(failure) = self.failures.get(&path, Instant::now()) {
             return Err(failure);
         }
-        let _place = self
+        let _slot = self
             .slots
             .take(from)
             .ok_or_else(|| Error::Waiting("waiting for other compilations".into()))?;

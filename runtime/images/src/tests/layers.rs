@@ -36,9 +36,9 @@ struct Overlay {
 
 impl Overlay {
     /// Mounts the layers, the lowest first, with a writable directory.
-    fn mount(layers: &[PathBuf], place: &Path) -> Self {
+    fn mount(layers: &[PathBuf], scratch: &Path) -> Self {
         let names = ["root", "upper", "work", "empty"];
-        let [root, upper, work, empty] = names.map(|name| place.join(name));
+        let [root, upper, work, empty] = names.map(|name| scratch.join(name));
         for directory in [&root, &upper, &work, &empty] {
             fs::create_dir_all(directory).unwrap();
         }
@@ -128,7 +128,7 @@ fn listing(root: &Path) -> BTreeMap<PathBuf, String> {
 }
 
 /// Random path with up to three parts, which often exists already.
-fn place(root: &Path, random: &mut Mutator) -> PathBuf {
+fn random_path(root: &Path, random: &mut Mutator) -> PathBuf {
     let long = "n".repeat(150);
     let names = ["a", "b", "c", "ü x", ".hidden", &long];
     let parts = 1 + random.below(3);
@@ -139,7 +139,7 @@ fn place(root: &Path, random: &mut Mutator) -> PathBuf {
 
 /// Does one thing that a program in a container does. Most of them fail at times, as there.
 fn change(root: &Path, random: &mut Mutator) {
-    let path = place(root, random);
+    let path = random_path(root, random);
     let _ = fs::create_dir_all(path.parent().unwrap());
     match random.below(14) {
         0..=3 => drop(fs::write(&path, random.bytes(9_000))),
@@ -151,10 +151,10 @@ fn change(root: &Path, random: &mut Mutator) {
         5 => drop(fs::create_dir(&path)),
         // Never out of the directory: this test runs as root.
         6 => drop(symlink(["a", "b"][random.below(2)], &path)),
-        7 => drop(fs::hard_link(place(root, random), &path)),
+        7 => drop(fs::hard_link(random_path(root, random), &path)),
         8 => drop(fs::remove_file(&path)),
         9 => drop(fs::remove_dir_all(&path)),
-        10 => drop(fs::rename(place(root, random), &path)),
+        10 => drop(fs::rename(random_path(root, random), &path)),
         11 => {
             let mode = random.below(0o10000) as u32 | 0o400;
             if !path.is_symlink() {
@@ -182,8 +182,8 @@ async fn layers_show_what_was_done_in_overlays() {
         let mut store = Store::new();
         let mut layers = Vec::new();
         for number in 0..4 {
-            let place = tempfile::tempdir_in(store.dir.path()).unwrap();
-            let overlay = Overlay::mount(&directories(&store, &layers).await, place.path());
+            let scratch = tempfile::tempdir_in(store.dir.path()).unwrap();
+            let overlay = Overlay::mount(&directories(&store, &layers).await, scratch.path());
             for _ in 0..25 {
                 change(&overlay.root, &mut random);
             }
@@ -198,8 +198,8 @@ async fn layers_show_what_was_done_in_overlays() {
                 .unwrap();
 
             let check = async |store: &Store, how: &str| {
-                let place = tempfile::tempdir_in(store.dir.path()).unwrap();
-                let overlay = Overlay::mount(&directories(store, &layers).await, place.path());
+                let scratch = tempfile::tempdir_in(store.dir.path()).unwrap();
+                let overlay = Overlay::mount(&directories(store, &layers).await, scratch.path());
                 let found = listing(&overlay.root);
                 assert_eq!(found, wanted, "seed {seed}, layer {number}, {how}");
             };
@@ -229,8 +229,8 @@ async fn layers_show_what_was_done_in_overlays() {
                 .unwrap();
             let image = store.images.resolve(&image).unwrap();
             let only = store.images.layers_of(&image).await.unwrap();
-            let place = tempfile::tempdir_in(store.dir.path()).unwrap();
-            let overlay = Overlay::mount(&directories(&store, &only).await, place.path());
+            let scratch = tempfile::tempdir_in(store.dir.path()).unwrap();
+            let overlay = Overlay::mount(&directories(&store, &only).await, scratch.path());
             let found = listing(&overlay.root);
             assert_eq!(found, wanted, "seed {seed}, layer {number}, exported");
         }
@@ -241,15 +241,15 @@ async fn layers_show_what_was_done_in_overlays() {
 async fn lists_changes_like_docker() {
     require!(Prerequisite::Root);
     let store = Store::new();
-    let place = tempfile::tempdir_in(store.dir.path()).unwrap();
-    let base = place.path().join("base");
+    let scratch = tempfile::tempdir_in(store.dir.path()).unwrap();
+    let base = scratch.path().join("base");
     for directory in ["d/sub", "e", "same"] {
         fs::create_dir_all(base.join(directory)).unwrap();
     }
     for file in ["d/f", "e/g", "h", "same/i"] {
         fs::write(base.join(file), file).unwrap();
     }
-    let overlay = Overlay::mount(std::slice::from_ref(&base), place.path());
+    let overlay = Overlay::mount(std::slice::from_ref(&base), scratch.path());
     let root = &overlay.root;
     fs::create_dir_all(root.join("new/in")).unwrap();
     fs::remove_file(root.join("h")).unwrap();
@@ -292,13 +292,13 @@ async fn lists_changes_like_docker() {
 #[tokio::test]
 async fn unchanged_directories_make_no_layer() {
     let store = Store::new();
-    let place = tempfile::tempdir_in(store.dir.path()).unwrap();
+    let scratch = tempfile::tempdir_in(store.dir.path()).unwrap();
     for directory in ["proc", "sys", "etc"] {
-        fs::create_dir(place.path().join(directory)).unwrap();
+        fs::create_dir(scratch.path().join(directory)).unwrap();
     }
-    fs::write(place.path().join("etc/resolv.conf"), "").unwrap();
+    fs::write(scratch.path().join("etc/resolv.conf"), "").unwrap();
     let written = |had_container| WrittenDirectory {
-        path: place.path().to_owned(),
+        path: scratch.path().to_owned(),
         had_container,
     };
     let pack = async |had_container| {
@@ -314,10 +314,10 @@ async fn unchanged_directories_make_no_layer() {
 #[tokio::test]
 async fn refuses_files_that_would_remove_others() {
     let store = Store::new();
-    let place = tempfile::tempdir_in(store.dir.path()).unwrap();
-    fs::write(place.path().join(".wh.passwd"), "").unwrap();
+    let scratch = tempfile::tempdir_in(store.dir.path()).unwrap();
+    fs::write(scratch.path().join(".wh.passwd"), "").unwrap();
     let written = WrittenDirectory {
-        path: place.path().to_owned(),
+        path: scratch.path().to_owned(),
         had_container: false,
     };
     let error = store.images.pack_layer(&[], written).await.err().unwrap();
@@ -328,8 +328,8 @@ async fn refuses_files_that_would_remove_others() {
 #[tokio::test]
 async fn held_layers_survive_other_removals() {
     let store = Store::new();
-    let place = tempfile::tempdir_in(store.dir.path()).unwrap();
-    let written = place.path().join("upper");
+    let scratch = tempfile::tempdir_in(store.dir.path()).unwrap();
+    let written = scratch.path().join("upper");
     fs::create_dir(&written).unwrap();
     fs::write(written.join("f"), "f").unwrap();
     let directory = WrittenDirectory {
@@ -422,13 +422,13 @@ async fn imports_what_tar_writes() {
     for seed in cases(FEW) {
         let mut random = Mutator::new(1_000 + seed as u64);
         let store = Store::new();
-        let place = tempfile::tempdir_in(store.dir.path()).unwrap();
+        let scratch = tempfile::tempdir_in(store.dir.path()).unwrap();
         for _ in 0..40 {
-            change(place.path(), &mut random);
+            change(scratch.path(), &mut random);
         }
         let archive = Command::new("tar")
             .arg("-C")
-            .arg(place.path())
+            .arg(scratch.path())
             .args(["--format=pax", "--sparse", "--xattrs", "--xattrs-include=*"])
             .args(["-cf", "-", "."])
             .output()
@@ -444,7 +444,7 @@ async fn imports_what_tar_writes() {
         let image = store.images.resolve(&image.unwrap()).unwrap();
         let layers = store.images.layers_of(&image).await.unwrap();
         let [directory] = directories(&store, &layers).await.try_into().unwrap();
-        assert_eq!(listing(&directory), listing(place.path()), "seed {seed}");
+        assert_eq!(listing(&directory), listing(scratch.path()), "seed {seed}");
     }
 }
 

@@ -297,7 +297,7 @@ async fn keeps_images_in_use() {
 }
 
 #[tokio::test]
-async fn forced_removal_untags_images_of_ended_containers() {
+async fn forced_removal_untags_images_of_exited_containers() {
     let store = Store::new();
     store
         .load(artifact("app:latest", &module("m")))

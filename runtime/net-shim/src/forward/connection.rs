@@ -58,7 +58,7 @@ struct Pipe {
     /// Bytes that were read and not written yet.
     buffer: BytesMut,
     /// The source has sent its last byte.
-    has_ended: bool,
+    is_at_eof: bool,
     /// Nothing is copied any more.
     is_closed: bool,
 }
@@ -72,7 +72,7 @@ impl Pipe {
                 written => self.buffer.advance(written),
             }
         }
-        if self.has_ended {
+        if self.is_at_eof {
             // Fails for a target that is gone already.
             let _ = ready!(Pin::new(target).poll_shutdown(cx));
             self.is_closed = true;
@@ -88,7 +88,7 @@ impl Pipe {
     ) -> Poll<io::Result<bool>> {
         self.buffer.reserve(BUFFER);
         let count = ready!(poll_read_buf(Pin::new(source), cx, &mut self.buffer))?;
-        self.has_ended = count == 0;
+        self.is_at_eof = count == 0;
         Poll::Ready(Ok(count > 0))
     }
 }
@@ -109,7 +109,7 @@ enum Phase {
     /// The last response has passed.
     Answered,
     /// Both directions have closed.
-    Ended,
+    Closed,
 }
 
 /// Connection between a client and a container.
@@ -165,12 +165,12 @@ impl Connection {
             () = drained => None,
             served = poll_fn(|cx| self.poll(cx, Phase::Busy)) => Some(served),
         };
-        let ended = match served {
+        let result = match served {
             Some(served) => served,
             None => self.drain().await,
         };
-        match ended {
-            Ok(Phase::Ended) => {}
+        match result {
+            Ok(Phase::Closed) => {}
             Err(broken) if broken == BrokenSide::Client || !self.messages.is_answered() => {
                 self.reset()
             }
@@ -207,7 +207,7 @@ impl Connection {
     fn phase(&self) -> Phase {
         let is_last = self.messages.is_last();
         if self.down.is_closed && self.up.is_closed {
-            return Phase::Ended;
+            return Phase::Closed;
         }
         if self.down.is_closed && is_last {
             return Phase::Answered;
@@ -238,7 +238,7 @@ impl Connection {
         let _ = self.poll_up(cx)?;
         let _ = self.poll_down(cx)?;
         let phase = self.phase();
-        if phase == Phase::Ended || (self.is_draining && phase != known) {
+        if phase == Phase::Closed || (self.is_draining && phase != known) {
             Poll::Ready(Ok(phase))
         } else {
             Poll::Pending

@@ -36,7 +36,7 @@ impl From<httparse::Error> for Unclear {
 
 /// Position in the messages of one direction.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum Place {
+enum ParseState {
     /// Before a message or in its head.
     #[default]
     Head,
@@ -55,7 +55,7 @@ enum Place {
 /// One direction of a connection.
 #[derive(Debug, Default)]
 struct Direction {
-    place: Place,
+    state: ParseState,
     /// Start of an incomplete head or line.
     partial: Vec<u8>,
 }
@@ -63,7 +63,7 @@ struct Direction {
 impl Direction {
     /// Returns true when no message has begun.
     fn is_between(&self) -> bool {
-        self.place == Place::Head && self.partial.is_empty()
+        self.state == ParseState::Head && self.partial.is_empty()
     }
 
     /// Follows a head. Returns the number of its bytes in `bytes`, and the head once it is complete.
@@ -98,25 +98,25 @@ impl Direction {
 
     /// Follows a part of a body and returns its length.
     fn body(&mut self, bytes: &[u8]) -> Result<usize, Unclear> {
-        match self.place {
-            Place::Head | Place::Endless => Ok(bytes.len()),
-            Place::Body(left) => {
+        match self.state {
+            ParseState::Head | ParseState::Endless => Ok(bytes.len()),
+            ParseState::Body(left) => {
                 let (taken, left) = take(left, bytes);
-                self.place = match left {
-                    0 => Place::Head,
-                    left => Place::Body(left),
+                self.state = match left {
+                    0 => ParseState::Head,
+                    left => ParseState::Body(left),
                 };
                 Ok(taken)
             }
-            Place::Chunk(left) => {
+            ParseState::Chunk(left) => {
                 let (taken, left) = take(left, bytes);
-                self.place = match left {
-                    0 => Place::ChunkSize,
-                    left => Place::Chunk(left),
+                self.state = match left {
+                    0 => ParseState::ChunkSize,
+                    left => ParseState::Chunk(left),
                 };
                 Ok(taken)
             }
-            Place::ChunkSize | Place::Trailers => self.line(bytes),
+            ParseState::ChunkSize | ParseState::Trailers => self.line(bytes),
         }
     }
 
@@ -129,8 +129,8 @@ impl Direction {
             return Err(Unclear);
         }
         if end.is_some() {
-            self.place = match self.place {
-                Place::ChunkSize => chunk(&self.partial)?,
+            self.state = match self.state {
+                ParseState::ChunkSize => chunk(&self.partial)?,
                 _ => trailer(&self.partial)?,
             };
             self.partial.clear();
@@ -147,24 +147,25 @@ fn take(left: u64, bytes: &[u8]) -> (usize, u64) {
 }
 
 /// Returns the position after the line with a chunk's size.
-fn chunk(line: &[u8]) -> Result<Place, Unclear> {
+fn chunk(line: &[u8]) -> Result<ParseState, Unclear> {
     if !line.first().is_some_and(u8::is_ascii_hexdigit) {
         return Err(Unclear);
     }
     match httparse::parse_chunk_size(line) {
-        Ok(Status::Complete((_, 0))) => Ok(Place::Trailers),
-        Ok(Status::Complete((_, size))) => {
-            size.checked_add(LINE_END).map(Place::Chunk).ok_or(Unclear)
-        }
+        Ok(Status::Complete((_, 0))) => Ok(ParseState::Trailers),
+        Ok(Status::Complete((_, size))) => size
+            .checked_add(LINE_END)
+            .map(ParseState::Chunk)
+            .ok_or(Unclear),
         _ => Err(Unclear),
     }
 }
 
 /// Returns the position after a line that follows the last chunk.
-fn trailer(line: &[u8]) -> Result<Place, Unclear> {
+fn trailer(line: &[u8]) -> Result<ParseState, Unclear> {
     match line.strip_suffix(b"\r\n") {
-        Some([]) => Ok(Place::Head),
-        Some(_) => Ok(Place::Trailers),
+        Some([]) => Ok(ParseState::Head),
+        Some(_) => Ok(ParseState::Trailers),
         // Some servers accept this as the end of a message, others do not.
         None => Err(Unclear),
     }
@@ -176,7 +177,7 @@ struct Request {
     /// The response has no body, whatever its length says.
     is_head: bool,
     /// Position after the head.
-    next: Place,
+    next: ParseState,
 }
 
 /// Head of a response.
@@ -184,7 +185,7 @@ struct Request {
 struct Response {
     code: u16,
     /// Position after the head.
-    next: Place,
+    next: ParseState,
 }
 
 impl Response {
@@ -207,7 +208,7 @@ fn request(bytes: &[u8]) -> Result<Option<(usize, Request)>, Unclear> {
     }
     let request = Request {
         is_head: method == "HEAD",
-        next: framing(parsed.headers)?.unwrap_or(Place::Head),
+        next: framing(parsed.headers)?.unwrap_or(ParseState::Head),
     };
     Ok(Some((length, request)))
 }
@@ -224,15 +225,15 @@ fn response(bytes: &[u8], request: Request) -> Result<Option<(usize, Response)>,
     let next = match code {
         // Another protocol follows.
         101 => return Err(Unclear),
-        100..=199 | 204 | 304 => Place::Head,
-        _ if request.is_head => Place::Head,
-        _ => framing(parsed.headers)?.unwrap_or(Place::Endless),
+        100..=199 | 204 | 304 => ParseState::Head,
+        _ if request.is_head => ParseState::Head,
+        _ => framing(parsed.headers)?.unwrap_or(ParseState::Endless),
     };
     Ok(Some((length, Response { code, next })))
 }
 
 /// Returns the position after a head with these headers; none without a length.
-fn framing(headers: &[Header<'_>]) -> Result<Option<Place>, Unclear> {
+fn framing(headers: &[Header<'_>]) -> Result<Option<ParseState>, Unclear> {
     let mut found = None;
     for header in headers {
         let next = if header.name.eq_ignore_ascii_case("content-length") {
@@ -240,7 +241,7 @@ fn framing(headers: &[Header<'_>]) -> Result<Option<Place>, Unclear> {
         } else if !header.name.eq_ignore_ascii_case("transfer-encoding") {
             continue;
         } else if header.value.eq_ignore_ascii_case(b"chunked") {
-            Place::ChunkSize
+            ParseState::ChunkSize
         } else {
             return Err(Unclear);
         };
@@ -252,13 +253,13 @@ fn framing(headers: &[Header<'_>]) -> Result<Option<Place>, Unclear> {
     Ok(found)
 }
 
-fn content_length(value: &[u8]) -> Result<Place, Unclear> {
+fn content_length(value: &[u8]) -> Result<ParseState, Unclear> {
     let digits = std::str::from_utf8(value)
         .ok()
         .filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()));
     match digits.and_then(|text| text.parse().ok()) {
-        Some(0) => Ok(Place::Head),
-        Some(length) => Ok(Place::Body(length)),
+        Some(0) => Ok(ParseState::Head),
+        Some(length) => Ok(ParseState::Body(length)),
         None => Err(Unclear),
     }
 }
@@ -310,7 +311,7 @@ impl Messages {
     /// its body.
     pub(super) fn is_answered(&self) -> bool {
         let has_next_begun =
-            self.requests.place == Place::Head && !self.requests.partial.is_empty();
+            self.requests.state == ParseState::Head && !self.requests.partial.is_empty();
         self.has_answered && !self.is_opaque && self.unanswered.is_empty() && !has_next_begun
     }
 
@@ -385,7 +386,7 @@ impl Messages {
     }
 
     fn request(&mut self, bytes: &[u8]) -> Result<usize, Unclear> {
-        if self.requests.place != Place::Head {
+        if self.requests.state != ParseState::Head {
             return self.requests.body(bytes);
         }
         let is_first = !self.has_answered && self.unanswered.is_empty();
@@ -404,7 +405,7 @@ impl Messages {
                 return Err(Unclear);
             }
             self.unanswered.push_back(head);
-            self.requests.place = head.next;
+            self.requests.state = head.next;
         }
         Ok(taken)
     }
@@ -420,9 +421,9 @@ impl Messages {
     fn try_response(&mut self, bytes: &[u8]) -> Result<usize, Unclear> {
         // A server that speaks first, or that closes an idle connection with an error.
         let request = self.unanswered.front().copied().ok_or(Unclear)?;
-        if self.responses.place != Place::Head {
+        if self.responses.state != ParseState::Head {
             let taken = self.responses.body(bytes)?;
-            if self.responses.place == Place::Head {
+            if self.responses.state == ParseState::Head {
                 self.answered();
             }
             return Ok(taken);
@@ -431,8 +432,8 @@ impl Messages {
             .responses
             .head(bytes, |bytes| response(bytes, request))?;
         if let Some(head) = head {
-            self.responses.place = head.next;
-            if head.is_final() && head.next == Place::Head {
+            self.responses.state = head.next;
+            if head.is_final() && head.next == ParseState::Head {
                 self.answered();
             }
         }

@@ -51,8 +51,8 @@ impl<'a> Packet<'a> {
     fn finish(self, header: [u8; offload::LENGTH]) -> &'a [u8] {
         let from = self.start - offload::LENGTH;
         let bytes = self.bytes.get_mut(from..).unwrap_or_default();
-        if let Some(place) = bytes.first_chunk_mut() {
-            *place = header;
+        if let Some(target) = bytes.first_chunk_mut() {
+            *target = header;
         }
         bytes
     }
@@ -175,8 +175,8 @@ impl<'a> Joiner<'a> {
             return;
         };
         let first = group.finish(self.slices.len() > 1);
-        if let Some(place) = self.slices.first_mut() {
-            *place = IoSlice::new(first);
+        if let Some(target) = self.slices.first_mut() {
+            *target = IoSlice::new(first);
         }
         write(&self.slices);
         self.slices.clear();

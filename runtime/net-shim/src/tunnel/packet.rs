@@ -260,8 +260,8 @@ fn read_u16(bytes: &[u8], at: usize) -> u16 {
 }
 
 fn put<const N: usize>(bytes: &mut [u8], at: usize, value: [u8; N]) {
-    let place = bytes.get_mut(at..).and_then(|rest| rest.first_chunk_mut());
-    if let Some(place) = place {
-        *place = value;
+    let target = bytes.get_mut(at..).and_then(|rest| rest.first_chunk_mut());
+    if let Some(target) = target {
+        *target = value;
     }
 }

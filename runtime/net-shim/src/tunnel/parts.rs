@@ -92,8 +92,8 @@ impl Parts {
         });
         let packet = self.packets.get_mut(at).ok_or(Malformed)?;
         let from = offload::LENGTH + offset;
-        let place = packet.bytes.get_mut(from..from + bytes.len());
-        place.ok_or(Malformed)?.copy_from_slice(bytes);
+        let target = packet.bytes.get_mut(from..from + bytes.len());
+        target.ok_or(Malformed)?.copy_from_slice(bytes);
         packet.missing = packet.missing.saturating_sub(bytes.len());
         if packet.missing > 0 {
             return Ok(None);

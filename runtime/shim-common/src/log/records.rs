@@ -168,8 +168,8 @@ fn stamp(out: &mut Vec<u8>, since: Duration) {
 fn digits(out: &mut Vec<u8>, mut value: u64, width: usize) {
     let start = out.len();
     out.resize(start + width, b'0');
-    for place in out.iter_mut().skip(start).rev() {
-        *place = b'0' + u8::try_from(value % 10).unwrap_or(0);
+    for digit in out.iter_mut().skip(start).rev() {
+        *digit = b'0' + u8::try_from(value % 10).unwrap_or(0);
         value /= 10;
     }
 }
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn flushed_lines_are_ended_once() {
+    fn flushed_lines_are_terminated_once() {
         for (rest, end) in [(&b"b\n"[..], "stdout F b"), (b"", "stdout P ")] {
             let (mut cutter, mut out) = (LineCutter::new(Stream::Stdout), Records::default());
             cutter.push(b"a", at(0), &mut out);

@@ -84,15 +84,15 @@ pub(crate) fn to_donate(task: TaskId, mounts: &[Mount]) -> Vec<Mount> {
 }
 
 /// Converts the mounts of a task to entries of the runtime spec. Blocking.
-pub(crate) fn find(place: &MountInputs<'_>, mounts: &[Mount]) -> Result<Vec<oci::Mount>> {
+pub(crate) fn find(inputs: &MountInputs<'_>, mounts: &[Mount]) -> Result<Vec<oci::Mount>> {
     let found = mounts
         .iter()
         .enumerate()
-        .map(|(index, mount)| place.one(index, mount))
+        .map(|(index, mount)| inputs.one(index, mount))
         .collect::<Result<Vec<_>>>();
     // The volumes of a standalone container stay when a start fails.
-    if found.is_err() && place.request.standalone.is_none() {
-        place.volumes.abandon(place.request.task)?;
+    if found.is_err() && inputs.request.standalone.is_none() {
+        inputs.volumes.abandon(inputs.request.task)?;
     }
     found
 }
@@ -228,28 +228,31 @@ impl MountInputs<'_> {
     }
 
     /// Mounts a read-only copy of a directory and of the mounts below it.
-    fn copy_read_only(&self, source: &Path, place: &Path) -> io::Result<()> {
+    fn copy_read_only(&self, source: &Path, mount_point: &Path) -> io::Result<()> {
         let tree = self
             .roots
             .clone_tree(kernel::open_source(source)?.as_fd(), true)?;
         kernel::isolate(tree.as_fd())?;
         kernel::make_read_only(tree.as_fd(), true)?;
-        std::fs::create_dir_all(place)?;
-        kernel::attach(tree.as_fd(), place)
+        std::fs::create_dir_all(mount_point)?;
+        kernel::attach(tree.as_fd(), mount_point)
     }
 }
 
 /// Mounts an opened source, without the mounts below it, at a path in the bundle.
-fn hold(source: &Source, place: &Path) -> io::Result<()> {
+fn hold(source: &Source, mount_point: &Path) -> io::Result<()> {
     if source.is_directory() {
-        std::fs::create_dir_all(place)?;
+        std::fs::create_dir_all(mount_point)?;
     } else {
-        std::fs::create_dir_all(place.parent().unwrap_or(place))?;
-        std::fs::File::create_new(place)?;
+        std::fs::create_dir_all(mount_point.parent().unwrap_or(mount_point))?;
+        std::fs::File::create_new(mount_point)?;
     }
-    kernel::attach(kernel::clone_tree(source.fd.as_fd(), false)?.as_fd(), place)?;
+    kernel::attach(
+        kernel::clone_tree(source.fd.as_fd(), false)?.as_fd(),
+        mount_point,
+    )?;
     let private = rustix::mount::MountPropagationFlags::PRIVATE;
-    Ok(rustix::mount::mount_change(place, private)?)
+    Ok(rustix::mount::mount_change(mount_point, private)?)
 }
 
 /// Checks that a source can pass on mounts as its container wants them.
@@ -325,11 +328,11 @@ mod tests {
         let donated = [volume("theirs", "/a/"), volume("theirs", "/b")];
         let declared = ["/b".to_owned(), "/c".to_owned()];
         let all = list(&request, &donated, &declared);
-        let places: Vec<_> = all
+        let pairs: Vec<_> = all
             .iter()
             .map(|mount| (mount.source.as_str(), mount.target.as_str()))
             .collect();
-        assert_eq!(places, [("own", "/a"), ("theirs", "/b"), ("", "/c")]);
+        assert_eq!(pairs, [("own", "/a"), ("theirs", "/b"), ("", "/c")]);
         let names = to_donate(request.task, &all);
         assert_eq!(names[2].source, own_name(request.task, "/c"));
     }
@@ -354,7 +357,7 @@ mod tests {
         };
         let request = standalone(container, host);
         let volumes = Volumes::open(dir.path().join("volumes"), 0o711).unwrap();
-        let place = MountInputs {
+        let inputs = MountInputs {
             volumes: &volumes,
             request: &request,
             bundle: dir.path(),
@@ -363,7 +366,7 @@ mod tests {
             has_rro: &|| true,
             roots: &Roots::default(),
         };
-        let found = json!(find(&place, &list(&request, &[], &[])).unwrap());
+        let found = json!(find(&inputs, &list(&request, &[], &[])).unwrap());
         assert_eq!(found[0]["options"], json!(["rbind", "rw", "private"]));
         assert_eq!(
             found[1]["options"],
@@ -374,7 +377,7 @@ mod tests {
             target: "/x".into(),
             ..Mount::default()
         };
-        let error = find(&place, &[missing]).unwrap_err().to_string();
+        let error = find(&inputs, &[missing]).unwrap_err().to_string();
         assert!(error.contains("bind source path does not exist"), "{error}");
     }
 

@@ -6,7 +6,7 @@
 //! Never: changes a layer.
 
 use crate::kernel;
-use crate::oci::ended_files;
+use crate::oci::exited_files;
 use rustix::mount::MountFlags;
 use std::ffi::CString;
 use std::fs;
@@ -161,7 +161,7 @@ pub(crate) fn remove(writable: &Path) -> Result<()> {
     };
     // Its root may be mounted here for a copy. Checked first, because reading the table of mounts
     // is slow if many containers run.
-    let own = ["upper", "work", ended_files::NOTE];
+    let own = ["upper", "work", exited_files::NOTE];
     if entries
         .flatten()
         .any(|entry| !own.iter().any(|name| entry.file_name() == *name))
@@ -197,17 +197,17 @@ mod tests {
     fn shared_root_shows_the_same_files() {
         wsw_test_support::require!(Prerequisite::Root);
         let dir = tempfile::tempdir().unwrap();
-        let place = |name: &str| dir.path().join(name);
-        let done = mount(&[], &place("own"), &place("root"))
-            .and_then(|()| share(&place("root"), &place("copy")));
-        let written = fs::write(place("copy/file"), "x");
-        let read = fs::read(place("root/file"));
+        let path = |name: &str| dir.path().join(name);
+        let done = mount(&[], &path("own"), &path("root"))
+            .and_then(|()| share(&path("root"), &path("copy")));
+        let written = fs::write(path("copy/file"), "x");
+        let read = fs::read(path("root/file"));
         // Before the checks: the directory cannot be removed with mounts in it.
         unmount(dir.path()).unwrap();
         done.unwrap();
         written.unwrap();
         assert_eq!(read.unwrap(), b"x");
-        assert!(place("own/upper/file").exists());
+        assert!(path("own/upper/file").exists());
     }
 
     #[test]

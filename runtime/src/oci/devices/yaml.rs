@@ -31,7 +31,7 @@ pub(super) fn parse(text: &str) -> Result<Value, String> {
                 open.push(Open::Map(Map::new(), None));
                 None
             }
-            Event::SequenceEnd | Event::MappingEnd => open.pop().map(|ended| match ended {
+            Event::SequenceEnd | Event::MappingEnd => open.pop().map(|closed| match closed {
                 Open::List(items) => Value::Array(items),
                 Open::Map(entries, _) => Value::Object(entries),
             }),

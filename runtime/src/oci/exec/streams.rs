@@ -40,7 +40,7 @@ pub(crate) struct PendingStreams {
 
 /// This side of the streams while the command runs.
 pub(crate) struct StreamEnds {
-    ended: CancellationToken,
+    exited: CancellationToken,
     readers: Vec<AbortOnDropHandle<()>>,
     _writer: Option<AbortOnDropHandle<()>>,
     /// Keeps the output channel open until the exit code is known: a client that reads to the end
@@ -79,7 +79,7 @@ impl PendingStreams {
 
     /// Starts copying; called when the shim has opened its ends.
     pub(crate) fn pump(self) -> (StreamEnds, Streams) {
-        let ended = CancellationToken::new();
+        let exited = CancellationToken::new();
         let input_over = CancellationToken::new();
         let (send, output) = mpsc::channel(PIECES);
         let mut readers = Vec::new();
@@ -89,7 +89,7 @@ impl PendingStreams {
                 reader,
                 stream,
                 send.clone(),
-                ended.clone(),
+                exited.clone(),
             ))));
         }
         let (input, writer) = match self.stdin {
@@ -108,7 +108,7 @@ impl PendingStreams {
         };
         (
             StreamEnds {
-                ended,
+                exited,
                 readers,
                 _writer: writer,
                 _open: send,
@@ -125,7 +125,7 @@ impl PendingStreams {
 impl StreamEnds {
     /// Reads the rest of the output of an exited process.
     pub(crate) async fn finish(self) {
-        self.ended.cancel();
+        self.exited.cancel();
         for reader in self.readers {
             let _ = reader.await;
         }
@@ -151,7 +151,7 @@ async fn read(
     pipe: Receiver,
     stream: Stream,
     sink: mpsc::Sender<(Stream, Bytes)>,
-    ended: CancellationToken,
+    exited: CancellationToken,
 ) {
     let mut piece = vec![0_u8; PIECE];
     loop {
@@ -164,7 +164,7 @@ async fn read(
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 let silence = async {
-                    ended.cancelled().await;
+                    exited.cancelled().await;
                     tokio::time::sleep(LINGER_TIMEOUT).await;
                 };
                 tokio::select! {

@@ -64,10 +64,10 @@ pub(crate) async fn run_probe(exe: &Path, request: &ProbeRequest) -> Result<Dura
         .env_clear()
         .stdin(Stdio::null())
         .kill_on_drop(true);
-    let ended = tokio::time::timeout(PROBE_TIMEOUT, command.output())
+    let result = tokio::time::timeout(PROBE_TIMEOUT, command.output())
         .await
         .map_err(|_| ProbeError::Slow)?;
-    let output = ended.map_err(|error| error.to_string())?;
+    let output = result.map_err(|error| error.to_string())?;
     match serde_json::from_slice::<Result<Duration, ProbeError>>(&output.stdout) {
         Ok(answer) => answer,
         Err(_) => Err(ProbeError::Failed(format!(
@@ -184,10 +184,10 @@ async fn run(
         .stdout(Stdio::null())
         .stderr(output)
         .kill_on_drop(true);
-    let ended = tokio::time::timeout(STEP_TIMEOUT, command.status())
+    let result = tokio::time::timeout(STEP_TIMEOUT, command.status())
         .await
         .map_err(|_| ProbeError::Slow)?;
-    let status = ended.map_err(|error| error.to_string())?;
+    let status = result.map_err(|error| error.to_string())?;
     if status.success() {
         return Ok(());
     }

@@ -111,7 +111,7 @@ pub(crate) struct Pump {
 #[derive(Clone, Default)]
 struct Signals {
     /// The process has exited: its output ends once nobody else has the FIFO open for writing.
-    ended: CancellationToken,
+    exited: CancellationToken,
     /// Nothing more will come.
     over: CancellationToken,
 }
@@ -168,7 +168,7 @@ impl Pump {
     /// Lets the readers stop once the shim has closed the FIFOs of an exited process, and returns them.
     /// All of the output is written when they have stopped.
     pub(crate) fn end(&self) -> TaskTracker {
-        self.signals.ended.cancel();
+        self.signals.exited.cancel();
         self.readers.clone()
     }
 
@@ -213,7 +213,7 @@ async fn read(mut pipe: Receiver, path: PathBuf, sinks: Sinks, signals: Signals)
                 tokio::select! {
                     ready = pipe.readable() => if ready.is_err() { return },
                     () = signals.over.cancelled() => last = true,
-                    () = signals.ended.cancelled(), if !is_ending => {
+                    () = signals.exited.cancelled(), if !is_ending => {
                         is_ending = true;
                         // The old descriptor is also one for writing. It is closed after the new one
                         // is open, so nothing is lost.

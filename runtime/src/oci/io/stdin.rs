@@ -22,7 +22,7 @@ pub(crate) enum Reader {
     #[default]
     NotStarted,
     Started(Arc<Shim>),
-    Ended,
+    Exited,
 }
 
 /// Opens the input for a client, which may send before the container starts. Dropping the sender closes
@@ -70,7 +70,7 @@ mod tests {
         let send = open(dir.path(), state.subscribe(), None);
         send.send(Bytes::from_static(b"early")).await.unwrap();
         assert!(!send.is_closed());
-        state.send_replace(Reader::Ended);
+        state.send_replace(Reader::Exited);
         send.closed().await;
     }
 }

@@ -22,7 +22,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use wsw_api::TaskId;
 use wsw_archive::files;
-use wsw_container_net::EndedInterfaces;
+use wsw_container_net::ExitedInterfaces;
 
 /// Maximum number of removals in progress. Each one holds a thread. Beyond them a container that exits
 /// waits for others.
@@ -60,7 +60,7 @@ impl Removals {
     }
 
     /// Waits until nothing of a container's previous run is left.
-    pub(crate) async fn ended(&self, task: TaskId) {
+    pub(crate) async fn finished(&self, task: TaskId) {
         let running = self.running().get(&task).cloned();
         if let Some(running) = running {
             running.cancelled().await;
@@ -68,7 +68,7 @@ impl Removals {
     }
 
     /// Waits until no removal is in progress that has begun before.
-    pub(crate) async fn all_ended(&self) {
+    pub(crate) async fn all_finished(&self) {
         let all: Vec<CancellationToken> = self.running().values().cloned().collect();
         for running in all {
             running.cancelled().await;
@@ -93,23 +93,24 @@ impl Containers {
     /// deletes the process if that was postponed. Returns before that is done.
     pub(in crate::oci) async fn remove_rest(
         self: &Arc<Self>,
-        ended: EndedInterfaces,
+        interfaces: ExitedInterfaces,
         container: Option<&Container>,
     ) {
-        let has_process = container.is_some_and(|container| container.lock().ended.is_some());
-        if !has_process && !self.network.has_traces(&ended) {
+        let has_process =
+            container.is_some_and(|container| container.lock().exited_process.is_some());
+        if !has_process && !self.network.has_traces(&interfaces) {
             return;
         }
         // The semaphore is never closed.
         let permit = self.removals.permits.clone().acquire_owned().await.ok();
         // Taken after the last wait: a caller that is interrupted leaves it to the next attempt.
-        let process = container.and_then(|container| container.lock().ended.take());
-        let task = ended.task;
+        let process = container.and_then(|container| container.lock().exited_process.take());
+        let task = interfaces.task;
         let done = self.removals.begin(task);
         let this = self.clone();
         tokio::spawn(async move {
             let own = this.clone();
-            let veths = files::blocking(move || own.remove_interfaces(&ended));
+            let veths = files::blocking(move || own.remove_interfaces(&interfaces));
             let (removed, ()) = tokio::join!(veths, this.delete_exited(task, process));
             if let Err(error) = removed {
                 tracing::warn!(%task, %error, "cannot remove the network of an exited container");
@@ -120,12 +121,12 @@ impl Containers {
     }
 
     /// Removes interfaces and namespace, if necessary repeatedly. Blocking.
-    fn remove_interfaces(&self, ended: &EndedInterfaces) {
+    fn remove_interfaces(&self, interfaces: &ExitedInterfaces) {
         for attempt in 1..=ATTEMPTS {
-            match self.network.remove_ended(ended) {
+            match self.network.remove_exited(interfaces) {
                 Ok(()) => break,
                 Err(error) if attempt == ATTEMPTS => {
-                    tracing::warn!(task = %ended.task, %error, "the network of an exited container stays until the daemon starts again");
+                    tracing::warn!(task = %interfaces.task, %error, "the network of an exited container stays until the daemon starts again");
                 }
                 Err(_) => std::thread::sleep(RETRY_DELAY),
             }
@@ -158,11 +159,11 @@ mod tests {
         let removals = Removals::default();
         let [own, other] = [1, 2].map(|byte| TaskId::from_bytes([byte; 16]));
         let done = removals.begin(own);
-        assert!(removals.ended(own).now_or_never().is_none());
-        removals.ended(other).await;
-        assert!(removals.all_ended().now_or_never().is_none());
+        assert!(removals.finished(own).now_or_never().is_none());
+        removals.finished(other).await;
+        assert!(removals.all_finished().now_or_never().is_none());
         removals.end(own, done);
-        removals.ended(own).await;
-        removals.all_ended().await;
+        removals.finished(own).await;
+        removals.all_finished().await;
     }
 }

@@ -48,13 +48,13 @@ pub(crate) fn attach(
         return attach_to_lan(oci, request, overlay);
     }
     let container = request.standalone.as_deref();
-    let has_places = |settings: &Settings| {
+    let has_endpoints = |settings: &Settings| {
         matches!(
             settings.network,
             NetworkMode::Bridge | NetworkMode::Named(_)
         )
     };
-    let Some(container) = container.filter(|container| has_places(&container.settings)) else {
+    let Some(container) = container.filter(|container| has_endpoints(&container.settings)) else {
         // Without a network (`--network none`) it has the loopback interface alone.
         let has_none =
             container.is_some_and(|container| container.settings.network == NetworkMode::None);
@@ -152,17 +152,17 @@ fn attach_to_swarm(
     let task = request.task;
     let settings = &container.settings;
     let is_same = |one: &str, other: &str| oci.local.is_same(one, other);
-    let mut places = settings.places(&is_same);
-    let has_bridge = places.iter().any(Endpoint::is_default_bridge);
+    let mut endpoints = settings.places(&is_same);
+    let has_bridge = endpoints.iter().any(Endpoint::is_default_bridge);
     let is_outside = reaches_outside || has_bridge;
     let attached = oci.network.attach(task, overlay, is_outside, &oci.router)?;
-    places.retain(|place| {
+    endpoints.retain(|endpoint| {
         let mut veths = overlay.networks.iter();
-        let is_of_swarm = oci.local.find(&place.network).is_none()
-            && veths.any(|veth| veth.network.is_named(&place.network));
-        !is_of_swarm && !place.is_default_bridge()
+        let is_of_swarm = oci.local.find(&endpoint.network).is_none()
+            && veths.any(|veth| veth.network.is_named(&endpoint.network));
+        !is_of_swarm && !endpoint.is_default_bridge()
     });
-    if !places.is_empty() {
+    if !endpoints.is_empty() {
         let joined = ContainerRecord {
             has_overlay: true,
             ..described(request, container)
@@ -170,16 +170,16 @@ fn attach_to_swarm(
         let bundle = oci.bundles.path(task);
         oci.local.begin(task, joined, bundle, attached.1.clone());
     }
-    for place in &places {
-        let connected = oci.local.connect(task, place);
+    for endpoint in &endpoints {
+        let connected = oci.local.connect(task, endpoint);
         connected.map_err(|error| prefixed(SETTING_UP, error))?;
     }
     Ok(attached)
 }
 
 fn join(oci: &Containers, task: TaskId, settings: &Settings) -> Result<()> {
-    let places = settings.places(&|one, other| oci.local.is_same(one, other));
-    for (position, endpoint) in (0..).zip(&places) {
+    let endpoints = settings.places(&|one, other| oci.local.is_same(one, other));
+    for (position, endpoint) in (0..).zip(&endpoints) {
         if endpoint.is_default_bridge() {
             join_bridge(oci, task, endpoint, position)?;
         } else {
@@ -213,9 +213,11 @@ pub(crate) fn write_files(
     overlay: &Attachments,
 ) -> Result<()> {
     let container = &request.spec.container;
-    let place = oci.network.bridge.endpoint(request.task);
+    let bridge_endpoint = oci.network.bridge.endpoint(request.task);
     let own = oci.local.gateway(request.task);
-    let own = own.or(place.map(|(_, _, gateway)| gateway)).map(IpAddr::V4);
+    let own = own
+        .or(bridge_endpoint.map(|(_, _, gateway)| gateway))
+        .map(IpAddr::V4);
     let shared = request.spec.host_network;
     let own = own.or_else(|| shared.then_some(Ipv4Addr::LOCALHOST.into()));
     let own = own.or_else(|| Some(oci.network.bridge.describe()?.gateway.into()));

@@ -64,7 +64,7 @@ impl ExitWatch {
     }
 
     /// Returns how the shim exited, once it is dead.
-    pub(crate) async fn ended(&self) -> String {
+    pub(crate) async fn exited(&self) -> String {
         self.dead.cancelled().await;
         self.how.get().cloned().unwrap_or_default()
     }
@@ -82,7 +82,7 @@ impl Shim {
             connected = tokio::time::timeout(START_TIMEOUT, connect_soon(&paths)) => {
                 connected.map_err(|_| format!("it did not listen within {} s", START_TIMEOUT.as_secs()))
             }
-            how = process.ended() => Err(how),
+            how = process.exited() => Err(how),
         };
         match connected {
             Ok(stream) => Self::attach(number, paths, stream, process).await,
@@ -385,7 +385,7 @@ impl Shim {
             }
             Err(other) => other,
         };
-        match tokio::time::timeout(NOTICE_TIMEOUT, self.life.ended()).await {
+        match tokio::time::timeout(NOTICE_TIMEOUT, self.life.exited()).await {
             Ok(how) => Err(Refusal::Died(how)),
             Err(_) => Err(Refusal::Silent(format!(
                 "Wasm shim {}: {name}: {error}",

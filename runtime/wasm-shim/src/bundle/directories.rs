@@ -73,11 +73,11 @@ pub(super) fn assign(
         task.configs = configs.ok_or_else(|| invalid(shim::CONFIGS, text))?;
     }
     if let Some(target) = annotations.get(shim::KEYVALUE) {
-        let place = directories
+        let index = directories
             .iter()
             .position(|directory| directory.target == *target);
-        let place = place.ok_or_else(|| invalid(shim::KEYVALUE, target))?;
-        task.keyvalue = Some(directories.remove(place).source);
+        let index = index.ok_or_else(|| invalid(shim::KEYVALUE, target))?;
+        task.keyvalue = Some(directories.remove(index).source);
     }
     Ok(directories)
 }

@@ -35,7 +35,7 @@ const MAX_RANDOM: u64 = 1 << 20;
 
 /// Number and size of the chunks of a response body that may wait to be sent: the host's memory for
 /// a slow client. With several chunks most guests have written their whole response, and have
-/// ended, before the first byte is sent.
+/// exited, before the first byte is sent.
 const BODY_PIECES: usize = 8;
 const BODY_PIECE: usize = 64 << 10;
 /// Largest amount of unsent data in one body: the chunks, and one that is being written.

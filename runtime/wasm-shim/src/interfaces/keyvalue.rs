@@ -353,7 +353,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbered_pages_continue_where_they_ended() {
+    fn numbered_pages_continue_where_they_stopped() {
         let directory = tempfile::tempdir().unwrap();
         let bucket = store::Bucket::new(directory.path(), "b").unwrap();
         for number in 0..1_500 {

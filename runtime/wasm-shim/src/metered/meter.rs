@@ -24,7 +24,7 @@ const MIN_SLICE_PERIOD: Duration = Duration::from_micros(200);
 thread_local! {
     /// Beginning of the current poll on this thread.
     static BEGUN: Cell<Option<Instant>> = const { Cell::new(None) };
-    /// The current poll on this thread was ended by an epoch.
+    /// The current poll on this thread was interrupted by an epoch.
     static INTERRUPTED: Cell<bool> = const { Cell::new(false) };
 }
 

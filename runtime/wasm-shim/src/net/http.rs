@@ -69,8 +69,8 @@ pub async fn send(
     let answer = tokio::select! {
         biased;
         answer = &mut sending => answer,
-        ended = &mut driver => {
-            over = Some(ended);
+        result = &mut driver => {
+            over = Some(result);
             sending.await
         }
     };
@@ -89,7 +89,7 @@ pub async fn send(
     };
     let io = async move {
         match over {
-            Some(ended) => ended,
+            Some(result) => result,
             None => driver.await,
         }
         .map_err(Error::from)

@@ -72,7 +72,7 @@ impl TaskNet {
     /// Returns true, once, for a connection that [`Self::expect_own`] has admitted.
     pub(super) fn accept_own(&self, client: SocketAddr) -> bool {
         let pending = &mut self.loopback.lock().pending;
-        let place = pending.iter().position(|own| *own == canonical(client));
-        place.and_then(|place| pending.remove(place)).is_some()
+        let index = pending.iter().position(|own| *own == canonical(client));
+        index.and_then(|index| pending.remove(index)).is_some()
     }
 }

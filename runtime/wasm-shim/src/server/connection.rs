@@ -130,7 +130,7 @@ where
         biased;
         done = connection.as_mut() => return done,
         () = closing.cancelled() => {}
-        () = watch.ended() => return Ok(()),
+        () = watch.close_requested() => return Ok(()),
     }
     // GOAWAY allows for requests that are on their way; HTTP/1 has nothing like it.
     while !watch.is_http2() {
@@ -140,7 +140,7 @@ where
             biased;
             done = connection.as_mut() => return done,
             () = tokio::time::sleep(patience) => {}
-            () = watch.ended() => return Ok(()),
+            () = watch.close_requested() => return Ok(()),
         }
         if was_idle {
             break;
@@ -150,7 +150,7 @@ where
     tokio::select! {
         biased;
         done = connection => done,
-        () = watch.ended() => Ok(()),
+        () = watch.close_requested() => Ok(()),
     }
 }
 

@@ -171,12 +171,12 @@ impl Connections {
     pub fn advance(&self, ticks: u64) {
         let now = self.tick.fetch_add(ticks, Ordering::Relaxed) + ticks;
         let mut open = self.lock();
-        let ended = open
+        let closing = open
             .watches
             .values()
             .filter(|(_, watch)| watch.is_late(now) && watch.end())
             .count();
-        open.ending += ended;
+        open.ending += closing;
     }
 
     /// Watches for the client closing its side, which is detected even behind unread data.
@@ -418,10 +418,10 @@ mod tests {
         requests
             .iter()
             .for_each(|request| request.watch_disconnect());
-        was_gone.2.watch.ended().await;
+        was_gone.2.watch.close_requested().await;
         drop(leaves.0);
-        leaves.2.watch.ended().await;
-        assert!(futures_util::FutureExt::now_or_never(stays.2.watch.ended()).is_none());
+        leaves.2.watch.close_requested().await;
+        assert!(futures_util::FutureExt::now_or_never(stays.2.watch.close_requested()).is_none());
         // A closed descriptor is not watched.
         drop(stays.1);
         stays.2.watch.begin(false).watch_disconnect();

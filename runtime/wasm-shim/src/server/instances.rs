@@ -224,14 +224,14 @@ async fn run(replica: Arc<Replica>, instance: Arc<Instance>, jobs: mpsc::Unbound
     );
     let serving = serve(replica.clone(), instance.clone(), jobs);
     let mut guest = Metered::new(serving, ticker, cpu);
-    let ended = tokio::select! {
+    let result = tokio::select! {
         biased;
-        ended = AssertUnwindSafe(&mut guest).catch_unwind() => Some(ended),
+        result = AssertUnwindSafe(&mut guest).catch_unwind() => Some(result),
         () = instance.over.cancelled() => None,
         () = replica.cut.cancelled() => None,
         () = rest(&instance) => None,
     };
-    let failure = match ended {
+    let failure = match result {
         Some(Ok(Ok(()))) | None => None,
         Some(Ok(Err(error))) => Some(reason(&error)),
         Some(Err(_)) => Some("internal error of the shim while the guest ran".to_owned()),
@@ -280,7 +280,7 @@ async fn serve(
         instance: &instance,
         has_failed: true,
     };
-    let ended = match server {
+    let result = match server {
         Server::Http(proxy) => serve_in_turn(&mut store, &proxy, &instance, jobs).await,
         Server::Service(service) => {
             let is_polled = AtomicBool::new(false);
@@ -301,7 +301,7 @@ async fn serve(
                 };
                 settler.poll(cx, poll, || !is_interrupted())
             };
-            let ended = poll_fn(|cx| {
+            let result = poll_fn(|cx| {
                 instance.change(|occupancy| occupancy.computes(Instant::now()));
                 let polled = settle(cx);
                 if polled.is_ready() || is_interrupted() {
@@ -316,11 +316,11 @@ async fn serve(
                 }
                 polled
             });
-            ended.await.flatten()
+            result.await.flatten()
         }
     };
-    guard.has_failed = ended.is_err();
-    ended
+    guard.has_failed = result.is_err();
+    result
 }
 
 /// Server of either version of WASI.
@@ -402,8 +402,8 @@ async fn serve_at_once(
     while is_open || !running.is_empty() {
         tokio::select! {
             biased;
-            Some(ended) = running.next(), if !running.is_empty() => {
-                ended?;
+            Some(result) = running.next(), if !running.is_empty() => {
+                result?;
                 let memory = calls.with(|mut access| access.data_mut().limiter.held());
                 instance.change(|occupancy| occupancy.answered(memory));
             }

@@ -138,7 +138,7 @@ impl Service {
     }
 
     /// Waits until the connections have closed; no request can arrive afterwards.
-    async fn connections_ended(&self) {
+    async fn connections_closed(&self) {
         let waiting = async {
             loop {
                 let notified = self.left.notified();
@@ -229,7 +229,7 @@ impl Services {
 async fn drain(emptied: Option<&Service>, replica: &Replica) {
     replica.idle().await;
     if let Some(service) = emptied {
-        service.connections_ended().await;
+        service.connections_closed().await;
         replica.idle().await;
     }
 }

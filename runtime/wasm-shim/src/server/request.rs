@@ -89,8 +89,8 @@ pub async fn serve(
     // timer nor a task is needed.
     let early = tokio::select! {
         biased;
-        ended = &mut guest => {
-            note(&replica, &ended);
+        result = &mut guest => {
+            note(&replica, &result);
             return Ok(match response.try_recv() {
                 Ok(response) => reply.answer(response.map_err(as_text), true),
                 Err(_) => reply.none(),
@@ -109,7 +109,7 @@ pub async fn serve(
             tokio::spawn(async move {
                 let _ = poll_to_end(&exchange, guest, deadline).await;
                 exchange.running.store(false, Ordering::SeqCst);
-                exchange.guest_ended(MAX_QUEUED);
+                exchange.guest_exited(MAX_QUEUED);
             });
             Ok(reply.answer(response.map_err(as_text), false))
         }
@@ -209,12 +209,12 @@ async fn run(
         .http()
         .new_incoming_request(Scheme::Http, request)?;
     let out = store.data_mut().http().new_response_outparam(send)?;
-    let ended = proxy
+    let result = proxy
         .wasi_http_incoming_handler()
         .call_handle(&mut store, request, out)
         .await;
-    exchange.broken.fetch_or(ended.is_err(), Ordering::SeqCst);
-    ended
+    exchange.broken.fetch_or(result.is_err(), Ordering::SeqCst);
+    result
 }
 
 /// Creates and drops an instance, so that the one-time costs (loading pages of code, the memory
@@ -253,8 +253,8 @@ async fn poll_to_end<F: Future<Output = wasmtime::Result<()>> + Unpin>(
     let replica = exchange.in_flight.replica();
     let outcome = tokio::select! {
         biased;
-        ended = &mut guest => {
-            note(replica, &ended);
+        result = &mut guest => {
+            note(replica, &result);
             return Outcome::Finished;
         }
         () = replica.cut.cancelled() => Outcome::Killed,
@@ -269,8 +269,8 @@ async fn poll_to_end<F: Future<Output = wasmtime::Result<()>> + Unpin>(
 }
 
 /// Logs a failure of the guest in the task's log. A trap ends only its request.
-fn note(replica: &Replica, ended: &wasmtime::Result<()>) {
-    if let Err(error) = ended {
+fn note(replica: &Replica, result: &wasmtime::Result<()>) {
+    if let Err(error) = result {
         replica
             .task
             .sink
@@ -286,9 +286,9 @@ struct Reply {
 }
 
 impl Reply {
-    /// Returns the guest's response, or an error if it is invalid. `ended` means that the guest has
+    /// Returns the guest's response, or an error if it is invalid. `has_exited` means that the guest has
     /// exited, so the response is complete.
-    fn answer(self, response: SharedResponse, ended: bool) -> Response<ResponseBody> {
+    fn answer(self, response: SharedResponse, has_exited: bool) -> Response<ResponseBody> {
         let task = &self.exchange.in_flight.replica().task;
         if self.exchange.malformed.load(Ordering::SeqCst) {
             return closing(StatusCode::BAD_REQUEST, MALFORMED, self.busy);
@@ -318,7 +318,7 @@ impl Reply {
         }
         let (parts, body) = response.into_parts();
         let discarded = response_body::has_no_body(self.head, parts.status);
-        if ended {
+        if has_exited {
             let no_body = body.is_end_stream();
             let frames = if self.exchange.broken.load(Ordering::SeqCst) {
                 None

@@ -102,13 +102,13 @@ impl Exchange {
         if shared.occupant.release() {
             let task = &self.in_flight.replica().task;
             task.sink.note("wsw: a request was cut: its time was up");
-            self.guest_ended(MAX_QUEUED);
+            self.guest_exited(MAX_QUEUED);
         }
     }
 
     /// Called when the guest has exited, with the size of its unsent output. Releases the instance
     /// for another request if the task has enough memory for that output.
-    pub fn guest_ended(&self, unsent: usize) {
+    pub fn guest_exited(&self, unsent: usize) {
         let unsent = u64::try_from(unsent).unwrap_or(u64::MAX);
         if let Some(unsent) = self.in_flight.replica().task.memory.unsent(unsent) {
             *self.held.lock() = HeldResource::Unsent(unsent);
@@ -143,7 +143,7 @@ struct GuestBody {
     exchange: Arc<Exchange>,
     /// Remaining bytes of `Content-Length`: hyper does not poll for the end after them.
     left: Option<u64>,
-    ended: bool,
+    finished: bool,
     /// The protocol sends no body here, whatever the guest writes.
     discarded: bool,
     /// Created when the guest of a shared instance is waited for.
@@ -186,7 +186,7 @@ impl ResponseBody {
                 body: Some(body),
                 exchange,
                 left: length(headers),
-                ended: false,
+                finished: false,
                 discarded,
                 late: None,
                 _expiry: expiry,
@@ -203,7 +203,7 @@ impl ResponseBody {
         exchange: Arc<Exchange>,
         busy: ActiveRequest,
     ) -> Self {
-        exchange.guest_ended(frames.iter().map(size).sum());
+        exchange.guest_exited(frames.iter().map(size).sum());
         Self {
             body: Inner::Complete(CompleteBody {
                 frames,
@@ -282,8 +282,8 @@ impl GuestBody {
             None if self.exchange.is_broken() || self.left.is_some_and(|left| left > 0) => {
                 return Poll::Ready(Some(Err(Error::HttpResponseIncomplete)));
             }
-            None => self.ended = true,
-            Some(Ok(frame)) if frame.is_trailers() => self.ended = true,
+            None => self.finished = true,
+            Some(Ok(frame)) if frame.is_trailers() => self.finished = true,
             Some(Ok(frame)) => {
                 let sent = u64::try_from(size(frame)).unwrap_or(u64::MAX);
                 self.left = self.left.map(|left| left.saturating_sub(sent));
@@ -303,7 +303,7 @@ impl GuestBody {
             .late
             .get_or_insert_with(|| Box::pin(sleep_until(shared.deadline)));
         std::task::ready!(late.as_mut().poll(cx));
-        self.ended = true;
+        self.finished = true;
         self.exchange.expire(shared);
         Poll::Ready(Some(Err(Error::HttpResponseTimeout)))
     }
@@ -311,7 +311,7 @@ impl GuestBody {
 
 impl Drop for GuestBody {
     fn drop(&mut self) {
-        if self.ended || self.left == Some(0) || !self.exchange.running.load(Ordering::SeqCst) {
+        if self.finished || self.left == Some(0) || !self.exchange.running.load(Ordering::SeqCst) {
             return;
         }
         match self.body.take().filter(|_| self.discarded) {

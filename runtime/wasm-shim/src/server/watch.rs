@@ -116,7 +116,7 @@ impl Watch {
 
     /// Completes when the connection has to close: to make room for others, because of a time
     /// limit, or because its client has disconnected.
-    pub async fn ended(&self) {
+    pub async fn close_requested(&self) {
         loop {
             self.end.notified().await;
             // Continue if a request has arrived meanwhile.

@@ -11,7 +11,7 @@ use wsw_api::shim::ExitReport;
 const SIGKILL: u32 = 9;
 const SIGTERM: u32 = 15;
 
-fn ended(code: u32, reason: Option<&str>) -> ExitReport {
+fn exit_report(code: u32, reason: Option<&str>) -> ExitReport {
     ExitReport {
         code,
         reason: reason.map(str::to_owned),
@@ -26,7 +26,7 @@ async fn guests_get_arguments_and_environment() {
         config["process"]["args"] = json!(["guest", "one", "two words"])
     })
     .await;
-    assert_eq!(shim.wait("a").await.report, ended(0, None));
+    assert_eq!(shim.wait("a").await.report, exit_report(0, None));
     // The guest writes no newline, so an empty record ends each stream.
     let record = |stream: &str, text: &str| (stream.to_owned(), "P".to_owned(), text.to_owned());
     let mut log = shim.log("a");
@@ -46,14 +46,14 @@ async fn guests_get_arguments_and_environment() {
 async fn reports_exit_codes_and_reasons() {
     let shim = Shim::start(20).await;
     for (id, wat, want) in [
-        ("nothing", guests::NOTHING.to_owned(), ended(0, None)),
-        ("exit", guests::EXIT_3.to_owned(), ended(3, None)),
-        ("ok", guests::command(0), ended(0, None)),
-        ("err", guests::command(1), ended(1, None)),
+        ("nothing", guests::NOTHING.to_owned(), exit_report(0, None)),
+        ("exit", guests::EXIT_3.to_owned(), exit_report(3, None)),
+        ("ok", guests::command(0), exit_report(0, None)),
+        ("err", guests::command(1), exit_report(1, None)),
         (
             "trap",
             guests::TRAP.to_owned(),
-            ended(
+            exit_report(
                 134,
                 Some("wasm trap: wasm `unreachable` instruction executed"),
             ),
@@ -61,7 +61,7 @@ async fn reports_exit_codes_and_reasons() {
         (
             "recurse",
             guests::RECURSE.to_owned(),
-            ended(134, Some("wasm trap: call stack exhausted")),
+            exit_report(134, Some("wasm trap: call stack exhausted")),
         ),
     ] {
         shim.run(id, &shim.program(&wat), |_| ()).await;
@@ -83,14 +83,14 @@ async fn reports_the_memory_limit_as_reason() {
         .await;
     assert_eq!(
         shim.wait("hog").await.report,
-        ended(137, Some("memory limit of 1048576 bytes reached"))
+        exit_report(137, Some("memory limit of 1048576 bytes reached"))
     );
     // The module's first page already exceeds the limit.
     shim.run("tiny", &shim.program(guests::NOTHING), limit(1_000))
         .await;
     assert_eq!(
         shim.wait("tiny").await.report,
-        ended(137, Some("memory limit of 1000 bytes reached"))
+        exit_report(137, Some("memory limit of 1000 bytes reached"))
     );
 }
 
@@ -105,9 +105,9 @@ async fn spinning_guests_yield_and_can_be_stopped() {
         .await;
     assert_eq!(shim.wait("other").await.code, 3);
     shim.kill("spin0", SIGTERM).await.unwrap();
-    assert_eq!(shim.wait("spin0").await.report, ended(143, None));
+    assert_eq!(shim.wait("spin0").await.report, exit_report(143, None));
     shim.kill("spin1", SIGKILL).await.unwrap();
-    assert_eq!(shim.wait("spin1").await.report, ended(137, None));
+    assert_eq!(shim.wait("spin1").await.report, exit_report(137, None));
 }
 
 #[tokio::test]

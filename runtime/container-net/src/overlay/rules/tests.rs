@@ -121,7 +121,7 @@ fn replaced_vip_elements_are_deleted_first() {
 }
 
 #[test]
-fn ended_tasks_leave_no_elements() {
+fn exited_tasks_leave_no_elements() {
     let mut fixture = Fixture::new();
     let update = fixture.apply(TableChange {
         removed_networks: vec![network().id],

@@ -94,7 +94,7 @@ impl Pool {
             shim.shutdown().await;
             // The record is removed as well, so that the next daemon process does not look for the
             // shim.
-            if tokio::time::timeout(EXIT_TIMEOUT, shim.life().ended())
+            if tokio::time::timeout(EXIT_TIMEOUT, shim.life().exited())
                 .await
                 .is_ok()
             {

@@ -165,7 +165,7 @@ impl Pool {
         let number = shim.number;
         let life = shim.life().clone();
         tokio::spawn(async move {
-            let how = life.ended().await;
+            let how = life.exited().await;
             let Some(pool) = pool.upgrade() else { return };
             pool.forget(number);
             let mut state = pool.lock();

@@ -61,7 +61,7 @@ async fn dead_shim_ends_all_calls() {
     let (waited, ()) = tokio::join!(shim.wait("t"), async { listening.die() });
     assert!(matches!(waited, Err(Refusal::Died(_))), "{waited:?}");
     assert!(matches!(shim.state("t").await, Err(Refusal::Died(_))));
-    shim.life().ended().await;
+    shim.life().exited().await;
     assert!(!listening.paths.socket.exists() && !listening.paths.handover().exists());
 }
 

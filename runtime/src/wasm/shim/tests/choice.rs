@@ -193,7 +193,7 @@ async fn isolates_a_service_after_two_shim_deaths() {
             .await
             .unwrap();
         listening.die();
-        lease.shim.life().ended().await;
+        lease.shim.life().exited().await;
         while pool.get(lease.shim.number).is_some() {
             tokio::task::yield_now().await;
         }

@@ -3,7 +3,7 @@
 //!
 //! Owns: the functions of 0.3 that rewrite an address, count a socket or resolve a name.
 //! Invariants: as for 0.2. A socket stays counted until the guest has dropped it and both of its
-//! streams have ended, because each of them keeps the descriptor open.
+//! streams have closed, because each of them keeps the descriptor open.
 //! Never: connects or sends; wasmtime-wasi does, after a check by `TaskNet`.
 
 use crate::{

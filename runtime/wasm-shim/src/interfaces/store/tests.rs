@@ -27,19 +27,19 @@ fn values_survive_in_their_buckets() {
 #[test]
 fn links_in_the_store_lead_nowhere() {
     let directory = tempfile::tempdir().unwrap();
-    let (place, other) = (
+    let (store_path, other) = (
         directory.path().join("store"),
         directory.path().join("other"),
     );
-    fs::create_dir(&place).unwrap();
+    fs::create_dir(&store_path).unwrap();
     // Has the form of a value with an empty key.
     fs::write(&other, b"\0\0\0\0secret").unwrap();
-    let bucket = Bucket::new(&place, "b").unwrap();
+    let bucket = Bucket::new(&store_path, "b").unwrap();
     bucket.set("k", b"v").unwrap();
-    let values = place.join(BUCKETS).join(&bucket.name);
+    let values = store_path.join(BUCKETS).join(&bucket.name);
     symlink("../../../other", values.join(digest("link").unwrap())).unwrap();
     assert!(bucket.get("link").is_err());
-    symlink("../other", place.join(NEW)).unwrap();
+    symlink("../other", store_path.join(NEW)).unwrap();
     assert!(bucket.set("k", b"w").is_err());
     assert_eq!(fs::read(&other).unwrap(), b"\0\0\0\0secret");
     assert_eq!(bucket.get("k").unwrap().as_deref(), Some(&b"v"[..]));

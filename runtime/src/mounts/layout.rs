@@ -25,7 +25,7 @@ pub(super) fn clean(path: &str) -> PathBuf {
 }
 
 /// Returns the index of the directory for a file, the target's parent, and the file's name.
-pub(super) fn file_place<'a>(
+pub(super) fn locate_file<'a>(
     found: &'a [ResolvedMount],
     target: &'a str,
 ) -> Result<(usize, PathBuf, std::ffi::OsString)> {
@@ -58,7 +58,7 @@ pub(super) fn plan(found: &[ResolvedMount], directory: &Path) -> Result<Vec<Gues
                 read_only: one.read_only,
             }),
             MountSource::Tree { is_file: true, .. } => {
-                let (first, parent, _) = file_place(found, &one.target)?;
+                let (first, parent, _) = locate_file(found, &one.target)?;
                 let taken = |other: &ResolvedMount| {
                     !matches!(other.what, MountSource::Tree { is_file: true, .. })
                         && clean(&other.target) == parent
@@ -91,7 +91,7 @@ pub(super) fn plan(found: &[ResolvedMount], directory: &Path) -> Result<Vec<Gues
 /// Creates the directories and mounts on them. They belong to root, so that the guest's user can
 /// neither move nor fill them.
 pub(super) fn put(found: &[ResolvedMount], directory: &Path) -> Result<()> {
-    let doing = |place: &Path| format!("mount on {}", place.display());
+    let doing = |mount_point: &Path| format!("mount on {}", mount_point.display());
     if found
         .iter()
         .any(|one| matches!(one.what, MountSource::Tree { .. }))
@@ -102,17 +102,18 @@ pub(super) fn put(found: &[ResolvedMount], directory: &Path) -> Result<()> {
         let MountSource::Tree { tree, is_file } = &one.what else {
             continue;
         };
-        let mut place = directory.join(index.to_string());
+        let mut mount_point = directory.join(index.to_string());
         if *is_file {
-            let (first, _, name) = file_place(found, &one.target)?;
-            place = directory.join(first.to_string());
-            make(&place).map_err(|e| Error::io(doing(&place), &e))?;
-            place.push(name);
-            fs::File::create_new(&place).map_err(|e| Error::io(doing(&place), &e))?;
+            let (first, _, name) = locate_file(found, &one.target)?;
+            mount_point = directory.join(first.to_string());
+            make(&mount_point).map_err(|e| Error::io(doing(&mount_point), &e))?;
+            mount_point.push(name);
+            fs::File::create_new(&mount_point).map_err(|e| Error::io(doing(&mount_point), &e))?;
         } else {
-            make(&place).map_err(|e| Error::io(doing(&place), &e))?;
+            make(&mount_point).map_err(|e| Error::io(doing(&mount_point), &e))?;
         }
-        kernel::attach(tree.as_fd(), &place).map_err(|e| Error::io(doing(&place), &e))?;
+        kernel::attach(tree.as_fd(), &mount_point)
+            .map_err(|e| Error::io(doing(&mount_point), &e))?;
     }
     Ok(())
 }
