@@ -107,7 +107,7 @@ pub enum What {
     Created,
     Started,
     Signalled(u32),
-    Ended {
+    Exited {
         code: u32,
         ran_for: Nanos,
     },
@@ -168,7 +168,7 @@ pub enum ExecStep {
     Started,
     /// Its client detached; the command continues.
     Detached,
-    Ended {
+    Exited {
         code: u32,
     },
 }

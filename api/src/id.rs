@@ -27,8 +27,8 @@ fn encode(bytes: &[u8; 16]) -> [u8; TEXT_LENGTH] {
     for group in text.rchunks_mut(GROUP) {
         let mut digits = (value % GROUP_VALUES) as u64;
         value /= GROUP_VALUES;
-        for place in group.iter_mut().rev() {
-            *place = DIGITS.get((digits % 36) as usize).copied().unwrap_or(b'0');
+        for digit in group.iter_mut().rev() {
+            *digit = DIGITS.get((digits % 36) as usize).copied().unwrap_or(b'0');
             digits /= 36;
         }
     }

@@ -42,7 +42,7 @@ pub struct Fields<'a> {
 
 impl Fields<'_> {
     /// Value of `.Task.Slot`: for a task of a global service this is its node, as in Swarm.
-    fn place(&self) -> String {
+    fn slot_or_node(&self) -> String {
         if self.slot == 0 {
             self.node.to_string()
         } else {
@@ -52,7 +52,12 @@ impl Fields<'_> {
 
     /// `<service>.<slot>.<id>` (SwarmKit's `api/naming`).
     pub fn task_name(&self) -> String {
-        format!("{}.{}.{}", self.service_name, self.place(), self.task)
+        format!(
+            "{}.{}.{}",
+            self.service_name,
+            self.slot_or_node(),
+            self.task
+        )
     }
 
     fn value(&self) -> Val {
@@ -76,7 +81,7 @@ impl Fields<'_> {
         let task = [
             ("ID", self.task.to_string().into()),
             ("Name", self.task_name().into()),
-            ("Slot", self.place().into()),
+            ("Slot", self.slot_or_node().into()),
         ];
         Val::row(
             "Context",

@@ -84,9 +84,9 @@ fn tree(root: &'static Command, command: &Command, typed: &[String]) -> Clap {
     }
     let kinds = Kind::of_arguments(command);
     let last = kinds.len();
-    for (place, kind) in (1..).zip(kinds) {
-        let argument = clap::Arg::new(format!("argument {place}"));
-        let argument = if place == last {
+    for (position, kind) in (1..).zip(kinds) {
+        let argument = clap::Arg::new(format!("argument {position}"));
+        let argument = if position == last {
             argument.num_args(0..)
         } else {
             argument

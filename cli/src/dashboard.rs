@@ -71,9 +71,9 @@ fn dialer(requests: mpsc::Sender<Reply>) -> Dial {
         let requests = requests.clone();
         Box::pin(async move {
             let (reply, answer) = oneshot::channel();
-            let ended = || io::Error::other("the dashboard has ended");
-            requests.send(reply).await.map_err(|_| ended())?;
-            answer.await.map_err(|_| ended())?
+            let stopped = || io::Error::other("the dashboard has ended");
+            requests.send(reply).await.map_err(|_| stopped())?;
+            answer.await.map_err(|_| stopped())?
         })
     })
 }

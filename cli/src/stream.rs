@@ -20,7 +20,7 @@ const LARGEST_FRAME: usize = 64 << 20;
 pub struct Reader {
     source: Source,
     buffer: BytesMut,
-    ended: bool,
+    finished: bool,
 }
 
 /// Source of the bytes.
@@ -44,7 +44,7 @@ impl Reader {
         Reader {
             source: Source::Body(body),
             buffer: BytesMut::new(),
-            ended: false,
+            finished: false,
         }
     }
 
@@ -52,22 +52,22 @@ impl Reader {
         Reader {
             source: Source::Connection(connection),
             buffer: BytesMut::new(),
-            ended: false,
+            finished: false,
         }
     }
 
     /// Appends the next chunk to the buffer; returns false at the end.
     async fn fill(&mut self) -> Result<bool, Error> {
-        while !self.ended {
+        while !self.finished {
             let body = match &mut self.source {
                 Source::Body(body) => body,
                 Source::Connection(connection) => {
-                    self.ended = connection.read_buf(&mut self.buffer).await? == 0;
-                    return Ok(!self.ended);
+                    self.finished = connection.read_buf(&mut self.buffer).await? == 0;
+                    return Ok(!self.finished);
                 }
             };
             match body.frame().await {
-                None => self.ended = true,
+                None => self.finished = true,
                 Some(Err(error)) => return Err(Error::Plain(format!("unexpected EOF: {error}"))),
                 Some(Ok(frame)) => {
                     if let Ok(data) = frame.into_data() {

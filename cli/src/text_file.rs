@@ -123,12 +123,12 @@ pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
 
 /// Resolves a chain of links; the target may be missing.
 fn behind_links(path: &Path) -> io::Result<PathBuf> {
-    let mut place = path.to_owned();
+    let mut resolved = path.to_owned();
     for _ in 0..MOST_LINKS {
-        let Ok(next) = fs::read_link(&place) else {
-            return Ok(place);
+        let Ok(next) = fs::read_link(&resolved) else {
+            return Ok(resolved);
         };
-        place = place.parent().unwrap_or(Path::new("")).join(next);
+        resolved = resolved.parent().unwrap_or(Path::new("")).join(next);
     }
     Err(io::Error::other("too many levels of symbolic links"))
 }

@@ -237,15 +237,15 @@ async fn lengthen(root: &Path, tasks: &[TaskId]) {
         sizes,
         ..Directory::of_machine(directory, identity.data_key)
     };
-    let place = node::RaftConfig {
+    let config = node::RaftConfig {
         directory,
         id,
         cluster: "bench".into(),
         timing: node::Timing::Lan,
     };
     let view = Arc::new(View::default());
-    let network = network::Network::alone(place.directory.clone());
-    let raft = node::Node::<TokioRuntime>::open(&place, view.clone(), network)
+    let network = network::Network::alone(config.directory.clone());
+    let raft = node::Node::<TokioRuntime>::open(&config, view.clone(), network)
         .await
         .expect("opened");
     assert!(raft.stand_if_alone().await.expect("stood"));

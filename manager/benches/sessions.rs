@@ -164,7 +164,7 @@ async fn workers(at: SocketAddr, token: &str, root: &Path) {
     let end = tokio::task::spawn_blocking(|| std::io::stdin().lines().count());
     tokio::select! {
         _ = end => std::process::exit(0),
-        ended = sessions.join_next() => panic!("a session ended: {ended:?}"),
+        result = sessions.join_next() => panic!("a session ended: {result:?}"),
     }
 }
 

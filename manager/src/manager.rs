@@ -224,9 +224,9 @@ async fn carry(
             () = closed.cancelled() => return,
             frame = frames.recv() => frame,
         };
-        let ended = frame.is_none();
+        let is_last = frame.is_none();
         let arrival = frame.map_or(Arrival::Closed(id), |frame| Arrival::Frame(id, frame));
-        if arrivals.send(arrival).await.is_err() || ended {
+        if arrivals.send(arrival).await.is_err() || is_last {
             return;
         }
     }

@@ -199,10 +199,10 @@ impl<RT: AsyncRuntime> Supervisor<RT> {
         loop {
             self.current.set(Some(node.raft.clone()));
             self.view.storage_error.send_replace(None);
-            let ended = self.lead(&node).await;
+            let result = self.lead(&node).await;
             self.current.set(None);
             close(raft, node).await;
-            let Err(reason) = ended else { return };
+            let Err(reason) = result else { return };
             error!(%reason, "Raft stopped; reopening");
             match self.open_again(raft, reason).await {
                 Some(opened) => node = opened,

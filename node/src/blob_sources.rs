@@ -71,7 +71,7 @@ impl Source {
 /// Order in which a node queries others for a blob: all managers and some workers, differently on
 /// each node.
 fn order(own: SocketAddr, digest: &str, known: Vec<Source>) -> Vec<Source> {
-    let place = |source: &Source| {
+    let rank = |source: &Source| {
         let mut hasher = DefaultHasher::new();
         (own, digest, source.addr).hash(&mut hasher);
         hasher.finish()
@@ -79,17 +79,17 @@ fn order(own: SocketAddr, digest: &str, known: Vec<Source>) -> Vec<Source> {
     let (managers, mut workers): (Vec<Source>, Vec<Source>) = known
         .into_iter()
         .partition(|source| source.role == NodeRole::Manager);
-    workers.sort_by_key(place);
+    workers.sort_by_key(rank);
     workers.truncate(MAX_WORKERS);
     let mut all = [managers, workers].concat();
-    all.sort_by_key(place);
+    all.sort_by_key(rank);
     all
 }
 
 /// Managers in the order in which they are asked to compile a module. It is the same on all nodes,
 /// so that a module is compiled by one manager.
 fn compilers(module: &str, known: Vec<Source>) -> Vec<Source> {
-    let place = |source: &Source| {
+    let rank = |source: &Source| {
         let text = format!("{module} {}", source.addr);
         ring::digest::digest(&ring::digest::SHA256, text.as_bytes())
             .as_ref()
@@ -99,7 +99,7 @@ fn compilers(module: &str, known: Vec<Source>) -> Vec<Source> {
         .into_iter()
         .filter(|source| source.role == NodeRole::Manager)
         .collect();
-    managers.sort_by_cached_key(place);
+    managers.sort_by_cached_key(rank);
     managers
 }
 

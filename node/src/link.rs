@@ -161,7 +161,7 @@ impl<RT: AsyncRuntime> Link<RT> {
         let mut round = Round::new(self.record.managers());
         while let Some(manager) = round.next() {
             let limit = backoff.dial_limit();
-            let (welcomed, ended) = self.session(&*dialer, manager, limit).await;
+            let (welcomed, cause) = self.session(&*dialer, manager, limit).await;
             all.welcomed = welcomed;
             if welcomed && !self.is_over() {
                 *logged = None;
@@ -177,12 +177,12 @@ impl<RT: AsyncRuntime> Link<RT> {
             {
                 continue;
             }
-            let reason = ended.to_string();
+            let reason = cause.to_string();
             if logged.as_ref() != Some(&reason) {
                 tracing::info!(%manager, reason, "no session with this manager; retrying, tasks keep running");
                 *logged = Some(reason);
             }
-            if let Error::Refused(reason) = ended {
+            if let Error::Refused(reason) = cause {
                 all.refused = true;
                 self.trouble.set(reason);
             }
@@ -234,10 +234,10 @@ impl<RT: AsyncRuntime> Link<RT> {
         };
         let watched = async {
             let mut welcomed = false;
-            let ended = loop {
+            let cause = loop {
                 tokio::select! {
                     biased;
-                    ended = &mut carried => break ended,
+                    cause = &mut carried => break cause,
                     Ok(()) = connected.changed() => if *connected.borrow_and_update() {
                         welcomed = true;
                         self.trouble.clear();
@@ -245,10 +245,10 @@ impl<RT: AsyncRuntime> Link<RT> {
                 }
             };
             drop(carried);
-            (welcomed, ended)
+            (welcomed, cause)
         };
-        let ((welcomed, ended), ()) = tokio::join!(watched, sorted);
-        (welcomed, ended)
+        let ((welcomed, cause), ()) = tokio::join!(watched, sorted);
+        (welcomed, cause)
     }
 
     /// Records the managers that a manager names. Role and trusted root count only from the leader,
@@ -285,7 +285,7 @@ async fn quorum_lost<RT: AsyncRuntime>(manager: &Manager<RT>) {
 /// Outcome of one round over all managers.
 #[derive(Default)]
 struct Outcome {
-    /// The last attempt led to a session, which has ended.
+    /// The last attempt led to a session, which has closed.
     welcomed: bool,
     refused: bool,
 }

@@ -45,7 +45,7 @@ fn instances_serve_several_requests() {
 
 /// Waits until the only slot for a request is free again. A request that has queued for it may get
 /// it just before its own deadline, which then cuts the response.
-fn wait_for_place(port: u16) {
+fn wait_for_slot(port: u16) {
     until("the place to be free", || {
         let answer = harness::get(port, "/instance").map(|answer| answer.status);
         let is_free = matches!(answer, Ok(200));
@@ -59,10 +59,10 @@ fn unread_responses_end_at_their_deadline() {
     let labels =
         "--container-label wsw.wasm.max-instances=1 --container-label wsw.wasm.request-timeout=2s";
     let port = create(&node, labels);
-    wait_for_place(port);
+    wait_for_slot(port);
     let mut client = Client::connect(port);
     assert_eq!(client.request("HEAD", "/endless").0, 200);
-    wait_for_place(port);
+    wait_for_slot(port);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
@@ -87,7 +87,7 @@ fn unread_responses_end_at_their_deadline() {
         assert_eq!(answer.status(), 200);
         (answer, sender)
     });
-    wait_for_place(port);
+    wait_for_slot(port);
     drop(stream);
 }
 

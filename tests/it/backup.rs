@@ -25,12 +25,12 @@ fn restore(autolock: bool) {
         cluster.manager.wsw(&["swarm", "update", "--autolock"]).ok();
     }
     cluster.load_everywhere("tick", &guest("tick"));
-    let place = ["--constraint", "node.role==worker"];
+    let constraint = ["--constraint", "node.role==worker"];
     cluster
         .manager
         .line_with(
             "service create -q --name ticking --replicas 2",
-            &[&place[..], &["tick:latest"]],
+            &[&constraint[..], &["tick:latest"]],
         )
         .ok();
     let running = cluster.manager.wait_running("ticking", 2);
@@ -134,12 +134,12 @@ fn a_snapshot_contains_all_acknowledged_writes() {
         });
         // Each client numbers its writes, so the highest number is the count of completed ones.
         let labels = restored.json("/services/idle")["Spec"]["Labels"].clone();
-        let newest = |place: usize| {
+        let newest = |index: usize| {
             let own = labels
                 .as_object()
                 .into_iter()
                 .flatten()
-                .filter(|(name, _)| name.starts_with(&format!("a{place}.")));
+                .filter(|(name, _)| name.starts_with(&format!("a{index}.")));
             own.filter_map(|(_, number)| number.as_str()?.parse::<usize>().ok())
                 .max()
                 .map_or(0, |newest| newest + 1)

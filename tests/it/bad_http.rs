@@ -13,25 +13,25 @@ enum Want {
     /// This status, then the end of the connection.
     Refused(u16),
     /// Any 4xx status or no response, then the end of the connection.
-    Ended,
+    Closed,
     /// Exactly one response with status 200 whose body contains the text, then the end of the
     /// connection.
     Read(&'static str),
 }
-use Want::{Ended, Read as ReadAs, Refused};
+use Want::{Closed, Read as ReadAs, Refused};
 
 const CASES: &[(&str, &str, Want)] = &[
     // Request line.
-    ("no version", "GET /request\r\n\r\n", Ended),
+    ("no version", "GET /request\r\n\r\n", Closed),
     (
         "version 0.9",
         "GET /request HTTP/0.9\r\nHost: a\r\n\r\n",
-        Ended,
+        Closed,
     ),
     (
         "version 3",
         "GET /request HTTP/3.0\r\nHost: a\r\n\r\n",
-        Ended,
+        Closed,
     ),
     (
         "a space in the target",
@@ -48,7 +48,7 @@ const CASES: &[(&str, &str, Want)] = &[
         "G(T /request HTTP/1.1\r\nHost: a\r\n\r\n",
         Refused(400),
     ),
-    ("CR only", "GET /request HTTP/1.1\rHost: a\r\r", Ended),
+    ("CR only", "GET /request HTTP/1.1\rHost: a\r\r", Closed),
     (
         "CR in a value",
         "GET /request HTTP/1.1\r\nHost: a\r\nX: a\rY: b\r\n\r\n",
@@ -145,7 +145,7 @@ const CASES: &[(&str, &str, Want)] = &[
     (
         "two lengths",
         "POST /count HTTP/1.1\r\nHost: a\r\nContent-Length: 3\r\nContent-Length: 4\r\n\r\nabcd",
-        Ended,
+        Closed,
     ),
     (
         "two equal lengths",
@@ -155,27 +155,27 @@ const CASES: &[(&str, &str, Want)] = &[
     (
         "a list of lengths",
         "POST /count HTTP/1.1\r\nHost: a\r\nContent-Length: 3, 4\r\n\r\nabcd",
-        Ended,
+        Closed,
     ),
     (
         "a signed length",
         "POST /count HTTP/1.1\r\nHost: a\r\nContent-Length: +3\r\n\r\nabc",
-        Ended,
+        Closed,
     ),
     (
         "a negative length",
         "POST /count HTTP/1.1\r\nHost: a\r\nContent-Length: -3\r\n\r\nabc",
-        Ended,
+        Closed,
     ),
     (
         "a hexadecimal length",
         "POST /count HTTP/1.1\r\nHost: a\r\nContent-Length: 0x3\r\n\r\nabc",
-        Ended,
+        Closed,
     ),
     (
         "a length beyond 64 bits",
         "POST /count HTTP/1.1\r\nHost: a\r\nContent-Length: 99999999999999999999\r\n\r\nabc",
-        Ended,
+        Closed,
     ),
     // `Transfer-Encoding` takes precedence (RFC 9112, section 6.3). Bytes after the chunks are not
     // read as another request, because the connection closes.
@@ -192,22 +192,22 @@ const CASES: &[(&str, &str, Want)] = &[
     (
         "chunks in HTTP/1.0",
         "POST /count HTTP/1.0\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n0\r\n\r\n",
-        Ended,
+        Closed,
     ),
     (
         "another coding",
         "POST /count HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: gzip\r\n\r\nabc",
-        Ended,
+        Closed,
     ),
     (
         "chunks not last",
         "POST /count HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked, gzip\r\n\r\n2\r\nab\r\n0\r\n\r\n",
-        Ended,
+        Closed,
     ),
     (
         "a misspelt coding",
         "POST /count HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: xchunked\r\n\r\n2\r\nab\r\n0\r\n\r\n",
-        Ended,
+        Closed,
     ),
     // Invalid chunks.
     (
@@ -267,12 +267,16 @@ const CASES: &[(&str, &str, Want)] = &[
         Refused(501),
     ),
     // Other protocols.
-    ("TLS", "\x16\x03\x01\x02\0\x01\0\x01\x7c\x03\x03rest", Ended),
-    ("half of HTTP/2", "PRI * HTTP/2.0\r\n\r\nXX\r\n\r\n", Ended),
+    (
+        "TLS",
+        "\x16\x03\x01\x02\0\x01\0\x01\x7c\x03\x03rest",
+        Closed,
+    ),
+    ("half of HTTP/2", "PRI * HTTP/2.0\r\n\r\nXX\r\n\r\n", Closed),
     (
         "HTTP/2 with a bad frame",
         "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\x01\x04\0\0\0\0\0\0",
-        Ended,
+        Closed,
     ),
 ];
 
@@ -289,7 +293,7 @@ fn judge(want: Want, answer: &str) -> Result<(), String> {
     let answers = answer.matches("HTTP/1.").count();
     let right = match want {
         Refused(code) => status(code) && answers == 1,
-        Ended => {
+        Closed => {
             !answer.contains(" 200 ")
                 && (answers == 0
                     || answer.starts_with("HTTP/1.1 4")
@@ -347,14 +351,14 @@ fn large(port: u16) {
     .expect("it ends");
     judge(Refused(431), &answer).expect("too many headers");
     let target = format!("GET /{} HTTP/1.1\r\nHost: a\r\n\r\n", "x".repeat(1 << 20));
-    judge(Ended, &exchange(port, target.as_bytes()).expect("it ends")).expect("a target of 1 MiB");
+    judge(Closed, &exchange(port, target.as_bytes()).expect("it ends")).expect("a target of 1 MiB");
     // Endless without a limit.
     let mut endless = Client::saying(port, b"GET /request HTTP/1.1\r\nHost: a\r\nX: ");
     let sent = (0..10_000)
         .take_while(|_| endless.stream().write_all(&[b'y'; 64 << 10]).is_ok())
         .count();
     assert!(sent < 10_000, "an endless header is read for ever");
-    judge(Ended, &endless.rest().expect("it ends")).expect("an endless header");
+    judge(Closed, &endless.rest().expect("it ends")).expect("an endless header");
 }
 
 /// The request timeout aborts a slow or stalled body. The client gets an error response if none has
@@ -385,7 +389,7 @@ fn slow_bodies_end_with_the_request_timeout() {
         .stream()
         .shutdown(Shutdown::Write)
         .expect("it is open");
-    if let Err(error) = judge(Ended, &silent.rest().expect("it ends")) {
+    if let Err(error) = judge(Closed, &silent.rest().expect("it ends")) {
         assert!(error.contains(" 500 "), "{error}");
     }
 }

@@ -117,8 +117,8 @@ fn an_interrupted_run_leaves_nothing() {
     assert_eq!(found["figures"][0]["name"], "join.time");
 
     let nodes = format!("wsw-bench-{pid}-nodes");
-    let places = [PathBuf::from("/dev/shm"), std::env::temp_dir()];
-    let nodes = places.map(|place| place.join(&nodes));
+    let bases = [PathBuf::from("/dev/shm"), std::env::temp_dir()];
+    let nodes = bases.map(|base| base.join(&nodes));
     for directory in nodes.iter().chain([&directory]) {
         assert!(!directory.exists(), "{} is removed", directory.display());
         let left = processes_below(directory);

@@ -20,7 +20,7 @@ struct Death {
 
 impl Death {
     fn excuses(&self, failure: &Failure) -> bool {
-        failure.begun <= self.to && failure.ended >= self.from
+        failure.begun <= self.to && failure.finished >= self.from
     }
 }
 

@@ -143,7 +143,7 @@ fn log_output_equals_docker() {
         &["--log-driver", "none"],
         &["3", "0", "30", "wait"],
     );
-    let (main, ended, terminal) = (
+    let (main, exited, terminal) = (
         task(&node, "main", 12),
         task(&node, "ended", 6),
         task(&node, "terminal", 4),
@@ -155,7 +155,7 @@ fn log_output_equals_docker() {
         .next()
         .expect("one runs");
     let stamps = node
-        .wsw(&["service", "logs", "-t", "--raw", "--tail", "3", &ended])
+        .wsw(&["service", "logs", "-t", "--raw", "--tail", "3", &exited])
         .ok();
     let moment = stamps
         .split(' ')
@@ -172,14 +172,14 @@ fn log_output_equals_docker() {
             format!("{service}.{slot}.{task}")
         };
         let typed = typed
-            .replace("ENDED_BOX", &boxed("ended", &ended))
+            .replace("ENDED_BOX", &boxed("ended", &exited))
             .replace("TERMINAL_BOX", &boxed("terminal", &terminal));
         let typed = typed
             .replace("QUIET_BOX", &boxed("quiet", &quiet))
             .replace("BOX", &boxed("main", &main));
         typed
             .replace("TASK", &main)
-            .replace("ENDED", &ended)
+            .replace("ENDED", &exited)
             .replace("TERMINAL", &terminal)
             .replace("MOMENT", moment)
     };
@@ -197,7 +197,10 @@ fn log_output_equals_docker() {
         ),
         "{line}"
     );
-    assert_eq!(ok(&["--raw", "--since", moment, &ended]).lines().count(), 3);
+    assert_eq!(
+        ok(&["--raw", "--since", moment, &exited]).lines().count(),
+        3
+    );
     assert_eq!(ok(&["main"]).lines().count(), 10);
     assert_eq!(ok(&["quiet"]), "");
 }

@@ -47,10 +47,10 @@ fn an_image_transfer_does_not_disturb_the_cluster() {
         .wsw(&["image", "load", "-q", "-i", &archive.to_string_lossy()])
         .ok();
     net.slow(far, KBIT, QUEUE_MS);
-    let place = format!("node.id=={}", managers.ids[far]);
+    let constraint = format!("node.id=={}", managers.ids[far]);
     managers.nodes[leader]
         .line(&format!(
-            "service create -q -d --name large --constraint {place} large:latest"
+            "service create -q -d --name large --constraint {constraint} large:latest"
         ))
         .ok();
     let arriving = managers.nodes[far].data_root().join("images/downloads");

@@ -8,9 +8,9 @@ use crate::harness::{Managers, Net, Recorder, Root, require, until};
 fn led_by(managers: &Managers, at: usize, those: &[usize]) -> usize {
     until(&format!("one of {those:?} to lead as {at} says"), || {
         let statuses = managers.statuses(at)?;
-        let leads = |place: &&usize| {
+        let leads = |index: &&usize| {
             statuses
-                .get(&managers.ids[**place])
+                .get(&managers.ids[**index])
                 .is_some_and(|status| status == "Leader")
         };
         those

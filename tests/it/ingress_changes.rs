@@ -42,9 +42,12 @@ fn loads(address: SocketAddr) -> Vec<Load> {
 
 /// Stops the clients and returns their failures. Each client must have got responses.
 fn end(loads: Vec<Load>) -> Vec<Failure> {
-    let ended: Vec<(u64, Vec<Failure>)> = loads.into_iter().map(Load::end).collect();
-    assert!(ended.iter().all(|(answered, _)| *answered > 0), "{ended:?}");
-    ended
+    let results: Vec<(u64, Vec<Failure>)> = loads.into_iter().map(Load::end).collect();
+    assert!(
+        results.iter().all(|(answered, _)| *answered > 0),
+        "{results:?}"
+    );
+    results
         .into_iter()
         .flat_map(|(_, failures)| failures)
         .collect()
@@ -143,7 +146,7 @@ fn a_dead_node_loses_only_requests_in_flight() {
         .filter(|failure| {
             !died
                 .chunks(2)
-                .any(|death| failure.begun <= death[1] && failure.ended >= death[0])
+                .any(|death| failure.begun <= death[1] && failure.finished >= death[0])
         })
         .collect();
     assert!(

@@ -210,13 +210,13 @@ fn a_killed_shim_leaves_complete_lines() {
     ];
     flood(&node, "torn", &options, &["0", "4000", "60"]);
     let logs = |target: &str| node.wsw(&["service", "logs", "--raw", target]).ok();
-    let mut ended: BTreeMap<String, u64> = BTreeMap::new();
+    let mut exited: BTreeMap<String, u64> = BTreeMap::new();
     for round in 0..10 {
         let (task, shim) = until("the next task", || {
             let next = node
                 .running("torn")
                 .into_iter()
-                .find(|(task, _)| !ended.contains_key(task));
+                .find(|(task, _)| !exited.contains_key(task));
             next.ok_or_else(|| "none".to_owned())
         });
         let seen = until("it to have rotated", || {
@@ -250,7 +250,7 @@ fn a_killed_shim_leaves_complete_lines() {
             ),
             left[left.len() - 30..]
         );
-        ended.insert(task, last);
+        exited.insert(task, last);
     }
     assert!(
         !numbers(&logs("torn")).is_empty(),

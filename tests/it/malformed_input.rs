@@ -95,15 +95,15 @@ impl Baseline {
             self.sessions,
             "no session ended"
         );
-        for (place, node) in self.nodes().into_iter().enumerate() {
-            assert_eq!(node.pid(), self.pids[place]);
+        for (index, node) in self.nodes().into_iter().enumerate() {
+            assert_eq!(node.pid(), self.pids[index]);
             assert!(!node.log().contains("panicked"), "{}", node.log());
             until("the memory for garbage to be released", || {
                 let now = memory_kib(node.pid());
-                if now < self.memory[place] + MOST {
+                if now < self.memory[index] + MOST {
                     Ok(())
                 } else {
-                    Err(format!("{} KiB, {} before", now, self.memory[place]))
+                    Err(format!("{} KiB, {} before", now, self.memory[index]))
                 }
             });
         }
@@ -114,12 +114,12 @@ impl Baseline {
 fn random_datagrams_have_no_effect() {
     let baseline = Baseline::new(Cluster::of(1));
     std::thread::scope(|scope| {
-        for (place, node) in baseline.nodes().into_iter().enumerate() {
+        for (index, node) in baseline.nodes().into_iter().enumerate() {
             let at: SocketAddr = node.remote().parse().expect("it is an address");
             scope.spawn(move || {
                 let (socket, mut bytes) = (
                     UdpSocket::bind((node.addr(), 0)).expect("a port is free"),
-                    Bytes(place as u64 + 1),
+                    Bytes(index as u64 + 1),
                 );
                 for number in 0..DATAGRAMS {
                     let mut datagram = bytes.some(1_500);

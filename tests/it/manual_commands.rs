@@ -75,12 +75,12 @@ fn page(name: &str) -> String {
 
 fn with_free_ports(text: &str, ports: &[(&str, String)]) -> String {
     // `-p 8080:80`, `"8081:80"` and `http://127.0.0.1:8080/`, but not the target in `-p 9000:8080`.
-    let places = [(" ", ":"), ("\"", ":"), (":", "/")];
+    let delimiters = [(" ", ":"), ("\"", ":"), (":", "/")];
     let mut text = text.to_owned();
     for (typed, free) in ports {
-        for (before, after) in places {
-            let place = format!("{before}{typed}{after}");
-            text = text.replace(&place, &format!("{before}{free}{after}"));
+        for (before, after) in delimiters {
+            let pattern = format!("{before}{typed}{after}");
+            text = text.replace(&pattern, &format!("{before}{free}{after}"));
         }
     }
     text

@@ -41,7 +41,7 @@ struct Counts {
     /// Every request got a response.
     served: AtomicUsize,
     /// Closed after at least one response, because others needed the connection's slot.
-    ended: AtomicUsize,
+    closed: AtomicUsize,
     /// Closed before any response.
     refused: AtomicUsize,
     /// Open without sending a request.
@@ -104,13 +104,13 @@ fn clients() {
         let _open = clients.join_all().await;
         let Counts {
             served,
-            ended,
+            closed,
             refused,
             silent,
             broken,
             hung,
         } = &*counts;
-        let numbers = [served, ended, refused, silent, broken, hung]
+        let numbers = [served, closed, refused, silent, broken, hung]
             .map(|count| count.load(Ordering::Relaxed).to_string());
         println!("\ncrowd {}", numbers.join(" "));
         // Keeps the connections open until this process is killed or its parent exits.
@@ -163,7 +163,7 @@ async fn client(
                 add(if done == 0 {
                     &counts.refused
                 } else {
-                    &counts.ended
+                    &counts.closed
                 });
                 return None;
             }
@@ -310,7 +310,7 @@ fn serves_twenty_thousand_concurrent_connections() {
         .map_or(usize::MAX, |limit| limit as usize);
     let each = CONNECTIONS.min(hard.saturating_sub(MARGIN));
     // The shim accepts half as many connections as it has file descriptors, at most 10,000.
-    let places = 10_000.min(hard.saturating_sub(512) / 2);
+    let slots = 10_000.min(hard.saturating_sub(512) / 2);
     let done = Arc::new(AtomicBool::new(false));
     let (pinging, socket) = (Arc::clone(&done), node.socket());
     let pinger = std::thread::spawn(move || {
@@ -334,17 +334,17 @@ fn serves_twenty_thousand_concurrent_connections() {
             .zip(&mut sums)
             .for_each(|(count, sum)| *sum += count);
     }
-    let [served, ended, refused, silent, broken, hung] = sums;
+    let [served, closed, refused, silent, broken, hung] = sums;
     let memory = watched.map(memory_kib);
     eprintln!(
-        "{served} served, {ended} ended between answers, {refused} refused, {silent} silent, {broken} broken, {hung} hung; {memory:?} KiB"
+        "{served} served, {closed} ended between answers, {refused} refused, {silent} silent, {broken} broken, {hung} hung; {memory:?} KiB"
     );
     assert_eq!(
         (sums.iter().sum::<usize>(), broken, hung),
         (PROCESSES * each, 0, 0)
     );
     assert!(
-        served > places / 2,
+        served > slots / 2,
         "most of the places are for those who ask"
     );
     assert!(memory.iter().all(|kib| *kib < MEMORY_KIB), "{memory:?} KiB");
@@ -370,7 +370,7 @@ fn serves_twenty_thousand_concurrent_connections() {
     });
     // Only the server knows how many connections are open. With a full backlog, the kernel leaves
     // handshakes incomplete, and silent clients do not notice that.
-    wait_for_descriptors(watched, [before[0], before[1] + places]);
+    wait_for_descriptors(watched, [before[0], before[1] + slots]);
     drop(crowds);
     wait_for_descriptors(watched, before);
     done.store(true, Ordering::Relaxed);

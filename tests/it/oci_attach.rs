@@ -117,7 +117,7 @@ impl AttachClient {
         self.stdout
             .read_to_end(&mut self.seen)
             .expect("it is a pipe");
-        let code = ended(&mut self.child);
+        let code = wait_for_exit(&mut self.child);
         (String::from_utf8_lossy(&self.seen).into_owned(), code)
     }
 }
@@ -145,7 +145,7 @@ fn hung_up_on(command: &Command) -> Command {
     env
 }
 
-fn ended(child: &mut Child) -> i32 {
+fn wait_for_exit(child: &mut Child) -> i32 {
     until("the client to end", || {
         child
             .try_wait()
@@ -315,7 +315,7 @@ fn signals_are_forwarded_to_the_container() {
             AttachClient::start(&node, client, &["--sig-proxy=false", &id])
         });
         harness::kill(deaf.child.id() as i32, rustix::process::Signal::HUP);
-        ended(&mut deaf.child);
+        wait_for_exit(&mut deaf.child);
         assert_eq!(
             node.wsw(&["logs", &id]).ok().matches("hup").count(),
             number + 1,

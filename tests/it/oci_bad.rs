@@ -48,38 +48,38 @@ fn malicious_layers_stay_inside_the_image() {
     std::fs::write(outside.join("kept"), "kept").expect("the directory is writable");
     let out = outside.to_string_lossy().into_owned();
     let file = |name: &str| entry(name, Regular, 0o644, "", b"evil");
-    let ended = |entries: &[Vec<u8>]| [entries.concat(), vec![0; 1024]].concat();
+    let archive = |entries: &[Vec<u8>]| [entries.concat(), vec![0; 1024]].concat();
     // Rejected: the task's status names the entry.
     for (name, upper, why) in [
         (
             "up",
-            ended(&[file("../../evil")]),
+            archive(&[file("../../evil")]),
             "entry \"../../evil\" leads out of the image",
         ),
         (
             "deep",
-            ended(&[file("a/../../evil")]),
+            archive(&[file("a/../../evil")]),
             "leads out of the image",
         ),
         (
             "hard",
-            ended(&[entry("passwd", Link, 0o644, "../../../etc/passwd", b"")]),
+            archive(&[entry("passwd", Link, 0o644, "../../../etc/passwd", b"")]),
             "leads out of the image",
         ),
         (
             "gone",
-            ended(&[entry("copy", Link, 0o644, "no/such/file", b"")]),
+            archive(&[entry("copy", Link, 0o644, "no/such/file", b"")]),
             "which is not in the image",
         ),
-        ("hides", ended(&[file("etc/.wh...")]), "hides no name"),
+        ("hides", archive(&[file("etc/.wh...")]), "hides no name"),
         (
             "link",
-            ended(&[entry("link", Symlink, 0o777, &out, b""), file("link/evil")]),
+            archive(&[entry("link", Symlink, 0o777, &out, b""), file("link/evil")]),
             "its directory is a link that leads nowhere in the image",
         ),
         (
             "through",
-            ended(&[file("bin/busybox/evil"), file("bin/busybox/evil/more")]),
+            archive(&[file("bin/busybox/evil"), file("bin/busybox/evil/more")]),
             "Not a directory",
         ),
     ] {
@@ -99,7 +99,7 @@ fn malicious_layers_stay_inside_the_image() {
         );
     }
     // Accepted but confined to the image: links resolve to files of the container, not of the node.
-    let upper = ended(&[
+    let upper = archive(&[
         entry("up", Symlink, 0o777, "../../../../../../../..", b""),
         file("up/evil2"),
         file("/absolute"),

@@ -274,12 +274,13 @@ fn commands_can_start_during_pauses() {
         let commands = scope.spawn(|| {
             let mut done = 0;
             while !over.load(std::sync::atomic::Ordering::Relaxed) {
-                let ended = node.wsw(&["exec", &id, "true"]);
+                let result = node.wsw(&["exec", &id, "true"]);
                 assert!(
-                    ended.code == 0 || format!("{}{}", ended.out, ended.err).contains("is paused"),
-                    "{ended}"
+                    result.code == 0
+                        || format!("{}{}", result.out, result.err).contains("is paused"),
+                    "{result}"
                 );
-                done += usize::from(ended.code == 0);
+                done += usize::from(result.code == 0);
             }
             done
         });

@@ -62,7 +62,7 @@ fn tree(directory: &Path) -> BTreeMap<String, String> {
 
 /// Output without the binary's name, the working directory, and log lines of docker's archive code
 /// that appear when its reader disconnects.
-fn alike(ended: &Run, directory: &Path) -> (i32, String, String) {
+fn alike(result: &Run, directory: &Path) -> (i32, String, String) {
     let words = |text: &str| {
         text.split_inclusive('\n')
             .filter(|line| !line.starts_with("time=\""))
@@ -73,7 +73,7 @@ fn alike(ended: &Run, directory: &Path) -> (i32, String, String) {
             .replace(&*directory.to_string_lossy(), "HERE")
             .replace("docker", "wsw")
     };
-    (ended.code, plain(&ended.out), plain(&ended.err))
+    (result.code, plain(&result.out), plain(&result.err))
 }
 
 /// Creates files of all kinds in the container.
@@ -163,8 +163,8 @@ fn out_with(
     };
     words.extend([format!("{id}:{path}"), to.to_owned()]);
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let ended = run(node.client(client, &words).current_dir(at));
-    (alike(&ended, at), tree(at))
+    let result = run(node.client(client, &words).current_dir(at));
+    (alike(&result, at), tree(at))
 }
 
 #[test]
@@ -293,8 +293,8 @@ fn in_with(
         .chain(flag)
         .chain([source, target.as_str()])
         .collect();
-    let ended = run(node.client(client, &words).current_dir(local));
-    let (code, out, err) = alike(&ended, local);
+    let result = run(node.client(client, &words).current_dir(local));
+    let (code, out, err) = alike(&result, local);
     let listed = node
         .wsw(&[
             "exec", "-u", "0", id, "busybox", "sh", "-c", LIST, "sh", &base,

@@ -53,10 +53,10 @@ fn exec_supports_streams_users_and_directories() {
                 "exec: \"/etc/passwd\": permission denied: unknown",
             ),
         ] {
-            let ended = exec(&[&[id.as_str()], words].concat());
+            let result = exec(&[&[id.as_str()], words].concat());
             assert!(
-                ended.code == code && format!("{}{}", ended.out, ended.err).contains(message),
-                "{ended}"
+                result.code == code && format!("{}{}", result.out, result.err).contains(message),
+                "{result}"
             );
         }
         let both = exec(&[&name, "sh", "-c", "echo out; echo err >&2; exit 3"]);
@@ -256,8 +256,8 @@ fn many_commands_run_concurrently() {
                     })
                 })
                 .collect();
-            for (n, ended) in runs.into_iter().map(|run| run.join().expect("it ends")) {
-                assert_eq!((ended.code, ended.out), (n, format!("{n}\n")));
+            for (n, result) in runs.into_iter().map(|run| run.join().expect("it ends")) {
+                assert_eq!((result.code, result.out), (n, format!("{n}\n")));
             }
         });
         assert_eq!(

@@ -142,7 +142,7 @@ fn exit_codes_survive_clients_and_daemon() {
         json!([left])
     );
     drop(stream);
-    let ended = |node: &Node, exec: &str| {
+    let exit_code = |node: &Node, exec: &str| {
         until("the command to end", || {
             match &node.json(&format!("/exec/{exec}/json")) {
                 shown if shown["Running"] == false && !shown["ExitCode"].is_null() => {
@@ -152,7 +152,7 @@ fn exit_codes_survive_clients_and_daemon() {
             }
         })
     };
-    assert_eq!(ended(&node, &left), Some(4));
+    assert_eq!(exit_code(&node, &left), Some(4));
     assert_eq!(node.wsw(&["exec", &id, "cat", "/tmp/gone"]).ok(), "gone\n");
     assert_eq!(
         post(
@@ -194,7 +194,7 @@ fn exit_codes_survive_clients_and_daemon() {
         }
     });
     node.wsw(&["exec", &id, "sh", "-c", "echo > /tmp/end"]).ok();
-    assert_eq!(ended(&node, &kept), Some(6));
+    assert_eq!(exit_code(&node, &kept), Some(6));
     // The container exits, which kills its commands.
     let last = create(&node, &id, &body("sleep 7777"));
     let mut stream = start(&node, &last);

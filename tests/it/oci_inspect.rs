@@ -204,11 +204,11 @@ fn workers_and_managers_show_the_same() {
             Err(message)
         }
     });
-    let ended = inspected(worker, &id);
+    let exited = inspected(worker, &id);
     assert_eq!(
         (
-            &ended["Config"]["Hostname"],
-            &ended["NetworkSettings"]["IPAddress"]
+            &exited["Config"]["Hostname"],
+            &exited["NetworkSettings"]["IPAddress"]
         ),
         (&format!("box-{}", worker.id()).into(), &"".into())
     );

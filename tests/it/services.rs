@@ -83,17 +83,17 @@ fn the_restart_policy_limits_attempts() {
     };
     create("thrice", &["--restart-max-attempts", "2"]);
     create("never", &["--restart-condition", "none"]);
-    let ended = |service: &str| {
+    let failed = |service: &str| {
         node.tasks(service)
             .iter()
             .filter(|task| task["Status"]["State"] == "failed")
             .count()
     };
     let settled = |service: &str, count: usize| {
-        if ended(service) == count {
+        if failed(service) == count {
             Ok(())
         } else {
-            Err(format!("{} have failed", ended(service)))
+            Err(format!("{} have failed", failed(service)))
         }
     };
     until("the first try and two more", || settled("thrice", 3));

@@ -80,7 +80,7 @@ fn scale(through: &Node, shown_by: &Node, replicas: usize) {
 /// Period in which a daemon was stopping.
 struct Stop {
     begun: Instant,
-    ended: Instant,
+    finished: Instant,
 }
 
 impl Stop {
@@ -89,13 +89,13 @@ impl Stop {
         assert_eq!(node.terminate(), Some(0));
         Self {
             begun,
-            ended: Instant::now(),
+            finished: Instant::now(),
         }
     }
 
     /// Returns true if a failed request was in flight at some time of the period.
     fn affects(&self, failure: &Failure) -> bool {
-        failure.begun <= self.ended && failure.ended >= self.begun
+        failure.begun <= self.finished && failure.finished >= self.begun
     }
 }
 

@@ -66,7 +66,7 @@ pub async fn restart(board: &Arc<Board>, task: TaskId, stop: Stop) -> Result<()>
                 let started = board.get(task).and_then(|row| row.started);
                 board.emit(
                     task,
-                    What::Ended {
+                    What::Exited {
                         code,
                         ran_for: started.map_or(0, |started| clock::now().since(started)),
                     },

@@ -86,7 +86,7 @@ async fn run(board: &Arc<Board>, id: &str, size: Option<Size>) -> Result<Streams
             Ok(streams)
         }
         Err((code, error)) => {
-            board.execs.set(id, State::Ended { pid: 0, code });
+            board.execs.set(id, State::Exited { pid: 0, code });
             Err(error)
         }
     }
@@ -125,12 +125,12 @@ fn watch(board: &Arc<Board>, id: &str, task: TaskId, exec: Arc<dyn Exec>) {
         };
         board.execs.set(
             &id,
-            State::Ended {
+            State::Exited {
                 pid: exec.pid(),
                 code,
             },
         );
-        emit(&board, &id, task, exec.command(), ExecStep::Ended { code });
+        emit(&board, &id, task, exec.command(), ExecStep::Exited { code });
         exec.finish().await;
     });
 }

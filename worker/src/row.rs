@@ -77,7 +77,7 @@ impl Row {
         }
         if before.is_live() && !now.is_live() && self.announced && ran {
             let ran_for = self.record.started.map_or(0, |started| at.since(started));
-            what.push(What::Ended {
+            what.push(What::Exited {
                 code: self.record.status.exit_code.unwrap_or(1),
                 ran_for,
             });

@@ -366,7 +366,7 @@ mod tests {
         let (mut store, loaded) = Store::open(directory.path()).unwrap();
         assert_eq!(loaded, StoredState::default());
         store.append(&first(), true).unwrap();
-        let ended = StoredTask {
+        let exited = StoredTask {
             status: Some(TaskStatus::new(TaskState::Failed, Time(9), "started")),
             finished: Some(Time(9)),
             ..stored(2)
@@ -374,7 +374,7 @@ mod tests {
         store
             .append(
                 &Record {
-                    tasks: vec![ended.clone()],
+                    tasks: vec![exited.clone()],
                     forgotten: vec![task_id(1)],
                     ..Record::default()
                 },
@@ -382,11 +382,11 @@ mod tests {
             )
             .unwrap();
         let (mut store, loaded) = Store::open(directory.path()).unwrap();
-        assert_eq!(loaded.tasks, BTreeMap::from([(task_id(2), ended.clone())]));
+        assert_eq!(loaded.tasks, BTreeMap::from([(task_id(2), exited.clone())]));
         assert_eq!(loaded.set.endpoints.len() + loaded.set.templates.len(), 2);
         store
             .rewrite(&Record {
-                tasks: vec![ended],
+                tasks: vec![exited],
                 ..Record::default()
             })
             .unwrap();

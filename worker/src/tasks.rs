@@ -217,12 +217,12 @@ impl Tasks {
         batch.record.tasks.extend(rows);
         batch.start.extend(change.added);
         for id in change.changed {
-            let ended = !self.targets.contains_key(&id)
+            let exited = !self.targets.contains_key(&id)
                 && self
                     .board
                     .get(id)
                     .is_none_or(|row| !row.status.state.is_live());
-            if ended {
+            if exited {
                 self.forget_after_reading(id);
             }
         }
@@ -327,8 +327,8 @@ impl Tasks {
         } = self;
         tokio::select! {
             written = disk.write_done() => Completion::Write(written),
-            id = next_ended(drivers) => Completion::Driver(id),
-            id = next_ended(read) => Completion::LogReaders(id),
+            id = next_finished(drivers) => Completion::Driver(id),
+            id = next_finished(read) => Completion::LogReaders(id),
         }
     }
 
@@ -427,8 +427,8 @@ impl Tasks {
 
     /// Deletes the assignments and the tasks' logs after the node has left the swarm.
     pub async fn wipe(mut self) {
-        let ended: Vec<TaskId> = self.set.tasks.keys().copied().collect();
-        ended
+        let exited: Vec<TaskId> = self.set.tasks.keys().copied().collect();
+        exited
             .into_iter()
             .for_each(|id| self.discard(id, Vec::new()));
         self.reaped().await;
@@ -452,7 +452,7 @@ impl Tasks {
     }
 }
 
-async fn next_ended(drivers: &mut JoinSet<TaskId>) -> TaskId {
+async fn next_finished(drivers: &mut JoinSet<TaskId>) -> TaskId {
     loop {
         match drivers.join_next().await {
             Some(Ok(id)) => return id,

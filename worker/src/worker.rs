@@ -341,10 +341,10 @@ impl Worker {
     }
 
     async fn end(self, command: impl FnOnce(oneshot::Sender<()>) -> Command) {
-        let (done, ended) = oneshot::channel();
+        let (done, stopped) = oneshot::channel();
         if self.commands.send(command(done)).await.is_ok() {
             // An error means that the agent has already stopped.
-            let _ = ended.await;
+            let _ = stopped.await;
         }
     }
 }

@@ -166,16 +166,16 @@ impl Table {
     fn name(&mut self, name: &str, network: NetworkId, key: Key) {
         let keys = self.names.entry(name.to_ascii_lowercase());
         let keys = keys.or_insert_with(|| vec![(network, key)]);
-        if let Err(place) = keys.binary_search(&(network, key)) {
-            keys.insert(place, (network, key));
+        if let Err(index) = keys.binary_search(&(network, key)) {
+            keys.insert(index, (network, key));
         }
     }
 
     fn unname(&mut self, name: &str, network: NetworkId, key: Key) {
         let name = name.to_ascii_lowercase();
         if let Some(keys) = self.names.get_mut(&name) {
-            if let Ok(place) = keys.binary_search(&(network, key)) {
-                keys.remove(place);
+            if let Ok(index) = keys.binary_search(&(network, key)) {
+                keys.remove(index);
             }
             if keys.is_empty() {
                 self.names.remove(&name);

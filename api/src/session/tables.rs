@@ -44,11 +44,11 @@ impl EndpointChange {
     /// Applies the change to the nodes of the row, which stay ordered by id.
     pub fn apply(&self, nodes: &mut Vec<(NodeId, u32)>) {
         for (node, running) in &self.nodes {
-            let place = nodes.binary_search_by_key(node, |(other, _)| *other);
-            match (place, *running) {
-                (Ok(place), Some(running)) => nodes[place].1 = running,
-                (Ok(place), None) => drop(nodes.remove(place)),
-                (Err(place), Some(running)) => nodes.insert(place, (*node, running)),
+            let index = nodes.binary_search_by_key(node, |(other, _)| *other);
+            match (index, *running) {
+                (Ok(index), Some(running)) => nodes[index].1 = running,
+                (Ok(index), None) => drop(nodes.remove(index)),
+                (Err(index), Some(running)) => nodes.insert(index, (*node, running)),
                 (Err(_), None) => {}
             }
         }

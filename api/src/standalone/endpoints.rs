@@ -70,12 +70,12 @@ impl Settings {
             NetworkMode::Host | NetworkMode::None | NetworkMode::Container(_) => return Vec::new(),
         };
         let of_mode = Endpoint::on(of_mode);
-        let mut places = self.endpoints.clone();
-        let is_known = |place: &Endpoint| refers_to(place, &of_mode.network, is_same);
-        if !self.has_own_endpoints && !places.iter().any(is_known) {
-            places.insert(0, of_mode);
+        let mut endpoints = self.endpoints.clone();
+        let is_known = |endpoint: &Endpoint| refers_to(endpoint, &of_mode.network, is_same);
+        if !self.has_own_endpoints && !endpoints.iter().any(is_known) {
+            endpoints.insert(0, of_mode);
         }
-        places
+        endpoints
     }
 
     /// Returns the port bindings of the user, and with `publish_all` a free port for each other
@@ -112,18 +112,18 @@ impl Settings {
             }
         }
         endpoint.check()?;
-        let mut places = self.places(is_same);
+        let mut endpoints = self.places(is_same);
         let network = &endpoint.network;
-        if places
+        if endpoints
             .iter()
-            .any(|place| refers_to(place, network, is_same))
+            .any(|known| refers_to(known, network, is_same))
         {
             return Err(Error::forbidden(format!(
                 "endpoint with name {container} already exists in network {network}"
             )));
         }
-        places.push(endpoint);
-        self.endpoints = places;
+        endpoints.push(endpoint);
+        self.endpoints = endpoints;
         self.has_own_endpoints = true;
         Ok(())
     }
@@ -140,15 +140,15 @@ impl Settings {
                 "container cannot be disconnected from host network or connected to host network",
             ));
         }
-        let mut places = self.places(is_same);
-        let count = places.len();
-        places.retain(|place| !refers_to(place, network, is_same));
-        if places.len() == count {
+        let mut endpoints = self.places(is_same);
+        let count = endpoints.len();
+        endpoints.retain(|endpoint| !refers_to(endpoint, network, is_same));
+        if endpoints.len() == count {
             return Err(Error::not_found(format!(
                 "container {container} is not connected to the network {network}"
             )));
         }
-        self.endpoints = places;
+        self.endpoints = endpoints;
         self.has_own_endpoints = true;
         Ok(())
     }
@@ -172,9 +172,9 @@ impl Settings {
     }
 }
 
-fn refers_to(place: &Endpoint, network: &str, is_same: IsSameNetwork<'_>) -> bool {
-    let both_default = place.is_default_bridge() && Endpoint::on(network).is_default_bridge();
-    both_default || place.network == network || is_same(&place.network, network)
+fn refers_to(endpoint: &Endpoint, network: &str, is_same: IsSameNetwork<'_>) -> bool {
+    let both_default = endpoint.is_default_bridge() && Endpoint::on(network).is_default_bridge();
+    both_default || endpoint.network == network || is_same(&endpoint.network, network)
 }
 
 #[cfg(test)]
@@ -194,8 +194,8 @@ mod tests {
     }
 
     fn names(settings: &Settings) -> Vec<String> {
-        let places = settings.places(&is_same).into_iter();
-        places.map(|place| place.network).collect()
+        let endpoints = settings.places(&is_same).into_iter();
+        endpoints.map(|endpoint| endpoint.network).collect()
     }
 
     fn in_network(name: &str, endpoints: &[&str]) -> Settings {

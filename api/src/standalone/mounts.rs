@@ -88,7 +88,7 @@ impl<'a> Mode<'a> {
     fn read(text: &'a str) -> Option<Self> {
         let mut mode = Self::default();
         for word in text.split(',').filter(|_| !text.is_empty()) {
-            let place = match word {
+            let field = match word {
                 "ro" | "rw" => &mut mode.access,
                 // Labels of SELinux, which this node does not use.
                 "z" | "Z" => &mut mode.label,
@@ -99,7 +99,7 @@ impl<'a> Mode<'a> {
                 _ if CONSISTENCIES.contains(&word) => &mut mode.consistency,
                 _ => return None,
             };
-            if place.replace(word).is_some() {
+            if field.replace(word).is_some() {
                 return None;
             }
         }

@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn the_daemon_starts_what_its_policy_names() {
-        let ended = |is_stopped, exit_code| Standalone {
+        let exited = |is_stopped, exit_code| Standalone {
             is_stopped,
             last_run: Some(LastRun {
                 started: Some(Time(1)),
@@ -112,12 +112,12 @@ mod tests {
             }),
             ..container("web")
         };
-        assert!(RestartPolicy::Always.starts_with_daemon(&ended(true, 0)));
-        assert!(!RestartPolicy::UnlessStopped.starts_with_daemon(&ended(true, 0)));
-        assert!(RestartPolicy::UnlessStopped.starts_with_daemon(&ended(false, 0)));
-        assert!(RestartPolicy::OnFailure(0).starts_with_daemon(&ended(false, 1)));
-        assert!(!RestartPolicy::OnFailure(0).starts_with_daemon(&ended(true, 1)));
-        assert!(!RestartPolicy::No.starts_with_daemon(&ended(false, 1)));
+        assert!(RestartPolicy::Always.starts_with_daemon(&exited(true, 0)));
+        assert!(!RestartPolicy::UnlessStopped.starts_with_daemon(&exited(true, 0)));
+        assert!(RestartPolicy::UnlessStopped.starts_with_daemon(&exited(false, 0)));
+        assert!(RestartPolicy::OnFailure(0).starts_with_daemon(&exited(false, 1)));
+        assert!(!RestartPolicy::OnFailure(0).starts_with_daemon(&exited(true, 1)));
+        assert!(!RestartPolicy::No.starts_with_daemon(&exited(false, 1)));
         assert!(!RestartPolicy::Always.starts_with_daemon(&container("new")));
     }
 

@@ -153,7 +153,7 @@ mod tests {
     use crate::standalone::service_of;
     use std::sync::Arc;
 
-    fn ended(exit_code: u32) -> Standalone {
+    fn exited(exit_code: u32) -> Standalone {
         Standalone {
             last_run: Some(LastRun {
                 started: Some(Time(1)),
@@ -187,13 +187,13 @@ mod tests {
         let cases = [
             (container("a"), Activity::None, false, "created"),
             (container("a"), Activity::Starting, false, "created"),
-            (ended(0), Activity::Starting, false, "exited"),
-            (ended(3), Activity::None, false, "exited"),
-            (ended(0), Activity::Running, false, "running"),
-            (ended(0), Activity::Running, true, "paused"),
-            (ended(1), Activity::Restarting, false, "restarting"),
-            (ended(1), Activity::Removing, false, "removing"),
-            (ended(1), Activity::Dead, false, "dead"),
+            (exited(0), Activity::Starting, false, "exited"),
+            (exited(3), Activity::None, false, "exited"),
+            (exited(0), Activity::Running, false, "running"),
+            (exited(0), Activity::Running, true, "paused"),
+            (exited(1), Activity::Restarting, false, "restarting"),
+            (exited(1), Activity::Removing, false, "removing"),
+            (exited(1), Activity::Dead, false, "dead"),
         ];
         for (record, activity, paused, name) in cases {
             let task = shown(record, activity, paused);
@@ -204,16 +204,16 @@ mod tests {
 
     #[test]
     fn restarting_containers_count_as_running() {
-        assert!(shown(ended(1), Activity::Restarting, false).is_running());
-        assert!(!shown(ended(1), Activity::None, false).is_running());
+        assert!(shown(exited(1), Activity::Restarting, false).is_running());
+        assert!(!shown(exited(1), Activity::None, false).is_running());
         assert!(!shown(container("a"), Activity::Starting, false).is_running());
     }
 
     #[test]
     fn ended_containers_show_their_exit_code() {
-        let task = shown(ended(3), Activity::None, false);
+        let task = shown(exited(3), Activity::None, false);
         assert_eq!((task.status.exit_code, task.status.pid), (Some(3), None));
-        let running = shown(ended(3), Activity::Running, false).status;
+        let running = shown(exited(3), Activity::Running, false).status;
         assert_eq!((running.exit_code, running.pid), (None, Some(7)));
     }
 

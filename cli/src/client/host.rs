@@ -21,7 +21,7 @@ impl Host {
     pub fn parse(text: &str, has_tls: bool) -> Result<Host, Error> {
         match text.split_once("://") {
             Some(("unix", path)) => Ok(Host::Unix(path.into())),
-            Some(("ssh", place)) => Ssh::parse(place).map(Host::Ssh),
+            Some(("ssh", destination)) => Ssh::parse(destination).map(Host::Ssh),
             Some(("tcp" | "http" | "https", address)) => {
                 let address = address.trim_end_matches('/');
                 let has_port = address

@@ -28,20 +28,20 @@ impl Ssh {
     /// Parses an address without its scheme.
     pub fn parse(text: &str) -> Result<Self, Error> {
         let invalid = |why: &str| Error::Plain(format!("invalid SSH URL ssh://{text}: {why}"));
-        let (place, path) = text.split_once('/').unwrap_or((text, ""));
-        let (user, place) = match place.rsplit_once('@') {
+        let (authority, path) = text.split_once('/').unwrap_or((text, ""));
+        let (user, authority) = match authority.rsplit_once('@') {
             Some((user, _)) if user.contains(':') => {
                 return Err(invalid("plain-text password is not supported"));
             }
-            Some((user, place)) => (Some(user.to_owned()), place),
-            None => (None, place),
+            Some((user, authority)) => (Some(user.to_owned()), authority),
+            None => (None, authority),
         };
-        let (host, port) = match place.rsplit_once(':') {
+        let (host, port) = match authority.rsplit_once(':') {
             Some((host, port)) if !host.contains(':') || host.ends_with(']') => {
                 let port = port.parse().map_err(|_| invalid("the port is no number"))?;
                 (host, Some(port))
             }
-            _ => (place, None),
+            _ => (authority, None),
         };
         let host = host.trim_matches(['[', ']']);
         // A hyphen would make it an option of ssh.

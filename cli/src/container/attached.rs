@@ -74,7 +74,7 @@ impl AttachedClient<'_> {
         };
         let path = format!("/containers/{}/resize", self.id);
         tokio::select! {
-            ended = ending => ended,
+            result = ending => result,
             () = pass_signals(session, self.id, signals) => Ok(None),
             failed = terminal::follow_size(&session.client, &path), if self.tty => failed.map(|()| None),
         }

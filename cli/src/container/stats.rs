@@ -158,9 +158,9 @@ async fn follow(
             }
             Some((name, value, reader)) = readings.next() => {
                 if let Ok(Some(value)) = value
-                    && let Some(place) = shown.get_mut(&name)
+                    && let Some(entry) = shown.get_mut(&name)
                 {
-                    *place = value;
+                    *entry = value;
                     readings.push(Box::pin(read(name, reader)));
                 }
             }

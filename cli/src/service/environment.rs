@@ -28,10 +28,10 @@ pub fn given(matches: &Matches) -> Result<Vec<String>, Error> {
 
 /// Keeps the last value of each name. Repeating the same value keeps both, as docker does.
 fn last_of_each(given: Vec<String>) -> Vec<String> {
-    let mut places: BTreeMap<String, Vec<usize>> = BTreeMap::new();
+    let mut indexes: BTreeMap<String, Vec<usize>> = BTreeMap::new();
     let mut kept: Vec<Option<String>> = Vec::with_capacity(given.len());
     for entry in given {
-        let known = places.entry(name(&entry).to_owned()).or_default();
+        let known = indexes.entry(name(&entry).to_owned()).or_default();
         if known
             .first()
             .is_some_and(|at| kept[*at].as_deref() != Some(&entry))
@@ -54,15 +54,15 @@ fn name(entry: &str) -> &str {
 pub fn changed(current: Vec<String>, removed: &[String], added: &[String]) -> Vec<String> {
     let removed: BTreeSet<&str> = removed.iter().map(String::as_str).collect();
     let mut list: Vec<String> = Vec::with_capacity(current.len() + added.len());
-    let mut places: BTreeMap<String, usize> = BTreeMap::new();
+    let mut indexes: BTreeMap<String, usize> = BTreeMap::new();
     let kept = current
         .into_iter()
         .filter(|entry| !removed.contains(name(entry)));
     for entry in kept.chain(added.iter().map(|entry| with_caller_value(entry))) {
-        match places.get(name(&entry)) {
+        match indexes.get(name(&entry)) {
             Some(at) => list[*at] = entry,
             None => {
-                places.insert(name(&entry).to_owned(), list.len());
+                indexes.insert(name(&entry).to_owned(), list.len());
                 list.push(entry);
             }
         }

@@ -101,7 +101,7 @@ fn rows_per_node(view: &View, room: usize) -> usize {
 fn node_window(view: &View, height: usize) -> Range<usize> {
     let room = rows(height);
     let count = view.cluster.nodes.len();
-    window(view.node.place(), count, room / rows_per_node(view, room))
+    window(view.node.index(), count, room / rows_per_node(view, room))
 }
 
 /// Returns the IDs of the nodes on the screen, whose tasks are needed.
@@ -219,20 +219,20 @@ const fn mark(is_selected: bool) -> &'static str {
     if is_selected { "> " } else { "  " }
 }
 
-fn letter(place: usize) -> char {
-    let offset = u8::try_from(place % LETTERS).unwrap_or(0);
+fn letter(index: usize) -> char {
+    let offset = u8::try_from(index % LETTERS).unwrap_or(0);
     char::from(b'a' + offset)
 }
 
-fn colour(place: usize) -> Style {
+fn colour(index: usize) -> Style {
     COLOURS
-        .get(place % COLOURS.len())
+        .get(index % COLOURS.len())
         .map_or(Style::PLAIN, |colour| Style::coloured(*colour))
 }
 
 fn services(view: &View, height: usize, width: usize) -> Vec<Line> {
     let services = &view.cluster.services;
-    let shown = window(view.service.place(), services.len(), rows(height));
+    let shown = window(view.service.index(), services.len(), rows(height));
     let names = services.iter().map(|service| service.name.as_str());
     let name = name_width(names, width);
     let mut lines = Vec::new();
@@ -244,11 +244,11 @@ fn services(view: &View, height: usize, width: usize) -> Vec<Line> {
         title.push("UPDATE", style);
         lines.push(title);
     }
-    let places = services.iter().enumerate().skip(shown.start);
-    for (place, service) in places.take(shown.len()) {
+    let indexed = services.iter().enumerate().skip(shown.start);
+    for (index, service) in indexed.take(shown.len()) {
         let mut line = Line::new(width);
-        line.push(mark(place == view.service.place()), Style::BOLD);
-        line.push_column(&letter(place).to_string(), LETTER_WIDTH, colour(place));
+        line.push(mark(index == view.service.index()), Style::BOLD);
+        line.push_column(&letter(index).to_string(), LETTER_WIDTH, colour(index));
         line.push_column(&service.name, name + 1, Style::PLAIN);
         let asleep = if service.is_asleep { " asleep" } else { "" };
         let count = format!("{}/{}{asleep}", service.running, service.desired);
@@ -281,19 +281,19 @@ fn nodes(view: &View, height: usize, width: usize) -> Vec<Line> {
         .services
         .iter()
         .enumerate()
-        .map(|(place, service)| (service.id.as_str(), (place, service)))
+        .map(|(index, service)| (service.id.as_str(), (index, service)))
         .collect();
     let most = rows_per_node(view, rows(height));
     let shown = node_window(view, height);
-    let places = cluster.nodes.iter().enumerate().skip(shown.start);
-    for (place, node) in places.take(shown.len()) {
-        let is_selected = place == view.node.place();
+    let indexed = cluster.nodes.iter().enumerate().skip(shown.start);
+    for (index, node) in indexed.take(shown.len()) {
+        let is_selected = index == view.node.index();
         let tasks = cluster.tasks_on(&node.id);
         let cells: Vec<(char, Style)> = tasks
             .iter()
             .map(|task| cell(task, services.get(task.service.as_str()).copied()))
             .collect();
-        let chosen = is_selected.then(|| view.task.place());
+        let chosen = is_selected.then(|| view.task.index());
         let is_focused = view.focus == Pane::Nodes;
         lines.extend(columns.rows(node, &cells, chosen, is_focused, most));
     }
@@ -315,21 +315,21 @@ fn cell(task: &Task, service: Option<(usize, &Service)>) -> (char, Style) {
     match task.phase {
         Phase::Starting => ('+', YELLOW),
         Phase::Stopping => ('-', YELLOW),
-        Phase::Failed | Phase::Ended => ('!', RED),
+        Phase::Failed | Phase::Finished => ('!', RED),
         Phase::Running => {
-            let Some((place, service)) = service else {
+            let Some((index, service)) = service else {
                 return ('?', Style::PLAIN);
             };
             let is_updated = service
                 .updating_since
                 .is_some_and(|start| task.created.is_some_and(|created| created >= start));
-            let letter = letter(place);
+            let letter = letter(index);
             let shown = if is_updated {
                 letter.to_ascii_uppercase()
             } else {
                 letter
             };
-            (shown, colour(place))
+            (shown, colour(index))
         }
     }
 }
@@ -375,9 +375,9 @@ impl Columns {
             } else {
                 line.push_column("", head, Style::PLAIN);
             }
-            let places = cells.iter().enumerate().skip(row * room);
-            for (place, (character, style)) in places.take(room) {
-                let is_reversed = is_focused && chosen == Some(place);
+            let indexed = cells.iter().enumerate().skip(row * room);
+            for (index, (character, style)) in indexed.take(room) {
+                let is_reversed = is_focused && chosen == Some(index);
                 let style = Style {
                     is_reversed,
                     ..*style
@@ -412,7 +412,7 @@ fn events(view: &View, height: usize, width: usize) -> Vec<Line> {
 /// Draws the end of a log, or an earlier part if the user has scrolled back. Long lines are wrapped.
 fn log_lines(log: &Log, height: usize, width: usize) -> Vec<Line> {
     let mut rows: Vec<String> = Vec::new();
-    if log.has_ended && log.back == 0 {
+    if log.is_closed && log.back == 0 {
         rows.push("(the log has ended)".to_owned());
     }
     for line in log.lines.iter().rev().skip(log.back) {

@@ -47,7 +47,7 @@ pub enum Phase {
     Running,
     Stopping,
     Failed,
-    Ended,
+    Finished,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -183,7 +183,7 @@ fn task(task: &api::task::Task) -> Task {
 fn phase(state: &str, desired: &str) -> Phase {
     match state {
         "failed" | "rejected" | "orphaned" => Phase::Failed,
-        "complete" | "shutdown" | "remove" => Phase::Ended,
+        "complete" | "shutdown" | "remove" => Phase::Finished,
         _ if matches!(desired, "shutdown" | "remove") => Phase::Stopping,
         "running" => Phase::Running,
         _ => Phase::Starting,
@@ -194,27 +194,27 @@ impl Cluster {
     /// Replaces the tasks. Left out are those that have exited, and failed ones that are replaced:
     /// a failure is shown while its service lacks tasks.
     pub fn set_tasks(&mut self, mut tasks: Vec<Task>) {
-        let places: BTreeMap<&str, usize> = self
+        let indexes: BTreeMap<&str, usize> = self
             .services
             .iter()
             .enumerate()
-            .map(|(place, service)| (service.id.as_str(), place))
+            .map(|(index, service)| (service.id.as_str(), index))
             .collect();
-        let place = |task: &Task| places.get(task.service.as_str()).copied();
+        let index_of = |task: &Task| indexes.get(task.service.as_str()).copied();
         // Of one slot, the newest task comes first.
         tasks.sort_by(|a, b| {
-            let (left, right) = ((place(a), a.slot), (place(b), b.slot));
+            let (left, right) = ((index_of(a), a.slot), (index_of(b), b.slot));
             left.cmp(&right).then_with(|| b.created.cmp(&a.created))
         });
         let mut slots = BTreeSet::new();
         let mut shown: BTreeMap<String, Vec<Task>> = BTreeMap::new();
         for task in tasks {
-            let service = place(&task).and_then(|place| self.services.get(place));
+            let service = index_of(&task).and_then(|index| self.services.get(index));
             let is_newest = slots.insert((task.node.clone(), task.service.clone(), task.slot));
             let is_shown = match task.phase {
                 Phase::Starting | Phase::Running | Phase::Stopping => true,
                 Phase::Failed => is_newest && service.is_some_and(|service| !service.is_settled),
-                Phase::Ended => false,
+                Phase::Finished => false,
             };
             if is_shown {
                 shown.entry(task.node.clone()).or_default().push(task);

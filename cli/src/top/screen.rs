@@ -70,9 +70,9 @@ impl Drop for Screen {
 /// Returns the bytes that turn the old rows into the new ones.
 fn changes(old: &[String], new: &[String]) -> String {
     let mut bytes = String::new();
-    for (place, row) in new.iter().enumerate() {
-        if old.get(place) != Some(row) {
-            bytes += &format!("\x1b[{};1H\x1b[2K{row}", place + 1);
+    for (index, row) in new.iter().enumerate() {
+        if old.get(index) != Some(row) {
+            bytes += &format!("\x1b[{};1H\x1b[2K{row}", index + 1);
         }
     }
     bytes

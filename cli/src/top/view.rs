@@ -33,25 +33,25 @@ pub enum Pane {
 #[derive(Debug, Default)]
 pub struct Selection {
     id: String,
-    place: usize,
+    index: usize,
 }
 
 impl Selection {
-    pub fn place(&self) -> usize {
-        self.place
+    pub fn index(&self) -> usize {
+        self.index
     }
 
     fn follow<'a>(&mut self, ids: impl Iterator<Item = &'a str>) {
         let ids: Vec<&str> = ids.collect();
         let last = ids.len().saturating_sub(1);
         let found = ids.iter().position(|id| *id == self.id);
-        self.place = found.unwrap_or(self.place.min(last));
-        self.id = ids.get(self.place).copied().unwrap_or_default().to_owned();
+        self.index = found.unwrap_or(self.index.min(last));
+        self.id = ids.get(self.index).copied().unwrap_or_default().to_owned();
     }
 
     /// Moves; [`Self::follow`] corrects a position behind the end.
     fn step(&mut self, steps: isize) {
-        self.place = self.place.saturating_add_signed(steps);
+        self.index = self.index.saturating_add_signed(steps);
         self.id.clear();
     }
 }
@@ -78,7 +78,7 @@ pub struct Log {
     pub lines: VecDeque<String>,
     /// Number of lines below the last one that is shown.
     pub back: usize,
-    pub has_ended: bool,
+    pub is_closed: bool,
 }
 
 impl Log {
@@ -138,11 +138,11 @@ impl View {
     }
 
     pub fn selected_service(&self) -> Option<&Service> {
-        self.cluster.services.get(self.service.place)
+        self.cluster.services.get(self.service.index)
     }
 
     pub fn selected_task(&self) -> Option<&Task> {
-        self.cluster.tasks_on(&self.node.id).get(self.task.place)
+        self.cluster.tasks_on(&self.node.id).get(self.task.index)
     }
 
     /// Names a task like `service ps`: by its slot, or by its node if the service is global.
@@ -179,7 +179,7 @@ impl View {
 
     pub fn end_log(&mut self) {
         if let Some(log) = &mut self.log {
-            log.has_ended = true;
+            log.is_closed = true;
         }
     }
 
@@ -342,7 +342,7 @@ mod tests {
         // Another service takes its place before the number is confirmed.
         view.cluster.services.insert(0, service("a", Some(1)));
         view.settle();
-        assert_eq!(view.service.place(), 1);
+        assert_eq!(view.service.index(), 1);
         let action = Action::Scale {
             service: "b".into(),
             name: "name-b".into(),
@@ -381,7 +381,7 @@ mod tests {
     fn selection_stays_when_its_element_is_gone() {
         let mut view = view(vec![service("a", None), service("b", None)]);
         view.press(Key::End);
-        assert_eq!(view.service.place(), 1);
+        assert_eq!(view.service.index(), 1);
         view.cluster.services.pop();
         view.settle();
         assert_eq!(view.selected_service().unwrap().id, "a");

@@ -256,8 +256,8 @@ fn stop(pid: Pid) -> std::io::Result<()> {
         tv_sec: STOP_TIMEOUT.as_secs() as i64,
         tv_nsec: 0,
     };
-    let mut ended = [PollFd::new(&handle, PollFlags::IN)];
-    match poll(&mut ended, Some(&limit))? {
+    let mut exited = [PollFd::new(&handle, PollFlags::IN)];
+    match poll(&mut exited, Some(&limit))? {
         0 => Err(std::io::Error::other(format!(
             "it still runs after {} seconds",
             STOP_TIMEOUT.as_secs()

@@ -150,7 +150,7 @@ pub fn check_updates(before: &Store, after: &Store) {
 }
 
 /// Checks that tasks which were placed between two states are on nodes that pass all filters.
-pub fn check_places(before: &Store, after: &Store) {
+pub fn check_placements(before: &Store, after: &Store) {
     let is_there = |task: &Task| task.is_placed() && task.status.state.is_live();
     for task in after
         .tasks()
@@ -296,7 +296,7 @@ pub fn check_jobs(store: &Store) {
             !past.iter().any(|task| task.is_runnable()),
             "a task of an earlier iteration is wanted"
         );
-        let place = |task: &&Arc<Task>| {
+        let slot_of = |task: &&Arc<Task>| {
             (
                 task.slot,
                 task.node.filter(|_| service.spec.mode.is_global()),
@@ -306,7 +306,7 @@ pub fn check_jobs(store: &Store) {
             .iter()
             .copied()
             .filter(|task| task.status.state == TaskState::Complete)
-            .map(|task| place(&task))
+            .map(|task| slot_of(&task))
             .collect();
         let up: Vec<_> = current
             .iter()
@@ -314,7 +314,7 @@ pub fn check_jobs(store: &Store) {
             .filter(|task| task.is_runnable())
             .collect();
         assert!(
-            !up.iter().any(|task| done.contains(&place(task))),
+            !up.iter().any(|task| done.contains(&slot_of(task))),
             "run again although it is complete"
         );
         if let ServiceMode::ReplicatedJob {

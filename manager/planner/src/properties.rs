@@ -3,7 +3,7 @@
 //! Owns: what is checked after each step and at the end of a history ([`history`]).
 
 use crate::checks::{
-    check_attempts, check_completed, check_forward, check_history, check_jobs, check_places,
+    check_attempts, check_completed, check_forward, check_history, check_jobs, check_placements,
     check_slots, check_updates,
 };
 use crate::fixture::{self, World};
@@ -74,7 +74,7 @@ fn check_settled(world: &mut World) {
 
 fn check_all(before: &Store, world: &World) {
     check_slots(&world.store);
-    check_places(before, &world.store);
+    check_placements(before, &world.store);
     check_updates(before, &world.store);
     check_forward(before, &world.store);
     check_addresses(&world.store);

@@ -80,7 +80,7 @@ impl Members {
     pub async fn over(&mut self) {
         match &mut self.running {
             Some(running) => {
-                let _ended = running.await;
+                let _result = running.await;
                 self.running = None;
             }
             None => std::future::pending().await,

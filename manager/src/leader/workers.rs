@@ -210,7 +210,7 @@ impl Workers {
                         if let Some(service) = received.wake {
                             self.autoscale.wake(service);
                         }
-                        if received.ended {
+                        if received.closed {
                             self.close(id);
                         }
                         received.changes
@@ -339,7 +339,7 @@ impl Workers {
 
     /// Sends queued frames and new assignments, as far as the workers accept them.
     pub fn send(&mut self, view: &Store, now: Time) {
-        for (node, session, reason) in self.sessions.take_ended() {
+        for (node, session, reason) in self.sessions.take_closed() {
             self.end(node, session, &reason);
         }
         self.is_full = false;

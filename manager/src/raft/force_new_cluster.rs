@@ -45,12 +45,12 @@ pub fn make(
     addr: &str,
     first: impl FnOnce(&Store, RaftId) -> io::Result<Entry>,
 ) -> io::Result<RaftId> {
-    let place = |path: &Path| Directory::of_machine(path.to_owned(), key.clone());
-    let known = read(&place(directory))?;
+    let directory_at = |path: &Path| Directory::of_machine(path.to_owned(), key.clone());
+    let known = read(&directory_at(directory))?;
     let new = directory.with_file_name(NEW);
     files::remove_directory(&new)?;
     let id = node::mint(&new)?;
-    write(&place(&new), known, id, addr, first)?;
+    write(&directory_at(&new), known, id, addr, first)?;
     renameat_with(CWD, directory, CWD, &new, RenameFlags::EXCHANGE)?;
     files::sync_parent(directory)?;
     files::remove_directory(&new)?;

@@ -197,7 +197,7 @@ impl Index {
             .map_or(0, |cached| cached.entry.log_id.index);
         let cached = index
             .checked_sub(front)
-            .and_then(|place| self.cache.get_mut(place as usize));
+            .and_then(|position| self.cache.get_mut(position as usize));
         if let Some(cached) = cached.filter(|cached| cached.written.is_none()) {
             cached.written = Some(bytes);
             self.cached_bytes += bytes;
@@ -295,12 +295,12 @@ impl Index {
         for listed in self.segments.iter().rev() {
             if listed.end > left && !listed.contents.offsets.is_empty() {
                 let from = listed.end - left;
-                let place = listed
+                let position = listed
                     .contents
                     .offsets
                     .partition_point(|offset| u64::from(*offset) < from)
                     as u64;
-                return (listed.contents.first + place).checked_sub(1);
+                return (listed.contents.first + position).checked_sub(1);
             }
             left = left.saturating_sub(listed.end);
         }

@@ -102,8 +102,8 @@ impl<RT: AsyncRuntime> LogStore<RT> {
         let paths = directory.with_extension(EXTENSION)?;
         let mark = Mark::read(directory);
         let (mut sealed, mut sequence) = (true, 0);
-        for (place, path) in paths.iter().enumerate() {
-            let opened = Segment::open(directory, path, place + 1 == paths.len(), mark)?;
+        for (position, path) in paths.iter().enumerate() {
+            let opened = Segment::open(directory, path, position + 1 == paths.len(), mark)?;
             if opened.cut > 0 {
                 info!(path = %path.display(), bytes = opened.cut, "removed an incomplete write from the end of the log");
             }

@@ -278,10 +278,10 @@ impl Segment {
     /// Reports whether a later record proves that the bytes at `at` were synced: then they are
     /// damaged, not torn.
     fn genuine_after(&self, bytes: &[u8], at: usize) -> bool {
-        (at + 1..bytes.len().saturating_sub(HEADER_BYTES)).any(|place| {
-            match Header::read(&bytes[place..]) {
+        (at + 1..bytes.len().saturating_sub(HEADER_BYTES)).any(|offset| {
+            match Header::read(&bytes[offset..]) {
                 Some(header) if header.durable > at as u64 => bytes
-                    .get(place..place + header.record())
+                    .get(offset..offset + header.record())
                     .is_some_and(|found| record::open(&mut found.to_vec(), &self.key).is_some()),
                 _ => false,
             }

@@ -22,7 +22,7 @@ const ROUND_TRIPS: u32 = 4;
 
 static CLOCK: LazyLock<Mutex<Clock>> = LazyLock::new(|| Mutex::new(Clock::new(Instant::now())));
 
-/// Place where a delay was measured. One stall shows in several, so each has its own estimate.
+/// Source of a measured delay. One stall shows in several, so each has its own estimate.
 #[derive(Debug, Clone, Copy)]
 pub enum Source {
     /// A timer was late.

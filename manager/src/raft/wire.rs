@@ -203,12 +203,12 @@ impl Append {
     ) -> io::Result<(Self, Option<LogId>)> {
         let mut entries = Vec::with_capacity(request.entries.len());
         let (mut bytes, mut cut) = (0, None);
-        for (place, entry) in request.entries.iter().enumerate() {
+        for (position, entry) in request.entries.iter().enumerate() {
             let mut stored = Vec::new();
             stored::write_entry(&mut stored, entry)?;
             bytes += stored.len();
             entries.push((entry.log_id.index, EncodedEntry(stored)));
-            if bytes >= MAX_APPEND_BYTES && place + 1 < request.entries.len() {
+            if bytes >= MAX_APPEND_BYTES && position + 1 < request.entries.len() {
                 cut = Some(entry.log_id);
                 break;
             }

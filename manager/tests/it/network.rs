@@ -204,9 +204,9 @@ async fn session_belongs_to_the_node_in_the_certificate() {
         .unwrap();
     served.endpoint.recheck();
     connection.closed().await;
-    let ended = dial().await.closed().await;
+    let error = dial().await.closed().await;
     assert_eq!(
-        ended,
+        error,
         Error::Refused("the node was removed from the cluster".into())
     );
 }
@@ -281,8 +281,8 @@ async fn managers_of_different_incarnations_refuse_each_other() {
         .await
         .unwrap();
         if beside.is_none() {
-            let ended = connection.closed().await;
-            assert_eq!(ended, Error::Refused("the manager that was asked is of incarnation 0 of the swarm, which is at 3 by now".into()));
+            let error = connection.closed().await;
+            assert_eq!(error, Error::Refused("the manager that was asked is of incarnation 0 of the swarm, which is at 3 by now".into()));
         }
     }
     assert!(matches!(

@@ -59,7 +59,7 @@ where
     };
     tokio::pin!(incoming);
     let sent = tokio::select! {
-        ended = &mut incoming => return ended,
+        result = &mut incoming => return result,
         sent = outgoing => sent,
     };
     // The last frame of either side can be important: the reason for refusing a session, or a goodbye.

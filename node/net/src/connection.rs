@@ -48,7 +48,7 @@ impl Connection {
     pub async fn open(&self) -> Result<(SendStream, RecvStream), Error> {
         match tokio::time::timeout(OPEN_TIMEOUT, self.inner.open_bi()).await {
             Ok(Ok((send, receive))) => Ok((SendStream::new(send), RecvStream(receive))),
-            Ok(Err(ended)) => Err(Error::of(&ended)),
+            Ok(Err(error)) => Err(Error::of(&error)),
             Err(_) => Err(Error::Busy("it grants no more streams".into())),
         }
     }
@@ -59,7 +59,7 @@ impl Connection {
             .inner
             .accept_bi()
             .await
-            .map_err(|ended| Error::of(&ended))?;
+            .map_err(|error| Error::of(&error))?;
         Ok((SendStream::new(send), RecvStream(receive)))
     }
 
@@ -105,7 +105,7 @@ impl Connection {
         }
         match self.inner.send_datagram(bytes) {
             Ok(()) => Ok(true),
-            Err(SendDatagramError::ConnectionLost(ended)) => Err(Error::of(&ended)),
+            Err(SendDatagramError::ConnectionLost(error)) => Err(Error::of(&error)),
             // The path's packet size has just decreased.
             Err(_) => Ok(false),
         }
@@ -116,7 +116,7 @@ impl Connection {
         self.inner
             .read_datagram()
             .await
-            .map_err(|ended| Error::of(&ended))
+            .map_err(|error| Error::of(&error))
     }
 
     /// Closes the connection at once. Data in transit is lost.

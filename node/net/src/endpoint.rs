@@ -176,7 +176,7 @@ impl Endpoint {
             .map_err(|error| Error::Unreachable(addr, error.to_string()))?;
         let connection = connecting
             .await
-            .map_err(|ended| Error::of_dial(addr, &ended))?;
+            .map_err(|cause| Error::of_dial(addr, &cause))?;
         let peer = identity(&connection)?
             .ok_or_else(|| Error::Untrusted(addr, "it shows no certificate".into()))?;
         if peer.cluster != credentials.own().cluster {

@@ -68,9 +68,9 @@ pub enum Error {
 
 impl Error {
     /// Converts the cause of a connection's end.
-    pub(crate) fn of(ended: &ConnectionError) -> Self {
-        let ConnectionError::ApplicationClosed(close) = ended else {
-            return Self::Lost(ended.to_string());
+    pub(crate) fn of(error: &ConnectionError) -> Self {
+        let ConnectionError::ApplicationClosed(close) = error else {
+            return Self::Lost(error.to_string());
         };
         let reason: String = String::from_utf8_lossy(&close.reason)
             .chars()
@@ -88,8 +88,8 @@ impl Error {
     }
 
     /// Converts the cause of a failed connection attempt.
-    pub(crate) fn of_dial(addr: SocketAddr, ended: &ConnectionError) -> Self {
-        match ended {
+    pub(crate) fn of_dial(addr: SocketAddr, error: &ConnectionError) -> Self {
+        match error {
             // Removes the number of seconds that follows, so that the same error always has the
             // same text.
             ConnectionError::TransportError(fault) => Self::Untrusted(
@@ -115,7 +115,7 @@ impl Error {
                     .collect(),
             ),
             ConnectionError::TimedOut => Self::Unreachable(addr, "nobody answers".into()),
-            ConnectionError::ApplicationClosed(_) => Self::of(ended),
+            ConnectionError::ApplicationClosed(_) => Self::of(error),
             other => Self::Unreachable(addr, other.to_string()),
         }
     }
@@ -132,8 +132,8 @@ mod tests {
             frame_type: None,
             reason: bytes::Bytes::from_static(b"reason"),
         };
-        let ended = ConnectionError::ConnectionClosed(closed);
-        Error::of_dial(SocketAddr::from(([10, 0, 0, 1], 2377)), &ended)
+        let error = ConnectionError::ConnectionClosed(closed);
+        Error::of_dial(SocketAddr::from(([10, 0, 0, 1], 2377)), &error)
     }
 
     #[test]

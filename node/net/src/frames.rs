@@ -49,8 +49,8 @@ impl<T: Serialize> FrameSender<T> {
                 self.limit
             ))
         })?;
-        if let Some(place) = self.buffer.first_chunk_mut::<4>() {
-            *place = header.to_le_bytes();
+        if let Some(prefix) = self.buffer.first_chunk_mut::<4>() {
+            *prefix = header.to_le_bytes();
         }
         let sent = self.stream.write(&self.buffer).await;
         if self.buffer.capacity() > KEPT {

@@ -61,7 +61,7 @@ pub async fn dial_unknown(
             "remote CA does not match fingerprint".into(),
         )),
         (Err(_), Some(PeerChain::OtherTime(why))) => Err(Error::Untrusted(addr, why)),
-        (Err(ended), _) => Err(Error::of_dial(addr, &ended)),
+        (Err(cause), _) => Err(Error::of_dial(addr, &cause)),
         (Ok(_), _) => Err(Error::Untrusted(addr, "it showed no certificate".into())),
     }
 }

@@ -72,7 +72,7 @@ impl Drop for SendStream {
 
 fn of_write(error: &WriteError) -> Error {
     match error {
-        WriteError::ConnectionLost(ended) => Error::of(ended),
+        WriteError::ConnectionLost(cause) => Error::of(cause),
         other => Error::Lost(other.to_string()),
     }
 }
@@ -116,7 +116,7 @@ impl AsyncRead for RecvStream {
 
 fn of_read(error: &ReadError) -> Error {
     match error {
-        ReadError::ConnectionLost(ended) => Error::of(ended),
+        ReadError::ConnectionLost(cause) => Error::of(cause),
         ReadError::Reset(_) => Error::Lost("the other side broke the stream off".into()),
         other => Error::Lost(other.to_string()),
     }

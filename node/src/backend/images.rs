@@ -393,8 +393,8 @@ mod tests {
 
     #[test]
     fn running_containers_precede_exited_ones() {
-        let [ended, running] = [1, 2].map(|byte| TaskId::from_bytes([byte; 16]));
-        let uses = [(ended, false), (running, true), (ended, false)];
+        let [exited, running] = [1, 2].map(|byte| TaskId::from_bytes([byte; 16]));
+        let uses = [(exited, false), (running, true), (exited, false)];
         let uses = uses.map(|(id, is_running)| ("sha256:a".to_owned(), id, is_running));
         let wanted = ImageUser {
             container: wsw_dockerapi::container_id(running),

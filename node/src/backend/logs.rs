@@ -92,7 +92,7 @@ impl LogMerge {
             // Nodes that are added while the stream follows are read from their first line.
             query.tail = None;
             tokio::select! {
-                ended = readers.join_next() => match ended {
+                finished = readers.join_next() => match finished {
                     Some(Ok(reason)) => reasons.extend(reason),
                     Some(Err(error)) => tracing::error!(%error, "reading logs failed"),
                     None => break,

@@ -53,7 +53,7 @@ const NOT_A_MEMBER: &str = "This node is not part of a swarm";
 #[derive(Debug, Default)]
 pub struct Attachments {
     /// Notified when a container may need an address no longer.
-    ended: Notify,
+    release_due: Notify,
     /// Shared by starts, exclusive for releases.
     permits: RwLock<()>,
 }
@@ -74,9 +74,9 @@ impl SwarmNetworks for SwarmLink {
         })
     }
 
-    fn ended(&self) {
+    fn container_exited(&self) {
         if let Some(node) = self.0.upgrade() {
-            node.attachments.ended.notify_one();
+            node.attachments.release_due.notify_one();
         }
     }
 }
@@ -319,7 +319,7 @@ pub async fn keep(node: Weak<Node>) {
             std::future::pending::<()>().await;
         };
         tokio::select! {
-            () = shared.ended.notified() => {}
+            () = shared.release_due.notified() => {}
             () = changed => {}
             () = tokio::time::sleep(RETRY_DELAY), if !is_done => {}
             left = workers.changed() => {
@@ -389,7 +389,7 @@ pub async fn connect(node: &Node, task: &LocalTask, endpoint: Endpoint) -> Resul
         });
         // It was there a moment ago.
         let _ = undone.await;
-        node.attachments.ended.notify_one();
+        node.attachments.release_due.notify_one();
     }
     joined
 }
@@ -432,7 +432,7 @@ pub async fn disconnect(node: &Node, task: &LocalTask, network: &NetworkRow) -> 
         .runtime
         .leave_overlay(connected(task), network.id)
         .await;
-    node.attachments.ended.notify_one();
+    node.attachments.release_due.notify_one();
     left?;
     emit(node, Action::Disconnect, network, task.id);
     Ok(())

@@ -224,8 +224,8 @@ impl Host for BuildHost {
         let images = self.runtime.images();
         let made = tokio::fs::create_dir_all(&mounts).await;
         made.map_err(|error| Error::Failed(format!("mkdir {}: {error}", mounts.display())))?;
-        let place = mounts.join(number.to_string());
-        let mounted = LayerMount::open(images, &below, place)
+        let mount_point = mounts.join(number.to_string());
+        let mounted = LayerMount::open(images, &below, mount_point)
             .await
             .map_err(failed)?;
         let root = mounted.root().map_err(failed)?;
@@ -249,7 +249,7 @@ impl Host for BuildHost {
         output: OutputSender,
     ) -> Result<(u32, Box<dyn WrittenFiles>), Error> {
         let below = all_to_store(layers);
-        let place = container::Place {
+        let node_parts = container::NodeParts {
             runtime: self.runtime.clone(),
             data_root: self.data_root.clone(),
             hostname: self.hostname.clone(),
@@ -260,7 +260,7 @@ impl Host for BuildHost {
             // Until then, the container would be removed like one of a previous daemon process.
             standalones.adopted().await;
         }
-        let running = Container::create(place, container, below, process).await?;
+        let running = Container::create(node_parts, container, below, process).await?;
         let code = running.run(output).await?;
         Ok((code, Box::new(running)))
     }

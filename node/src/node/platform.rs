@@ -119,7 +119,7 @@ impl Platform for Node {
     }
 }
 
-/// Completes when this node's session has begun or ended; never without a worker.
+/// Completes when this node's session has opened or closed; never without a worker.
 async fn session_change(connected: Option<watch::Receiver<bool>>) {
     let Some(mut connected) = connected else {
         return std::future::pending().await;

@@ -76,7 +76,7 @@ mod tests {
     #[test]
     fn parses_hosts_like_dockerd() {
         let tcp = |text: &str| ListenAddress::Tcp(text.parse().unwrap());
-        for (text, place) in [
+        for (text, address) in [
             ("unix:///s", ListenAddress::Unix("/s".into())),
             ("fd://", ListenAddress::Inherited(None)),
             ("fd://*", ListenAddress::Inherited(None)),
@@ -89,7 +89,7 @@ mod tests {
         ] {
             assert_eq!(
                 ListenAddress::parse(text, &Transport::default()).unwrap(),
-                place,
+                address,
                 "{text}"
             );
         }

@@ -31,7 +31,7 @@ impl Listeners {
     /// Binds all sockets; the error names the one that failed. `passed` has the sockets of the
     /// service manager. Connections over TCP are forwarded to Unix sockets in `directory`.
     pub fn bind(
-        places: &[ListenAddress],
+        addresses: &[ListenAddress],
         mut passed: ListenFd,
         directory: &Path,
         transport: Transport,
@@ -42,8 +42,8 @@ impl Listeners {
             forwarding: Vec::new(),
             transport,
         };
-        for place in places {
-            match place {
+        for listen_address in addresses {
+            match listen_address {
                 ListenAddress::Unix(path) => all.bind_unix(path)?,
                 ListenAddress::Tcp(address) => {
                     let listener = std::net::TcpListener::bind(address)

@@ -60,7 +60,7 @@ impl Executor for SharedExecutor {
         self.executor.controller(task)
     }
 
-    async fn adopt(&self, _ended: &BTreeSet<TaskId>) -> Vec<AdoptedTask> {
+    async fn adopt(&self, _exited: &BTreeSet<TaskId>) -> Vec<AdoptedTask> {
         Vec::new()
     }
 

@@ -100,8 +100,8 @@ impl Manager {
         let mut client = Client::new(&self.socket());
         while client.get::<Value>("/version").await.is_err() {
             let child = self.child.as_mut();
-            let ended = child.and_then(|child| child.try_wait().ok().flatten());
-            if let Some(status) = ended {
+            let exited = child.and_then(|child| child.try_wait().ok().flatten());
+            if let Some(status) = exited {
                 bail!("a manager ended with {status}: {}", self.log_end());
             }
             progress.note(0, 1)?;
@@ -244,8 +244,8 @@ impl Managers {
     }
 
     /// Resources that the manager at this position has used.
-    pub fn usage_of(&self, place: usize) -> Result<Usage> {
-        let manager = self.all.get(place);
+    pub fn usage_of(&self, index: usize) -> Result<Usage> {
+        let manager = self.all.get(index);
         manager.context("there is no such manager")?.usage()
     }
 

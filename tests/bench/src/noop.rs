@@ -38,7 +38,7 @@ impl Executor for Noop {
         })
     }
 
-    async fn adopt(&self, _ended: &BTreeSet<TaskId>) -> Vec<AdoptedTask> {
+    async fn adopt(&self, _exited: &BTreeSet<TaskId>) -> Vec<AdoptedTask> {
         Vec::new()
     }
 }
@@ -104,9 +104,9 @@ impl Controller for NoopTask {
 
     async fn wait(&self) -> Result<Exit> {
         let mut exit = self.exit.subscribe();
-        let ended = exit.wait_for(Option::is_some).await;
-        let ended = ended.ok().and_then(|exit| exit.clone());
-        ended.ok_or_else(|| Error::ShimDied("the task is gone".into()))
+        let exited = exit.wait_for(Option::is_some).await;
+        let exited = exited.ok().and_then(|exit| exit.clone());
+        exited.ok_or_else(|| Error::ShimDied("the task is gone".into()))
     }
 
     async fn shutdown(&self) -> Result<()> {

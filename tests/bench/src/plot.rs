@@ -122,7 +122,7 @@ impl Scale {
         }
     }
 
-    fn place(&self, value: f64) -> f64 {
+    fn position(&self, value: f64) -> f64 {
         let powers = f64::from(self.last - self.first);
         self.start + self.length * (value.log10() - f64::from(self.first)) / powers
     }
@@ -132,7 +132,7 @@ impl Scale {
         (self.first..=self.last).map(move |power| {
             let value = 10_f64.powi(power);
             let digits = power.min(0).unsigned_abs() as usize;
-            (format!("{value:.digits$}"), self.place(value))
+            (format!("{value:.digits$}"), self.position(value))
         })
     }
 }
@@ -177,7 +177,7 @@ fn diagram(top: f64, title: &str, series: &[Series], runs: &[Run]) -> String {
     for (row, ((name, value, label), colour)) in series.iter().zip(COLOURS).enumerate() {
         let points = runs.iter().filter_map(|run| {
             let measured = run.value(name, value)?;
-            Some((across.place(run.nodes), up.place(measured)))
+            Some((across.position(run.nodes), up.position(measured)))
         });
         let points: Vec<(f64, f64)> = points.collect();
         let y = bottom + NUMBERS + LINE * row as f64;
@@ -200,15 +200,15 @@ fn line((x1, y1): (f64, f64), (x2, y2): (f64, f64)) -> String {
 
 /// Line through all points, with a dot at each: a single run has no line.
 fn curve(points: &[(f64, f64)], colour: &str) -> String {
-    let places = points.iter().map(|(x, y)| format!("{x:.1},{y:.1}"));
-    let places: Vec<String> = places.collect();
-    let places = places.join(" ");
+    let coordinates = points.iter().map(|(x, y)| format!("{x:.1},{y:.1}"));
+    let coordinates: Vec<String> = coordinates.collect();
+    let coordinates = coordinates.join(" ");
     let dot = |(x, y): &(f64, f64)| {
         format!("<circle cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"3\" fill=\"{colour}\"/>\n")
     };
     let dots: String = points.iter().map(dot).collect();
     format!(
-        "<polyline points=\"{places}\" fill=\"none\" stroke=\"{colour}\" stroke-width=\"2\"/>\n{dots}"
+        "<polyline points=\"{coordinates}\" fill=\"none\" stroke=\"{colour}\" stroke-width=\"2\"/>\n{dots}"
     )
 }
 

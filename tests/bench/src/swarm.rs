@@ -37,17 +37,17 @@ pub async fn run(options: Options) -> Result<()> {
         nodes.path(),
         figures.clone(),
     ));
-    let ended = tokio::select! {
-        ended = measured => ended,
+    let result = tokio::select! {
+        result = measured => result,
         name = signals.wait() => Err(anyhow!("ended by {name}")),
     };
     let compared = limits::compare(&figures, options.executor);
     print(&figures, &compared);
     let written = match &options.json {
-        Some(path) => write(path, &options, &figures, &compared, &ended),
+        Some(path) => write(path, &options, &figures, &compared, &result),
         None => Ok(()),
     };
-    ended.and(written)
+    result.and(written)
 }
 
 /// Prints the table, and the limits of some figures.
@@ -68,10 +68,10 @@ fn write(
     options: &Options,
     figures: &Figures,
     compared: &[Comparison],
-    ended: &Result<()>,
+    result: &Result<()>,
 ) -> Result<()> {
     let host = Host::read();
-    let error = ended.as_ref().err().map(|error| format!("{error:#}"));
+    let error = result.as_ref().err().map(|error| format!("{error:#}"));
     let run = json!({
         "version": env!("CARGO_PKG_VERSION"),
         "options": options,

@@ -24,7 +24,7 @@ const INTERVAL: Duration = Duration::from_millis(10);
 #[derive(Debug, Clone)]
 pub struct Failure {
     pub begun: Instant,
-    pub ended: Instant,
+    pub finished: Instant,
     pub error: String,
 }
 
@@ -121,7 +121,7 @@ impl Load {
                         Err(error) => {
                             failures.push(Failure {
                                 begun,
-                                ended: Instant::now(),
+                                finished: Instant::now(),
                                 error,
                             });
                             std::thread::sleep(RETRY_DELAY);

@@ -124,8 +124,8 @@ impl Managers {
                 .map(|(id, _)| id.clone())
                 .ok_or_else(|| format!("{statuses:?}"))
         });
-        let place = self.ids.iter().position(|known| *known == id);
-        place.unwrap_or_else(|| panic!("{id} leads, which is none of them"))
+        let index = self.ids.iter().position(|known| *known == id);
+        index.unwrap_or_else(|| panic!("{id} leads, which is none of them"))
     }
 
     /// Indexes of all other managers.

@@ -112,9 +112,9 @@ impl Container {
     pub fn standalone(node: &Node, name: &str) -> Self {
         let found = node.json(&format!("/containers/{name}/json"));
         let networks = found["NetworkSettings"]["Networks"].as_object();
-        let addresses = networks.into_iter().flatten().map(|(_, place)| {
-            let address = place["IPAddress"].as_str().unwrap_or_default();
-            (place["NetworkID"].clone(), address.to_owned())
+        let addresses = networks.into_iter().flatten().map(|(_, endpoint)| {
+            let address = endpoint["IPAddress"].as_str().unwrap_or_default();
+            (endpoint["NetworkID"].clone(), address.to_owned())
         });
         Self {
             pid: found["State"]["Pid"].as_i64().expect("it runs"),

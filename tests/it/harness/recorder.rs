@@ -39,7 +39,7 @@ impl Recorder {
             Arc::new(AtomicBool::new(false)),
             Arc::new(AtomicUsize::new(0)),
         );
-        let client = |(place, socket): (usize, PathBuf)| {
+        let client = |(index, socket): (usize, PathBuf)| {
             let (stop, acknowledged, service) =
                 (stop.clone(), acknowledged.clone(), service.to_owned());
             std::thread::spawn(move || {
@@ -49,7 +49,7 @@ impl Recorder {
                         break;
                     }
                     let record = &mut records[number % LABELS];
-                    if write(&socket, &service, place, number).unwrap_or(false) {
+                    if write(&socket, &service, index, number).unwrap_or(false) {
                         *record = Record {
                             acknowledged: Some(number),
                             unknown: Vec::new(),
@@ -100,10 +100,10 @@ impl Recorder {
             .map(|client| client.join().expect("a client does not panic"))
             .collect();
         let labels = at.json(&format!("/services/{service}"))["Spec"]["Labels"].clone();
-        for (place, records) in clients.iter().enumerate() {
+        for (index, records) in clients.iter().enumerate() {
             for (slot, record) in records.iter().enumerate() {
                 let found = ["a", "b"].map(|half| {
-                    labels[format!("{half}{place}.{slot}")]
+                    labels[format!("{half}{index}.{slot}")]
                         .as_str()
                         .map(str::to_owned)
                 });
@@ -116,7 +116,7 @@ impl Recorder {
                 let nothing = record.acknowledged.is_none() && found.iter().all(Option::is_none);
                 assert!(
                     allowed || nothing,
-                    "client {place}, labels {slot}: {record:?}, found {found:?}"
+                    "client {index}, labels {slot}: {record:?}, found {found:?}"
                 );
             }
         }
@@ -126,14 +126,14 @@ impl Recorder {
 
 /// Sets one pair of labels. Returns false if the request was rejected, and nothing if the outcome
 /// is unknown.
-fn write(socket: &Path, service: &str, place: usize, number: usize) -> Option<bool> {
+fn write(socket: &Path, service: &str, index: usize, number: usize) -> Option<bool> {
     let found = over_unix(socket, "GET", &format!("/services/{service}"), &[])
         .ok()
         .filter(|answer| answer.status == 200)?
         .json();
     let mut spec = found["Spec"].clone();
     for half in ["a", "b"] {
-        spec["Labels"][format!("{half}{place}.{}", number % LABELS)] = number.to_string().into();
+        spec["Labels"][format!("{half}{index}.{}", number % LABELS)] = number.to_string().into();
     }
     let path = format!(
         "/services/{service}/update?version={}",

@@ -149,7 +149,7 @@ impl Checks {
 /// Checks two consecutive states.
 fn of_states(before: &Store, after: &Store) {
     checks::check_slots(after);
-    checks::check_places(before, after);
+    checks::check_placements(before, after);
     checks::check_forward(before, after);
     checks::check_updates(before, after);
     checks::check_jobs(after);

@@ -110,8 +110,8 @@ impl Mutator {
     pub fn json(&mut self, valid: &Value) -> Value {
         let mut value = valid.clone();
         for _ in 0..=self.below(3) {
-            let places = count(&value);
-            let (at, other) = (self.below(places), self.below(places));
+            let positions = count(&value);
+            let (at, other) = (self.below(positions), self.below(positions));
             let new = self.value(find(valid, &mut { other }));
             replace(&mut value, &mut { at }, &new);
         }

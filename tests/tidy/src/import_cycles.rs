@@ -157,8 +157,8 @@ impl Crate {
                         && cut(&target) != cut(module)
                         && !(has_inline && module.len() == 1 && path.starts_with("super::"))
                     {
-                        let places = graph.entry(cut(module)).or_default().entry(cut(&target));
-                        places
+                        let locations = graph.entry(cut(module)).or_default().entry(cut(&target));
+                        locations
                             .or_default()
                             .insert(format!("{file}:{number}: {path}"));
                     }
@@ -231,21 +231,21 @@ fn cycles(mut graph: Graph) -> Vec<String> {
         };
         let names: Vec<String> = cycle.iter().copied().map(name).collect();
         let mut text = names.join(" -> ");
-        let places = |step: &[&Module]| &graph[step[0]][step[1]];
+        let locations = |step: &[&Module]| &graph[step[0]][step[1]];
         let weakest = cycle
             .windows(2)
-            .min_by_key(|step| places(step).len())
+            .min_by_key(|step| locations(step).len())
             .expect("a step");
         for step in cycle.windows(2) {
-            let (places, shown) = (places(step), places(weakest).len());
+            let (locations, shown) = (locations(step), locations(weakest).len());
             text.extend(
-                places
+                locations
                     .iter()
                     .take(shown)
-                    .map(|place| format!("\n    {place}")),
+                    .map(|location| format!("\n    {location}")),
             );
-            if places.len() > shown {
-                text += &format!(" (and {} more)", places.len() - shown);
+            if locations.len() > shown {
+                text += &format!(" (and {} more)", locations.len() - shown);
             }
         }
         found.push(text);

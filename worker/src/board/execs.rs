@@ -22,7 +22,7 @@ pub enum State {
     Created,
     Starting,
     Running(Arc<dyn Exec>),
-    Ended { pid: u32, code: u32 },
+    Exited { pid: u32, code: u32 },
 }
 
 struct Row {
@@ -58,12 +58,12 @@ impl std::fmt::Debug for Execs {
 impl Inner {
     fn add(&mut self, id: String, task: TaskId, command: Command, state: State) -> Result<()> {
         if self.rows.len() >= MAX_ROWS {
-            let ended = self
+            let exited = self
                 .rows
                 .iter()
-                .filter(|(_, row)| matches!(row.state, State::Ended { .. }))
+                .filter(|(_, row)| matches!(row.state, State::Exited { .. }))
                 .min_by_key(|(_, row)| row.number);
-            let Some(oldest) = ended.map(|(id, _)| id.clone()) else {
+            let Some(oldest) = exited.map(|(id, _)| id.clone()) else {
                 return Err(Error::unavailable(format!(
                     "{MAX_ROWS} commands wait or run on this node; end some of them and try again"
                 )));
@@ -101,7 +101,7 @@ impl Execs {
         let row = inner.rows.get_mut(id).ok_or_else(|| unknown(id))?;
         match row.state {
             State::Created => {}
-            State::Ended { .. } => {
+            State::Exited { .. } => {
                 return Err(Error::conflict(format!(
                     "Error: Exec command {id} has already run"
                 )));
@@ -122,7 +122,7 @@ impl Execs {
             let changed = self.changed.notified();
             match &self.lock().rows.get(id).ok_or_else(|| unknown(id))?.state {
                 State::Running(exec) => return Ok(Arc::clone(exec)),
-                State::Ended { .. } => {
+                State::Exited { .. } => {
                     return Err(Error::conflict(format!("exec process {id} is not running")));
                 }
                 State::Created | State::Starting => {}
@@ -155,7 +155,7 @@ impl Execs {
             State::Created => (false, 0, None),
             State::Starting => (true, 0, None),
             State::Running(exec) => (true, exec.pid(), None),
-            State::Ended { pid, code } => (false, *pid, Some(*code)),
+            State::Exited { pid, code } => (false, *pid, Some(*code)),
         };
         Ok(Status {
             task: row.task,
@@ -220,7 +220,7 @@ mod tests {
         let mut inner = Inner::default();
         for n in 0..MAX_ROWS {
             let state = if n == 7 || n == 9 {
-                State::Ended { pid: 1, code: 0 }
+                State::Exited { pid: 1, code: 0 }
             } else {
                 State::Created
             };

@@ -36,7 +36,7 @@ pub struct Round {
 /// Task that the query covers.
 struct TaskInfo {
     service: ServiceId,
-    ended: bool,
+    exited: bool,
 }
 
 struct Task {
@@ -113,7 +113,7 @@ impl Reader {
                         id,
                         TaskInfo {
                             service: row.service,
-                            ended: !row.status.state.is_live(),
+                            exited: !row.status.state.is_live(),
                         },
                     )
                 })
@@ -122,7 +122,7 @@ impl Reader {
             LogSelector::Service(service) => board
                 .of_service(service)
                 .into_iter()
-                .map(|(id, ended)| (id, TaskInfo { service, ended }))
+                .map(|(id, exited)| (id, TaskInfo { service, exited }))
                 .collect(),
         }
     }
@@ -321,7 +321,7 @@ impl Reader {
                     .into_iter()
                     .flat_map(|task| task.lines.drain(..)),
             );
-            if taken > 0 || wanted.get(&id).is_some_and(|task| !task.ended) {
+            if taken > 0 || wanted.get(&id).is_some_and(|task| !task.exited) {
                 continue;
             }
             fresh.extend(self.rest_of(id));

@@ -90,7 +90,7 @@ struct Counter {
     found: u64,
     /// Streams in which the end of a line was found. Earlier partial records belong to a line that
     /// is already counted; partial records after the last end count as a line.
-    ended: [bool; 2],
+    has_line: [bool; 2],
 }
 
 impl Counter {
@@ -137,15 +137,15 @@ impl Counter {
         else {
             return;
         };
-        let [stdout, stderr] = &mut self.ended;
-        let ended = if stream == Stream::Stdout {
+        let [stdout, stderr] = &mut self.has_line;
+        let has_line = if stream == Stream::Stdout {
             stdout
         } else {
             stderr
         };
-        if full || !*ended {
+        if full || !*has_line {
             self.found += 1;
         }
-        *ended = true;
+        *has_line = true;
     }
 }

@@ -50,7 +50,7 @@ impl Standalones {
 
 impl Shared {
     /// Keeps the volumes of exited tasks and of all containers.
-    fn keep(&self, mut ended: Vec<TaskRequest>) {
+    fn keep(&self, mut exited: Vec<TaskRequest>) {
         if !*self.adopted.borrow() {
             let own = self.all().into_iter().map(|container| container.record());
             // The runtime finds the volumes of these by their ids.
@@ -61,14 +61,14 @@ impl Shared {
                 })
             });
             let all = own.chain(unreadable);
-            ended.extend(all.map(|record| self.request(&record)));
+            exited.extend(all.map(|record| self.request(&record)));
         }
-        self.executor.keep(ended);
+        self.executor.keep(exited);
     }
 
     /// Searches for tasks of a previous daemon process, and adopts the containers among them. Returns
     /// the others.
-    async fn adopt(self: &Arc<Self>, ended: &BTreeSet<TaskId>) -> Vec<AdoptedTask> {
+    async fn adopt(self: &Arc<Self>, exited: &BTreeSet<TaskId>) -> Vec<AdoptedTask> {
         let _permit = self.adopting.lock().await;
         if *self.adopted.borrow() {
             // The node had no tasks of services before it joined this swarm.
@@ -80,7 +80,7 @@ impl Shared {
             .map(|container| container.id)
             .chain(self.unreadable.keys().copied())
             .collect();
-        let found = self.executor.adopt(&(ended | &own)).await;
+        let found = self.executor.adopt(&(exited | &own)).await;
         let (own, others): (Vec<_>, Vec<_>) =
             found.into_iter().partition(|task| own.contains(&task.task));
         let found = own.into_iter().map(|task| (task.task, task)).collect();
@@ -228,11 +228,11 @@ impl Executor for ServiceExecutor {
     fn controller(&self, task: TaskRequest) -> Arc<dyn Controller> {
         self.0.executor.controller(task)
     }
-    fn keep(&self, ended: Vec<TaskRequest>) {
-        self.0.keep(ended);
+    fn keep(&self, exited: Vec<TaskRequest>) {
+        self.0.keep(exited);
     }
-    async fn adopt(&self, ended: &BTreeSet<TaskId>) -> Vec<AdoptedTask> {
-        self.0.adopt(ended).await
+    async fn adopt(&self, exited: &BTreeSet<TaskId>) -> Vec<AdoptedTask> {
+        self.0.adopt(exited).await
     }
     async fn ended_files(&self, task: TaskId) -> Result<Arc<ContainerFiles>> {
         self.0.executor.ended_files(task).await

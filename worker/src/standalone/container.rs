@@ -47,7 +47,7 @@ pub struct State {
     pub template: Arc<Template>,
     pub activity: Activity,
     pub ending: Ending,
-    /// Runs that have ended since the daemon started.
+    /// Runs that have exited since the daemon started.
     pub exits: u64,
     pub pid: Option<u32>,
     /// Error of a removal that failed.

@@ -131,8 +131,8 @@ impl Shared {
         let (id, directory) = (record.id, self.directory.clone());
         let record = Arc::new(record);
         let first = Arc::clone(&record);
-        let place = directory.clone();
-        let written = blocking(move || store::create(&place, &first)).await;
+        let path = directory.clone();
+        let written = blocking(move || store::create(&path, &first)).await;
         let made = match written {
             Ok(()) => {
                 let first = Arc::clone(&record);

@@ -136,7 +136,7 @@ fn refused(failure: Failure) -> Error {
 }
 
 /// Waits until a user stops the container.
-async fn ended_by_user(state: &mut watch::Receiver<State>) {
+async fn stopped_by_user(state: &mut watch::Receiver<State>) {
     // An error means that the container is gone, which its driver prevents.
     let _ = state.wait_for(|state| state.ending != Ending::No).await;
 }
@@ -172,7 +172,7 @@ impl Driver {
         let mut state = self.container.state.subscribe();
         let attached = tokio::select! {
             attached = self.shared.attach(record) => attached,
-            () = ended_by_user(&mut state) => Err(Failure::Refused(STOPPED.into())),
+            () = stopped_by_user(&mut state) => Err(Failure::Refused(STOPPED.into())),
         };
         if attached.is_err() {
             // There is no run yet whose release does this.
@@ -241,7 +241,7 @@ impl Driver {
             }
             tokio::select! {
                 () = tokio::time::sleep(pause(attempts)) => {}
-                () = ended_by_user(&mut state) => {}
+                () = stopped_by_user(&mut state) => {}
             }
         }
     }
@@ -284,14 +284,14 @@ impl Driver {
     }
 
     /// Starts the next run after a pause, if necessary repeatedly. Returns none if the container stays
-    /// ended.
+    /// stopped.
     async fn restart(&mut self, ran_for: u64) -> Option<Arc<dyn Controller>> {
         let mut state = self.container.state.subscribe();
         let mut pause = self.pauses.after(ran_for);
         loop {
             tokio::select! {
                 () = tokio::time::sleep(Duration::from_nanos(pause)) => {}
-                () = ended_by_user(&mut state) => {
+                () = stopped_by_user(&mut state) => {
                     self.settle().await;
                     return None;
                 }
@@ -402,7 +402,7 @@ impl Driver {
                 Next::Stay
             }
         });
-        board.emit(container.id, What::Ended { code, ran_for });
+        board.emit(container.id, What::Exited { code, ran_for });
         if next != Next::Restart {
             self.shared.detach();
         }

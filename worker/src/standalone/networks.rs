@@ -24,7 +24,7 @@ pub trait SwarmNetworks: Send + Sync + 'static {
     /// belong to the swarm. One that is attached already keeps its addresses.
     async fn attach(&self, container: &Standalone) -> wsw_api::Result<Vec<Attachment>>;
     /// Notes that a container has exited and needs no addresses any more.
-    fn ended(&self);
+    fn container_exited(&self);
 }
 
 impl Shared {
@@ -68,7 +68,7 @@ impl Shared {
     /// Lets the swarm release the addresses of a container that has exited.
     pub(super) fn detach(&self) {
         if let Some(swarm) = self.swarm.get() {
-            swarm.ended();
+            swarm.container_exited();
         }
     }
 }

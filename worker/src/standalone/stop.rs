@@ -132,7 +132,7 @@ impl Shared {
         volumes: bool,
     ) -> Result<()> {
         let mut state = container.state.subscribe();
-        let mut was_ended = false;
+        let mut was_stopped = false;
         loop {
             let activity = state.borrow_and_update().activity;
             match activity {
@@ -157,7 +157,7 @@ impl Shared {
                         signal: Some(SIGKILL),
                         grace: Some(KILL_RETRY_INTERVAL),
                     };
-                    was_ended |= self.end(container, Ending::Stopped, request).await;
+                    was_stopped |= self.end(container, Ending::Stopped, request).await;
                 }
                 Activity::Removing if force => return self.removal(container).await,
                 Activity::Removing => {
@@ -167,7 +167,7 @@ impl Shared {
                     )));
                 }
                 // It has removed itself after the kill.
-                Activity::Removed if was_ended => return Ok(()),
+                Activity::Removed if was_stopped => return Ok(()),
                 Activity::Removed => return Err(no_such(&container_id(container.id))),
             }
         }
@@ -273,11 +273,11 @@ impl Shared {
 pub async fn wait(container: Arc<Container>, condition: WaitFor) -> WaitedExit {
     let mut state = container.state.subscribe();
     let before = state.borrow().exits;
-    let ended = state
+    let reached = state
         .wait_for(|state| condition.holds(state.activity, state.exits > before))
         .await;
     // Cannot fail: the container holds the sender.
-    ended.map_or_else(|_| WaitedExit::default(), |state| waited(&state, condition))
+    reached.map_or_else(|_| WaitedExit::default(), |state| waited(&state, condition))
 }
 
 fn waited(state: &State, condition: WaitFor) -> WaitedExit {

@@ -96,7 +96,7 @@ pub fn load(directory: &Path) -> io::Result<StoredContainers> {
 
 /// Returns true if a container has files or a log, and nobody asked for their removal.
 fn has_data(directory: &Path, id: TaskId) -> bool {
-    let own = place(directory, id);
+    let own = directory_of(directory, id);
     let name = format!("{id}.log");
     let log = crate::logs::paths::find(&directory.with_file_name(super::LOGS), &[name.as_ref()]);
     let is_wanted = !own.join(AUTO_REMOVE).exists() && !own.join(REMOVAL).exists();
@@ -105,12 +105,12 @@ fn has_data(directory: &Path, id: TaskId) -> bool {
 
 /// Directory in which the runtime keeps the files that a container wrote.
 fn files(directory: &Path, id: TaskId) -> PathBuf {
-    place(&directory.with_file_name("containers"), id).join("upper")
+    directory_of(&directory.with_file_name("containers"), id).join("upper")
 }
 
 /// Describes a record that cannot be read, and the remedy.
 pub fn damage(directory: &Path, id: TaskId) -> String {
-    let own = place(directory, id);
+    let own = directory_of(directory, id);
     format!(
         "{} is damaged, so its container is not listed; its files, log and volumes are kept. Fix: restore the file, or copy what you need from {} and delete {}; then restart the daemon",
         own.join(RECORD).display(),
@@ -123,8 +123,8 @@ pub fn damage(directory: &Path, id: TaskId) -> String {
 fn digests(record: &[u8]) -> BTreeSet<String> {
     let (prefix, digits) = DIGEST;
     let text = String::from_utf8_lossy(record);
-    let places = text.match_indices(prefix);
-    let found = places.filter_map(|(at, _)| text.get(at..at + prefix.len() + digits));
+    let matches = text.match_indices(prefix);
+    let found = matches.filter_map(|(at, _)| text.get(at..at + prefix.len() + digits));
     let is_digest = |digest: &&str| {
         let mut digits = digest.bytes().skip(prefix.len());
         digits.all(|digit| digit.is_ascii_hexdigit())
@@ -134,7 +134,7 @@ fn digests(record: &[u8]) -> BTreeSet<String> {
 
 /// Writes the first record of a container. [`sync_first`] has to follow.
 pub fn create(directory: &Path, record: &Standalone) -> io::Result<()> {
-    let own = place(directory, record.id);
+    let own = directory_of(directory, record.id);
     DirBuilder::new().mode(0o700).create(&own)?;
     let marked = if is_durable(record) {
         Ok(())
@@ -154,7 +154,7 @@ pub fn sync_first(directory: &Path, record: &Standalone) -> io::Result<()> {
     if !is_durable(record) {
         return Ok(());
     }
-    let own = place(directory, record.id);
+    let own = directory_of(directory, record.id);
     sync_directory(&own.join(RECORD))?;
     sync_directory(&own)?;
     sync_directory(directory)
@@ -162,7 +162,11 @@ pub fn sync_first(directory: &Path, record: &Standalone) -> io::Result<()> {
 
 /// Replaces the record of a container; fails when the container was removed.
 pub fn save(directory: &Path, record: &Standalone) -> io::Result<()> {
-    write(&place(directory, record.id), record, is_durable(record))
+    write(
+        &directory_of(directory, record.id),
+        record,
+        is_durable(record),
+    )
 }
 
 fn write(own: &Path, record: &Standalone, is_synced: bool) -> io::Result<()> {
@@ -185,12 +189,12 @@ fn is_durable(record: &Standalone) -> bool {
 /// deletions.
 pub fn begin_removal(directory: &Path, id: TaskId, volumes: bool) -> io::Result<()> {
     let note: &[u8] = if volumes { WITH_VOLUMES } else { b"" };
-    fs::write(place(directory, id).join(REMOVAL), note)
+    fs::write(directory_of(directory, id).join(REMOVAL), note)
 }
 
 /// Deletes the record of a container. One that is gone already is no error.
 pub fn remove(directory: &Path, id: TaskId) -> io::Result<()> {
-    let own = place(directory, id);
+    let own = directory_of(directory, id);
     // First, so that an interrupted removal leaves a directory without a record.
     ignore_missing(fs::remove_file(own.join(RECORD)))?;
     ignore_missing(fs::remove_dir_all(&own))
@@ -206,10 +210,10 @@ pub fn owns_log(logs: &Path, name: &OsStr) -> bool {
     let directory = logs.parent().map(|root| root.join(DIRECTORY));
     directory
         .zip(id)
-        .is_some_and(|(directory, id)| place(&directory, id).is_dir())
+        .is_some_and(|(directory, id)| directory_of(&directory, id).is_dir())
 }
 
-fn place(directory: &Path, id: TaskId) -> PathBuf {
+fn directory_of(directory: &Path, id: TaskId) -> PathBuf {
     directory.join(id.to_string())
 }
 
@@ -266,9 +270,9 @@ mod tests {
         let directory = root.path().join(DIRECTORY);
         load(&directory).unwrap();
         create(&directory, &record(1)).unwrap();
-        fs::remove_file(place(&directory, task_id(1)).join(RECORD)).unwrap();
+        fs::remove_file(directory_of(&directory, task_id(1)).join(RECORD)).unwrap();
         create(&directory, &record(2)).unwrap();
-        fs::write(place(&directory, task_id(2)).join(RECORD), "").unwrap();
+        fs::write(directory_of(&directory, task_id(2)).join(RECORD), "").unwrap();
         assert!(load(&directory).unwrap().containers.is_empty());
         assert_eq!(fs::read_dir(&directory).unwrap().count(), 0);
     }
@@ -283,9 +287,9 @@ mod tests {
             Arc::make_mut(&mut record.settings).auto_remove = number == 3;
             create(&directory, &record).unwrap();
             fs::create_dir_all(files(&directory, record.id)).unwrap();
-            fs::write(place(&directory, record.id).join(RECORD), "").unwrap();
+            fs::write(directory_of(&directory, record.id).join(RECORD), "").unwrap();
         }
-        fs::remove_file(place(&directory, task_id(2)).join(RECORD)).unwrap();
+        fs::remove_file(directory_of(&directory, task_id(2)).join(RECORD)).unwrap();
         let kept: Vec<_> = load(&directory).unwrap().unreadable.into_keys().collect();
         assert_eq!(kept, [task_id(1), task_id(2)]);
     }
@@ -296,7 +300,7 @@ mod tests {
         let directory = root.path().join(DIRECTORY);
         load(&directory).unwrap();
         create(&directory, &record(1)).unwrap();
-        let path = place(&directory, task_id(1)).join(RECORD);
+        let path = directory_of(&directory, task_id(1)).join(RECORD);
         let image = format!("sha256:{}", "a1".repeat(32));
         let text = format!("{{\"id\": 7, \"image\": \"{image}\", \"other\": \"sha256:a1\"");
         fs::write(&path, &text).unwrap();

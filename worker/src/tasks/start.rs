@@ -22,9 +22,9 @@ impl Tasks {
     /// Adopts the tasks that a previous daemon process left running, and starts drivers for all
     /// live tasks.
     pub async fn adopt(&mut self) {
-        let requests = self.ended_containers();
+        let requests = self.exited_containers();
         let is_removed = |id: &TaskId| self.set.tasks.get(id).is_none_or(|entry| entry.removed);
-        let ended: BTreeSet<TaskId> = requests
+        let exited: BTreeSet<TaskId> = requests
             .iter()
             .map(|request| request.task)
             .filter(|id| !is_removed(id))
@@ -32,7 +32,7 @@ impl Tasks {
         self.executor.keep(requests);
         let mut found: BTreeMap<TaskId, AdoptedTask> = self
             .executor
-            .adopt(&ended)
+            .adopt(&exited)
             .await
             .into_iter()
             .map(|adopted| (adopted.task, adopted))
@@ -76,7 +76,7 @@ impl Tasks {
                 continue;
             }
             tracing::info!(%task, "removing a task that has exited or is not assigned to this node");
-            self.reap(task, adopted.controller, ended.contains(&task));
+            self.reap(task, adopted.controller, exited.contains(&task));
         }
         self.start_write();
     }
@@ -94,18 +94,18 @@ impl Tasks {
     }
 
     /// Returns the exited tasks whose containers still exist on this node.
-    fn ended_containers(&self) -> Vec<TaskRequest> {
+    fn exited_containers(&self) -> Vec<TaskRequest> {
         let is_container = |id: TaskId| {
             let row = self.board.get(id)?;
             let ran = row.started.is_some() || row.status.exit_code.is_some();
             Some(ran && !row.status.state.is_live() && !row.container_removed)
         };
-        let ended = self
+        let exited = self
             .set
             .tasks
             .iter()
             .filter(|(id, _)| is_container(**id).unwrap_or_default());
-        ended
+        exited
             .filter_map(|(_, entry)| {
                 Some(self.request(&entry.task, self.set.template(&entry.task)?))
             })

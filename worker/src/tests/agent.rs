@@ -171,12 +171,12 @@ async fn cleans_up_while_a_signal_waits() {
     // Longer than the grace period.
     *script.guest(task_id(1), service_id(1)).clean_up_time.lock() = Duration::from_secs(60);
     leader.assign(set(1, D::Shutdown)).await;
-    let ended = tokio::time::timeout(
+    let result = tokio::time::timeout(
         Duration::from_secs(600),
         leader.until_state(task_id(1), S::Shutdown),
     )
     .await;
-    assert!(ended.is_ok(), "{:?}", script.calls_of(task_id(1)));
+    assert!(result.is_ok(), "{:?}", script.calls_of(task_id(1)));
     assert_eq!(script.calls_of(task_id(1))[2..4], ["shutdown", "terminate"]);
 }
 

@@ -169,11 +169,11 @@ impl Executor for ScriptHandle {
         *guest.request.lock() = Some(task);
         controller
     }
-    fn keep(&self, ended: Vec<TaskRequest>) {
-        let tasks = ended.iter().map(|request| request.task);
+    fn keep(&self, exited: Vec<TaskRequest>) {
+        let tasks = exited.iter().map(|request| request.task);
         self.0.kept.lock().extend(tasks);
     }
-    async fn adopt(&self, _ended: &BTreeSet<TaskId>) -> Vec<AdoptedTask> {
+    async fn adopt(&self, _exited: &BTreeSet<TaskId>) -> Vec<AdoptedTask> {
         let found = std::mem::take(&mut *self.0.adoptable.lock());
         let adopt = |task: TaskId| {
             let guest = self.0.guest(task, ServiceId::default());

@@ -136,34 +136,35 @@ pub fn source(given: &str, follows: bool) -> Result<Info, Error> {
 /// Resolves the destination of a copy out of a container. Links are followed; the last one may
 /// point to a path that does not exist yet.
 fn destination(given: &str) -> Result<Info, Error> {
-    let mut place = given.to_owned();
+    let mut current_path = given.to_owned();
     for _ in 0..=MAX_LINKS + 1 {
-        let status = match fs::symlink_metadata(&place) {
+        let status = match fs::symlink_metadata(&current_path) {
             Ok(status) => status,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                let directory = path::split(&place).0;
+                let directory = path::split(&current_path).0;
                 let parent =
                     fs::metadata(&directory).map_err(|error| failed("stat", &directory, &error))?;
                 if !parent.is_dir() {
                     return Err(Error::plain("not a directory"));
                 }
                 return Ok(Info {
-                    path: place,
+                    path: current_path,
                     ..Info::default()
                 });
             }
-            Err(error) => return Err(failed("lstat", &place, &error)),
+            Err(error) => return Err(failed("lstat", &current_path, &error)),
         };
         if !status.is_symlink() {
             return Ok(Info {
-                path: place,
+                path: current_path,
                 exists: true,
                 is_directory: status.is_dir(),
                 rebase: String::new(),
             });
         }
-        let target = fs::read_link(&place).map_err(|error| failed("readlink", &place, &error))?;
-        place = plan::target_of(&place, &target.to_string_lossy());
+        let target = fs::read_link(&current_path)
+            .map_err(|error| failed("readlink", &current_path, &error))?;
+        current_path = plan::target_of(&current_path, &target.to_string_lossy());
     }
     Err(Error::Plain(format!("too many symlinks in {given}")))
 }

@@ -127,16 +127,16 @@ impl Network {
             }
             self.link_local = local;
         }
-        for (flag, own, place) in [
+        for (flag, own, field) in [
             ("ip", "IPv4 address", &mut self.ipv4),
             ("ip6", "IPv6 address", &mut self.ipv6),
             ("mac-address", "MAC address", &mut self.mac),
         ] {
             if let Some(text) = one(flag) {
-                if !place.is_empty() {
+                if !field.is_empty() {
                     return conflict(flag, own);
                 }
-                *place = if flag == "mac-address" {
+                *field = if flag == "mac-address" {
                     mac(&text)?
                 } else {
                     text

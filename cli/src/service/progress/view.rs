@@ -50,7 +50,7 @@ pub enum Updater {
 }
 
 /// Returns the position of a state in the order; 0 for an unknown state.
-fn place(state: &str) -> usize {
+fn state_rank(state: &str) -> usize {
     STATES
         .iter()
         .position(|name| *name == state)
@@ -58,7 +58,7 @@ fn place(state: &str) -> usize {
 }
 
 fn is_running(task: &Task) -> bool {
-    place(task.desired()) <= RUNNING && place(task.status().state()) == RUNNING
+    state_rank(task.desired()) <= RUNNING && state_rank(task.status().state()) == RUNNING
 }
 
 /// Progress at one time.
@@ -202,7 +202,7 @@ fn replicated(
     *done = *done
         && tasks
             .values()
-            .all(|task| place(task.status().state()) == RUNNING);
+            .all(|task| state_rank(task.status().state()) == RUNNING);
     for (slot, task) in tasks {
         let next = slots.len() as u64 + 1;
         let line = *slots.entry(*slot).or_insert(next);
@@ -225,8 +225,8 @@ fn task_line(name: String, task: &Task, full: usize, display: &mut Display) -> R
         // Keep it on one line; the display truncates it.
         return display.show(Line::action(name, error.replace('\n', " ")));
     }
-    let state = place(task.status().state());
-    if full == RUNNING && (place(task.desired()) > RUNNING || state > RUNNING) {
+    let state = state_rank(task.status().state());
+    if full == RUNNING && (state_rank(task.desired()) > RUNNING || state > RUNNING) {
         return Ok(());
     }
     let action = format!("{:<STATE_WIDTH$}", task.status().state());
@@ -252,11 +252,16 @@ fn by_slot<'a>(tasks: &'a [Task], active: &BTreeSet<&str>) -> BTreeMap<u64, &'a 
 }
 
 fn is_known(task: &Task) -> bool {
-    place(task.desired()) > 0 && place(task.status().state()) > 0
+    state_rank(task.desired()) > 0 && state_rank(task.status().state()) > 0
 }
 
 fn prefer<'a, K: Ord>(chosen: &mut BTreeMap<K, &'a Task>, key: K, task: &'a Task) {
-    let rank = |task: &Task| (place(task.desired()), place(task.status().state()));
+    let rank = |task: &Task| {
+        (
+            state_rank(task.desired()),
+            state_rank(task.status().state()),
+        )
+    };
     match chosen.entry(key) {
         std::collections::btree_map::Entry::Vacant(entry) => {
             entry.insert(task);
@@ -293,7 +298,7 @@ fn global(
     *done = *done
         && by_node
             .values()
-            .all(|task| place(task.status().state()) == RUNNING);
+            .all(|task| state_rank(task.status().state()) == RUNNING);
     let mut running = 0;
     for (node, task) in by_node.iter().filter(|(node, _)| active.contains(*node)) {
         running += usize::from(is_running(task));
@@ -359,11 +364,11 @@ fn replicated_job(
     }
     let active = by_slot
         .values()
-        .filter(|task| place(task.status().state()) < COMPLETE)
+        .filter(|task| state_rank(task.status().state()) < COMPLETE)
         .count();
     let completed = by_slot
         .values()
-        .filter(|task| place(task.status().state()) == COMPLETE)
+        .filter(|task| state_rank(task.status().state()) == COMPLETE)
         .count();
     overall(active, completed, display)?;
     Ok(Progress::of(completed, total))
@@ -407,7 +412,7 @@ fn global_job(
     }
     let complete = by_node
         .values()
-        .filter(|task| place(task.status().state()) == COMPLETE)
+        .filter(|task| state_rank(task.status().state()) == COMPLETE)
         .count();
     overall(complete as u64, display)?;
     Ok(Progress::of(complete, total))

@@ -52,7 +52,7 @@ pub(super) fn attach(view: &Store, node: &NodeId, wanted: &WantedAttachment) -> 
         names: wanted.names.clone(),
     };
     let is_new = old.is_none_or(|old| **old != new);
-    let place = NetworkAddress {
+    let attachment = NetworkAddress {
         network: network.id,
         address,
     };
@@ -62,7 +62,7 @@ pub(super) fn attach(view: &Store, node: &NodeId, wanted: &WantedAttachment) -> 
             .then(|| Change::AttachContainer(Arc::new(new)))
             .into_iter()
             .collect(),
-        outcome: Outcome::ContainerAttached(place),
+        outcome: Outcome::ContainerAttached(attachment),
     })
 }
 

@@ -83,7 +83,7 @@ pub struct Effects {
     /// Number to acknowledge with `Committed` once the changes are applied.
     pub seq: Option<u64>,
     /// True when the session is over.
-    pub ended: bool,
+    pub closed: bool,
     /// Load of the node's tasks, for [`crate::autoscale::Autoscale::report`].
     pub loads: Vec<(ServiceId, Load)>,
     /// Service for which requests wait, for [`crate::autoscale::Autoscale::wake`].
@@ -107,7 +107,7 @@ pub struct Sessions {
     tables_quiet_until: Time,
     /// Nodes whose sessions have just begun or have marked tasks.
     unsent: BTreeSet<NodeId>,
-    ended: Vec<(NodeId, SessionId, String)>,
+    closed: Vec<(NodeId, SessionId, String)>,
 }
 
 /// One worker's session.
@@ -316,7 +316,7 @@ impl Sessions {
                 received.wake = Some(service);
             }
             WorkerFrame::Goodbye(why) => {
-                received.ended = true;
+                received.closed = true;
                 received.changes = self.goodbye(view, node, why, now);
             }
         }
@@ -372,7 +372,7 @@ impl Sessions {
             if state == NodeState::Down
                 && let Some(session) = self.end(&id)
             {
-                self.ended.push((
+                self.closed.push((
                     id,
                     session.id,
                     "no heartbeat came in time; begin a new session".to_owned(),
@@ -396,8 +396,8 @@ impl Sessions {
     }
 
     /// Returns sessions that the dispatcher closed, with the reason for their workers.
-    pub fn take_ended(&mut self) -> Vec<(NodeId, SessionId, String)> {
-        std::mem::take(&mut self.ended)
+    pub fn take_closed(&mut self) -> Vec<(NodeId, SessionId, String)> {
+        std::mem::take(&mut self.closed)
     }
 
     /// The node's live session.

@@ -50,8 +50,8 @@ impl NodeChanges {
         let later = later.take_while(|(number, _)| *number > seen);
         let changed: BTreeSet<NodeId> = later.map(|(_, node)| *node).collect();
         let running = |node: &NodeId| {
-            let place = row.nodes.binary_search_by_key(node, |(other, _)| *other);
-            let found = place.ok().and_then(|place| row.nodes.get(place));
+            let index = row.nodes.binary_search_by_key(node, |(other, _)| *other);
+            let found = index.ok().and_then(|index| row.nodes.get(index));
             found.map(|(_, running)| *running)
         };
         let nodes = changed.into_iter();

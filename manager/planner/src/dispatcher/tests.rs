@@ -306,7 +306,7 @@ fn silence_means_down_and_a_frame_means_alive() {
     assert_eq!(desk.sessions.next_wake(), Some(start.after(3 * SECOND)));
     let changes = desk.sessions.expire(&store, start.after(3 * SECOND));
     assert_eq!(down(&changes), [node_id(1)]);
-    assert_eq!(desk.sessions.take_ended().len(), 1);
+    assert_eq!(desk.sessions.take_closed().len(), 1);
     assert!(
         desk.sessions
             .receive(
@@ -398,7 +398,7 @@ fn goodbye_determines_the_node_state() {
             now,
         )
         .unwrap();
-    assert!(leaving.ended);
+    assert!(leaving.closed);
     assert_eq!(down(&leaving.changes), [node_id(1)]);
     let restarting = desk
         .sessions
@@ -453,9 +453,9 @@ fn removed_node_is_notified() {
     let mut desk = Desk::new(1);
     let session = desk.hello(1);
     desk.commit(vec![Change::RemoveNode(node_id(1))]);
-    let ended = desk.sessions.take_ended();
+    let closed = desk.sessions.take_closed();
     assert_eq!(
-        ended,
+        closed,
         [(
             node_id(1),
             session,

@@ -83,7 +83,7 @@ impl Sessions {
             None => {
                 self.deadlines.clear(node);
                 if let Some(session) = self.end(node) {
-                    self.ended.push((*node, session.id, REMOVED.to_owned()));
+                    self.closed.push((*node, session.id, REMOVED.to_owned()));
                 }
             }
             Some(known) => {

@@ -108,7 +108,7 @@ fn has_started(view: &Store, task: &Task) -> bool {
 fn is_complete(view: &Store, service: &Service) -> bool {
     let mode = &service.spec.mode;
     let iteration = service.job.unwrap_or_default().iteration;
-    let mut places: BTreeMap<(u32, Option<NodeId>), bool> = BTreeMap::new();
+    let mut slots: BTreeMap<(u32, Option<NodeId>), bool> = BTreeMap::new();
     for task in view.tasks_of_service(&service.id) {
         let counts = if mode.is_job() {
             task.job_iteration == iteration
@@ -116,8 +116,8 @@ fn is_complete(view: &Store, service: &Service) -> bool {
             is_current(view, service, task)
         };
         if counts && task.desired != DesiredState::Remove {
-            let place = (task.slot, task.node.filter(|_| mode.is_global()));
-            *places.entry(place).or_default() |= task.status.state == TaskState::Complete;
+            let slot = (task.slot, task.node.filter(|_| mode.is_global()));
+            *slots.entry(slot).or_default() |= task.status.state == TaskState::Complete;
         }
     }
     let wanted = match mode {
@@ -127,7 +127,7 @@ fn is_complete(view: &Store, service: &Service) -> bool {
         } => *total_completions,
         ServiceMode::Global | ServiceMode::GlobalJob => 1,
     };
-    let complete = places.values().filter(|is_complete| **is_complete).count();
-    let is_global_rest = mode.is_global() && complete < places.len();
+    let complete = slots.values().filter(|is_complete| **is_complete).count();
+    let is_global_rest = mode.is_global() && complete < slots.len();
     !is_global_rest && u64::try_from(complete).unwrap_or(u64::MAX) >= wanted
 }

@@ -315,12 +315,12 @@ impl Columns {
 #[derive(Default)]
 struct NodeList {
     nodes: Vec<NodeId>,
-    places: BTreeMap<NodeId, u32>,
+    indexes: BTreeMap<NodeId, u32>,
 }
 
 impl NodeList {
     fn at(&mut self, node: NodeId) -> u32 {
-        *self.places.entry(node).or_insert_with(|| {
+        *self.indexes.entry(node).or_insert_with(|| {
             self.nodes.push(node);
             u32::try_from(self.nodes.len() - 1).unwrap_or(u32::MAX)
         })

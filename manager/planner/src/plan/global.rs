@@ -7,7 +7,7 @@
 
 use super::nodes::{Verdict, takes_tasks};
 use super::slot::{self, Kind};
-use super::update::{Place, Rollout};
+use super::update::{Rollout, SlotTasks};
 use super::work::Work;
 use super::{cron, job};
 use std::collections::BTreeMap;
@@ -35,12 +35,12 @@ pub(super) fn reconcile(work: &mut Work<'_>) {
         .filter_map(|(group, (home, tasks))| Some(Home::new(work, group, home?, tasks)))
         .collect();
     let occupied = nodes.iter().filter(|node| node.kind != Kind::Empty);
-    let places: Vec<Place<'_, '_>> = occupied.map(Home::place).collect();
+    let slots: Vec<SlotTasks<'_, '_>> = occupied.map(Home::slot_tasks).collect();
     let mut rollout = if cron::is_scheduled(work) {
         // An update applies from the next run on.
         Rollout::of_job()
     } else {
-        Rollout::begin(work, &places)
+        Rollout::begin(work, &slots)
     };
     for node in &nodes {
         work.group = node.group;
@@ -73,8 +73,8 @@ impl<'a> Home<'a> {
         }
     }
 
-    fn place(&self) -> Place<'_, 'a> {
-        Place {
+    fn slot_tasks(&self) -> SlotTasks<'_, 'a> {
+        SlotTasks {
             group: self.group,
             tasks: &self.tasks,
             home: Some(self.node),
@@ -91,12 +91,12 @@ fn step<'a>(work: &mut Work<'a>, home: &Home<'a>, rollout: &mut Rollout) {
         slot::drop_all(work, &home.past);
     }
     let is_free = home.kind == Kind::Empty;
-    let is_ended = home.kind == Kind::Settled && rollout.allows(home.group);
+    let is_finished = home.kind == Kind::Settled && rollout.allows(home.group);
     // A terminated task that waits for its delay is not needed if its node was removed.
     let is_over = || tasks.iter().all(|task| !task.status.state.is_live());
     if node.is_none() && (is_free || is_over()) {
         slot::drop_all(work, tasks);
-    } else if (is_free || is_ended)
+    } else if (is_free || is_finished)
         && node.is_some_and(|node| takes_tasks(node))
         && work.verdict(&home.node) == Verdict::Fine
     {

@@ -82,7 +82,7 @@ fn retire(work: &mut Work<'_>, slot: &Slot<'_>, begun: bool) {
 }
 
 /// Stops tasks of earlier iterations; terminated ones become history. `current` is the number of tasks
-/// that the current iteration has in the same place.
+/// that the current iteration has in the same slot.
 pub(super) fn retire_past(work: &mut Work<'_>, past: &[&Arc<Task>], current: usize) {
     let live: Vec<&Arc<Task>> = past
         .iter()

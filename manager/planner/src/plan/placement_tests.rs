@@ -352,7 +352,7 @@ fn old_nodes_get_no_tasks_on_host_network() {
 #[test]
 fn preferences_balance_each_level_with_existing_tasks() {
     let mut world = World::new(6);
-    let places = [
+    let locations = [
         ("a", "1"),
         ("a", "1"),
         ("a", "2"),
@@ -360,7 +360,7 @@ fn preferences_balance_each_level_with_existing_tasks() {
         ("b", "2"),
         ("", ""),
     ];
-    for (number, (zone, rack)) in (1..).zip(places) {
+    for (number, (zone, rack)) in (1..).zip(locations) {
         world.set_node(number, |node| {
             if !zone.is_empty() {
                 node.spec

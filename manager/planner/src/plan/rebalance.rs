@@ -14,7 +14,7 @@ use super::addresses::Addresses;
 use super::nodes::{Table, Verdict, takes_tasks};
 use super::restart;
 use super::schedule::{Batch, label};
-use super::update::Place;
+use super::update::SlotTasks;
 use super::work::Work;
 use crate::Store;
 use std::borrow::Cow;
@@ -75,8 +75,8 @@ pub(super) fn successor(work: &mut Work<'_>, wanted: &mut [&Arc<Task>]) -> Optio
     None
 }
 
-/// Finds the tasks that may move. `places` are the occupied slots; the steps of this plan are known.
-pub(super) fn prepare<'a>(work: &mut Work<'a>, places: &[Place<'_, 'a>]) {
+/// Finds the tasks that may move. `slots` are the occupied ones; the steps of this plan are known.
+pub(super) fn prepare<'a>(work: &mut Work<'a>, slots: &[SlotTasks<'_, 'a>]) {
     let status = work.service.update_status.as_ref();
     let is_updating = status.is_some_and(|status| status.state.is_in_progress());
     let is_incomplete = !work.creates.is_empty() || !work.waiting.is_empty();
@@ -86,8 +86,8 @@ pub(super) fn prepare<'a>(work: &mut Work<'a>, places: &[Place<'_, 'a>]) {
     let config = work.service.spec.update.unwrap_or_default();
     let mut busy = 0;
     let mut moves = Moves::default();
-    for place in places {
-        let wanted = place.tasks.iter().filter(|task| task.is_runnable());
+    for slot in slots {
+        let wanted = slot.tasks.iter().filter(|task| task.is_runnable());
         let (running, starting): (Vec<&'a Arc<Task>>, Vec<&'a Arc<Task>>) =
             wanted.copied().partition(|task| is_running(task));
         let newest = running
@@ -115,7 +115,7 @@ pub(super) fn prepare<'a>(work: &mut Work<'a>, places: &[Place<'_, 'a>]) {
             busy += 1;
             work.wake_at(rests_until);
         }
-        moves.tasks.push((place.group, task));
+        moves.tasks.push((slot.group, task));
     }
     let parallelism = match config.parallelism {
         0 => usize::MAX,

@@ -5,7 +5,7 @@
 
 use super::rebalance;
 use super::slot::{self, Kind};
-use super::update::{Place, Rollout};
+use super::update::{Rollout, SlotTasks};
 use super::work::Work;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,8 +19,8 @@ struct Slot<'t, 'a> {
 }
 
 impl<'t, 'a> Slot<'t, 'a> {
-    fn place(&self) -> Place<'t, 'a> {
-        Place {
+    fn slot_tasks(&self) -> SlotTasks<'t, 'a> {
+        SlotTasks {
             group: self.number,
             tasks: self.tasks,
             home: None,
@@ -50,12 +50,12 @@ pub(super) fn reconcile(work: &mut Work<'_>, replicas: u64) {
     let kept = slots
         .iter()
         .filter(|slot| slot.kind != Kind::Empty && !surplus.contains(&slot.number));
-    let places: Vec<Place<'_, '_>> = kept.map(Slot::place).collect();
-    let mut rollout = Rollout::begin(work, &places);
+    let occupied: Vec<SlotTasks<'_, '_>> = kept.map(Slot::slot_tasks).collect();
+    let mut rollout = Rollout::begin(work, &occupied);
     for slot in &slots {
         work.group = slot.number;
-        let is_ended = slot.kind == Kind::Settled && rollout.allows(slot.number);
-        if missing.remove(&slot.number) || is_ended {
+        let is_finished = slot.kind == Kind::Settled && rollout.allows(slot.number);
+        if missing.remove(&slot.number) || is_finished {
             slot::refill(work, slot.tasks, slot.number, None);
         } else if surplus.contains(&slot.number) || slot.kind == Kind::Empty {
             slot::drop_all(work, slot.tasks);
@@ -68,7 +68,7 @@ pub(super) fn reconcile(work: &mut Work<'_>, replicas: u64) {
         slot::refill(work, &[], number, None);
     }
     rollout.conclude(work);
-    rebalance::prepare(work, &places);
+    rebalance::prepare(work, &occupied);
 }
 
 /// Plans some slots, assuming that all others are as the last plan left them. Returns false without

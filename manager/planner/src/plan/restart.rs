@@ -81,19 +81,19 @@ pub(super) fn should_restart(
 
 /// Number of attempts of the slot with this template: in total, or within the window before the
 /// task terminated.
-fn attempts(slot: &[&Arc<Task>], ended: &Task, window: Nanos) -> u64 {
+fn attempts(slot: &[&Arc<Task>], exited: &Task, window: Nanos) -> u64 {
     if window == 0 {
-        return ended.attempts.into();
+        return exited.attempts.into();
     }
     let since = Time(
-        ended
+        exited
             .ended_at
-            .unwrap_or(ended.meta.updated_at)
+            .unwrap_or(exited.meta.updated_at)
             .0
             .saturating_sub(window),
     );
     let recent = slot.iter().filter(|task| {
-        task.template == ended.template && is_attempt(task) && task.meta.created_at > since
+        task.template == exited.template && is_attempt(task) && task.meta.created_at > since
     });
     // A replacement after a drain has the number of the attempt that it continues.
     let numbers: BTreeSet<u32> = recent.map(|task| task.attempts).collect();

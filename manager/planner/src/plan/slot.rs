@@ -212,7 +212,7 @@ fn advance<'a>(
             return Next::Stays;
         }
         if !work.is_stale(task) {
-            rollout.ended(work, task);
+            rollout.record_exit(work, task);
         }
         work.desire(task, DesiredState::Shutdown);
         return replaced(after_end(work, tasks, task, home, is_due));
@@ -367,10 +367,10 @@ pub(super) fn drop_all(work: &mut Work<'_>, tasks: &[&Arc<Task>]) {
 /// one that terminated, if possible with an error. It is deleted when the service wakes.
 fn record_of_wake(work: &Work<'_>, tasks: &[&Arc<Task>]) -> Option<TaskId> {
     work.view.wake_failure(work.service)?;
-    let ended = tasks
+    let exited = tasks
         .iter()
         .filter(|task| task.is_placed() && !task.status.state.is_live());
-    let last = ended.max_by_key(|task| {
+    let last = exited.max_by_key(|task| {
         let has_error = !task.status.err.is_empty();
         (has_error, task.meta.created_at, task.id)
     });

@@ -32,7 +32,7 @@ const PARTS_PER_MILLION: u128 = 1_000_000;
 const HELD: &str = "update in progress; it ";
 
 /// Tasks of one slot; for a global service, of one node.
-pub(super) struct Place<'t, 'a> {
+pub(super) struct SlotTasks<'t, 'a> {
     pub(super) group: u32,
     pub(super) tasks: &'t [&'a Arc<Task>],
     /// Node of a global service's tasks.
@@ -74,7 +74,7 @@ pub(super) struct Rollout {
 
 impl Rollout {
     /// Works out the budget from the slots that remain occupied.
-    pub(super) fn begin(work: &mut Work<'_>, places: &[Place<'_, '_>]) -> Self {
+    pub(super) fn begin(work: &mut Work<'_>, slots: &[SlotTasks<'_, '_>]) -> Self {
         let state = work.service.update_status.as_ref();
         let state = state.map(|status| status.state);
         let is_rollback = matches!(
@@ -91,14 +91,14 @@ impl Rollout {
         let mut busy = 0_u64;
         let (mut monitored_until, mut room_at): (Option<Time>, Option<Time>) = (None, None);
         let mut outdated: BTreeSet<(bool, u32)> = BTreeSet::new();
-        for place in places {
-            rollout.room.add(work, place.tasks);
-            match rollout.progress(work, place) {
+        for slot in slots {
+            rollout.room.add(work, slot.tasks);
+            match rollout.progress(work, slot) {
                 Progress::Done {
                     monitored_until: at,
                 } => monitored_until = monitored_until.max(at),
                 Progress::Outdated { runs } => {
-                    outdated.insert((runs, place.group));
+                    outdated.insert((runs, slot.group));
                 }
                 Progress::Held => rollout.finished = false,
                 Progress::Busy { until } => {
@@ -156,12 +156,12 @@ impl Rollout {
         }
     }
 
-    fn progress(&self, work: &mut Work<'_>, place: &Place<'_, '_>) -> Progress {
+    fn progress(&self, work: &mut Work<'_>, slot: &SlotTasks<'_, '_>) -> Progress {
         const DONE: Progress = Progress::Done {
             monitored_until: None,
         };
         let (mut new, mut old): (Option<&Arc<Task>>, Option<&Arc<Task>>) = (None, None);
-        for task in place.tasks.iter().filter(|task| task.desired.wants_run()) {
+        for task in slot.tasks.iter().filter(|task| task.desired.wants_run()) {
             let found = if work.is_stale(task) {
                 &mut old
             } else {
@@ -178,7 +178,7 @@ impl Rollout {
                 Some(_) => Progress::Busy { until: None },
             };
         }
-        let newest = place
+        let newest = slot
             .tasks
             .iter()
             .filter(|task| task.desired != DesiredState::Remove)
@@ -188,7 +188,7 @@ impl Rollout {
         };
         // A node that takes no tasks of a global service is no part of it.
         let is_left = |home: NodeId| !accepts(work, home) || work.verdict(&home) != Verdict::Fine;
-        if old.is_none() && place.home.is_some_and(is_left) {
+        if old.is_none() && slot.home.is_some_and(is_left) {
             return DONE;
         }
         if !newest.desired.wants_run() && !work.is_stale(newest) {
@@ -204,8 +204,8 @@ impl Rollout {
         };
         match work.verdict_of(old) {
             None => {}
-            Some(Verdict::Fine) if place.home.is_some_and(|home| !accepts(work, home)) => {
-                let is_paused = place.home.is_some_and(|home| is_paused(work, home));
+            Some(Verdict::Fine) if slot.home.is_some_and(|home| !accepts(work, home)) => {
+                let is_paused = slot.home.is_some_and(|home| is_paused(work, home));
                 return if is_paused { DONE } else { Progress::Held };
             }
             Some(Verdict::Fine) => {}
@@ -271,7 +271,7 @@ impl Rollout {
     }
 
     /// Records that a task of the current template has exited by itself.
-    pub(super) fn ended(&mut self, work: &Work<'_>, task: &Task) {
+    pub(super) fn record_exit(&mut self, work: &Work<'_>, task: &Task) {
         let ended_at = task.ended_at.unwrap_or(task.meta.updated_at);
         let is_monitored = task
             .running_at

@@ -67,8 +67,8 @@ fn unfit_node_does_not_block_a_global_update() {
     world.settle();
     let on_first =
         |task: &&std::sync::Arc<wsw_api::Task>| task.node == Some(crate::fixture::node_id(1));
-    let ended = world.store.tasks().find(on_first).unwrap().clone();
-    world.say(&ended, TaskState::Complete);
+    let exited = world.store.tasks().find(on_first).unwrap().clone();
+    world.say(&exited, TaskState::Complete);
     set_zone(&mut world, 1, "west");
     set_image(&mut world, agent, "app:2");
     world.settle();

@@ -37,9 +37,9 @@ pub(super) fn check_addresses(store: &Store) {
         }
         let template = store.template(&task.service, task.template).unwrap();
         let networks = template.spec.networks.iter();
-        let has_place = task.is_placed() && task.status.state.is_live();
+        let is_on_node = task.is_placed() && task.status.state.is_live();
         let wanted: Vec<_> = networks
-            .filter(|_| has_place && store.knows(Feature::Networks))
+            .filter(|_| is_on_node && store.knows(Feature::Networks))
             .map(|attachment| attachment.network)
             .collect();
         let found: Vec<_> = owned.iter().map(|address| address.network).collect();

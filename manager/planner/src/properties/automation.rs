@@ -5,7 +5,7 @@
 
 use super::history::{Step, steps, take};
 use super::{cases, check_addresses, create_networks, seed};
-use crate::checks::{check_forward, check_places};
+use crate::checks::{check_forward, check_placements};
 use crate::fixture::World;
 use crate::plan::is_current;
 use proptest::prelude::*;
@@ -29,7 +29,7 @@ fn plan_all(world: &mut World) {
         }
         let planned = world.plan();
         check_slots(world);
-        check_places(&before, &world.store);
+        check_placements(&before, &world.store);
         check_forward(&before, &world.store);
         check_addresses(&world.store);
         world.store.assert_consistent();
@@ -46,8 +46,8 @@ fn check_slots(world: &World) {
     for service in world.store.services() {
         let mut slots: BTreeMap<_, Vec<&Arc<Task>>> = BTreeMap::new();
         for task in world.store.tasks_of_service(&service.id) {
-            let place = task.node.filter(|_| service.spec.mode.is_global());
-            let key = (task.slot, place, task.job_iteration);
+            let home = task.node.filter(|_| service.spec.mode.is_global());
+            let key = (task.slot, home, task.job_iteration);
             let tasks = slots.entry(key).or_default();
             // An update may start a task before it stops the old one.
             let is_wanted = task.is_runnable() && is_current(&world.store, service, task);

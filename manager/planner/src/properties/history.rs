@@ -94,7 +94,7 @@ fn sketch() -> impl Strategy<Value = Sketch> {
         0..3_u64,
     );
     let gpus = prop_oneof![2 => Just(0_u64), 1 => 1..3_u64];
-    let place = (
+    let placement = (
         prop_oneof![2 => Just(0_u64), 1 => 1..3_u64],
         any::<bool>(),
         prop::option::weighted(0.25, 0..2_u16),
@@ -127,7 +127,7 @@ fn sketch() -> impl Strategy<Value = Sketch> {
         },
     );
     let mode = prop_oneof![4 => Just(Kind::Replicated), 2 => Just(Kind::Global), 2 => (0..4_u64).prop_map(Kind::Job), 1 => Just(Kind::GlobalJob)];
-    (0..7_u64, mode, policy, 0..3_u64, place, update).prop_map(
+    (0..7_u64, mode, policy, 0..3_u64, placement, update).prop_map(
         |(
             replicas,
             mode,

@@ -193,17 +193,17 @@ impl Store {
         let Some(row) = self.templates.get(&(task.service, task.template)) else {
             return false;
         };
-        let place = |network: &NetworkId| {
+        let position_of = |network: &NetworkId| {
             let mut attachments = row.template.spec.networks.iter();
             attachments.position(|attachment| attachment.network == *network)
         };
         let mut addresses = self.addresses(id).to_vec();
         let is_attached = addresses.iter().any(|old| old.network == added.network);
-        if is_attached || place(&added.network).is_none() {
+        if is_attached || position_of(&added.network).is_none() {
             return false;
         }
         addresses.push(added);
-        addresses.sort_by_key(|address| place(&address.network));
+        addresses.sort_by_key(|address| position_of(&address.network));
         self.addresses.insert(*id, addresses.into());
         true
     }

@@ -89,7 +89,7 @@ impl Store {
     ) {
         let service = template.0;
         let slots = self.by_service.entry(service).or_default();
-        let mut places: Vec<(Option<NodeId>, TaskId)> = Vec::new();
+        let mut placements: Vec<(Option<NodeId>, TaskId)> = Vec::new();
         for task in tasks {
             let (id, slot, node) = (task.id, task.slot, task.node);
             let is_unplaced = Share::of(&task).unplaced;
@@ -101,16 +101,16 @@ impl Store {
             if is_unplaced {
                 self.unplaced.insert((service, slot, id));
             }
-            places.push((node, id));
+            placements.push((node, id));
         }
         if slots.is_empty() {
             self.by_service.remove(&service);
         }
         if let Some(row) = self.templates.get_mut(&template) {
-            row.tasks = row.tasks.saturating_add(to_u32(places.len()));
+            row.tasks = row.tasks.saturating_add(to_u32(placements.len()));
         }
-        places.sort_unstable();
-        for group in places.chunk_by(|a, b| a.0 == b.0) {
+        placements.sort_unstable();
+        for group in placements.chunk_by(|a, b| a.0 == b.0) {
             let Some((node, sample)) = group
                 .first()
                 .and_then(|(node, id)| Some((*node, self.tasks.get(id)?.clone())))

@@ -99,9 +99,9 @@ async fn damage_before_the_synced_end_is_refused() {
     append(&mut log, [entry(1, 2, 2)]).await.unwrap();
     drop_log(log, writer).await;
     let whole = std::fs::read(&path).unwrap();
-    for place in [first - 20, first + 4, first + 13, first + 60] {
+    for offset in [first - 20, first + 4, first + 13, first + 60] {
         let mut bytes = whole.clone();
-        bytes[place] ^= 0x40;
+        bytes[offset] ^= 0x40;
         std::fs::write(&path, &bytes).unwrap();
         let refused = try_open(directory.path(), &key())
             .err()
@@ -109,7 +109,7 @@ async fn damage_before_the_synced_end_is_refused() {
             .unwrap_or_default();
         assert!(
             refused.contains("damaged at byte") && refused.contains(path.to_str().unwrap()),
-            "byte {place}: {refused:?}"
+            "byte {offset}: {refused:?}"
         );
         assert_eq!(
             std::fs::read(&path).unwrap(),

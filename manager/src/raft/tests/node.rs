@@ -25,7 +25,7 @@ const PURGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) type TokioNode = Node<TokioRuntime>;
 
-fn place(directory: &Path) -> RaftConfig {
+fn raft_config(directory: &Path) -> RaftConfig {
     RaftConfig {
         directory: Directory::of_machine(directory.to_owned(), key()),
         id: read_id(directory).unwrap().unwrap(),
@@ -35,15 +35,15 @@ fn place(directory: &Path) -> RaftConfig {
 }
 
 pub(super) async fn open(directory: &Path) -> (TokioNode, Arc<View>) {
-    open_place(place(directory)).await
+    open_with(raft_config(directory)).await
 }
 
-async fn open_place(place: RaftConfig) -> (TokioNode, Arc<View>) {
+async fn open_with(raft_config: RaftConfig) -> (TokioNode, Arc<View>) {
     let view = Arc::new(View::default());
     let node = TokioNode::open(
-        &place,
+        &raft_config,
         view.clone(),
-        Network::alone(place.directory.clone()),
+        Network::alone(raft_config.directory.clone()),
     )
     .await
     .unwrap();
@@ -155,12 +155,12 @@ async fn growing_log_is_compacted_automatically() {
     let directory = tempfile::tempdir().unwrap();
     mint(directory.path()).unwrap();
     let kept = 1024 * 1024;
-    let mut place = place(directory.path());
-    place.directory.sizes = Sizes {
+    let mut raft_config = raft_config(directory.path());
+    raft_config.directory.sizes = Sizes {
         kept,
         ..Sizes::default()
     };
-    let (node, view) = open_place(place).await;
+    let (node, view) = open_with(raft_config).await;
     // 40 entries of 700 kB about three nodes: the log outgrows the state.
     for n in 0..40 {
         let mut entry = put(n % 3, 700_000);
@@ -204,9 +204,9 @@ async fn purged_log_without_snapshot_is_refused() {
         }
     }
     let refused = TokioNode::open(
-        &place(directory.path()),
+        &raft_config(directory.path()),
         Arc::new(View::default()),
-        Network::alone(place(directory.path()).directory),
+        Network::alone(raft_config(directory.path()).directory),
     )
     .await
     .err()

@@ -319,7 +319,7 @@ mod tests {
     #[test]
     fn prints_steps_like_the_first_builder() {
         let mut lines = Lines::default();
-        let ended = |cached| Progress::Ended {
+        let finished = |cached| Progress::Ended {
             step: 2,
             cached,
             state: "sha256:0123456789abcdef".into(),
@@ -343,8 +343,8 @@ mod tests {
             output(Stream::Stdout, "é".as_bytes().get(..1).unwrap()),
             output(Stream::Stdout, "é\n".as_bytes().get(1..).unwrap()),
             output(Stream::Stderr, b"bad\n"),
-            ended(false),
-            ended(true),
+            finished(false),
+            finished(true),
         ];
         let printed: Vec<Value> = events
             .into_iter()

@@ -144,8 +144,8 @@ impl Container<'_> {
         let mut networks = self.networks(sandbox);
         // The node's own networks have no DNS server. A standalone container has its DNS names already.
         let own = |name: &str| [BRIDGE, HOST].contains(&name) || self.standalone().is_some();
-        for (_, place) in networks.iter_mut().filter(|(name, _)| !own(name)) {
-            place.dns_names = Some(self.dns_names());
+        for (_, endpoint) in networks.iter_mut().filter(|(name, _)| !own(name)) {
+            endpoint.dns_names = Some(self.dns_names());
         }
         let own = networks.get(BRIDGE).cloned().unwrap_or_default();
         api::NetworkSettings {

@@ -122,9 +122,9 @@ fn explain(error: ApiError, kind: PayloadKind) -> ApiError {
 fn without_value(message: String) -> String {
     let parts = message
         .split_once("invalid type: ")
-        .and_then(|(place, rest)| Some((place, rest.rsplit_once("expected ")?.1)));
+        .and_then(|(prefix, rest)| Some((prefix, rest.rsplit_once("expected ")?.1)));
     match parts {
-        Some((place, expected)) => format!("{place}expected {expected}"),
+        Some((prefix, expected)) => format!("{prefix}expected {expected}"),
         None => message,
     }
 }

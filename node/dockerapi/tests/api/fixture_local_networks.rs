@@ -42,14 +42,14 @@ impl Fixture {
     /// Returns the addresses of a running standalone container.
     pub(super) fn standalone_sandbox(&self, store: &Store, own: &Standalone) -> Sandbox {
         let networks = self.known_networks();
-        let places = own.settings.places(&|one, other| one == other);
-        let attach = |place: &Endpoint| {
+        let endpoints = own.settings.places(&|one, other| one == other);
+        let attach = |endpoint: &Endpoint| {
             let mut local = networks.iter();
-            let local = local.find(|found| found.spec.annotations.name == place.network);
+            let local = local.find(|found| found.spec.annotations.name == endpoint.network);
             let found = match local {
                 Some(network) => link(network),
                 None => {
-                    let network = store.network_by_name(&place.network)?;
+                    let network = store.network_by_name(&endpoint.network)?;
                     Attachment {
                         network: Arc::new(network_row(network)?),
                         address: next(store, network.id).address,
@@ -57,12 +57,12 @@ impl Fixture {
                 }
             };
             Some(Attachment {
-                address: place.ipv4.unwrap_or(found.address),
+                address: endpoint.ipv4.unwrap_or(found.address),
                 ..found
             })
         };
-        let sandbox = containers::sandbox(own.id, places.iter().filter_map(attach).collect());
-        let has_bridge = places.iter().any(Endpoint::is_default_bridge);
+        let sandbox = containers::sandbox(own.id, endpoints.iter().filter_map(attach).collect());
+        let has_bridge = endpoints.iter().any(Endpoint::is_default_bridge);
         Sandbox {
             bridge: sandbox.bridge.filter(|_| has_bridge),
             ..sandbox

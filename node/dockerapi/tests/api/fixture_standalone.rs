@@ -126,7 +126,7 @@ impl Fixture {
 
     /// Stops a running container. Returns false for one that does not run.
     pub fn end_standalone(&self, id: TaskId, code: u32) -> bool {
-        let ended = self.change(id, |own| {
+        let exited = self.change(id, |own| {
             if own.activity != Activity::Running {
                 return None;
             }
@@ -138,10 +138,10 @@ impl Fixture {
             }
             Some(own.record.settings.auto_remove)
         });
-        let Ok(Some(auto_remove)) = ended else {
+        let Ok(Some(auto_remove)) = exited else {
             return false;
         };
-        self.emit(id, What::Ended { code, ran_for: 0 });
+        self.emit(id, What::Exited { code, ran_for: 0 });
         if auto_remove {
             self.change(id, |own| own.activity = Activity::Removed)
                 .unwrap();

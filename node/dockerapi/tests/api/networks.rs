@@ -218,13 +218,14 @@ async fn shows_addresses_of_services_tasks_and_containers() {
     let containers = json(&fixture, "GET /containers/json").await;
     let container = containers[0]["Id"].as_str().unwrap();
     let found = json(&fixture, &format!("GET /containers/{container}/json")).await;
-    let place = &found["NetworkSettings"]["Networks"]["web"];
-    let address = ["IPAddress", "IPPrefixLen", "MacAddress", "IPAMConfig"].map(|key| &place[key]);
+    let settings = &found["NetworkSettings"]["Networks"]["web"];
+    let address =
+        ["IPAddress", "IPPrefixLen", "MacAddress", "IPAMConfig"].map(|key| &settings[key]);
     assert_eq!(
         json!(address),
         json!(["10.0.1.3", 24, "02:42:0a:00:01:03", {"IPv4Address": "10.0.1.3"}])
     );
-    assert_eq!(place["DNSNames"][1], container[..12]);
+    assert_eq!(settings["DNSNames"][1], container[..12]);
 }
 
 #[tokio::test]
@@ -274,8 +275,8 @@ async fn wasm_tasks_are_members_of_their_networks() {
     assert_eq!(endpoint["IPv4Address"], "10.0.1.3/24");
     let path = format!("GET /containers/{}/json", container_id(task));
     let found = json(&fixture, &path).await;
-    let place = &found["NetworkSettings"]["Networks"]["web"];
-    assert_eq!(place["IPAddress"], "10.0.1.3");
+    let settings = &found["NetworkSettings"]["Networks"]["web"];
+    assert_eq!(settings["IPAddress"], "10.0.1.3");
 }
 
 #[tokio::test]

@@ -69,12 +69,12 @@ async fn sends_whole_picture_then_differences() {
     text(&fixture, "DELETE /services/web", "").await;
     let change = next(&mut body).await;
     assert_eq!(names(&change)["gone"]["services"], serde_json::json!([0]));
-    let mut ended: Vec<_> = tasks(&change)
+    let mut deleted: Vec<_> = tasks(&change)
         .into_iter()
         .map(|(number, _, state)| (number, state))
         .collect();
-    ended.sort_unstable();
-    assert_eq!(ended, [(0, DELETED), (1, DELETED)]);
+    deleted.sort_unstable();
+    assert_eq!(deleted, [(0, DELETED), (1, DELETED)]);
 
     text(&fixture, "POST /services/create", service_body("api", 1)).await;
     let change = next(&mut body).await;

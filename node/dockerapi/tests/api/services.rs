@@ -350,9 +350,9 @@ async fn last_task_says_why_its_service_sleeps() {
     let (fixture, service, tasks) = with_scaled_service().await;
     let node = NODE;
     let session = fixture.store().session(&node).unwrap();
-    let ended = TaskStatus::new(TaskState::Rejected, NOW, "preparing");
+    let rejected = TaskStatus::new(TaskState::Rejected, NOW, "preparing");
     let reason = "no task became ready within 5 minutes: No such image: app";
-    let rows = tasks.iter().map(|task| (*task, ended.clone())).collect();
+    let rows = tasks.iter().map(|task| (*task, rejected.clone())).collect();
     fixture.apply(vec![
         Change::Statuses {
             node,

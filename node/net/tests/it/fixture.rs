@@ -158,12 +158,12 @@ pub fn manager(authority: &Authority) -> (Endpoint, SocketAddr, Arc<List>) {
 pub async fn echo(connection: &Connection, bytes: &[u8]) -> Result<Vec<u8>, wsw_net::Error> {
     let (mut send, mut receive) = connection.open().await?;
     send.write(bytes).await?;
-    let ended = tokio::spawn(send.finish());
+    let finished = tokio::spawn(send.finish());
     let mut answer = Vec::new();
     while let Some(piece) = receive.read(64 << 10).await? {
         answer.extend_from_slice(&piece);
     }
-    let _ = ended.await;
+    let _ = finished.await;
     Ok(answer)
 }
 

@@ -18,7 +18,7 @@ const LIMIT: usize = 64 << 10;
 #[derive(Default)]
 struct SessionRecord {
     frames: Mutex<Vec<WorkerFrame>>,
-    ended: Mutex<Vec<String>>,
+    outcomes: Mutex<Vec<String>>,
 }
 
 /// Session handler that sends a welcome, and a reason for its end after a goodbye.
@@ -54,7 +54,7 @@ impl Handler for Sessions {
                 }
             }
         });
-        let ended = carry(
+        let outcome = carry(
             FrameSender::new(send, LIMIT),
             FrameReceiver::new(receive, LIMIT),
             out,
@@ -62,12 +62,12 @@ impl Handler for Sessions {
         )
         .await;
         leader.await.unwrap();
-        let text = match ended {
+        let text = match outcome {
             TransferEnd::Local => "here".to_owned(),
             TransferEnd::Remote => "there".to_owned(),
             TransferEnd::Failed(error) => error.to_string(),
         };
-        self.0.ended.lock().push(text);
+        self.0.outcomes.lock().push(text);
         connection.linger().await;
     }
 }
@@ -109,10 +109,10 @@ async fn session() -> Pair {
 }
 
 impl Pair {
-    async fn ended(&self) -> String {
+    async fn outcome(&self) -> String {
         let last = async {
             loop {
-                if let Some(text) = self.seen.ended.lock().first() {
+                if let Some(text) = self.seen.outcomes.lock().first() {
                     return text.clone();
                 }
                 tokio::task::yield_now().await;
@@ -161,7 +161,7 @@ async fn session_delivers_its_last_frame() {
         TransferEnd::Remote
     ));
     assert_eq!(*pair.seen.frames.lock(), frames);
-    assert_eq!(pair.ended().await, "here");
+    assert_eq!(pair.outcome().await, "here");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -184,8 +184,8 @@ async fn received_frames_outlast_a_failure_to_send() {
     let (into, mut rx) = mpsc::channel::<ManagerFrame>(1);
     let carried = carry(send, FrameReceiver::new(receive, LIMIT), out, into);
     let received = async { (rx.recv().await, rx.recv().await) };
-    let (ended, (_, last)) = soon("the end", async { tokio::join!(carried, received) }).await;
-    assert!(matches!(ended, TransferEnd::Failed(_)), "{ended:?}");
+    let (outcome, (_, last)) = soon("the end", async { tokio::join!(carried, received) }).await;
+    assert!(matches!(outcome, TransferEnd::Failed(_)), "{outcome:?}");
     let reason = "farewell".into();
     assert_eq!(last, Some(ManagerFrame::Refused { reason }));
 }
@@ -219,8 +219,8 @@ async fn invalid_frames_end_their_session() {
         let (mut send, _receive) = pair.connection.open().await.unwrap();
         send.write(&bytes).await.unwrap();
         let finished = tokio::spawn(send.finish());
-        let ended = pair.ended().await;
-        assert!(ended.contains(expected), "{expected}: {ended}");
+        let outcome = pair.outcome().await;
+        assert!(outcome.contains(expected), "{expected}: {outcome}");
         finished.abort();
     }
 }
@@ -232,7 +232,7 @@ async fn dropped_stream_is_reported_as_an_error() {
     send.write(&[0]).await.unwrap();
     drop(send);
     assert_eq!(
-        pair.ended().await,
+        pair.outcome().await,
         "the connection is lost: the other side broke the stream off"
     );
 }
@@ -333,11 +333,11 @@ fn restarted_node_resets_old_connections_at_once() {
 #[tokio::test]
 async fn closing_an_endpoint_frees_its_port() {
     let authority = Authority::new(1);
-    let (endpoint, place, _list) = manager(&authority);
+    let (endpoint, manager_addr, _list) = manager(&authority);
     let worker = Endpoint::dialler(addr(), authority.issue(2, &WORKER)).unwrap();
     let connection = soon(
         "a connection",
-        worker.dial(place, ExpectedPeer::Manager, Protocol::Blob),
+        worker.dial(manager_addr, ExpectedPeer::Manager, Protocol::Blob),
     )
     .await
     .unwrap();
@@ -361,7 +361,7 @@ async fn closing_an_endpoint_frees_its_port() {
         b"there"
     );
     soon("the end", endpoint.close()).await;
-    let again = std::net::UdpSocket::bind(place);
+    let again = std::net::UdpSocket::bind(manager_addr);
     assert!(again.is_ok(), "{again:?}");
     assert!(soon("nothing", echo(&connection, b"gone")).await.is_err());
     assert!(held.is_closed());

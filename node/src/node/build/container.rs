@@ -29,7 +29,7 @@ use wsw_runtime::{Controller, Executor, Runtime, TaskRequest};
 
 /// Parts of the node that a container needs.
 #[derive(Clone)]
-pub(super) struct Place {
+pub(super) struct NodeParts {
     pub runtime: Arc<Runtime>,
     pub data_root: PathBuf,
     pub hostname: String,
@@ -37,7 +37,7 @@ pub(super) struct Place {
 }
 
 pub(super) struct Container {
-    place: Place,
+    node_parts: NodeParts,
     /// Held during a step of the controller, for which the removal waits.
     steps: Arc<Mutex<()>>,
     id: TaskId,
@@ -60,7 +60,7 @@ fn stopped(error: wsw_runtime::Error) -> Error {
 impl Container {
     /// Makes a container that is ready to start. `shown` is its id as clients see it.
     pub(super) async fn create(
-        place: Place,
+        node_parts: NodeParts,
         shown: &str,
         below: Vec<store::Layer>,
         process: Process,
@@ -71,12 +71,12 @@ impl Container {
             .and_then(|digits| u128::from_str_radix(digits, 16).ok());
         let id = TaskId::from_bytes(own.unwrap_or_default().to_be_bytes());
         let platform = wsw_api::spec::Platform {
-            os: place.platform.os.clone(),
-            architecture: place.platform.architecture.clone(),
+            os: node_parts.platform.os.clone(),
+            architecture: node_parts.platform.architecture.clone(),
         };
         // The cache of the builder keeps the layers, and the id is different from all others.
         let digest = format!("sha256:{shown}");
-        let images = place.runtime.images();
+        let images = node_parts.runtime.images();
         let image = images.add_temporary(&digest, platform, &below);
         let targets = process.mounts.iter().map(|mount| match mount {
             HostMount::Path { target, .. }
@@ -84,11 +84,11 @@ impl Container {
             | HostMount::Secret { target, .. } => target.clone(),
         });
         let targets = targets.collect();
-        let request = request(id, &place.hostname, &digest, process);
+        let request = request(id, &node_parts.hostname, &digest, process);
         let container = Self {
             steps: Arc::default(),
-            controller: place.runtime.controller(request),
-            place,
+            controller: node_parts.runtime.controller(request),
+            node_parts,
             id,
             below,
             targets,
@@ -147,10 +147,10 @@ impl WrittenFiles for Container {
     async fn keep(self: Box<Self>, key: &str) -> Result<Vec<Layer>, Error> {
         self.controller.remove(true).await.map_err(stopped)?;
         let path = self
-            .place
+            .node_parts
             .data_root
             .join(format!("containers/{}/upper", self.id));
-        let images = self.place.runtime.images();
+        let images = self.node_parts.runtime.images();
         let below = images
             .layer_directories(&self.below)
             .await
@@ -175,7 +175,7 @@ impl WrittenFiles for Container {
 impl Drop for Container {
     fn drop(&mut self) {
         let steps = Arc::clone(&self.steps);
-        let (place, id) = (self.place.clone(), self.id);
+        let (node_parts, id) = (self.node_parts.clone(), self.id);
         let controller = self.controller.clone();
         let Ok(tasks) = tokio::runtime::Handle::try_current() else {
             return;
@@ -186,11 +186,11 @@ impl Drop for Container {
             if let Err(error) = controller.remove(false).await {
                 tracing::warn!(container = %id, %error, "cannot remove the container of a build");
             }
-            if let Err(error) = place.runtime.discard(id).await {
+            if let Err(error) = node_parts.runtime.discard(id).await {
                 tracing::warn!(container = %id, %error, "cannot remove the files of a build's container");
             }
-            place.runtime.forget(id, true).await;
-            let _ = tokio::fs::remove_file(place.data_root.join(format!("logs/{id}.log"))).await;
+            node_parts.runtime.forget(id, true).await;
+            let _ = tokio::fs::remove_file(node_parts.data_root.join(format!("logs/{id}.log"))).await;
         });
     }
 }

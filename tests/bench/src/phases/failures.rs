@@ -61,12 +61,12 @@ pub async fn leader(bench: &mut Bench) -> Result<()> {
     }
     step("the leader is killed");
     let before = running(&bench.tasks(LOAD).await?);
-    let place = bench.managers.leader(&mut bench.api).await?;
+    let index = bench.managers.leader(&mut bench.api).await?;
     let mut others = bench.managers.all.iter().enumerate();
-    let other = others.find(|(other, _)| *other != place);
+    let other = others.find(|(other, _)| *other != index);
     let socket = other.context("there is no other manager")?.1.socket();
     bench.api = Client::new(&socket);
-    let leader = bench.managers.all.get_mut(place);
+    let leader = bench.managers.all.get_mut(index);
     let leader = leader.context("there is no leader")?;
     let begun = Instant::now();
     leader.kill();
@@ -77,7 +77,7 @@ pub async fn leader(bench: &mut Bench) -> Result<()> {
     let mut progress = Progress::new("nodes with a session");
     join::wait_ready(bench, &mut progress, nodes).await?;
     let back = begun.elapsed().as_secs_f64();
-    let killed = bench.managers.all.get_mut(place);
+    let killed = bench.managers.all.get_mut(index);
     let killed = killed.context("there is no killed manager")?;
     killed.restart().await?;
     bench.managers.wait_reachable(&mut bench.api).await?;

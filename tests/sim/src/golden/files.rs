@@ -42,8 +42,8 @@ fn log_entries() -> Vec<RaftEntry> {
     entries(Positional)
         .into_iter()
         .enumerate()
-        .map(|(place, (_, entry))| RaftEntry {
-            log_id: StoredId(3, 9, place as u64).log_id(),
+        .map(|(index, (_, entry))| RaftEntry {
+            log_id: StoredId(3, 9, index as u64).log_id(),
             ..entry
         })
         .collect()

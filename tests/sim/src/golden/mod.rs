@@ -97,7 +97,7 @@ fn hex(bytes: &[u8]) -> String {
 
 fn unhex(text: &str) -> Vec<u8> {
     (0..text.len() / 2)
-        .map(|place| u8::from_str_radix(&text[2 * place..2 * place + 2], 16).unwrap())
+        .map(|index| u8::from_str_radix(&text[2 * index..2 * index + 2], 16).unwrap())
         .collect()
 }
 
@@ -165,14 +165,14 @@ fn the_log_is_written_as_it_was() {
 fn unknown_fields_of_frames_are_passed_over() {
     for form in all().iter().filter(|form| form.how == How::Named) {
         let fields = walk::structs(&form.bytes);
-        for place in &fields {
-            let newer = walk::with_field(&form.bytes, place);
+        for layout in &fields {
+            let newer = walk::with_field(&form.bytes, layout);
             assert_eq!(
                 (form.read)(&newer).as_ref(),
                 Ok(&form.shown),
                 "{} with a field more at byte {}",
                 form.name,
-                place.head
+                layout.head
             );
         }
     }
@@ -202,9 +202,9 @@ const LATER: [&str; 14] = [
 fn missing_frame_fields_have_defaults_or_are_named() {
     let mut defaulted = BTreeSet::new();
     for form in all().iter().filter(|form| form.how == How::Named) {
-        for place in walk::structs(&form.bytes) {
-            for (number, field) in place.fields.iter().enumerate() {
-                match (form.read)(&walk::without_field(&form.bytes, &place, number)) {
+        for layout in walk::structs(&form.bytes) {
+            for (number, field) in layout.fields.iter().enumerate() {
+                match (form.read)(&walk::without_field(&form.bytes, &layout, number)) {
                     Ok(_) => drop(defaulted.insert(field.name.clone())),
                     Err(error) => assert!(
                         error.contains(&format!("missing field `{}`", field.name)),
@@ -227,10 +227,10 @@ fn missing_frame_fields_have_defaults_or_are_named() {
 #[test]
 fn stored_entries_with_more_in_them_are_refused() {
     for form in all().iter().filter(|form| form.name.starts_with("log.")) {
-        for (place, longer) in walk::longer_arrays(&form.bytes) {
+        for (offset, longer) in walk::longer_arrays(&form.bytes) {
             if let Ok(read) = (form.read)(&longer) {
                 panic!(
-                    "{}: an array at byte {place} that is longer by one is read as {read}",
+                    "{}: an array at byte {offset} that is longer by one is read as {read}",
                     form.name
                 );
             }

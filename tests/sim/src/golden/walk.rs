@@ -64,16 +64,16 @@ fn value(bytes: &[u8], at: usize, found: &mut Findings) -> usize {
 }
 
 fn array(bytes: &[u8], head: usize, body: usize, length: usize, found: &mut Findings) -> usize {
-    let place = found.arrays.len();
+    let index = found.arrays.len();
     found.arrays.push((head, body, 0));
     let end = (0..length).fold(body, |at, _| value(bytes, at, found));
-    found.arrays[place].2 = end;
+    found.arrays[index].2 = end;
     end
 }
 
 fn map(bytes: &[u8], head: usize, body: usize, length: usize, found: &mut Findings) -> usize {
     let mut fields = Vec::new();
-    let place = found.structs.len();
+    let index = found.structs.len();
     let mut at = body;
     for _ in 0..length {
         let key = value(bytes, at, &mut Findings::default());
@@ -92,7 +92,7 @@ fn map(bytes: &[u8], head: usize, body: usize, length: usize, found: &mut Findin
             .starts_with(|first: char| first.is_ascii_lowercase())
     }) && !fields.is_empty()
     {
-        found.structs.insert(place, Struct { head, body, fields });
+        found.structs.insert(index, Struct { head, body, fields });
     } else if length > 0 && bytes[body] == 0 {
         found.numbered.push(Struct { head, body, fields });
     }
@@ -108,37 +108,37 @@ fn map_head(length: usize) -> Vec<u8> {
 }
 
 /// Adds an unknown field before the others.
-pub fn with_field(bytes: &[u8], place: &Struct) -> Vec<u8> {
+pub fn with_field(bytes: &[u8], layout: &Struct) -> Vec<u8> {
     let more = rmp_serde::to_vec_named(&("of a later version", vec![(1, "x")])).unwrap();
     // The new pair is a key and a value; the head of the array around them is left out.
-    with_pair(bytes, place, &more[1..])
+    with_pair(bytes, layout, &more[1..])
 }
 
 /// Returns a copy for each numbered struct, in which that struct also has this field.
 pub fn with_field_number(bytes: &[u8], number: u8) -> Vec<Vec<u8>> {
     let mut found = Findings::default();
     value(bytes, 0, &mut found);
-    let longer = |place| with_pair(bytes, place, &[number, 1]);
+    let longer = |layout| with_pair(bytes, layout, &[number, 1]);
     found.numbered.iter().map(longer).collect()
 }
 
-fn with_pair(bytes: &[u8], place: &Struct, pair: &[u8]) -> Vec<u8> {
+fn with_pair(bytes: &[u8], layout: &Struct, pair: &[u8]) -> Vec<u8> {
     [
-        &bytes[..place.head],
-        &map_head(place.fields.len() + 1),
+        &bytes[..layout.head],
+        &map_head(layout.fields.len() + 1),
         pair,
-        &bytes[place.body..],
+        &bytes[layout.body..],
     ]
     .concat()
 }
 
 /// Removes a field.
-pub fn without_field(bytes: &[u8], place: &Struct, number: usize) -> Vec<u8> {
-    let field = &place.fields[number];
+pub fn without_field(bytes: &[u8], layout: &Struct, number: usize) -> Vec<u8> {
+    let field = &layout.fields[number];
     [
-        &bytes[..place.head],
-        &map_head(place.fields.len() - 1),
-        &bytes[place.body..field.from],
+        &bytes[..layout.head],
+        &map_head(layout.fields.len() - 1),
+        &bytes[layout.body..field.from],
         &bytes[field.to..],
     ]
     .concat()

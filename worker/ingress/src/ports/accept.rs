@@ -112,7 +112,7 @@ impl Shared {
         relay: Option<Arc<Relay>>,
         budget: &Budget,
     ) -> Self {
-        let semaphore = |places| Arc::new(Semaphore::new(places));
+        let semaphore = |permits| Arc::new(Semaphore::new(permits));
         let descriptors = rustix::process::getrlimit(rustix::process::Resource::Nofile)
             .current
             .unwrap_or(u64::MAX)

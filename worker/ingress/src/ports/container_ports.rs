@@ -187,12 +187,12 @@ impl ContainerPorts {
         }
         let address = binding.address.or(self.default);
         let address = address.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
-        let place = std::net::SocketAddr::new(address, binding.last);
+        let host_addr = std::net::SocketAddr::new(address, binding.last);
         let why = if error.kind() == io::ErrorKind::AddrInUse {
-            format!("Bind for {place} failed: port is already allocated")
+            format!("Bind for {host_addr} failed: port is already allocated")
         } else {
             let reason = listener::reason(error);
-            format!("failed to bind host port for {place}:{port}/{protocol}: {reason}")
+            format!("failed to bind host port for {host_addr}:{port}/{protocol}: {reason}")
         };
         let name = &container.name;
         Error::Refused(format!(

@@ -18,7 +18,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(300);
 #[derive(Debug, Default)]
 pub struct Uses {
     begun: AtomicU64,
-    ended: AtomicU64,
+    finished: AtomicU64,
 }
 
 impl Uses {
@@ -26,12 +26,12 @@ impl Uses {
     pub async fn unused(&self) {
         let mut before = None;
         loop {
-            let ended = self.ended.load(Ordering::SeqCst);
+            let finished = self.finished.load(Ordering::SeqCst);
             let begun = self.begun.load(Ordering::SeqCst);
-            if begun == ended && before == Some((begun, ended)) {
+            if begun == finished && before == Some((begun, finished)) {
                 return;
             }
-            before = Some((begun, ended));
+            before = Some((begun, finished));
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
@@ -50,7 +50,7 @@ impl StreamUse {
 
 impl Drop for StreamUse {
     fn drop(&mut self) {
-        self.0.ended.fetch_add(1, Ordering::SeqCst);
+        self.0.finished.fetch_add(1, Ordering::SeqCst);
     }
 }
 

@@ -52,7 +52,7 @@ enum AgreementError {
     #[error("the nodes have no cipher in common")]
     NoCipher,
     #[error("the other node ended the agreement")]
-    Ended,
+    Closed,
     #[error("the other node did not answer in time")]
     Silent,
 }
@@ -86,7 +86,7 @@ impl Tunnels {
         match agreed {
             Ok(mut agreed) => {
                 self.follow_size(&agreed.connection, agreed.keys).await;
-                let _ended = timeout(SIZE_SEARCH_TIMEOUT, agreed.answers.next()).await;
+                let _result = timeout(SIZE_SEARCH_TIMEOUT, agreed.answers.next()).await;
                 agreed.connection.close(Close::Done, "");
             }
             Err(error) if self.plan().failures(dial.node) == REPORTED_FAILURE => {
@@ -109,7 +109,7 @@ impl Tunnels {
         let mut offers = FrameSender::<Offer>::new(send, MAX_TUNNEL_FRAME);
         offers.send(&offer).await?;
         let mut answers = FrameReceiver::<Answer>::new(receive, MAX_TUNNEL_FRAME);
-        let answer = answers.next().await?.ok_or(AgreementError::Ended)?;
+        let answer = answers.next().await?.ok_or(AgreementError::Closed)?;
         let receive_keys = ReceiveKeys {
             peer: dial.node,
             index: offer.index,
@@ -160,12 +160,12 @@ impl Tunnels {
             self.replanned.notify_one();
         }
         self.follow_size(&connection, keys).await;
-        let ended = async {
+        let closed = async {
             // Fails if the connection has closed already.
             let _sent = answers.finish().await;
             connection.closed().await
         };
-        let _ended = timeout(SIZE_SEARCH_TIMEOUT, ended).await;
+        let _result = timeout(SIZE_SEARCH_TIMEOUT, closed).await;
     }
 
     async fn answer(
@@ -175,7 +175,7 @@ impl Tunnels {
     ) -> Result<(SendKeys, FrameSender<Answer>), AgreementError> {
         let (send, receive) = connection.accept().await?;
         let mut offers = FrameReceiver::<Offer>::new(receive, MAX_TUNNEL_FRAME);
-        let offer = offers.next().await?.ok_or(AgreementError::Ended)?;
+        let offer = offers.next().await?.ok_or(AgreementError::Closed)?;
         let cipher = ciphers::choose(&ciphers::own(), &offer.ciphers);
         let cipher = cipher.ok_or(AgreementError::NoCipher)?;
         let answer = Answer {
@@ -192,7 +192,7 @@ impl Tunnels {
         let mut answers = FrameSender::<Answer>::new(send, MAX_TUNNEL_FRAME);
         answers.send(&answer).await?;
         let mut confirms = FrameReceiver::<Confirm>::new(offers.into_stream(), MAX_TUNNEL_FRAME);
-        confirms.next().await?.ok_or(AgreementError::Ended)?;
+        confirms.next().await?.ok_or(AgreementError::Closed)?;
         let keys = SendKeys {
             peer: node,
             addr: connection.remote(),

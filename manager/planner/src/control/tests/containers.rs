@@ -44,7 +44,7 @@ fn attach(node: u64, container: u64, network: &str, address: Option<&str>) -> Wr
 
 fn attached(world: &mut World, write: Write) -> Ipv4Addr {
     match world.write(write) {
-        Ok(Outcome::ContainerAttached(place)) => place.address,
+        Ok(Outcome::ContainerAttached(attachment)) => attachment.address,
         other => panic!("{other:?}"),
     }
 }

@@ -383,15 +383,15 @@ impl Container<'_> {
     /// Returns the networks for lists: as in moby, without what a user set besides the addresses.
     fn listed_networks(&self) -> BTreeMap<String, api::EndpointSettings> {
         let networks = self.networks(self.sandbox().as_ref()).into_iter();
-        let listed = |(name, place)| {
-            let place = api::EndpointSettings {
+        let listed = |(name, endpoint)| {
+            let endpoint = api::EndpointSettings {
                 links: None,
                 aliases: None,
                 options: None,
                 dns_names: None,
-                ..place
+                ..endpoint
             };
-            (name, place)
+            (name, endpoint)
         };
         networks.map(listed).collect()
     }

@@ -71,7 +71,7 @@ impl Container<'_> {
     /// Returns the container's endpoint as listed in a network, by default in the node's own one.
     pub fn endpoint(&self, network: Option<NetworkId>) -> Option<Endpoint> {
         let sandbox = self.sandbox();
-        let place = match network {
+        let endpoint = match network {
             None => self.on_bridge(&sandbox.as_ref()?.bridge?, sandbox.as_ref()),
             Some(id) => {
                 let links = self.attachments(sandbox.as_ref());
@@ -87,10 +87,10 @@ impl Container<'_> {
         };
         Some(Endpoint {
             name: self.name(),
-            id: place.endpoint_id,
-            mac: place.mac,
-            ipv4: with_prefix(&place.ip, place.prefix),
-            ipv6: with_prefix(&place.global_ipv6, place.global_ipv6_prefix),
+            id: endpoint.endpoint_id,
+            mac: endpoint.mac,
+            ipv4: with_prefix(&endpoint.ip, endpoint.prefix),
+            ipv6: with_prefix(&endpoint.global_ipv6, endpoint.global_ipv6_prefix),
         })
     }
 
@@ -170,7 +170,7 @@ impl Container<'_> {
         filters.any("network", |value| {
             networks
                 .iter()
-                .any(|(name, place)| name == value || place.network_id.starts_with(value))
+                .any(|(name, endpoint)| name == value || endpoint.network_id.starts_with(value))
         })
     }
 }

@@ -41,8 +41,8 @@ pub(in crate::convert) fn host_config(own: &Standalone) -> HostConfig {
 /// Returns the options of the bind with this target, such as `ro,z`.
 fn bind_options<'a>(host: &'a HostConfig, target: &str) -> Option<&'a str> {
     host.binds.iter().flatten().find_map(|bind| {
-        let (place, options) = bind.rsplit_once(':')?;
-        let (_, found) = place.rsplit_once(':')?;
+        let (paths, options) = bind.rsplit_once(':')?;
+        let (_, found) = paths.rsplit_once(':')?;
         (found == target).then_some(options)
     })
 }
@@ -192,22 +192,22 @@ impl Container<'_> {
             let id = |text: &str| self.network(text).map(|found| found.id);
             one == other || id(one).is_some_and(|found| id(other) == Some(found))
         };
-        let places = own.settings.places(&is_same);
-        places
+        let endpoints = own.settings.places(&is_same);
+        endpoints
             .iter()
-            .map(|place| {
-                if place.is_default_bridge() {
+            .map(|endpoint| {
+                if endpoint.is_default_bridge() {
                     let link = sandbox.and_then(|sandbox| sandbox.bridge);
                     let found = link.map_or_else(
                         || self.on_own(BRIDGE),
                         |link| self.on_bridge(&link, sandbox),
                     );
-                    return (BRIDGE.to_owned(), with_settings(found, place));
+                    return (BRIDGE.to_owned(), with_settings(found, endpoint));
                 }
-                let (name, found) = self.on_named(&place.network, sandbox);
+                let (name, found) = self.on_named(&endpoint.network, sandbox);
                 let found = api::EndpointSettings {
-                    dns_names: Some(self.names_in(place)),
-                    ..with_settings(found, place)
+                    dns_names: Some(self.names_in(endpoint)),
+                    ..with_settings(found, endpoint)
                 };
                 (name, found)
             })
@@ -275,12 +275,18 @@ impl Container<'_> {
 
     /// Returns the DNS names under which others reach the container in a network: its own, its aliases,
     /// the start of its id, its host name.
-    fn names_in(&self, place: &Endpoint) -> Vec<String> {
+    fn names_in(&self, endpoint: &Endpoint) -> Vec<String> {
         let short: String = self.id().chars().take(SHORT_ID).collect();
         let hostname = self.spec().map(|spec| spec.hostname.clone());
         let hostname = hostname.filter(|name| !name.is_empty());
         let mut names = vec![self.name()];
-        for name in place.aliases.iter().cloned().chain([short]).chain(hostname) {
+        for name in endpoint
+            .aliases
+            .iter()
+            .cloned()
+            .chain([short])
+            .chain(hostname)
+        {
             if !names.contains(&name) {
                 names.push(name);
             }
@@ -290,28 +296,28 @@ impl Container<'_> {
 }
 
 /// Adds what the user set for a container's endpoint in a network.
-fn with_settings(found: api::EndpointSettings, place: &Endpoint) -> api::EndpointSettings {
-    let ipam = (place.ipv4.is_some() || place.ipv6.is_some()).then(|| api::EndpointIpam {
-        ipv4: place
+fn with_settings(found: api::EndpointSettings, endpoint: &Endpoint) -> api::EndpointSettings {
+    let ipam = (endpoint.ipv4.is_some() || endpoint.ipv6.is_some()).then(|| api::EndpointIpam {
+        ipv4: endpoint
             .ipv4
             .map(|address| address.to_string())
             .unwrap_or_default(),
-        ipv6: place
+        ipv6: endpoint
             .ipv6
             .map(|address| address.to_string())
             .unwrap_or_default(),
     });
-    let links = place.links.iter();
+    let links = endpoint.links.iter();
     let links: Vec<String> = links
         .map(|(container, alias)| format!("{container}:{alias}"))
         .collect();
     api::EndpointSettings {
         ipam,
         links: some_list(&links),
-        aliases: some_list(&place.aliases),
-        mac: place.mac.map_or(found.mac, hardware_text),
-        options: some_map(&place.options),
-        gateway_priority: place.gateway_priority,
+        aliases: some_list(&endpoint.aliases),
+        mac: endpoint.mac.map_or(found.mac, hardware_text),
+        options: some_map(&endpoint.options),
+        gateway_priority: endpoint.gateway_priority,
         ..found
     }
 }

@@ -42,13 +42,16 @@ pub fn read(
         }
     };
     // The mode and the list may name one network differently, one by its id.
-    for place in &mut endpoints {
-        if context.is_same_network(&place.network, own) {
-            place.network = own.to_owned();
+    for attachment in &mut endpoints {
+        if context.is_same_network(&attachment.network, own) {
+            attachment.network = own.to_owned();
         }
     }
     if endpoints.len() > 1 && !context.version.has(SEVERAL) {
-        let names: Vec<&str> = endpoints.iter().map(|place| &*place.network).collect();
+        let names: Vec<&str> = endpoints
+            .iter()
+            .map(|attachment| &*attachment.network)
+            .collect();
         return Err(Error::invalid(format!(
             "Container cannot be created with multiple network endpoints: {}",
             names.join(", ")
@@ -58,26 +61,32 @@ pub fn read(
     let mac = mac.filter(|mac| !mac.is_empty()).map(hardware_address);
     let mac = mac.transpose()?;
     if !links.is_empty() || mac.is_some() {
-        let at = endpoints.iter().position(|place| place.network == own);
-        let mut place = match at {
+        let at = endpoints
+            .iter()
+            .position(|attachment| attachment.network == own);
+        let mut attachment = match at {
             Some(at) => endpoints.remove(at),
             None => Endpoint {
                 network: own.to_owned(),
                 ..Endpoint::default()
             },
         };
-        if place.mac.zip(mac).is_some_and(|(one, other)| one != other) {
+        if attachment
+            .mac
+            .zip(mac)
+            .is_some_and(|(one, other)| one != other)
+        {
             return Err(Error::invalid(format!(
                 "MacAddress differs from the MAC address for the network {own}; leave it out"
             )));
         }
-        place.mac = place.mac.or(mac);
+        attachment.mac = attachment.mac.or(mac);
         for link in links {
-            if !place.links.contains(&link) {
-                place.links.push(link);
+            if !attachment.links.contains(&link) {
+                attachment.links.push(link);
             }
         }
-        endpoints.insert(0, place);
+        endpoints.insert(0, attachment);
     }
     endpoints.iter().try_for_each(Endpoint::check)?;
     Ok((mode, endpoints))
@@ -106,11 +115,11 @@ fn check_mode(mode: &NetworkMode, host: &HostConfig, endpoints: &[Endpoint]) -> 
     let has_ports = host.port_bindings.iter().flatten().next().is_some();
     let publishes = has_ports || host.publish_all == Some(true);
     // docker's client repeats the mode here; older ones name `default` whatever the mode is.
-    let is_other = |place: &Endpoint| {
-        let name = place.network.as_str();
+    let is_other = |attachment: &Endpoint| {
+        let name = attachment.network.as_str();
         !["host", "none"].contains(&name)
             && !name.starts_with(CONTAINER)
-            && !place.is_default_bridge()
+            && !attachment.is_default_bridge()
     };
     let conflict = match mode {
         NetworkMode::Bridge | NetworkMode::Named(_) => None,
@@ -224,21 +233,21 @@ mod tests {
     #[test]
     fn default_is_the_bridge_of_the_node() {
         for host in ["{}", r#"{"NetworkMode":"default"}"#] {
-            let (mode, places) = read_json(host, r#"{"default":{}}"#).unwrap();
+            let (mode, endpoints) = read_json(host, r#"{"default":{}}"#).unwrap();
             assert_eq!(mode, NetworkMode::Bridge);
-            assert!(places.iter().all(Endpoint::is_default_bridge));
+            assert!(endpoints.iter().all(Endpoint::is_default_bridge));
         }
     }
 
     #[test]
     fn links_belong_to_the_network_of_the_mode() {
         let host = r#"{"NetworkMode":"app","Links":["db:sql","/db:/web/sql","cache"]}"#;
-        let (_, places) = read_json(host, r#"{"app":{"Aliases":["web"]}}"#).unwrap();
+        let (_, endpoints) = read_json(host, r#"{"app":{"Aliases":["web"]}}"#).unwrap();
         let pair = |container: &str, alias: &str| (container.to_owned(), alias.to_owned());
-        assert_eq!(places.len(), 1);
-        assert_eq!(places[0].aliases, ["web"]);
-        assert!(places[0].links.contains(&pair("db", "sql")));
-        assert!(places[0].links.contains(&pair("cache", "cache")));
+        assert_eq!(endpoints.len(), 1);
+        assert_eq!(endpoints[0].aliases, ["web"]);
+        assert!(endpoints[0].links.contains(&pair("db", "sql")));
+        assert!(endpoints[0].links.contains(&pair("cache", "cache")));
     }
 
     #[test]
@@ -247,8 +256,8 @@ mod tests {
             "MacAddress":"02:42:0a:00:00:02","DriverOpts":null,"GwPriority":0,"NetworkID":"x",
             "EndpointID":"y","Gateway":"10.0.0.1","IPAddress":"10.0.0.2","IPPrefixLen":24,
             "IPv6Gateway":"","GlobalIPv6Address":"","GlobalIPv6PrefixLen":0,"DNSNames":["web"]}}"#;
-        let (_, places) = read_json(r#"{"NetworkMode":"app"}"#, endpoint).unwrap();
-        assert_eq!(places[0].mac, Some([2, 0x42, 10, 0, 0, 2]));
+        let (_, endpoints) = read_json(r#"{"NetworkMode":"app"}"#, endpoint).unwrap();
+        assert_eq!(endpoints[0].mac, Some([2, 0x42, 10, 0, 0, 2]));
     }
 
     #[test]

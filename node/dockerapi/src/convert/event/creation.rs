@@ -18,7 +18,7 @@ pub fn of_task(event: &TaskEvent) -> Event {
         What::Created => (Action::Create, None),
         What::Started => (Action::Start, None),
         What::Signalled(signal) => (Action::Kill, Some(("signal", signal.to_string()))),
-        What::Ended { code, .. } => (Action::Die, Some(("exitCode", code.to_string()))),
+        What::Exited { code, .. } => (Action::Die, Some(("exitCode", code.to_string()))),
         What::Stopped => (Action::Stop, None),
         What::OutOfMemory => (Action::Oom, None),
         What::Paused => (Action::Pause, None),
@@ -30,7 +30,7 @@ pub fn of_task(event: &TaskEvent) -> Event {
             ExecStep::Created => (Action::ExecCreate, None),
             ExecStep::Started => (Action::ExecStart, None),
             ExecStep::Detached => (Action::ExecDetach, None),
-            ExecStep::Ended { code } => (Action::ExecDie, Some(("exitCode", code.to_string()))),
+            ExecStep::Exited { code } => (Action::ExecDie, Some(("exitCode", code.to_string()))),
         },
         What::Attached => (Action::Attach, None),
         What::Detached => (Action::Detach, None),
@@ -79,7 +79,7 @@ pub fn of_task(event: &TaskEvent) -> Event {
         spec.map(|spec| spec.image.clone()).unwrap_or_default(),
     );
     attributes.insert("name".into(), name);
-    if let What::Ended { ran_for, .. } = &event.what {
+    if let What::Exited { ran_for, .. } = &event.what {
         attributes.insert("execDuration".into(), (ran_for / SECOND).to_string());
     }
     attributes.extend(detail.map(|(key, value)| (key.to_owned(), value)));

@@ -8,7 +8,7 @@ use wsw_api::time::SECOND;
 use wsw_api::{NodeId, ServiceId, TaskId, Time};
 
 fn died() -> Event {
-    let what = What::Ended {
+    let what = What::Exited {
         code: 137,
         ran_for: 3 * SECOND,
     };

@@ -51,7 +51,7 @@ pub(super) async fn serve(socket: socket2::Socket, target: PublishedPort, shared
     };
     loop {
         tokio::select! {
-            Some(ended) = port.flows.join_next() => port.ended(ended),
+            Some(result) = port.flows.join_next() => port.flow_closed(result),
             received = port.socket.receive() => match received {
                 Ok(received) => port.take(received.client, received.local, received.bytes),
                 Err(error) => {
@@ -85,7 +85,7 @@ impl Port {
         };
         match queue.try_send(datagram) {
             Ok(()) => {}
-            // The flow has just ended.
+            // The flow has just closed.
             Err(mpsc::error::TrySendError::Closed(datagram)) => self.start(key, datagram),
             Err(mpsc::error::TrySendError::Full(_)) => {
                 dropped.fetch_add(1, Ordering::Relaxed);
@@ -116,8 +116,8 @@ impl Port {
         });
     }
 
-    fn ended(&mut self, ended: Result<Key, tokio::task::JoinError>) {
-        match ended {
+    fn flow_closed(&mut self, result: Result<Key, tokio::task::JoinError>) {
+        match result {
             // A datagram that arrived meanwhile may have started a new flow with the same key.
             Ok(key) if self.queues.get(&key).is_some_and(mpsc::Sender::is_closed) => {
                 drop(self.queues.remove(&key))
