@@ -81,22 +81,30 @@ leader() {
 }
 spread() { printf '%s\n' "$@" | sort -n | awk '{ v[NR] = $1 / 1e9 } END { printf "median %.2f s, worst %.2f s of %d", v[int((NR + 1) / 2)], v[NR], NR }'; }
 
+# fail_over ROUND: cuts off the leader, prints the time until a write succeeds, and connects it again.
+fail_over() {
+  local old other first begin
+  first=$(node_id 1) old=$(leader 1)
+  other=$((old % 3 + 1))
+  begin=$(now)
+  cut_off "$old"
+  until at "$other" node update --label-add "round=$1" "$first" >/dev/null 2>&1; do sleep 0.005; done
+  echo $(($(now) - begin))
+  heal "$old"
+  until settled "$other" 3 3 && settled "$old" 3 3; do sleep 0.05; done
+}
+
+# Managers that are cut off repeatedly extend their time-outs, so a single failure needs a new swarm.
 measure_failover() {
-  local times=() round old other begin first
-  swarm 3 0
-  first=$(node_id 1)
-  other=1
-  for round in $(seq "${ROUNDS:-20}"); do
-    old=$(leader "$other")
-    other=$((old % 3 + 1))
-    begin=$(now)
-    cut_off "$old"
-    until at "$other" node update --label-add "round=$round" "$first" >/dev/null 2>&1; do sleep 0.005; done
-    times+=($(($(now) - begin)))
-    heal "$old"
-    until settled "$other" 3 3; do sleep 0.05; done
+  local single=() repeated=() round
+  for _ in $(seq "${ROUNDS:-15}"); do
+    end_swarm
+    swarm 3 0
+    single+=("$(fail_over 0)")
   done
-  row "the leader is cut off → another manager has accepted a write" "$(spread "${times[@]}") (the client's start and exit included)"
+  for round in $(seq "${ROUNDS:-15}"); do repeated+=("$(fail_over "$round")"); done
+  row "the leader is cut off → another manager has accepted a write" "$(spread "${single[@]}") (the client's start and exit included)"
+  row "the same, again as soon as the swarm has recovered" "$(spread "${repeated[@]}")"
   end_swarm
 }
 
