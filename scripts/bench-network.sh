@@ -58,7 +58,7 @@ start_tunnel() {
   for n in 1 2; do
     keys[n]=$(wg genkey)
     serve "/run/netns/$switch-$n" "$wireguard" -f "${flags[@]}" "$tunnel-$n"
-    until inside "$n" wg show "$tunnel-$n" >/dev/null 2>&1; do sleep 0.05; done
+    wait_until inside "$n" wg show "$tunnel-$n" || die "$wireguard has made no interface"
   done
   for n in 1 2; do
     inside "$n" wg set "$tunnel-$n" private-key <(echo "${keys[n]}") listen-port 51820 \

@@ -4,16 +4,16 @@
 # Each engine has a client in a network namespace of its own, behind a veth pair.
 
 node_address=192.0.2.1
-inside() { nsenter -t "$(pgrep -P "${engine_pid[$1]}")" -n -m -p "${@:2}"; } # ENGINE COMMAND…
-from_client() { inside "$1" nsenter "--net=$engines/$1/client" "${@:2}"; }  # ENGINE COMMAND…
+in_engine() { nsenter -t "$(pgrep -P "${engine_pid[$1]}")" -n -m -p "${@:2}"; } # ENGINE COMMAND…
+from_client() { in_engine "$1" nsenter "--net=$engines/$1/client" "${@:2}"; }  # ENGINE COMMAND…
 
 # Connects the client, and starts iperf3 and nginx with the libraries of this machine.
 serve_ports() { # ENGINE
   local client=$engines/$1/client libraries=(-v /usr:/usr:ro -v /lib:/lib:ro -v /lib64:/lib64:ro)
   touch "$client"
-  inside "$1" unshare "--net=$client" true
-  inside "$1" ip link add lan type veth peer name eth0 netns "$client"
-  inside "$1" sh -c "ip address add $node_address/30 dev lan && ip link set lan up"
+  in_engine "$1" unshare "--net=$client" true
+  in_engine "$1" ip link add lan type veth peer name eth0 netns "$client"
+  in_engine "$1" sh -c "ip address add $node_address/30 dev lan && ip link set lan up"
   from_client "$1" sh -c 'ip address add 192.0.2.2/30 dev eth0 && ip link set eth0 up'
   on "$1" run -d -p 5201:5201 "${libraries[@]}" --tmpfs /tmp busybox iperf3 -s >/dev/null
   on "$1" run -d -p 8080:80 "${libraries[@]}" -u 1 --tmpfs /var/lib/nginx -v "$engines/nginx:/nginx:ro" \
