@@ -21,7 +21,7 @@ const DESCRIPTORS_OF_SHIM: u64 = 8;
 /// Descriptors of the daemon for everything else: clients, published ports, connections on their
 /// way to a task.
 const DESCRIPTORS_OF_DAEMON: u64 = 512;
-/// Memory of a sleeping command with its part of the daemon (58 KiB, `docs/performance.md`).
+/// Memory of a sleeping command with its part of the daemon (`docs/performance.md`).
 const MEMORY_OF_TASK: u64 = 64 << 10;
 /// Memory of a shim without tasks (`docs/performance.md`). Full shims of 64-bit binaries share it
 /// among thousands of tasks.
