@@ -23,7 +23,7 @@ const DEFAULT: [Pool; 6] = [
 ];
 const LAST: Pool = pool([10, 128, 0, 0], 9);
 /// Some VPN clients set two routes to half of all addresses each instead of a default route.
-const HALF: u32 = 1 << 31;
+const HALF_PREFIX: u8 = 1;
 
 const fn pool(base: [u8; 4], prefix: u8) -> Pool {
     Pool {
@@ -175,9 +175,9 @@ impl UsedNetworks {
             let mask = hex(fields.nth(4))?;
             let subnet = Subnet {
                 base: network,
-                prefix: u8::try_from(mask.leading_ones()).ok()?,
+                prefix: u8::try_from(mask.count_ones()).ok()?,
             };
-            Some((subnet, gateway == 0)).filter(|_| mask & !HALF != 0)
+            Some((subnet, gateway == 0)).filter(|_| subnet.prefix > HALF_PREFIX)
         };
         let servers = servers
             .map(|server| Subnet {
@@ -261,6 +261,16 @@ mod tests {
             known.map(|text| Subnet::parse(text).unwrap()),
         )
         .map_or_else(|error| error.to_string(), |subnet| subnet.to_string())
+    }
+
+    /// An emulated process reads the table of a kernel that may have the other byte order.
+    #[test]
+    fn reads_masks_in_either_byte_order() {
+        for mask in ["00FFFFFF", "FFFFFF00"] {
+            let table = format!("Iface\neth0 00000000 00000000 0001 0 0 0 {mask} 0 0 0\n");
+            let used = UsedNetworks::read(&table, std::iter::empty());
+            assert_eq!(used.routes[0].0.prefix, 24);
+        }
     }
 
     #[test]
