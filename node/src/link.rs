@@ -122,10 +122,15 @@ impl<RT: AsyncRuntime> Link<RT> {
         let (to_manager, from_manager) = manager.connect(None);
         let refused = to_manager.clone();
         let mut connected = self.worker.connected();
+        // A session from before a lost quorum may still be open, and its welcome does not count.
+        connected.mark_unchanged();
         self.worker.connect(to_manager, from_manager);
+        let welcome = async {
+            connected.changed().await.is_ok() && connected.wait_for(|up| *up).await.is_ok()
+        };
         let welcomed = tokio::select! {
             biased;
-            up = connected.wait_for(|up| *up) => up.is_ok(),
+            up = welcome => up,
             () = refused.closed() => false,
             () = tokio::time::sleep(WELCOME_TIMEOUT) => false,
         };

@@ -97,6 +97,24 @@ fn leader_that_was_demoted_while_cut_off_becomes_a_worker() {
     .unwrap();
 }
 
+/// Its session with its own node outlasts the loss of the quorum, and is replaced once.
+#[test]
+fn leader_that_regains_its_quorum_keeps_one_session() {
+    play(async {
+        let mut small = SmallCluster::with_managers(2, None).await?;
+        small.isolate(0, true);
+        sleep(CHANGE_PERIOD).await;
+        small.isolate(0, false);
+        sleep(CHANGE_PERIOD).await;
+        let sessions = || small.world.hosts[0].tasks.lock().sessions;
+        let before = sessions();
+        sleep(CHANGE_PERIOD).await;
+        assert_eq!(sessions(), before);
+        settle(&mut small.world).await
+    })
+    .unwrap();
+}
+
 /// In the state of the returning manager, every node that can send it the log is a worker.
 #[test]
 fn returning_manager_follows_a_former_worker() {

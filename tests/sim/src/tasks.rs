@@ -38,6 +38,8 @@ pub struct Tasks {
     set: Option<BTreeMap<TaskId, ()>>,
     /// Services that the leader has announced.
     endpoints: BTreeMap<ServiceId, ServiceEndpoint>,
+    /// Number of sessions so far.
+    pub sessions: usize,
     /// Steps in a thousand that fail.
     pub flaky: u64,
     pub bug: Option<Bug>,
@@ -46,6 +48,7 @@ pub struct Tasks {
 impl Tasks {
     /// Begins a session: unconfirmed statuses are sent again, and a complete set follows.
     pub fn begin(&mut self) {
+        self.sessions += 1;
         if self.bug == Some(Bug::LosesStatuses) {
             self.pending.clear();
         }
