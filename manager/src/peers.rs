@@ -54,7 +54,7 @@ impl Handler for Peers {
             return;
         };
         match tokio::time::timeout(FIRST_FRAME_TIMEOUT, self.greet(&connection)).await {
-            Ok(Ok(())) => {}
+            Ok(Ok(())) => timing::reconnected(),
             Ok(Err(Error::Refused(reason))) => return connection.close(Close::Refused, &reason),
             Ok(Err(error)) => return connection.close(Close::Fault, &error.to_string()),
             Err(_) => return connection.close(Close::Fault, "no request arrived"),

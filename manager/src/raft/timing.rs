@@ -130,6 +130,11 @@ pub fn contact(term: u64) {
     clock().contact(term, Instant::now());
 }
 
+/// Records a new connection from another manager: the silence before it was an outage, not a delay.
+pub fn reconnected() {
+    clock().contact = None;
+}
+
 /// Sets the clock's speed from the recent delays and the longest round trip to another manager.
 pub fn adapt(interval: Duration, round_trip: Duration) {
     clock().adapt(interval, round_trip, Instant::now());
