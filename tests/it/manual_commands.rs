@@ -50,7 +50,7 @@ const ROOT_ONLY: [&str; 7] = [
     "docker run ",
     "wsw exec tool",
     "docker compose",
-    "curl http://127.0.0.1:8082/",
+    "http://127.0.0.1:8082/",
     "network create app",
     "--network app",
 ];
