@@ -113,6 +113,15 @@ pub enum Write {
         node: NodeId,
         rows: Vec<(NetworkId, TaskId)>,
     },
+    /// Makes a node the home of a volume, with whatever it has by that name.
+    ClaimVolume {
+        name: String,
+        node: NodeId,
+    },
+    /// Removes the claim of a volume that no service names. Its files stay.
+    ReleaseVolume {
+        name: String,
+    },
 }
 
 /// Direction of an update.

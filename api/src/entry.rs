@@ -17,6 +17,7 @@ use crate::registry::ServiceAuth;
 use crate::spec::Annotations;
 use crate::task::{DesiredState, TaskStatus};
 use crate::time::Time;
+use crate::volume::{VolumeClaim, VolumeReport};
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -193,6 +194,13 @@ pub enum Change {
     SetScale {
         service: ServiceId,
         scale: Option<Scale>,
+    },
+    PutVolumeClaim(Arc<VolumeClaim>),
+    RemoveVolumeClaim(String),
+    /// Reports of a node about its volumes. Rows of another home or copy are ignored.
+    VolumeReports {
+        node: NodeId,
+        rows: Vec<VolumeReport>,
     },
 }
 

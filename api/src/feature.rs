@@ -46,7 +46,7 @@ use crate::object::NodeDescription;
 /// Level of the first release.
 pub const FIRST_LEVEL: u32 = 1;
 /// Highest level that this version reads and writes.
-pub const LATEST_LEVEL: u32 = 6;
+pub const LATEST_LEVEL: u32 = 7;
 
 /// Engine label that announces a node's level.
 const LABEL: &str = "wsw.feature-level";
@@ -77,6 +77,8 @@ pub enum Feature {
     BindPropagation,
     /// Entries and snapshots with numbered fields, any of which can be left out.
     FieldNumbers,
+    /// Claims of volumes.
+    VolumeClaims,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -94,6 +96,7 @@ impl Feature {
             | Self::NodeNetworks
             | Self::BindPropagation => 5,
             Self::FieldNumbers => 6,
+            Self::VolumeClaims => 7,
             Self::Test => 1_000,
         }
     }

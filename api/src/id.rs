@@ -132,6 +132,8 @@ ids! {
     /// A worker's session with the leader; also the nonce of a worker process, which distinguishes
     /// it from the previous process on the node.
     SessionId;
+    /// A claimed volume, for as long as its claim exists.
+    VolumeId;
 }
 
 #[cfg(test)]

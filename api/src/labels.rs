@@ -6,7 +6,7 @@ use crate::automation;
 use crate::error::{Error, Result};
 use crate::mount::volume_name;
 use crate::outbound::Outbound;
-use crate::shim;
+use crate::{shim, volume};
 use std::collections::BTreeMap;
 
 pub const ALLOW_OUTBOUND: &str = "wsw.wasm.allow-outbound";
@@ -111,7 +111,9 @@ pub fn parse(labels: &BTreeMap<String, String>) -> Result<WasmLabels> {
                     _ => return Err(bad(name, value, "v2, or remove the label")),
                 }
             }
-            _ if automation::LABELS.contains(&name.as_str()) => {
+            _ if automation::LABELS.contains(&name.as_str())
+                || name.starts_with(volume::settings::PREFIX) =>
+            {
                 return Err(Error::invalid(format!(
                     "label {name}: set it on the service (--label, deploy.labels), not on its containers"
                 )));

@@ -176,6 +176,20 @@ impl Mount {
         self.volume.as_ref().map_or("", |volume| &volume.subpath)
     }
 
+    /// Labels of the volume, if the mount has any options.
+    pub fn labels(&self) -> Option<&BTreeMap<String, String>> {
+        self.volume.as_ref().map(|volume| &volume.labels)
+    }
+
+    /// True for a named volume that is a directory in the data root.
+    pub fn is_plain_volume(&self) -> bool {
+        let driver = self.volume.as_ref().and_then(|of| of.driver.as_ref());
+        self.kind == MountKind::Volume
+            && !self.source.is_empty()
+            && self.driver() == LOCAL_DRIVER
+            && driver.is_none_or(|driver| driver.options.values().all(String::is_empty))
+    }
+
     /// The volume's driver, `local` when none is named.
     pub fn driver(&self) -> &str {
         let named = self

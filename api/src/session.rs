@@ -20,6 +20,7 @@ use crate::registry::RegistryAuth;
 use crate::spec::{NodeRole, PortConfig};
 use crate::task::{DesiredState, TaskStatus};
 use crate::trust::Trust;
+use crate::volume::{VolumeClaim, VolumeReport};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -69,6 +70,9 @@ pub enum WorkerFrame {
     Load(Vec<(ServiceId, Load)>),
     /// Requests wait on this node for a service that sleeps. The same level.
     Wake(ServiceId),
+    /// Volumes of this node that differ from their claims. Sent from the level of
+    /// [`Feature::VolumeClaims`](crate::feature::Feature::VolumeClaims) on.
+    Volumes(Vec<VolumeReport>),
 }
 
 /// Reason why a worker closes its session.
@@ -178,6 +182,12 @@ pub struct Assignments {
     /// closes the session, and gets the complete set in the next. Earlier versions send none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub number: Option<u64>,
+    /// Claims of this node's volumes that changed. A claim comes with its first task at the latest.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<Arc<VolumeClaim>>,
+    /// Volumes whose claims do not concern this node any more.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub removed_volumes: Vec<String>,
 }
 
 /// Address and role of a node of the cluster.

@@ -1,6 +1,13 @@
 //! Volumes of a node, as shared by its store and the Engine API.
 //!
-//! Owns: the shapes.
+//! Owns: the shapes. `claim` has what the cluster knows of a volume, `settings` its labels.
+
+mod claim;
+pub mod settings;
+
+pub use claim::{
+    ClaimState, CopyId, CopyState, MAX_CLAIMS, MAX_REPORTS, VolumeClaim, VolumeReport,
+};
 
 use crate::{TaskId, Time};
 use std::collections::BTreeMap;
@@ -24,6 +31,8 @@ pub struct Volume {
     pub mountpoint: PathBuf,
     /// Tasks that use it.
     pub users: Vec<TaskId>,
+    /// This node is its home in the swarm. `volume prune` leaves it alone.
+    pub is_claimed: bool,
 }
 
 /// Settings of a volume to create.

@@ -6,6 +6,7 @@
 //! called again; a step that succeeded before returns the same result again.
 
 use crate::ContainerFiles;
+use crate::volumes::Volumes;
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -132,6 +133,10 @@ pub trait Executor: Send + Sync + 'static {
     fn set_dialer(&self, _dialer: Arc<dyn ServiceDialer>) {}
     /// Address that a container's network sets for published ports that name none.
     fn host_binding(&self, _container: &Standalone) -> Option<std::net::IpAddr> {
+        None
+    }
+    /// Volumes of the node, for their claims.
+    fn volume_store(&self) -> Option<Volumes> {
         None
     }
     /// Overlay networks; none if this node cannot have any.

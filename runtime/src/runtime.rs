@@ -124,10 +124,11 @@ impl Runtime {
         self.payloads.close();
     }
 
-    /// Removes the overlay networks of the swarm that this node has left. Its tasks have exited, and it
-    /// may join another one.
+    /// Removes the overlay networks and claims of the swarm that this node has left. Its tasks have
+    /// exited, and it may join another one.
     pub async fn leave(&self) {
         self.wasm.set_dialer(None);
+        self.volumes.set_claims(true, Vec::new(), &[]);
         if let Ok(containers) = &self.containers {
             containers.leave().await;
         }
@@ -336,6 +337,10 @@ impl Executor for Runtime {
         self.gateway_network(&container.settings)?
             .options()
             .host_binding
+    }
+
+    fn volume_store(&self) -> Option<Volumes> {
+        Some(self.volumes.clone())
     }
 
     fn overlay(&self) -> Option<Arc<dyn Overlay>> {

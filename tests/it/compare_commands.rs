@@ -229,7 +229,6 @@ const SAME_IN_NEWEST: &[&str] = &[
     "service create --mount type=bind,source=/a,target=b tick",
     "service create --mount source=/a,target=/b tick",
     "volume ls --format json",
-    "volume ls --cluster",
     "volume update data2",
     "volume prune --filter nosuch=1 -f",
     "secret create",

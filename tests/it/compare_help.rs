@@ -133,8 +133,25 @@ const SAME_HELP: &[&str] = &[
     "update",
 ];
 
+/// Commands and flags that these pages have in addition.
+const ADDITIONS: &[(&str, &str)] = &[
+    ("volume", "claim"),
+    ("volume", "release"),
+    ("swarm init", "--volume-scope"),
+    ("swarm update", "--volume-scope"),
+];
+
 fn both_renamed(text: &str) -> String {
     text.replace("docker", "wsw").replace("Docker", "wsw")
+}
+
+fn without_additions(command: &str, page: &str) -> String {
+    let is_added = |line: &&str| {
+        let first = line.split_whitespace().next().unwrap_or_default();
+        ADDITIONS.contains(&(command, first))
+    };
+    let lines = page.split_inclusive('\n');
+    lines.filter(|line| !is_added(line)).collect()
 }
 
 #[test]
@@ -146,7 +163,8 @@ fn help_equals_docker() {
         let words: Vec<&str> = command.split(' ').chain(["--help"]).collect();
         let (docker, wsw) = (run(&mut node.client(&newest, &words)), node.wsw(&words));
         // Both are renamed, because some pages of `wsw` mention docker.
-        let is_same = both_renamed(&docker.out) == both_renamed(&wsw.out);
+        let is_same =
+            both_renamed(&docker.out) == both_renamed(&without_additions(command, &wsw.out));
         if !is_same || wsw.code != 0 {
             comparison.differ(command, &docker, &wsw);
         }

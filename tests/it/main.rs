@@ -172,6 +172,7 @@ mod top;
 mod up_down;
 mod update;
 mod upgrade;
+mod volume_claims;
 mod volumes;
 mod walkthrough;
 mod wasm_damaged_code;

@@ -26,6 +26,7 @@ use tokio_util::task::AbortOnDropHandle;
 use wsw_api::object::NodeDescription;
 use wsw_api::session::{Goodbye, MAX_STATUSES, ManagerFrame, WorkerFrame};
 use wsw_api::trust::Issuer;
+use wsw_api::volume::VolumeReport;
 use wsw_api::{NodeId, SessionId, TaskId};
 use wsw_ingress::ports::{self, Ingress, Problem};
 use wsw_runtime::Executor;
@@ -134,6 +135,9 @@ pub struct Agent {
     pub commands: mpsc::Receiver<Command>,
     /// Measurements of the load; they stop with the agent.
     pub _meter: AbortOnDropHandle<()>,
+    /// Volumes that differ from their claims.
+    pub volume_reports: watch::Receiver<Vec<VolumeReport>>,
+    pub _survey: Option<AbortOnDropHandle<()>>,
 }
 
 /// State of the running loop.
@@ -165,6 +169,7 @@ enum Event {
     Statuses,
     /// There is a report of the load, or a service to wake.
     Demand,
+    Volumes,
     Problems,
 }
 
@@ -227,6 +232,7 @@ impl AgentLoop {
             board,
             commands,
             next_session,
+            volume_reports,
             ..
         } = agent;
         let paused = link.as_ref().and_then(|link| link.paused(board));
@@ -261,6 +267,7 @@ impl AgentLoop {
             () = maybe(changed) => Event::Statuses,
             () = board.waking.requested.notified() => Event::Demand,
             () = board.loads.ready.notified() => Event::Demand,
+            Ok(()) = volume_reports.changed() => Event::Volumes,
             Ok(()) = problems.changed() => Event::Problems,
         }
     }
@@ -280,6 +287,7 @@ impl AgentLoop {
             // The next call of `next` finds the frame.
             Event::PauseOver | Event::Demand => {}
             Event::Statuses => self.statuses(),
+            Event::Volumes => self.report_volumes(),
             Event::Problems => self.problems(),
             // Handled by the caller, because it may stop the loop.
             Event::Command(_) => {}
@@ -384,6 +392,14 @@ impl AgentLoop {
     fn publish(&mut self) {
         self.publish_at = None;
         self.agent.ingress.set(self.agent.tasks.table());
+    }
+
+    /// Without a session the reports are dropped: the survey repeats them.
+    fn report_volumes(&mut self) {
+        if let Some(link) = self.link.as_mut() {
+            let rows = self.agent.volume_reports.borrow().clone();
+            link.session.report_volumes(rows);
+        }
     }
 
     fn problems(&mut self) {

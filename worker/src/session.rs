@@ -19,6 +19,7 @@ use wsw_api::automation::Load;
 use wsw_api::feature::Feature;
 use wsw_api::object::NodeDescription;
 use wsw_api::session::{Assignments, MAX_STATUSES, ManagerFrame, WorkerFrame};
+use wsw_api::volume::VolumeReport;
 use wsw_api::{NodeId, ServiceId, SessionId, TaskId, Time};
 
 /// Maximum number of tasks in a set of assignments that is split over several frames.
@@ -58,6 +59,10 @@ pub struct Session {
     period: Option<Duration>,
     /// The leader knows reports of the load and requests to wake a service.
     scales: bool,
+    /// The leader knows claims of volumes.
+    has_claims: bool,
+    /// Reports about volumes that are not sent yet.
+    volumes: Vec<VolumeReport>,
     describe: bool,
     heartbeat: bool,
     next_seq: u64,
@@ -80,6 +85,8 @@ impl Session {
             greeted: false,
             period: None,
             scales: false,
+            has_claims: false,
+            volumes: Vec::new(),
             describe: false,
             heartbeat: false,
             next_seq: 1,
@@ -101,6 +108,13 @@ impl Session {
         self.describe = self.greeted;
     }
 
+    /// Schedules a frame with reports about volumes, in place of earlier ones.
+    pub fn report_volumes(&mut self, rows: Vec<VolumeReport>) {
+        if self.has_claims {
+            self.volumes = rows;
+        }
+    }
+
     /// Schedules a heartbeat: nothing was sent for [`Self::heartbeat_interval`].
     pub fn schedule_heartbeat(&mut self) {
         self.heartbeat = true;
@@ -113,6 +127,7 @@ impl Session {
             || (self.period.is_some()
                 && (self.describe
                     || self.heartbeat
+                    || !self.volumes.is_empty()
                     || (!paused && self.has_statuses(board))
                     || (self.scales && (board.waking.has_requests() || board.loads.has_report()))))
     }
@@ -142,6 +157,8 @@ impl Session {
             Some(WorkerFrame::Wake(service))
         } else if std::mem::take(&mut self.describe) {
             Some(WorkerFrame::Describe(Arc::clone(description)))
+        } else if !self.volumes.is_empty() {
+            Some(WorkerFrame::Volumes(std::mem::take(&mut self.volumes)))
         } else if let Some(frame) = self.statuses(board) {
             Some(frame)
         } else if let Some(loads) = self.loads(board) {
@@ -188,6 +205,7 @@ impl Session {
                 ..
             } => {
                 self.scales = feature_level >= Feature::Scaling.level();
+                self.has_claims = feature_level >= Feature::VolumeClaims.level();
                 self.period = Some(
                     Duration::from_nanos(heartbeat_ns)
                         .clamp(HEARTBEAT_PERIOD.0, HEARTBEAT_PERIOD.1),
@@ -244,6 +262,8 @@ impl Session {
                 set.removed_endpoints.extend(part.removed_endpoints);
                 set.peers.extend(part.peers);
                 set.removed_peers.extend(part.removed_peers);
+                set.volumes.extend(part.volumes);
+                set.removed_volumes.extend(part.removed_volumes);
                 set.networks.extend(*part.networks);
                 set
             }

@@ -175,6 +175,11 @@ impl Tasks {
     /// Applies a set of assignments or an incremental change. Returns true when published ports
     /// changed.
     pub fn apply(&mut self, mut frame: Assignments) -> bool {
+        // First, because a task may prepare its volumes as soon as it is admitted.
+        if let Some(volumes) = self.executor.volume_store() {
+            let changed = std::mem::take(&mut frame.volumes);
+            volumes.set_claims(frame.complete, changed, &frame.removed_volumes);
+        }
         self.limits.admission.open();
         let networks = std::mem::take(&mut frame.networks);
         let is_complete = networks.complete;

@@ -160,6 +160,8 @@ impl Worker {
         let (adopted, is_adopted) = watch::channel(false);
         let next_session = Arc::<PendingSession>::default();
         let (commands, received) = mpsc::channel(MAX_COMMANDS);
+        let (reports, volume_reports) = watch::channel(Vec::new());
+        let survey = (executor.volume_store()).map(|volumes| tokio::spawn(volumes.survey(reports)));
         let agent = Agent {
             node: config.node,
             boot: SessionId::from_bytes(rand::random()),
@@ -174,6 +176,8 @@ impl Worker {
             next_session: Arc::clone(&next_session),
             commands: received,
             _meter: AbortOnDropHandle::new(tokio::spawn(meter.run())),
+            volume_reports,
+            _survey: survey.map(AbortOnDropHandle::new),
         };
         tokio::spawn(agent.run());
         let readers = Readers::new(config.node, logs, Arc::clone(&board));

@@ -20,6 +20,15 @@ answers! {
 whole! {
     /// Response of `GET /volumes`.
     Volumes { volumes: Vec<Volume> = "Volumes", warnings: super::Nothing = "Warnings" }
+    /// Element of the response of `GET /wsw/volumes`: a claimed volume. The size is -1 while unknown.
+    ClusterVolume {
+        name: String = "Name",
+        node_id: String = "NodeID",
+        node: String = "Node",
+        status: String = "Status",
+        size: i64 = "Size",
+        services: Vec<String> = "Services",
+    }
     /// Response of `POST /volumes/prune`.
     Pruned { deleted: Option<Vec<String>> = "VolumesDeleted", reclaimed: u64 = "SpaceReclaimed" }
 }

@@ -93,6 +93,7 @@ pub const SPEC: &[Flag] = &[
     )
     .default("10000"),
     Flag::int("task-history-limit", "Task history retention limit").default("5"),
+    Flag::string("volume-scope", "Scope of volumes (\"cluster\", \"node\")"),
 ];
 
 /// Flags of `init`, `update` and `ca`.
@@ -212,6 +213,9 @@ pub fn change_spec(
     }
     if let Some(interval) = matches.uint("snapshot-interval") {
         spec["Raft"]["SnapshotInterval"] = json!(interval);
+    }
+    if let Some(scope) = matches.text("volume-scope") {
+        spec["Labels"][wsw_api::volume::settings::SCOPE] = json!(scope);
     }
     if matches.changed("autolock") {
         spec["EncryptionConfig"]["AutoLockManagers"] = json!(matches.on("autolock"));

@@ -24,6 +24,14 @@ const LS_FLAGS: &[Flag] = &[
 
 pub const VOLUME: &[Command] = &[
     Command::leaf(
+        "claim",
+        "[OPTIONS] VOLUME NODE",
+        "Make a node the home of a volume, without copying its data",
+        Arity::Exact(2),
+        go!(super::claim),
+    )
+    .flags(&[flags::CLAIM]),
+    Command::leaf(
         "create",
         "[OPTIONS] [VOLUME]",
         "Create a volume",
@@ -56,6 +64,13 @@ pub const VOLUME: &[Command] = &[
         go!(super::prune),
     )
     .flags(&[flags::PRUNE]),
+    Command::leaf(
+        "release",
+        "VOLUME [VOLUME...]",
+        "Let the swarm forget the home of one or more volumes",
+        Arity::AtLeast(1),
+        go!(super::release),
+    ),
     Command::leaf(
         "rm",
         "[OPTIONS] VOLUME [VOLUME...]",

@@ -64,6 +64,7 @@ pub const CLUSTER: &[&str] = &[
     "topology-required",
     "type",
 ];
+pub const CLAIM: &[Flag] = &[Flag::boolean("force", "Do not prompt for confirmation").short('f')];
 pub const UPDATE: &[Flag] = &[AVAILABILITY];
 pub const RM: &[Flag] =
     &[Flag::boolean("force", "Force the removal of one or more volumes").short('f')];

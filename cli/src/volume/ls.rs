@@ -27,29 +27,31 @@ const COLUMNS: table::Columns = table::Columns {
     ],
     raw: "name: {{.Name}}\ndriver: {{.Driver}}\n",
 };
-const CLUSTER: &str = "table {{.Name}}\t{{.Group}}\t{{.Driver}}\t{{.Availability}}\t{{.Status}}";
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
+    if matches.on("cluster") {
+        return super::cluster::ls(session, matches).await;
+    }
     let query = filter_query(&matches.filters());
     let answer: Volumes = session.client.get("/volumes", &query).await?;
     let mut volumes: Vec<&Volume> = answer.volumes().iter().collect();
     volumes.sort_by(|a, b| natural::compare(a.name(), b.name()));
-    let (quiet, given) = (
-        matches.on("quiet"),
-        matches.text("format").unwrap_or_default(),
-    );
-    if matches.on("cluster") {
-        // wsw has no cluster volumes, so the list is empty.
-        volumes.clear();
-    }
-    let format = match given {
-        "" | "table" if matches.on("cluster") && !quiet => CLUSTER.to_owned(),
+    let rows: Vec<Val> = volumes.into_iter().map(row).collect();
+    output::print(&table::render(
+        &format(&matches, &COLUMNS),
+        &COLUMNS,
+        &rows,
+    )?)
+}
+
+/// Returns the template that the flags choose.
+pub(super) fn format(matches: &Matches, columns: &table::Columns) -> String {
+    let quiet = matches.on("quiet");
+    match matches.text("format").unwrap_or_default() {
         "" | "table" if quiet => "{{.Name}}".to_owned(),
         "raw" if quiet => "name: {{.Name}}".to_owned(),
-        given => table::choose(Some(given), false, &COLUMNS),
-    };
-    let rows: Vec<Val> = volumes.into_iter().map(row).collect();
-    output::print(&table::render(&format, &COLUMNS, &rows)?)
+        given => table::choose(Some(given), false, columns),
+    }
 }
 
 fn row(volume: &Volume) -> Val {

@@ -1,11 +1,13 @@
 //! `wsw volume`.
 
+mod cluster;
 pub mod commands;
 mod create;
 pub mod flags;
 mod ls;
 mod prune;
 
+pub use cluster::{claim, release};
 pub use create::run as create;
 pub use ls::run as ls;
 pub use prune::run as prune;
@@ -55,7 +57,7 @@ pub async fn rm(session: Session, matches: Matches) -> Result<(), Error> {
     Error::join(errors)
 }
 
-/// Runs `volume update`, which applies to cluster volumes only; wsw has none.
+/// Runs `volume update`, which applies to volumes of CSI plugins only; wsw has none.
 pub async fn update(session: Session, matches: Matches) -> Result<(), Error> {
     let name = matches.args.first().map(String::as_str).unwrap_or_default();
     session

@@ -39,6 +39,7 @@ impl Agenda {
         self.dirty.nodes.extend(&touched.nodes);
         self.dirty.capacity |= touched.capacity;
         self.dirty.payloads |= !touched.payloads.is_empty();
+        self.dirty.volumes |= touched.volume_homes;
         // The history limit is a setting of the cluster.
         self.dirty.all |= touched.cluster;
         // A new service may be the one that others wait for.

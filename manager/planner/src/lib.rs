@@ -40,6 +40,7 @@ mod revision;
 pub mod store;
 mod subnets;
 pub mod trust;
+pub mod volumes;
 
 pub use agenda::Agenda;
 pub use autoscale::Autoscale;

@@ -13,9 +13,9 @@ use crate::error::{Answer, ApiError};
 use crate::negotiate;
 use crate::picture::feed::Feed;
 use crate::routes::{
-    archive, attach, build, buildkit, connections, containers, control, create, events, exec,
-    images, layers, logs, monitoring, networks, nodes, payloads, picture, remove, services, stats,
-    stubs, swarm, system, tasks, top, transfers, volumes, wait,
+    archive, attach, build, buildkit, cluster_volumes, connections, containers, control, create,
+    events, exec, images, layers, logs, monitoring, networks, nodes, payloads, picture, remove,
+    services, stats, stubs, swarm, system, tasks, top, transfers, volumes, wait,
 };
 use crate::stream_limit::StreamLimit;
 use axum::Router;
@@ -74,6 +74,9 @@ static ROUTES: &[Route] = table! {
     HEAD "/readyz" => monitoring::readiness;
 
     GET "/wsw/picture" => picture::stream;
+    GET "/wsw/volumes" => cluster_volumes::list;
+    POST "/wsw/volumes/{}/claim" => cluster_volumes::claim;
+    DELETE "/wsw/volumes/{}" => cluster_volumes::release;
 
     GET "/swarm" => swarm::inspect;
     POST "/swarm/init" => swarm::init;
@@ -380,12 +383,11 @@ mod tests {
     }
 
     /// Routes without JSON answers, and those whose answers only the end-to-end tests have.
-    const NOT_RECORDED: [(&str, &str); 11] = [
+    const NOT_RECORDED: [(&str, &str); 10] = [
         ("/_ping", "text"),
         ("/metrics", "not Docker's"),
         ("/healthz", "not Docker's"),
         ("/readyz", "not Docker's"),
-        ("/wsw/picture", "not Docker's"),
         (
             "/build",
             "needs an archive; BuildKit's protocol replaces it",
@@ -410,6 +412,7 @@ mod tests {
             .collect();
         let is_left_out = |route: &&Route| {
             matches!(route.action, Action::Serve(_))
+                && !route.pattern.starts_with("/wsw/")
                 && !compared.iter().any(|found| std::ptr::eq(*found, *route))
                 && !NOT_RECORDED.iter().any(|(path, _)| *path == route.pattern)
         };

@@ -1,22 +1,23 @@
 //! Volumes as directories, created and removed atomically.
 //!
-//! Owns: the names below `volumes/`. `.new-…` and `.gone-…` are interrupted steps; the name of a
-//! volume never begins with a dot.
+//! Owns: the names below `volumes/`. `.new-…` and `.gone-…` are interrupted steps, `.removed-…` are
+//! removals that the swarm does not know yet; the name of a volume never begins with a dot.
 
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use wsw_api::Time;
 use wsw_api::mount::volume_name;
-use wsw_api::volume::DAMAGED;
+use wsw_api::volume::{CopyId, DAMAGED};
 use wsw_archive::files;
 
 /// Directory of the volume's files, which tasks mount.
 pub(super) const DATA: &str = "_data";
 const META: &str = "volume.json";
+const REMOVED: &str = ".removed-";
 /// Size of `volume.json`. Labels and options come through the API, whose bodies have at most 1 MiB.
 const MAX_META: u64 = 2 << 20;
 /// Mode of a volume's top directory, as with Docker: readable by all who can reach it.
@@ -30,6 +31,9 @@ pub(super) struct Meta {
     pub created: Time,
     pub labels: BTreeMap<String, String>,
     pub options: BTreeMap<String, String>,
+    /// Its identity in the swarm, from its last claim.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy: Option<CopyId>,
 }
 
 impl Meta {
@@ -39,6 +43,7 @@ impl Meta {
             created: Time(0),
             labels: [(DAMAGED.to_owned(), META.to_owned())].into(),
             options: BTreeMap::new(),
+            copy: None,
         }
     }
 }
@@ -81,13 +86,14 @@ pub(super) fn scan(directory: &Path) -> io::Result<Vec<(String, Option<Meta>)>> 
             }
             continue;
         }
+        if name.starts_with(REMOVED) {
+            continue;
+        }
         if volume_name(&name).is_err() || !entry.file_type()?.is_dir() {
             tracing::warn!(path = %entry.path().display(), "ignoring a directory that is not a volume");
             continue;
         }
-        let meta = files::read_bounded(&entry.path().join(META), MAX_META)
-            .and_then(|bytes| serde_json::from_slice(&bytes).map_err(io::Error::from));
-        match meta {
+        match read(directory, &name) {
             Ok(meta) => found.push((name, Some(meta))),
             Err(error) => {
                 tracing::error!(%error, "{}", damage(directory, &name));
@@ -96,6 +102,41 @@ pub(super) fn scan(directory: &Path) -> io::Result<Vec<(String, Option<Meta>)>> 
         }
     }
     Ok(found)
+}
+
+/// Reads the metadata of a volume.
+pub(super) fn read(directory: &Path, name: &str) -> io::Result<Meta> {
+    let bytes = files::read_bounded(&directory.join(name).join(META), MAX_META)?;
+    Ok(serde_json::from_slice(&bytes)?)
+}
+
+fn removal(directory: &Path, copy: CopyId) -> PathBuf {
+    directory.join(format!("{REMOVED}{}-{}", copy.volume, copy.epoch))
+}
+
+/// Records that a user removes this copy, which is then not mistaken for a lost one.
+pub(super) fn note_removal(directory: &Path, copy: CopyId) -> io::Result<()> {
+    // An empty file, which a full disk accepts.
+    fs::File::create(removal(directory, copy))?;
+    files::sync_directory(directory)
+}
+
+pub(super) fn forget_removal(directory: &Path, copy: CopyId) -> io::Result<()> {
+    files::remove(&removal(directory, copy))
+}
+
+/// Reads the records of [`note_removal`].
+pub(super) fn removals(directory: &Path) -> BTreeSet<CopyId> {
+    let copy = |entry: fs::DirEntry| {
+        let name = entry.file_name();
+        let (volume, epoch) = name.to_str()?.strip_prefix(REMOVED)?.split_once('-')?;
+        Some(CopyId {
+            volume: volume.parse().ok()?,
+            epoch: epoch.parse().ok()?,
+        })
+    };
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    entries.filter_map(copy).collect()
 }
 
 /// Creates a volume's directory. The name must not exist yet.
@@ -158,6 +199,7 @@ mod tests {
             created: Time(5),
             labels: [("a".into(), "b".into())].into(),
             options: [("type".into(), "tmpfs".into())].into(),
+            copy: None,
         };
         for more in ["", r#","colour":1"#] {
             let text = format!(

@@ -1,7 +1,7 @@
 //! The node's volumes: directories that outlive the tasks that use them (Docker's `local` driver).
 //!
 //! ```text
-//! <data root>/volumes/<name>/_data         files that tasks see         volume.json   labels, options, creation time
+//! <data root>/volumes/<name>/_data         files that tasks see         volume.json   labels, options, creation time, claim
 //! ```
 //!
 //! Owns: the list of volumes, their users and options.
@@ -10,6 +10,7 @@
 //! `_data` are changed only by the removal.
 //! Never: mounts a volume into a task (`mounts`).
 
+mod claims;
 mod disk;
 mod options;
 mod users;
@@ -19,8 +20,9 @@ pub use options::Kind;
 pub use watch::{Change, Watch};
 
 use crate::kernel;
+use claims::Claims;
 use disk::Meta;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use rustix::fs::Mode;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,6 +30,7 @@ use std::ffi::CString;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
+use tokio::sync::Notify;
 use users::Users;
 use wsw_api::TaskId;
 use wsw_api::mount::{LOCAL_DRIVER, volume_name};
@@ -47,6 +50,15 @@ struct State {
     /// Volumes whose `volume.json` cannot be read.
     damaged: BTreeSet<String>,
     users: Users,
+    claims: Claims,
+}
+
+#[derive(Default)]
+struct Signals {
+    /// Wakes the tasks that wait for a confirmation.
+    claims_changed: Condvar,
+    /// Asks for a comparison of claims and disk.
+    survey: Notify,
 }
 
 impl State {
@@ -66,6 +78,7 @@ pub struct Volumes {
     /// Also locked during file operations of single volumes (a few system calls), so that a use and
     /// a removal cannot overlap.
     state: Arc<Mutex<State>>,
+    signals: Arc<Signals>,
     watch: Arc<OnceLock<Watch>>,
 }
 
@@ -76,6 +89,7 @@ impl Volumes {
         let found = disk::scan(&directory)
             .map_err(|e| Error::io(format_args!("read {}", directory.display()), &e))?;
         let mut state = State::default();
+        state.claims.removed = disk::removals(&directory);
         for (name, meta) in found {
             state.damaged.extend(meta.is_none().then(|| name.clone()));
             state
@@ -85,6 +99,7 @@ impl Volumes {
         Ok(Self {
             directory: Arc::new(directory),
             state: Arc::new(Mutex::new(state)),
+            signals: Arc::default(),
             watch: Arc::default(),
         })
     }
@@ -113,6 +128,7 @@ impl Volumes {
             options: meta.options.clone(),
             mountpoint: self.data(name),
             users: state.users.of(name),
+            is_claimed: state.claims.is_home(name, meta),
         }
     }
 
@@ -216,6 +232,7 @@ impl Volumes {
             )));
         }
         let mut state = self.lock();
+        self.check_not_lost(&mut state, &name)?;
         let is_damaged = state.damaged.contains(&name);
         if is_damaged && user.is_some() && !disk::has_files(&self.data(&name)) {
             // Its files may be on a device that the lost options named.
@@ -235,6 +252,9 @@ impl Volumes {
                     created: crate::clock::now(),
                     labels,
                     options,
+                    copy: (state.claims.get(&name))
+                        .filter(|_| is_damaged)
+                        .map(|claim| claim.copy),
                 };
                 let write = if is_damaged { disk::repair } else { disk::make };
                 write(&self.directory, &name, &meta)
@@ -247,6 +267,7 @@ impl Volumes {
         };
         if let Some((task, target, read_only)) = user {
             state.users.mount(task, &name, target, read_only);
+            self.confirm(&mut state, &name)?;
         }
         Ok(self.describe(&state, &name, &meta))
     }
@@ -408,6 +429,7 @@ impl Volumes {
                 });
             }
             self.deactivate(&state, name)?;
+            self.note_removal(&mut state, name)?;
             let gone = disk::rename_removed(&self.directory, name)
                 .map_err(|e| Error::io(format_args!("remove volume {name}"), &e))?;
             state.volumes.remove(name);
@@ -472,5 +494,7 @@ fn random_name() -> Result<String> {
     Ok(hex::encode(bytes))
 }
 
+#[cfg(test)]
+mod claim_tests;
 #[cfg(test)]
 mod tests;

@@ -47,6 +47,8 @@ pub enum Bug {
     /// A manager's own snapshot replaces a newer one that came from the leader while it was
     /// written.
     OlderSnapshotWins,
+    /// Volumes have no claims, as in Swarm.
+    UnclaimedVolumes,
 }
 
 /// Final name of a snapshot that is discarded because the directory has a newer one.
@@ -239,6 +241,11 @@ mod tests {
     #[test]
     fn finds_a_worker_that_loses_statuses() {
         assert_found(Bug::LosesStatuses, &["not settled"]);
+    }
+
+    #[test]
+    fn finds_a_task_that_leaves_its_volume() {
+        assert_found(Bug::UnclaimedVolumes, &[crate::volumes::OLDER]);
     }
 
     #[test]

@@ -8,6 +8,7 @@
 
 use crate::promises::Promises;
 use crate::trace::{Trace, event, hash};
+use crate::volumes::Ledger;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -31,6 +32,7 @@ struct FirstResult {
 pub struct Checks {
     trace: Arc<Trace>,
     pub promises: Promises,
+    pub volumes: Ledger,
     inner: Mutex<Inner>,
 }
 
@@ -48,6 +50,7 @@ impl Checks {
         Self {
             trace,
             promises: Promises::default(),
+            volumes: Ledger::default(),
             inner: Mutex::default(),
         }
     }

@@ -86,13 +86,23 @@ pub async fn run(common: Arc<Common>, history: Arc<History>, number: usize) {
             (Some(service), roll) if roll < 7 || services.len() >= SERVICES => {
                 update(&common, &history, &service, &name).await
             }
-            (None, _) | (Some(_), _) => create(&common, &history, name).await,
+            (None, _) | (Some(_), _) => {
+                let has_volume = store.claims_volumes() && next % 2 == 0;
+                create(&common, &history, name, has_volume).await
+            }
         }
     }
 }
 
-async fn create(common: &Common, history: &History, name: String) {
-    let spec = spec(&name);
+async fn create(common: &Common, history: &History, name: String, has_volume: bool) {
+    let mut spec = spec(&name);
+    // With a maximum for each node, slots that share a home could wait for ever.
+    let is_replicated = matches!(spec.mode, ServiceMode::Replicated { .. });
+    if has_volume && is_replicated && spec.task.placement.max_replicas == 0 {
+        let is_unclaimed = common.bug == Some(Bug::UnclaimedVolumes);
+        let scope = if is_unclaimed { "node" } else { "cluster" };
+        spec.task.container.mounts = vec![crate::volumes::mount(scope)];
+    }
     history.note(&name, |record| record.created = Some(Fate::Open));
     let fate = ask(
         common,

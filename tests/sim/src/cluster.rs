@@ -251,14 +251,14 @@ impl World {
     /// Adds a host that is not part of the cluster yet.
     pub fn add_host(&mut self, outside: &Arc<Machine>) {
         let host = Host::new(self.hosts.len(), self.common.clone());
-        let tasks = host.tasks.clone();
+        let (tasks, checks) = (host.tasks.clone(), self.common.checks.clone());
         tasks.lock().bug = self.common.bug;
         tasks.lock().flaky = if chance::below(3) == 0 { 0 } else { 15 };
         // Tasks continue without the daemon.
         let _runs = outside.spawn(async move {
             loop {
                 sleep(POLL_INTERVAL).await;
-                tasks.lock().advance();
+                tasks.lock().advance(&checks);
             }
         });
         self.hosts.push(Arc::new(host));

@@ -38,5 +38,6 @@ mod tasks;
 mod trace;
 mod transport;
 mod versions;
+mod volumes;
 mod ways;
 mod worker;

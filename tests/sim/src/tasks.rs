@@ -8,8 +8,10 @@
 
 use crate::bugs::Bug;
 use crate::chance;
+use crate::checks::Checks;
 use crate::host;
-use std::collections::BTreeMap;
+use crate::volumes::Volumes;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -25,6 +27,7 @@ pub struct Local {
     pub service: ServiceId,
     pub desired: DesiredState,
     pub state: TaskState,
+    volume: Option<String>,
     next: Instant,
 }
 
@@ -38,6 +41,9 @@ pub struct Tasks {
     set: Option<BTreeMap<TaskId, ()>>,
     /// Services that the leader has announced.
     endpoints: BTreeMap<ServiceId, ServiceEndpoint>,
+    /// Services whose tasks have a volume.
+    stateful: BTreeSet<ServiceId>,
+    pub volumes: Volumes,
     /// Number of sessions so far.
     pub sessions: usize,
     /// Steps in a thousand that fail.
@@ -59,6 +65,11 @@ impl Tasks {
     /// Takes over the leader's assignments.
     pub fn assign(&mut self, mut assignments: Assignments) {
         assignments.unpack().unwrap();
+        let is_first = assignments.complete && self.set.is_none();
+        self.volumes.assign(&assignments, is_first);
+        let templates = assignments.templates.iter();
+        let stateful = templates.filter(|template| !template.spec.container.mounts.is_empty());
+        (self.stateful).extend(stateful.map(|template| template.service));
         if assignments.complete {
             if self.set.is_none() {
                 self.endpoints.clear();
@@ -73,6 +84,8 @@ impl Tasks {
                 service: task.service,
                 desired: task.desired,
                 state: TaskState::Assigned,
+                volume: (self.stateful.contains(&task.service))
+                    .then(|| format!("{}-{}", task.service, task.slot)),
                 next: Instant::now(),
             };
             let here = self.here.entry(task.id).or_insert_with(new);
@@ -115,7 +128,7 @@ impl Tasks {
     }
 
     /// Advances the tasks to the current time.
-    pub fn advance(&mut self) {
+    pub fn advance(&mut self, checks: &Checks) {
         let now = Instant::now();
         let mut reported = Vec::new();
         for (id, task) in self
@@ -127,6 +140,11 @@ impl Tasks {
             let Some(next) = next(task, failed) else {
                 continue;
             };
+            match (&task.volume, next) {
+                (Some(name), TaskState::Ready) if !self.volumes.prepare(name) => continue,
+                (Some(name), TaskState::Running) => self.volumes.start(name, checks),
+                _ => {}
+            }
             task.state = next;
             task.next = now + pause(next);
             reported.push((*id, next));

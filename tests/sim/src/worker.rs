@@ -172,7 +172,8 @@ impl Agent {
                 described = description();
                 WorkerFrame::Describe(Arc::new(described.clone()))
             } else if beat.elapsed() >= HEARTBEAT_INTERVAL {
-                let demand = self.tasks.lock().demand();
+                let tasks = self.tasks.lock();
+                let demand = tasks.volumes.reports().or_else(|| tasks.demand());
                 demand.unwrap_or(WorkerFrame::Heartbeat)
             } else {
                 continue;

@@ -246,6 +246,9 @@ impl Executor for ServiceExecutor {
     fn set_dialer(&self, dialer: Arc<dyn ServiceDialer>) {
         self.0.executor.set_dialer(dialer);
     }
+    fn volume_store(&self) -> Option<wsw_runtime::volumes::Volumes> {
+        self.0.executor.volume_store()
+    }
     fn overlay(&self) -> Option<Arc<dyn Overlay>> {
         self.0.executor.overlay()
     }

@@ -13,6 +13,7 @@ use wsw_api::error::Result;
 use wsw_api::feature::Feature;
 use wsw_api::object::Service;
 use wsw_api::spec::{EndpointMode, PublishMode, ServiceMode, ServiceSpec};
+use wsw_api::volume::settings;
 
 /// Prefix of wsw's own labels.
 const PREFIX: &str = "wsw.";
@@ -31,8 +32,8 @@ pub(super) fn check(
     let automation = Automation::parse(labels)?;
     check_mode(&automation, spec.mode)?;
     check_cycle(view, spec)?;
-    let unknown =
-        (labels.keys()).filter(|name| name.starts_with(PREFIX) && !LABELS.contains(&name.as_str()));
+    let is_known = |name: &str| LABELS.contains(&name) || name.starts_with(settings::PREFIX);
+    let unknown = (labels.keys()).filter(|name| name.starts_with(PREFIX) && !is_known(name));
     let mut warnings: Vec<String> = unknown
         .map(|name| {
             format!(

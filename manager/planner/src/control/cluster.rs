@@ -91,6 +91,7 @@ pub fn check(spec: &ClusterSpec) -> Result<()> {
             "Dispatcher.HeartbeatPeriod: use a heartbeat period of at least 100ms",
         ));
     }
+    wsw_api::volume::settings::check(&spec.annotations.labels)?;
     spec.address_pool.as_deref().map_or(Ok(()), check_pool)
 }
 

@@ -16,6 +16,7 @@ mod registry;
 mod scale;
 mod service;
 mod validate;
+mod volume;
 
 #[cfg(test)]
 mod tests;
@@ -100,5 +101,7 @@ pub fn handle(view: &Store, write: &Write, now: Time, mint: &mut Mint<'_>) -> Re
         Write::RemovePayload { id } => payload::remove(view, id),
         Write::AttachContainer { node, wanted } => container::attach(view, node, wanted),
         Write::DetachContainers { node, rows } => container::detach(view, node, rows),
+        Write::ClaimVolume { name, node } => volume::claim(view, name, *node, mint),
+        Write::ReleaseVolume { name } => volume::release(view, name),
     }
 }

@@ -235,6 +235,9 @@ pub(super) fn remove(view: &Store, id: &NodeId, force: bool, now: Time) -> Resul
             format!("node {id} is not down and can't be removed"),
         ));
     }
+    if !force {
+        super::volume::check_node_removal(view, id)?;
+    }
     let live: Vec<TaskId> = view
         .tasks_on_node(id)
         .filter(|task| task.status.state.is_live())

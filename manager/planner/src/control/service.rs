@@ -2,7 +2,7 @@
 //!
 //! Owns: the checks of these writes, and the previous spec.
 
-use super::{Decision, scale, validate};
+use super::{Decision, scale, validate, volume};
 use crate::plan::write_job;
 use crate::refusal::{Code, invalid, out_of_sequence, refuse};
 use crate::revision::{self, next_version, ports, rollback_status, template};
@@ -27,6 +27,7 @@ pub(super) fn create(
     validate::service(spec)?;
     let mut warnings = super::automation::check(view, None, spec)?;
     warnings.extend(validate::unknown_descriptors(spec));
+    warnings.extend(volume::check_service(view, None, spec)?);
     check_host_network(view, spec)?;
     check_propagation(view, spec)?;
     ports::check(view, &spec.endpoint, None)?;
@@ -136,6 +137,7 @@ pub(super) fn update(
     if rollback == Rollback::No {
         warnings = super::automation::check(view, Some(old), spec)?;
         warnings.extend(validate::unknown_descriptors(spec));
+        warnings.extend(volume::check_service(view, Some(&old.spec), spec)?);
         if discriminant(&old.spec.mode) != discriminant(&spec.mode) {
             return Err(refuse(
                 Code::Unimplemented,

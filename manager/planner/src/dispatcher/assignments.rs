@@ -54,6 +54,8 @@ pub(super) struct AssignmentSet {
     networks: AttachedNetworks,
     /// Tasks that may have changed.
     dirty: BTreeSet<TaskId>,
+    /// Volumes whose claims have changed.
+    dirty_volumes: BTreeSet<String>,
     seen: Progress,
     /// Earliest times for the next differences of the routes and of the networks. When one is sent,
     /// the other one is, too.
@@ -80,6 +82,7 @@ impl AssignmentSet {
             dependencies: Dependencies::default(),
             networks: AttachedNetworks::default(),
             dirty: BTreeSet::new(),
+            dirty_volumes: BTreeSet::new(),
             seen: Progress::default(),
             routes_at: Time(0),
             networks_at: Time(0),
@@ -94,6 +97,12 @@ impl AssignmentSet {
         // The complete set contains all tasks anyway.
         if !self.fresh {
             self.dirty.extend(tasks);
+        }
+    }
+
+    pub(super) fn mark_volumes(&mut self, names: &BTreeSet<String>) {
+        if !self.fresh {
+            self.dirty_volumes.extend(names.iter().cloned());
         }
     }
 
@@ -128,7 +137,10 @@ impl AssignmentSet {
     }
 
     pub(super) fn is_pending(&self, tables: &Tables, now: Time) -> bool {
-        self.fresh || !self.dirty.is_empty() || self.flush_at(tables).is_some_and(|at| at <= now)
+        self.fresh
+            || !self.dirty.is_empty()
+            || !self.dirty_volumes.is_empty()
+            || self.flush_at(tables).is_some_and(|at| at <= now)
     }
 
     /// Returns everything that the worker has not received.
@@ -144,6 +156,11 @@ impl AssignmentSet {
         }
         let complete = std::mem::take(&mut self.fresh);
         let mut frames = Frames::new(complete, self.reads_shared);
+        if complete {
+            let claims = view.volume_claims_on(&node);
+            self.dirty_volumes = claims.map(|claim| claim.name.clone()).collect();
+        }
+        self.volumes(view, node, &mut frames);
         if complete {
             for task in view.tasks_on_node(&node) {
                 self.task(view, tables, node, task, &mut frames);
@@ -169,6 +186,18 @@ impl AssignmentSet {
             self.networks_at = NETWORKS.next_moment(now, view.node_count());
         }
         frames.finish()
+    }
+
+    fn volumes(&mut self, view: &Store, node: NodeId, frames: &mut Frames) {
+        for name in std::mem::take(&mut self.dirty_volumes) {
+            match view.volume_claim(&name).filter(|claim| claim.node == node) {
+                Some(claim) => {
+                    let frame = frames.for_dependency(crate::encoding::size(claim));
+                    frame.volumes.push(claim.clone());
+                }
+                None => frames.for_dependency(name.len()).removed_volumes.push(name),
+            }
+        }
     }
 
     fn tables(&mut self, tables: &mut Tables, frames: &mut Frames) {

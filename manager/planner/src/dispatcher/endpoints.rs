@@ -151,10 +151,13 @@ fn service_row(view: &Store, id: &ServiceId) -> Option<ServiceEndpoint> {
     if ports.is_empty() && !is_measured {
         return None;
     }
+    // Other nodes that are down lose their tasks.
+    let is_silent_home =
+        |node: &NodeId| view.is_down(node) && view.volume_claims_on(node).next().is_some();
     // Includes nodes where no task runs yet: a client may wait a moment for one.
     let nodes: Vec<(NodeId, u32)> = view
         .placed(id)
-        .filter(|(_, placed)| placed.active > 0)
+        .filter(|(node, placed)| placed.active > 0 && !is_silent_home(node))
         .map(|(node, placed)| (node, placed.running))
         .collect();
     // A service that was woken is asleep until its first task is assigned.

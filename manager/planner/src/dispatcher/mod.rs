@@ -47,6 +47,7 @@ use wsw_api::object::{NodeDescription, NodeState, NodeStatus};
 use wsw_api::session::{Goodbye, MAX_LOADS, MAX_STATUSES, WorkerFrame};
 use wsw_api::task::TaskStatus;
 use wsw_api::time::{MILLISECOND, Nanos, SECOND, Time};
+use wsw_api::volume::MAX_REPORTS;
 
 /// Reason sent to the older of two sessions of one node.
 pub const REPLACED: &str = "a newer session of this node began; if this machine did not restart, another one uses its identity";
@@ -314,6 +315,19 @@ impl Sessions {
             WorkerFrame::Wake(service) => {
                 self.tables.await_service(service, node);
                 received.wake = Some(service);
+            }
+            WorkerFrame::Volumes(mut rows) => {
+                if rows.len() > MAX_REPORTS {
+                    return Err(Error::invalid(format!(
+                        "a report of {} volumes; use at most {MAX_REPORTS}",
+                        rows.len()
+                    )));
+                }
+                let home = |name: &str| view.volume_claim(name).map(|claim| claim.node);
+                rows.retain(|row| home(&row.name) == Some(node));
+                if !rows.is_empty() {
+                    received.changes.push(Change::VolumeReports { node, rows });
+                }
             }
             WorkerFrame::Goodbye(why) => {
                 received.closed = true;

@@ -5,7 +5,8 @@
 use super::deadlines::Reason;
 use super::{REMOVED, Sessions};
 use crate::store::{ChangeSet, Store};
-use wsw_api::id::NodeId;
+use std::collections::BTreeSet;
+use wsw_api::id::{NodeId, ServiceId};
 use wsw_api::object::NodeState;
 use wsw_api::time::Time;
 
@@ -17,6 +18,12 @@ impl Sessions {
         for (node, tasks) in &touched.tasks_by_node {
             if let Some(session) = self.live.get_mut(node) {
                 session.sent.mark(tasks);
+                self.unsent.insert(*node);
+            }
+        }
+        for (node, names) in &touched.volumes_by_node {
+            if let Some(session) = self.live.get_mut(node) {
+                session.sent.mark_volumes(names);
                 self.unsent.insert(*node);
             }
         }
@@ -39,6 +46,14 @@ impl Sessions {
         for node in &touched.nodes {
             self.tables.node(view, node);
             self.look_at(view, node);
+            // Tasks with claimed volumes stay when their node goes down, and when it returns.
+            if view.volume_claims_on(node).next().is_some() {
+                let tasks = view.tasks_on_node(node);
+                let services: BTreeSet<ServiceId> = tasks.map(|task| task.service).collect();
+                for service in &services {
+                    self.tables.service(view, service);
+                }
+            }
         }
         if self.tables.last() != before {
             self.tables_quiet_until = Time(0);

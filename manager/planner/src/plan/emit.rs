@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use wsw_api::entry::{Change, Guard, MAX_ENTRY_BYTES, MAX_ROWS, NewTask, NewTasks};
-use wsw_api::id::{NetworkId, NodeId, ServiceId, TaskId};
+use wsw_api::id::{NetworkId, NodeId, ServiceId, TaskId, VolumeId};
 use wsw_api::network::NetworkAddress;
 use wsw_api::task::{DesiredState, TaskStatus};
 use wsw_api::time::Time;
@@ -89,6 +89,14 @@ impl Cutter {
                 self.bytes += columns.claim(*id, claim);
             }
             Op::Attach(id, address) => self.bytes += columns.attach(*id, address),
+            Op::Reserve(claim) => {
+                let mut claim = (**claim).clone();
+                claim.copy.volume = VolumeId::from_bytes(mint());
+                self.bytes += crate::encoding::size(&claim);
+                columns
+                    .volumes
+                    .push(Change::PutVolumeClaim(Arc::new(claim)));
+            }
             Op::Create(at) => {
                 if let Some(create) = work.creates.get(*at as usize) {
                     self.create(work, create, TaskId::from_bytes(mint()));
@@ -219,6 +227,7 @@ struct Columns {
     /// not.
     claims: BTreeMap<Claim, Vec<TaskId>>,
     attach: BTreeMap<NetworkId, Vec<(TaskId, Ipv4Addr)>>,
+    volumes: Vec<Change>,
 }
 
 /// Maximum size of a step.
@@ -236,6 +245,7 @@ fn upper_bound(work: &Work<'_>, op: &Op) -> usize {
         }
         Op::Attach(..) => ADDRESS_BYTES + ATTACH_BYTES,
         Op::Claim(_, given) => claim(given),
+        Op::Reserve(claim) => crate::encoding::size(claim) + ROW_BYTES,
         _ => ROW_BYTES,
     }
 }
@@ -260,6 +270,7 @@ impl Columns {
     }
 
     fn write(self, now: Time, changes: &mut Vec<Change>) {
+        changes.extend(self.volumes);
         for (judgement, tasks) in self.judge {
             let (message, err) = judgement.texts();
             let status = TaskStatus {

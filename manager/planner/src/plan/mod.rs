@@ -11,6 +11,7 @@
 
 mod addresses;
 mod after;
+mod claims;
 mod converged;
 mod cron;
 mod emit;
@@ -38,6 +39,8 @@ mod work;
 mod address_tests;
 #[cfg(test)]
 mod after_tests;
+#[cfg(test)]
+mod claim_tests;
 #[cfg(test)]
 mod cron_tests;
 #[cfg(test)]
@@ -93,6 +96,8 @@ pub struct Dirty {
     pub capacity: bool,
     /// Some secret or config changed.
     pub payloads: bool,
+    /// Some claim of a volume changed.
+    pub volumes: bool,
     /// Everything, after a change of leader, for the periodic sweep, or after a refused entry.
     pub all: bool,
 }
@@ -111,6 +116,7 @@ impl Dirty {
         !self.all
             && !self.capacity
             && !self.payloads
+            && !self.volumes
             && self.services.is_empty()
             && self.slots.is_empty()
             && self.nodes.is_empty()
@@ -163,12 +169,13 @@ pub fn plan(view: &Store, dirty: &Dirty, now: Time, mint: &mut Mint<'_>) -> Plan
     let mut first = cron::pieces(view, scope.keys(), now);
     if first.is_empty() {
         first.extend(networks::pieces(view));
+        first.extend(claims::pieces(view, &scope, mint));
         if rollover::is_due(view) {
             first.extend(rollover::pieces(view));
         }
     }
     if !first.is_empty() {
-        // The services are planned at once afterwards, with their new specs and the networks'
+        // The services are planned at once afterwards, with their new specs, claims and the networks'
         // addresses: a rollback in the same plan would write the same service.
         return Plan {
             pieces: first,
@@ -233,6 +240,9 @@ fn whole(view: &Store, dirty: &Dirty) -> BTreeSet<ServiceId> {
     if !dirty.nodes.is_empty() {
         services.extend(rebalance::services(view));
         services.extend(view.global_services());
+    }
+    if dirty.volumes {
+        services.extend(claims::services(view));
     }
     if (dirty.capacity || !dirty.nodes.is_empty()) && view.knows(Feature::Networks) {
         services.extend(view.address_seekers());

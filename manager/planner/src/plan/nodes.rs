@@ -29,6 +29,7 @@ pub(super) enum Verdict {
     /// The node was removed from the cluster.
     Gone,
     Down,
+    /// The node is drained, or a volume of the task has left it.
     Drained,
     /// The node no longer satisfies the constraints, or no longer has what its tasks reserve.
     Unfit,

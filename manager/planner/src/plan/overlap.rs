@@ -39,8 +39,8 @@ impl Room {
         self.is_changing = self.is_changing || tasks.iter().any(|task| is_changing(work, task));
     }
 
-    /// Decides whether the successor of a running task can start beside it. `home` is the node of a
-    /// global service's task.
+    /// Decides whether the successor of a running task can start beside it. `home` is the only node
+    /// that it can have: in a global service, or with a claimed volume.
     pub(super) fn overlap(&mut self, work: &mut Work<'_>, home: Option<NodeId>) -> Overlap {
         if let Some(home) = home {
             return self.find(work, &[home], false);

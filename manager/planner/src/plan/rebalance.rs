@@ -115,7 +115,9 @@ pub(super) fn prepare<'a>(work: &mut Work<'a>, slots: &[SlotTasks<'_, 'a>]) {
             busy += 1;
             work.wake_at(rests_until);
         }
-        moves.tasks.push((slot.group, task));
+        if !work.is_anchored(task) {
+            moves.tasks.push((slot.group, task));
+        }
     }
     let parallelism = match config.parallelism {
         0 => usize::MAX,

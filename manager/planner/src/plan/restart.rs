@@ -223,6 +223,10 @@ fn blocks_until(work: &mut Work<'_>, old: &Task, since: Time) -> Option<Time> {
     let node = old.node.filter(|_| {
         old.is_placed() && old.status.state.is_live() && old.desired != DesiredState::Remove
     })?;
+    if work.is_anchored(old) {
+        // Both would write to one volume, so no time limit applies.
+        return Some(work.now.after(OLD_TASK_TIMEOUT));
+    }
     if work.verdict(&node).is_out_of_reach() {
         return None;
     }

@@ -6,6 +6,7 @@
 //! earlier placements of this plan, and with an address in each of its networks.
 
 use super::addresses::Addresses;
+use super::claims::Claims;
 use super::filter::{self, Failures, Filter, Pipeline};
 use super::generic::Claim;
 use super::nodes::{Row, Table};
@@ -15,6 +16,7 @@ use super::work::{Create, Op, Work};
 use crate::Store;
 use crate::constraint::Attribute;
 use crate::store::is_container;
+use crate::volumes;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -47,10 +49,12 @@ pub(super) fn place<'a>(view: &'a Store, works: &mut [Work<'a>], addresses: &mut
             table.release(node, *tasks, containers);
         }
     }
+    let mut claims = Claims::new(view);
     for work in works.iter_mut().filter(|work| has_tasks(work)) {
-        if place_service(view, work, &mut table, addresses) {
+        if place_service(view, work, &mut table, addresses, &mut claims) {
             waiting.insert(work.service.id);
         }
+        claims.reserve(work);
     }
     // Tasks without a node come first.
     for work in works.iter_mut().filter(|work| work.moves.free > 0) {
@@ -88,6 +92,7 @@ fn place_service<'a>(
     work: &mut Work<'a>,
     table: &mut Table<'a>,
     addresses: &mut Addresses<'a>,
+    claims: &mut Claims<'a>,
 ) -> bool {
     let Some(template) = work.template else {
         return false;
@@ -96,11 +101,9 @@ fn place_service<'a>(
         table.count_generic(view);
     }
     let mut batch = Batch::new(view, work, template, table);
-    let (bound, waiting): (Vec<_>, Vec<_>) = std::mem::take(&mut work.waiting)
-        .into_iter()
-        .partition(|(_, task)| task.node.is_some());
-    let unfit = batch.bound(work, &bound, table, addresses);
-    if waiting.is_empty() && work.creates.iter().all(|create| create.node.is_some()) {
+    let unfit = batch.place_bound(work, table, addresses, claims);
+    let waiting = std::mem::take(&mut work.waiting);
+    if waiting.is_empty() && !work.creates.iter().any(Create::needs_node) {
         return unfit;
     }
     let mut tree = batch.tree(table);
@@ -109,7 +112,7 @@ fn place_service<'a>(
     let missing: Vec<&mut Create> = work
         .creates
         .iter_mut()
-        .filter(|create| create.node.is_none())
+        .filter(|create| create.needs_node())
         .collect();
     let tasks = unplaced.len() + missing.len();
     if tasks == 0 {
@@ -219,33 +222,48 @@ impl<'t> Batch<'t> {
         }
     }
 
-    /// Places tasks of global services on the node that they already have, or records why they do
-    /// not fit there yet. True if some stay pending.
-    fn bound(
+    /// Places the tasks that can have one node only, or records why they do not fit there yet. True
+    /// if some stay pending.
+    fn place_bound(
         &mut self,
         work: &mut Work<'_>,
-        waiting: &[(u32, &Arc<Task>)],
         table: &mut Table<'_>,
         addresses: &mut Addresses<'_>,
+        claims: &mut Claims<'_>,
     ) -> bool {
+        let (view, mounted) = (self.view, work.mounted);
+        // A task of a global service has its node already; others get that of their volumes.
+        let mut place = |node: Option<NodeId>, slot: u32| {
+            if let Some(node) = node {
+                return Some(self.fit(node, table, addresses));
+            }
+            let claim = match claims.home(mounted?, slot) {
+                Ok(claim) => claim?,
+                Err(why) => return Some(Err(why.into())),
+            };
+            Some(self.fit(claim.node, table, addresses).map_err(|why| {
+                let home = volumes::node_name(view, &claim.node);
+                format!("volume {} is on {home}: {why}", claim.name).into()
+            }))
+        };
         let mut has_pending = false;
-        for (group, task) in waiting {
-            let Some(node) = task.node else { continue };
-            match self.fit(node, table, addresses) {
-                Ok(spot) => spot.assign(work, *group, task),
-                Err(text) => {
+        for (group, task) in std::mem::take(&mut work.waiting) {
+            match place(task.node, task.slot) {
+                None => work.waiting.push((group, task)),
+                Some(Ok(spot)) => spot.assign(work, group, task),
+                Some(Err(text)) => {
                     has_pending = true;
                     if task.status.err != text {
-                        work.ops.push((*group, Op::Explain(task.id, text)));
+                        work.ops.push((group, Op::Explain(task.id, text)));
                     }
                 }
             }
         }
         for create in &mut work.creates {
-            let Some(node) = create.node else { continue };
-            match self.fit(node, table, addresses) {
-                Ok(spot) => spot.fill(create),
-                Err(text) => {
+            match place(create.node, create.slot) {
+                None => {}
+                Some(Ok(spot)) => spot.fill(create),
+                Some(Err(text)) => {
                     has_pending = true;
                     create.reason = Some(text);
                 }
@@ -281,10 +299,7 @@ impl<'t> Batch<'t> {
         table: &mut Table<'_>,
         addresses: &mut Addresses<'_>,
     ) {
-        let new = work
-            .creates
-            .iter_mut()
-            .filter(|create| create.node.is_none());
+        let new = work.creates.iter_mut().filter(|create| create.needs_node());
         for create in new {
             let Some(spot) = self.take(tree, table, addresses) else {
                 return;

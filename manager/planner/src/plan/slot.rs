@@ -9,7 +9,7 @@
 //!   wanted ──ends──────────> shutdown + successor (ready, after the delay) ──> running
 //!   wanted ──old template──> shutdown + successor (ready, when it is over)  ──> running
 //!                       └──> successor (running at once) ──runs──> shutdown    (start-first)
-//!   wanted ──node is down──> shutdown + successor (running at once)
+//!   wanted ──node is down──> shutdown + successor (running at once), unless a claimed volume is there
 //! ```
 
 use super::nodes::Verdict;
@@ -157,6 +157,7 @@ fn overlapping(
         return None;
     }
     // Without a node, the new task may be waiting for the room of the old one.
+    let home = home.or(old.node.filter(|_| work.is_anchored(old)));
     let is_blocked =
         !current.is_placed() && rollout.room.overlap(work, home) == Overlap::Impossible;
     (!is_blocked).then_some(old.id)
@@ -246,6 +247,7 @@ fn update<'a>(
     rollout: &mut Rollout,
 ) -> Next {
     if rollout.starts_first() && task.status.state == TaskState::Running {
+        let home = home.or(task.node.filter(|_| work.is_anchored(task)));
         match rollout.room.overlap(work, home) {
             Overlap::Possible => return Next::Joined(restart::beside(work, task)),
             Overlap::Later => {

@@ -7,15 +7,17 @@
 
 use crate::Store;
 use crate::constraint::Constraint;
+use std::borrow::Cow;
 use std::sync::Arc;
 use wsw_api::object::{Service, Template};
-use wsw_api::spec::TaskSpec;
+use wsw_api::spec::{ContainerSpec, TaskSpec, VolumeOptions};
 use wsw_api::task::Task;
+use wsw_api::volume::settings;
 
 /// Difference between the template of a task and the current one of its service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Difference {
-    /// Only the placement differs.
+    /// Only the placement differs, or settings of volumes.
     Placement,
     /// The content differs.
     Content,
@@ -38,7 +40,8 @@ impl Difference {
             log_driver,
             host_network,
         } = &*old.spec;
-        let same = *container == new.spec.container
+        let same = without_volume_settings(container)
+            == without_volume_settings(&new.spec.container)
             && *resources == new.spec.resources
             && *restart == new.spec.restart
             && *force_update == new.spec.force_update
@@ -48,6 +51,25 @@ impl Difference {
             && old.endpoint == new.endpoint;
         if same { Self::Placement } else { Self::Content }
     }
+}
+
+/// Leaves out the labels of mounts that only the cluster reads.
+fn without_volume_settings(container: &ContainerSpec) -> Cow<'_, ContainerSpec> {
+    if container.mounts.iter().all(|mount| mount.volume.is_none()) {
+        return Cow::Borrowed(container);
+    }
+    let mut container = container.clone();
+    for mount in &mut container.mounts {
+        if let Some(options) = &mut mount.volume {
+            options
+                .labels
+                .retain(|name, _| !name.starts_with(settings::PREFIX));
+        }
+        mount
+            .volume
+            .take_if(|options| *options == VolumeOptions::default());
+    }
+    Cow::Owned(container)
 }
 
 /// True when the task matches what its service specifies now, including its placement.

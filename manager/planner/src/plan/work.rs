@@ -11,6 +11,7 @@ use super::rebalance::Moves;
 use super::stale::Difference;
 use crate::Store;
 use crate::constraint::Constraint;
+use crate::volumes::{self, Mounted};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::automation::Automation;
@@ -20,6 +21,7 @@ use wsw_api::network::NetworkAddress;
 use wsw_api::object::{Service, Template};
 use wsw_api::task::{DesiredState, Task, TaskState};
 use wsw_api::time::Time;
+use wsw_api::volume::VolumeClaim;
 
 /// Statuses that the planner sets. The texts are SwarmKit's where it has one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,6 +70,8 @@ pub(super) enum Op {
     /// Gives an address to a task that is placed in this plan.
     Attach(TaskId, NetworkAddress),
     Explain(TaskId, Arc<str>),
+    /// Claims a volume for a task that is placed in this plan.
+    Reserve(Arc<VolumeClaim>),
 }
 
 /// A task to be created from the service's template.
@@ -95,6 +99,8 @@ pub(super) struct Work<'a> {
     pub(super) now: Time,
     pub(super) service: &'a Arc<Service>,
     pub(super) template: Option<&'a Arc<Template>>,
+    /// Volumes of its new tasks, if claims can bind them.
+    pub(super) mounted: Option<Mounted<'a>>,
     /// Settings from the labels of the service; none if one of them is not valid.
     pub(super) automation: Automation,
     /// Dependency that its new tasks wait for.
@@ -149,6 +155,7 @@ impl<'a> Work<'a> {
             now,
             service,
             template,
+            mounted: Mounted::of_service(view, service),
             // Earlier versions accepted any value of the labels.
             automation: Automation::parse(&service.spec.annotations.labels).unwrap_or_default(),
             hold: None,
@@ -213,11 +220,24 @@ impl<'a> Work<'a> {
         let is_stale = task.template != self.service.template;
         let has_update = is_stale && !self.service.spec.mode.is_global();
         let seen = self.see(&task.node?);
-        Some(match seen.verdict {
+        let verdict = match seen.verdict {
             Verdict::Fine | Verdict::Unfit if seen.overfull.contains(&task.id) => Verdict::Unfit,
             Verdict::Unfit if has_update && !seen.is_newer => Verdict::Fine,
             verdict => verdict,
+        };
+        Some(match verdict {
+            // It probably still runs, and no other node could take over.
+            Verdict::Down if self.is_anchored(task) => Verdict::Fine,
+            Verdict::Fine if self.mounted.is_some() && volumes::is_displaced(self.view, task) => {
+                Verdict::Drained
+            }
+            verdict => verdict,
         })
+    }
+
+    /// True if a claimed volume keeps the task and its successors on their node.
+    pub(super) fn is_anchored(&self, task: &Task) -> bool {
+        self.mounted.is_some() && volumes::anchor(self.view, task).is_some()
     }
 
     /// True if the task differs from what its service specifies now. A difference in placement does
@@ -333,5 +353,10 @@ impl Create {
             addresses: Vec::new(),
             reason: None,
         }
+    }
+
+    /// True until the scheduler has found a node, or a reason to wait.
+    pub(super) fn needs_node(&self) -> bool {
+        self.node.is_none() && self.reason.is_none()
     }
 }

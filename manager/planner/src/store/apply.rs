@@ -61,6 +61,7 @@ impl Store {
                 cluster.meta = self.stamp(self.cluster.as_ref().map(|old| old.meta));
                 self.cluster = Some(Arc::new(cluster));
                 touched.cluster = true;
+                self.apply_volume_scope(touched);
             }
             Change::FinishRotation { root_ca } => self.finish_rotation(root_ca, touched),
             Change::PutNode(node) => {
@@ -159,6 +160,13 @@ impl Store {
                 .iter()
                 .for_each(|key| self.detach_container(key, touched)),
             Change::SetScale { service, scale } => self.set_scale(service, scale.as_ref(), touched),
+            Change::PutVolumeClaim(claim) => {
+                self.set_volume_claim(&claim.name, Some(claim.clone()), touched)
+            }
+            Change::RemoveVolumeClaim(name) => self.set_volume_claim(name, None, touched),
+            Change::VolumeReports { node, rows } => rows
+                .iter()
+                .for_each(|row| self.report_volume(*node, row, touched)),
         }
     }
 

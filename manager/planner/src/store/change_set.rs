@@ -32,6 +32,10 @@ pub struct ChangeSet {
     pub starts: BTreeSet<ServiceId>,
     /// A node has more free resources than before: waiting tasks may fit now.
     pub capacity: bool,
+    /// Volumes whose claims changed, by the node that must be notified.
+    pub volumes_by_node: BTreeMap<NodeId, BTreeSet<String>>,
+    /// A claim changed in a way that may concern tasks.
+    pub volume_homes: bool,
 }
 
 impl ChangeSet {
@@ -54,6 +58,10 @@ impl ChangeSet {
         }
         self.endpoints.extend(other.endpoints);
         self.starts.extend(other.starts);
+        self.volume_homes |= other.volume_homes;
+        for (node, names) in other.volumes_by_node {
+            self.volumes_by_node.entry(node).or_default().extend(names);
+        }
         for (node, tasks) in other.tasks_by_node {
             self.tasks_by_node.entry(node).or_default().extend(tasks);
         }

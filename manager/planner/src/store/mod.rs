@@ -23,6 +23,7 @@ mod scale;
 mod snapshot;
 mod template;
 mod text;
+mod volumes;
 
 #[cfg(test)]
 mod address_tests;
@@ -48,13 +49,14 @@ use wsw_api::automation::Scale;
 use wsw_api::entry::Outcome;
 use wsw_api::id::{NetworkId, NodeId, PayloadId, RequestId, ServiceId, SessionId, TaskId};
 use wsw_api::network::{Network, NetworkAddress};
-use wsw_api::object::{Cluster, Node, Service, Template};
+use wsw_api::object::{Cluster, Node, NodeState, Service, Template};
 use wsw_api::overlay::ContainerAttachment;
 use wsw_api::payload::{Payload, PayloadKind};
 use wsw_api::registry::ServiceAuth;
 use wsw_api::spec::Protocol;
 use wsw_api::task::Task;
 use wsw_api::time::Time;
+use wsw_api::volume::VolumeClaim;
 
 /// State of the cluster at one index of the log. A clone is a snapshot.
 #[derive(Debug, Clone, Default)]
@@ -105,6 +107,8 @@ pub struct Store {
     /// Templates by the payloads that they refer to.
     payload_templates: OrdSet<(PayloadId, ServiceId, u64)>,
     payload_rollovers: OrdSet<PayloadId>,
+    volumes: OrdMap<String, Arc<VolumeClaim>>,
+    volumes_by_node: OrdMap<NodeId, OrdSet<String>>,
     /// Nanoseconds that the leader's wall clock is ahead of cluster time. Set by the manager for
     /// readers and drafts: no part of the replicated state.
     wall_ahead: i64,
@@ -156,6 +160,12 @@ impl Store {
     /// One node.
     pub fn node(&self, id: &NodeId) -> Option<&Arc<Node>> {
         self.nodes.get(id)
+    }
+
+    /// True if the leader has given up waiting for the node.
+    pub fn is_down(&self, id: &NodeId) -> bool {
+        self.node(id)
+            .is_some_and(|node| node.status.state == NodeState::Down)
     }
 
     /// Current session of the node: statuses of other sessions are ignored.
@@ -291,9 +301,10 @@ impl Store {
             .map(|(node, placed)| (*node, *placed))
     }
 
-    /// Number of tasks of the service that run and are wanted.
+    /// Number of tasks of the service that run and are wanted, on nodes that are not down.
     pub fn running_tasks(&self, service: &ServiceId) -> u64 {
         self.placed(service)
+            .filter(|(node, _)| !self.is_down(node))
             .map(|(_, placed)| u64::from(placed.running))
             .sum()
     }

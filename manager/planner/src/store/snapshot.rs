@@ -16,6 +16,7 @@ use wsw_api::payload::Payload;
 use wsw_api::registry::ServiceAuth;
 use wsw_api::task::Task;
 use wsw_api::time::Time;
+use wsw_api::volume::VolumeClaim;
 
 /// Version of the format that is written, and the highest that can be read.
 pub const SNAPSHOT_VERSION: u32 = 1;
@@ -58,6 +59,9 @@ pub struct Snapshot {
     /// Replicas that differ from the specification's, from the fourth feature level on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub scales: Vec<(ServiceId, Arc<Scale>)>,
+    /// Claims of volumes, from the seventh feature level on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<Arc<VolumeClaim>>,
 }
 
 impl Store {
@@ -112,6 +116,7 @@ impl Store {
                 .iter()
                 .map(|(service, scale)| (*service, scale.clone()))
                 .collect(),
+            volumes: self.volumes.values().cloned().collect(),
         }
     }
 
@@ -164,6 +169,9 @@ impl Store {
         }
         for container in snapshot.containers.into_iter().flatten() {
             store.insert_container(container);
+        }
+        for claim in snapshot.volumes {
+            store.set_volume_claim(&claim.name, Some(claim.clone()), &mut touched);
         }
         for (id, outcome) in snapshot.requests {
             store.request_order.push_back(id);

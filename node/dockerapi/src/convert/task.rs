@@ -8,12 +8,12 @@ use crate::time;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use wsw_api::object::{NodeState, Template};
+use wsw_api::object::Template;
 use wsw_api::spec::PublishMode;
 use wsw_api::task::DesiredState;
-use wsw_api::{NodeId, ServiceId, Task, TaskId, TaskState, TaskStatus};
+use wsw_api::{ServiceId, Task, TaskId, TaskState, TaskStatus};
 use wsw_engine_types::{self as model, task as api};
-use wsw_planner::Store;
+use wsw_planner::{Store, volumes};
 
 /// Length of a container id. The first half is the task's own id.
 const ID_DIGITS: usize = 64;
@@ -131,17 +131,15 @@ impl<'a> Writer<'a> {
     /// Converts the status. A live task on a node that is down is shown as orphaned, because its
     /// last reported state may be outdated.
     fn status(&self, task: &Task) -> api::TaskStatus {
-        let is_down = |id: &NodeId| {
-            self.store
-                .node(id)
-                .is_some_and(|node| node.status.state == NodeState::Down)
-        };
         let lost = task.is_placed()
             && task.status.state.is_live()
-            && task.node.as_ref().is_some_and(is_down);
+            && task.node.is_some_and(|id| self.store.is_down(&id));
         let orphaned = lost.then(|| TaskStatus {
             state: TaskState::Orphaned,
             message: "node is down".into(),
+            err: (volumes::anchor(self.store, task).filter(|_| task.desired.wants_run()))
+                .and_then(|claim| volumes::obstacle(self.store, claim))
+                .map_or_else(|| task.status.err.clone(), Into::into),
             ..task.status.clone()
         });
         let status = orphaned.as_ref().unwrap_or(&task.status);

@@ -1,4 +1,4 @@
-//! Volumes of this node, and their filters.
+//! Volumes of this node and of the swarm, and their filters.
 
 use super::{task, unsupported};
 use crate::error::ApiError;
@@ -6,7 +6,10 @@ use crate::filters::Filters;
 use crate::time;
 use crate::volume_store::{NewVolume, Volume};
 use wsw_api::mount::LOCAL_DRIVER;
+use wsw_api::volume::{ClaimState, VolumeClaim};
 use wsw_engine_types::volume as api;
+use wsw_planner::Store;
+use wsw_planner::volumes::{Use, node_name};
 
 /// Converts a volume to the API, with its size if it was measured.
 pub fn write(volume: &Volume, size: Option<u64>) -> api::Volume {
@@ -24,6 +27,32 @@ pub fn write(volume: &Volume, size: Option<u64>) -> api::Volume {
         options: some(&volume.options),
         scope: Some("local".into()),
         usage,
+    }
+}
+
+/// Converts a claim for `GET /wsw/volumes`.
+pub fn write_claim(store: &Store, claim: &VolumeClaim, used: Option<&Use>) -> api::ClusterVolume {
+    let status = match claim.state {
+        ClaimState::PerNode => "per node",
+        _ if store.node(&claim.node).is_none() => "node removed",
+        _ if store.is_down(&claim.node) => "node down",
+        ClaimState::Reserved => "reserved",
+        ClaimState::Unconfirmed => "unconfirmed",
+        ClaimState::Confirmed => "ready",
+        ClaimState::Lost => "lost",
+    };
+    let services = used.into_iter().flat_map(|used| &used.services);
+    let services = services.filter_map(|id| Some(store.service(id)?.name().to_owned()));
+    let mut services: Vec<String> = services.collect();
+    services.sort();
+    let home = claim.binds().then_some(claim.node);
+    api::ClusterVolume {
+        name: claim.name.clone(),
+        node_id: home.map(|home| home.to_string()).unwrap_or_default(),
+        node: home.map(|home| node_name(store, &home)).unwrap_or_default(),
+        status: status.to_owned(),
+        size: (claim.bytes.and_then(|bytes| bytes.try_into().ok())).unwrap_or(-1),
+        services,
     }
 }
 

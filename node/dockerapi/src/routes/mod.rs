@@ -7,6 +7,7 @@ pub mod archive;
 pub mod attach;
 pub mod build;
 pub mod buildkit;
+pub mod cluster_volumes;
 pub mod connections;
 pub mod containers;
 pub mod control;

@@ -94,6 +94,7 @@ pub async fn prune(call: Call) -> Answer {
             && (all || one.labels.contains_key(ANONYMOUS))
             && filters.labels("label", &one.labels)
             && !excluded
+            && !one.is_claimed
             && !one.labels.contains_key(wsw_api::volume::DAMAGED)
     };
     let (mut deleted, mut reclaimed) = (Vec::new(), 0);

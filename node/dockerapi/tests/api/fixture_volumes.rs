@@ -47,6 +47,7 @@ impl VolumeStore for Fixture {
             Vec::new()
         };
         let volume = Volume {
+            is_claimed: false,
             created: (self.clock)(),
             labels,
             options,

@@ -90,6 +90,8 @@ impl Fixture {
             | Write::CreatePayload { .. }
             | Write::UpdatePayload { .. }
             | Write::RemovePayload { .. }
+            | Write::ClaimVolume { .. }
+            | Write::ReleaseVolume { .. }
             | Write::AttachContainer { .. }
             | Write::DetachContainers { .. }) => {
                 let mut mint = || self.mint();

@@ -129,6 +129,8 @@ pub(super) fn assignments() -> Assignments {
         tables: Vec::new(),
         endpoint_changes: Vec::new(),
         number: None,
+        volumes: Vec::new(),
+        removed_volumes: Vec::new(),
     }
 }
 

@@ -19,6 +19,7 @@ mod objects;
 mod scale;
 mod stored;
 mod tables;
+mod volumes;
 mod walk;
 
 use serde::Serialize;
@@ -84,7 +85,8 @@ pub fn form<T: Serialize + DeserializeOwned + Debug>(how: How, name: &str, value
 
 /// All forms that have stored bytes.
 pub fn all() -> Vec<Form> {
-    frames::all().into_iter().chain(stored::all()).collect()
+    let all = frames::all().into_iter().chain(stored::all());
+    all.chain(volumes::all()).collect()
 }
 
 fn path() -> PathBuf {

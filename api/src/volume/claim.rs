@@ -1,0 +1,135 @@
+//! Claims: the cluster's record of the one node that has a volume's data, its *home*.
+//!
+//! ```text
+//!   a task is placed ──> reserved ────┐                  ┌──> lost ──┐
+//!   data is found,                    ├─> confirmed <────┴───────────┘
+//!   `volume claim` ────> unconfirmed ─┘   (the home has reported its copy)
+//! ```
+//! Owns: the shapes, and the effect of a node's report.
+//! Invariant: no task starts on a reserved volume, so it has no data and can get another home.
+
+use crate::id::{NodeId, VolumeId};
+use serde::{Deserialize, Serialize};
+
+/// Claims of a swarm. They outlive their services, and are in every manager's memory.
+pub const MAX_CLAIMS: usize = 100_000;
+/// Reports in one frame of a worker: with names of maximum length, a third of a log entry.
+pub const MAX_REPORTS: usize = 1_000;
+
+/// Identity of a volume's current copy. The home stores it beside the files.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct CopyId {
+    pub volume: VolumeId,
+    /// Raised whenever another copy becomes the current one.
+    pub epoch: u64,
+}
+
+impl CopyId {
+    /// Identity of the copy that replaces this one.
+    #[must_use]
+    pub fn next(self) -> Self {
+        Self {
+            epoch: self.epoch.saturating_add(1),
+            ..self
+        }
+    }
+}
+
+/// See the module's documentation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ClaimState {
+    /// The first task is placed. The claim is dropped if that task terminates before it starts.
+    Reserved,
+    /// The home takes the volume of this name as it is, or creates it. Stays on a node with an
+    /// earlier version.
+    Unconfirmed,
+    /// The home has the current copy, and never creates the volume again.
+    Confirmed,
+    /// The home has lost the current copy.
+    Lost,
+    /// Each node has a volume of its own by this name, as in Swarm: the claim binds no task.
+    PerNode,
+}
+
+/// Claim of one volume.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeClaim {
+    pub name: String,
+    pub copy: CopyId,
+    /// Its home. The claim stays when that node is removed.
+    pub node: NodeId,
+    pub state: ClaimState,
+    /// Disk space of its files, as the home last reported it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bytes: Option<u64>,
+}
+
+impl VolumeClaim {
+    /// Creates the first claim of a volume.
+    pub fn new(name: String, volume: VolumeId, node: NodeId, state: ClaimState) -> Self {
+        Self {
+            name,
+            copy: CopyId { volume, epoch: 1 },
+            node,
+            state,
+            bytes: None,
+        }
+    }
+
+    /// True if tasks that name the volume run on its home only.
+    pub fn binds(&self) -> bool {
+        self.state != ClaimState::PerNode
+    }
+
+    /// True if the home may have data that tasks wrote.
+    pub fn has_data(&self) -> bool {
+        matches!(self.state, ClaimState::Unconfirmed | ClaimState::Confirmed)
+    }
+
+    /// Returns the claim after a report of its home; none if it ends.
+    pub fn after(&self, found: CopyState) -> Option<Self> {
+        let (state, bytes) = match (self.state, found) {
+            (_, CopyState::Removed) => return None,
+            (ClaimState::PerNode, _) | (_, CopyState::PerNode) => (ClaimState::PerNode, None),
+            (_, CopyState::Present { bytes }) => (ClaimState::Confirmed, bytes.or(self.bytes)),
+            (ClaimState::Confirmed, CopyState::Missing) => (ClaimState::Lost, self.bytes),
+            (state, CopyState::Missing) => (state, self.bytes),
+        };
+        Some(Self {
+            state,
+            bytes,
+            ..self.clone()
+        })
+    }
+
+    /// Returns the report of this finding, unless the claim reflects it already.
+    pub fn report(&self, found: CopyState) -> Option<VolumeReport> {
+        (self.after(found).as_ref() != Some(self)).then(|| VolumeReport {
+            name: self.name.clone(),
+            copy: self.copy,
+            found,
+        })
+    }
+}
+
+/// What the home of a volume finds on its disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CopyState {
+    /// The current copy, with its size once that is measured.
+    Present { bytes: Option<u64> },
+    /// No volume of this name, or another copy.
+    Missing,
+    /// A user has removed the volume.
+    Removed,
+    /// A volume that needs no claim: shared storage, or one with the scope `node`.
+    PerNode,
+}
+
+/// Report of a home. The node repeats it until the claim has changed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeReport {
+    pub name: String,
+    /// The report counts only while this is the claim's current copy.
+    pub copy: CopyId,
+    pub found: CopyState,
+}

@@ -1,0 +1,93 @@
+//! Claimed volumes of the swarm: `volume ls --cluster`, `claim` and `release`.
+
+use crate::{
+    Session,
+    args::Matches,
+    client::{escape, filter_query},
+    confirm,
+    errors::Error,
+    format::{natural, table},
+    output,
+    template::Val,
+};
+use wsw_engine_types::{human_size::human_size, volume::ClusterVolume};
+
+const COLUMNS: table::Columns = table::Columns {
+    default: "{{.Name}}\t{{.Node}}\t{{.Size}}\t{{.Services}}\t{{.Status}}",
+    titles: &[
+        ("Name", "VOLUME NAME"),
+        ("Node", "NODE"),
+        ("Size", "SIZE"),
+        ("Services", "SERVICES"),
+        ("Status", "STATUS"),
+        ("Driver", "DRIVER"),
+        ("Group", "GROUP"),
+        ("Availability", "AVAILABILITY"),
+    ],
+    raw: "name: {{.Name}}\nnode: {{.Node}}\n",
+};
+
+fn path(name: &str) -> String {
+    format!("/wsw/volumes/{}", escape(name))
+}
+
+/// Runs `volume ls --cluster`.
+pub async fn ls(session: Session, matches: Matches) -> Result<(), Error> {
+    let query = filter_query(&matches.filters());
+    let mut volumes: Vec<ClusterVolume> = match session.client.get("/wsw/volumes", &query).await {
+        // An earlier version, which claims no volumes.
+        Err(error) if error.is_not_found() => Vec::new(),
+        answer => answer?,
+    };
+    volumes.sort_by(|a, b| natural::compare(&a.name, &b.name));
+    let rows: Vec<Val> = volumes.iter().map(row).collect();
+    let format = super::ls::format(&matches, &COLUMNS);
+    output::print(&table::render(&format, &COLUMNS, &rows)?)
+}
+
+fn row(volume: &ClusterVolume) -> Val {
+    let size = match volume.size {
+        ..0 => "N/A".to_owned(),
+        size => human_size(size as f64),
+    };
+    Val::row(
+        "*formatter.volumeContext",
+        [
+            ("Availability", Val::from("N/A")),
+            ("Driver", Val::from("local")),
+            ("Group", Val::from("N/A")),
+            ("Name", Val::from(volume.name.as_str())),
+            ("Node", Val::from(volume.node.as_str())),
+            ("Services", Val::from(volume.services.join(","))),
+            ("Size", Val::from(size)),
+            ("Status", Val::from(volume.status.as_str())),
+        ],
+    )
+}
+
+/// Runs `volume claim`.
+pub async fn claim(session: Session, matches: Matches) -> Result<(), Error> {
+    let [name, node] = matches.args.as_slice() else {
+        return Err(Error::plain("name a volume and a node"));
+    };
+    if !matches.on("force") {
+        confirm::ask(&format!(
+            "WARNING! Tasks will use the volume {name} as it is on {node}, or an empty one. Nothing is copied.\nAre you sure you want to continue?"
+        ))?;
+    }
+    let (path, query) = (path(name) + "/claim", [("node", node.clone())]);
+    session.client.post(&path, &query, None).await?;
+    output::line(name)
+}
+
+/// Runs `volume release`.
+pub async fn release(session: Session, matches: Matches) -> Result<(), Error> {
+    let mut errors = Vec::new();
+    for name in &matches.args {
+        match session.client.delete(&path(name), &[]).await {
+            Ok(_) => output::line(name)?,
+            Err(error) => errors.push(error),
+        }
+    }
+    Error::join(errors)
+}

@@ -1,0 +1,174 @@
+//! Claims of volumes: made for data that tasks already have, or with the first task that is placed.
+//!
+//! Owns: the beginning of claims, the end of unused reservations, and the node that claims prescribe
+//! for a slot.
+//! Invariant: a new claim never takes a slot away from the copy that it has used last. If slots have
+//! used copies on several nodes, the volume stays one per node.
+
+use super::emit::Piece;
+use super::work::{Op, Work};
+use crate::volumes::{self, Mounted};
+use crate::{Mint, Store};
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use wsw_api::entry::Change;
+use wsw_api::feature::{Feature, announced};
+use wsw_api::id::{NodeId, ServiceId, VolumeId};
+use wsw_api::volume::{ClaimState, MAX_CLAIMS, VolumeClaim};
+
+/// Changes in one piece: with names of maximum length, a third of an entry.
+const PIECE_CHANGES: usize = 1_000;
+
+/// Services that a change of a claim may concern.
+pub(super) fn services(view: &Store) -> impl Iterator<Item = ServiceId> + '_ {
+    let bound = (view.services()).filter(|service| Mounted::of_service(view, service).is_some());
+    bound.map(|service| service.id)
+}
+
+/// Claims the volumes that tasks have used without a claim, and drops reservations without a task.
+/// `scope` has the services to check, each with some of its slots or none for all.
+pub(super) fn pieces(
+    view: &Store,
+    scope: &BTreeMap<ServiceId, Option<&BTreeSet<u32>>>,
+    mint: &mut Mint<'_>,
+) -> Vec<Piece> {
+    let uses = LazyCell::new(|| volumes::uses(view));
+    let mut changes = BTreeMap::new();
+    let mut room = room(view);
+    for (id, slots) in scope {
+        let service = view.service(id);
+        let Some(mounted) = service.and_then(|service| Mounted::of_service(view, service)) else {
+            continue;
+        };
+        for slot in slots.cloned().unwrap_or_else(|| mounted.slots()) {
+            for claim in mounted.claims(slot) {
+                let is_held = |name: &String| {
+                    uses.get(name)
+                        .is_some_and(|found| found.live.contains(&claim.node))
+                };
+                if claim.state == ClaimState::Reserved && !is_held(&claim.name) {
+                    let name = claim.name.clone();
+                    changes.insert(name.clone(), Change::RemoveVolumeClaim(name));
+                }
+            }
+            for name in mounted.claimable(slot) {
+                if room == 0 || view.volume_claim(&name).is_some() || changes.contains_key(&name) {
+                    continue;
+                }
+                let mut copies = uses.get(&name).into_iter().flat_map(|found| &found.copies);
+                let Some(node) = copies.next() else { continue };
+                let state = match copies.next() {
+                    None => ClaimState::Unconfirmed,
+                    Some(_) => ClaimState::PerNode,
+                };
+                let claim =
+                    VolumeClaim::new(name.clone(), VolumeId::from_bytes(mint()), *node, state);
+                changes.insert(name, Change::PutVolumeClaim(Arc::new(claim)));
+                room -= 1;
+            }
+        }
+    }
+    let changes: Vec<Change> = changes.into_values().collect();
+    let piece = |changes: &[Change]| Piece {
+        guards: Vec::new(),
+        changes: changes.to_vec(),
+    };
+    changes.chunks(PIECE_CHANGES).map(piece).collect()
+}
+
+fn room(view: &Store) -> usize {
+    MAX_CLAIMS.saturating_sub(view.volume_claims().len())
+}
+
+/// Claims of the state, and those that this plan makes.
+pub(super) struct Claims<'a> {
+    view: &'a Store,
+    made: BTreeMap<String, Arc<VolumeClaim>>,
+    /// Number of further claims that tasks of this plan may need.
+    room: usize,
+}
+
+impl<'a> Claims<'a> {
+    pub(super) fn new(view: &'a Store) -> Self {
+        Self {
+            view,
+            made: BTreeMap::new(),
+            room: room(view),
+        }
+    }
+
+    fn get(&self, name: &str) -> Option<&Arc<VolumeClaim>> {
+        self.made.get(name).or_else(|| self.view.volume_claim(name))
+    }
+
+    /// Returns a claim on whose home a new task of the slot has to run; none if any node will do. An
+    /// error is the reason why the task waits.
+    pub(super) fn home(
+        &mut self,
+        mounted: Mounted<'_>,
+        slot: u32,
+    ) -> Result<Option<Arc<VolumeClaim>>, String> {
+        let claims = mounted.names(slot).filter_map(|name| self.get(&name));
+        let claims: Vec<Arc<VolumeClaim>> = claims.filter(|claim| claim.binds()).cloned().collect();
+        if let Some(why) = (claims.iter()).find_map(|claim| volumes::obstacle(self.view, claim)) {
+            return Err(why);
+        }
+        if let Some((first, others)) = claims.split_first()
+            && let Some(other) = others.iter().find(|other| other.node != first.node)
+        {
+            let home = |claim: &VolumeClaim| volumes::node_name(self.view, &claim.node);
+            return Err(format!(
+                "volume {} is on {}, but volume {} is on {}",
+                first.name,
+                home(first),
+                other.name,
+                home(other)
+            ));
+        }
+        let new = mounted
+            .claimable(slot)
+            .filter(|name| self.get(name).is_none());
+        self.room = self.room.checked_sub(new.count()).ok_or_else(|| {
+            format!("a swarm has at most {MAX_CLAIMS} claimed volumes; remove some (wsw volume ls --cluster)")
+        })?;
+        Ok(claims.into_iter().next())
+    }
+
+    /// Claims the volumes of the tasks that this plan has placed.
+    pub(super) fn reserve(&mut self, work: &mut Work<'_>) {
+        let Some(mounted) = work.mounted else { return };
+        let placed = work.ops.iter().filter_map(|(group, op)| match op {
+            Op::Assign(task, node) => Some((*group, self.view.task(task)?.slot, *node)),
+            Op::Create(at) => {
+                let create = work.creates.get(*at as usize)?;
+                Some((*group, create.slot, create.node?))
+            }
+            _ => None,
+        });
+        for (group, slot, node) in placed.collect::<Vec<_>>() {
+            for name in mounted.claimable(slot) {
+                if self.get(&name).is_none() {
+                    // It gets its id when it is written.
+                    let (id, state) = (VolumeId::default(), self.first_state(&node));
+                    let claim = Arc::new(VolumeClaim::new(name.clone(), id, node, state));
+                    work.ops.push((group, Op::Reserve(claim.clone())));
+                    self.made.insert(name, claim);
+                }
+            }
+        }
+    }
+
+    /// An older worker starts the task without waiting for the confirmation.
+    fn first_state(&self, node: &NodeId) -> ClaimState {
+        let level = self
+            .view
+            .node(node)
+            .map(|node| announced(&node.description));
+        if level >= Some(Feature::VolumeClaims.level()) {
+            ClaimState::Reserved
+        } else {
+            ClaimState::Unconfirmed
+        }
+    }
+}

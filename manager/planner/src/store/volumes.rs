@@ -1,0 +1,89 @@
+//! Claims of volumes in the store.
+//!
+//! Invariant: a swarm whose volumes have the scope `node` has no claims. Tasks use other copies
+//! meanwhile, so a claim that stayed would later lead them back to an older one.
+
+use super::{ChangeSet, Store};
+use std::sync::Arc;
+use wsw_api::feature::Feature;
+use wsw_api::id::NodeId;
+use wsw_api::volume::{VolumeClaim, VolumeReport, settings};
+
+impl Store {
+    /// True if volumes of this swarm are claimed.
+    pub fn claims_volumes(&self) -> bool {
+        let labels = self.cluster().map(|all| &all.spec.annotations.labels);
+        self.knows(Feature::VolumeClaims) && !settings::is_per_node(labels)
+    }
+
+    /// All claims, ordered by name.
+    pub fn volume_claims(&self) -> impl ExactSizeIterator<Item = &Arc<VolumeClaim>> + '_ {
+        self.volumes.values()
+    }
+
+    /// Claim of one volume.
+    pub fn volume_claim(&self, name: &str) -> Option<&Arc<VolumeClaim>> {
+        self.volumes.get(name)
+    }
+
+    /// Claims that a node has to know.
+    pub fn volume_claims_on(&self, node: &NodeId) -> impl Iterator<Item = &Arc<VolumeClaim>> + '_ {
+        let names = self.volumes_by_node.get(node).into_iter().flatten();
+        names.filter_map(|name| self.volumes.get(name))
+    }
+
+    /// Sets or removes the claim of a volume.
+    pub(super) fn set_volume_claim(
+        &mut self,
+        name: &str,
+        new: Option<Arc<VolumeClaim>>,
+        touched: &mut ChangeSet,
+    ) {
+        let old = self.volumes.remove(name);
+        // A new size alone needs no decision.
+        let without_size = |claim: &Arc<VolumeClaim>| VolumeClaim {
+            bytes: None,
+            ..(**claim).clone()
+        };
+        touched.volume_homes |= old.as_ref().map(without_size) != new.as_ref().map(without_size);
+        for claim in old.iter().chain(&new) {
+            let names = touched.volumes_by_node.entry(claim.node).or_default();
+            names.insert(name.to_owned());
+        }
+        if let Some(node) = old.map(|old| old.node)
+            && let Some(names) = self.volumes_by_node.get_mut(&node)
+        {
+            names.remove(name);
+            if names.is_empty() {
+                self.volumes_by_node.remove(&node);
+            }
+        }
+        if let Some(new) = new {
+            let names = self.volumes_by_node.entry(new.node).or_default();
+            names.insert(name.to_owned());
+            self.volumes.insert(name.to_owned(), new);
+        }
+    }
+
+    pub(super) fn report_volume(
+        &mut self,
+        node: NodeId,
+        row: &VolumeReport,
+        touched: &mut ChangeSet,
+    ) {
+        let claim = self.volume_claim(&row.name);
+        if let Some(claim) = claim.filter(|claim| claim.node == node && claim.copy == row.copy) {
+            let new = claim.after(row.found).map(Arc::new);
+            self.set_volume_claim(&row.name, new, touched);
+        }
+    }
+
+    /// Removes all claims if the swarm's setting says so.
+    pub(super) fn apply_volume_scope(&mut self, touched: &mut ChangeSet) {
+        if !self.claims_volumes() {
+            for name in self.volumes.clone().keys() {
+                self.set_volume_claim(name, None, touched);
+            }
+        }
+    }
+}

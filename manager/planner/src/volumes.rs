@@ -1,0 +1,225 @@
+//! Volumes that tasks name, and the claims that bind them.
+//!
+//! Owns: the rules for both, for the planner, API writes and readers. A claim binds every task that
+//! mounts a plain volume of its name, unless the service is global or has the scope `node`.
+//! Never: changes a claim (`plan/claims.rs`, `control/volume.rs`).
+
+use crate::Store;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use wsw_api::labels::KEYVALUE;
+use wsw_api::object::{NodeState, Service, Template};
+use wsw_api::placeholders::Fields;
+use wsw_api::spec::{Availability, Mount, ServiceMode};
+use wsw_api::volume::{ClaimState, VolumeClaim, settings};
+use wsw_api::{DesiredState, NodeId, ServiceId, Task, TaskId, TaskState};
+
+/// The volumes of a service's tasks with one template.
+#[derive(Clone, Copy)]
+pub struct Mounted<'a> {
+    view: &'a Store,
+    service: &'a Service,
+    template: &'a Template,
+}
+
+impl<'a> Mounted<'a> {
+    /// Volumes of new tasks; none if no claim can bind them.
+    pub fn of_service(view: &'a Store, service: &'a Service) -> Option<Self> {
+        Self::new(view, service, service.template)
+    }
+
+    /// Volumes of an existing task; none if no claim can bind it.
+    pub fn of_task(view: &'a Store, task: &Task) -> Option<Self> {
+        Self::new(view, view.service(&task.service)?, task.template)
+    }
+
+    fn new(view: &'a Store, service: &'a Service, version: u64) -> Option<Self> {
+        let mounted = Self {
+            view,
+            service,
+            template: view.template(&service.id, version)?,
+        };
+        let has_any = mounted.sources().next().is_some();
+        (has_any && !service.spec.mode.is_global() && view.claims_volumes()).then_some(mounted)
+    }
+
+    /// Names with their placeholders, each with true if it is writable.
+    fn sources(self) -> impl Iterator<Item = (&'a str, bool)> {
+        let (container, spec) = (&self.template.spec.container, &self.service.spec);
+        let labels = &spec.annotations.labels;
+        // The scope is that of the current spec, since a change of it replaces no task.
+        let is_bound = move |mount: &&Mount| {
+            let mut current = spec.task.container.mounts.iter();
+            let current = current.find(|current| current.source == mount.source);
+            let own = current.unwrap_or(mount).labels();
+            mount.is_plain_volume() && !settings::is_per_node(own.into_iter().chain([labels]))
+        };
+        let store = container.labels.get(KEYVALUE);
+        let store = store.filter(|_| !settings::is_per_node([labels]));
+        (container.mounts.iter().filter(is_bound))
+            .map(|mount| (mount.source.as_str(), !mount.read_only))
+            .chain(store.map(|name| (name.as_str(), true)))
+    }
+
+    /// Replaces the placeholders of a name. Those of node and task get made-up values, which differ
+    /// with `sample`.
+    fn expand(self, source: &str, slot: u32, sample: u8) -> Option<String> {
+        let text = if sample == 0 { "a" } else { "b" };
+        let fields = Fields {
+            service: self.service.id,
+            service_name: &self.template.annotations.name,
+            service_labels: &self.template.annotations.labels,
+            node: NodeId::from_bytes([sample; 16]),
+            hostname: text,
+            architecture: text,
+            task: TaskId::from_bytes([sample; 16]),
+            slot,
+        };
+        fields.expand(source).ok()
+    }
+
+    /// Name of a slot's volume; none if it depends on node or task.
+    fn name(self, source: &str, slot: u32) -> Option<String> {
+        let name = self.expand(source, slot, 0)?;
+        (name == source || self.expand(source, slot, 1)? == name).then_some(name)
+    }
+
+    /// Names of a slot's volumes.
+    pub fn names(self, slot: u32) -> impl Iterator<Item = String> {
+        self.sources()
+            .filter_map(move |(source, _)| self.name(source, slot))
+    }
+
+    /// Claims that bind a slot's tasks.
+    pub fn claims(self, slot: u32) -> impl Iterator<Item = &'a Arc<VolumeClaim>> {
+        self.names(slot)
+            .filter_map(move |name| self.view.volume_claim(&name))
+            .filter(|claim| claim.binds())
+    }
+
+    /// Volumes that a slot claims if nothing else has: the writable ones that no other slot names.
+    pub fn claimable(self, slot: u32) -> impl Iterator<Item = String> {
+        let slots = match self.service.spec.mode {
+            ServiceMode::ReplicatedJob {
+                total_completions, ..
+            } => total_completions,
+            _ => self.view.replicas(self.service),
+        };
+        let writable = self.sources().filter(|(_, is_writable)| *is_writable);
+        writable.filter_map(move |(source, _)| {
+            let is_own = |name: &String| {
+                slots <= 1 || self.name(source, slot.wrapping_add(1)).as_ref() != Some(name)
+            };
+            self.name(source, slot).filter(is_own)
+        })
+    }
+
+    /// Slots that have tasks, and the first one.
+    pub fn slots(self) -> BTreeSet<u32> {
+        let tasks = self.view.tasks_of_service(&self.service.id);
+        tasks.map(|task| task.slot).chain([1]).collect()
+    }
+}
+
+/// Returns the claim that keeps a task and its successors on the task's node.
+pub fn anchor<'a>(view: &'a Store, task: &Task) -> Option<&'a Arc<VolumeClaim>> {
+    let next = Mounted::of_service(view, view.service(&task.service)?)?;
+    let mut own = Mounted::of_task(view, task)?.claims(task.slot);
+    own.find(|claim| {
+        Some(claim.node) == task.node && next.names(task.slot).any(|name| name == claim.name)
+    })
+}
+
+/// True if a volume of the task has its home on another node now.
+pub(crate) fn is_displaced(view: &Store, task: &Task) -> bool {
+    Mounted::of_task(view, task).is_some_and(|mounted| {
+        let mut claims = mounted.claims(task.slot);
+        claims.any(|claim| claim.state != ClaimState::Reserved && Some(claim.node) != task.node)
+    })
+}
+
+/// Name of a node in messages.
+pub fn node_name(view: &Store, id: &NodeId) -> String {
+    let hostname = view.node(id).map(|node| &node.description.hostname);
+    (hostname.filter(|name| !name.is_empty()).cloned()).unwrap_or_else(|| id.to_string())
+}
+
+/// Returns the reason why no task can start on a volume's home.
+pub fn obstacle(view: &Store, claim: &VolumeClaim) -> Option<String> {
+    let (name, home) = (&claim.name, node_name(view, &claim.node));
+    let node = view.node(&claim.node);
+    let why = match node.map(|node| (node.status.state, node.spec.availability)) {
+        None => "was removed; choose another node with `wsw volume claim`",
+        Some((NodeState::Down, _)) => "is down",
+        Some((_, Availability::Drain)) => "is drained",
+        Some((_, Availability::Pause)) => "is paused",
+        Some((NodeState::Unknown | NodeState::Disconnected, _)) => "is not connected",
+        Some(_) if claim.state == ClaimState::Lost => {
+            "has lost it; restore its directory, or accept the loss with `wsw volume claim`"
+        }
+        Some(_) => return None,
+    };
+    Some(format!("volume {name} is on {home}, which {why}"))
+}
+
+/// Use of one volume by the services that claims can bind.
+#[derive(Debug, Default)]
+pub struct Use {
+    /// Services whose specs name it.
+    pub services: BTreeSet<ServiceId>,
+    /// Nodes of tasks that have not terminated.
+    pub(crate) live: BTreeSet<NodeId>,
+    /// Nodes on which a slot has used it last.
+    pub(crate) copies: BTreeSet<NodeId>,
+}
+
+/// Finds the use of all volumes, by name. Reads every task that has a volume.
+pub fn uses(view: &Store) -> BTreeMap<String, Use> {
+    let mut uses: BTreeMap<String, Use> = BTreeMap::new();
+    for service in view.all_services() {
+        let Some(mounted) = Mounted::of_service(view, service) else {
+            continue;
+        };
+        if !service.pending_delete {
+            for name in mounted
+                .slots()
+                .into_iter()
+                .flat_map(|slot| mounted.names(slot))
+            {
+                uses.entry(name).or_default().services.insert(service.id);
+            }
+        }
+        let tasks: Vec<&Arc<Task>> = view.tasks_of_service(&service.id).collect();
+        for slot in tasks.chunk_by(|a, b| a.slot == b.slot) {
+            let last = last_user(slot);
+            for task in slot.iter().filter(|task| task.is_placed()) {
+                let (is_live, is_last) = (task.status.state.is_live(), last == Some(task.id));
+                let node = task.node.filter(|node| view.node(node).is_some());
+                let mounted = Mounted::of_task(view, task).filter(|_| is_live || is_last);
+                for name in mounted.into_iter().flat_map(|own| own.names(task.slot)) {
+                    let found = uses.entry(name).or_default();
+                    found.live.extend(node.filter(|_| is_live));
+                    found.copies.extend(node.filter(|_| is_last));
+                }
+            }
+        }
+    }
+    uses
+}
+
+/// Task of a slot that has the newest data: the wanted one, or else the last one that ran.
+fn last_user(slot: &[&Arc<Task>]) -> Option<TaskId> {
+    let has_run = |task: &Task| {
+        let state = task.status.state;
+        task.running_at.is_some()
+            || state == TaskState::Running
+            || (task.status.exit_code.is_some() && state != TaskState::Rejected)
+    };
+    let users = slot.iter().filter(|task| {
+        task.is_placed()
+            && task.desired != DesiredState::Remove
+            && (task.is_runnable() || has_run(task))
+    });
+    let last = users.max_by_key(|task| (task.is_runnable(), task.meta.created_at, task.id));
+    last.map(|task| task.id)
+}

@@ -1,0 +1,112 @@
+//! Tests of volumes whose home is this node.
+
+use super::*;
+use wsw_api::NodeId;
+use wsw_api::id::VolumeId;
+use wsw_api::volume::{ClaimState, CopyState, VolumeClaim, settings};
+
+const PRESENT: CopyState = CopyState::Present { bytes: None };
+
+fn claim(state: ClaimState) -> VolumeClaim {
+    let id = VolumeId::from_bytes([7; 16]);
+    VolumeClaim::new("data".into(), id, NodeId::default(), state)
+}
+
+fn opened(dir: &Path, claim: Option<VolumeClaim>) -> Volumes {
+    let volumes = Volumes::open(dir.join("volumes"), 0o711).unwrap();
+    if let Some(claim) = claim {
+        volumes.set_claims(true, vec![Arc::new(claim)], &[]);
+    }
+    volumes
+}
+
+fn data() -> NewVolume {
+    NewVolume {
+        name: "data".into(),
+        ..NewVolume::default()
+    }
+}
+
+fn take(volumes: &Volumes) -> Result<Volume> {
+    let taken = volumes.take(TaskId::default(), ("/data", false), data());
+    taken.map(|(volume, _)| volume)
+}
+
+fn found(volumes: &Volumes) -> Vec<CopyState> {
+    volumes.reports().iter().map(|row| row.found).collect()
+}
+
+/// A data root with the confirmed copy of `data`.
+fn confirmed() -> tempfile::TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    take(&opened(dir.path(), Some(claim(ClaimState::Unconfirmed)))).unwrap();
+    dir
+}
+
+#[test]
+fn task_waits_for_the_confirmation() {
+    let dir = tempfile::tempdir().unwrap();
+    let volumes = opened(dir.path(), Some(claim(ClaimState::Reserved)));
+    assert_eq!(found(&volumes), []);
+    assert!(matches!(take(&volumes), Err(Error::Waiting(why)) if why.contains("confirm")));
+    assert_eq!(found(&volumes), [PRESENT]);
+    volumes.set_claims(false, vec![Arc::new(claim(ClaimState::Confirmed))], &[]);
+    assert!(take(&volumes).unwrap().is_claimed);
+    assert_eq!(found(&volumes), []);
+}
+
+#[tokio::test]
+async fn lost_volume_is_not_created_again() {
+    let dir = confirmed();
+    let volumes = opened(dir.path(), Some(claim(ClaimState::Confirmed)));
+    let (home, away) = (dir.path().join("volumes/data"), dir.path().join("away"));
+    std::fs::rename(&home, &away).unwrap();
+    assert!(matches!(take(&volumes), Err(Error::Waiting(why)) if why.contains("has lost")));
+    assert!(volumes.create(data()).await.is_err() && !home.exists());
+    assert_eq!(found(&volumes), [CopyState::Missing]);
+    volumes.set_claims(false, vec![Arc::new(claim(ClaimState::Lost))], &[]);
+    std::fs::rename(&away, &home).unwrap();
+    assert_eq!(found(&volumes), [PRESENT]);
+    take(&volumes).unwrap();
+}
+
+#[test]
+fn older_copy_is_used_only_on_request() {
+    let dir = confirmed();
+    let newer = |state| VolumeClaim {
+        copy: claim(state).copy.next(),
+        ..claim(state)
+    };
+    let volumes = opened(dir.path(), Some(newer(ClaimState::Confirmed)));
+    assert!(take(&volumes).is_err());
+    volumes.set_claims(false, vec![Arc::new(newer(ClaimState::Unconfirmed))], &[]);
+    assert_eq!(found(&volumes), [PRESENT]);
+    take(&opened(dir.path(), Some(newer(ClaimState::Confirmed)))).unwrap();
+}
+
+#[tokio::test]
+async fn removal_without_a_manager_is_reported_later() {
+    let dir = confirmed();
+    let offline = opened(dir.path(), None);
+    assert!(offline.get("data").unwrap().is_claimed);
+    offline.remove("data", false).await.unwrap();
+    let volumes = opened(dir.path(), Some(claim(ClaimState::Confirmed)));
+    assert_eq!(found(&volumes), [CopyState::Removed]);
+    volumes.set_claims(false, Vec::new(), &["data".into()]);
+    assert_eq!(found(&volumes), []);
+    let left = std::fs::read_dir(dir.path().join("volumes")).unwrap();
+    assert_eq!(left.count(), 0);
+}
+
+#[tokio::test]
+async fn volume_that_was_created_for_its_node_binds_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let volumes = opened(dir.path(), Some(claim(ClaimState::Reserved)));
+    let labels = [(settings::SCOPE.into(), "node".into())].into();
+    volumes
+        .create(NewVolume { labels, ..data() })
+        .await
+        .unwrap();
+    take(&volumes).unwrap();
+    assert_eq!(found(&volumes), [CopyState::PerNode]);
+}

@@ -1,0 +1,296 @@
+//! Volumes whose home is this node: their claims, compared with the disk.
+//!
+//! Owns: the claims that the leader has sent, the identity of a copy in `volume.json`, and the
+//! reports about differences.
+//! Invariants: a confirmed volume is never created a second time. No task starts on a reserved one
+//! before the leader has confirmed it.
+//! Never: sends a report (the worker does).
+
+use super::disk::{self, Meta};
+use super::{Kind, State, Volumes};
+use parking_lot::MutexGuard;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::watch;
+use wsw_api::runtime::{Error, Result};
+use wsw_api::volume::{
+    ClaimState, CopyId, CopyState, MAX_REPORTS, VolumeClaim, VolumeReport, settings,
+};
+use wsw_archive::files;
+
+/// Interval at which claims are compared with the disk, and reports are repeated.
+const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
+/// Wait of a task for its volume's confirmation. After it the task shows why it waits, and tries again.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(2);
+/// Pause between two measurements of the sizes, as a multiple of the time that the last one took.
+const MEASUREMENT_PAUSE: u32 = 500;
+/// A size is reported when it has changed by this fraction: each report is a write to the Raft log.
+const SIZE_FRACTION: u64 = 16;
+
+/// See the module's documentation.
+#[derive(Default)]
+pub(super) struct Claims {
+    /// None until a leader has sent them.
+    table: Option<BTreeMap<String, Arc<VolumeClaim>>>,
+    /// Copies that a user has removed, until their claims have ended.
+    pub(super) removed: BTreeSet<CopyId>,
+    sizes: BTreeMap<CopyId, u64>,
+    next_measurement: Option<Instant>,
+}
+
+impl Claims {
+    fn all(&self) -> Vec<Arc<VolumeClaim>> {
+        self.table
+            .iter()
+            .flat_map(BTreeMap::values)
+            .cloned()
+            .collect()
+    }
+
+    /// Claim of a volume, unless its removal is being reported.
+    pub(super) fn get(&self, name: &str) -> Option<Arc<VolumeClaim>> {
+        let claim = self.table.as_ref()?.get(name)?;
+        (!self.removed.contains(&claim.copy)).then(|| claim.clone())
+    }
+
+    /// Identity under which the cluster knows a volume. Without word from a leader it is the stored one.
+    pub(super) fn copy(&self, name: &str, meta: &Meta) -> Option<CopyId> {
+        match &self.table {
+            Some(_) => self.get(name).map(|claim| claim.copy),
+            None => meta.copy,
+        }
+    }
+
+    /// True if this node is the volume's home.
+    pub(super) fn is_home(&self, name: &str, meta: &Meta) -> bool {
+        self.copy(name, meta).is_some() && self.get(name).is_none_or(|claim| claim.binds())
+    }
+}
+
+impl Volumes {
+    /// Applies the claims that the leader has sent: all of them if `complete`, or else changes.
+    pub fn set_claims(&self, complete: bool, changed: Vec<Arc<VolumeClaim>>, removed: &[String]) {
+        if !complete && changed.is_empty() && removed.is_empty() {
+            return;
+        }
+        let mut state = self.lock();
+        let table = state.claims.table.get_or_insert_default();
+        if complete {
+            table.clear();
+        }
+        for name in removed {
+            table.remove(name);
+        }
+        table.extend(changed.into_iter().map(|claim| (claim.name.clone(), claim)));
+        self.signals.claims_changed.notify_all();
+        self.signals.survey.notify_one();
+    }
+
+    /// Publishes the differences between claims and disk until it is dropped.
+    pub async fn survey(self, reports: watch::Sender<Vec<VolumeReport>>) {
+        let mut measurement: Option<tokio::task::JoinHandle<()>> = None;
+        loop {
+            let has_claims = self
+                .lock()
+                .claims
+                .table
+                .as_ref()
+                .is_some_and(|all| !all.is_empty());
+            tokio::select! {
+                () = self.signals.survey.notified() => {}
+                () = tokio::time::sleep(SURVEY_INTERVAL), if has_claims => {}
+            }
+            let this = self.clone();
+            let rows = files::blocking(move || this.reports())
+                .await
+                .unwrap_or_default();
+            if !rows.is_empty() {
+                reports.send_replace(rows);
+            }
+            // Beside the survey, which tasks wait for.
+            if has_claims && measurement.as_ref().is_none_or(|last| last.is_finished()) {
+                let this = self.clone();
+                measurement = Some(tokio::task::spawn_blocking(move || this.measure()));
+            }
+        }
+    }
+
+    pub(super) fn reports(&self) -> Vec<VolumeReport> {
+        self.forget_ended_claims();
+        let claims = self.lock().claims.all();
+        let reports = claims.iter().filter_map(|claim| {
+            let found = self.inspect(&mut self.lock(), &claim.name);
+            let failed = |error: &Error| tracing::warn!(volume = claim.name, %error, "cannot confirm a volume");
+            let (claim, found) = found.inspect_err(failed).ok()??;
+            claim.report(found)
+        });
+        reports.take(MAX_REPORTS).collect()
+    }
+
+    fn forget_ended_claims(&self) {
+        let claims = &mut self.lock().claims;
+        let Some(table) = &claims.table else { return };
+        let current: BTreeSet<CopyId> = table.values().map(|claim| claim.copy).collect();
+        claims.sizes.retain(|copy, _| current.contains(copy));
+        (claims.removed).retain(|copy| {
+            current.contains(copy) || disk::forget_removal(&self.directory, *copy).is_err()
+        });
+    }
+
+    fn measure(&self) {
+        let begun = Instant::now();
+        let claims = {
+            let claims = &self.lock().claims;
+            if claims.next_measurement.is_some_and(|at| at > begun) {
+                return;
+            }
+            claims.all()
+        };
+        for claim in (claims.iter()).filter(|claim| claim.state == ClaimState::Confirmed) {
+            let bytes = disk::size(&self.data(&claim.name));
+            let is_close = |known: u64| known.abs_diff(bytes) <= known / SIZE_FRACTION;
+            if !claim.bytes.is_some_and(is_close) {
+                self.lock().claims.sizes.insert(claim.copy, bytes);
+            }
+        }
+        let pause = (begun.elapsed() * MEASUREMENT_PAUSE).max(SURVEY_INTERVAL / 2);
+        self.lock().claims.next_measurement = Some(Instant::now() + pause);
+    }
+
+    /// Compares a volume with its claim, and marks it as the copy of an unconfirmed one. None if there
+    /// is nothing to report.
+    fn inspect(
+        &self,
+        state: &mut State,
+        name: &str,
+    ) -> Result<Option<(Arc<VolumeClaim>, CopyState)>> {
+        let table = state.claims.table.as_ref();
+        let Some(claim) = table.and_then(|table| table.get(name)).cloned() else {
+            return Ok(None);
+        };
+        if state.claims.removed.contains(&claim.copy) {
+            return Ok(Some((claim, CopyState::Removed)));
+        }
+        self.reload(state, name);
+        let present = CopyState::Present {
+            bytes: state.claims.sizes.get(&claim.copy).copied(),
+        };
+        let data = self.data(name);
+        let meta = state.volumes.get(name).filter(|_| data.is_dir());
+        let found = match (meta, claim.state) {
+            (_, ClaimState::PerNode) => return Ok(None),
+            (Some(meta), _) if meta.copy == Some(claim.copy) => present,
+            (Some(_), _) if state.damaged.contains(name) && disk::has_files(&data) => present,
+            (None, _) | (_, ClaimState::Confirmed | ClaimState::Lost) => CopyState::Missing,
+            (Some(meta), _) if needs_no_claim(meta, &claim) => CopyState::PerNode,
+            (Some(_), ClaimState::Reserved) => return Ok(None),
+            (Some(_), ClaimState::Unconfirmed) => {
+                self.mark(state, &claim)?;
+                present
+            }
+        };
+        Ok(Some((claim, found)))
+    }
+
+    /// Reads a volume's directory again: it may have been lost or restored while the daemon ran.
+    fn reload(&self, state: &mut State, name: &str) {
+        match disk::read(&self.directory, name) {
+            Ok(meta) => {
+                state.volumes.insert(name.to_owned(), meta);
+                state.damaged.remove(name);
+            }
+            Err(_) if matches!(self.directory.join(name).try_exists(), Ok(false)) => {
+                state.volumes.remove(name);
+                state.damaged.remove(name);
+            }
+            Err(_) => {}
+        }
+    }
+
+    /// Makes an existing volume the copy of its claim.
+    fn mark(&self, state: &mut State, claim: &VolumeClaim) -> Result<()> {
+        let (name, copy) = (&claim.name, Some(claim.copy));
+        let meta = state.volumes.get_mut(name);
+        // The metadata of a damaged volume is its user's to repair.
+        let Some(meta) = meta.filter(|meta| meta.copy != copy && !state.damaged.contains(name))
+        else {
+            return Ok(());
+        };
+        let marked = Meta {
+            copy,
+            ..meta.clone()
+        };
+        disk::repair(&self.directory, name, &marked)
+            .map_err(|e| Error::io(format_args!("write the claim of volume {name}"), &e))?;
+        *meta = marked;
+        Ok(())
+    }
+
+    /// Refuses the use or creation of a volume whose current copy is missing.
+    pub(super) fn check_not_lost(&self, state: &mut State, name: &str) -> Result<()> {
+        match self.inspect(state, name)? {
+            Some((claim, CopyState::Missing))
+                if matches!(claim.state, ClaimState::Confirmed | ClaimState::Lost) =>
+            {
+                self.signals.survey.notify_one();
+                Err(Error::Waiting(format!(
+                    "this node has lost the data of volume {name}; restore {}, or accept the loss with `wsw volume claim`",
+                    self.directory.join(name).display()
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Reports a volume that a task is about to use, and waits for the confirmation of a reserved one.
+    pub(super) fn confirm(&self, state: &mut MutexGuard<'_, State>, name: &str) -> Result<()> {
+        let is_open = |claim: &Arc<VolumeClaim>| {
+            matches!(claim.state, ClaimState::Reserved | ClaimState::Unconfirmed)
+        };
+        let Some(claim) = state.claims.get(name).filter(is_open) else {
+            return Ok(());
+        };
+        self.signals.survey.notify_one();
+        if state
+            .volumes
+            .get(name)
+            .is_some_and(|meta| needs_no_claim(meta, &claim))
+        {
+            return Ok(());
+        }
+        self.mark(state, &claim)?;
+        let current = |state: &State| state.claims.get(name).map(|claim| claim.state);
+        self.signals.claims_changed.wait_while_for(
+            state,
+            |state| current(state) == Some(ClaimState::Reserved),
+            CONFIRMATION_TIMEOUT,
+        );
+        match current(state) {
+            None | Some(ClaimState::Reserved) => Err(Error::Waiting(format!(
+                "waiting for a manager to confirm volume {name}"
+            ))),
+            Some(_) => Ok(()),
+        }
+    }
+
+    /// Records that a user removes a claimed volume, which ends its claim.
+    pub(super) fn note_removal(&self, state: &mut State, name: &str) -> Result<()> {
+        let meta = state.volumes.get(name);
+        let Some(copy) = meta.and_then(|meta| state.claims.copy(name, meta)) else {
+            return Ok(());
+        };
+        disk::note_removal(&self.directory, copy)
+            .map_err(|e| Error::io(format_args!("remove volume {name}"), &e))?;
+        state.claims.removed.insert(copy);
+        self.signals.survey.notify_one();
+        Ok(())
+    }
+}
+
+/// True for a volume that was created on this node as shared storage, or with the scope `node`. That
+/// label cannot be removed from a volume, so `volume claim` overrides it.
+fn needs_no_claim(meta: &Meta, claim: &VolumeClaim) -> bool {
+    Kind::read(&meta.options) != Ok(Kind::Plain)
+        || (claim.state == ClaimState::Reserved && settings::is_per_node([&meta.labels]))
+}
