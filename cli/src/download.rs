@@ -1,4 +1,4 @@
-//! Archives of the daemon, written to a file or to standard output (`save`, `export`).
+//! Archives of the daemon, written to a file or to standard output (`save`, `export`, `swarm backup`).
 //!
 //! Invariant: an interrupted download leaves no partial archive and changes no file.
 
@@ -22,15 +22,20 @@ impl<'a> Target<'a> {
     /// Checks the path before anything is requested. `what` names the archive in errors.
     pub fn new(matches: &'a Matches, what: &str) -> Result<Self, Error> {
         let path = matches.text("output").filter(|path| !path.is_empty());
+        let verb = if what == "image" { "save" } else { "export" };
+        Self::at(path, &format!("{verb} {what}"))
+    }
+
+    /// The same for a path from elsewhere. `action` names the command's work in errors.
+    pub fn at(path: Option<&'a str>, action: &str) -> Result<Self, Error> {
         if path.is_none() && std::io::stdout().is_terminal() {
             return Err(Error::plain(
                 "cowardly refusing to save to a terminal. Use the -o flag or redirect",
             ));
         }
-        let verb = if what == "image" { "save" } else { "export" };
         if let Some(path) = path {
             check(Path::new(path))
-                .map_err(|why| Error::Plain(format!("failed to {verb} {what}: {why}")))?;
+                .map_err(|why| Error::Plain(format!("failed to {action}: {why}")))?;
         }
         Ok(Self(path))
     }

@@ -7,6 +7,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use wsw_archive::files::sync_directory;
 use wsw_archive::{AtomicFile, Durability};
 
@@ -103,6 +104,26 @@ pub fn remove_leftovers(parent: &Path) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Private directory for temporary files, deleted on drop or, after a crash, by [`remove_leftovers`].
+pub struct Scratch(pub PathBuf);
+
+impl Scratch {
+    pub fn new(parent: &Path) -> io::Result<Self> {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        let number = NEXT.fetch_add(1, Ordering::Relaxed);
+        let path = parent.join(format!("scratch{REMOVED}{number}"));
+        remove_directory(&path)?;
+        create_directory(&path)?;
+        Ok(Self(path))
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
 }
 
 /// Detects errors of a full file system or an exhausted quota.

@@ -72,7 +72,8 @@ impl Manager {
     }
 }
 
-fn first_entry(store: &Store, own: NodeId, status: ManagerStatus) -> io::Result<Entry> {
+/// Creates the entry that makes this manager the only one of a new incarnation.
+pub(crate) fn first_entry(store: &Store, own: NodeId, status: ManagerStatus) -> io::Result<Entry> {
     let mut cluster = store
         .cluster()
         .map(|cluster| (**cluster).clone())

@@ -19,6 +19,7 @@
 
 mod admission;
 mod attach;
+pub mod backup;
 mod config;
 mod enroll;
 mod errors;

@@ -137,6 +137,8 @@ const SAME_HELP: &[&str] = &[
 const ADDITIONS: &[(&str, &str)] = &[
     ("volume", "claim"),
     ("volume", "release"),
+    ("swarm", "backup"),
+    ("swarm", "restore"),
     ("swarm init", "--volume-scope"),
     ("swarm update", "--volume-scope"),
 ];

@@ -168,6 +168,7 @@ mod stack_requests;
 mod stack_secrets;
 mod standalone;
 mod store;
+mod swarm_backup;
 mod top;
 mod up_down;
 mod update;

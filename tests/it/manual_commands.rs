@@ -21,11 +21,12 @@ const PROGRAMS: [&str; 5] = ["wsw ", "docker ", "curl ", "printf ", "source "];
 
 /// Parts of command lines that cannot run on this node, with the reason. `manual.rs` checks that
 /// the client accepts them.
-const PARSED_ONLY: [(&str, &str); 12] = [
+const PARSED_ONLY: [(&str, &str); 13] = [
     ("wsw daemon", "the node has its daemon"),
     ("wsw swarm init", "the node is in a swarm"),
     ("wsw swarm join ", "needs another machine"),
     ("wsw swarm leave", "ends the swarm of the other commands"),
+    ("wsw swarm restore", "the node is in a swarm"),
     ("wsw swarm unlock", "needs a locked manager"),
     (" NODE", "needs another machine"),
     ("wsw events", "does not end"),

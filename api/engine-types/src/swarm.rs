@@ -2,6 +2,9 @@
 
 use super::{Driver, Map, Unserved, Version, answers, model, node::TlsInfo, schema::Duration};
 
+/// Header of `POST /wsw/swarm/restore` with the unlock key of the backup.
+pub const UNLOCK_KEY_HEADER: &str = "wsw-unlock-key";
+
 model! {
     /// Settings of the whole cluster.
     SwarmSpec as "swarm.Spec" {

@@ -5,6 +5,13 @@ use crate::args::{Arity, Command, common::go};
 
 pub const SWARM: &[Command] = &[
     Command::leaf(
+        "backup",
+        "FILE|-",
+        "Write the state of the swarm to a file",
+        Arity::Exact(1),
+        go!(super::backup),
+    ),
+    Command::leaf(
         "ca",
         "[OPTIONS]",
         "Display and rotate the root CA",
@@ -37,6 +44,14 @@ pub const SWARM: &[Command] = &[
         go!(super::leave),
     )
     .flags(&[flags::LEAVE]),
+    Command::leaf(
+        "restore",
+        "[OPTIONS] FILE",
+        "Make this node the manager of the swarm in a backup",
+        Arity::Exact(1),
+        go!(super::restore),
+    )
+    .flags(&[flags::RESTORE]),
     Command::leaf(
         "unlock",
         "",

@@ -76,6 +76,8 @@ pub const JOIN: &[Flag] = &[
     Flag::string("token", "Token for entry into the swarm"),
 ];
 
+pub const RESTORE: &[Flag] = &[ADVERTISE, LISTEN];
+
 /// Flags of `init` and `update`.
 pub const SPEC: &[Flag] = &[
     Flag::duration(

@@ -1,5 +1,6 @@
 //! `wsw swarm`.
 
+mod backup;
 mod ca;
 pub mod commands;
 mod external_ca;
@@ -11,6 +12,7 @@ mod token;
 mod unlock;
 mod update;
 
+pub use backup::{backup, restore};
 pub use ca::run as ca;
 pub use init::run as init;
 #[cfg(target_os = "linux")]

@@ -31,7 +31,7 @@ pub async fn run(session: Session, _: Matches) -> Result<(), Error> {
 }
 
 /// Reads a line from standard input, without echo on a terminal.
-fn read_key(prompt: &str) -> Result<String, Error> {
+pub(super) fn read_key(prompt: &str) -> Result<String, Error> {
     let input = std::io::stdin();
     let mut line = String::new();
     if !input.is_terminal() {

@@ -30,6 +30,8 @@ const KEY: &str = "node.key";
 const DATA_KEY: &str = "data.key";
 /// Replaces the last two files while autolock is on.
 const SEALED: &str = "sealed.keys";
+/// All files that the directory can have.
+pub(crate) const FILES: [&str; 6] = [ABOUT, ROOT, CERTIFICATE, KEY, DATA_KEY, SEALED];
 /// Number of a node's first data key.
 const FIRST_DATA_KEY: u32 = 1;
 

@@ -57,6 +57,24 @@ pub fn make(
     Ok(id)
 }
 
+/// Creates the directory from the state of a backup, in the same way. Blocks.
+pub fn from_state(
+    directory: &Path,
+    key: &DataKey,
+    store: Store,
+    addr: &str,
+    first: impl FnOnce(&Store, RaftId) -> io::Result<Entry>,
+) -> io::Result<()> {
+    let known = LogContents {
+        last: Some(StoredId(0, 0, store.index())),
+        term: 0,
+        store,
+    };
+    let id = node::mint(directory)?;
+    let directory = Directory::of_machine(directory.to_owned(), key.clone());
+    write(&directory, known, id, addr, first)
+}
+
 fn read(directory: &Directory) -> io::Result<LogContents> {
     let invalid = |what: String| io::Error::new(io::ErrorKind::InvalidData, what);
     let (mut store, mut last) = (Store::default(), None);

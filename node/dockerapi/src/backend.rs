@@ -138,6 +138,14 @@ pub struct JoinSwarm {
     pub availability: Availability,
 }
 
+/// Parameters of `swarm restore`; the addresses as in [`InitRequest`]. Secret, therefore no `Debug`.
+pub struct RestoreRequest {
+    pub listen_addr: String,
+    pub advertise_addr: String,
+    pub archive: bytes::Bytes,
+    pub unlock_key: Option<String>,
+}
+
 /// Condition of `container wait`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WaitCondition {
@@ -184,6 +192,14 @@ pub trait Backend: ImageStore + VolumeStore + ExecStore + FileStore + ContainerS
     }
     async fn swarm_init(&self, request: InitRequest) -> Result<NodeId>;
     async fn swarm_join(&self, request: JoinSwarm) -> Result<()>;
+    /// Returns a backup of the swarm's state.
+    async fn swarm_backup(&self) -> Result<bytes::Bytes> {
+        Err(Error::unavailable("This node is not a swarm manager."))
+    }
+    /// Makes this node the only manager of a backup's swarm.
+    async fn swarm_restore(&self, _request: RestoreRequest) -> Result<NodeId> {
+        Err(Error::unimplemented("this node restores no backups"))
+    }
     /// Unlocks the swarm with the key as entered by the user.
     async fn swarm_unlock(&self, key: &str) -> Result<()>;
     async fn swarm_leave(&self, force: bool) -> Result<()>;

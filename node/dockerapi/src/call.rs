@@ -153,7 +153,8 @@ impl Call {
         std::mem::take(self.body.get_mut())
     }
 
-    async fn bytes(&mut self, limit: usize) -> Result<bytes::Bytes, ApiError> {
+    /// Reads the whole body, up to a size limit.
+    pub async fn bytes(&mut self, limit: usize) -> Result<bytes::Bytes, ApiError> {
         let body = self.take_body();
         if body.size_hint().lower() > limit as u64 {
             return Err(ApiError::too_large(limit));

@@ -74,6 +74,8 @@ static ROUTES: &[Route] = table! {
     HEAD "/readyz" => monitoring::readiness;
 
     GET "/wsw/picture" => picture::stream;
+    GET "/wsw/swarm/backup" => swarm::backup;
+    POST "/wsw/swarm/restore" => swarm::restore;
     GET "/wsw/volumes" => cluster_volumes::list;
     POST "/wsw/volumes/{}/claim" => cluster_volumes::claim;
     DELETE "/wsw/volumes/{}" => cluster_volumes::release;

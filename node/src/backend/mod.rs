@@ -40,7 +40,8 @@ use wsw_api::standalone::state::WaitFor;
 use wsw_api::usage::Usage;
 use wsw_api::{LocalTask, NodeId, Result, TaskId, Time, log};
 use wsw_dockerapi::backend::{
-    Backend, Buildkit, InitRequest, JoinSwarm, LocalNode, LogStream, SwarmState, WaitCondition,
+    Backend, Buildkit, InitRequest, JoinSwarm, LocalNode, LogStream, RestoreRequest, SwarmState,
+    WaitCondition,
 };
 use wsw_planner::Store;
 
@@ -152,6 +153,19 @@ impl Backend for DaemonBackend {
 
     async fn swarm_init(&self, request: InitRequest) -> Result<NodeId> {
         self.node.init(request).await
+    }
+
+    async fn swarm_backup(&self) -> Result<bytes::Bytes> {
+        self.node.backup().await
+    }
+
+    async fn swarm_restore(&self, request: RestoreRequest) -> Result<NodeId> {
+        // A client that goes away does not interrupt it.
+        let node = self.node.clone();
+        let restore = tokio::spawn(async move { node.restore(request).await });
+        restore
+            .await
+            .map_err(|error| Error::internal(error.to_string()))?
     }
 
     async fn swarm_join(&self, request: JoinSwarm) -> Result<()> {

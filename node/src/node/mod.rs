@@ -9,6 +9,7 @@
 mod addresses;
 pub(crate) mod attachments;
 mod autolock;
+mod backup;
 mod build;
 mod buildkit;
 pub(crate) mod checks;

@@ -76,10 +76,20 @@ impl Node {
             cluster: manager.cluster_id(),
             ..placeholder
         };
+        let node = self.begin_alone(record, manager).await?;
+        info!(%node, "swarm initialized");
+        Ok(node)
+    }
+
+    /// Begins the membership of a swarm's only manager, and waits until its node is ready.
+    pub(super) async fn begin_alone(
+        self: &Arc<Self>,
+        record: Membership,
+        manager: Manager,
+    ) -> wsw_api::Result<NodeId> {
         let node = record.node;
         match self.begin(record, Control::Manager(manager.clone())).await {
             Ok(()) => {
-                info!(%node, "swarm initialized");
                 // As in Docker, the next command finds the node ready. The swarm exists either way.
                 let _ = tokio::time::timeout(READY_TIMEOUT, until_ready(&manager)).await;
                 Ok(node)

@@ -1,11 +1,17 @@
-//! `/swarm`: inspect, init, join, leave, update, and the unlock key.
+//! `/swarm`: inspect, init, join, leave, update, the unlock key, backups.
 
+use crate::backend::RestoreRequest;
 use crate::call::{self, Call};
 use crate::convert::swarm;
 use crate::error::Answer;
+use axum::response::IntoResponse;
+use http::header;
 use wsw_api::Error;
 use wsw_api::control::Rotation;
 use wsw_engine_types::swarm as api;
+
+/// Size limit of a backup, which is read into memory like the state itself.
+const MAX_BACKUP_BYTES: usize = 1 << 30;
 
 /// `GET /swarm`.
 pub async fn inspect(call: Call) -> Answer {
@@ -29,6 +35,26 @@ pub async fn join(mut call: Call) -> Answer {
     let request = swarm::read_join(call.json::<api::JoinRequest>().await?)?;
     call.backend.swarm_join(request).await?;
     call::empty()
+}
+
+/// `GET /wsw/swarm/backup`.
+pub async fn backup(call: Call) -> Answer {
+    let archive = call.backend.swarm_backup().await?;
+    Ok(([(header::CONTENT_TYPE, "application/gzip")], archive).into_response())
+}
+
+/// `POST /wsw/swarm/restore`: the body is a backup. Returns the node's id as a JSON string.
+pub async fn restore(mut call: Call) -> Answer {
+    let archive = call.bytes(MAX_BACKUP_BYTES).await?;
+    let text = |name: &str| call.query.get(name).unwrap_or_default().to_owned();
+    let key = call.headers.get(api::UNLOCK_KEY_HEADER);
+    let request = RestoreRequest {
+        listen_addr: text("listenAddr"),
+        advertise_addr: text("advertiseAddr"),
+        archive,
+        unlock_key: key.map(|key| String::from_utf8_lossy(key.as_bytes()).into_owned()),
+    };
+    call::ok(&call.backend.swarm_restore(request).await?.to_string())
 }
 
 /// `POST /swarm/leave`.

@@ -1,0 +1,212 @@
+//! Backups of the swarm: this manager's identity and one snapshot of the state, as a gzipped tar.
+//!
+//! Owns: the archive, and the restore into a data root without a swarm.
+//! Invariants: a backup has every write that was acknowledged before it began. It is encrypted like
+//! the data root, so with autolock it needs the unlock key. A restore that fails leaves nothing.
+
+use crate::config::Config;
+use crate::errors::internal;
+use crate::files::{self, Scratch};
+use crate::force_new_cluster::first_entry;
+use crate::identity::sealed::LockedOut;
+use crate::identity::{self, Identity, ca};
+use crate::leader::clock::{Environment, SystemEnvironment};
+use crate::manager::Manager;
+use crate::raft::disk::Directory;
+use crate::raft::force_new_cluster;
+use crate::raft::snapshot::{self, Reader};
+use crate::raft::types::SnapshotMeta;
+use crate::start::{RAFT, wipe};
+use bytes::Bytes;
+use flate2::Compression;
+use flate2::read::GzDecoder;
+use flate2::write::GzEncoder;
+use std::io::{self, Read};
+use std::path::Path;
+use wsw_api::entry::{Change, MAX_ROWS};
+use wsw_api::id::{NodeId, TaskId};
+use wsw_api::object::ManagerStatus;
+use wsw_api::spec::NodeRole;
+use wsw_api::task::{DesiredState, TaskState, TaskStatus};
+use wsw_api::unlock::UnlockKey;
+use wsw_api::{Error, Result};
+use wsw_planner::Store;
+
+/// Name of the snapshot in the archive.
+const STATE: &str = "state.snapshot";
+/// Size limit of an unpacked backup. A manager has the whole state in memory.
+const MAX_UNPACKED_BYTES: u64 = 4 << 30;
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(|err| Error::internal(err.to_string()))?
+}
+
+/// Writes a backup of this state. The data root gets temporary files.
+pub async fn write(data_root: &Path, identity: Identity, store: Store) -> Result<Bytes> {
+    let data_root = data_root.to_owned();
+    blocking(move || pack(&data_root, &identity, &store).map_err(internal)).await
+}
+
+fn pack(data_root: &Path, identity: &Identity, store: &Store) -> io::Result<Bytes> {
+    let scratch = Scratch::new(data_root)?;
+    identity.save(&scratch.0)?;
+    let directory = Directory::of_machine(scratch.0.clone(), identity.data_key.clone());
+    let meta = SnapshotMeta::default();
+    let state = snapshot::write(&directory, &meta, &store.to_snapshot(), store.encoding())?;
+    // The snapshot is encrypted and does not shrink; gzip adds a checksum for the other files.
+    let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::none()));
+    archive.append_dir_all(identity::DIRECTORY, scratch.0.join(identity::DIRECTORY))?;
+    archive.append_path_with_name(state.path, STATE)?;
+    Ok(archive.into_inner()?.finish()?.into())
+}
+
+/// Writes the files of an archive. Their names come from this function, never from the archive.
+fn unpack(archive: &[u8], to: &Path) -> io::Result<()> {
+    let identity = Path::new(identity::DIRECTORY);
+    files::create_directory(&to.join(identity))?;
+    let mut known = identity::FILES.map(|name| identity.join(name)).to_vec();
+    known.push(STATE.into());
+    let mut archive = tar::Archive::new(GzDecoder::new(archive).take(MAX_UNPACKED_BYTES));
+    for entry in archive.entries()? {
+        let mut entry = entry?;
+        let path = entry.path()?.into_owned();
+        let name = known.iter().find(|name| **name == path);
+        if let Some(name) = name.filter(|_| entry.header().entry_type().is_file()) {
+            io::copy(&mut entry, &mut files::create_private(&to.join(name))?)?;
+        }
+    }
+    // The checksum follows the end of the tar.
+    io::copy(&mut archive.into_inner(), &mut io::sink()).map(drop)
+}
+
+/// Contents of a backup.
+pub struct Backup {
+    pub identity: Identity,
+    store: Store,
+}
+
+impl Backup {
+    /// Reads and decrypts an archive. The data root gets temporary files.
+    pub async fn open(data_root: &Path, archive: Bytes, unlock: Option<UnlockKey>) -> Result<Self> {
+        let scratch = Scratch::new(data_root).map_err(internal)?;
+        blocking(move || {
+            Self::read(&scratch.0, &archive, unlock.as_ref()).map_err(|err| {
+                match LockedOut::of(&err) {
+                    Some(LockedOut::NoKey) => {
+                        Error::unauthenticated("the backup needs the unlock key of its swarm")
+                    }
+                    Some(LockedOut::WrongKey) => {
+                        Error::unauthenticated("this unlock key does not open the backup")
+                    }
+                    None if files::is_full(&err) => internal(err),
+                    None => Error::invalid(format!(
+                        "the file is damaged, or is not from `wsw swarm backup`: {err}"
+                    )),
+                }
+            })
+        })
+        .await
+    }
+
+    fn read(scratch: &Path, archive: &[u8], unlock: Option<&UnlockKey>) -> io::Result<Self> {
+        unpack(archive, scratch)?;
+        let state = scratch.join(STATE);
+        let identity = Identity::load(scratch, unlock)?.filter(|_| state.exists());
+        let identity =
+            identity.ok_or_else(|| io::Error::other("it lacks the identity or the state"))?;
+        let directory = Directory::of_machine(scratch.to_owned(), identity.data_key.clone());
+        let snapshot = Reader::open(&directory, &state)?.state()?;
+        let store = Store::from_snapshot(snapshot).map_err(io::Error::other)?;
+        Ok(Self { identity, store })
+    }
+
+    /// Writes the identity, and a Raft directory with this manager as the only voter.
+    fn install(self, config: &Config) -> io::Result<()> {
+        let Self {
+            mut identity,
+            store,
+        } = self;
+        renew(&mut identity, &store)?;
+        identity.save(&config.data_root)?;
+        let (node, addr) = (identity.node, config.advertise_addr.to_string());
+        let first = |store: &Store, raft_id| {
+            let addr = addr.clone();
+            let mut entry = first_entry(store, node, ManagerStatus { raft_id, addr })?;
+            entry.changes.extend(end_tasks(store, node));
+            Ok(entry)
+        };
+        let directory = config.data_root.join(RAFT);
+        force_new_cluster::from_state(&directory, &identity.data_key, store, &addr, first)
+    }
+}
+
+/// Issues a new certificate: that of the backup may have expired.
+fn renew(identity: &mut Identity, store: &Store) -> io::Result<()> {
+    let cluster = (store.cluster()).ok_or_else(|| io::Error::other("the state has no cluster"))?;
+    let life = cluster.spec.node_cert_expiry.try_into().unwrap_or(i64::MAX);
+    let validity = (
+        SystemEnvironment.wall(),
+        store.time(),
+        time::Duration::nanoseconds(life),
+    );
+    let sign = || {
+        let request = ca::Request::read(&ca::request_again(&identity.key.0)?)?;
+        ca::Root::of(cluster)?.sign(
+            &request,
+            identity.node,
+            cluster.id,
+            NodeRole::Manager,
+            validity,
+        )
+    };
+    identity.certificate = sign().map_err(io::Error::other)?;
+    identity.root.clone_from(&cluster.root_ca);
+    Ok(())
+}
+
+/// Ends the tasks that the manager's own node ran at the time of the backup.
+fn end_tasks(store: &Store, node: NodeId) -> Vec<Change> {
+    let live = (store.tasks_on_node(&node)).filter(|task| task.status.state.is_live());
+    let live: Vec<TaskId> = live.map(|task| task.id).collect();
+    let message = "its node was restored from a backup";
+    let status = TaskStatus::new(TaskState::Orphaned, store.time(), message);
+    let end = |tasks: &[TaskId]| {
+        let (status, desired) = (status.clone(), DesiredState::Shutdown);
+        [
+            Change::Judge {
+                status,
+                tasks: tasks.to_vec(),
+            },
+            Change::SetDesired {
+                desired,
+                tasks: tasks.to_vec(),
+            },
+        ]
+    };
+    live.chunks(MAX_ROWS).flat_map(end).collect()
+}
+
+impl Manager {
+    /// Starts a new incarnation of a backup's cluster with this manager alone. The data root must
+    /// have no swarm.
+    pub async fn restore(config: Config, backup: Backup) -> Result<Self> {
+        let (root, own) = (config.data_root.clone(), config.clone());
+        let started = async {
+            wipe(&root).map_err(internal)?;
+            blocking(move || backup.install(&own).map_err(internal)).await?;
+            let manager = Self::restart(config).await?;
+            manager.ok_or_else(|| Error::internal("the restored state is gone"))
+        };
+        let started = started.await;
+        if started.is_err()
+            && let Err(err) = wipe(&root)
+        {
+            tracing::warn!(%err, "cleanup after a failed restore incomplete; the next start finishes it");
+        }
+        started
+    }
+}

@@ -1,0 +1,76 @@
+//! `swarm backup` and `swarm restore`.
+//!
+//! Owns: the order of the steps. `wsw_manager::backup` has the archive.
+//! Invariant: a restore that fails leaves a node that is in no swarm.
+
+use super::Node;
+use super::addresses::invalid;
+use crate::member::Membership;
+use bytes::Bytes;
+use std::sync::Arc;
+use tracing::info;
+use wsw_api::spec::NodeRole;
+use wsw_api::unlock::UnlockKey;
+use wsw_api::{Error, NodeId, Result};
+use wsw_dockerapi::backend::RestoreRequest;
+use wsw_manager::Manager;
+use wsw_manager::backup::{self, Backup};
+use wsw_settings::address;
+
+const IS_MEMBER: &str = "This node is part of a swarm. Restore on a node that is in none, or leave the swarm first (wsw swarm leave --force).";
+
+impl Node {
+    /// Returns a backup of the swarm's state.
+    pub async fn backup(&self) -> Result<Bytes> {
+        let manager = self.manager()?;
+        let store = manager.read().await?;
+        let identity = async {
+            // The backup opens with the current unlock key.
+            self.seal_as_stated(&manager).await?;
+            let _permit = self.transition.lock().await;
+            let member = self
+                .member()
+                .ok_or_else(|| anyhow::anyhow!("this node has left the swarm"))?;
+            self.stored_identity(&member.record.get())
+        };
+        let identity = identity
+            .await
+            .map_err(|error| Error::internal(format!("{error:#}")))?;
+        backup::write(&self.paths.data_root, identity, store).await
+    }
+
+    /// Makes this node the only manager of a backup's swarm, in place of the one that wrote it.
+    pub async fn restore(self: &Arc<Self>, request: RestoreRequest) -> Result<NodeId> {
+        let _permit = self.transition.lock().await;
+        if self.member().is_some() {
+            return Err(Error::unavailable(IS_MEMBER));
+        }
+        let (listen, advertise, chosen) = self
+            .addresses(
+                &request.listen_addr,
+                &request.advertise_addr,
+                address::choose,
+            )
+            .map_err(invalid)?;
+        self.check_port(listen)?;
+        let parse =
+            |key: &str| UnlockKey::parse(key).ok_or_else(|| Error::invalid("invalid key string"));
+        let key = request.unlock_key.as_deref().map(parse).transpose()?;
+        let backup = Backup::open(&self.paths.data_root, request.archive, key).await?;
+        let record = Membership {
+            node: backup.identity.node,
+            cluster: backup.identity.cluster,
+            listen,
+            advertise,
+            chosen,
+            role: NodeRole::Manager,
+            managers: Vec::new(),
+            incarnation: 0,
+        };
+        self.seal.set(&backup.identity);
+        let manager = Manager::restore(self.manager_config(&record), backup).await?;
+        let node = self.begin_alone(record, manager).await?;
+        info!(%node, "restored a swarm from a backup");
+        Ok(node)
+    }
+}
