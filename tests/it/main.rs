@@ -174,6 +174,7 @@ mod up_down;
 mod update;
 mod upgrade;
 mod volume_claims;
+mod volume_storage;
 mod volumes;
 mod walkthrough;
 mod wasm_damaged_code;

@@ -119,9 +119,21 @@ fn invalid_mounts_reject_the_task() {
     .expect("the directory is writable");
     let closed = directory(&node, "closed", 0o700);
     let cases = [
-        ("missing", bind(Path::new("/no/such"), "target=/a"), "bind source path does not exist: /no/such".to_owned()),
-        ("fifo", bind(&fifo, "target=/a"), format!("bind source {} is a FIFO", fifo.display())),
-        ("device", bind(Path::new("/dev/null"), "target=/a"), "bind source /dev/null is a device".to_owned()),
+        (
+            "missing",
+            bind(Path::new("/no/such"), "target=/a"),
+            "bind source path does not exist: /no/such".to_owned(),
+        ),
+        (
+            "fifo",
+            bind(&fifo, "target=/a"),
+            format!("bind source {} is a FIFO", fifo.display()),
+        ),
+        (
+            "device",
+            bind(Path::new("/dev/null"), "target=/a"),
+            "bind source /dev/null is a device".to_owned(),
+        ),
         (
             "closed",
             bind(&closed, "target=/a"),
@@ -132,8 +144,8 @@ fn invalid_mounts_reject_the_task() {
         ),
         (
             "option",
-            "source=vv,target=/a,volume-opt=type=nfs,volume-opt=device=:/x,volume-opt=o=addr=127.0.0.1".to_owned(),
-            "create vv: option type=nfs: not supported by this version of wsw".to_owned(),
+            "source=vv,target=/a,volume-opt=type=nosuchfs,volume-opt=device=x".to_owned(),
+            "volume vv: the kernel of this node has no file system \"nosuchfs\"".to_owned(),
         ),
     ];
     for (name, mount, expected) in &cases {

@@ -123,7 +123,7 @@ impl Mounts {
         let mounts = &request.spec.container.mounts;
         let mut found = mounts
             .iter()
-            .map(|mount| self.find_one(request.task, mount, user))
+            .map(|mount| self.find_one(request, mount, user))
             .collect::<Result<Vec<_>>>()?;
         for directory in self.payloads.write(request, Readers::Shim(self.shim))? {
             if let Some(image) = image {
@@ -184,7 +184,7 @@ impl Mounts {
         self.volumes.abandon(task)
     }
 
-    fn find_one(&self, task: TaskId, mount: &Mount, user: User) -> Result<ResolvedMount> {
+    fn find_one(&self, request: &TaskRequest, mount: &Mount, user: User) -> Result<ResolvedMount> {
         match mount.kind {
             MountKind::Bind => {
                 let options = mount.bind.unwrap_or_default();
@@ -206,12 +206,17 @@ impl Mounts {
                     },
                 )
             }
-            MountKind::Volume => self.find_volume(task, mount, user),
+            MountKind::Volume => self.find_volume(request, mount, user),
             MountKind::Tmpfs => self.find_tmpfs(mount, user),
         }
     }
 
-    fn find_volume(&self, task: TaskId, mount: &Mount, user: User) -> Result<ResolvedMount> {
+    fn find_volume(
+        &self,
+        request: &TaskRequest,
+        mount: &Mount,
+        user: User,
+    ) -> Result<ResolvedMount> {
         let options = mount.volume.clone().unwrap_or_default();
         let driver = options.driver.unwrap_or_default();
         if self.shim.is_none()
@@ -228,9 +233,9 @@ impl Mounts {
             labels: options.labels,
             options: driver.options,
         };
-        let (volume, kind) = self
-            .volumes
-            .take(task, (&mount.target, mount.read_only), new)?;
+        let (volume, kind) =
+            self.volumes
+                .take(request.task, (&mount.target, mount.read_only), new)?;
         let name = volume.name.as_str();
         let data = volume.mountpoint.as_path();
         let access = MountAccess {
@@ -249,9 +254,12 @@ impl Mounts {
                 };
                 (format!("device of volume {name}"), device.as_path(), access)
             }
-            Kind::Plain | Kind::Tmpfs { .. } => (format!("volume {name}"), data, access),
+            Kind::Plain | Kind::Tmpfs { .. } | Kind::External(_) => {
+                (format!("volume {name}"), data, access)
+            }
         };
-        self.volumes.activate(&volume, &kind.bounded())?;
+        self.volumes
+            .activate(&volume, &kind.bounded(), request.standalone.is_some())?;
         if self.shim.is_some() && kind == Kind::Plain {
             Volumes::set_initial_owner(data, user.uid, user.gid)
                 .map_err(|e| Error::io(format_args!("chown volume {name}"), &e))?;

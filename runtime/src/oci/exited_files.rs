@@ -197,7 +197,7 @@ pub(super) fn no_note(writable: &Path) -> Error {
 }
 
 /// Returns everything to mount for a copy, each after the mounts above it.
-fn binds(note: &Note, volumes: &Volumes) -> Vec<Bind> {
+fn binds(note: &Note, volumes: &Volumes) -> Result<Vec<Bind>> {
     let recorded = note
         .binds
         .iter()
@@ -212,19 +212,27 @@ fn binds(note: &Note, volumes: &Volumes) -> Vec<Bind> {
             non_recursive: mount.bind.unwrap_or_default().non_recursive,
         };
         if mount.kind == MountKind::Volume {
-            let options = volumes.get(&mount.source).map(|volume| volume.options);
-            let kind = Kind::read(&options.unwrap_or_default()).unwrap_or(Kind::Plain);
+            let volume = volumes.get(&mount.source);
+            let kind = volume
+                .as_ref()
+                .and_then(|volume| Kind::read(&volume.options).ok());
+            let kind = kind.unwrap_or(Kind::Plain);
+            if let (Some(volume), Kind::External(_)) = (&volume, &kind) {
+                volumes.activate(volume, &kind, true)?;
+            }
             bind.read_only |= kind.is_read_only();
             (bind.source, bind.non_recursive) = match kind {
                 Kind::Bind {
                     device, recursive, ..
                 } => (device, !recursive),
-                Kind::Plain | Kind::Tmpfs { .. } => (volumes.data(&mount.source), true),
+                Kind::Plain | Kind::Tmpfs { .. } | Kind::External(_) => {
+                    (volumes.data(&mount.source), true)
+                }
             };
         }
         all.insert(bind.target.clone(), bind);
     }
-    all.into_values().collect()
+    Ok(all.into_values().collect())
 }
 
 /// Uid and gid of a container's user; none for root.
@@ -244,7 +252,7 @@ impl Containers {
         let volumes = self.volumes.clone();
         let note = files::blocking(move || {
             let note = read(&directory).ok_or_else(|| no_note(&directory))?;
-            let binds = binds(&note, &volumes);
+            let binds = binds(&note, &volumes)?;
             Ok::<_, Error>(Note { binds, ..note })
         });
         let note = note.await??;

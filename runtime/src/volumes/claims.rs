@@ -83,7 +83,7 @@ impl Volumes {
             table.remove(name);
         }
         table.extend(changed.into_iter().map(|claim| (claim.name.clone(), claim)));
-        self.signals.claims_changed.notify_all();
+        self.signals.changed.notify_all();
         self.signals.survey.notify_one();
     }
 
@@ -177,9 +177,13 @@ impl Volumes {
             bytes: state.claims.sizes.get(&claim.copy).copied(),
         };
         let data = self.data(name);
-        let meta = state.volumes.get(name).filter(|_| data.is_dir());
+        let meta = state
+            .volumes
+            .get(name)
+            .filter(|meta| meta.is_external() || data.is_dir());
         let found = match (meta, claim.state) {
             (_, ClaimState::PerNode) => return Ok(None),
+            (Some(meta), _) if meta.is_external() => CopyState::PerNode,
             (Some(meta), _) if meta.copy == Some(claim.copy) => present,
             (Some(_), _) if state.damaged.contains(name) && disk::has_files(&data) => present,
             (None, _) | (_, ClaimState::Confirmed | ClaimState::Lost) => CopyState::Missing,
@@ -261,7 +265,7 @@ impl Volumes {
         }
         self.mark(state, &claim)?;
         let current = |state: &State| state.claims.get(name).map(|claim| claim.state);
-        self.signals.claims_changed.wait_while_for(
+        self.signals.changed.wait_while_for(
             state,
             |state| current(state) == Some(ClaimState::Reserved),
             CONFIRMATION_TIMEOUT,

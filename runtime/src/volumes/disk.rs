@@ -3,6 +3,7 @@
 //! Owns: the names below `volumes/`. `.new-…` and `.gone-…` are interrupted steps, `.removed-…` are
 //! removals that the swarm does not know yet; the name of a volume never begins with a dot.
 
+use super::options::Kind;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -37,6 +38,11 @@ pub(super) struct Meta {
 }
 
 impl Meta {
+    /// True if any access to its `_data` may block.
+    pub(super) fn is_external(&self) -> bool {
+        matches!(Kind::read(&self.options), Ok(Kind::External(_)))
+    }
+
     /// Stands in for metadata that cannot be read.
     pub(super) fn damaged() -> Self {
         Self {
@@ -81,7 +87,7 @@ pub(super) fn scan(directory: &Path) -> io::Result<Vec<(String, Option<Meta>)>> 
             continue;
         };
         if name.starts_with(".new-") || name.starts_with(".gone-") {
-            if let Err(error) = fs::remove_dir_all(entry.path()) {
+            if let Err(error) = wsw_archive::remove_tree(&entry.path()) {
                 tracing::warn!(path = %entry.path().display(), %error, "cannot delete a removed volume");
             }
             continue;
@@ -162,7 +168,7 @@ pub(super) fn make(directory: &Path, name: &str, meta: &Meta) -> io::Result<()> 
 pub(super) fn rename_removed(directory: &Path, name: &str) -> io::Result<PathBuf> {
     let gone = directory.join(format!(".gone-{name}"));
     if gone.exists() {
-        fs::remove_dir_all(&gone)?;
+        wsw_archive::remove_tree(&gone)?;
     }
     fs::rename(directory.join(name), &gone)?;
     files::sync_directory(directory)?;

@@ -12,6 +12,7 @@
 
 mod claims;
 mod disk;
+mod external;
 mod options;
 mod users;
 mod watch;
@@ -30,6 +31,7 @@ use std::ffi::CString;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 use tokio::sync::Notify;
 use users::Users;
 use wsw_api::TaskId;
@@ -43,6 +45,10 @@ use wsw_archive::files;
 const OWNER: &str = "wsw.task";
 /// Volumes of one node. Limits the memory for lists and scans.
 const MAX_VOLUMES: usize = 100_000;
+/// Wait of a task for a server or device. After it the task shows why it waits, and tries again.
+const TASK_PATIENCE: Duration = Duration::from_secs(2);
+/// The same for a standalone container, whose client waits and gets an error.
+const CLIENT_PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 struct State {
@@ -51,17 +57,22 @@ struct State {
     damaged: BTreeSet<String>,
     users: Users,
     claims: Claims,
+    calls: external::Calls,
 }
 
 #[derive(Default)]
 struct Signals {
-    /// Wakes the tasks that wait for a confirmation.
-    claims_changed: Condvar,
+    /// Wakes the tasks that wait for a confirmation or a mount.
+    changed: Condvar,
     /// Asks for a comparison of claims and disk.
     survey: Notify,
 }
 
 impl State {
+    fn is_external(&self, name: &str) -> bool {
+        self.volumes.get(name).is_some_and(Meta::is_external)
+    }
+
     /// True if the volume was created for this task alone.
     fn is_own(&self, name: &str, task: TaskId) -> bool {
         self.volumes
@@ -194,10 +205,19 @@ impl Volumes {
         Ok((volume, kind))
     }
 
-    /// Mounts the tmpfs of a volume that a task has taken, unless another task has done so.
-    pub(crate) fn activate(&self, volume: &Volume, kind: &Kind) -> Result<()> {
-        let Kind::Tmpfs { flags, data } = kind else {
-            return Ok(());
+    /// Mounts the file system of a volume that a task has taken, unless another task has done so.
+    pub(crate) fn activate(&self, volume: &Volume, kind: &Kind, is_standalone: bool) -> Result<()> {
+        let (flags, data) = match kind {
+            Kind::Plain | Kind::Bind { .. } => return Ok(()),
+            Kind::Tmpfs { flags, data } => (flags, data),
+            Kind::External(external) => {
+                let patience = if is_standalone {
+                    CLIENT_PATIENCE
+                } else {
+                    TASK_PATIENCE
+                };
+                return self.mount_external(&volume.name, external, patience);
+            }
         };
         let _permit = self.lock();
         if is_mounted(&volume.mountpoint) {
@@ -233,6 +253,7 @@ impl Volumes {
         }
         let mut state = self.lock();
         self.check_not_lost(&mut state, &name)?;
+        self.replace_options(&mut state, &name, &options)?;
         let is_damaged = state.damaged.contains(&name);
         if is_damaged && user.is_some() && !disk::has_files(&self.data(&name)) {
             // Its files may be on a device that the lost options named.
@@ -270,6 +291,44 @@ impl Volumes {
             self.confirm(&mut state, &name)?;
         }
         Ok(self.describe(&state, &name, &meta))
+    }
+
+    /// Gives an existing volume the options of another server or device. Docker silently keeps the old
+    /// ones.
+    fn replace_options(
+        &self,
+        state: &mut MutexGuard<'_, State>,
+        name: &str,
+        options: &BTreeMap<String, String>,
+    ) -> Result<()> {
+        let is_external = matches!(Kind::read(options), Ok(Kind::External(_)));
+        let old = state
+            .volumes
+            .get(name)
+            .filter(|old| is_external && old.options != *options);
+        let Some(old) = old.filter(|_| !state.damaged.contains(name)).cloned() else {
+            return Ok(());
+        };
+        if state.users.is_mounted(name) {
+            return Err(Error::Waiting(format!(
+                "volume {name} is in use with other options"
+            )));
+        }
+        if old.is_external() {
+            self.unmount_external(state, name)?;
+        } else if disk::has_files(&self.data(name)) {
+            return Err(Error::Conflict(format!(
+                "volume {name} has files on this node, which its new options would hide; remove it, or use another name"
+            )));
+        }
+        let new = Meta {
+            options: options.clone(),
+            ..old
+        };
+        disk::repair(&self.directory, name, &new)
+            .map_err(|e| Error::io(format_args!("change volume {name}"), &e))?;
+        state.volumes.insert(name.to_owned(), new);
+        Ok(())
     }
 
     /// Registers the mounted volumes of a container that a previous daemon process prepared.
@@ -347,7 +406,7 @@ impl Volumes {
             let mut unmounted = Ok(());
             for name in volumes {
                 if !state.users.is_mounted(&name) {
-                    unmounted = unmounted.and(self.deactivate(&state, &name));
+                    unmounted = unmounted.and(self.deactivate(&mut state, &name));
                 }
             }
             (removed, unmounted)
@@ -379,7 +438,11 @@ impl Volumes {
         self.release(task).and(self.forget(task, true))
     }
 
-    fn deactivate(&self, state: &State, name: &str) -> Result<()> {
+    fn deactivate(&self, state: &mut State, name: &str) -> Result<()> {
+        if state.is_external(name) {
+            self.release_external(state, name);
+            return Ok(());
+        }
         let has_options = state
             .volumes
             .get(name)
@@ -391,15 +454,15 @@ impl Volumes {
         kernel::detach(&data).map_err(|e| Error::io(format_args!("unmount volume {name}"), &e))
     }
 
-    /// Unmounts every tmpfs that no task uses. Called at the start, when all tasks are known.
+    /// Unmounts every volume that no task uses. Called at the start, when all tasks are known.
     pub(crate) fn settle(&self) {
-        let state = self.lock();
-        for name in state
+        let mut state = self.lock();
+        let unused = state
             .volumes
             .keys()
-            .filter(|name| !state.users.is_mounted(name))
-        {
-            if let Err(error) = self.deactivate(&state, name) {
+            .filter(|name| !state.users.is_mounted(name));
+        for name in unused.cloned().collect::<Vec<_>>() {
+            if let Err(error) = self.deactivate(&mut state, &name) {
                 tracing::warn!(volume = name, %error, "cannot unmount a volume's tmpfs");
             }
         }
@@ -414,6 +477,9 @@ impl Volumes {
     fn remove_now(&self, name: &str, force: bool) -> Result<()> {
         let gone = {
             let mut state = self.lock();
+            if state.is_external(name) && state.users.of(name).is_empty() {
+                self.unmount_external(&mut state, name)?;
+            }
             if !state.volumes.contains_key(name) {
                 return if force {
                     Ok(())
@@ -428,7 +494,9 @@ impl Volumes {
                     users,
                 });
             }
-            self.deactivate(&state, name)?;
+            if !state.is_external(name) {
+                self.deactivate(&mut state, name)?;
+            }
             self.note_removal(&mut state, name)?;
             let gone = disk::rename_removed(&self.directory, name)
                 .map_err(|e| Error::io(format_args!("remove volume {name}"), &e))?;
@@ -438,12 +506,15 @@ impl Volumes {
             gone
         };
         // The volume's name is already gone. If the deletion fails, the next start repeats it.
-        std::fs::remove_dir_all(&gone)
+        wsw_archive::remove_tree(&gone)
             .map_err(|e| Error::io(format_args!("remove volume {name}"), &e))
     }
 
-    /// Disk space of a volume's files.
+    /// Disk space of a volume's files on this node.
     pub async fn size(&self, name: &str) -> Result<u64> {
+        if self.lock().is_external(name) {
+            return Ok(0);
+        }
         let data = self.data(name);
         files::blocking(move || disk::size(&data)).await
     }

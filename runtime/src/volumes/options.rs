@@ -1,11 +1,12 @@
-//! Options of the `local` driver (`type`, `device`, `o`). Supported are a tmpfs and a directory of the
-//! node.
+//! Options of the `local` driver (`type`, `device`, `o`). They name a tmpfs, a directory of the
+//! node, or any other file system.
 //!
 //! Owns: parsing them. Errors name the unsupported option. Pure.
 
 use crate::kernel::tmpfs_files;
 use rustix::mount::MountFlags;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::num::NonZeroU8;
 use std::path::PathBuf;
 use wsw_api::mount::DEFAULT_TMPFS_BYTES;
@@ -42,12 +43,64 @@ pub enum Kind {
         flags: MountFlags,
         recursive: bool,
     },
+    /// A file system on a server or a block device.
+    External(External),
+}
+
+/// Arguments of `mount(2)`.
+#[derive(Clone, PartialEq, Eq)]
+pub struct External {
+    pub file_system: String,
+    pub device: String,
+    pub flags: MountFlags,
+    /// Options of the file system; may contain a password.
+    pub data: Vec<String>,
+}
+
+impl std::fmt::Debug for External {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} ({})", self.device, self.file_system)
+    }
+}
+
+impl External {
+    /// Returns the options for the kernel, which takes the server's address but not its name.
+    pub fn resolved(
+        &self,
+        resolve: impl Fn(&str) -> Result<IpAddr, String>,
+    ) -> Result<String, String> {
+        let named_by_device = match self.file_system.as_str() {
+            "nfs" | "nfs4" => self.device.split_once(":/").map(|(host, _)| host),
+            "cifs" | "smb3" => self.device.trim_start_matches('/').split('/').next(),
+            _ => return Ok(self.data.join(",")),
+        };
+        let address = |word: &str| {
+            let host = word.strip_prefix("addr=").or(word.strip_prefix("ip="));
+            host.map(str::to_owned)
+        };
+        let host = self.data.iter().find_map(|word| address(word));
+        let host = host
+            .as_deref()
+            .or(named_by_device)
+            .filter(|host| !host.is_empty());
+        let host = host.ok_or("option o: name the server with addr=")?;
+        let ip = resolve(host.trim_matches(['[', ']']))?;
+        let others = self.data.iter().filter(|word| address(word).is_none());
+        let words: Vec<String> = [format!("addr={ip}")]
+            .into_iter()
+            .chain(others.cloned())
+            .collect();
+        Ok(words.join(","))
+    }
 }
 
 impl Kind {
     /// Names of the flags that every mount of the volume has.
     pub(crate) fn flags(&self) -> Vec<&'static str> {
-        let (Self::Tmpfs { flags, .. } | Self::Bind { flags, .. }) = self else {
+        let (Self::Tmpfs { flags, .. }
+        | Self::Bind { flags, .. }
+        | Self::External(External { flags, .. })) = self
+        else {
             return Vec::new();
         };
         let set = FLAGS.iter().filter(|(.., flag)| flags.contains(*flag));
@@ -87,32 +140,42 @@ impl Kind {
         if device.is_empty() {
             return Err("missing required option: \"device\"".into());
         }
-        let (flags, words) = split(flags);
+        if let Some((key, _)) = options.iter().find(|(_, value)| value.contains('\0')) {
+            return Err(format!("option {key}: contains a NUL byte"));
+        }
+        let (flags, data) = split(flags);
+        let words: Vec<&str> = data
+            .iter()
+            .copied()
+            .filter(|word| !word.is_empty())
+            .collect();
+        let is_bind = kind == "bind" || words.iter().any(|word| matches!(*word, "bind" | "rbind"));
         match kind {
             "tmpfs" => tmpfs(flags, &words),
-            "none" | "" | "bind"
-                if kind == "bind" || words.iter().any(|word| matches!(*word, "bind" | "rbind")) =>
-            {
-                bind(device, flags, &words)
-            }
+            _ if is_bind => bind(device, flags, &words),
             "" => Err("missing required option: \"type\"".into()),
-            other => Err(format!(
-                "option type={other}: not supported by this version of wsw; use tmpfs, or none with o=bind"
-            )),
+            "none" => Err("option type=none: needs o=bind".into()),
+            _ => Ok(Self::External(External {
+                file_system: kind.to_owned(),
+                device: device.to_owned(),
+                flags,
+                data: data.into_iter().map(str::to_owned).collect(),
+            })),
         }
     }
 }
 
-/// Splits the option `o` into mount flags and other options.
+/// Splits the option `o` into mount flags and other options. Empty ones stay: in a password for CIFS
+/// two commas stand for one.
 fn split(text: &str) -> (MountFlags, Vec<&str>) {
     let (mut flags, mut words) = (MountFlags::empty(), Vec::new());
-    for word in text.split(',') {
+    for word in text.split_terminator(',') {
         match FLAGS
             .iter()
             .find(|(on, off, _)| word == *on || word == *off)
         {
             Some((on, _, flag)) => flags.set(*flag, word == *on),
-            None if matches!(word, "" | "defaults" | "private" | "rprivate") => {}
+            None if matches!(word, "defaults" | "private" | "rprivate") => {}
             None => words.push(word),
         }
     }
@@ -187,6 +250,7 @@ fn bind(device: &str, flags: MountFlags, words: &[&str]) -> Result<Kind, String>
 #[cfg(test)]
 mod tests {
     use super::*;
+    use wsw_test_support::corrupt::{Mutator, cases};
 
     fn read(options: &[(&str, &str)]) -> Result<Kind, String> {
         Kind::read(
@@ -240,15 +304,71 @@ mod tests {
     }
 
     #[test]
+    fn resolves_the_names_of_servers() {
+        let resolve = |host: &str| match host {
+            "nas" => Ok(IpAddr::from([10, 0, 0, 7])),
+            other => other.parse().map_err(|_| format!("no host {other}")),
+        };
+        for (kind, device, o, expected) in [
+            (
+                "nfs",
+                ":/x",
+                "rw,vers=4,addr=nas",
+                Ok("addr=10.0.0.7,vers=4"),
+            ),
+            ("nfs4", "[::1]:/x", "", Ok("addr=::1")),
+            (
+                "cifs",
+                "//nas/share",
+                "password=a,,b,ro",
+                Ok("addr=10.0.0.7,password=a,,b"),
+            ),
+            ("cifs", "//other/share", "ip=nas", Ok("addr=10.0.0.7")),
+            ("ext4", "/dev/sdb", "noatime,addr=nas", Ok("addr=nas")),
+            ("nfs", ":/x", "addr=gone", Err("no host gone")),
+            (
+                "nfs",
+                ":/x",
+                "",
+                Err("option o: name the server with addr="),
+            ),
+        ] {
+            let Ok(Kind::External(external)) =
+                read(&[("type", kind), ("device", device), ("o", o)])
+            else {
+                panic!("{kind} {o}")
+            };
+            let found = external.resolved(resolve);
+            assert_eq!(found.as_deref().map_err(String::as_str), expected);
+        }
+    }
+
+    #[test]
+    fn corrupted_options_cause_no_panic() {
+        let samples = ["addr=nas,ro,password=a,,b", "size=10%,mode=0700,bind"];
+        let mut random = Mutator::new(7);
+        for case in cases(2_000) {
+            let bytes = random.mutant(samples[case % samples.len()].as_bytes());
+            let text = String::from_utf8_lossy(&bytes);
+            for kind in ["nfs", "cifs", "tmpfs", "none"] {
+                if let Ok(Kind::External(external)) =
+                    read(&[("type", kind), ("device", &text), ("o", &text)])
+                {
+                    let data = external.resolved(|_| Ok(IpAddr::from([10, 0, 0, 7])));
+                    assert!(!data.unwrap_or_default().contains('\0'));
+                }
+            }
+        }
+    }
+
+    #[test]
     fn errors_name_the_unsupported_option() {
         for (options, expected) in [
             (vec![("colour", "red")], "\"colour\""),
             (vec![("size", "1g")], "\"size\""),
             (vec![("type", "tmpfs")], "\"device\""),
-            (
-                vec![("type", "nfs"), ("device", ":/x"), ("o", "addr=1.2.3.4")],
-                "type=nfs",
-            ),
+            (vec![("type", "none"), ("device", "/x")], "type=none"),
+            (vec![("type", "nfs"), ("device", ":/x\0")], "option device"),
             (
                 vec![("type", "tmpfs"), ("device", "tmpfs"), ("o", "size=0")],
                 "o=size=0",

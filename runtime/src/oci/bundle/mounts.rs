@@ -142,7 +142,8 @@ impl MountInputs<'_> {
         let (volume, kind) =
             self.volumes
                 .take(self.request.task, (&mount.target, mount.read_only), new)?;
-        self.volumes.activate(&volume, &kind)?;
+        self.volumes
+            .activate(&volume, &kind, self.request.standalone.is_some())?;
         let mut binding = BindOptions::default();
         let directory = match &kind {
             Kind::Bind {
@@ -152,7 +153,7 @@ impl MountInputs<'_> {
                 source::exists(device, false)?;
                 device
             }
-            Kind::Plain | Kind::Tmpfs { .. } => &volume.mountpoint,
+            Kind::Plain | Kind::Tmpfs { .. } | Kind::External(_) => &volume.mountpoint,
         };
         let mut path = directory.join(&options.subpath);
         let source = match source::volume(&volume.name, directory, &options.subpath) {

@@ -1,0 +1,171 @@
+//! Volumes on a block device or an NFS server.
+
+use crate::harness::containers::{INFINITE, node_with_image};
+use crate::harness::{Node, Prerequisite, Root, Workload, require, run, until};
+use crate::mounts::nothing_mounted;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+fn command(line: &str) -> String {
+    run(Command::new("sh").args(["-c", line])).ok()
+}
+
+/// A loop device with an empty ext4.
+struct Device(String);
+
+impl Device {
+    fn new(directory: &Path, size: &str) -> Self {
+        let file = directory.join("disk").display().to_string();
+        let made = command(&format!(
+            "mkfs.ext4 -q {file} {size} >&2 && losetup -f --show {file}"
+        ));
+        Self(made.trim().to_owned())
+    }
+
+    fn mount_option(&self) -> String {
+        format!(
+            "source=disk,volume-opt=type=ext4,volume-opt=device={},volume-opt=o=noatime",
+            self.0
+        )
+    }
+}
+
+impl Drop for Device {
+    fn drop(&mut self) {
+        let _ = Command::new("losetup").args(["-d", &self.0]).status();
+    }
+}
+
+fn remove_volume(node: &Node, name: &str) {
+    until("the volume's removal", || {
+        match node.wsw(&["volume", "rm", name]) {
+            run if run.code == 0 => Ok(()),
+            run => Err(run.err),
+        }
+    });
+}
+
+/// Runs a service on a volume twice, and removes the volume in between.
+fn data_outlasts_the_volume(workload: Workload, mount: &str) {
+    let mut node = Node::swarm();
+    workload.load([&node]);
+    for starts in 1..=2 {
+        workload.create(&node, "db", mount, &[]);
+        node.wait_starts("disk", starts);
+        node.wait_claims("{{.Name}}", "");
+        node.terminate();
+        node.restart();
+        node.wait_running("db", 1);
+        node.line("service rm db").ok();
+        nothing_mounted(&node);
+        remove_volume(&node, "disk");
+    }
+}
+
+#[test]
+fn tasks_of_both_kinds_use_a_block_device() {
+    require!(Root, Prerequisite::Program("mkfs.ext4"));
+    for workload in [Workload::Container, Workload::Wasm] {
+        let directory = tempfile::tempdir().unwrap();
+        let device = Device::new(directory.path(), "16m");
+        data_outlasts_the_volume(workload, &device.mount_option());
+    }
+}
+
+#[test]
+fn new_options_replace_those_of_an_unused_volume() {
+    require!(Root, Prerequisite::Program("mkfs.ext4"));
+    let node = node_with_image();
+    let device = Device::new(node.directory(), "16m");
+    let create = |name: &str, device: &str| {
+        node.line(&format!(
+            "volume create -o type=ext4 -o device={device} -o o=errors=continue {name}"
+        ))
+    };
+    create("disk", "/dev/nosuch").ok();
+    let refused = node
+        .line(&format!("run --rm -v disk:/data {INFINITE} true"))
+        .failed();
+    assert!(
+        refused.contains("cannot mount /dev/nosuch as ext4"),
+        "{refused}"
+    );
+    assert!(
+        !refused.contains("errors="),
+        "options may contain a password"
+    );
+
+    create("disk", &device.0).ok();
+    node.line(&format!(
+        "run --name once -v disk:/data {INFINITE} touch /data/file"
+    ))
+    .ok();
+    nothing_mounted(&node);
+    let copy = node.directory().join("copy");
+    node.line(&format!("cp once:/data/file {}", copy.display()))
+        .ok();
+    node.line(&format!("run -d --name user -v disk:/data {INFINITE}"))
+        .ok();
+    let refused = create("disk", "/dev/other").failed();
+    assert!(refused.contains("in use with other options"), "{refused}");
+    node.line("rm -f user once").ok();
+    remove_volume(&node, "disk");
+
+    node.line(&format!(
+        "run --rm -v plain:/data {INFINITE} touch /data/file"
+    ))
+    .ok();
+    let refused = create("plain", &device.0).failed();
+    assert!(refused.contains("has files on this node"), "{refused}");
+}
+
+/// A frozen file system: writes to it block, as those to a dead server do.
+struct Frozen(PathBuf);
+
+impl Frozen {
+    fn thaw(&self) {
+        let _ = Command::new("fsfreeze").arg("-u").arg(&self.0).output();
+    }
+}
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        self.thaw();
+        let _ = Command::new("umount").arg("-l").arg(&self.0).status();
+    }
+}
+
+#[test]
+fn blocked_mount_delays_only_its_own_tasks() {
+    require!(
+        Root,
+        Prerequisite::Program("mkfs.ext4"),
+        Prerequisite::Program("fsfreeze")
+    );
+    let directory = tempfile::tempdir().unwrap();
+    let node = Node::swarm();
+    Workload::Wasm.load([&node]);
+    let outer = Device::new(directory.path(), "48m");
+    let below = directory.path().join("below");
+    command(&format!(
+        "mkdir {0} && mount {1} {0}",
+        below.display(),
+        outer.0
+    ));
+    let inner = Device::new(&below, "16m");
+    let frozen = Frozen(below);
+    command(&format!("fsfreeze -f {}", frozen.0.display()));
+
+    Workload::Wasm.create(&node, "blocked", &inner.mount_option(), &[]);
+    node.wait_reason("blocked", "waiting for the server or device of volume disk");
+    Workload::Wasm.create(&node, "other", "source=plain", &[]);
+    node.wait_starts("plain", 1);
+    assert_eq!(node.line("volume ls -q").ok(), "disk\nplain\n");
+    node.line("system df").ok();
+
+    frozen.thaw();
+    node.wait_starts("disk", 1);
+    assert_eq!(node.tasks("blocked").len(), 1, "the task has waited");
+    node.line("service rm blocked other").ok();
+    nothing_mounted(&node);
+}
