@@ -118,6 +118,13 @@ pub enum Write {
         name: String,
         node: NodeId,
     },
+    /// Moves a volume, and those that share a task with it. A move to its home cancels one.
+    MoveVolume {
+        name: String,
+        node: NodeId,
+        /// Also to a node with another CPU architecture.
+        force: bool,
+    },
     /// Removes the claim of a volume that no service names. Its files stay.
     ReleaseVolume {
         name: String,

@@ -77,7 +77,7 @@ pub enum Feature {
     BindPropagation,
     /// Entries and snapshots with numbered fields, any of which can be left out.
     FieldNumbers,
-    /// Claims of volumes.
+    /// Claims of volumes, and their moves.
     VolumeClaims,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.

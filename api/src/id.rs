@@ -134,6 +134,8 @@ ids! {
     SessionId;
     /// A claimed volume, for as long as its claim exists.
     VolumeId;
+    /// One attempt to move volumes to another node.
+    MoveId;
 }
 
 #[cfg(test)]

@@ -182,7 +182,7 @@ pub struct Assignments {
     /// closes the session, and gets the complete set in the next. Earlier versions send none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub number: Option<u64>,
-    /// Claims of this node's volumes that changed. A claim comes with its first task at the latest.
+    /// Claims that concern this node and have changed. A claim comes with its first task at the latest.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<Arc<VolumeClaim>>,
     /// Volumes whose claims do not concern this node any more.

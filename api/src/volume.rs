@@ -3,11 +3,13 @@
 //! Owns: the shapes. `claim` has what the cluster knows of a volume, `settings` its labels.
 
 mod claim;
+mod moving;
 pub mod settings;
 
 pub use claim::{
     ClaimState, CopyId, CopyState, MAX_CLAIMS, MAX_REPORTS, VolumeClaim, VolumeReport,
 };
+pub use moving::{MAX_MOVES, MAX_REASON, Move, MoveFailure, MovePhase, MoveProgress};
 
 use crate::{TaskId, Time};
 use std::collections::BTreeMap;

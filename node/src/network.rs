@@ -245,9 +245,11 @@ impl Gate for Members {
     fn admit(&self, peer: &Peer, protocol: Protocol) -> Result<(), Error> {
         let routes = self.0.routes();
         match protocol {
-            Protocol::Relay | Protocol::Frames | Protocol::Logs | Protocol::Blob => match routes
-                .peer(peer.node)
-            {
+            Protocol::Relay
+            | Protocol::Frames
+            | Protocol::Logs
+            | Protocol::Blob
+            | Protocol::Volume => match routes.peer(peer.node) {
                 Some(node) if protocol == Protocol::Logs && node.role != NodeRole::Manager => Err(
                     Error::Refused("only managers read the logs of other nodes".into()),
                 ),

@@ -128,7 +128,8 @@ impl Runtime {
     /// exited, and it may join another one.
     pub async fn leave(&self) {
         self.wasm.set_dialer(None);
-        self.volumes.set_claims(true, Vec::new(), &[]);
+        self.volumes
+            .set_claims(wsw_api::NodeId::default(), true, Vec::new(), &[]);
         if let Ok(containers) = &self.containers {
             containers.leave().await;
         }

@@ -146,13 +146,14 @@ fn an_expired_certificate_is_reported() {
     cluster.manager.wait_running("t", 2);
 }
 
-const KINDS: [Protocol; 7] = [
+const KINDS: [Protocol; 8] = [
     Protocol::Session,
     Protocol::Blob,
     Protocol::Relay,
     Protocol::Logs,
     Protocol::Frames,
     Protocol::Attach,
+    Protocol::Volume,
     Protocol::Raft,
 ];
 

@@ -136,6 +136,7 @@ const SAME_HELP: &[&str] = &[
 /// Commands and flags that these pages have in addition.
 const ADDITIONS: &[(&str, &str)] = &[
     ("volume", "claim"),
+    ("volume", "move"),
     ("volume", "release"),
     ("swarm", "backup"),
     ("swarm", "restore"),

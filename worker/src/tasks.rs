@@ -178,7 +178,12 @@ impl Tasks {
         // First, because a task may prepare its volumes as soon as it is admitted.
         if let Some(volumes) = self.executor.volume_store() {
             let changed = std::mem::take(&mut frame.volumes);
-            volumes.set_claims(frame.complete, changed, &frame.removed_volumes);
+            volumes.set_claims(
+                self.context.node,
+                frame.complete,
+                changed,
+                &frame.removed_volumes,
+            );
         }
         self.limits.admission.open();
         let networks = std::mem::take(&mut frame.networks);

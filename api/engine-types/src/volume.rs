@@ -28,6 +28,14 @@ whole! {
         status: String = "Status",
         size: i64 = "Size",
         services: Vec<String> = "Services",
+        moving: Option<VolumeMove> = "Move",
+        move_error: String = "MoveError",
+    }
+    /// Move in progress. The phase is `copying`, `stopping` or `finishing`.
+    VolumeMove {
+        node: String = "Node",
+        phase: String = "Phase",
+        sent: Option<u64> = "SentBytes",
     }
     /// Response of `POST /volumes/prune`.
     Pruned { deleted: Option<Vec<String>> = "VolumesDeleted", reclaimed: u64 = "SpaceReclaimed" }

@@ -8,13 +8,14 @@
 //! Owns: the shapes, and the effect of a node's report.
 //! Invariant: no task starts on a reserved volume, so it has no data and can get another home.
 
-use crate::id::{NodeId, VolumeId};
+use super::{Move, MoveFailure, MovePhase, MoveProgress};
+use crate::id::{MoveId, NodeId, VolumeId};
 use serde::{Deserialize, Serialize};
 
 /// Claims of a swarm. They outlive their services, and are in every manager's memory.
 pub const MAX_CLAIMS: usize = 100_000;
-/// Reports in one frame of a worker: with names of maximum length, a third of a log entry.
-pub const MAX_REPORTS: usize = 1_000;
+/// Reports in one frame of a worker: with texts of maximum length, less than half of a log entry.
+pub const MAX_REPORTS: usize = 500;
 
 /// Identity of a volume's current copy. The home stores it beside the files.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -62,6 +63,13 @@ pub struct VolumeClaim {
     /// Disk space of its files, as the home last reported it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moving: Option<Move>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_move: Option<MoveFailure>,
+    /// Its previous home, until that has set its copy aside.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moved_from: Option<NodeId>,
 }
 
 impl VolumeClaim {
@@ -73,7 +81,30 @@ impl VolumeClaim {
             node,
             state,
             bytes: None,
+            moving: None,
+            failed_move: None,
+            moved_from: None,
         }
+    }
+
+    /// Nodes that have to know the claim.
+    pub fn nodes(&self) -> impl Iterator<Item = NodeId> + use<> {
+        let target = self.moving.as_ref().map(|moving| moving.to);
+        [self.node].into_iter().chain(target).chain(self.moved_from)
+    }
+
+    /// True while a move keeps tasks from using the volume.
+    pub fn is_fenced(&self) -> bool {
+        (self.moving.as_ref()).is_some_and(|moving| moving.phase != MovePhase::Copying)
+    }
+
+    /// True if this report of this node concerns the claim.
+    pub fn accepts(&self, node: NodeId, report: &VolumeReport) -> bool {
+        let reporter = match report.found {
+            CopyState::SetAside => self.moved_from,
+            _ => Some(self.node),
+        };
+        reporter == Some(node) && report.copy == self.copy
     }
 
     /// True if tasks that name the volume run on its home only.
@@ -86,25 +117,34 @@ impl VolumeClaim {
         matches!(self.state, ClaimState::Unconfirmed | ClaimState::Confirmed)
     }
 
-    /// Returns the claim after a report of its home; none if it ends.
-    pub fn after(&self, found: CopyState) -> Option<Self> {
-        let (state, bytes) = match (self.state, found) {
-            (_, CopyState::Removed) => return None,
-            (ClaimState::PerNode, _) | (_, CopyState::PerNode) => (ClaimState::PerNode, None),
-            (_, CopyState::Present { bytes }) => (ClaimState::Confirmed, bytes.or(self.bytes)),
-            (ClaimState::Confirmed, CopyState::Missing) => (ClaimState::Lost, self.bytes),
-            (state, CopyState::Missing) => (state, self.bytes),
-        };
-        Some(Self {
-            state,
-            bytes,
-            ..self.clone()
-        })
+    /// Returns the claim after a report; none if it ends.
+    pub fn after(&self, found: &CopyState) -> Option<Self> {
+        let mut claim = self.clone();
+        match found {
+            CopyState::Removed => return None,
+            CopyState::SetAside => claim.moved_from = None,
+            _ if self.state == ClaimState::PerNode => {}
+            CopyState::PerNode => (claim.state, claim.bytes) = (ClaimState::PerNode, None),
+            CopyState::Present { bytes } => {
+                (claim.state, claim.bytes) = (ClaimState::Confirmed, bytes.or(self.bytes));
+            }
+            CopyState::Missing if self.state == ClaimState::Confirmed => {
+                claim.state = ClaimState::Lost
+            }
+            CopyState::Missing => {}
+            CopyState::Moving(id, progress) => {
+                let is_later = |moving: &&mut Move| moving.id == *id && moving.progress < *progress;
+                if let Some(moving) = claim.moving.as_mut().filter(is_later) {
+                    moving.progress = progress.clone();
+                }
+            }
+        }
+        Some(claim)
     }
 
     /// Returns the report of this finding, unless the claim reflects it already.
     pub fn report(&self, found: CopyState) -> Option<VolumeReport> {
-        (self.after(found).as_ref() != Some(self)).then(|| VolumeReport {
+        (self.after(&found).as_ref() != Some(self)).then(|| VolumeReport {
             name: self.name.clone(),
             copy: self.copy,
             found,
@@ -112,8 +152,8 @@ impl VolumeClaim {
     }
 }
 
-/// What the home of a volume finds on its disk.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+/// What a node finds on its disk.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CopyState {
     /// The current copy, with its size once that is measured.
     Present { bytes: Option<u64> },
@@ -123,9 +163,13 @@ pub enum CopyState {
     Removed,
     /// A volume that needs no claim: shared storage, or one with the scope `node`.
     PerNode,
+    /// The current copy, which is being sent.
+    Moving(MoveId, MoveProgress),
+    /// From the previous home: its copy cannot be mounted any more.
+    SetAside,
 }
 
-/// Report of a home. The node repeats it until the claim has changed.
+/// Report about one volume. The node repeats it until the claim has changed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeReport {
     pub name: String,

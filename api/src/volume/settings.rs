@@ -10,9 +10,11 @@ use std::collections::BTreeMap;
 pub const PREFIX: &str = "wsw.volume.";
 /// `cluster` (the default) for a volume with one home; `node` for one of its own on each node.
 pub const SCOPE: &str = "wsw.volume.scope";
+/// `manual` (the default); `drain` moves the volume when its home is drained.
+pub const MOVE: &str = "wsw.volume.move";
 
 /// Each label with its values, the default first.
-const CHOICES: [(&str, [&str; 2]); 1] = [(SCOPE, ["cluster", "node"])];
+const CHOICES: [(&str, [&str; 2]); 2] = [(SCOPE, ["cluster", "node"]), (MOVE, ["manual", "drain"])];
 
 type Labels = BTreeMap<String, String>;
 
@@ -37,6 +39,11 @@ pub fn check(labels: &Labels) -> Result<()> {
 /// specific first.
 pub fn is_per_node<'a>(places: impl IntoIterator<Item = &'a Labels>) -> bool {
     first(SCOPE, places) == Some("node")
+}
+
+/// True if a drain moves the volume; `places` as in [`is_per_node`].
+pub fn moves_on_drain<'a>(places: impl IntoIterator<Item = &'a Labels>) -> bool {
+    first(MOVE, places) == Some("drain")
 }
 
 fn first<'a>(name: &str, places: impl IntoIterator<Item = &'a Labels>) -> Option<&'a str> {

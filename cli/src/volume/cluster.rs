@@ -27,7 +27,7 @@ const COLUMNS: table::Columns = table::Columns {
     raw: "name: {{.Name}}\nnode: {{.Node}}\n",
 };
 
-fn path(name: &str) -> String {
+pub(super) fn path(name: &str) -> String {
     format!("/wsw/volumes/{}", escape(name))
 }
 
@@ -50,6 +50,11 @@ fn row(volume: &ClusterVolume) -> Val {
         ..0 => "N/A".to_owned(),
         size => human_size(size as f64),
     };
+    let status = match super::moving::progress(volume) {
+        Some(progress) => progress,
+        None if volume.move_error.is_empty() => volume.status.clone(),
+        None => format!("{}; not moved: {}", volume.status, volume.move_error),
+    };
     Val::row(
         "*formatter.volumeContext",
         [
@@ -60,7 +65,7 @@ fn row(volume: &ClusterVolume) -> Val {
             ("Node", Val::from(volume.node.as_str())),
             ("Services", Val::from(volume.services.join(","))),
             ("Size", Val::from(size)),
-            ("Status", Val::from(volume.status.as_str())),
+            ("Status", Val::from(status)),
         ],
     )
 }

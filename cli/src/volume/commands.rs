@@ -57,6 +57,14 @@ pub const VOLUME: &[Command] = &[
     .flags(&[LS_FLAGS])
     .aliases(&["list"], &["volume ls", "volume list"]),
     Command::leaf(
+        "move",
+        "[OPTIONS] VOLUME NODE",
+        "Move a volume and its tasks to another node",
+        Arity::Exact(2),
+        go!(super::move_to),
+    )
+    .flags(&[flags::MOVE]),
+    Command::leaf(
         "prune",
         "[OPTIONS]",
         "Remove unused local volumes",

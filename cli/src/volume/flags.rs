@@ -65,6 +65,11 @@ pub const CLUSTER: &[&str] = &[
     "type",
 ];
 pub const CLAIM: &[Flag] = &[Flag::boolean("force", "Do not prompt for confirmation").short('f')];
+pub const MOVE: &[Flag] = &[
+    Flag::boolean("detach", "Exit immediately instead of waiting for the move").short('d'),
+    Flag::boolean("force", "Also move to a node with another CPU architecture").short('f'),
+    Flag::boolean("quiet", "Suppress progress output").short('q'),
+];
 pub const UPDATE: &[Flag] = &[AVAILABILITY];
 pub const RM: &[Flag] =
     &[Flag::boolean("force", "Force the removal of one or more volumes").short('f')];

@@ -5,11 +5,13 @@ pub mod commands;
 mod create;
 pub mod flags;
 mod ls;
+mod moving;
 mod prune;
 
 pub use cluster::{claim, release};
 pub use create::run as create;
 pub use ls::run as ls;
+pub use moving::run as move_to;
 pub use prune::run as prune;
 
 use crate::{

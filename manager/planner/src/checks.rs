@@ -107,6 +107,7 @@ pub fn check_updates(before: &Store, after: &Store) {
                     && task.status.state == TaskState::Running
                     && !is_current(after, service, task)
                     && has_healthy_node(task)
+                    && !crate::volumes::is_displaced(after, task)
             })
             .collect();
         let config = update_config(service);

@@ -114,6 +114,25 @@ impl<'a> Mounted<'a> {
         })
     }
 
+    /// True if a drain moves the volumes of a slot: they stay together, so one label suffices.
+    pub fn moves_on_drain(self) -> bool {
+        let (spec, cluster) = (&self.service.spec, self.view.cluster());
+        let around = || {
+            let swarm = cluster.map(|cluster| &cluster.spec.annotations.labels);
+            [&spec.annotations.labels].into_iter().chain(swarm)
+        };
+        let mut mounts = spec
+            .task
+            .container
+            .mounts
+            .iter()
+            .filter(|mount| mount.is_plain_volume());
+        let has_store = spec.task.container.labels.contains_key(KEYVALUE);
+        (has_store && settings::moves_on_drain(around()))
+            || mounts
+                .any(|mount| settings::moves_on_drain(mount.labels().into_iter().chain(around())))
+    }
+
     /// Slots that have tasks, and the first one.
     pub fn slots(self) -> BTreeSet<u32> {
         let tasks = self.view.tasks_of_service(&self.service.id);
@@ -130,11 +149,26 @@ pub fn anchor<'a>(view: &'a Store, task: &Task) -> Option<&'a Arc<VolumeClaim>> 
     })
 }
 
-/// True if a volume of the task has its home on another node now.
+/// True if the task runs on although its node is drained, because its volumes are to move first.
+pub(crate) fn awaits_move(view: &Store, task: &Task) -> bool {
+    let mounted = view
+        .service(&task.service)
+        .and_then(|service| Mounted::of_service(view, service));
+    anchor(view, task).is_some_and(|claim| {
+        claim.moving.is_some()
+            || (claim.state == ClaimState::Confirmed
+                && mounted.is_some_and(Mounted::moves_on_drain))
+    })
+}
+
+/// True if a volume of the task has its home on another node now, or is about to.
 pub(crate) fn is_displaced(view: &Store, task: &Task) -> bool {
     Mounted::of_task(view, task).is_some_and(|mounted| {
         let mut claims = mounted.claims(task.slot);
-        claims.any(|claim| claim.state != ClaimState::Reserved && Some(claim.node) != task.node)
+        claims.any(|claim| {
+            claim.is_fenced()
+                || (claim.state != ClaimState::Reserved && Some(claim.node) != task.node)
+        })
     })
 }
 
@@ -147,6 +181,12 @@ pub fn node_name(view: &Store, id: &NodeId) -> String {
 /// Returns the reason why no task can start on a volume's home.
 pub fn obstacle(view: &Store, claim: &VolumeClaim) -> Option<String> {
     let (name, home) = (&claim.name, node_name(view, &claim.node));
+    if let Some(moving) = claim.moving.as_ref().filter(|_| claim.is_fenced()) {
+        return Some(format!(
+            "volume {name} is moving to {}",
+            node_name(view, &moving.to)
+        ));
+    }
     let node = view.node(&claim.node);
     let why = match node.map(|node| (node.status.state, node.spec.availability)) {
         None => "was removed; choose another node with `wsw volume claim`",

@@ -78,6 +78,7 @@ static ROUTES: &[Route] = table! {
     POST "/wsw/swarm/restore" => swarm::restore;
     GET "/wsw/volumes" => cluster_volumes::list;
     POST "/wsw/volumes/{}/claim" => cluster_volumes::claim;
+    POST "/wsw/volumes/{}/move" => cluster_volumes::move_to;
     DELETE "/wsw/volumes/{}" => cluster_volumes::release;
 
     GET "/swarm" => swarm::inspect;

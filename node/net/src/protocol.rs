@@ -21,6 +21,8 @@ pub enum Protocol {
     Frames,
     /// Requests of nodes about their standalone containers in networks of the swarm.
     Attach,
+    /// Files of a volume, from its home to the target of a move.
+    Volume,
     /// Messages between managers: votes, entries, snapshots, and requests to the leader.
     Raft,
 }
@@ -40,7 +42,7 @@ pub(crate) struct Limits {
 
 impl Protocol {
     /// All protocols.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Join,
         Self::Session,
         Self::Blob,
@@ -48,6 +50,7 @@ impl Protocol {
         Self::Logs,
         Self::Frames,
         Self::Attach,
+        Self::Volume,
         Self::Raft,
     ];
 
@@ -61,6 +64,7 @@ impl Protocol {
             Self::Logs => "wsw-logs/1",
             Self::Frames => "wsw-frames/1",
             Self::Attach => "wsw-attach/1",
+            Self::Volume => "wsw-volume/1",
             Self::Raft => "wsw-raft/1",
         }
     }
@@ -107,6 +111,10 @@ impl Protocol {
             Self::Attach => Limits {
                 streams: 1,
                 window: 64 << 10,
+            },
+            Self::Volume => Limits {
+                streams: 1,
+                window: STREAM_WINDOW,
             },
             Self::Relay => Limits {
                 streams: RELAYED,

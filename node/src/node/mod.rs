@@ -23,6 +23,7 @@ mod platform;
 mod resume;
 mod swarm;
 mod volume_events;
+mod volume_moves;
 
 use crate::host::Host;
 use crate::installation;
@@ -202,6 +203,8 @@ impl Node {
         tokio::spawn(checks::retry(Arc::downgrade(&node)));
         tokio::spawn(crate::trust::keep(Arc::downgrade(&node)));
         tokio::spawn(attachments::keep(Arc::downgrade(&node)));
+        let volumes = node.runtime.volumes().clone();
+        tokio::spawn(volume_moves::keep(Arc::downgrade(&node), volumes));
         tokio::spawn(clock_watch::watch(Arc::downgrade(&node)));
         tokio::spawn(node.clone().clear_builds());
         Ok(node)

@@ -4,7 +4,7 @@
 //! Owns: how each part is made from the node's stores and the record, and how they are connected.
 //! Never: decides when a membership begins or ends.
 
-use super::{Node, autolock, force_new_cluster};
+use super::{Node, autolock, force_new_cluster, volume_moves};
 use crate::blob_sources::PeerImages;
 use crate::link::Link;
 use crate::member::{Control, Member, Membership, Record, Trouble};
@@ -120,6 +120,8 @@ impl Node {
             Protocol::Logs,
             Arc::new(logs::LogServer(self.workers.subscribe())),
         );
+        let volumes = volume_moves::Server(self.runtime.volumes().clone());
+        handlers.insert(Protocol::Volume, Arc::new(volumes));
         handlers.insert(Protocol::Relay, Arc::new(relay::Server(relay.clone())));
         handlers.insert(
             Protocol::Frames,

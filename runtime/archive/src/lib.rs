@@ -52,7 +52,7 @@ pub use header::{BLOCK, EntryHeader, write_padding};
 #[cfg(target_os = "linux")]
 pub use linux::{
     Child, DIRECTORY, HANDLE, Metadata, Node, Owner, Packer, Root, UnpackOptions, WriteError,
-    kept_attributes, open_resolved, proc_path, remove_tree, unpack,
+    attributes, kept_attributes, open_resolved, proc_path, remove_tree, unpack,
 };
 pub use path::Renames;
 pub use reader::{Entry, EntryKind, MAX_LAYER_ENTRIES, TarReader};

@@ -212,6 +212,7 @@ fn binds(note: &Note, volumes: &Volumes) -> Result<Vec<Bind>> {
             non_recursive: mount.bind.unwrap_or_default().non_recursive,
         };
         if mount.kind == MountKind::Volume {
+            volumes.check_not_fenced(&mount.source)?;
             let volume = volumes.get(&mount.source);
             let kind = volume
                 .as_ref()

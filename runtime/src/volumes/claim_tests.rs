@@ -15,7 +15,7 @@ fn claim(state: ClaimState) -> VolumeClaim {
 fn opened(dir: &Path, claim: Option<VolumeClaim>) -> Volumes {
     let volumes = Volumes::open(dir.join("volumes"), 0o711).unwrap();
     if let Some(claim) = claim {
-        volumes.set_claims(true, vec![Arc::new(claim)], &[]);
+        volumes.set_claims(NodeId::default(), true, vec![Arc::new(claim)], &[]);
     }
     volumes
 }
@@ -33,7 +33,7 @@ fn take(volumes: &Volumes) -> Result<Volume> {
 }
 
 fn found(volumes: &Volumes) -> Vec<CopyState> {
-    volumes.reports().iter().map(|row| row.found).collect()
+    volumes.reports().into_iter().map(|row| row.found).collect()
 }
 
 /// A data root with the confirmed copy of `data`.
@@ -50,7 +50,12 @@ fn task_waits_for_the_confirmation() {
     assert_eq!(found(&volumes), []);
     assert!(matches!(take(&volumes), Err(Error::Waiting(why)) if why.contains("confirm")));
     assert_eq!(found(&volumes), [PRESENT]);
-    volumes.set_claims(false, vec![Arc::new(claim(ClaimState::Confirmed))], &[]);
+    volumes.set_claims(
+        NodeId::default(),
+        false,
+        vec![Arc::new(claim(ClaimState::Confirmed))],
+        &[],
+    );
     assert!(take(&volumes).unwrap().is_claimed);
     assert_eq!(found(&volumes), []);
 }
@@ -64,7 +69,12 @@ async fn lost_volume_is_not_created_again() {
     assert!(matches!(take(&volumes), Err(Error::Waiting(why)) if why.contains("has lost")));
     assert!(volumes.create(data()).await.is_err() && !home.exists());
     assert_eq!(found(&volumes), [CopyState::Missing]);
-    volumes.set_claims(false, vec![Arc::new(claim(ClaimState::Lost))], &[]);
+    volumes.set_claims(
+        NodeId::default(),
+        false,
+        vec![Arc::new(claim(ClaimState::Lost))],
+        &[],
+    );
     std::fs::rename(&away, &home).unwrap();
     assert_eq!(found(&volumes), [PRESENT]);
     take(&volumes).unwrap();
@@ -79,7 +89,12 @@ fn older_copy_is_used_only_on_request() {
     };
     let volumes = opened(dir.path(), Some(newer(ClaimState::Confirmed)));
     assert!(take(&volumes).is_err());
-    volumes.set_claims(false, vec![Arc::new(newer(ClaimState::Unconfirmed))], &[]);
+    volumes.set_claims(
+        NodeId::default(),
+        false,
+        vec![Arc::new(newer(ClaimState::Unconfirmed))],
+        &[],
+    );
     assert_eq!(found(&volumes), [PRESENT]);
     take(&opened(dir.path(), Some(newer(ClaimState::Confirmed)))).unwrap();
 }
@@ -92,7 +107,7 @@ async fn removal_without_a_manager_is_reported_later() {
     offline.remove("data", false).await.unwrap();
     let volumes = opened(dir.path(), Some(claim(ClaimState::Confirmed)));
     assert_eq!(found(&volumes), [CopyState::Removed]);
-    volumes.set_claims(false, Vec::new(), &["data".into()]);
+    volumes.set_claims(NodeId::default(), false, Vec::new(), &["data".into()]);
     assert_eq!(found(&volumes), []);
     let left = std::fs::read_dir(dir.path().join("volumes")).unwrap();
     assert_eq!(left.count(), 0);

@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
+use wsw_api::NodeId;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::volume::{
     ClaimState, CopyId, CopyState, MAX_REPORTS, VolumeClaim, VolumeReport, settings,
@@ -21,6 +22,8 @@ use wsw_archive::files;
 
 /// Interval at which claims are compared with the disk, and reports are repeated.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
+/// The same without claims, for the deletion of old copies.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(3_600);
 /// Wait of a task for its volume's confirmation. After it the task shows why it waits, and tries again.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause between two measurements of the sizes, as a multiple of the time that the last one took.
@@ -31,6 +34,8 @@ const SIZE_FRACTION: u64 = 16;
 /// See the module's documentation.
 #[derive(Default)]
 pub(super) struct Claims {
+    /// This node.
+    node: NodeId,
     /// None until a leader has sent them.
     table: Option<BTreeMap<String, Arc<VolumeClaim>>>,
     /// Copies that a user has removed, until their claims have ended.
@@ -40,7 +45,7 @@ pub(super) struct Claims {
 }
 
 impl Claims {
-    fn all(&self) -> Vec<Arc<VolumeClaim>> {
+    pub(super) fn all(&self) -> Vec<Arc<VolumeClaim>> {
         self.table
             .iter()
             .flat_map(BTreeMap::values)
@@ -48,10 +53,32 @@ impl Claims {
             .collect()
     }
 
-    /// Claim of a volume, unless its removal is being reported.
+    /// Claim of a volume, whatever part this node has in it.
+    pub(super) fn any(&self, name: &str) -> Option<&Arc<VolumeClaim>> {
+        self.table.as_ref()?.get(name)
+    }
+
+    /// Claim of a volume whose home is this node, unless its removal is being reported.
     pub(super) fn get(&self, name: &str) -> Option<Arc<VolumeClaim>> {
-        let claim = self.table.as_ref()?.get(name)?;
+        let claim = self.any(name).filter(|claim| claim.node == self.node)?;
         (!self.removed.contains(&claim.copy)).then(|| claim.clone())
+    }
+
+    pub(super) fn is_target(&self, claim: &VolumeClaim) -> bool {
+        (claim.moving.as_ref()).is_some_and(|moving| moving.to == self.node)
+    }
+
+    pub(super) fn is_previous_home(&self, claim: &VolumeClaim) -> bool {
+        claim.moved_from == Some(self.node)
+    }
+
+    pub(super) fn check_not_fenced(&self, name: &str) -> Result<()> {
+        match self.get(name).filter(|claim| claim.is_fenced()) {
+            Some(_) => Err(Error::Waiting(format!(
+                "volume {name} is moving to another node"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Identity under which the cluster knows a volume. Without word from a leader it is the stored one.
@@ -70,11 +97,18 @@ impl Claims {
 
 impl Volumes {
     /// Applies the claims that the leader has sent: all of them if `complete`, or else changes.
-    pub fn set_claims(&self, complete: bool, changed: Vec<Arc<VolumeClaim>>, removed: &[String]) {
+    pub fn set_claims(
+        &self,
+        node: NodeId,
+        complete: bool,
+        changed: Vec<Arc<VolumeClaim>>,
+        removed: &[String],
+    ) {
         if !complete && changed.is_empty() && removed.is_empty() {
             return;
         }
         let mut state = self.lock();
+        state.claims.node = node;
         let table = state.claims.table.get_or_insert_default();
         if complete {
             table.clear();
@@ -84,6 +118,7 @@ impl Volumes {
         }
         table.extend(changed.into_iter().map(|claim| (claim.name.clone(), claim)));
         self.signals.changed.notify_all();
+        self.signals.moves.notify_one();
         self.signals.survey.notify_one();
     }
 
@@ -97,9 +132,14 @@ impl Volumes {
                 .table
                 .as_ref()
                 .is_some_and(|all| !all.is_empty());
+            let interval = if has_claims {
+                SURVEY_INTERVAL
+            } else {
+                SWEEP_INTERVAL
+            };
             tokio::select! {
                 () = self.signals.survey.notified() => {}
-                () = tokio::time::sleep(SURVEY_INTERVAL), if has_claims => {}
+                () = tokio::time::sleep(interval) => {}
             }
             let this = self.clone();
             let rows = files::blocking(move || this.reports())
@@ -109,7 +149,7 @@ impl Volumes {
                 reports.send_replace(rows);
             }
             // Beside the survey, which tasks wait for.
-            if has_claims && measurement.as_ref().is_none_or(|last| last.is_finished()) {
+            if measurement.as_ref().is_none_or(|last| last.is_finished()) {
                 let this = self.clone();
                 measurement = Some(tokio::task::spawn_blocking(move || this.measure()));
             }
@@ -123,7 +163,10 @@ impl Volumes {
             let found = self.inspect(&mut self.lock(), &claim.name);
             let failed = |error: &Error| tracing::warn!(volume = claim.name, %error, "cannot confirm a volume");
             let (claim, found) = found.inspect_err(failed).ok()??;
-            claim.report(found)
+            // The progress of a move comes first: tasks wait for it.
+            let progress = self.lock().move_report(&claim);
+            let progress = progress.filter(|_| matches!(found, CopyState::Present { .. }));
+            (progress.and_then(|progress| claim.report(progress))).or_else(|| claim.report(found))
         });
         reports.take(MAX_REPORTS).collect()
     }
@@ -132,6 +175,16 @@ impl Volumes {
         let claims = &mut self.lock().claims;
         let Some(table) = &claims.table else { return };
         let current: BTreeSet<CopyId> = table.values().map(|claim| claim.copy).collect();
+        // The target of a move keeps what it has received, and so does the new home.
+        let awaited = |claim: &Arc<VolumeClaim>| match claims.is_target(claim) {
+            true => claim.copy.next(),
+            false => claim.copy,
+        };
+        let awaited: BTreeSet<CopyId> = table.values().map(awaited).collect();
+        for copy in disk::copies(&self.directory, disk::RECEIVED).difference(&awaited) {
+            // The next survey tries again.
+            let _ = disk::discard_received(&self.directory, *copy);
+        }
         claims.sizes.retain(|copy, _| current.contains(copy));
         (claims.removed).retain(|copy| {
             current.contains(copy) || disk::forget_removal(&self.directory, *copy).is_err()
@@ -139,13 +192,16 @@ impl Volumes {
     }
 
     fn measure(&self) {
+        disk::sweep(&self.directory, crate::clock::now());
         let begun = Instant::now();
         let claims = {
             let claims = &self.lock().claims;
             if claims.next_measurement.is_some_and(|at| at > begun) {
                 return;
             }
-            claims.all()
+            let mut all = claims.all();
+            all.retain(|claim| claim.node == claims.node);
+            all
         };
         for claim in (claims.iter()).filter(|claim| claim.state == ClaimState::Confirmed) {
             let bytes = disk::size(&self.data(&claim.name));
@@ -165,10 +221,17 @@ impl Volumes {
         state: &mut State,
         name: &str,
     ) -> Result<Option<(Arc<VolumeClaim>, CopyState)>> {
-        let table = state.claims.table.as_ref();
-        let Some(claim) = table.and_then(|table| table.get(name)).cloned() else {
+        let Some(claim) = state.claims.any(name).cloned() else {
             return Ok(None);
         };
+        if claim.node != state.claims.node {
+            self.leave(state, &claim)?;
+            let has_left = state.claims.is_previous_home(&claim);
+            return Ok(has_left.then_some((claim, CopyState::SetAside)));
+        }
+        if claim.state == ClaimState::Confirmed {
+            self.arrive(state, &claim)?;
+        }
         if state.claims.removed.contains(&claim.copy) {
             return Ok(Some((claim, CopyState::Removed)));
         }
@@ -280,6 +343,15 @@ impl Volumes {
 
     /// Records that a user removes a claimed volume, which ends its claim.
     pub(super) fn note_removal(&self, state: &mut State, name: &str) -> Result<()> {
+        if state
+            .claims
+            .get(name)
+            .is_some_and(|claim| claim.moving.is_some())
+        {
+            return Err(Error::Conflict(format!(
+                "remove {name}: volume is moving to another node"
+            )));
+        }
         let meta = state.volumes.get(name);
         let Some(copy) = meta.and_then(|meta| state.claims.copy(name, meta)) else {
             return Ok(());

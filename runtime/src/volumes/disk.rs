@@ -1,7 +1,7 @@
 //! Volumes as directories, created and removed atomically.
 //!
-//! Owns: the names below `volumes/`. `.new-…` and `.gone-…` are interrupted steps, `.removed-…` are
-//! removals that the swarm does not know yet; the name of a volume never begins with a dot.
+//! Owns: the names below `volumes/`. `.new-…` and `.gone-…` are interrupted steps; the name of a
+//! volume never begins with a dot.
 
 use super::options::Kind;
 use serde::{Deserialize, Serialize};
@@ -10,15 +10,24 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use wsw_api::Time;
+use std::sync::atomic::{AtomicU64, Ordering};
 use wsw_api::mount::volume_name;
+use wsw_api::time::{Nanos, SECOND, Time};
 use wsw_api::volume::{CopyId, DAMAGED};
 use wsw_archive::files;
 
 /// Directory of the volume's files, which tasks mount.
 pub(super) const DATA: &str = "_data";
 const META: &str = "volume.json";
-const REMOVED: &str = ".removed-";
+/// A removal that the swarm does not know yet.
+pub(super) const REMOVED: &str = ".removed-";
+/// Copies of a move: being received, complete, not needed, and replaced by another.
+const INCOMING: &str = ".new-.";
+pub(super) const RECEIVED: &str = ".received-";
+const DISCARDED: &str = ".gone-.";
+const OLD: &str = ".old-";
+/// Time for which the old home keeps its copy.
+const OLD_COPY_KEPT: Nanos = 24 * 3_600 * SECOND;
 /// Size of `volume.json`. Labels and options come through the API, whose bodies have at most 1 MiB.
 const MAX_META: u64 = 2 << 20;
 /// Mode of a volume's top directory, as with Docker: readable by all who can reach it.
@@ -92,7 +101,10 @@ pub(super) fn scan(directory: &Path) -> io::Result<Vec<(String, Option<Meta>)>> 
             }
             continue;
         }
-        if name.starts_with(REMOVED) {
+        if [REMOVED, RECEIVED, OLD]
+            .iter()
+            .any(|prefix| name.starts_with(prefix))
+        {
             continue;
         }
         if volume_name(&name).is_err() || !entry.file_type()?.is_dir() {
@@ -131,11 +143,11 @@ pub(super) fn forget_removal(directory: &Path, copy: CopyId) -> io::Result<()> {
     files::remove(&removal(directory, copy))
 }
 
-/// Reads the records of [`note_removal`].
-pub(super) fn removals(directory: &Path) -> BTreeSet<CopyId> {
+/// Lists the copies with a record of this kind: [`REMOVED`] or [`RECEIVED`].
+pub(super) fn copies(directory: &Path, prefix: &str) -> BTreeSet<CopyId> {
     let copy = |entry: fs::DirEntry| {
         let name = entry.file_name();
-        let (volume, epoch) = name.to_str()?.strip_prefix(REMOVED)?.split_once('-')?;
+        let (volume, epoch) = name.to_str()?.strip_prefix(prefix)?.split_once('-')?;
         Some(CopyId {
             volume: volume.parse().ok()?,
             epoch: epoch.parse().ok()?,
@@ -143,6 +155,81 @@ pub(super) fn removals(directory: &Path) -> BTreeSet<CopyId> {
     };
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries.filter_map(copy).collect()
+}
+
+fn received(directory: &Path, copy: CopyId) -> PathBuf {
+    directory.join(format!("{RECEIVED}{}-{}", copy.volume, copy.epoch))
+}
+
+/// Returns a name that nothing in the directory has.
+fn unique(directory: &Path, prefix: &str) -> PathBuf {
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    let (now, number) = (crate::clock::now().0, NEXT.fetch_add(1, Ordering::Relaxed));
+    directory.join(format!("{prefix}{now}-{number}"))
+}
+
+/// Creates the directory for a copy that another node sends.
+pub(super) fn make_incoming(directory: &Path) -> io::Result<PathBuf> {
+    let incoming = unique(directory, INCOMING);
+    fs::DirBuilder::new().mode(0o711).create(&incoming)?;
+    fs::create_dir(incoming.join(DATA))?;
+    Ok(incoming)
+}
+
+/// Keeps a complete copy until its claim names it, in place of that of an earlier attempt.
+pub(super) fn complete_incoming(
+    directory: &Path,
+    incoming: &Path,
+    meta: &Meta,
+    copy: CopyId,
+) -> io::Result<()> {
+    files::write_synced(&incoming.join(META), &serde_json::to_vec(meta)?, 0o600)?;
+    discard_received(directory, copy)?;
+    fs::rename(incoming, received(directory, copy))?;
+    files::sync_directory(directory)
+}
+
+pub(super) fn is_received(directory: &Path, copy: CopyId) -> bool {
+    received(directory, copy).exists()
+}
+
+/// Makes a received copy the volume of this name.
+pub(super) fn place_received(directory: &Path, copy: CopyId, name: &str) -> io::Result<()> {
+    fs::rename(received(directory, copy), directory.join(name))?;
+    files::sync_directory(directory)
+}
+
+/// Leaves a received copy to [`sweep`].
+pub(super) fn discard_received(directory: &Path, copy: CopyId) -> io::Result<()> {
+    match fs::rename(received(directory, copy), unique(directory, DISCARDED)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        renamed => renamed,
+    }
+}
+
+/// Renames a volume that is not the current copy. [`sweep`] deletes it a day later.
+pub(super) fn set_aside(directory: &Path, name: &str) -> io::Result<()> {
+    let old = unique(directory, OLD);
+    fs::rename(directory.join(name), &old)?;
+    tracing::info!(volume = name, path = %old.display(), "keeping the old copy of a volume for a day");
+    files::sync_directory(directory)
+}
+
+/// Deletes the copies that are not kept any more.
+pub(super) fn sweep(directory: &Path, now: Time) {
+    let is_due = |name: &str| {
+        let since = name
+            .strip_prefix(OLD)
+            .and_then(|rest| rest.split('-').next()?.parse().ok());
+        name.starts_with(DISCARDED)
+            || since.is_some_and(|since| Time(since).after(OLD_COPY_KEPT) < now)
+    };
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    for entry in entries.filter(|entry| entry.file_name().to_str().is_some_and(is_due)) {
+        if let Err(error) = wsw_archive::remove_tree(&entry.path()) {
+            tracing::warn!(path = %entry.path().display(), %error, "cannot delete an old copy of a volume");
+        }
+    }
 }
 
 /// Creates a volume's directory. The name must not exist yet.

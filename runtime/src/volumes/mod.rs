@@ -13,10 +13,13 @@
 mod claims;
 mod disk;
 mod external;
+mod mirror;
+mod moves;
 mod options;
 mod users;
 mod watch;
 
+pub use moves::Outgoing;
 pub use options::Kind;
 pub use watch::{Change, Watch};
 
@@ -58,14 +61,17 @@ struct State {
     users: Users,
     claims: Claims,
     calls: external::Calls,
+    sending: moves::Sending,
 }
 
 #[derive(Default)]
 struct Signals {
-    /// Wakes the tasks that wait for a confirmation or a mount.
+    /// Wakes the threads that wait for a claim, a mount or an unmount.
     changed: Condvar,
     /// Asks for a comparison of claims and disk.
     survey: Notify,
+    /// There may be a move to send.
+    moves: Notify,
 }
 
 impl State {
@@ -100,7 +106,7 @@ impl Volumes {
         let found = disk::scan(&directory)
             .map_err(|e| Error::io(format_args!("read {}", directory.display()), &e))?;
         let mut state = State::default();
-        state.claims.removed = disk::removals(&directory);
+        state.claims.removed = disk::copies(&directory, disk::REMOVED);
         for (name, meta) in found {
             state.damaged.extend(meta.is_none().then(|| name.clone()));
             state
@@ -253,6 +259,7 @@ impl Volumes {
         }
         let mut state = self.lock();
         self.check_not_lost(&mut state, &name)?;
+        state.claims.check_not_fenced(&name)?;
         self.replace_options(&mut state, &name, &options)?;
         let is_damaged = state.damaged.contains(&name);
         if is_damaged && user.is_some() && !disk::has_files(&self.data(&name)) {
@@ -403,6 +410,7 @@ impl Volumes {
         let (removed, unmounted) = {
             let mut state = self.lock();
             let (volumes, removed) = state.users.unmount(task);
+            self.signals.changed.notify_all();
             let mut unmounted = Ok(());
             for name in volumes {
                 if !state.users.is_mounted(&name) {

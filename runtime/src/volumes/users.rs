@@ -43,6 +43,13 @@ impl Users {
         tasks.any(|task| self.by_task.get(task).is_some_and(|entry| entry.mounted))
     }
 
+    /// Containers that may run and use the volume.
+    pub(super) fn mounted_by(&self, volume: &str) -> Vec<TaskId> {
+        let mut tasks = self.of(volume);
+        tasks.retain(|task| self.by_task.get(task).is_some_and(|entry| entry.mounted));
+        tasks
+    }
+
     pub(super) fn has_any(&self, task: TaskId) -> bool {
         self.by_task.contains_key(&task)
     }

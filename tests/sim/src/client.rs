@@ -80,6 +80,9 @@ pub async fn run(common: Arc<Common>, history: Arc<History>, number: usize) {
             .cloned()
             .collect();
         next += 1;
+        if next % 3 == 0 {
+            crate::volumes::move_one(&common, &store).await;
+        }
         let name = format!("s{number}-{next}");
         match (chance::one(&services), chance::below(10)) {
             (Some(service), 0) => remove(&common, &history, &service).await,

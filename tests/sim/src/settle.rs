@@ -122,6 +122,9 @@ fn settled(world: &World) -> Result<Store, String> {
     if let Some(offence) = caught(|| checks::check_history(&store)) {
         return Err(offence);
     }
+    if let Some(claim) = store.moving_volumes().next() {
+        return Err(format!("a volume is still moving: {claim:?}"));
+    }
     replicas(&store)?;
     on_workers(world, &store)?;
     Ok(store)

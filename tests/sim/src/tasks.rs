@@ -130,6 +130,10 @@ impl Tasks {
     /// Advances the tasks to the current time.
     pub fn advance(&mut self, checks: &Checks) {
         let now = Instant::now();
+        self.volumes.advance(checks, |name| {
+            let mut live = self.here.values().filter(|task| task.state.is_live());
+            live.any(|task| task.state >= TaskState::Ready && task.volume.as_deref() == Some(name))
+        });
         let mut reported = Vec::new();
         for (id, task) in self
             .here

@@ -141,6 +141,7 @@ impl Agent {
             return;
         }
         self.tasks.lock().begin();
+        self.tasks.lock().volumes.node = self.node;
         let (mut seq, mut beat, mut welcome) = (0, Instant::now(), false);
         loop {
             let frame = tokio::select! {
@@ -173,7 +174,10 @@ impl Agent {
                 WorkerFrame::Describe(Arc::new(described.clone()))
             } else if beat.elapsed() >= HEARTBEAT_INTERVAL {
                 let tasks = self.tasks.lock();
-                let demand = tasks.volumes.reports().or_else(|| tasks.demand());
+                let demand = tasks
+                    .volumes
+                    .reports(&self.common.checks)
+                    .or_else(|| tasks.demand());
                 demand.unwrap_or(WorkerFrame::Heartbeat)
             } else {
                 continue;

@@ -102,6 +102,9 @@ pub fn handle(view: &Store, write: &Write, now: Time, mint: &mut Mint<'_>) -> Re
         Write::AttachContainer { node, wanted } => container::attach(view, node, wanted),
         Write::DetachContainers { node, rows } => container::detach(view, node, rows),
         Write::ClaimVolume { name, node } => volume::claim(view, name, *node, mint),
+        Write::MoveVolume { name, node, force } => {
+            volume::move_to(view, name, (*node, *force), now, mint)
+        }
         Write::ReleaseVolume { name } => volume::release(view, name),
     }
 }

@@ -1,10 +1,11 @@
 //! Writes that concern claims of volumes.
 //!
-//! Owns: `volume claim`, the removal of a claim, and the checks and warnings for services and nodes.
+//! Owns: `volume claim` and `move`, the removal of a claim, and the checks and warnings for services and nodes.
 
 use super::Decision;
 use crate::Mint;
 use crate::Store;
+use crate::plan::moves;
 use crate::refusal::{Code, invalid, refuse};
 use crate::volumes::{self, node_name};
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use wsw_api::feature::Feature;
 use wsw_api::id::{NodeId, VolumeId};
 use wsw_api::mount::volume_name;
 use wsw_api::spec::{ServiceMode, ServiceSpec, UpdateOrder};
+use wsw_api::time::Time;
 use wsw_api::volume::{ClaimState, MAX_CLAIMS, VolumeClaim, settings};
 
 fn done(guards: Vec<Guard>, change: Change) -> Decision {
@@ -49,7 +51,10 @@ pub(super) fn claim(
     let id = VolumeId::from_bytes(mint());
     let mut claim = VolumeClaim::new(name.to_owned(), id, node, ClaimState::Unconfirmed);
     match view.volume_claim(name) {
-        Some(old) => claim.copy = old.copy.next(),
+        Some(old) => {
+            check_not_moving(old)?;
+            claim.copy = old.copy.next();
+        }
         None if view.volume_claims().len() >= MAX_CLAIMS => {
             let text =
                 format!("a swarm has at most {MAX_CLAIMS} claimed volumes; remove some first");
@@ -61,8 +66,32 @@ pub(super) fn claim(
     Ok(done(vec![Guard::NodeExists(node)], change))
 }
 
+pub(super) fn move_to(
+    view: &Store,
+    name: &str,
+    to: (NodeId, bool),
+    now: Time,
+    mint: &mut Mint<'_>,
+) -> Result<Decision> {
+    let changes = moves::request(view, find(view, name)?, to, now, mint)
+        .map_err(|why| Error::conflict(format!("cannot move volume {name}: {why}")))?;
+    Ok(Decision {
+        guards: Vec::new(),
+        changes,
+        outcome: Outcome::Done,
+    })
+}
+
+/// Refuses to change a volume that may move together with others.
+fn check_not_moving(claim: &VolumeClaim) -> Result<()> {
+    match claim.moving {
+        Some(_) => Err(Error::conflict(format!("volume {} is moving", claim.name))),
+        None => Ok(()),
+    }
+}
+
 pub(super) fn release(view: &Store, name: &str) -> Result<Decision> {
-    find(view, name)?;
+    check_not_moving(find(view, name)?)?;
     let users = volumes::uses(view)
         .remove(name)
         .unwrap_or_default()
@@ -78,7 +107,9 @@ pub(super) fn release(view: &Store, name: &str) -> Result<Decision> {
 
 /// Refuses the removal of a node that is the home of data.
 pub(super) fn check_node_removal(view: &Store, node: &NodeId) -> Result<()> {
-    let mut claims = view.volume_claims_on(node).filter(|claim| claim.has_data());
+    let mut claims = view
+        .volume_claims_on(node)
+        .filter(|claim| claim.node == *node && claim.has_data());
     let Some(first) = claims.next() else {
         return Ok(());
     };

@@ -190,7 +190,10 @@ impl AssignmentSet {
 
     fn volumes(&mut self, view: &Store, node: NodeId, frames: &mut Frames) {
         for name in std::mem::take(&mut self.dirty_volumes) {
-            match view.volume_claim(&name).filter(|claim| claim.node == node) {
+            match view
+                .volume_claim(&name)
+                .filter(|claim| claim.nodes().any(|own| own == node))
+            {
                 Some(claim) => {
                     let frame = frames.for_dependency(crate::encoding::size(claim));
                     frame.volumes.push(claim.clone());

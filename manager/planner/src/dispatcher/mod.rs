@@ -47,7 +47,7 @@ use wsw_api::object::{NodeDescription, NodeState, NodeStatus};
 use wsw_api::session::{Goodbye, MAX_LOADS, MAX_STATUSES, WorkerFrame};
 use wsw_api::task::TaskStatus;
 use wsw_api::time::{MILLISECOND, Nanos, SECOND, Time};
-use wsw_api::volume::MAX_REPORTS;
+use wsw_api::volume::{CopyState, MAX_REPORTS, MoveProgress};
 
 /// Reason sent to the older of two sessions of one node.
 pub const REPLACED: &str = "a newer session of this node began; if this machine did not restart, another one uses its identity";
@@ -323,8 +323,17 @@ impl Sessions {
                         rows.len()
                     )));
                 }
-                let home = |name: &str| view.volume_claim(name).map(|claim| claim.node);
-                rows.retain(|row| home(&row.name) == Some(node));
+                rows.retain(|row| {
+                    view.volume_claim(&row.name)
+                        .is_some_and(|claim| claim.accepts(node, row))
+                });
+                for row in &mut rows {
+                    if let CopyState::Moving(_, progress) = &mut row.found
+                        && let MoveProgress::Failed(reason) = progress
+                    {
+                        *progress = MoveProgress::failed(reason);
+                    }
+                }
                 if !rows.is_empty() {
                     received.changes.push(Change::VolumeReports { node, rows });
                 }

@@ -17,7 +17,7 @@ use wsw_api::time::SECOND;
 use wsw_api::volume::settings::SCOPE;
 use wsw_api::volume::{ClaimState, CopyState};
 
-const PRESENT: CopyState = CopyState::Present { bytes: None };
+pub(super) const PRESENT: CopyState = CopyState::Present { bytes: None };
 
 pub(super) fn with_volume(name: &str, replicas: u64, volume: &str) -> ServiceSpec {
     let mut spec = spec(name, replicas);

@@ -20,6 +20,7 @@ mod generic;
 mod global;
 mod history;
 mod job;
+pub(crate) mod moves;
 mod networks;
 mod nodes;
 mod overlap;
@@ -51,6 +52,8 @@ mod generic_tests;
 mod history_tests;
 #[cfg(test)]
 mod job_tests;
+#[cfg(test)]
+mod move_tests;
 #[cfg(test)]
 mod node_change_tests;
 #[cfg(test)]
@@ -170,6 +173,8 @@ pub fn plan(view: &Store, dirty: &Dirty, now: Time, mint: &mut Mint<'_>) -> Plan
     if first.is_empty() {
         first.extend(networks::pieces(view));
         first.extend(claims::pieces(view, &scope, mint));
+        first.extend(moves::pieces(view, now));
+        first.extend(moves::drain_pieces(view, &scope, now, mint));
         if rollover::is_due(view) {
             first.extend(rollover::pieces(view));
         }
@@ -291,6 +296,12 @@ fn orchestrate<'a>(
     }
     if !service.pending_delete {
         cron::wake(&mut work);
+        if let Some(at) = work
+            .mounted
+            .and_then(|mounted| moves::next_try(view, mounted, now))
+        {
+            work.wake_at(at);
+        }
     }
     Some(work)
 }

@@ -320,8 +320,10 @@ fn leave(
         work.judge(task, judgement);
     }
     work.desire(task, DesiredState::Shutdown);
-    let stale = work.is_stale(task);
-    if home.is_some() || !(stale || restart::should_restart(work, tasks, task, Cause::Node)) {
+    // Neither an update nor a move ends a service, whatever its restart policy.
+    let is_asked_for = work.is_stale(task) || work.is_displaced(task);
+    if home.is_some() || !(is_asked_for || restart::should_restart(work, tasks, task, Cause::Node))
+    {
         return None;
     }
     // A task with a judgement has terminated. On a drained node it has to stop first.

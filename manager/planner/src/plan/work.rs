@@ -228,11 +228,17 @@ impl<'a> Work<'a> {
         Some(match verdict {
             // It probably still runs, and no other node could take over.
             Verdict::Down if self.is_anchored(task) => Verdict::Fine,
-            Verdict::Fine if self.mounted.is_some() && volumes::is_displaced(self.view, task) => {
-                Verdict::Drained
+            Verdict::Fine | Verdict::Drained if self.is_displaced(task) => Verdict::Drained,
+            Verdict::Drained if self.mounted.is_some() && volumes::awaits_move(self.view, task) => {
+                Verdict::Fine
             }
             verdict => verdict,
         })
+    }
+
+    /// True if the task has to stop because a volume leaves its node.
+    pub(super) fn is_displaced(&self, task: &Task) -> bool {
+        self.mounted.is_some() && volumes::is_displaced(self.view, task)
     }
 
     /// True if a claimed volume keeps the task and its successors on their node.

@@ -109,6 +109,7 @@ pub struct Store {
     payload_rollovers: OrdSet<PayloadId>,
     volumes: OrdMap<String, Arc<VolumeClaim>>,
     volumes_by_node: OrdMap<NodeId, OrdSet<String>>,
+    moving_volumes: OrdSet<String>,
     /// Nanoseconds that the leader's wall clock is ahead of cluster time. Set by the manager for
     /// readers and drafts: no part of the replicated state.
     wall_ahead: i64,

@@ -7,7 +7,7 @@ use super::{ChangeSet, Store};
 use std::sync::Arc;
 use wsw_api::feature::Feature;
 use wsw_api::id::NodeId;
-use wsw_api::volume::{VolumeClaim, VolumeReport, settings};
+use wsw_api::volume::{MoveProgress, VolumeClaim, VolumeReport, settings};
 
 impl Store {
     /// True if volumes of this swarm are claimed.
@@ -32,6 +32,11 @@ impl Store {
         names.filter_map(|name| self.volumes.get(name))
     }
 
+    /// Claims of the volumes that are moving.
+    pub fn moving_volumes(&self) -> impl Iterator<Item = &Arc<VolumeClaim>> + '_ {
+        (self.moving_volumes.iter()).filter_map(|name| self.volumes.get(name))
+    }
+
     /// Sets or removes the claim of a volume.
     pub(super) fn set_volume_claim(
         &mut self,
@@ -40,29 +45,28 @@ impl Store {
         touched: &mut ChangeSet,
     ) {
         let old = self.volumes.remove(name);
-        // A new size alone needs no decision.
-        let without_size = |claim: &Arc<VolumeClaim>| VolumeClaim {
-            bytes: None,
-            ..(**claim).clone()
-        };
-        touched.volume_homes |= old.as_ref().map(without_size) != new.as_ref().map(without_size);
-        for claim in old.iter().chain(&new) {
-            let names = touched.volumes_by_node.entry(claim.node).or_default();
+        touched.volume_homes |= old.as_deref().map(decisive) != new.as_deref().map(decisive);
+        for node in old.iter().chain(&new).flat_map(|claim| claim.nodes()) {
+            let names = touched.volumes_by_node.entry(node).or_default();
             names.insert(name.to_owned());
         }
-        if let Some(node) = old.map(|old| old.node)
-            && let Some(names) = self.volumes_by_node.get_mut(&node)
-        {
+        for node in old.iter().flat_map(|old| old.nodes()) {
+            let names = self.volumes_by_node.entry(node).or_default();
             names.remove(name);
             if names.is_empty() {
                 self.volumes_by_node.remove(&node);
             }
         }
-        if let Some(new) = new {
-            let names = self.volumes_by_node.entry(new.node).or_default();
+        self.moving_volumes.remove(name);
+        let Some(new) = new else { return };
+        for node in new.nodes() {
+            let names = self.volumes_by_node.entry(node).or_default();
             names.insert(name.to_owned());
-            self.volumes.insert(name.to_owned(), new);
         }
+        if new.moving.is_some() {
+            self.moving_volumes.insert(name.to_owned());
+        }
+        self.volumes.insert(name.to_owned(), new);
     }
 
     pub(super) fn report_volume(
@@ -72,8 +76,8 @@ impl Store {
         touched: &mut ChangeSet,
     ) {
         let claim = self.volume_claim(&row.name);
-        if let Some(claim) = claim.filter(|claim| claim.node == node && claim.copy == row.copy) {
-            let new = claim.after(row.found).map(Arc::new);
+        if let Some(claim) = claim.filter(|claim| claim.accepts(node, row)) {
+            let new = claim.after(&row.found).map(Arc::new);
             self.set_volume_claim(&row.name, new, touched);
         }
     }
@@ -86,4 +90,14 @@ impl Store {
             }
         }
     }
+}
+
+/// Returns a claim without the numbers of bytes, on which no decision depends.
+fn decisive(claim: &VolumeClaim) -> VolumeClaim {
+    let mut claim = claim.clone();
+    claim.bytes = None;
+    if let Some(MoveProgress::Sending(bytes)) = claim.moving.as_mut().map(|own| &mut own.progress) {
+        *bytes = 0;
+    }
+    claim
 }

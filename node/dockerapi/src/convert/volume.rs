@@ -6,7 +6,7 @@ use crate::filters::Filters;
 use crate::time;
 use crate::volume_store::{NewVolume, Volume};
 use wsw_api::mount::LOCAL_DRIVER;
-use wsw_api::volume::{ClaimState, VolumeClaim};
+use wsw_api::volume::{ClaimState, Move, MovePhase, MoveProgress, VolumeClaim};
 use wsw_engine_types::volume as api;
 use wsw_planner::Store;
 use wsw_planner::volumes::{Use, node_name};
@@ -36,6 +36,7 @@ pub fn write_claim(store: &Store, claim: &VolumeClaim, used: Option<&Use>) -> ap
         ClaimState::PerNode => "per node",
         _ if store.node(&claim.node).is_none() => "node removed",
         _ if store.is_down(&claim.node) => "node down",
+        _ if claim.moving.is_some() => "moving",
         ClaimState::Reserved => "reserved",
         ClaimState::Unconfirmed => "unconfirmed",
         ClaimState::Confirmed => "ready",
@@ -53,6 +54,28 @@ pub fn write_claim(store: &Store, claim: &VolumeClaim, used: Option<&Use>) -> ap
         status: status.to_owned(),
         size: (claim.bytes.and_then(|bytes| bytes.try_into().ok())).unwrap_or(-1),
         services,
+        moving: claim
+            .moving
+            .as_ref()
+            .map(|moving| write_move(store, moving)),
+        move_error: (claim.failed_move.as_ref())
+            .map_or_else(String::new, |failed| failed.reason.clone()),
+    }
+}
+
+fn write_move(store: &Store, moving: &Move) -> api::VolumeMove {
+    let phase = match moving.phase {
+        MovePhase::Copying => "copying",
+        MovePhase::Stopping => "stopping",
+        MovePhase::Finishing => "finishing",
+    };
+    api::VolumeMove {
+        node: node_name(store, &moving.to),
+        phase: phase.to_owned(),
+        sent: match moving.progress {
+            MoveProgress::Sending(bytes) => Some(bytes),
+            _ => None,
+        },
     }
 }
 

@@ -30,6 +30,16 @@ pub async fn claim(call: Call) -> Answer {
     call::empty()
 }
 
+/// `POST /wsw/volumes/{name}/move?node=NODE`: begins a move. Returns the node's id as a JSON string.
+pub async fn move_to(call: Call) -> Answer {
+    let node = target(&call, &view(&call).await?)?;
+    let (name, force) = (call.name.clone(), call.query.flag("force"));
+    call.backend
+        .write(Write::MoveVolume { name, node, force })
+        .await?;
+    call::ok(&node.to_string())
+}
+
 /// `DELETE /wsw/volumes/{name}`.
 pub async fn release(call: Call) -> Answer {
     view(&call).await?;

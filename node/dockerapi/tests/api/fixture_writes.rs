@@ -91,6 +91,7 @@ impl Fixture {
             | Write::UpdatePayload { .. }
             | Write::RemovePayload { .. }
             | Write::ClaimVolume { .. }
+            | Write::MoveVolume { .. }
             | Write::ReleaseVolume { .. }
             | Write::AttachContainer { .. }
             | Write::DetachContainers { .. }) => {

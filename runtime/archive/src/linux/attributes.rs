@@ -13,6 +13,11 @@ const MAX_BYTES: usize = 192 << 10;
 
 /// Reads the attributes of a file or directory that an image keeps, sorted by name.
 pub fn kept_attributes(node: &OwnedFd) -> io::Result<Vec<(String, Vec<u8>)>> {
+    attributes(node, is_kept)
+}
+
+/// Reads the attributes of a file or directory whose names pass a filter, sorted by name.
+pub fn attributes(node: &OwnedFd, is_kept: fn(&str) -> bool) -> io::Result<Vec<(String, Vec<u8>)>> {
     let path = proc_path(node.as_fd());
     // The file system has no attributes.
     let Ok(size) = rustix::fs::listxattr_query(&*path) else {

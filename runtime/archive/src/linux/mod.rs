@@ -18,7 +18,7 @@ mod root;
 mod tests;
 mod unpack;
 
-pub use attributes::kept_attributes;
+pub use attributes::{attributes, kept_attributes};
 pub use child::Child;
 pub use metadata::{Metadata, WriteError};
 pub use node::{DIRECTORY, HANDLE, Node, proc_path};

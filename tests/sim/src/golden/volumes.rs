@@ -6,9 +6,12 @@ use super::{Form, How, form};
 use std::sync::Arc;
 use wsw_api::control::Write;
 use wsw_api::entry::Change;
-use wsw_api::id::VolumeId;
+use wsw_api::id::{MoveId, VolumeId};
 use wsw_api::session::{Assignments, WorkerFrame};
-use wsw_api::volume::{ClaimState, CopyState, VolumeClaim, VolumeReport};
+use wsw_api::time::Time;
+use wsw_api::volume::{
+    ClaimState, CopyState, Move, MoveFailure, MovePhase, MoveProgress, VolumeClaim, VolumeReport,
+};
 use wsw_planner::Encoding;
 use wsw_planner::store::Snapshot;
 
@@ -65,7 +68,40 @@ pub fn all() -> Vec<Form> {
         Write::ClaimVolume { name: name(), node },
         Write::ReleaseVolume { name: name() },
     ];
+    let id = MoveId::from_bytes([0x3b; 16]);
+    let steps = [
+        (MovePhase::Copying, MoveProgress::Sending(9)),
+        (MovePhase::Stopping, MoveProgress::Copied),
+        (MovePhase::Finishing, MoveProgress::Transferred),
+        (MovePhase::Finishing, MoveProgress::failed("full")),
+    ];
+    let moving = steps.map(|(phase, progress)| VolumeClaim {
+        moving: Some(Move {
+            id,
+            to: node,
+            phase,
+            progress,
+        }),
+        failed_move: Some(MoveFailure {
+            reason: "down".into(),
+            at: Time(7),
+        }),
+        moved_from: Some(node),
+        ..claim(ClaimState::Confirmed)
+    });
+    let found = [
+        CopyState::Moving(id, MoveProgress::Copied),
+        CopyState::SetAside,
+    ];
+    let write = Write::MoveVolume {
+        name: name(),
+        node,
+        force: true,
+    };
     vec![
+        form(stored, "claims.moving", &moving),
+        form(stored, "reports.moving", &found),
+        form(How::Named, "writes.move", &write),
         form(stored, "changes.volumes", &changes),
         form(stored, "snapshot.volumes", &snapshot),
         form(How::Named, "assignments.volumes", &assignments),

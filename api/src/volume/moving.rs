@@ -1,0 +1,66 @@
+//! Moves of volumes to another node. The volumes of one task move together.
+//!
+//! ```text
+//!   phase (planner)   Copying ──────> Stopping ──────> Finishing ─────> the target is the home
+//!                            all copied       no task left       all transferred
+//! ```
+//! Owns: the shapes. Each volume of a move has the phase, and the progress that its home reports.
+//! Invariant: until the last step, the old home has all data, so a move can end at any time.
+
+use crate::id::{MoveId, NodeId};
+use crate::time::Time;
+use serde::{Deserialize, Serialize};
+
+/// Volumes that move at a time in a swarm: each takes a thread on both nodes. More than one task can
+/// have.
+pub const MAX_MOVES: usize = 100;
+/// Length of the reason for a failure, in bytes.
+pub const MAX_REASON: usize = 512;
+
+/// Move of one volume.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Move {
+    /// Shared by the volumes that move together.
+    pub id: MoveId,
+    pub to: NodeId,
+    pub phase: MovePhase,
+    pub progress: MoveProgress,
+}
+
+/// See the module's documentation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MovePhase {
+    /// The files are copied while tasks run.
+    Copying,
+    /// Tasks stop, and no new one starts.
+    Stopping,
+    /// The last changes are copied.
+    Finishing,
+}
+
+/// Progress of the old home. A later variant replaces an earlier one, never the reverse.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum MoveProgress {
+    /// Number of bytes that are sent.
+    Sending(u64),
+    /// The target has all but the latest changes.
+    Copied,
+    /// The target has verified and synced its copy.
+    Transferred,
+    Failed(String),
+}
+
+/// End of the last move, if it did not succeed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MoveFailure {
+    pub reason: String,
+    pub at: Time,
+}
+
+impl MoveProgress {
+    /// Creates a failure, with a reason that is cut to [`MAX_REASON`].
+    pub fn failed(reason: &str) -> Self {
+        let end = reason.floor_char_boundary(MAX_REASON);
+        Self::Failed(reason.get(..end).unwrap_or_default().to_owned())
+    }
+}

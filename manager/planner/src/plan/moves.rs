@@ -1,0 +1,390 @@
+//! Moves of volumes: their beginning, their phases, and their end.
+//!
+//! Owns: which volumes move together, the choice of a node for a drain, and the reasons to give up.
+//! Invariants: all volumes of a move change their phase and their home in one entry. The home
+//! changes only after every task there has terminated and the target has confirmed each copy.
+
+use super::emit::Piece;
+use super::filter::Pipeline;
+use super::nodes::{Row, Table, takes_tasks};
+use crate::volumes::{self, Mounted, node_name};
+use crate::{Mint, Store};
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use wsw_api::architecture::Architecture;
+use wsw_api::entry::Change;
+use wsw_api::feature::{Feature, announced};
+use wsw_api::id::{MoveId, NodeId, ServiceId};
+use wsw_api::object::{Node, Template};
+use wsw_api::spec::Availability;
+use wsw_api::time::{Nanos, SECOND, Time};
+use wsw_api::volume::{
+    ClaimState, MAX_MOVES, Move, MoveFailure, MovePhase, MoveProgress, VolumeClaim,
+};
+
+/// Pause before a drain tries a move again.
+const RETRY_DELAY: Nanos = 30 * SECOND;
+
+fn put(claim: &VolumeClaim, change: impl FnOnce(&mut VolumeClaim)) -> Change {
+    let mut claim = claim.clone();
+    change(&mut claim);
+    Change::PutVolumeClaim(Arc::new(claim))
+}
+
+fn fail(claim: &VolumeClaim, reason: &str, at: Time) -> Change {
+    let reason = reason.to_owned();
+    put(claim, |claim| {
+        (claim.moving, claim.failed_move) = (None, Some(MoveFailure { reason, at }))
+    })
+}
+
+/// Volumes that share tasks, and the templates of these.
+struct Group<'a> {
+    view: &'a Store,
+    home: NodeId,
+    claims: BTreeMap<&'a str, &'a VolumeClaim>,
+    templates: BTreeMap<ServiceId, &'a Template>,
+}
+
+impl<'a> Group<'a> {
+    fn of(view: &'a Store, first: &'a VolumeClaim) -> Self {
+        let mut group = Self {
+            view,
+            home: first.node,
+            claims: [(first.name.as_str(), first)].into(),
+            templates: BTreeMap::new(),
+        };
+        let mut slots: Vec<(&Template, Vec<&VolumeClaim>)> = Vec::new();
+        for service in view.services() {
+            let template = view.template(&service.id, service.template);
+            if let Some((mounted, template)) = Mounted::of_service(view, service).zip(template) {
+                for slot in mounted.slots() {
+                    let here = mounted
+                        .claims(slot)
+                        .filter(|claim| claim.node == first.node);
+                    slots.push((template, here.map(|claim| &**claim).collect()));
+                }
+            }
+        }
+        while let Some(at) = slots.iter().position(|(_, claims)| {
+            (claims.iter()).any(|claim| group.claims.contains_key(claim.name.as_str()))
+        }) {
+            let (template, claims) = slots.swap_remove(at);
+            group.templates.insert(template.service, template);
+            (group.claims).extend(claims.into_iter().map(|claim| (claim.name.as_str(), claim)));
+        }
+        group
+    }
+
+    /// Checks what does not depend on the target. `others` is the number of volumes that are moving.
+    fn check(&self, others: usize) -> Result<(), String> {
+        for (name, claim) in &self.claims {
+            if claim.moving.is_some() {
+                return Err(format!("volume {name} is moving already"));
+            }
+            if claim.state != ClaimState::Confirmed {
+                return Err(format!(
+                    "volume {name} is not ready; see `wsw volume ls --cluster`"
+                ));
+            }
+        }
+        if others + self.claims.len() > MAX_MOVES {
+            return Err(format!("at most {MAX_MOVES} volumes move at a time"));
+        }
+        if let Some(why) = home_trouble(self.view, &self.home) {
+            return Err(why);
+        }
+        let live = (self.view.tasks_on_node(&self.home)).filter(|task| task.is_runnable());
+        for task in live.filter(|task| !self.templates.contains_key(&task.service)) {
+            let template = self.view.template(&task.service, task.template);
+            let mut mounts = template.iter().flat_map(|own| &own.spec.container.mounts);
+            if let Some((template, mount)) = template.zip(mounts.find(|mount| {
+                mount.is_plain_volume() && self.claims.contains_key(mount.source.as_str())
+            })) {
+                let (service, name) = (&template.annotations.name, &mount.source);
+                return Err(format!(
+                    "service {service} uses volume {name} on its node, and would not follow it"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that the tasks can run on a node, and can read their files there.
+    fn check_target(&self, row: &Row<'_>, force: bool) -> Result<(), String> {
+        let (node, name) = (row.node, node_name(self.view, &row.node.id));
+        if !takes_tasks(node) {
+            return Err(format!("{name} is not available for new tasks"));
+        }
+        if announced(&node.description) < Feature::VolumeClaims.level() {
+            return Err(format!("the version of wsw on {name} is too old"));
+        }
+        for template in self.templates.values() {
+            let mut placed = self.view.placed(&template.service);
+            let copies = placed.find(|(id, _)| *id == node.id);
+            let copies = copies.map_or(0, |(_, placed)| placed.active);
+            if let Some(filter) = Pipeline::new(template).check(self.view, row, copies) {
+                let (service, why) = (&template.annotations.name, filter.explain(1, ""));
+                return Err(format!("service {service} cannot run on {name}: {why}"));
+            }
+        }
+        let of = |node: &Node| {
+            Architecture::parse(&node.description.platform.architecture).is_same(
+                &Architecture::parse(&row.node.description.platform.architecture),
+            )
+        };
+        if !force && !self.view.node(&self.home).is_some_and(|home| of(home)) {
+            return Err(format!(
+                "{name} has another CPU architecture, on which many databases cannot read their files; use --force to move all the same"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Suitable node with the fewest tasks and moves to it.
+    fn choose(
+        &self,
+        table: &Table<'_>,
+        incoming: &BTreeMap<NodeId, u32>,
+    ) -> Result<NodeId, String> {
+        let suitable = table
+            .rows
+            .iter()
+            .filter(|row| self.check_target(row, false).is_ok());
+        let best = suitable.min_by_key(|row| row.active + incoming.get(&row.node.id).unwrap_or(&0));
+        best.map(|row| row.node.id)
+            .ok_or_else(|| "no suitable node".to_owned())
+    }
+
+    fn begin(&self, to: NodeId, mint: &mut Mint<'_>) -> Vec<Change> {
+        let moving = Move {
+            id: MoveId::from_bytes(mint()),
+            to,
+            phase: MovePhase::Copying,
+            progress: MoveProgress::Sending(0),
+        };
+        let begin = |claim: &mut VolumeClaim| {
+            (claim.moving, claim.failed_move) = (Some(moving.clone()), None)
+        };
+        self.claims
+            .values()
+            .map(|claim| put(claim, begin))
+            .collect()
+    }
+}
+
+fn home_trouble(view: &Store, node: &NodeId) -> Option<String> {
+    let is_away = view.node(node).is_none() || view.is_down(node);
+    is_away.then(|| format!("{} is down", node_name(view, node)))
+}
+
+/// Begins the move that a user asks for, or cancels one. An error is the reason against it.
+pub(crate) fn request(
+    view: &Store,
+    claim: &VolumeClaim,
+    (to, force): (NodeId, bool),
+    now: Time,
+    mint: &mut Mint<'_>,
+) -> Result<Vec<Change>, String> {
+    if to == claim.node && claim.binds() {
+        return Ok(cancel(view, claim, now));
+    }
+    let (group, table) = (Group::of(view, claim), Table::new(view));
+    group.check(view.moving_volumes().count())?;
+    let row = table.find(&to).and_then(|at| table.rows.get(at));
+    group.check_target(row.ok_or_else(|| format!("node {to} not found"))?, force)?;
+    Ok(group.begin(to, mint))
+}
+
+/// Ends the move of a volume, if it has one.
+fn cancel(view: &Store, claim: &VolumeClaim, now: Time) -> Vec<Change> {
+    let id = |claim: &VolumeClaim| claim.moving.as_ref().map(|moving| moving.id);
+    let group = view.moving_volumes().filter(|other| id(other) == id(claim));
+    group
+        .map(|claim| fail(claim, "it was cancelled", now))
+        .collect()
+}
+
+/// Advances the moves in progress.
+pub(super) fn pieces(view: &Store, now: Time) -> Vec<Piece> {
+    let mut moves: BTreeMap<MoveId, Vec<(&VolumeClaim, &Move)>> = BTreeMap::new();
+    for claim in view.moving_volumes() {
+        if let Some(moving) = &claim.moving {
+            moves.entry(moving.id).or_default().push((claim, moving));
+        }
+    }
+    let uses = LazyCell::new(|| volumes::uses(view));
+    let is_used = |claim: &VolumeClaim| {
+        let found = uses.get(&claim.name);
+        found.is_some_and(|found| found.live.contains(&claim.node))
+    };
+    let steps = moves.values().map(|group| step(view, group, &is_used, now));
+    steps
+        .filter(|changes| !changes.is_empty())
+        .map(piece)
+        .collect()
+}
+
+fn piece(changes: Vec<Change>) -> Piece {
+    Piece {
+        guards: Vec::new(),
+        changes,
+    }
+}
+
+/// Next step of the volumes of one move.
+fn step(
+    view: &Store,
+    group: &[(&VolumeClaim, &Move)],
+    is_used: &dyn Fn(&VolumeClaim) -> bool,
+    now: Time,
+) -> Vec<Change> {
+    if let Some(reason) = group
+        .iter()
+        .find_map(|(claim, moving)| trouble(view, claim, moving))
+    {
+        return group
+            .iter()
+            .map(|(claim, _)| fail(claim, &reason, now))
+            .collect();
+    }
+    let is_done = |(claim, moving): &(&VolumeClaim, &Move)| match moving.phase {
+        MovePhase::Copying => moving.progress >= MoveProgress::Copied,
+        MovePhase::Stopping => !is_used(claim),
+        MovePhase::Finishing => moving.progress == MoveProgress::Transferred,
+    };
+    if !group.iter().all(is_done) {
+        return Vec::new();
+    }
+    let next = |(claim, moving): &(&VolumeClaim, &Move)| {
+        let enter = |phase| {
+            Some(Move {
+                phase,
+                ..(*moving).clone()
+            })
+        };
+        put(claim, |claim| match moving.phase {
+            MovePhase::Copying => claim.moving = enter(MovePhase::Stopping),
+            MovePhase::Stopping => claim.moving = enter(MovePhase::Finishing),
+            MovePhase::Finishing => {
+                claim.moved_from = Some(std::mem::replace(&mut claim.node, moving.to));
+                (claim.copy, claim.moving) = (claim.copy.next(), None);
+            }
+        })
+    };
+    group.iter().map(next).collect()
+}
+
+/// Reason to give a move up. A node that waits for its session with a new leader is none.
+fn trouble(view: &Store, claim: &VolumeClaim, moving: &Move) -> Option<String> {
+    if let MoveProgress::Failed(reason) = &moving.progress {
+        return Some(reason.clone());
+    }
+    if claim.state != ClaimState::Confirmed {
+        return Some(format!("volume {} was lost", claim.name));
+    }
+    let target = view.node(&moving.to);
+    let is_closed = target.is_some_and(|node| node.spec.availability != Availability::Active);
+    home_trouble(view, &claim.node)
+        .or_else(|| home_trouble(view, &moving.to))
+        .or_else(|| {
+            is_closed.then(|| {
+                format!(
+                    "{} is not available for new tasks",
+                    node_name(view, &moving.to)
+                )
+            })
+        })
+}
+
+/// Claims of a slot that a drain is to move, and that are not moving.
+fn drained<'a>(
+    view: &'a Store,
+    mounted: Mounted<'a>,
+    slot: u32,
+) -> impl Iterator<Item = &'a Arc<VolumeClaim>> {
+    mounted.claims(slot).filter(move |claim| {
+        let home = view.node(&claim.node);
+        home.is_some_and(|home| home.spec.availability == Availability::Drain)
+            && claim.state == ClaimState::Confirmed
+            && claim.moving.is_none()
+    })
+}
+
+fn retry_at(claim: &VolumeClaim) -> Option<Time> {
+    (claim.failed_move.as_ref()).map(|failed| failed.at.after(RETRY_DELAY))
+}
+
+/// Begins the moves that drains call for. `scope` as in [`super::claims::pieces`].
+pub(super) fn drain_pieces(
+    view: &Store,
+    scope: &BTreeMap<ServiceId, Option<&BTreeSet<u32>>>,
+    now: Time,
+    mint: &mut Mint<'_>,
+) -> Vec<Piece> {
+    let table = LazyCell::new(|| Table::new(view));
+    let (mut pieces, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut incoming: BTreeMap<NodeId, u32> = BTreeMap::new();
+    for moving in view
+        .moving_volumes()
+        .filter_map(|claim| claim.moving.as_ref())
+    {
+        *incoming.entry(moving.to).or_default() += 1;
+    }
+    let mut moving = view.moving_volumes().count();
+    for (id, slots) in scope {
+        let service = view.service(id).filter(|service| !service.pending_delete);
+        let mounted = service.and_then(|service| Mounted::of_service(view, service));
+        let Some(mounted) = mounted.filter(|mounted| mounted.moves_on_drain()) else {
+            continue;
+        };
+        let slots = slots.cloned().unwrap_or_else(|| mounted.slots());
+        for claim in slots
+            .into_iter()
+            .flat_map(|slot| drained(view, mounted, slot))
+        {
+            // The end of another move brings the next turn.
+            if moving >= MAX_MOVES
+                || seen.contains(claim.name.as_str())
+                || retry_at(claim).is_some_and(|at| at > now)
+            {
+                continue;
+            }
+            let group = Group::of(view, claim);
+            seen.extend(group.claims.keys().copied());
+            match group
+                .check(moving)
+                .and_then(|()| group.choose(&table, &incoming))
+            {
+                Ok(to) => {
+                    moving += group.claims.len();
+                    *incoming.entry(to).or_default() += 1;
+                    pieces.push(piece(group.begin(to, mint)));
+                }
+                Err(why)
+                    if claim
+                        .failed_move
+                        .as_ref()
+                        .is_some_and(|last| last.reason == why) => {}
+                Err(why) => pieces.push(piece(vec![fail(claim, &why, now)])),
+            }
+        }
+    }
+    pieces
+}
+
+/// Time at which a drain tries a failed move of the service's volumes again.
+pub(super) fn next_try<'a>(view: &'a Store, mounted: Mounted<'a>, now: Time) -> Option<Time> {
+    if !mounted.moves_on_drain() {
+        return None;
+    }
+    let claims = mounted
+        .slots()
+        .into_iter()
+        .flat_map(|slot| drained(view, mounted, slot));
+    let times = claims.filter_map(|claim| retry_at(claim));
+    times
+        .map(|at| if at > now { at } else { now.after(RETRY_DELAY) })
+        .min()
+}

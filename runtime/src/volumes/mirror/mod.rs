@@ -1,0 +1,194 @@
+//! Keeps a directory equal to another one that may change meanwhile, in several passes.
+//!
+//! ```text
+//!   source ──> Sender ── changes ──> Receiver ──> copy
+//!                ↕ manifest of the last pass, on disk
+//! ```
+//! Owns: the stream of changes, and the digest with which both sides compare their trees.
+//! Invariants: after a pass over a source that did not change, the copy has its content, owners,
+//! modes, times, extended attributes, hard links and holes. Memory does not grow with the bytes of the
+//! files. The receiver writes nothing outside of its directory, whatever it is sent.
+
+mod manifest;
+mod receive;
+mod send;
+#[cfg(test)]
+mod tests;
+
+pub(super) use receive::Receiver;
+pub(super) use send::{Pass, Sender};
+
+use ring::digest::{Context, SHA256};
+use rustix::fs::{FileType, Timespec};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::ffi::CString;
+use std::io::{self, Read, Write};
+use wsw_archive::{Metadata, Node};
+
+/// Unit in which files are compared and sent. One of zeros becomes a hole.
+const BLOCK: usize = 64 << 10;
+/// Directories within each other: each takes a descriptor and a stack frame.
+const MAX_DEPTH: usize = 256;
+/// Size limit of a message without its block: the attributes of a file, or the labels of a volume, at
+/// two bytes for each of theirs.
+const MAX_MESSAGE: usize = 4 << 20;
+
+static ZEROS: [u8; BLOCK] = [0; BLOCK];
+
+/// One step of a pass. Names are those in the directory that was entered last.
+#[derive(Debug, Serialize, Deserialize)]
+enum Change {
+    /// Enters a directory, which replaces any other kind of file.
+    Enter(CString),
+    /// Sets the properties of the directory and returns to its parent. The last one ends the pass.
+    Leave(Properties),
+    Remove(CString),
+    /// Opens a regular file: the existing one, or a new one in place of whatever has its name.
+    Open {
+        name: CString,
+        is_new: bool,
+    },
+    /// So many bytes follow the message.
+    Write {
+        offset: u64,
+        length: u32,
+    },
+    /// Turns a block into a hole.
+    Clear {
+        offset: u64,
+    },
+    /// Sets size and properties of the open file.
+    Close(Properties),
+    /// Creates a symbolic link, a pipe or a device.
+    Special(CString, Properties),
+    /// Creates a further name for the file at this path.
+    Link {
+        name: CString,
+        path: Vec<u8>,
+    },
+    /// Follows a pass that is not the last one. The receiver answers it.
+    Pause,
+    /// Ends the stream. The receiver compares its tree with this digest.
+    Verify(Vec<u8>),
+}
+
+/// Everything about a file besides its name and content.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct Properties {
+    /// Type and permissions.
+    mode: u32,
+    owner: (u32, u32),
+    /// Seconds and nanoseconds.
+    modified: (i64, u32),
+    /// Length of a regular file.
+    size: u64,
+    /// Major and minor number of a device.
+    device: (u32, u32),
+    link_target: Option<CString>,
+    attributes: Vec<(String, Vec<u8>)>,
+}
+
+/// The label of SELinux belongs to the node.
+fn is_copied(attribute: &str) -> bool {
+    attribute != "security.selinux"
+}
+
+impl Properties {
+    fn of(node: &Node) -> io::Result<Self> {
+        let (status, kind) = (&node.status, node.kind());
+        let has_attributes = matches!(kind, FileType::RegularFile | FileType::Directory);
+        let device = status.st_rdev;
+        Ok(Self {
+            mode: status.st_mode,
+            owner: (status.st_uid, status.st_gid),
+            modified: (status.st_mtime as _, status.st_mtime_nsec as _),
+            size: if kind == FileType::RegularFile {
+                status.st_size as _
+            } else {
+                0
+            },
+            device: (rustix::fs::major(device), rustix::fs::minor(device)),
+            link_target: (kind == FileType::Symlink)
+                .then(|| node.link_target())
+                .transpose()?,
+            attributes: if has_attributes {
+                wsw_archive::attributes(&node.fd, is_copied)?
+            } else {
+                Vec::new()
+            },
+        })
+    }
+
+    fn metadata(&self) -> Metadata {
+        let metadata = Metadata {
+            owner: Some(self.owner),
+            mode: Some(self.mode),
+            modified: Some(Timespec {
+                tv_sec: self.modified.0,
+                tv_nsec: self.modified.1 as _,
+            }),
+            ..Metadata::default()
+        };
+        metadata.with_attributes(self.attributes.iter().cloned())
+    }
+}
+
+/// Digest of the names and properties in a tree, in the order of a walk.
+struct TreeDigest(Context);
+
+impl TreeDigest {
+    fn new() -> Self {
+        Self(Context::new(&SHA256))
+    }
+
+    fn add(&mut self, path: &[u8], properties: &Properties) -> io::Result<()> {
+        let mut properties = properties.clone();
+        // Some file systems store seconds only.
+        properties.modified.1 = 0;
+        self.0.update(path);
+        self.0.update(&[0]);
+        self.0
+            .update(&rmp_serde::to_vec(&properties).map_err(io::Error::other)?);
+        Ok(())
+    }
+
+    fn finish(self) -> Vec<u8> {
+        self.0.finish().as_ref().to_vec()
+    }
+}
+
+/// Adds the path of a file to an error.
+fn at(path: &[u8], error: &io::Error) -> io::Error {
+    io::Error::new(
+        error.kind(),
+        format!("/{}: {error}", String::from_utf8_lossy(path)),
+    )
+}
+
+/// Returns the path of an entry of a directory, relative to the top.
+fn join(directory: &[u8], name: &CString) -> Vec<u8> {
+    let separator: &[u8] = if directory.is_empty() { b"" } else { b"/" };
+    [directory, separator, name.as_bytes()].concat()
+}
+
+/// Writes a message behind its length.
+pub(super) fn write_message(out: &mut impl Write, message: &impl Serialize) -> io::Result<()> {
+    let bytes = rmp_serde::to_vec(message).map_err(io::Error::other)?;
+    let length = u32::try_from(bytes.len()).map_err(io::Error::other)?;
+    out.write_all(&length.to_le_bytes())?;
+    out.write_all(&bytes)
+}
+
+/// Reads what [`write_message`] wrote.
+pub(super) fn read_message<T: DeserializeOwned>(input: &mut impl Read) -> io::Result<T> {
+    let mut length = [0; 4];
+    input.read_exact(&mut length)?;
+    let length = u32::from_le_bytes(length) as usize;
+    if length > MAX_MESSAGE {
+        return Err(io::Error::other(format!("a message of {length} bytes")));
+    }
+    let mut bytes = vec![0; length];
+    input.read_exact(&mut bytes)?;
+    rmp_serde::from_slice(&bytes).map_err(io::Error::other)
+}

@@ -1,0 +1,249 @@
+//! Tests of the mirror: kinds of files, changes between passes, and hostile senders.
+
+use super::*;
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
+use wsw_archive::Root;
+use wsw_test_support::corrupt::{Mutator, cases};
+
+/// A directory with `source` and `copy`.
+fn directories() -> (tempfile::TempDir, PathBuf, PathBuf) {
+    let dir = tempfile::tempdir().unwrap();
+    let [source, copy] = ["source", "copy"].map(|name| dir.path().join(name));
+    fs::create_dir(&source).unwrap();
+    fs::create_dir(&copy).unwrap();
+    (dir, source, copy)
+}
+
+/// Lists a tree without the mirror's own code: mode, time, links and content by path.
+fn listing(top: &Path) -> BTreeMap<PathBuf, String> {
+    let (mut all, mut open) = (BTreeMap::new(), vec![top.to_owned()]);
+    while let Some(path) = open.pop() {
+        let about = fs::symlink_metadata(&path).unwrap();
+        let content = if about.is_file() {
+            format!(
+                "{} {:?}",
+                about.nlink(),
+                ring::digest::digest(&SHA256, &fs::read(&path).unwrap())
+            )
+        } else {
+            format!("{:?}", fs::read_link(&path).ok())
+        };
+        if about.is_dir() {
+            open.extend(
+                fs::read_dir(&path)
+                    .unwrap()
+                    .map(|entry| entry.unwrap().path()),
+            );
+        }
+        let text = format!(
+            "{:o} {} {} {content}",
+            about.mode(),
+            about.uid(),
+            about.mtime()
+        );
+        all.insert(path.strip_prefix(top).unwrap().to_owned(), text);
+    }
+    all
+}
+
+/// Makes a pass after each step, and applies them all. Returns the size of each pass.
+fn mirror(source: &Path, copy: &Path, steps: &mut [&mut dyn FnMut()]) -> Vec<usize> {
+    let mut sender = Sender::new(source, source.parent().unwrap()).unwrap();
+    let (mut stream, mut sizes, count) = (Vec::new(), Vec::new(), steps.len());
+    for (number, step) in (1..).zip(steps) {
+        step();
+        let (before, pass) = (
+            stream.len(),
+            if number == count {
+                Pass::Last
+            } else {
+                Pass::Live
+            },
+        );
+        sender.pass(pass, &mut stream, &mut |_| Ok(())).unwrap();
+        sizes.push(stream.len() - before);
+    }
+    Receiver::new(copy)
+        .unwrap()
+        .run(&mut &stream[..], &mut || Ok(()))
+        .unwrap();
+    sizes
+}
+
+#[test]
+fn keeps_holes_links_and_attributes() {
+    let (_dir, source, copy) = directories();
+    let flags = rustix::fs::XattrFlags::empty();
+    let set = |name: &str| rustix::fs::setxattr(source.join("file"), name, b"1", flags).unwrap();
+    let mut fill = || {
+        fs::write(source.join("file"), "text").unwrap();
+        set("user.old");
+        fs::create_dir(source.join("closed")).unwrap();
+        fs::hard_link(source.join("file"), source.join("closed/same")).unwrap();
+        fs::set_permissions(source.join("closed"), fs::Permissions::from_mode(0o2750)).unwrap();
+        symlink("/etc/passwd", source.join("link")).unwrap();
+        rustix::fs::mknodat(
+            rustix::fs::CWD,
+            source.join("pipe"),
+            FileType::Fifo,
+            rustix::fs::Mode::RUSR,
+            0,
+        )
+        .unwrap();
+        let sparse = File::create(source.join("sparse")).unwrap();
+        sparse.write_all_at(b"middle", 20 << 20).unwrap();
+        sparse.set_len(40 << 20).unwrap();
+    };
+    let mut change = || {
+        rustix::fs::removexattr(source.join("file"), "user.old").unwrap();
+        set("user.new");
+    };
+    mirror(&source, &copy, &mut [&mut fill, &mut change]);
+    assert_eq!(listing(&copy), listing(&source));
+    assert!(fs::metadata(copy.join("sparse")).unwrap().blocks() * 512 <= 2 * BLOCK as u64);
+    let mut names = [0; 64];
+    let length = rustix::fs::listxattr(copy.join("closed/same"), &mut names[..]).unwrap();
+    assert_eq!(&names[..length], b"user.new\0");
+}
+
+#[test]
+fn sends_only_the_blocks_that_changed() {
+    let (_dir, source, copy) = directories();
+    let file = File::create(source.join("table")).unwrap();
+    let sizes = mirror(
+        &source,
+        &copy,
+        &mut [
+            &mut || file.write_all_at(&vec![7; 20 * BLOCK], 0).unwrap(),
+            &mut || file.write_all_at(b"changed", 5 * BLOCK as u64).unwrap(),
+            &mut || file.write_all_at(&ZEROS, 9 * BLOCK as u64).unwrap(),
+        ],
+    );
+    assert_eq!(
+        sizes.iter().map(|size| size / BLOCK).collect::<Vec<_>>(),
+        [20, 1, 0]
+    );
+    assert_eq!(listing(&copy), listing(&source));
+}
+
+/// Makes one random change among few names, so that kinds of files replace each other.
+fn change_randomly(top: &Path, random: &mut Mutator) {
+    let mut path = || {
+        (0..=random.below(3)).fold(top.to_owned(), |path, _| {
+            path.join(["a", "b", "c"][random.below(3)])
+        })
+    };
+    let (path, other) = (path(), path());
+    let file = || {
+        File::options()
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(&path)
+    };
+    let offset = random.below(4 * BLOCK) as u64;
+    // Many of them are impossible in the current tree.
+    let _ = match random.below(9) {
+        0 | 1 => file().and_then(|file| file.write_all_at(&random.bytes(2 * BLOCK), offset)),
+        2 => file().and_then(|file| file.set_len(offset)),
+        3 | 4 => fs::create_dir(&path),
+        5 => fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path)),
+        6 => fs::rename(&path, other),
+        7 => fs::hard_link(&path, other),
+        _ => symlink("missing/file", &path),
+    };
+}
+
+#[test]
+fn copy_equals_the_source_after_random_changes() {
+    let mut random = Mutator::new(31);
+    for case in cases(25) {
+        let (_dir, source, copy) = directories();
+        let random = std::cell::RefCell::new(&mut random);
+        let step = || (0..25).for_each(|_| change_randomly(&source, &mut random.borrow_mut()));
+        let mut steps = [step; 3];
+        let [first, second, third] = &mut steps;
+        mirror(&source, &copy, &mut [first, second, third]);
+        assert_eq!(listing(&copy), listing(&source), "case {case}");
+    }
+}
+
+#[test]
+fn receiver_stays_in_its_directory() {
+    let (dir, source, copy) = directories();
+    fs::write(source.join("secret"), "kept").unwrap();
+    let name = |text: &str| CString::new(text).unwrap();
+    let link = |target: &str| {
+        let top = Root::open(&source).unwrap().find("").unwrap();
+        let link_target = Some(name(target));
+        Change::Special(
+            name("link"),
+            Properties {
+                link_target,
+                ..Properties::of(&top).unwrap()
+            },
+        )
+    };
+    let hard = |path: &str| Change::Link {
+        name: name("new"),
+        path: path.into(),
+    };
+    let before = listing(&source);
+    for changes in [
+        vec![Change::Enter(name(".."))],
+        vec![Change::Remove(name("../source/secret"))],
+        vec![hard("../source/secret")],
+        vec![link("../source"), hard("link/secret")],
+        vec![
+            link("../source/secret"),
+            Change::Open {
+                name: name("link"),
+                is_new: false,
+            },
+        ],
+    ] {
+        let mut stream = Vec::new();
+        changes
+            .iter()
+            .for_each(|change| write_message(&mut stream, change).unwrap());
+        let error = Receiver::new(&copy)
+            .unwrap()
+            .run(&mut &stream[..], &mut || Ok(()))
+            .unwrap_err();
+        assert_ne!(
+            error.kind(),
+            io::ErrorKind::UnexpectedEof,
+            "{changes:?} was applied"
+        );
+    }
+    assert_eq!(listing(&source), before);
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
+}
+
+#[test]
+fn corrupted_streams_cause_no_panic() {
+    let (dir, source, _) = directories();
+    fs::create_dir(source.join("in")).unwrap();
+    fs::write(source.join("in/file"), "text").unwrap();
+    fs::hard_link(source.join("in/file"), source.join("same")).unwrap();
+    let (mut valid, mut random) = (Vec::new(), Mutator::new(5));
+    let mut sender = Sender::new(&source, dir.path()).unwrap();
+    sender
+        .pass(Pass::Last, &mut valid, &mut |_| Ok(()))
+        .unwrap();
+    for case in cases(200) {
+        let copy = dir.path().join(case.to_string());
+        fs::create_dir(&copy).unwrap();
+        // Without its end a stream is never accepted, and never waits for a sync.
+        let stream = random.mutant(&valid[..valid.len() * 2 / 3]);
+        assert!(
+            Receiver::new(&copy)
+                .unwrap()
+                .run(&mut &stream[..], &mut || Ok(()))
+                .is_err()
+        );
+    }
+}
