@@ -69,6 +69,13 @@ groups:
           summary: Services have fewer replicas than they should
           description: wsw service ls shows which ones, wsw service ps the reasons.
 
+      - alert: WswBackupOverdue
+        expr: max by (job) (last_over_time(wsw_swarm_overdue_backups[3m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Scheduled backups of volumes are overdue
+          description: wsw volume ls --cluster shows which ones, and the reasons.
+
       - alert: WswShimsDie
         expr: increase(wsw_shim_deaths_total[15m]) > 0
         labels: {severity: warning}

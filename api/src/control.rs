@@ -12,6 +12,7 @@ use crate::registry::{AuthFrom, RegistryAuth};
 use crate::spec::{Availability, ClusterSpec, NodeRole, NodeSpec, ServiceSpec};
 use crate::trust::RootChange;
 use crate::unlock::UnlockKey;
+use crate::volume::Repository;
 use serde::{Deserialize, Serialize};
 
 /// One write.
@@ -118,7 +119,7 @@ pub enum Write {
         name: String,
         node: NodeId,
     },
-    /// Moves a volume, and those that share a task with it. A move to its home cancels one.
+    /// Moves a volume, and those that share a task with it.
     MoveVolume {
         name: String,
         node: NodeId,
@@ -127,6 +128,22 @@ pub enum Write {
     },
     /// Removes the claim of a volume that no service names. Its files stay.
     ReleaseVolume {
+        name: String,
+    },
+    /// Begins a backup of a volume, and of those that share a task with it.
+    BackUpVolume {
+        name: String,
+        repository: Repository,
+    },
+    /// Replaces the files of a volume by a snapshot, on a node that becomes its home.
+    RestoreVolume {
+        name: String,
+        node: NodeId,
+        repository: Repository,
+        snapshot: String,
+    },
+    /// Ends the move, restore or backup of a volume.
+    CancelVolume {
         name: String,
     },
 }

@@ -86,6 +86,8 @@ pub enum Action {
     Disconnect,
     Commit,
     Export,
+    /// A backup of a volume has succeeded, has failed or is overdue.
+    Backup,
 }
 
 /// One event of a task on this node.

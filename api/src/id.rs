@@ -134,8 +134,8 @@ ids! {
     SessionId;
     /// A claimed volume, for as long as its claim exists.
     VolumeId;
-    /// One attempt to move volumes to another node.
-    MoveId;
+    /// One attempt to move, back up or restore volumes.
+    JobId;
 }
 
 #[cfg(test)]

@@ -167,7 +167,7 @@ fn number(name: &str, value: &str, low: u32, high: u32) -> Result<u32> {
 }
 
 /// Parses durations of one unit, as Go writes them: `500ms`, `30s`, `2m`, `1h`.
-fn duration(name: &str, value: &str) -> Result<u64> {
+pub(crate) fn duration(name: &str, value: &str) -> Result<u64> {
     let split = value
         .find(|c: char| !c.is_ascii_digit())
         .unwrap_or(value.len());

@@ -86,6 +86,7 @@ pub enum Goodbye {
 
 /// Frame of the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "most frames are assignments")]
 pub enum ManagerFrame {
     Welcome {
         session: SessionId,
@@ -188,6 +189,10 @@ pub struct Assignments {
     /// Volumes whose claims do not concern this node any more.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub removed_volumes: Vec<String>,
+    /// Credentials for those of the claims whose repository this node has to open, by volume; kept in
+    /// memory only.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub volume_secrets: Vec<(String, crate::payload::PayloadData)>,
 }
 
 /// Address and role of a node of the cluster.

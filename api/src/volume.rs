@@ -2,14 +2,16 @@
 //!
 //! Owns: the shapes. `claim` has what the cluster knows of a volume, `settings` its labels.
 
+mod backup;
 mod claim;
 mod moving;
 pub mod settings;
 
+pub use backup::{Backup, BackupProgress, Backups, Repository, Snapshot, credentials};
 pub use claim::{
     ClaimState, CopyId, CopyState, MAX_CLAIMS, MAX_REPORTS, VolumeClaim, VolumeReport,
 };
-pub use moving::{MAX_MOVES, MAX_REASON, Move, MoveFailure, MovePhase, MoveProgress};
+pub use moving::{Failure, MAX_MOVES, MAX_REASON, Move, MovePhase, MoveProgress, cut};
 
 use crate::{TaskId, Time};
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
-//! Docker events of services, nodes, networks, secrets and configs, derived from the changes of each
-//! applied entry.
+//! Docker events of services, nodes, networks, secrets, configs and backups, derived from the changes
+//! of each applied entry.
 //!
 //! Owns: the buffer of recent events and the broadcast to subscribers.
 //! Invariants: every manager derives the same events from the same entry; an entry that is applied
@@ -22,6 +22,7 @@ use wsw_api::object::{Node, Service, UpdateState, UpdateStatus};
 use wsw_api::payload::{Payload, PayloadKind};
 use wsw_api::spec::{Availability, NodeRole};
 use wsw_api::time::Time;
+use wsw_api::volume::VolumeClaim;
 use wsw_planner::Store;
 
 /// Events kept for `--since`. moby keeps 256, which one stack deployment can exceed.
@@ -111,6 +112,7 @@ pub struct PriorObjects {
     nodes: BTreeMap<NodeId, Option<Arc<Node>>>,
     networks: BTreeMap<NetworkId, Option<Arc<Network>>>,
     payloads: BTreeMap<PayloadId, Option<Arc<Payload>>>,
+    volumes: BTreeMap<String, Option<Arc<VolumeClaim>>>,
 }
 
 impl PriorObjects {
@@ -121,6 +123,7 @@ impl PriorObjects {
             nodes: BTreeMap::new(),
             networks: BTreeMap::new(),
             payloads: BTreeMap::new(),
+            volumes: BTreeMap::new(),
         };
         for change in &entry.changes {
             match change {
@@ -137,6 +140,10 @@ impl PriorObjects {
                 Change::PutPayload(payload) => prior.payload(store, payload.id),
                 Change::DescribePayload { id, .. } | Change::RemovePayload(id) => {
                     prior.payload(store, *id)
+                }
+                Change::PutVolumeClaim(claim) => prior.volume(store, &claim.name),
+                Change::VolumeReports { rows, .. } => {
+                    rows.iter().for_each(|row| prior.volume(store, &row.name));
                 }
                 _ => {}
             }
@@ -168,6 +175,11 @@ impl PriorObjects {
             .or_insert_with(|| store.payload(&id).cloned());
     }
 
+    fn volume(&mut self, store: &Store, name: &str) {
+        self.volumes
+            .insert(name.to_owned(), store.volume_claim(name).cloned());
+    }
+
     /// Compares the objects with the state after the entry and returns the resulting events.
     pub fn events(&self, store: &Store, entry: &Entry) -> Vec<Event> {
         let services = self.services.iter().filter_map(|(id, old)| {
@@ -192,8 +204,38 @@ impl PriorObjects {
             payload_event(*id, old.as_deref(), store.payload(id).map(|new| &**new))
         });
         let objects = services.chain(nodes).chain(networks).chain(payloads);
-        objects.map(event).collect()
+        let volumes = self.volumes.iter().filter_map(|(name, old)| {
+            Some(backup_events(
+                old.as_deref()?,
+                store.volume_claim(name)?,
+                entry.time,
+            ))
+        });
+        objects.map(event).chain(volumes.flatten()).collect()
     }
+}
+
+/// Derives the events about a volume's backups.
+fn backup_events(old: &VolumeClaim, claim: &VolumeClaim, time: Time) -> Vec<Event> {
+    let (old, new) = (&old.backups, &claim.backups);
+    let succeeded = new.last.as_ref().filter(|_| new.last != old.last);
+    let failed = new.failure.as_ref().filter(|_| new.failure != old.failure);
+    let steps = [
+        succeeded.map(|(_, last)| ("succeeded", Some(("snapshot", &last.id)))),
+        failed.map(|failure| ("failed", Some(("error", &failure.reason)))),
+        (new.is_overdue && !old.is_overdue).then_some(("overdue", None)),
+    ];
+    let event = |(detail, attribute): (&str, Option<(&str, &String)>)| Event {
+        time,
+        kind: Kind::Volume,
+        action: Action::Backup,
+        id: claim.name.clone(),
+        detail: detail.to_owned(),
+        attributes: (attribute.into_iter())
+            .map(|(name, value)| (name.to_owned(), value.clone()))
+            .collect(),
+    };
+    steps.into_iter().flatten().map(event).collect()
 }
 
 type Attributes = BTreeMap<String, String>;

@@ -249,7 +249,13 @@ impl Gate for Members {
             | Protocol::Frames
             | Protocol::Logs
             | Protocol::Blob
+            | Protocol::Snapshots
             | Protocol::Volume => match routes.peer(peer.node) {
+                Some(node) if protocol == Protocol::Snapshots && node.role != NodeRole::Manager => {
+                    Err(Error::Refused(
+                        "only managers list snapshots on other nodes".into(),
+                    ))
+                }
                 Some(node) if protocol == Protocol::Logs && node.role != NodeRole::Manager => Err(
                     Error::Refused("only managers read the logs of other nodes".into()),
                 ),

@@ -212,6 +212,10 @@ pub trait Controller: Send + Sync + 'static {
 pub trait Interactive: Send + Sync {
     /// Freezes the container's processes, or resumes them.
     async fn set_paused(&self, paused: bool) -> Result<()>;
+    /// Prepares the container for a short pause that its shim does not know of.
+    async fn hold(&self) -> Hold<'_> {
+        Hold::default()
+    }
     /// Stops the container's process and starts it again in place; [`Controller::wait`] keeps
     /// waiting. Reports the stop to `report`.
     async fn restart(&self, stop: Stop, report: ReportRestart<'_>) -> Result<ProcessStart>;
@@ -276,6 +280,14 @@ pub struct Streams {
     pub output: mpsc::Receiver<(Stream, Bytes)>,
     /// Cancelled once all input is written and this side is closed.
     pub(crate) input_over: CancellationToken,
+}
+
+/// Keeps commands, restarts and other pauses away from a container until it is dropped.
+#[derive(Default)]
+pub struct Hold<'a> {
+    /// None if it does not run, or is paused already.
+    pub(crate) freezer: Option<crate::volumes::pause::Freezer>,
+    pub(crate) _locks: Option<Box<dyn Send + Sync + 'a>>,
 }
 
 /// Streams of a running container.

@@ -264,6 +264,7 @@ impl Session {
                 set.removed_peers.extend(part.removed_peers);
                 set.volumes.extend(part.volumes);
                 set.removed_volumes.extend(part.removed_volumes);
+                set.volume_secrets.extend(part.volume_secrets);
                 set.networks.extend(*part.networks);
                 set
             }

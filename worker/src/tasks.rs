@@ -177,6 +177,7 @@ impl Tasks {
     pub fn apply(&mut self, mut frame: Assignments) -> bool {
         // First, because a task may prepare its volumes as soon as it is admitted.
         if let Some(volumes) = self.executor.volume_store() {
+            volumes.set_secrets(std::mem::take(&mut frame.volume_secrets));
             let changed = std::mem::take(&mut frame.volumes);
             volumes.set_claims(
                 self.context.node,

@@ -30,12 +30,24 @@ whole! {
         services: Vec<String> = "Services",
         moving: Option<VolumeMove> = "Move",
         move_error: String = "MoveError",
+        backup: VolumeBackup = "Backup",
     }
-    /// Move in progress. The phase is `copying`, `stopping` or `finishing`.
+    /// Backups of a claimed volume. The bytes are those of a backup in progress.
+    VolumeBackup {
+        sent: Option<u64> = "SentBytes",
+        last: Option<VolumeSnapshot> = "Last",
+        error: String = "Error",
+        warning: String = "Warning",
+        is_overdue: bool = "Overdue",
+    }
+    /// Element of the response of `GET /wsw/volumes/{name}/snapshots`.
+    VolumeSnapshot { id: String = "ID", created_at: String = "CreatedAt" }
+    /// Move in progress, or the restore of a snapshot. The phase is `copying`, `stopping` or `finishing`.
     VolumeMove {
         node: String = "Node",
         phase: String = "Phase",
         sent: Option<u64> = "SentBytes",
+        snapshot: String = "Snapshot",
     }
     /// Response of `POST /volumes/prune`.
     Pruned { deleted: Option<Vec<String>> = "VolumesDeleted", reclaimed: u64 = "SpaceReclaimed" }

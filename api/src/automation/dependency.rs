@@ -9,7 +9,8 @@ use std::fmt;
 pub const MAX_DEPENDENCIES: usize = 64;
 
 /// Label of `docker stack deploy` with the name of the stack.
-const STACK: &str = "com.docker.stack.namespace";
+/// Label with the name of a service's stack.
+pub const STACK: &str = "com.docker.stack.namespace";
 
 /// State that a dependency must have before tasks start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -13,7 +13,7 @@ mod parse;
 mod scale;
 mod schedule;
 
-pub use dependency::{Condition, Dependency, MAX_DEPENDENCIES};
+pub use dependency::{Condition, Dependency, MAX_DEPENDENCIES, STACK};
 pub use scale::{Load, Scale, ScaleRule, Target};
 pub use schedule::Schedule;
 

@@ -8,8 +8,8 @@
 //! Owns: the shapes, and the effect of a node's report.
 //! Invariant: no task starts on a reserved volume, so it has no data and can get another home.
 
-use super::{Move, MoveFailure, MovePhase, MoveProgress};
-use crate::id::{MoveId, NodeId, VolumeId};
+use super::{BackupProgress, Backups, Failure, Move, MovePhase, MoveProgress, Repository};
+use crate::id::{JobId, NodeId, VolumeId};
 use serde::{Deserialize, Serialize};
 
 /// Claims of a swarm. They outlive their services, and are in every manager's memory.
@@ -66,10 +66,12 @@ pub struct VolumeClaim {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moving: Option<Move>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub failed_move: Option<MoveFailure>,
+    pub failed_move: Option<Failure>,
     /// Its previous home, until that has set its copy aside.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moved_from: Option<NodeId>,
+    #[serde(default, skip_serializing_if = "Backups::is_empty")]
+    pub backups: Box<Backups>,
 }
 
 impl VolumeClaim {
@@ -84,6 +86,7 @@ impl VolumeClaim {
             moving: None,
             failed_move: None,
             moved_from: None,
+            backups: Box::default(),
         }
     }
 
@@ -98,10 +101,27 @@ impl VolumeClaim {
         (self.moving.as_ref()).is_some_and(|moving| moving.phase != MovePhase::Copying)
     }
 
+    /// Node that reports the progress of its move.
+    pub fn mover(&self) -> NodeId {
+        let restore = (self.moving.as_ref()).filter(|moving| moving.restore.is_some());
+        restore.map_or(self.node, |restore| restore.to)
+    }
+
+    /// Repository that a node has to open now, for a restore or a backup.
+    pub fn repository_of(&self, node: NodeId) -> Option<&Repository> {
+        let restore = (self.moving.as_ref()).and_then(|moving| moving.restore.as_ref());
+        match (restore, &self.backups.running) {
+            (Some((repository, _)), _) => (self.mover() == node).then_some(repository),
+            (None, Some(backup)) => (self.node == node).then_some(&backup.repository),
+            (None, None) => None,
+        }
+    }
+
     /// True if this report of this node concerns the claim.
     pub fn accepts(&self, node: NodeId, report: &VolumeReport) -> bool {
         let reporter = match report.found {
             CopyState::SetAside => self.moved_from,
+            CopyState::Moving(..) => Some(self.mover()),
             _ => Some(self.node),
         };
         reporter == Some(node) && report.copy == self.copy
@@ -138,6 +158,7 @@ impl VolumeClaim {
                     moving.progress = progress.clone();
                 }
             }
+            CopyState::Backup(id, progress) => claim.backups.apply(*id, progress),
         }
         Some(claim)
     }
@@ -164,9 +185,11 @@ pub enum CopyState {
     /// A volume that needs no claim: shared storage, or one with the scope `node`.
     PerNode,
     /// The current copy, which is being sent.
-    Moving(MoveId, MoveProgress),
+    Moving(JobId, MoveProgress),
     /// From the previous home: its copy cannot be mounted any more.
     SetAside,
+    /// The current copy, which is being backed up.
+    Backup(JobId, BackupProgress),
 }
 
 /// Report about one volume. The node repeats it until the claim has changed.

@@ -5,9 +5,11 @@
 //!                            all copied       no task left       all transferred
 //! ```
 //! Owns: the shapes. Each volume of a move has the phase, and the progress that its home reports.
+//! A restore is a move whose files come from a snapshot. Its target reports, and may be the home.
 //! Invariant: until the last step, the old home has all data, so a move can end at any time.
 
-use crate::id::{MoveId, NodeId};
+use super::Repository;
+use crate::id::{JobId, NodeId};
 use crate::time::Time;
 use serde::{Deserialize, Serialize};
 
@@ -21,10 +23,13 @@ pub const MAX_REASON: usize = 512;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Move {
     /// Shared by the volumes that move together.
-    pub id: MoveId,
+    pub id: JobId,
     pub to: NodeId,
     pub phase: MovePhase,
     pub progress: MoveProgress,
+    /// Repository and snapshot of a restore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<(Repository, String)>,
 }
 
 /// See the module's documentation.
@@ -50,9 +55,9 @@ pub enum MoveProgress {
     Failed(String),
 }
 
-/// End of the last move, if it did not succeed.
+/// End of a move or backup that did not succeed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MoveFailure {
+pub struct Failure {
     pub reason: String,
     pub at: Time,
 }
@@ -60,7 +65,12 @@ pub struct MoveFailure {
 impl MoveProgress {
     /// Creates a failure, with a reason that is cut to [`MAX_REASON`].
     pub fn failed(reason: &str) -> Self {
-        let end = reason.floor_char_boundary(MAX_REASON);
-        Self::Failed(reason.get(..end).unwrap_or_default().to_owned())
+        Self::Failed(cut(reason))
     }
+}
+
+/// Cuts a text of a node to [`MAX_REASON`].
+pub fn cut(text: &str) -> String {
+    let end = text.floor_char_boundary(MAX_REASON);
+    text.get(..end).unwrap_or_default().to_owned()
 }

@@ -3,7 +3,9 @@
 //! Owns: their names and values. The most specific place counts.
 //! Invariant: a stored value that is not valid counts as unset, because earlier versions accepted any.
 
+use crate::automation::Schedule;
 use crate::error::{Error, Result};
+use crate::time::{Nanos, SECOND};
 use std::collections::BTreeMap;
 
 /// Prefix of all these labels. A change of them replaces no task.
@@ -13,6 +15,25 @@ pub const SCOPE: &str = "wsw.volume.scope";
 /// `manual` (the default); `drain` moves the volume when its home is drained.
 pub const MOVE: &str = "wsw.volume.move";
 
+/// Schedule of backups, as a cron expression.
+pub const BACKUP: &str = "wsw.volume.backup";
+/// Time zone of the schedule; UTC by default.
+pub const BACKUP_ZONE: &str = "wsw.volume.backup.zone";
+/// Directory or URL below which each volume has a repository.
+pub const BACKUP_TO: &str = "wsw.volume.backup.to";
+/// Secret with the credentials of the repository.
+pub const BACKUP_SECRET: &str = "wsw.volume.backup.secret";
+/// Snapshots to keep, such as `7d,4w`; all by default.
+pub const BACKUP_KEEP: &str = "wsw.volume.backup.keep";
+/// Shell command that runs in a task before each backup.
+pub const BACKUP_BEFORE: &str = "wsw.volume.backup.before";
+/// Longest pause of the tasks.
+pub const BACKUP_PAUSE: &str = "wsw.volume.backup.pause";
+
+const DEFAULT_PAUSE: Nanos = 2 * SECOND;
+/// Length of a value that is copied into a claim.
+const MAX_VALUE: usize = 4_096;
+
 /// Each label with its values, the default first.
 const CHOICES: [(&str, [&str; 2]); 2] = [(SCOPE, ["cluster", "node"]), (MOVE, ["manual", "drain"])];
 
@@ -21,18 +42,121 @@ type Labels = BTreeMap<String, String>;
 /// Refuses unknown labels of the prefix, and values that are not valid.
 pub fn check(labels: &Labels) -> Result<()> {
     for (name, value) in labels.iter().filter(|(name, _)| name.starts_with(PREFIX)) {
-        let Some((_, [default, other])) = CHOICES.iter().find(|(known, _)| known == name) else {
-            return Err(Error::invalid(format!(
-                "label {name}: unknown label of the reserved prefix {PREFIX:?}; remove it or correct its name"
-            )));
-        };
-        if value != default && value != other {
-            return Err(Error::invalid(format!(
-                "label {name}: {value:?} is not valid; use {default} or {other}"
-            )));
+        let bad = |why: &str| Error::invalid(format!("label {name}: {why}"));
+        match (
+            name.as_str(),
+            CHOICES.iter().find(|(known, _)| known == name),
+        ) {
+            _ if value.len() > MAX_VALUE => {
+                return Err(bad(&format!("use at most {MAX_VALUE} bytes")));
+            }
+            (_, Some((_, values))) if values.contains(&value.as_str()) => {}
+            (_, Some((_, [default, other]))) => {
+                return Err(bad(&format!(
+                    "{value:?} is not valid; use {default} or {other}"
+                )));
+            }
+            (BACKUP | BACKUP_ZONE, _) => {
+                let parsed = match name.as_str() {
+                    BACKUP => Schedule::parse(value, None),
+                    _ => Schedule::parse("@daily", Some(value)),
+                };
+                // The error begins with the label of jobs.
+                parsed.map_err(|error| {
+                    bad(error
+                        .message
+                        .split_once(": ")
+                        .map_or(&error.message, |(_, why)| why))
+                })?;
+            }
+            (BACKUP_TO, _) => check_destination(value).map_err(bad)?,
+            (BACKUP_KEEP, _) if keep(value).is_none() => {
+                return Err(bad(&format!(
+                    "{value:?} is not valid; use numbers of snapshots such as 3,24h,7d,4w,12m,2y"
+                )));
+            }
+            (BACKUP_PAUSE, _) => drop(pause(value)?),
+            (BACKUP_SECRET | BACKUP_KEEP | BACKUP_BEFORE, _) => {}
+            _ => {
+                return Err(bad(&format!(
+                    "unknown label of the reserved prefix {PREFIX:?}; remove it or correct its name"
+                )));
+            }
         }
     }
     Ok(())
+}
+
+/// Checks the place of repositories. The error does not quote it: it may contain a password.
+pub fn check_destination(to: &str) -> Result<(), &'static str> {
+    let is_known = ["/", "s3:", "sftp:", "rest:"]
+        .iter()
+        .any(|kind| to.starts_with(kind));
+    if !is_known || to.len() > MAX_VALUE || to.contains(char::is_control) {
+        return Err("use an absolute path, s3:URL, sftp:HOST:PATH or rest:URL");
+    }
+    let authority = to
+        .split_once("://")
+        .and_then(|(_, rest)| rest.split('/').next());
+    match authority.and_then(|authority| authority.rsplit_once('@')) {
+        Some((user, _)) if user.contains(':') => Err("put the password into the secret"),
+        _ => Ok(()),
+    }
+}
+
+/// Converts a list such as `7d,4w` to options of `restic forget`.
+fn keep(list: &str) -> Option<Vec<String>> {
+    let option = |rule: &str| {
+        let rule = rule.trim();
+        let digits = rule.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+        let period = match rule.strip_prefix(digits)? {
+            "" => "last",
+            "h" => "hourly",
+            "d" => "daily",
+            "w" => "weekly",
+            "m" => "monthly",
+            "y" => "yearly",
+            _ => return None,
+        };
+        let count: std::num::NonZeroU16 = digits.parse().ok()?;
+        Some(format!("--keep-{period}={count}"))
+    };
+    list.split(',').map(option).collect()
+}
+
+fn pause(value: &str) -> Result<Nanos> {
+    match value {
+        "0" | "0s" => Ok(0),
+        _ => crate::labels::duration(BACKUP_PAUSE, value),
+    }
+}
+
+/// Settings for the backups of one volume.
+#[derive(Debug, Clone)]
+pub struct BackupSettings<'a> {
+    pub schedule: Option<Schedule>,
+    pub to: Option<&'a str>,
+    pub secret: Option<&'a str>,
+    /// Options of `restic forget`.
+    pub keep: Vec<String>,
+    pub before: Option<&'a str>,
+    pub pause: Nanos,
+}
+
+impl<'a> BackupSettings<'a> {
+    /// Reads the labels; `places` as in [`is_per_node`].
+    pub fn read(places: &[&'a Labels]) -> Self {
+        let get =
+            |name| first(name, places.iter().copied()).filter(|value| value.len() <= MAX_VALUE);
+        Self {
+            schedule: get(BACKUP).and_then(|cron| Schedule::parse(cron, get(BACKUP_ZONE)).ok()),
+            to: get(BACKUP_TO).filter(|to| check_destination(to).is_ok()),
+            secret: get(BACKUP_SECRET),
+            keep: get(BACKUP_KEEP).and_then(keep).unwrap_or_default(),
+            before: get(BACKUP_BEFORE).filter(|command| !command.is_empty()),
+            pause: (get(BACKUP_PAUSE).and_then(|value| pause(value).ok())).unwrap_or(DEFAULT_PAUSE),
+        }
+    }
 }
 
 /// True for the scope `node`. `places` are the labels of a volume and its surroundings, the most
@@ -68,11 +192,25 @@ mod tests {
     }
 
     #[test]
+    fn retention_becomes_options_of_restic() {
+        let labels = one(BACKUP_KEEP, "3, 7d,4w");
+        let options = ["--keep-last=3", "--keep-daily=7", "--keep-weekly=4"];
+        assert_eq!(BackupSettings::read(&[&labels]).keep, options);
+    }
+
+    #[test]
     fn errors_name_the_label() {
         assert_eq!(check(&one("wsw.volumes", "x")), Ok(()));
         for (name, value, wanted) in [
             (SCOPE, "local", "use cluster or node"),
             ("wsw.volume.scop", "node", "unknown label"),
+            (BACKUP, "61 * * * *", "61"),
+            (BACKUP_ZONE, "Mars", "time zone"),
+            (BACKUP_TO, "backups", "absolute path"),
+            (BACKUP_TO, "rest:https://me:word@host/", "into the secret"),
+            (BACKUP_KEEP, "0d", "7d"),
+            (BACKUP_KEEP, "7 days", "7d"),
+            (BACKUP_PAUSE, "soon", "soon"),
         ] {
             let error = check(&one(name, value)).unwrap_err().message;
             assert!(error.contains(name) && error.contains(wanted), "{error}");

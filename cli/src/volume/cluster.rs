@@ -1,5 +1,6 @@
 //! Claimed volumes of the swarm: `volume ls --cluster`, `claim` and `release`.
 
+use super::{backups, moving};
 use crate::{
     Session,
     args::Matches,
@@ -13,12 +14,13 @@ use crate::{
 use wsw_engine_types::{human_size::human_size, volume::ClusterVolume};
 
 const COLUMNS: table::Columns = table::Columns {
-    default: "{{.Name}}\t{{.Node}}\t{{.Size}}\t{{.Services}}\t{{.Status}}",
+    default: "{{.Name}}\t{{.Node}}\t{{.Size}}\t{{.Services}}\t{{.Backup}}\t{{.Status}}",
     titles: &[
         ("Name", "VOLUME NAME"),
         ("Node", "NODE"),
         ("Size", "SIZE"),
         ("Services", "SERVICES"),
+        ("Backup", "LAST BACKUP"),
         ("Status", "STATUS"),
         ("Driver", "DRIVER"),
         ("Group", "GROUP"),
@@ -50,15 +52,30 @@ fn row(volume: &ClusterVolume) -> Val {
         ..0 => "N/A".to_owned(),
         size => human_size(size as f64),
     };
-    let status = match super::moving::progress(volume) {
-        Some(progress) => progress,
-        None if volume.move_error.is_empty() => volume.status.clone(),
-        None => format!("{}; not moved: {}", volume.status, volume.move_error),
-    };
+    let backup = &volume.backup;
+    let progress = moving::progress(volume).or_else(|| backups::progress(volume));
+    let mut status = progress.unwrap_or_else(|| volume.status.clone());
+    for (what, why) in [
+        ("not moved", &volume.move_error),
+        ("backup failed", &backup.error),
+        ("old snapshots not removed", &backup.warning),
+    ] {
+        if !why.is_empty() {
+            status += &format!("; {what}: {why}");
+        }
+    }
+    let mut last = backup
+        .last
+        .as_ref()
+        .map_or_else(|| "never".to_owned(), backups::age);
+    if backup.is_overdue {
+        last += " (overdue)";
+    }
     Val::row(
         "*formatter.volumeContext",
         [
             ("Availability", Val::from("N/A")),
+            ("Backup", Val::from(last)),
             ("Driver", Val::from("local")),
             ("Group", Val::from("N/A")),
             ("Name", Val::from(volume.name.as_str())),

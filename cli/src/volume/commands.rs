@@ -24,6 +24,21 @@ const LS_FLAGS: &[Flag] = &[
 
 pub const VOLUME: &[Command] = &[
     Command::leaf(
+        "backup",
+        "[OPTIONS] VOLUME",
+        "Save a snapshot of a volume in its repository",
+        Arity::Exact(1),
+        go!(super::back_up),
+    )
+    .flags(&[flags::REPOSITORY, flags::WAIT]),
+    Command::leaf(
+        "cancel",
+        "VOLUME",
+        "Cancel the move, backup or restore of a volume",
+        Arity::Exact(1),
+        go!(super::cancel),
+    ),
+    Command::leaf(
         "claim",
         "[OPTIONS] VOLUME NODE",
         "Make a node the home of a volume, without copying its data",
@@ -63,7 +78,7 @@ pub const VOLUME: &[Command] = &[
         Arity::Exact(2),
         go!(super::move_to),
     )
-    .flags(&[flags::MOVE]),
+    .flags(&[flags::MOVE, flags::WAIT]),
     Command::leaf(
         "prune",
         "[OPTIONS]",
@@ -80,6 +95,14 @@ pub const VOLUME: &[Command] = &[
         go!(super::release),
     ),
     Command::leaf(
+        "restore",
+        "[OPTIONS] VOLUME",
+        "Replace the files of a volume by a snapshot",
+        Arity::Exact(1),
+        go!(super::restore),
+    )
+    .flags(&[flags::RESTORE, flags::REPOSITORY, flags::WAIT]),
+    Command::leaf(
         "rm",
         "[OPTIONS] VOLUME [VOLUME...]",
         "Remove one or more volumes",
@@ -89,6 +112,14 @@ pub const VOLUME: &[Command] = &[
     .long("Remove one or more volumes. You cannot remove a volume that is in use by a container.")
     .flags(&[flags::RM])
     .aliases(&["remove"], &["volume rm", "volume remove"]),
+    Command::leaf(
+        "snapshots",
+        "[OPTIONS] VOLUME",
+        "List the backups of a volume",
+        Arity::Exact(1),
+        go!(super::snapshots),
+    )
+    .flags(&[flags::SNAPSHOTS, flags::REPOSITORY]),
     Command::leaf(
         "update",
         "[OPTIONS] [VOLUME]",

@@ -65,10 +65,39 @@ pub const CLUSTER: &[&str] = &[
     "type",
 ];
 pub const CLAIM: &[Flag] = &[Flag::boolean("force", "Do not prompt for confirmation").short('f')];
-pub const MOVE: &[Flag] = &[
-    Flag::boolean("detach", "Exit immediately instead of waiting for the move").short('d'),
-    Flag::boolean("force", "Also move to a node with another CPU architecture").short('f'),
+pub const WAIT: &[Flag] = &[
+    Flag::boolean("detach", "Exit immediately instead of waiting for the end").short('d'),
     Flag::boolean("quiet", "Suppress progress output").short('q'),
+];
+pub const MOVE: &[Flag] =
+    &[Flag::boolean("force", "Also move to a node with another CPU architecture").short('f')];
+pub const REPOSITORY: &[Flag] = &[
+    Flag::string(
+        "secret",
+        "Secret with the repository's password (default: from the volume's labels)",
+    ),
+    Flag::string(
+        "to",
+        "Directory or URL of the backups (default: from the volume's labels)",
+    ),
+];
+pub const SNAPSHOTS: &[Flag] = &[
+    Flag::string("format", "Format output using a Go template, or 'json'"),
+    Flag::string(
+        "node",
+        "Node that reads the repository (default: the volume's home)",
+    ),
+    Flag::boolean("quiet", "Only display IDs").short('q'),
+];
+pub const RESTORE: &[Flag] = &[
+    Flag::string("as", "Restore into the volume of this name"),
+    Flag::string(
+        "at",
+        "Use the last snapshot up to this time (e.g. 2026-12-01T03:00, or 48h)",
+    ),
+    Flag::boolean("force", "Do not prompt for confirmation").short('f'),
+    Flag::string("node", "New home of the volume (default: its current one)"),
+    Flag::string("snapshot", "ID of the snapshot (default: the last one)"),
 ];
 pub const UPDATE: &[Flag] = &[AVAILABILITY];
 pub const RM: &[Flag] =

@@ -1,5 +1,6 @@
 //! `wsw volume`.
 
+mod backups;
 mod cluster;
 pub mod commands;
 mod create;
@@ -8,10 +9,11 @@ mod ls;
 mod moving;
 mod prune;
 
+pub use backups::{back_up, restore, snapshots};
 pub use cluster::{claim, release};
 pub use create::run as create;
 pub use ls::run as ls;
-pub use moving::run as move_to;
+pub use moving::{cancel, run as move_to};
 pub use prune::run as prune;
 
 use crate::{

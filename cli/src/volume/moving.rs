@@ -1,12 +1,12 @@
-//! `volume move`, and its progress.
+//! `volume move` and `cancel`, and the progress of all work on a claimed volume.
 
 use super::cluster::path;
-use crate::{Session, args::Matches, client::filter_query, errors::Error, json::text, output};
+use crate::{Session, args::Matches, client::filter_query, errors::Error, output};
 use std::time::{Duration, Instant};
 use wsw_engine_types::{human_size::human_size, volume::ClusterVolume};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Time without an answer after which the command stops watching. The move continues.
+/// Time without an answer after which the command stops watching. The work continues.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
@@ -17,18 +17,46 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         ("node", node.clone()),
         ("force", matches.on("force").to_string()),
     ];
-    let answer = session
+    session
         .client
         .post(&(path(name) + "/move"), &query, None)
         .await?;
+    finish(&session, &matches, name, "moved").await
+}
+
+/// Runs `volume cancel`.
+pub async fn cancel(session: Session, matches: Matches) -> Result<(), Error> {
+    let name = matches.args.first().map(String::as_str).unwrap_or_default();
+    session
+        .client
+        .post(&(path(name) + "/cancel"), &[], None)
+        .await?;
+    output::line(name)
+}
+
+/// Waits for the end of a move or restore, unless `--detach` is given.
+pub(super) async fn finish(
+    session: &Session,
+    matches: &Matches,
+    name: &str,
+    done: &str,
+) -> Result<(), Error> {
     if !matches.on("detach") {
-        watch(&session, name, text(&answer), matches.on("quiet")).await?;
+        let why = watch(session, matches, name, progress).await?.move_error;
+        if !why.is_empty() {
+            return Err(Error::Plain(format!("volume {name} was not {done}: {why}")));
+        }
     }
     output::line(name)
 }
 
-/// Prints each step of the move until it is over.
-async fn watch(session: &Session, name: &str, target: &str, quiet: bool) -> Result<(), Error> {
+/// Prints each step of some work, and returns the volume after it.
+pub(super) async fn watch(
+    session: &Session,
+    matches: &Matches,
+    name: &str,
+    step: fn(&ClusterVolume) -> Option<String>,
+) -> Result<ClusterVolume, Error> {
     let query = filter_query(&[("name".to_owned(), name.to_owned())]);
     let (mut shown, mut answered) = (String::new(), Instant::now());
     loop {
@@ -39,18 +67,12 @@ async fn watch(session: &Session, name: &str, target: &str, quiet: bool) -> Resu
         {
             Ok(volumes) => {
                 answered = Instant::now();
-                let volume = volumes.iter().find(|volume| volume.name == name);
+                let volume = volumes.into_iter().find(|volume| volume.name == name);
                 let volume = volume
                     .ok_or_else(|| Error::Plain(format!("volume {name} has no claim any more")))?;
-                match progress(volume) {
-                    None if volume.node_id == target => return Ok(()),
-                    None => {
-                        let (home, why) = (&volume.node, &volume.move_error);
-                        return Err(Error::Plain(format!(
-                            "volume {name} stays on {home}: {why}"
-                        )));
-                    }
-                    Some(line) if line != shown && !quiet => {
+                match step(&volume) {
+                    None => return Ok(volume),
+                    Some(line) if line != shown && !matches.on("quiet") => {
                         output::line(&line)?;
                         shown = line;
                     }
@@ -66,14 +88,21 @@ async fn watch(session: &Session, name: &str, target: &str, quiet: bool) -> Resu
     }
 }
 
-/// Describes a move in progress.
+/// Describes a move or restore in progress.
 pub(super) fn progress(volume: &ClusterVolume) -> Option<String> {
     let moving = volume.moving.as_ref()?;
+    let is_restore = !moving.snapshot.is_empty();
     let step = match (moving.phase.as_str(), moving.sent) {
         ("copying", Some(sent)) if sent > 0 => format!("{} copied", human_size(sent as f64)),
         ("stopping", _) => "stopping its tasks".to_owned(),
+        ("finishing", _) if is_restore => "replacing the files".to_owned(),
         ("finishing", _) => "copying the last changes".to_owned(),
         _ => "copying".to_owned(),
     };
-    Some(format!("moving to {}: {step}", moving.node))
+    let work = if is_restore {
+        "restoring on"
+    } else {
+        "moving to"
+    };
+    Some(format!("{work} {}: {step}", moving.node))
 }

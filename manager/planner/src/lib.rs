@@ -17,6 +17,7 @@
 
 mod agenda;
 pub mod autoscale;
+pub mod backups;
 #[cfg(any(test, feature = "checks"))]
 pub mod checks;
 pub mod constraint;

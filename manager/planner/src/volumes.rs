@@ -11,6 +11,7 @@ use wsw_api::labels::KEYVALUE;
 use wsw_api::object::{NodeState, Service, Template};
 use wsw_api::placeholders::Fields;
 use wsw_api::spec::{Availability, Mount, ServiceMode};
+use wsw_api::volume::settings::BackupSettings;
 use wsw_api::volume::{ClaimState, VolumeClaim, settings};
 use wsw_api::{DesiredState, NodeId, ServiceId, Task, TaskId, TaskState};
 
@@ -131,6 +132,24 @@ impl<'a> Mounted<'a> {
         (has_store && settings::moves_on_drain(around()))
             || mounts
                 .any(|mount| settings::moves_on_drain(mount.labels().into_iter().chain(around())))
+    }
+
+    /// Claims of a slot, each with its settings for backups.
+    pub(crate) fn backups(
+        self,
+        slot: u32,
+    ) -> impl Iterator<Item = (&'a Arc<VolumeClaim>, BackupSettings<'a>)> {
+        let spec = &self.service.spec;
+        self.sources().filter_map(move |(source, _)| {
+            let claim = self.view.volume_claim(&self.name(source, slot)?)?;
+            let mut mounts = spec.task.container.mounts.iter();
+            let own = mounts.find(|mount| mount.source == source);
+            let places = own.and_then(Mount::labels).into_iter();
+            let places: Vec<_> = places.chain([&spec.annotations.labels]).collect();
+            claim
+                .binds()
+                .then(|| (claim, BackupSettings::read(&places)))
+        })
     }
 
     /// Slots that have tasks, and the first one.

@@ -79,6 +79,10 @@ static ROUTES: &[Route] = table! {
     GET "/wsw/volumes" => cluster_volumes::list;
     POST "/wsw/volumes/{}/claim" => cluster_volumes::claim;
     POST "/wsw/volumes/{}/move" => cluster_volumes::move_to;
+    POST "/wsw/volumes/{}/backup" => cluster_volumes::back_up;
+    GET "/wsw/volumes/{}/snapshots" => cluster_volumes::snapshots;
+    POST "/wsw/volumes/{}/restore" => cluster_volumes::restore;
+    POST "/wsw/volumes/{}/cancel" => cluster_volumes::cancel;
     DELETE "/wsw/volumes/{}" => cluster_volumes::release;
 
     GET "/swarm" => swarm::inspect;

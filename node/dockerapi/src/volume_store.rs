@@ -3,8 +3,10 @@
 //! Owns: the trait. Never: Docker's names and formats.
 
 use async_trait::async_trait;
+use wsw_api::payload::PayloadData;
+use wsw_api::volume::Snapshot;
 pub use wsw_api::volume::{ANONYMOUS, NewVolume, Volume};
-use wsw_api::{Result, TaskId};
+use wsw_api::{Error, NodeId, Result, TaskId};
 
 /// Volumes of this node.
 #[async_trait]
@@ -21,4 +23,13 @@ pub trait VolumeStore: Send + Sync + 'static {
     async fn volume_create(&self, new: NewVolume) -> Result<Volume>;
     /// Removes an unused volume. With `force`, a missing one is no error.
     async fn volume_remove(&self, name: &str, force: bool) -> Result<()>;
+    /// Lists the snapshots of a repository as a node of the swarm sees it, the oldest first.
+    async fn volume_snapshots(
+        &self,
+        _node: NodeId,
+        _url: String,
+        _secret: PayloadData,
+    ) -> Result<Vec<Snapshot>> {
+        Err(Error::unimplemented("this node lists no snapshots"))
+    }
 }

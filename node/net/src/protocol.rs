@@ -23,6 +23,8 @@ pub enum Protocol {
     Attach,
     /// Files of a volume, from its home to the target of a move.
     Volume,
+    /// Snapshots in a repository of backups, which a node lists for a manager.
+    Snapshots,
     /// Messages between managers: votes, entries, snapshots, and requests to the leader.
     Raft,
 }
@@ -42,7 +44,7 @@ pub(crate) struct Limits {
 
 impl Protocol {
     /// All protocols.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Join,
         Self::Session,
         Self::Blob,
@@ -51,6 +53,7 @@ impl Protocol {
         Self::Frames,
         Self::Attach,
         Self::Volume,
+        Self::Snapshots,
         Self::Raft,
     ];
 
@@ -65,6 +68,7 @@ impl Protocol {
             Self::Frames => "wsw-frames/1",
             Self::Attach => "wsw-attach/1",
             Self::Volume => "wsw-volume/1",
+            Self::Snapshots => "wsw-snapshots/1",
             Self::Raft => "wsw-raft/1",
         }
     }
@@ -112,7 +116,7 @@ impl Protocol {
                 streams: 1,
                 window: 64 << 10,
             },
-            Self::Volume => Limits {
+            Self::Volume | Self::Snapshots => Limits {
                 streams: 1,
                 window: STREAM_WINDOW,
             },

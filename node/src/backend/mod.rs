@@ -165,7 +165,7 @@ impl Backend for DaemonBackend {
         let restore = tokio::spawn(async move { node.restore(request).await });
         restore
             .await
-            .map_err(|error| Error::internal(error.to_string()))?
+            .map_err(|error| wsw_api::Error::internal(error.to_string()))?
     }
 
     async fn swarm_join(&self, request: JoinSwarm) -> Result<()> {

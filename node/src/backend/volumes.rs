@@ -2,7 +2,9 @@
 
 use super::DaemonBackend;
 use async_trait::async_trait;
-use wsw_api::{Result, TaskId};
+use wsw_api::payload::PayloadData;
+use wsw_api::volume::Snapshot;
+use wsw_api::{Error, NodeId, Result, TaskId};
 use wsw_dockerapi::backend::ExecStore;
 use wsw_dockerapi::volume_store::{NewVolume, Volume, VolumeStore};
 use wsw_runtime::volumes;
@@ -27,6 +29,16 @@ impl VolumeStore for DaemonBackend {
 
     async fn volume_create(&self, new: NewVolume) -> Result<Volume> {
         Ok(self.node.runtime.volumes().create(new).await?)
+    }
+
+    async fn volume_snapshots(
+        &self,
+        node: NodeId,
+        url: String,
+        secret: PayloadData,
+    ) -> Result<Vec<Snapshot>> {
+        let listed = crate::node::volume_backups::snapshots(&self.node, node, url, secret);
+        listed.await.map_err(Error::conflict)
     }
 
     async fn volume_remove(&self, name: &str, force: bool) -> Result<()> {

@@ -102,6 +102,10 @@ families! {
         "Replicas that should run and do not.";
     SWARM_NETWORKS = Gauge "wsw_swarm_networks":
         "Overlay networks of the swarm.";
+    OVERDUE_BACKUPS = Gauge "wsw_swarm_overdue_backups":
+        "Volumes whose scheduled backup is overdue.";
+    BACKUP_AGE = Gauge "wsw_swarm_oldest_backup_age_seconds":
+        "Age of the last good backup of the scheduled volume that has waited longest; that of its schedule if it has none.";
 }
 
 #[cfg(test)]

@@ -30,7 +30,7 @@ const NODE_STATES: [NodeState; 4] = [
     NodeState::Disconnected,
 ];
 /// Families of the leader.
-const OF_LEADER: [&Family; 8] = [
+const OF_LEADER: [&Family; 10] = [
     &PLANS,
     &COMMITS,
     &SESSIONS,
@@ -39,6 +39,8 @@ const OF_LEADER: [&Family; 8] = [
     &SWARM_SERVICES,
     &MISSING_REPLICAS,
     &SWARM_NETWORKS,
+    &OVERDUE_BACKUPS,
+    &BACKUP_AGE,
 ];
 
 /// Returns all metrics as text. `started` is the start of the daemon.
@@ -253,6 +255,19 @@ fn swarm(page: &mut Page, leader: Option<&Manager>) {
     });
     page.value(&MISSING_REPLICAS, missing.sum::<u64>());
     page.value(&SWARM_NETWORKS, store.networks().count());
+    let backups = || store.volume_claims().map(|claim| &claim.backups);
+    page.value(
+        &OVERDUE_BACKUPS,
+        backups().filter(|own| own.is_overdue).count(),
+    );
+    let last = backups().filter_map(|own| {
+        let since = own.since?;
+        Some(own.last.as_ref().map_or(since, |(_, last)| last.at))
+    });
+    let age = last
+        .min()
+        .map_or(0, |at| crate::host::now().0.saturating_sub(at.0));
+    page.value(&BACKUP_AGE, age / wsw_api::time::SECOND);
 }
 
 #[cfg(test)]

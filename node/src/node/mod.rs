@@ -22,6 +22,7 @@ mod parts;
 mod platform;
 mod resume;
 mod swarm;
+pub(crate) mod volume_backups;
 mod volume_events;
 mod volume_moves;
 

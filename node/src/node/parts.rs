@@ -122,6 +122,7 @@ impl Node {
         );
         let volumes = volume_moves::Server(self.runtime.volumes().clone());
         handlers.insert(Protocol::Volume, Arc::new(volumes));
+        handlers.insert(Protocol::Snapshots, Arc::new(super::volume_backups::Server));
         handlers.insert(Protocol::Relay, Arc::new(relay::Server(relay.clone())));
         handlers.insert(
             Protocol::Frames,

@@ -4,12 +4,14 @@
 //! Never: touches a file, or decides who may send (`wsw_runtime::volumes`).
 
 use super::Node;
+use super::volume_backups::Users;
 use async_trait::async_trait;
 use std::io::{self, Read, Write};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
+use wsw_api::NodeId;
 use wsw_api::volume::{MAX_MOVES, MoveProgress};
 use wsw_net::{Close, Connection, ExpectedPeer, Handler, Protocol, RecvStream, SendStream};
 use wsw_runtime::volumes::{Outgoing, Volumes};
@@ -64,23 +66,50 @@ async fn transfer(
     result.await.map_err(|_| "its thread has ended".to_owned())
 }
 
-/// Sends the volumes that are to move, as long as the node exists.
+/// Begins the moves, restores and backups that are this node's to do, as long as it exists.
 pub(super) async fn keep(node: Weak<Node>, volumes: Volumes) {
     loop {
-        for moving in volumes.outgoing().await {
-            let Some(node) = node.upgrade() else { return };
-            let volumes = volumes.clone();
+        let (moves, backups) = volumes.jobs().await;
+        let Some(node) = node.upgrade() else { return };
+        for moving in moves {
+            let (node, volumes) = (node.clone(), volumes.clone());
             tokio::spawn(async move {
                 if let Err(reason) = send(node, &moving).await {
                     tracing::warn!(
                         volume = moving.name,
                         reason,
-                        "the move of a volume has failed"
+                        "the move or restore of a volume has failed"
                     );
                     volumes.report_move(&moving, MoveProgress::failed(&reason));
                 }
             });
         }
+        for job in backups {
+            let (node, volumes) = (node.clone(), volumes.clone());
+            tokio::spawn(async move {
+                // Before that, tasks of a previous daemon process are not known as users.
+                let users = Users(node.containers());
+                users.0.execs_adopted().await;
+                volumes.back_up(job, &users).await;
+            });
+        }
+    }
+}
+
+impl Node {
+    /// Dials the bulk endpoint of another node.
+    pub(super) async fn dial_bulk(
+        &self,
+        to: NodeId,
+        protocol: Protocol,
+    ) -> Result<Connection, String> {
+        let own = self.swarm_state().node_id();
+        let target = own.and_then(|own| self.relay(own).routes().peer(to));
+        let (bulk, target) = (self.bulk().zip(target)).ok_or("the node's address is unknown")?;
+        let dialled = bulk
+            .dial(target.addr, ExpectedPeer::Node(to), protocol)
+            .await;
+        dialled.map_err(|error| error.to_string())
     }
 }
 
@@ -93,16 +122,14 @@ async fn send(node: Arc<Node>, moving: &Outgoing) -> Result<(), String> {
             container.name
         ));
     }
-    let own = node.swarm_state().node_id();
-    let target = own.and_then(|own| node.relay(own).routes().peer(moving.to));
-    let (bulk, target) = node
-        .bulk()
-        .zip(target)
-        .ok_or("the target's address is unknown")?;
-    let dialled = bulk
-        .dial(target.addr, ExpectedPeer::Node(moving.to), Protocol::Volume)
-        .await;
-    let connection = dialled.map_err(|error| error.to_string())?;
+    if let Some((repository, snapshot)) = &moving.restore {
+        return node
+            .runtime
+            .volumes()
+            .restore(moving, repository, snapshot)
+            .await;
+    }
+    let connection = node.dial_bulk(moving.to, Protocol::Volume).await?;
     let streams = connection.open().await.map_err(|error| error.to_string())?;
     let (volumes, moving) = (node.runtime.volumes().clone(), moving.clone());
     let sent = transfer(streams, move |(input, output)| {

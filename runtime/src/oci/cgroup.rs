@@ -6,6 +6,7 @@
 
 use crate::oci::bundle::resources::KernelLimits;
 use crate::oci::host::tools::Tools;
+use crate::volumes::pause::Freezer;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -31,6 +32,14 @@ pub(super) fn killed_for_memory(tools: &Tools, group: &str) -> bool {
         format!("{ROOT}/memory{group}/memory.oom_control")
     };
     oom_kills(&fs::read_to_string(file).unwrap_or_default()) > 0
+}
+
+pub(super) fn freezer(tools: &Tools, group: &str) -> Freezer {
+    if tools.cgroup2 {
+        Freezer::Unified(format!("{ROOT}{group}").into())
+    } else {
+        Freezer::Legacy(format!("{ROOT}/freezer{group}").into())
+    }
 }
 
 /// Returns the limits that the kernel supports.

@@ -443,3 +443,12 @@ pub(super) fn lost(reason: String) -> Exit {
         at: now(),
     }
 }
+
+impl Container {
+    /// Freezer of its cgroup, while it runs.
+    pub(super) fn freezer(&self) -> Option<crate::volumes::pause::Freezer> {
+        let (oci, (_, record)) = (self.oci.upgrade()?, self.running().ok()?);
+        let group = cgroup::task_path(&oci.tools, &record.cgroup_parent, self.task);
+        Some(cgroup::freezer(&oci.tools, &group))
+    }
+}

@@ -240,6 +240,14 @@ impl Interactive for Container {
         self.freeze(paused).await
     }
 
+    async fn hold(&self) -> crate::executor::Hold<'_> {
+        let locks = (self.stepping.lock().await, self.entering.write().await);
+        crate::executor::Hold {
+            freezer: self.freezer().filter(|_| !self.is_paused()),
+            _locks: Some(Box::new(locks)),
+        }
+    }
+
     async fn restart(&self, stop: Stop, report: ReportRestart<'_>) -> Result<ProcessStart> {
         self.restart_in_place(stop, report).await
     }

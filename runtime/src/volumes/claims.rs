@@ -72,13 +72,12 @@ impl Claims {
         claim.moved_from == Some(self.node)
     }
 
-    pub(super) fn check_not_fenced(&self, name: &str) -> Result<()> {
-        match self.get(name).filter(|claim| claim.is_fenced()) {
-            Some(_) => Err(Error::Waiting(format!(
-                "volume {name} is moving to another node"
-            ))),
-            None => Ok(()),
-        }
+    pub(super) fn is_mover(&self, claim: &VolumeClaim) -> bool {
+        claim.mover() == self.node && !self.removed.contains(&claim.copy)
+    }
+
+    pub(super) fn needs_secret(&self, name: &str) -> bool {
+        (self.any(name)).is_some_and(|claim| claim.repository_of(self.node).is_some())
     }
 
     /// Identity under which the cluster knows a volume. Without word from a leader it is the stored one.
@@ -117,6 +116,7 @@ impl Volumes {
             table.remove(name);
         }
         table.extend(changed.into_iter().map(|claim| (claim.name.clone(), claim)));
+        state.drop_secrets();
         self.signals.changed.notify_all();
         self.signals.moves.notify_one();
         self.signals.survey.notify_one();
@@ -162,11 +162,15 @@ impl Volumes {
         let reports = claims.iter().filter_map(|claim| {
             let found = self.inspect(&mut self.lock(), &claim.name);
             let failed = |error: &Error| tracing::warn!(volume = claim.name, %error, "cannot confirm a volume");
-            let (claim, found) = found.inspect_err(failed).ok()??;
-            // The progress of a move comes first: tasks wait for it.
-            let progress = self.lock().move_report(&claim);
-            let progress = progress.filter(|_| matches!(found, CopyState::Present { .. }));
-            (progress.and_then(|progress| claim.report(progress))).or_else(|| claim.report(found))
+            let found = found.inspect_err(failed).ok().flatten();
+            let state = self.lock();
+            // A loss comes first, then the progress of a move, which tasks wait for.
+            let (size, change) = match found.and_then(|(claim, found)| claim.report(found)) {
+                Some(report) if matches!(report.found, CopyState::Present { .. }) && claim.state == ClaimState::Confirmed => (Some(report), None),
+                report => (None, report),
+            };
+            let mut progress = state.move_report(claim).into_iter().chain(state.backup_report(claim));
+            change.or_else(|| progress.find_map(|found| claim.report(found))).or(size)
         });
         reports.take(MAX_REPORTS).collect()
     }
@@ -176,11 +180,8 @@ impl Volumes {
         let Some(table) = &claims.table else { return };
         let current: BTreeSet<CopyId> = table.values().map(|claim| claim.copy).collect();
         // The target of a move keeps what it has received, and so does the new home.
-        let awaited = |claim: &Arc<VolumeClaim>| match claims.is_target(claim) {
-            true => claim.copy.next(),
-            false => claim.copy,
-        };
-        let awaited: BTreeSet<CopyId> = table.values().map(awaited).collect();
+        let incoming = table.values().filter(|claim| claims.is_target(claim));
+        let awaited = &current | &incoming.map(|claim| claim.copy.next()).collect();
         for copy in disk::copies(&self.directory, disk::RECEIVED).difference(&awaited) {
             // The next survey tries again.
             let _ = disk::discard_received(&self.directory, *copy);

@@ -168,12 +168,41 @@ fn unique(directory: &Path, prefix: &str) -> PathBuf {
     directory.join(format!("{prefix}{now}-{number}"))
 }
 
-/// Creates the directory for a copy that another node sends.
-pub(super) fn make_incoming(directory: &Path) -> io::Result<PathBuf> {
-    let incoming = unique(directory, INCOMING);
-    fs::DirBuilder::new().mode(0o711).create(&incoming)?;
-    fs::create_dir(incoming.join(DATA))?;
+/// Directory of a copy that is deleted on drop, unless it was renamed.
+pub(super) struct Incomplete(PathBuf);
+
+impl Incomplete {
+    pub(super) fn path(&self) -> &Path {
+        &self.0
+    }
+}
+
+impl Drop for Incomplete {
+    fn drop(&mut self) {
+        let path = std::mem::take(&mut self.0);
+        // It may have a million files. What remains is deleted at the next start.
+        let _ = std::thread::Builder::new().spawn(move || wsw_archive::remove_tree(&path));
+    }
+}
+
+/// Creates the directory for a further copy of a volume.
+pub(super) fn make_incoming(directory: &Path) -> io::Result<Incomplete> {
+    let incoming = Incomplete(unique(directory, INCOMING));
+    fs::DirBuilder::new().mode(0o711).create(&incoming.0)?;
+    fs::create_dir(incoming.0.join(DATA))?;
     Ok(incoming)
+}
+
+/// Refuses a copy of so many bytes that the disk has no room for.
+pub(super) fn check_space(directory: &Path, bytes: u64) -> io::Result<()> {
+    let disk = rustix::fs::statvfs(directory)?;
+    let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+    if free < bytes {
+        return Err(io::Error::other(format!(
+            "its copy needs {bytes} bytes, and the disk has {free} free"
+        )));
+    }
+    Ok(())
 }
 
 /// Keeps a complete copy until its claim names it, in place of that of an earlier attempt.

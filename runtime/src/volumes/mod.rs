@@ -10,15 +10,20 @@
 //! `_data` are changed only by the removal.
 //! Never: mounts a volume into a task (`mounts`).
 
+mod backups;
 mod claims;
 mod disk;
 mod external;
 mod mirror;
 mod moves;
 mod options;
+pub mod pause;
+mod restic;
+mod shadow;
 mod users;
 mod watch;
 
+pub use backups::{BackupJob, Writers, snapshots};
 pub use moves::Outgoing;
 pub use options::Kind;
 pub use watch::{Change, Watch};
@@ -35,7 +40,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 use users::Users;
 use wsw_api::TaskId;
 use wsw_api::mount::{LOCAL_DRIVER, volume_name};
@@ -48,6 +53,8 @@ use wsw_archive::files;
 const OWNER: &str = "wsw.task";
 /// Volumes of one node. Limits the memory for lists and scans.
 const MAX_VOLUMES: usize = 100_000;
+/// Backups of a node at a time; others wait. Each takes as much disk space as its volumes.
+const MAX_BACKUPS: usize = 2;
 /// Wait of a task for a server or device. After it the task shows why it waits, and tries again.
 const TASK_PATIENCE: Duration = Duration::from_secs(2);
 /// The same for a standalone container, whose client waits and gets an error.
@@ -62,16 +69,20 @@ struct State {
     claims: Claims,
     calls: external::Calls,
     sending: moves::Sending,
+    backups: backups::Backups,
 }
 
-#[derive(Default)]
 struct Signals {
     /// Wakes the threads that wait for a claim, a mount or an unmount.
     changed: Condvar,
     /// Asks for a comparison of claims and disk.
     survey: Notify,
-    /// There may be a move to send.
+    /// There may be a move, restore or backup to begin.
     moves: Notify,
+    /// Permits for backups that have a shadow.
+    backups: Semaphore,
+    /// Held for a pause: two could share a Wasm shim.
+    pause: tokio::sync::Mutex<()>,
 }
 
 impl State {
@@ -103,6 +114,7 @@ impl Volumes {
     /// Reads the existing volumes, completes interrupted removals and discards incomplete volumes.
     pub(crate) fn open(directory: PathBuf, mode: u32) -> Result<Self> {
         files::directory(&directory, mode)?;
+        pause::resume(&directory);
         let found = disk::scan(&directory)
             .map_err(|e| Error::io(format_args!("read {}", directory.display()), &e))?;
         let mut state = State::default();
@@ -116,7 +128,13 @@ impl Volumes {
         Ok(Self {
             directory: Arc::new(directory),
             state: Arc::new(Mutex::new(state)),
-            signals: Arc::default(),
+            signals: Arc::new(Signals {
+                changed: Condvar::new(),
+                survey: Notify::new(),
+                moves: Notify::new(),
+                backups: Semaphore::new(MAX_BACKUPS),
+                pause: tokio::sync::Mutex::new(()),
+            }),
             watch: Arc::default(),
         })
     }
@@ -259,7 +277,7 @@ impl Volumes {
         }
         let mut state = self.lock();
         self.check_not_lost(&mut state, &name)?;
-        state.claims.check_not_fenced(&name)?;
+        state.check_not_fenced(&name)?;
         self.replace_options(&mut state, &name, &options)?;
         let is_damaged = state.damaged.contains(&name);
         if is_damaged && user.is_some() && !disk::has_files(&self.data(&name)) {

@@ -10,18 +10,18 @@
 //! until the move is over. A received copy is mounted only when the claim names it.
 //! Never: opens a connection (the node does).
 
-use super::disk::{self, Meta};
+use super::backups::BackupJob;
+use super::disk::{self, Incomplete, Meta};
 use super::mirror::{Pass, Receiver, Sender, read_message, write_message};
 use super::{Change, State, Volumes};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io::{self, BufReader, BufWriter, Read, Write};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use wsw_api::id::MoveId;
+use wsw_api::id::JobId;
 use wsw_api::runtime::{Error, Result};
-use wsw_api::volume::{CopyId, CopyState, MovePhase, MoveProgress, VolumeClaim};
+use wsw_api::volume::{CopyId, CopyState, MovePhase, MoveProgress, Repository, VolumeClaim};
 use wsw_api::{NodeId, TaskId, Time};
 
 /// Wait of the target for its own claim of a move that is offered to it.
@@ -35,24 +35,26 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// Buffer for the stream.
 const BUFFER: usize = 256 << 10;
 
-/// A move that this node is to send.
+/// A move that this node is to send, or a restore onto it.
 #[derive(Debug, Clone)]
 pub struct Outgoing {
     pub name: String,
-    pub id: MoveId,
+    pub id: JobId,
     pub to: NodeId,
     /// Containers that have the volume mounted.
     pub users: Vec<TaskId>,
+    /// Repository and snapshot of a restore.
+    pub restore: Option<(Repository, String)>,
 }
 
 /// Progress of the moves that this daemon process has begun to send, by volume.
-pub(super) type Sending = BTreeMap<String, (MoveId, MoveProgress)>;
+pub(super) type Sending = BTreeMap<String, (JobId, MoveProgress)>;
 
 /// First message of a move.
 #[derive(Serialize, Deserialize)]
 struct Offer {
     name: String,
-    id: MoveId,
+    id: JobId,
     bytes: u64,
     created: Time,
     labels: BTreeMap<String, String>,
@@ -62,13 +64,10 @@ struct Offer {
 #[derive(Serialize, Deserialize)]
 struct Accepted;
 
-/// Directory that is deleted on drop, unless it was renamed.
-struct Incomplete(PathBuf);
-
-impl Drop for Incomplete {
-    fn drop(&mut self) {
-        let _ = wsw_archive::remove_tree(&self.0);
-    }
+fn another_volume(name: &str) -> io::Error {
+    io::Error::other(format!(
+        "the target has another volume {name}; remove it there"
+    ))
 }
 
 fn over() -> io::Error {
@@ -77,16 +76,25 @@ fn over() -> io::Error {
 
 impl State {
     /// Claim of a volume while it has this move.
-    fn moving(&self, name: &str, id: MoveId) -> Option<&Arc<VolumeClaim>> {
+    fn moving(&self, name: &str, id: JobId) -> Option<&Arc<VolumeClaim>> {
         let claim = self.claims.any(name)?;
         (claim.moving.as_ref()?.id == id).then_some(claim)
     }
 
-    fn phase(&self, moving: &Outgoing) -> Option<MovePhase> {
+    pub(super) fn phase(&self, moving: &Outgoing) -> Option<MovePhase> {
         Some(self.moving(&moving.name, moving.id)?.moving.as_ref()?.phase)
     }
 
-    /// What the home has to report about the move of a claim.
+    pub(super) fn check_not_fenced(&self, name: &str) -> Result<()> {
+        let why = match self.claims.get(name) {
+            Some(claim) if claim.is_fenced() => "is being moved or restored",
+            _ if self.backups.held.contains(name) => "is being backed up",
+            _ => return Ok(()),
+        };
+        Err(Error::Waiting(format!("volume {name} {why}")))
+    }
+
+    /// What this node has to report about the move of a claim.
     pub(super) fn move_report(&self, claim: &VolumeClaim) -> Option<CopyState> {
         let (id, progress) = self.sending.get(&claim.name)?;
         (claim.moving.as_ref()?.id == *id).then(|| CopyState::Moving(*id, progress.clone()))
@@ -94,12 +102,13 @@ impl State {
 }
 
 impl Volumes {
-    /// Waits for moves that this node has to send. Each is returned once, for [`Self::send`].
-    pub async fn outgoing(&self) -> Vec<Outgoing> {
+    /// Waits for moves, restores and backups that are this node's to do. Each is returned once.
+    pub async fn jobs(&self) -> (Vec<Outgoing>, Vec<BackupJob>) {
         loop {
-            let new = self.take_outgoing();
-            if !new.is_empty() {
-                return new;
+            let moves = self.take_outgoing();
+            let backups = self.lock().take_backups();
+            if !moves.is_empty() || !backups.is_empty() {
+                return (moves, backups);
             }
             self.signals.moves.notified().await;
         }
@@ -112,7 +121,7 @@ impl Volumes {
             let Some(moving) = claim
                 .moving
                 .as_ref()
-                .filter(|_| state.claims.get(&claim.name).is_some())
+                .filter(|_| state.claims.is_mover(&claim))
             else {
                 continue;
             };
@@ -122,7 +131,7 @@ impl Volumes {
                 _ if moving.progress >= MoveProgress::Copied => {
                     self.signals.survey.notify_one();
                     // What the target has is known to the process that sent it.
-                    MoveProgress::failed("the daemon of the old home was restarted")
+                    MoveProgress::failed("the daemon that copied it was restarted")
                 }
                 _ => {
                     let (name, users) = (name.clone(), state.users.mounted_by(&name));
@@ -131,6 +140,7 @@ impl Volumes {
                         id: moving.id,
                         to: moving.to,
                         users,
+                        restore: moving.restore.clone(),
                     });
                     MoveProgress::Sending(0)
                 }
@@ -202,7 +212,7 @@ impl Volumes {
     }
 
     /// Waits until all tasks have terminated. False if it is time for another pass beside them.
-    fn await_last_phase(&self, moving: &Outgoing) -> io::Result<bool> {
+    pub(super) fn await_last_phase(&self, moving: &Outgoing) -> io::Result<bool> {
         let mut state = self.lock();
         let is_before = |state: &mut State| {
             matches!(
@@ -220,7 +230,7 @@ impl Volumes {
         }
     }
 
-    fn await_unmount(&self, moving: &Outgoing) -> io::Result<()> {
+    pub(super) fn await_unmount(&self, moving: &Outgoing) -> io::Result<()> {
         let mut state = self.lock();
         let is_mounted = |state: &mut State| state.users.is_mounted(&moving.name);
         (self.signals.changed).wait_while_for(&mut state, is_mounted, UNMOUNT_TIMEOUT);
@@ -243,23 +253,45 @@ impl Volumes {
         let mut input = BufReader::with_capacity(BUFFER, input);
         let offer: Offer = read_message(&mut input)?;
         let copy = self.admit(from, &offer)?;
-        let incoming = Incomplete(disk::make_incoming(&self.directory)?);
+        let incoming = disk::make_incoming(&self.directory)?;
         let mut accept = || write_message(&mut output, &Accepted).and_then(|()| output.flush());
         accept()?;
-        Receiver::new(&incoming.0.join(disk::DATA))?.run(&mut input, &mut accept)?;
+        Receiver::new(&incoming.path().join(disk::DATA))?.run(&mut input, &mut accept)?;
         let meta = Meta {
             created: offer.created,
             labels: offer.labels,
             options: BTreeMap::new(),
             copy: Some(copy),
         };
-        {
-            let state = self.lock();
-            // A later attempt may have put its copy there.
-            state.moving(&offer.name, offer.id).ok_or_else(over)?;
-            disk::complete_incoming(&self.directory, &incoming.0, &meta, copy)?;
-        }
+        self.complete(&offer.name, offer.id, &incoming, &meta, copy)?;
         accept()
+    }
+
+    /// Keeps a complete copy until the claim names it.
+    pub(super) fn complete(
+        &self,
+        name: &str,
+        id: JobId,
+        incoming: &Incomplete,
+        meta: &Meta,
+        copy: CopyId,
+    ) -> io::Result<()> {
+        let state = self.lock();
+        // A later attempt may have put its copy there.
+        state.moving(name, id).ok_or_else(over)?;
+        disk::complete_incoming(&self.directory, incoming.path(), meta, copy)
+    }
+
+    /// Checks that a restore replaces no other volume. Returns the identity of the new copy.
+    pub(super) fn admit_restore(&self, moving: &Outgoing) -> io::Result<CopyId> {
+        let (state, name) = (self.lock(), &moving.name);
+        let copy = state.moving(name, moving.id).ok_or_else(over)?.copy;
+        match state.volumes.get(name).map(|meta| meta.copy) {
+            Some(own) if own.is_none_or(|own| own.volume != copy.volume) => {
+                Err(another_volume(name))
+            }
+            _ => Ok(copy.next()),
+        }
     }
 
     /// Checks an offer against the claim and the disk. Returns the identity of the new copy.
@@ -268,23 +300,16 @@ impl Volumes {
         let is_unknown = |state: &mut State| state.moving(name, offer.id).is_none();
         (self.signals.changed).wait_while_for(&mut state, is_unknown, CLAIM_TIMEOUT);
         let claim = state.moving(name, offer.id).cloned();
-        let claim = claim.filter(|claim| claim.node == from && state.claims.is_target(claim));
+        let claim = claim.filter(|claim| {
+            claim.node == from && claim.mover() == from && state.claims.is_target(claim)
+        });
         let claim =
             claim.ok_or_else(|| io::Error::other("the target does not know of this move"))?;
         self.leave(&mut state, &claim).map_err(io::Error::other)?;
         if state.volumes.contains_key(name) {
-            return Err(io::Error::other(format!(
-                "the target has another volume {name}; remove it there"
-            )));
+            return Err(another_volume(name));
         }
-        let disk = rustix::fs::statvfs(&**self.directory)?;
-        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-        if free < offer.bytes {
-            return Err(io::Error::other(format!(
-                "it needs {} bytes, and the target has {free} free",
-                offer.bytes
-            )));
-        }
+        disk::check_space(&self.directory, offer.bytes)?;
         Ok(claim.copy.next())
     }
 
@@ -323,6 +348,6 @@ impl Volumes {
 
     /// Refuses access to a volume whose last changes are being sent.
     pub(crate) fn check_not_fenced(&self, name: &str) -> Result<()> {
-        self.lock().claims.check_not_fenced(name)
+        self.lock().check_not_fenced(name)
     }
 }

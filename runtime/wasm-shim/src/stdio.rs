@@ -263,6 +263,29 @@ mod tests {
         assert!(sink.rate.take_message().is_some());
     }
 
+    #[test]
+    fn lines_beyond_the_rate_are_dropped_and_counted() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("task.log");
+        let (logs, thread) = Logs::start().unwrap();
+        let sink = Sink::new(logs.clone(), logs.open(path.clone(), Default::default()));
+        let stream = sink.stream(Stream::Stdout);
+        stream.put(b"kept\n");
+        // The task has used its rate for the next years.
+        assert!(sink.rate.admit(b"\n", u64::MAX / 2));
+        stream.put(b"one\ntwo\n");
+        stream.put(b"three\n");
+        sink.log_dropped();
+        logs.close();
+        thread.join().unwrap();
+        let log = std::fs::read_to_string(path).unwrap();
+        let texts: Vec<_> = log
+            .lines()
+            .flat_map(|it| it.splitn(4, ' ').last())
+            .collect();
+        assert_eq!(texts, ["kept", "wsw: 3 lines dropped (log rate)"]);
+    }
+
     #[tokio::test]
     async fn fast_writers_wait_and_lose_nothing() {
         let directory = tempfile::tempdir().unwrap();

@@ -2,6 +2,7 @@
 
 use super::containers::infinite;
 use super::{Cluster, Node, Setup, guest, load_everywhere, until, until_value};
+use serde_json::Value;
 use std::path::PathBuf;
 
 /// Kind of a service's tasks.
@@ -97,6 +98,32 @@ impl Node {
         let path = self.volume(volume).join("starts");
         let starts = || std::fs::read_to_string(&path).unwrap_or_default().len();
         until_value("the task's start", starts, |starts| *starts == count);
+    }
+
+    /// Claim of a volume, as the API shows it.
+    pub fn claim(&self, volume: &str) -> Value {
+        until("the list of claims", || {
+            let answer = self.api("GET", "/wsw/volumes", b"");
+            let claims: Vec<Value> =
+                serde_json::from_str(&answer.body).map_err(|_| answer.body.clone())?;
+            claims
+                .into_iter()
+                .find(|claim| claim["Name"] == volume)
+                .ok_or(answer.body)
+        })
+    }
+
+    /// Waits until the move of a volume is in this phase, or over.
+    pub fn wait_phase(&self, volume: &str, phase: Option<&str>) -> Value {
+        let is_there = |claim: &Value| claim["Move"]["Phase"].as_str() == phase;
+        until_value("the phase of the move", || self.claim(volume), is_there)
+    }
+
+    pub fn create_secret(&self, name: &str, content: &str) {
+        let file = self.directory().join(name);
+        std::fs::write(&file, content).expect("the directory is writable");
+        self.wsw(&["secret", "create", name, &file.to_string_lossy()])
+            .ok();
     }
 
     /// Waits until `service ps` shows these words as an error of a wanted task.

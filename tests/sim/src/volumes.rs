@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use wsw_api::control::Write;
-use wsw_api::id::{MoveId, NodeId};
+use wsw_api::id::{JobId, NodeId};
 use wsw_api::session::{Assignments, WorkerFrame};
 use wsw_api::spec::{Mount, MountKind};
 use wsw_api::volume::{
@@ -57,7 +57,7 @@ struct LocalCopy {
 pub struct Volumes {
     pub node: NodeId,
     claims: BTreeMap<String, Arc<VolumeClaim>>,
-    sending: BTreeMap<String, (MoveId, MoveProgress)>,
+    sending: BTreeMap<String, (JobId, MoveProgress)>,
     copies: BTreeMap<String, LocalCopy>,
 }
 

@@ -56,7 +56,8 @@ impl Container {
         }
     }
 
-    async fn controller(&self) -> Result<Arc<dyn Controller>> {
+    /// Returns its controller, while it has one.
+    pub async fn controller(&self) -> Result<Arc<dyn Controller>> {
         self.ready().await?;
         self.board().controllers.of(self.id)
     }

@@ -16,7 +16,7 @@ mod registry;
 mod scale;
 mod service;
 mod validate;
-mod volume;
+pub(crate) mod volume;
 
 #[cfg(test)]
 mod tests;
@@ -103,8 +103,18 @@ pub fn handle(view: &Store, write: &Write, now: Time, mint: &mut Mint<'_>) -> Re
         Write::DetachContainers { node, rows } => container::detach(view, node, rows),
         Write::ClaimVolume { name, node } => volume::claim(view, name, *node, mint),
         Write::MoveVolume { name, node, force } => {
-            volume::move_to(view, name, (*node, *force), now, mint)
+            volume::move_to(view, name, (*node, *force), mint)
         }
         Write::ReleaseVolume { name } => volume::release(view, name),
+        Write::BackUpVolume { name, repository } => {
+            volume::back_up(view, name, repository, now, mint)
+        }
+        Write::RestoreVolume {
+            name,
+            node,
+            repository,
+            snapshot,
+        } => volume::restore(view, name, *node, (repository, snapshot), mint),
+        Write::CancelVolume { name } => volume::cancel(view, name, now),
     }
 }

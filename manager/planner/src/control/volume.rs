@@ -1,11 +1,11 @@
 //! Writes that concern claims of volumes.
 //!
-//! Owns: `volume claim` and `move`, the removal of a claim, and the checks and warnings for services and nodes.
+//! Owns: `volume claim`, `move`, `backup` and `restore`, the removal of a claim, and the checks and warnings for services and nodes.
 
 use super::Decision;
 use crate::Mint;
 use crate::Store;
-use crate::plan::moves;
+use crate::plan::{backups, moves};
 use crate::refusal::{Code, invalid, refuse};
 use crate::volumes::{self, node_name};
 use std::sync::Arc;
@@ -14,9 +14,10 @@ use wsw_api::error::{Error, Result};
 use wsw_api::feature::Feature;
 use wsw_api::id::{NodeId, VolumeId};
 use wsw_api::mount::volume_name;
-use wsw_api::spec::{ServiceMode, ServiceSpec, UpdateOrder};
+use wsw_api::spec::{Mount, MountKind, ServiceMode, ServiceSpec, UpdateOrder};
 use wsw_api::time::Time;
-use wsw_api::volume::{ClaimState, MAX_CLAIMS, VolumeClaim, settings};
+use wsw_api::volume::settings::BackupSettings;
+use wsw_api::volume::{ClaimState, MAX_CLAIMS, Repository, VolumeClaim, settings};
 
 fn done(guards: Vec<Guard>, change: Change) -> Decision {
     Decision {
@@ -31,12 +32,14 @@ fn find<'a>(view: &'a Store, name: &str) -> Result<&'a Arc<VolumeClaim>> {
         .ok_or_else(|| Error::not_found(format!("volume {name} has no claim in this swarm")))
 }
 
-pub(super) fn claim(
+/// Returns the claim of a volume for which a user names a node, or else a first one in this state.
+fn find_or_make(
     view: &Store,
     name: &str,
     node: NodeId,
+    state: ClaimState,
     mint: &mut Mint<'_>,
-) -> Result<Decision> {
+) -> Result<VolumeClaim> {
     view.require(Feature::VolumeClaims)?;
     volume_name(name).map_err(invalid)?;
     if !view.claims_volumes() {
@@ -48,38 +51,91 @@ pub(super) fn claim(
     if view.node(&node).is_none() {
         return Err(Error::not_found(format!("node {node} not found")));
     }
-    let id = VolumeId::from_bytes(mint());
-    let mut claim = VolumeClaim::new(name.to_owned(), id, node, ClaimState::Unconfirmed);
     match view.volume_claim(name) {
-        Some(old) => {
-            check_not_moving(old)?;
-            claim.copy = old.copy.next();
+        Some(old) => check_not_moving(old).map(|()| (**old).clone()),
+        None if view.volume_claims().len() >= MAX_CLAIMS => Err(refuse(
+            Code::FailedPrecondition,
+            format!("a swarm has at most {MAX_CLAIMS} claimed volumes; remove some first"),
+        )),
+        None => {
+            let id = VolumeId::from_bytes(mint());
+            Ok(VolumeClaim::new(name.to_owned(), id, node, state))
         }
-        None if view.volume_claims().len() >= MAX_CLAIMS => {
-            let text =
-                format!("a swarm has at most {MAX_CLAIMS} claimed volumes; remove some first");
-            return Err(refuse(Code::FailedPrecondition, text));
-        }
-        None => {}
+    }
+}
+
+pub(super) fn claim(
+    view: &Store,
+    name: &str,
+    node: NodeId,
+    mint: &mut Mint<'_>,
+) -> Result<Decision> {
+    let state = ClaimState::Unconfirmed;
+    let old = find_or_make(view, name, node, state, mint)?;
+    let mut claim = VolumeClaim::new(old.name, old.copy.volume, node, state);
+    if view.volume_claim(name).is_some() {
+        (claim.copy, claim.backups) = (old.copy.next(), old.backups);
+        claim.backups.abort("the volume has another home");
     }
     let change = Change::PutVolumeClaim(Arc::new(claim));
     Ok(done(vec![Guard::NodeExists(node)], change))
+}
+
+/// Converts the result of the planner's rules for one kind of work.
+fn begun(work: &str, name: &str, changes: Result<Vec<Change>, String>) -> Result<Decision> {
+    let refused = |why| Error::conflict(format!("cannot {work} volume {name}: {why}"));
+    Ok(Decision {
+        guards: Vec::new(),
+        changes: changes.map_err(refused)?,
+        outcome: Outcome::Done,
+    })
 }
 
 pub(super) fn move_to(
     view: &Store,
     name: &str,
     to: (NodeId, bool),
+    mint: &mut Mint<'_>,
+) -> Result<Decision> {
+    begun(
+        "move",
+        name,
+        moves::request(view, find(view, name)?, to, mint),
+    )
+}
+
+pub(super) fn back_up(
+    view: &Store,
+    name: &str,
+    repository: &Repository,
     now: Time,
     mint: &mut Mint<'_>,
 ) -> Result<Decision> {
-    let changes = moves::request(view, find(view, name)?, to, now, mint)
-        .map_err(|why| Error::conflict(format!("cannot move volume {name}: {why}")))?;
-    Ok(Decision {
-        guards: Vec::new(),
-        changes,
-        outcome: Outcome::Done,
-    })
+    let changes = backups::request(view, find(view, name)?, repository, now, mint);
+    begun("back up", name, changes)
+}
+
+/// A volume without a claim gets that of a lost one: no task starts on it before it is restored.
+pub(super) fn restore(
+    view: &Store,
+    name: &str,
+    node: NodeId,
+    (repository, snapshot): (&Repository, &str),
+    mint: &mut Mint<'_>,
+) -> Result<Decision> {
+    if !(8..=64).contains(&snapshot.len()) || !snapshot.bytes().all(|c| c.is_ascii_hexdigit()) {
+        return Err(invalid("snapshot: use an ID of 8 to 64 hexadecimal digits"));
+    }
+    let claim = find_or_make(view, name, node, ClaimState::Lost, mint)?;
+    let source = (repository.clone(), snapshot.to_owned());
+    let change = moves::restore(view, &claim, node, source, mint);
+    begun("restore", name, change.map(|change| vec![change]))
+}
+
+pub(super) fn cancel(view: &Store, name: &str, now: Time) -> Result<Decision> {
+    let changes = Some(moves::cancel(view, find(view, name)?, now)).filter(|all| !all.is_empty());
+    let idle = || "it has no move, restore or backup in progress".to_owned();
+    begun("cancel the work on", name, changes.ok_or_else(idle))
 }
 
 /// Refuses to change a volume that may move together with others.
@@ -126,7 +182,7 @@ pub(super) fn check_node_removal(view: &Store, node: &NodeId) -> Result<()> {
 
 /// Checks the settings of a service's volumes, and returns warnings. Unchanged labels are not checked
 /// again: earlier versions accepted any value.
-pub(super) fn check_service(
+pub(crate) fn check_service(
     view: &Store,
     old: Option<&ServiceSpec>,
     spec: &ServiceSpec,
@@ -138,6 +194,15 @@ pub(super) fn check_service(
     let is_known = |mount| old.is_some_and(|old| old.task.container.mounts.contains(mount));
     for mount in mounts.iter().filter(|mount| !is_known(mount)) {
         mount.labels().map_or(Ok(()), settings::check)?;
+    }
+    let is_changed = old.is_none_or(|old| {
+        old.annotations.labels != *labels || old.task.container.mounts != *mounts
+    });
+    let backed_up = mounts
+        .iter()
+        .filter(|mount| is_changed && mount.kind == MountKind::Volume);
+    for mount in backed_up {
+        check_backups(view, spec, mount)?;
     }
     let ServiceMode::Replicated { replicas } = spec.mode else {
         return Ok(Vec::new());
@@ -169,4 +234,29 @@ pub(super) fn check_service(
         }
     }
     Ok(warnings)
+}
+
+/// Refuses a schedule by which no backup would be made.
+fn check_backups(view: &Store, spec: &ServiceSpec, mount: &Mount) -> Result<()> {
+    let places: Vec<_> = mount
+        .labels()
+        .into_iter()
+        .chain([&spec.annotations.labels])
+        .collect();
+    let backups = BackupSettings::read(&places);
+    let is_own = (mount.labels()).is_some_and(|own| own.contains_key(settings::BACKUP));
+    let is_shared = matches!(spec.mode, ServiceMode::Replicated { replicas } if replicas > 1)
+        && !mount.source.contains("{{")
+        && view.volume_claim(&mount.source).is_none();
+    let has_home = mount.is_plain_volume()
+        && view.claims_volumes()
+        && !(is_shared || spec.mode.is_global() || settings::is_per_node(places.iter().copied()));
+    let why = match backups {
+        BackupSettings { schedule: None, .. } => return Ok(()),
+        BackupSettings { to: None, .. } => format!("also set {}", settings::BACKUP_TO),
+        BackupSettings { secret: None, .. } => format!("also set {}", settings::BACKUP_SECRET),
+        _ if is_own && !has_home => format!("volume {} has no home in the swarm", mount.source),
+        _ => return Ok(()),
+    };
+    Err(Error::invalid(format!("label {}: {why}", settings::BACKUP)))
 }

@@ -15,6 +15,7 @@ use crate::Store;
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::id::{NetworkId, NodeId, ServiceId, SessionId, TaskId};
 use wsw_api::network::NetworkAddress;
+use wsw_api::payload::PayloadKind;
 use wsw_api::session::{AssignedTask, Assignments, MAX_TASKS};
 use wsw_api::task::{DesiredState, Task, TaskState};
 use wsw_api::time::{MILLISECOND, Nanos, Time};
@@ -195,8 +196,13 @@ impl AssignmentSet {
                 .filter(|claim| claim.nodes().any(|own| own == node))
             {
                 Some(claim) => {
-                    let frame = frames.for_dependency(crate::encoding::size(claim));
+                    let secret = (claim.repository_of(node))
+                        .and_then(|open| view.payload_by_name(PayloadKind::Secret, &open.secret))
+                        .map(|secret| (name, secret.spec.data.clone()));
+                    let bytes = crate::encoding::size(&(claim, &secret));
+                    let frame = frames.for_dependency(bytes);
                     frame.volumes.push(claim.clone());
+                    frame.volume_secrets.extend(secret);
                 }
                 None => frames.for_dependency(name.len()).removed_volumes.push(name),
             }

@@ -32,7 +32,9 @@ pub(super) fn with_volume(name: &str, replicas: u64, volume: &str) -> ServiceSpe
 
 pub(super) fn report(world: &mut World, name: &str, found: CopyState) {
     let claim = world.store.volume_claim(name).unwrap();
-    let (node, rows) = (claim.node, claim.report(found).into_iter().collect());
+    let is_move = matches!(found, CopyState::Moving(..));
+    let node = if is_move { claim.mover() } else { claim.node };
+    let rows = claim.report(found).into_iter().collect();
     world.apply(vec![Change::VolumeReports { node, rows }]);
 }
 

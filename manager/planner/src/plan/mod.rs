@@ -11,6 +11,7 @@
 
 mod addresses;
 mod after;
+pub(crate) mod backups;
 mod claims;
 mod converged;
 mod cron;
@@ -40,6 +41,8 @@ mod work;
 mod address_tests;
 #[cfg(test)]
 mod after_tests;
+#[cfg(test)]
+mod backup_tests;
 #[cfg(test)]
 mod claim_tests;
 #[cfg(test)]
@@ -175,6 +178,16 @@ pub fn plan(view: &Store, dirty: &Dirty, now: Time, mint: &mut Mint<'_>) -> Plan
         first.extend(claims::pieces(view, &scope, mint));
         first.extend(moves::pieces(view, now));
         first.extend(moves::drain_pieces(view, &scope, now, mint));
+        // After the other changes of claims: both write whole ones.
+        let has_volumes = |id| {
+            view.service(id).is_none_or(|own| {
+                crate::volumes::Mounted::of_service(view, own)
+                    .is_some_and(|_| crate::backups::has_labels(own) || dirty.services.contains(id))
+            })
+        };
+        if first.is_empty() && (dirty.all || scope.keys().any(has_volumes)) {
+            first.extend(backups::pieces(view, now, mint));
+        }
         if rollover::is_due(view) {
             first.extend(rollover::pieces(view));
         }
@@ -300,6 +313,10 @@ fn orchestrate<'a>(
             .mounted
             .and_then(|mounted| moves::next_try(view, mounted, now))
         {
+            work.wake_at(at);
+        }
+        let backed_up = work.mounted.filter(|_| crate::backups::has_labels(service));
+        if let Some(at) = backed_up.and_then(|mounted| backups::next_turn(view, mounted, now)) {
             work.wake_at(at);
         }
     }

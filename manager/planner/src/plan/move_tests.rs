@@ -45,7 +45,7 @@ fn progress(world: &mut World, name: &str, progress: MoveProgress) {
     report(world, name, CopyState::Moving(id, progress));
 }
 
-fn complete(world: &mut World, names: &[&str]) {
+pub(super) fn complete(world: &mut World, names: &[&str]) {
     for step in [MoveProgress::Copied, MoveProgress::Transferred] {
         for name in names {
             progress(world, name, step.clone());
@@ -110,7 +110,15 @@ fn any_failure_leaves_the_task_at_its_old_home() {
             "n2 is not available for new tasks",
         ),
         (
-            |world| request(world, 1, false).unwrap(),
+            |world| {
+                drop(
+                    world
+                        .write(Write::CancelVolume {
+                            name: "data".into(),
+                        })
+                        .unwrap(),
+                )
+            },
             "it was cancelled",
         ),
     ];

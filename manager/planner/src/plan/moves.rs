@@ -15,18 +15,18 @@ use std::sync::Arc;
 use wsw_api::architecture::Architecture;
 use wsw_api::entry::Change;
 use wsw_api::feature::{Feature, announced};
-use wsw_api::id::{MoveId, NodeId, ServiceId};
+use wsw_api::id::{JobId, NodeId, ServiceId};
 use wsw_api::object::{Node, Template};
 use wsw_api::spec::Availability;
 use wsw_api::time::{Nanos, SECOND, Time};
 use wsw_api::volume::{
-    ClaimState, MAX_MOVES, Move, MoveFailure, MovePhase, MoveProgress, VolumeClaim,
+    ClaimState, Failure, MAX_MOVES, Move, MovePhase, MoveProgress, Repository, VolumeClaim,
 };
 
 /// Pause before a drain tries a move again.
 const RETRY_DELAY: Nanos = 30 * SECOND;
 
-fn put(claim: &VolumeClaim, change: impl FnOnce(&mut VolumeClaim)) -> Change {
+pub(super) fn put(claim: &VolumeClaim, change: impl FnOnce(&mut VolumeClaim)) -> Change {
     let mut claim = claim.clone();
     change(&mut claim);
     Change::PutVolumeClaim(Arc::new(claim))
@@ -35,7 +35,7 @@ fn put(claim: &VolumeClaim, change: impl FnOnce(&mut VolumeClaim)) -> Change {
 fn fail(claim: &VolumeClaim, reason: &str, at: Time) -> Change {
     let reason = reason.to_owned();
     put(claim, |claim| {
-        (claim.moving, claim.failed_move) = (None, Some(MoveFailure { reason, at }))
+        (claim.moving, claim.failed_move) = (None, Some(Failure { reason, at }))
     })
 }
 
@@ -117,9 +117,7 @@ impl<'a> Group<'a> {
         if !takes_tasks(node) {
             return Err(format!("{name} is not available for new tasks"));
         }
-        if announced(&node.description) < Feature::VolumeClaims.level() {
-            return Err(format!("the version of wsw on {name} is too old"));
-        }
+        check_version(self.view, &node.id)?;
         for template in self.templates.values() {
             let mut placed = self.view.placed(&template.service);
             let copies = placed.find(|(id, _)| *id == node.id);
@@ -159,10 +157,11 @@ impl<'a> Group<'a> {
 
     fn begin(&self, to: NodeId, mint: &mut Mint<'_>) -> Vec<Change> {
         let moving = Move {
-            id: MoveId::from_bytes(mint()),
+            id: JobId::from_bytes(mint()),
             to,
             phase: MovePhase::Copying,
             progress: MoveProgress::Sending(0),
+            restore: None,
         };
         let begin = |claim: &mut VolumeClaim| {
             (claim.moving, claim.failed_move) = (Some(moving.clone()), None)
@@ -174,21 +173,60 @@ impl<'a> Group<'a> {
     }
 }
 
-fn home_trouble(view: &Store, node: &NodeId) -> Option<String> {
+pub(super) fn home_trouble(view: &Store, node: &NodeId) -> Option<String> {
     let is_away = view.node(node).is_none() || view.is_down(node);
     is_away.then(|| format!("{} is down", node_name(view, node)))
 }
 
-/// Begins the move that a user asks for, or cancels one. An error is the reason against it.
+/// Refuses a node that knows neither moves nor backups.
+fn check_version(view: &Store, id: &NodeId) -> Result<(), String> {
+    match view.node(id).map(|node| announced(&node.description)) {
+        Some(level) if level < Feature::VolumeClaims.level() => Err(format!(
+            "the version of wsw on {} is too old",
+            node_name(view, id)
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Begins a restore, which ends a backup in progress.
+pub(crate) fn restore(
+    view: &Store,
+    claim: &VolumeClaim,
+    to: NodeId,
+    source: (Repository, String),
+    mint: &mut Mint<'_>,
+) -> Result<Change, String> {
+    home_trouble(view, &to).map_or_else(|| check_version(view, &to), Err)?;
+    crate::backups::secret(view, &source.0)?;
+    if claim.moving.is_some() || !claim.binds() || claim.state == ClaimState::Reserved {
+        return Err("it is not ready; see `wsw volume ls --cluster`".into());
+    }
+    if view.moving_volumes().count() >= MAX_MOVES {
+        return Err(format!("at most {MAX_MOVES} volumes move at a time"));
+    }
+    Ok(put(claim, |claim| {
+        claim.moving = Some(Move {
+            id: JobId::from_bytes(mint()),
+            to,
+            phase: MovePhase::Copying,
+            progress: MoveProgress::Sending(0),
+            restore: Some(source),
+        });
+        claim.failed_move = None;
+        claim.backups.abort("the volume is restored");
+    }))
+}
+
+/// Begins the move that a user asks for. An error is the reason against it.
 pub(crate) fn request(
     view: &Store,
     claim: &VolumeClaim,
     (to, force): (NodeId, bool),
-    now: Time,
     mint: &mut Mint<'_>,
 ) -> Result<Vec<Change>, String> {
     if to == claim.node && claim.binds() {
-        return Ok(cancel(view, claim, now));
+        return Err(format!("{} is its home", node_name(view, &to)));
     }
     let (group, table) = (Group::of(view, claim), Table::new(view));
     group.check(view.moving_volumes().count())?;
@@ -197,18 +235,20 @@ pub(crate) fn request(
     Ok(group.begin(to, mint))
 }
 
-/// Ends the move of a volume, if it has one.
-fn cancel(view: &Store, claim: &VolumeClaim, now: Time) -> Vec<Change> {
+/// Ends the move of a volume, or else its backup.
+pub(crate) fn cancel(view: &Store, claim: &VolumeClaim, now: Time) -> Vec<Change> {
+    const CANCELLED: &str = "it was cancelled";
+    if claim.moving.is_none() && claim.backups.running.is_some() {
+        return vec![put(claim, |claim| claim.backups.abort(CANCELLED))];
+    }
     let id = |claim: &VolumeClaim| claim.moving.as_ref().map(|moving| moving.id);
     let group = view.moving_volumes().filter(|other| id(other) == id(claim));
-    group
-        .map(|claim| fail(claim, "it was cancelled", now))
-        .collect()
+    group.map(|claim| fail(claim, CANCELLED, now)).collect()
 }
 
 /// Advances the moves in progress.
 pub(super) fn pieces(view: &Store, now: Time) -> Vec<Piece> {
-    let mut moves: BTreeMap<MoveId, Vec<(&VolumeClaim, &Move)>> = BTreeMap::new();
+    let mut moves: BTreeMap<JobId, Vec<(&VolumeClaim, &Move)>> = BTreeMap::new();
     for claim in view.moving_volumes() {
         if let Some(moving) = &claim.moving {
             moves.entry(moving.id).or_default().push((claim, moving));
@@ -226,7 +266,7 @@ pub(super) fn pieces(view: &Store, now: Time) -> Vec<Piece> {
         .collect()
 }
 
-fn piece(changes: Vec<Change>) -> Piece {
+pub(super) fn piece(changes: Vec<Change>) -> Piece {
     Piece {
         guards: Vec::new(),
         changes,
@@ -251,7 +291,8 @@ fn step(
     }
     let is_done = |(claim, moving): &(&VolumeClaim, &Move)| match moving.phase {
         MovePhase::Copying => moving.progress >= MoveProgress::Copied,
-        MovePhase::Stopping => !is_used(claim),
+        // Only a restore goes on without the home.
+        MovePhase::Stopping => !is_used(claim) || home_trouble(view, &claim.node).is_some(),
         MovePhase::Finishing => moving.progress == MoveProgress::Transferred,
     };
     if !group.iter().all(is_done) {
@@ -268,8 +309,11 @@ fn step(
             MovePhase::Copying => claim.moving = enter(MovePhase::Stopping),
             MovePhase::Stopping => claim.moving = enter(MovePhase::Finishing),
             MovePhase::Finishing => {
-                claim.moved_from = Some(std::mem::replace(&mut claim.node, moving.to));
-                (claim.copy, claim.moving) = (claim.copy.next(), None);
+                let old = std::mem::replace(&mut claim.node, moving.to);
+                claim.moved_from = Some(old).filter(|old| *old != moving.to);
+                (claim.copy, claim.state) = (claim.copy.next(), ClaimState::Confirmed);
+                claim.moving = None;
+                claim.backups.abort("the volume has moved");
             }
         })
     };
@@ -280,6 +324,9 @@ fn step(
 fn trouble(view: &Store, claim: &VolumeClaim, moving: &Move) -> Option<String> {
     if let MoveProgress::Failed(reason) = &moving.progress {
         return Some(reason.clone());
+    }
+    if moving.restore.is_some() {
+        return home_trouble(view, &moving.to);
     }
     if claim.state != ClaimState::Confirmed {
         return Some(format!("volume {} was lost", claim.name));

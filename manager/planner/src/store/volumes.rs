@@ -96,6 +96,9 @@ impl Store {
 fn decisive(claim: &VolumeClaim) -> VolumeClaim {
     let mut claim = claim.clone();
     claim.bytes = None;
+    if let Some(backup) = &mut claim.backups.running {
+        backup.sent = 0;
+    }
     if let Some(MoveProgress::Sending(bytes)) = claim.moving.as_mut().map(|own| &mut own.progress) {
         *bytes = 0;
     }

@@ -6,7 +6,7 @@ use crate::filters::Filters;
 use crate::time;
 use crate::volume_store::{NewVolume, Volume};
 use wsw_api::mount::LOCAL_DRIVER;
-use wsw_api::volume::{ClaimState, Move, MovePhase, MoveProgress, VolumeClaim};
+use wsw_api::volume::{Backups, ClaimState, Move, MovePhase, MoveProgress, Snapshot, VolumeClaim};
 use wsw_engine_types::volume as api;
 use wsw_planner::Store;
 use wsw_planner::volumes::{Use, node_name};
@@ -60,6 +60,24 @@ pub fn write_claim(store: &Store, claim: &VolumeClaim, used: Option<&Use>) -> ap
             .map(|moving| write_move(store, moving)),
         move_error: (claim.failed_move.as_ref())
             .map_or_else(String::new, |failed| failed.reason.clone()),
+        backup: write_backups(&claim.backups),
+    }
+}
+
+fn write_backups(backups: &Backups) -> api::VolumeBackup {
+    api::VolumeBackup {
+        sent: backups.running.as_ref().map(|running| running.sent),
+        last: backups.last.as_ref().map(|(_, last)| write_snapshot(last)),
+        error: (backups.failure.as_ref()).map_or_else(String::new, |failed| failed.reason.clone()),
+        warning: backups.warning.clone().unwrap_or_default(),
+        is_overdue: backups.is_overdue,
+    }
+}
+
+pub fn write_snapshot(snapshot: &Snapshot) -> api::VolumeSnapshot {
+    api::VolumeSnapshot {
+        id: snapshot.id.clone(),
+        created_at: time::rfc3339(snapshot.at),
     }
 }
 
@@ -76,6 +94,7 @@ fn write_move(store: &Store, moving: &Move) -> api::VolumeMove {
             MoveProgress::Sending(bytes) => Some(bytes),
             _ => None,
         },
+        snapshot: (moving.restore.as_ref()).map_or_else(String::new, |(_, id)| id.clone()),
     }
 }
 

@@ -7,7 +7,8 @@ use crate::resolve;
 use wsw_api::control::Write;
 use wsw_api::feature::Feature;
 use wsw_api::id::NodeId;
-use wsw_planner::{Store, volumes};
+use wsw_api::volume::Repository;
+use wsw_planner::{Store, backups, volumes};
 
 /// `GET /wsw/volumes`.
 pub async fn list(call: Call) -> Answer {
@@ -30,14 +31,88 @@ pub async fn claim(call: Call) -> Answer {
     call::empty()
 }
 
-/// `POST /wsw/volumes/{name}/move?node=NODE`: begins a move. Returns the node's id as a JSON string.
+/// `POST /wsw/volumes/{name}/move?node=NODE`: begins a move.
 pub async fn move_to(call: Call) -> Answer {
     let node = target(&call, &view(&call).await?)?;
     let (name, force) = (call.name.clone(), call.query.flag("force"));
     call.backend
         .write(Write::MoveVolume { name, node, force })
         .await?;
-    call::ok(&node.to_string())
+    call::empty()
+}
+
+/// `POST /wsw/volumes/{name}/backup?to=URL&secret=NAME`: begins a backup.
+pub async fn back_up(call: Call) -> Answer {
+    let (name, repository) = (call.name.clone(), repository(&call, &view(&call).await?)?);
+    call.backend
+        .write(Write::BackUpVolume { name, repository })
+        .await?;
+    call::empty()
+}
+
+/// `GET /wsw/volumes/{name}/snapshots?to=URL&secret=NAME&node=NODE`.
+pub async fn snapshots(call: Call) -> Answer {
+    let store = view(&call).await?;
+    let repository = repository(&call, &store)?;
+    let secret = backups::secret(&store, &repository)
+        .map_err(ApiError::invalid)?
+        .clone();
+    let node = match reader(&call, &store)? {
+        Some(node) => node,
+        None => resolve::node(&store, &*call.backend, "self")?.id,
+    };
+    let listed = call
+        .backend
+        .volume_snapshots(node, repository.url, secret)
+        .await?;
+    call::ok(
+        &listed
+            .iter()
+            .map(volume::write_snapshot)
+            .collect::<Vec<_>>(),
+    )
+}
+
+/// `POST /wsw/volumes/{name}/restore?snapshot=ID&as=NAME`, and the parameters of `snapshots`: begins a
+/// restore.
+pub async fn restore(call: Call) -> Answer {
+    let store = view(&call).await?;
+    let no_node = || ApiError::invalid("node: the volume has no home that is up; name a new one");
+    let write = Write::RestoreVolume {
+        name: given(&call, "as").unwrap_or(&call.name).to_owned(),
+        node: reader(&call, &store)?.ok_or_else(no_node)?,
+        repository: repository(&call, &store)?,
+        snapshot: given(&call, "snapshot").unwrap_or_default().to_owned(),
+    };
+    call.backend.write(write).await?;
+    call::empty()
+}
+
+/// `POST /wsw/volumes/{name}/cancel`: ends a move, restore or backup.
+pub async fn cancel(call: Call) -> Answer {
+    view(&call).await?;
+    let name = call.name.clone();
+    call.backend.write(Write::CancelVolume { name }).await?;
+    call::empty()
+}
+
+fn given<'a>(call: &'a Call, parameter: &str) -> Option<&'a str> {
+    call.query.get(parameter).filter(|text| !text.is_empty())
+}
+
+fn repository(call: &Call, store: &Store) -> Result<Repository, ApiError> {
+    wsw_api::mount::volume_name(&call.name).map_err(ApiError::invalid)?;
+    backups::repository(store, &call.name, given(call, "to"), given(call, "secret"))
+        .map_err(ApiError::invalid)
+}
+
+/// Node that is to read a repository: the named one, or the volume's home if that is up.
+fn reader(call: &Call, store: &Store) -> Result<Option<NodeId>, ApiError> {
+    if given(call, "node").is_some() {
+        return target(call, store).map(Some);
+    }
+    let home = store.volume_claim(&call.name).map(|claim| claim.node);
+    Ok(home.filter(|home| store.node(home).is_some() && !store.is_down(home)))
 }
 
 /// `DELETE /wsw/volumes/{name}`.
@@ -56,7 +131,7 @@ async fn view(call: &Call) -> Result<Store, ApiError> {
 }
 
 fn target(call: &Call, store: &Store) -> Result<NodeId, ApiError> {
-    let text = call.query.get("node").filter(|text| !text.is_empty());
-    let text = text.ok_or_else(|| ApiError::invalid("node: name the volume's new home"))?;
+    let text =
+        given(call, "node").ok_or_else(|| ApiError::invalid("node: name the volume's new home"))?;
     Ok(resolve::node(store, &*call.backend, text)?.id)
 }

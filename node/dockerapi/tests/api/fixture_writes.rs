@@ -92,6 +92,9 @@ impl Fixture {
             | Write::RemovePayload { .. }
             | Write::ClaimVolume { .. }
             | Write::MoveVolume { .. }
+            | Write::BackUpVolume { .. }
+            | Write::RestoreVolume { .. }
+            | Write::CancelVolume { .. }
             | Write::ReleaseVolume { .. }
             | Write::AttachContainer { .. }
             | Write::DetachContainers { .. }) => {

@@ -15,7 +15,7 @@ use std::ffi::CString;
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use wsw_api::time::SECOND;
 use wsw_archive::{Node, Root};
 
@@ -37,18 +37,18 @@ pub(in crate::volumes) enum Pass {
 }
 
 /// See the module's documentation.
-pub(in crate::volumes) struct Sender<'a> {
-    source: &'a Path,
+pub(in crate::volumes) struct Sender {
+    source: PathBuf,
     /// Directory for the manifests.
-    scratch: &'a Path,
+    scratch: PathBuf,
     manifest: Reader,
     key: LessSafeKey,
     /// Bytes of files that all passes have sent.
     sent: u64,
 }
 
-impl<'a> Sender<'a> {
-    pub(in crate::volumes) fn new(source: &'a Path, scratch: &'a Path) -> io::Result<Self> {
+impl Sender {
+    pub(in crate::volumes) fn new(source: &Path, scratch: &Path) -> io::Result<Self> {
         let failed = |_| io::Error::other("there are no random numbers");
         let key: [u8; 16] = ring::rand::generate(&ring::rand::SystemRandom::new())
             .map_err(failed)?
@@ -56,8 +56,8 @@ impl<'a> Sender<'a> {
         let mut empty = Writer::new(scratch)?;
         empty.push(&Record::End)?;
         Ok(Self {
-            source,
-            scratch,
+            source: source.to_owned(),
+            scratch: scratch.to_owned(),
             manifest: empty.into_reader()?,
             key: LessSafeKey::new(UnboundKey::new(&AES_128_GCM, &key).map_err(failed)?),
             sent: 0,
@@ -72,7 +72,7 @@ impl<'a> Sender<'a> {
         out: &mut impl Write,
         progress: &mut dyn FnMut(u64) -> io::Result<()>,
     ) -> io::Result<()> {
-        let top = Root::open(self.source)?.find("")?;
+        let top = Root::open(&self.source)?.find("")?;
         let tracks_writes = TRACK_WRITES.contains(&(rustix::fs::fstatfs(&top.fd)?.f_type as u32));
         // A second earlier, because the kernel's clock for files is coarse.
         let settled = (crate::clock::now().0 / SECOND).saturating_sub(1) as i64;
@@ -80,7 +80,7 @@ impl<'a> Sender<'a> {
             rustix::fs::syncfs(top.directory()?)?;
         }
         let mut walk = Walk {
-            new: Writer::new(self.scratch)?,
+            new: Writer::new(&self.scratch)?,
             sender: self,
             out,
             progress,
@@ -115,8 +115,8 @@ impl<'a> Sender<'a> {
 }
 
 /// One pass.
-struct Walk<'w, 'a, W> {
-    sender: &'w mut Sender<'a>,
+struct Walk<'w, W> {
+    sender: &'w mut Sender,
     out: &'w mut W,
     progress: &'w mut dyn FnMut(u64) -> io::Result<()>,
     new: Writer,
@@ -128,7 +128,7 @@ struct Walk<'w, 'a, W> {
     block: Vec<u8>,
 }
 
-impl<W: Write> Walk<'_, '_, W> {
+impl<W: Write> Walk<'_, W> {
     fn send(&mut self, change: &Change) -> io::Result<()> {
         write_message(self.out, change)
     }

@@ -275,7 +275,7 @@ impl Shim {
         .await;
     }
 
-    fn log_path(&self, id: &str) -> PathBuf {
+    pub fn log_path(&self, id: &str) -> PathBuf {
         self.directory.path().join(format!("{id}.log"))
     }
 

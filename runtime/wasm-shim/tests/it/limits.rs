@@ -107,10 +107,10 @@ async fn requests_share_the_cpu_limit_of_their_replica() {
     assert_eq!(shim.wait("server").await.code, 137);
 }
 
-/// Uses a guest that writes large pieces: `CHATTER` writes two bytes at a time and stays below the
-/// rate.
+/// On a slow CPU even this guest stays below the rate, and no line is dropped.
 #[tokio::test]
-async fn counts_lines_dropped_by_the_log_rate() {
+async fn a_flood_stays_within_the_log_rate_and_every_line_is_counted() {
+    let begin = Instant::now();
     let shim = Shim::start(10).await;
     // Keeps the whole output in one file.
     let keep = |config: &mut Value| {
@@ -118,6 +118,10 @@ async fn counts_lines_dropped_by_the_log_rate() {
     };
     shim.run("flood", &shim.program(guests::FLOOD), keep).await;
     assert_eq!(shim.wait("flood").await.code, 0);
+    // 10 MB a second, the burst of a second, and the piece that exceeds the limit.
+    let most = (begin.elapsed().as_secs_f64() + 1.1) * 10e6;
+    let bytes = std::fs::metadata(shim.log_path("flood")).unwrap().len();
+    assert!(bytes as f64 <= most, "{bytes} > {most}");
     let log = shim.log("flood");
     let dropped: u64 = log
         .iter()
@@ -133,7 +137,6 @@ async fn counts_lines_dropped_by_the_log_rate() {
         .iter()
         .filter(|(_, _, text)| text.starts_with('y'))
         .count() as u64;
-    assert!(dropped > 0, "{written} lines, none dropped");
     assert_eq!(written + dropped, guests::FLOOD_LINES);
 }
 

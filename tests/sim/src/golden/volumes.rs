@@ -6,11 +6,12 @@ use super::{Form, How, form};
 use std::sync::Arc;
 use wsw_api::control::Write;
 use wsw_api::entry::Change;
-use wsw_api::id::{MoveId, VolumeId};
+use wsw_api::id::{JobId, VolumeId};
 use wsw_api::session::{Assignments, WorkerFrame};
 use wsw_api::time::Time;
 use wsw_api::volume::{
-    ClaimState, CopyState, Move, MoveFailure, MovePhase, MoveProgress, VolumeClaim, VolumeReport,
+    Backup, BackupProgress, Backups, ClaimState, CopyState, Failure, Move, MovePhase, MoveProgress,
+    Repository, VolumeClaim, VolumeReport,
 };
 use wsw_planner::Encoding;
 use wsw_planner::store::Snapshot;
@@ -68,7 +69,7 @@ pub fn all() -> Vec<Form> {
         Write::ClaimVolume { name: name(), node },
         Write::ReleaseVolume { name: name() },
     ];
-    let id = MoveId::from_bytes([0x3b; 16]);
+    let id = JobId::from_bytes([0x3b; 16]);
     let steps = [
         (MovePhase::Copying, MoveProgress::Sending(9)),
         (MovePhase::Stopping, MoveProgress::Copied),
@@ -81,8 +82,9 @@ pub fn all() -> Vec<Form> {
             to: node,
             phase,
             progress,
+            restore: None,
         }),
-        failed_move: Some(MoveFailure {
+        failed_move: Some(Failure {
             reason: "down".into(),
             at: Time(7),
         }),
@@ -98,7 +100,7 @@ pub fn all() -> Vec<Form> {
         node,
         force: true,
     };
-    vec![
+    let mut forms = vec![
         form(stored, "claims.moving", &moving),
         form(stored, "reports.moving", &found),
         form(How::Named, "writes.move", &write),
@@ -111,5 +113,85 @@ pub fn all() -> Vec<Form> {
             &WorkerFrame::Volumes(reports()),
         ),
         form(How::Named, "writes.volumes", &writes),
+    ];
+    forms.extend(backups());
+    forms
+}
+
+fn backups() -> Vec<Form> {
+    let (id, node, name) = (JobId::from_bytes([0x3b; 16]), node_id(), || {
+        "data".to_owned()
+    });
+    let repository = || Repository {
+        url: "/backups/data".into(),
+        secret: "keys".into(),
+    };
+    let snapshot = || "0123abcd".to_owned();
+    let mut claim = claim(ClaimState::Confirmed);
+    claim.moving = Some(Move {
+        id,
+        to: node,
+        phase: MovePhase::Copying,
+        progress: MoveProgress::Copied,
+        restore: Some((repository(), snapshot())),
+    });
+    *claim.backups = Backups {
+        since: Some(Time(1)),
+        running: Some(Backup {
+            id,
+            at: Time(4),
+            repository: repository(),
+            keep: vec!["--keep-daily=7".into()],
+            before: Some("dump".into()),
+            pause: 5,
+            sent: 6,
+        }),
+        last: Some((
+            repository(),
+            wsw_api::volume::Snapshot {
+                id: snapshot(),
+                at: Time(2),
+            },
+        )),
+        failure: Some(Failure {
+            reason: "full".into(),
+            at: Time(3),
+        }),
+        warning: Some("locked".into()),
+        is_overdue: true,
+    };
+    let progress = [
+        BackupProgress::Sending(9),
+        BackupProgress::Done {
+            snapshot: snapshot(),
+            warning: Some("locked".into()),
+        },
+        BackupProgress::Failed("full".into()),
+    ];
+    let found = progress.map(|progress| CopyState::Backup(id, progress));
+    let writes = [
+        Write::BackUpVolume {
+            name: name(),
+            repository: repository(),
+        },
+        Write::RestoreVolume {
+            name: name(),
+            node,
+            repository: repository(),
+            snapshot: snapshot(),
+        },
+        Write::CancelVolume { name: name() },
+    ];
+    let assignments = Assignments {
+        volumes: vec![Arc::new(claim.clone())],
+        volume_secrets: vec![(name(), wsw_api::payload::PayloadData::new(b"word".to_vec()))],
+        ..Assignments::default()
+    };
+    let stored = How::Stored(Encoding::Numbered);
+    vec![
+        form(stored, "claims.backups", &claim),
+        form(stored, "reports.backups", &found),
+        form(How::Named, "writes.backups", &writes),
+        form(How::Named, "assignments.backups", &assignments),
     ]
 }

@@ -59,6 +59,7 @@ pub(super) const fn action(action: Action) -> &'static str {
         Action::Resize => "resize",
         Action::Commit => "commit",
         Action::Export => "export",
+        Action::Backup => "backup",
     }
 }
 
@@ -83,7 +84,8 @@ pub(super) fn scope(event: &Event) -> &'static str {
         event.action,
         Action::Prune | Action::Connect | Action::Disconnect
     );
-    if is_local(event.kind) || is_local_network || is_of_node {
+    let is_of_swarm = event.action == Action::Backup;
+    if (is_local(event.kind) && !is_of_swarm) || is_local_network || is_of_node {
         "local"
     } else {
         "swarm"

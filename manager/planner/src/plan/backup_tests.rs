@@ -1,0 +1,187 @@
+//! Tests of backups by schedule, and of restores.
+
+use super::claim_tests::{PRESENT, claims, database, report, wanted, with_volume};
+use super::move_tests::complete;
+use crate::fixture::{World, node_id};
+use wsw_api::control::Write;
+use wsw_api::id::ServiceId;
+use wsw_api::object::NodeState;
+use wsw_api::spec::ServiceSpec;
+use wsw_api::time::{Nanos, SECOND, Time};
+use wsw_api::volume::settings::{BACKUP, BACKUP_SECRET, BACKUP_TO};
+use wsw_api::volume::{BackupProgress, Backups, CopyState, Repository};
+
+const HOUR: Nanos = 3_600 * SECOND;
+
+fn label(spec: &mut ServiceSpec) {
+    let labels = [
+        (BACKUP, "0 3 * * *"),
+        (BACKUP_TO, "/backups/"),
+        (BACKUP_SECRET, "keys"),
+    ];
+    (spec.annotations.labels)
+        .extend(labels.map(|(name, value)| (name.to_owned(), value.to_owned())));
+}
+
+/// The database at midnight, with a backup at three.
+fn scheduled() -> (World, ServiceId) {
+    let (mut world, id) = database();
+    world.now = Time((world.now.0 / (24 * HOUR) + 1) * 24 * HOUR);
+    world.create_secret("keys", "word", &[]);
+    world.update(id, label);
+    world.settle();
+    (world, id)
+}
+
+fn pass(world: &mut World, time: Nanos) {
+    world.now = world.now.after(time);
+    world.settle();
+}
+
+fn backups(world: &World) -> Backups {
+    (*world.store.volume_claim("data").unwrap().backups).clone()
+}
+
+fn end(world: &mut World, progress: BackupProgress) {
+    let id = backups(world).running.unwrap().id;
+    report(world, "data", CopyState::Backup(id, progress));
+    world.settle();
+}
+
+fn done() -> BackupProgress {
+    BackupProgress::Done {
+        snapshot: "0123abcd".into(),
+        warning: None,
+    }
+}
+
+fn repository() -> Repository {
+    Repository {
+        url: "/backups/data".into(),
+        secret: "keys".into(),
+    }
+}
+
+fn restore(world: &mut World, node: u64) {
+    let write = Write::RestoreVolume {
+        name: "data".into(),
+        node: node_id(node),
+        repository: repository(),
+        snapshot: "0123abcd".into(),
+    };
+    world.write(write).unwrap();
+    world.settle();
+}
+
+#[test]
+fn backup_begins_at_its_time_and_makes_up_for_missed_ones_once() {
+    let (mut world, id) = scheduled();
+    pass(&mut world, 3 * HOUR - SECOND);
+    assert_eq!(backups(&world).running, None);
+    pass(&mut world, SECOND);
+    assert_eq!(backups(&world).running.unwrap().repository, repository());
+    end(&mut world, done());
+    assert_eq!(backups(&world).running, None);
+    pass(&mut world, 100 * HOUR);
+    end(&mut world, done());
+    assert_eq!(
+        (backups(&world).running, backups(&world).is_overdue),
+        (None, false)
+    );
+    assert_eq!(world.show(id).trim(), "1 n1 running running");
+}
+
+#[test]
+fn failed_backup_is_tried_again_and_becomes_overdue() {
+    let (mut world, _) = scheduled();
+    pass(&mut world, 3 * HOUR);
+    end(&mut world, BackupProgress::Failed("full".into()));
+    pass(&mut world, 599 * SECOND);
+    assert_eq!(backups(&world).running, None);
+    pass(&mut world, SECOND);
+    assert!(backups(&world).running.is_some() && !backups(&world).is_overdue);
+    pass(&mut world, 6 * HOUR);
+    assert!(backups(&world).is_overdue);
+    end(&mut world, done());
+    assert_eq!(
+        (backups(&world).failure, backups(&world).is_overdue),
+        (None, false)
+    );
+}
+
+#[test]
+fn backup_of_a_silent_home_is_overdue_until_the_schedule_is_removed() {
+    let (mut world, id) = scheduled();
+    world.node_status(1, NodeState::Down);
+    pass(&mut world, 9 * HOUR);
+    assert!(backups(&world).running.is_none() && backups(&world).is_overdue);
+    world.update(id, |spec| spec.annotations.labels.clear());
+    world.settle();
+    assert_eq!(backups(&world), Backups::default());
+}
+
+#[test]
+fn volumes_of_a_task_are_backed_up_together() {
+    let (mut world, id) = scheduled();
+    world.update(id, |spec| {
+        let mut second = with_volume("", 1, "journal")
+            .task
+            .container
+            .mounts
+            .remove(0);
+        second.target = "/journal".into();
+        spec.task.container.mounts.push(second);
+    });
+    world.settle();
+    report(&mut world, "journal", PRESENT);
+    world.settle();
+    pass(&mut world, 3 * HOUR);
+    let journal = &world.store.volume_claim("journal").unwrap().backups;
+    assert_eq!(
+        journal.running.as_ref().unwrap().id,
+        backups(&world).running.unwrap().id
+    );
+}
+
+#[test]
+fn schedule_without_a_repository_or_a_home_is_refused() {
+    let (mut world, _) = scheduled();
+    let mut spec = with_volume("other", 1, "other");
+    label(&mut spec);
+    spec.annotations.labels.remove(BACKUP_TO);
+    let error = crate::control::volume::check_service(&world.store, None, &spec).unwrap_err();
+    assert!(error.message.contains(BACKUP_TO), "{error}");
+    label(&mut spec);
+    world.create(spec.clone());
+    spec.mode = wsw_api::spec::ServiceMode::Global;
+    let labels = std::mem::take(&mut spec.annotations.labels);
+    spec.task.container.mounts[0]
+        .volume
+        .get_or_insert_default()
+        .labels = labels;
+    let error = crate::control::volume::check_service(&world.store, None, &spec).unwrap_err();
+    assert!(error.message.contains("has no home"), "{error}");
+}
+
+#[test]
+fn restore_replaces_the_copy_of_the_home() {
+    let (mut world, id) = scheduled();
+    let old = world.store.volume_claim("data").unwrap().copy;
+    restore(&mut world, 1);
+    assert_eq!(world.show(id).trim(), "1 n1 running running");
+    complete(&mut world, &["data"]);
+    let claim = world.store.volume_claim("data").unwrap();
+    assert_eq!((claim.copy, claim.moved_from), (old.next(), None));
+    assert_eq!(wanted(&world, id), "1 n1 running running");
+    assert!(world.show(id).contains("shutdown"));
+}
+
+#[test]
+fn restore_needs_no_word_from_a_lost_home() {
+    let (mut world, id) = scheduled();
+    world.node_status(1, NodeState::Down);
+    restore(&mut world, 2);
+    complete(&mut world, &["data"]);
+    assert_eq!(claims(&world), "data n2 Confirmed");
+    assert_eq!(wanted(&world, id), "1 n2 running running");
+}

@@ -1,0 +1,173 @@
+//! Beginnings of backups, by schedule and on request.
+//!
+//! Owns: the times at which a backup is due, is tried again and is overdue.
+//! Invariants: they follow from the claim and the leader's wall clock, so a new leader decides as the old
+//! one would have. However many backups were missed, one makes up for them.
+
+use super::emit::Piece;
+use super::moves::{home_trouble, piece, put};
+use crate::backups::{self, Configured};
+use crate::{Mint, Store};
+use std::collections::BTreeMap;
+use wsw_api::automation::Schedule;
+use wsw_api::entry::Change;
+use wsw_api::id::JobId;
+use wsw_api::time::{Nanos, SECOND, Time};
+use wsw_api::volume::settings::BackupSettings;
+use wsw_api::volume::{Backup, Backups, ClaimState, Failure, Repository, VolumeClaim};
+
+/// Pause before a scheduled backup is tried again.
+const RETRY_DELAY: Nanos = 600 * SECOND;
+/// A backup is overdue this long after its time, or when the next one is due.
+const GRACE: Nanos = 6 * 3_600 * SECOND;
+
+fn wall_clock(view: &Store, now: Time) -> Time {
+    Time(now.0.saturating_add_signed(view.wall_ahead()))
+}
+
+/// Times of the next backup.
+struct Times {
+    attempt: Time,
+    overdue: Time,
+}
+
+impl Times {
+    /// Times after `wall` come from a clock that was set back since, and do not count.
+    fn of(schedule: &Schedule, backups: &Backups, wall: Time) -> Option<Self> {
+        let last = backups.last.as_ref().map(|(_, last)| last.at);
+        let from = backups.since.max(last.filter(|at| *at <= wall))?;
+        let due = schedule.next_after(from)?;
+        let failed = backups.failure.as_ref().map(|failure| failure.at);
+        let again = |at: Time, delay| Some(schedule.next_after(at)?.min(at.after(delay)));
+        Some(Self {
+            attempt: match failed.filter(|at| (due..=wall).contains(at)) {
+                Some(at) => again(at, RETRY_DELAY)?,
+                None => due,
+            },
+            overdue: again(due, GRACE)?,
+        })
+    }
+}
+
+/// Reason why no backup of the volume can begin now.
+fn obstacle(view: &Store, claim: &VolumeClaim) -> Option<String> {
+    match claim {
+        _ if claim.backups.running.is_some() => Some("a backup is in progress".into()),
+        _ if claim.moving.is_some() => Some("it is moving".into()),
+        _ if claim.state != ClaimState::Confirmed => {
+            Some("it is not ready; see `wsw volume ls --cluster`".into())
+        }
+        _ => home_trouble(view, &claim.node),
+    }
+}
+
+fn backup(id: JobId, at: Time, repository: Repository, settings: &BackupSettings<'_>) -> Backup {
+    Backup {
+        id,
+        at,
+        repository,
+        keep: settings.keep.clone(),
+        before: settings.before.map(str::to_owned),
+        pause: settings.pause,
+        sent: 0,
+    }
+}
+
+fn begin(view: &Store, volume: &Configured<'_>, id: JobId, at: Time) -> Result<Backup, String> {
+    let repository = volume.repository(view)?;
+    backups::secret(view, &repository)?;
+    Ok(backup(id, at, repository, &volume.settings))
+}
+
+/// Begins the backup that a user asks for. One to the volume's own repository includes the other
+/// volumes of its task; one to another repository removes no snapshots.
+pub(crate) fn request(
+    view: &Store,
+    claim: &VolumeClaim,
+    repository: &Repository,
+    now: Time,
+    mint: &mut Mint<'_>,
+) -> Result<Vec<Change>, String> {
+    obstacle(view, claim).map_or(Ok(()), Err)?;
+    backups::secret(view, repository)?;
+    let (id, at) = (JobId::from_bytes(mint()), wall_clock(view, now));
+    let all = backups::configured(view);
+    let own = all.get(claim.name.as_str());
+    let start = |claim, backup| put(claim, |claim| claim.backups.running = Some(backup));
+    if let Some(own) = own.filter(|own| own.repository(view).as_ref() == Ok(repository)) {
+        let group = all.values().filter(|other| {
+            (other.service.id, other.slot) == (own.service.id, own.slot)
+                && obstacle(view, other.claim).is_none()
+        });
+        let begun = |volume: &Configured<'_>| begin(view, volume, id, at).ok();
+        return Ok(group
+            .filter_map(|volume| Some(start(volume.claim, begun(volume)?)))
+            .collect());
+    }
+    let mut settings = own.map_or_else(|| BackupSettings::read(&[]), |own| own.settings.clone());
+    settings.keep.clear();
+    Ok(vec![start(
+        claim,
+        backup(id, at, repository.clone(), &settings),
+    )])
+}
+
+/// Begins the backups that are due, and marks those that are overdue.
+pub(super) fn pieces(view: &Store, now: Time, mint: &mut Mint<'_>) -> Vec<Piece> {
+    let (wall, all) = (wall_clock(view, now), backups::configured(view));
+    // The volumes of one task begin in one entry.
+    let mut tasks: BTreeMap<_, (Option<JobId>, Vec<Change>)> = BTreeMap::new();
+    for claim in view.volume_claims() {
+        let volume = all.get(claim.name.as_str());
+        let scheduled =
+            volume.and_then(|volume| Some((volume, volume.settings.schedule.as_ref()?)));
+        if scheduled.is_none() && claim.backups.since.is_none() {
+            continue;
+        }
+        let task = scheduled.map(|(volume, _)| (volume.service.id, volume.slot));
+        let key = task.ok_or(&claim.name);
+        let (id, changes) = tasks.entry(key).or_default();
+        let mut new = claim.backups.clone();
+        new.since = scheduled.map(|_| new.since.unwrap_or(wall).min(wall));
+        new.is_overdue = false;
+        if let Some((volume, schedule)) = scheduled
+            && let Some(times) = Times::of(schedule, &new, wall)
+        {
+            new.is_overdue = times.overdue <= wall;
+            if times.attempt <= wall && obstacle(view, claim).is_none() {
+                let id = *id.get_or_insert_with(|| JobId::from_bytes(mint()));
+                match begin(view, volume, id, wall) {
+                    Ok(backup) => new.running = Some(backup),
+                    Err(reason) => new.failure = Some(Failure { reason, at: wall }),
+                }
+            }
+        }
+        if new != claim.backups {
+            changes.push(put(claim, |claim| claim.backups = new));
+        }
+    }
+    let changes = tasks.into_values().map(|(_, changes)| changes);
+    changes
+        .filter(|changes| !changes.is_empty())
+        .map(piece)
+        .collect()
+}
+
+/// Next time at which [`pieces`] may have something to do for the volumes of a service.
+pub(super) fn next_turn(
+    view: &Store,
+    mounted: crate::volumes::Mounted<'_>,
+    now: Time,
+) -> Option<Time> {
+    let wall = wall_clock(view, now);
+    let volumes = mounted
+        .slots()
+        .into_iter()
+        .flat_map(|slot| mounted.backups(slot));
+    let times = volumes.filter_map(|(claim, own)| Times::of(&own.schedule?, &claim.backups, wall));
+    let next = times
+        .flat_map(|times| [times.attempt, times.overdue])
+        .filter(|at| *at > wall)
+        .min()?;
+    Some(now.after(next.0 - wall.0))
+}

@@ -1,0 +1,132 @@
+//! The node's part in backups of volumes: hooks in its containers, and lists of snapshots for managers.
+//!
+//! Owns: the frames of a `snapshots` stream.
+//! Never: runs restic itself (`wsw_runtime::volumes`).
+
+use super::Node;
+use async_trait::async_trait;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::time::Duration;
+use wsw_api::exec::Command;
+use wsw_api::payload::PayloadData;
+use wsw_api::volume::settings::BACKUP_BEFORE;
+use wsw_api::volume::{MAX_REASON, Snapshot};
+use wsw_api::{NodeId, TaskId};
+use wsw_net::{Close, Connection, FrameReceiver, FrameSender, Handler, Protocol};
+use wsw_runtime::Controller;
+use wsw_runtime::volumes::{self, Writers};
+use wsw_worker::Containers;
+
+/// Size of a frame: the largest secret, or 50,000 snapshots.
+const MAX_FRAME: usize = 4 << 20;
+/// Interval of checks for the exit of a hook whose output has closed.
+const EXIT_INTERVAL: Duration = Duration::from_millis(50);
+
+#[derive(Serialize, Deserialize)]
+struct Request {
+    url: String,
+    secret: PayloadData,
+}
+
+type Answer = Result<Vec<Snapshot>, String>;
+
+/// Lists the snapshots of a repository as a node sees it.
+pub(crate) async fn snapshots(node: &Node, on: NodeId, url: String, secret: PayloadData) -> Answer {
+    if node.swarm_state().node_id() == Some(on) {
+        return volumes::snapshots(&url, &secret).await;
+    }
+    let connection = node.dial_bulk(on, Protocol::Snapshots).await?;
+    let ask = async {
+        let (send, receive) = connection.open().await?;
+        let mut send = FrameSender::<Request>::new(send, MAX_FRAME);
+        send.send(&Request { url, secret }).await?;
+        send.finish().await?;
+        FrameReceiver::<Answer>::new(receive, MAX_FRAME)
+            .only()
+            .await
+    };
+    let answer = ask.await;
+    connection.close(Close::Done, "");
+    answer.map_err(|error| error.to_string())?
+}
+
+/// Answers [`snapshots`] of managers.
+pub(super) struct Server;
+
+#[async_trait]
+impl Handler for Server {
+    async fn serve(&self, connection: Connection) {
+        let answer = async {
+            let (send, receive) = connection.accept().await?;
+            let request = FrameReceiver::<Request>::new(receive, MAX_FRAME)
+                .only()
+                .await?;
+            let mut send = FrameSender::<Answer>::new(send, MAX_FRAME);
+            send.send(&volumes::snapshots(&request.url, &request.secret).await)
+                .await?;
+            send.finish().await
+        };
+        tokio::select! {
+            _ = answer => connection.linger().await,
+            _ = connection.closed() => {}
+        }
+    }
+}
+
+/// The containers of a node, as the users of its volumes.
+pub(super) struct Users(pub Containers);
+
+impl Users {
+    /// Returns the exit code and the end of the output.
+    async fn exec(&self, task: TaskId, line: &str) -> wsw_api::Result<(u32, Vec<u8>)> {
+        let command = Command {
+            args: ["/bin/sh", "-c", line].map(str::to_owned).into(),
+            stdout: true,
+            stderr: true,
+            ..Command::default()
+        };
+        let exec = self.0.get(task)?.exec_create(command).await?;
+        let mut streams = self.0.exec_start(&exec, None).await?;
+        let mut output = Vec::new();
+        while let Some((_, bytes)) = streams.output.recv().await {
+            output.extend(bytes);
+            output.drain(..output.len().saturating_sub(MAX_REASON / 2));
+        }
+        loop {
+            match self.0.exec_status(&exec)?.code {
+                Some(code) => return Ok((code, output)),
+                None => tokio::time::sleep(EXIT_INTERVAL).await,
+            }
+        }
+    }
+}
+
+#[async_trait]
+impl Writers for Users {
+    async fn run(&self, tasks: &[TaskId], command: &str) -> Result<(), String> {
+        let is_task = |id: &&TaskId| {
+            self.0
+                .task(**id)
+                .is_some_and(|task| task.standalone.is_none())
+        };
+        let why = match tasks.iter().find(is_task) {
+            None => "no task runs that could run it".to_owned(),
+            Some(task) => match self.exec(*task, command).await {
+                Ok((0, _)) => return Ok(()),
+                Ok((code, output)) => {
+                    format!(
+                        "exit code {code}: {}",
+                        String::from_utf8_lossy(&output).trim()
+                    )
+                }
+                Err(error) => error.message,
+            },
+        };
+        Err(format!("the command of {BACKUP_BEFORE}: {why}"))
+    }
+
+    async fn controller(&self, task: TaskId) -> Option<Arc<dyn Controller>> {
+        self.0.get(task).ok()?.controller().await.ok()
+    }
+}

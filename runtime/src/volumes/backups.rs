@@ -1,0 +1,376 @@
+//! Backups of the volumes whose home is this node, and restores onto it.
+//!
+//! ```text
+//!   hook ──> shadow, while tasks run ──> the rest, while they are paused ──> restic ──> retention
+//! ```
+//! Owns: these steps, which run as long as the claim asks for them.
+//! Invariant: a snapshot has the files of one moment, as after `kill -9`, or it fails.
+
+use super::disk::{self, Incomplete, Meta};
+use super::mirror::Pass;
+use super::moves::Outgoing;
+use super::pause::{Freezer, Pause};
+use super::restic::Restic;
+use super::shadow::Shadow;
+use super::{State, Volumes};
+use crate::Controller;
+use async_trait::async_trait;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use wsw_api::TaskId;
+use wsw_api::id::JobId;
+use wsw_api::payload::PayloadData;
+use wsw_api::volume::{
+    Backup, BackupProgress, CopyState, MoveProgress, Repository, Snapshot, VolumeClaim, cut,
+};
+
+/// Interval of checks that a backup or restore is still wanted.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Checks for which a backup waits for a task that is starting or exiting.
+const MAX_SETTLE_CHECKS: u32 = 120;
+
+/// Containers of the node.
+#[async_trait]
+pub trait Writers: Send + Sync {
+    /// Runs a shell command in the first of these that is a running task of a service.
+    async fn run(&self, tasks: &[TaskId], command: &str) -> Result<(), String>;
+    async fn controller(&self, task: TaskId) -> Option<Arc<dyn Controller>>;
+}
+
+/// Volumes that this node is to back up in one pause, by name.
+pub type BackupJob = BTreeMap<String, Backup>;
+
+/// State of this daemon process, by volume.
+#[derive(Default)]
+pub(super) struct Backups {
+    progress: BTreeMap<String, (JobId, BackupProgress)>,
+    secrets: BTreeMap<String, PayloadData>,
+    /// Volumes that no further container may mount, because their users are being paused.
+    pub(super) held: BTreeSet<String>,
+}
+
+/// Keeps volumes in [`Backups::held`].
+struct Held<'a>(&'a Volumes, &'a BackupJob);
+
+impl Drop for Held<'_> {
+    fn drop(&mut self) {
+        (self.0.lock().backups.held).retain(|name| !self.1.contains_key(name));
+    }
+}
+
+impl State {
+    fn wants(&self, name: &str, backup: &Backup) -> bool {
+        let running = self
+            .claims
+            .get(name)
+            .and_then(|claim| Some(claim.backups.running.as_ref()?.id));
+        running == Some(backup.id)
+    }
+
+    /// What the home has to report about the backup of a claim.
+    pub(super) fn backup_report(&self, claim: &VolumeClaim) -> Option<CopyState> {
+        let (id, progress) = self.backups.progress.get(&claim.name)?;
+        Some(CopyState::Backup(*id, progress.clone()))
+    }
+
+    /// Returns the backups that this process has not begun.
+    pub(super) fn take_backups(&mut self) -> Vec<BackupJob> {
+        let mut known = std::mem::take(&mut self.backups.progress);
+        let mut jobs: BTreeMap<JobId, BackupJob> = BTreeMap::new();
+        for claim in self.claims.all() {
+            let name = &claim.name;
+            let Some(backup) = (claim.backups.running.as_ref()).filter(|own| self.wants(name, own))
+            else {
+                continue;
+            };
+            let progress = known.remove(name).filter(|(id, _)| *id == backup.id);
+            let progress = progress.unwrap_or_else(|| {
+                jobs.entry(backup.id)
+                    .or_default()
+                    .insert(name.clone(), backup.clone());
+                (backup.id, BackupProgress::Sending(0))
+            });
+            self.backups.progress.insert(name.clone(), progress);
+        }
+        jobs.into_values().collect()
+    }
+
+    /// Forgets the credentials that no claim needs any more.
+    pub(super) fn drop_secrets(&mut self) {
+        let Self {
+            claims, backups, ..
+        } = self;
+        backups.secrets.retain(|name, _| claims.needs_secret(name));
+    }
+}
+
+/// Runs blocking work.
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T, String> {
+    let done = wsw_archive::files::blocking(work).await;
+    done.map_err(|error| error.to_string())?
+        .map_err(|error| error.to_string())
+}
+
+/// Lists the snapshots of a repository, the oldest first.
+pub async fn snapshots(url: &str, secret: &PayloadData) -> Result<Vec<Snapshot>, String> {
+    Restic::new(url, secret)?.snapshots().await
+}
+
+impl Volumes {
+    /// Keeps the credentials that come with claims. Called before [`Self::set_claims`].
+    pub fn set_secrets(&self, secrets: Vec<(String, PayloadData)>) {
+        if !secrets.is_empty() {
+            self.lock().backups.secrets.extend(secrets);
+        }
+    }
+
+    fn restic(&self, name: &str, repository: &Repository) -> Result<Restic, String> {
+        let secret = self.lock().backups.secrets.get(name).cloned();
+        let secret = secret.ok_or_else(|| format!("secret {} not found", repository.secret))?;
+        Restic::new(&repository.url, &secret)
+    }
+
+    fn report_backup(&self, name: &str, backup: &Backup, progress: BackupProgress) {
+        let mut state = self.lock();
+        if let Some((_, known)) =
+            (state.backups.progress.get_mut(name)).filter(|(id, _)| *id == backup.id)
+        {
+            *known = progress;
+            self.signals.survey.notify_one();
+        }
+    }
+
+    fn report_failure(&self, name: &str, backup: &Backup, reason: &str) {
+        tracing::warn!(volume = name, reason, "the backup of a volume has failed");
+        self.report_backup(name, backup, BackupProgress::Failed(cut(reason)));
+    }
+
+    /// Runs work until it is done, or not wanted any more.
+    async fn while_wanted<T>(
+        &self,
+        is_wanted: impl Fn(&State) -> bool,
+        work: impl Future<Output = Result<T, String>>,
+    ) -> Result<T, String> {
+        let cancelled = async {
+            while is_wanted(&self.lock()) {
+                tokio::time::sleep(CHECK_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            done = work => done,
+            () = cancelled => Err("it was cancelled".into()),
+        }
+    }
+
+    /// Makes a backup, and reports its end for each volume.
+    pub async fn back_up(&self, all: BackupJob, writers: &dyn Writers) {
+        let (mut job, mut repositories) = (BackupJob::new(), Vec::new());
+        for (name, backup) in all {
+            let open = async {
+                let restic = self.restic(&name, &backup.repository)?;
+                restic.open().await.map(|()| restic)
+            };
+            match self
+                .while_wanted(|state| state.wants(&name, &backup), open)
+                .await
+            {
+                Ok(restic) => {
+                    repositories.push(restic);
+                    job.insert(name, backup);
+                }
+                Err(reason) => self.report_failure(&name, &backup, &reason),
+            }
+        }
+        let is_wanted = |state: &State| job.iter().any(|(name, backup)| state.wants(name, backup));
+        let copied = async {
+            let permit = self.signals.backups.acquire().await;
+            Ok((permit, self.shadows(&job, writers).await?))
+        };
+        let (_permit, shadows) = match self.while_wanted(is_wanted, copied).await {
+            Ok(copied) => copied,
+            Err(reason) => {
+                return job
+                    .iter()
+                    .for_each(|(name, backup)| self.report_failure(name, backup, &reason));
+            }
+        };
+        for (((name, backup), restic), shadow) in job.iter().zip(repositories).zip(shadows) {
+            let upload = async {
+                let sent = |bytes| self.report_backup(name, backup, BackupProgress::Sending(bytes));
+                let snapshot = restic.back_up(shadow.path(), disk::DATA, sent).await?;
+                let warning = restic.forget(&backup.keep).await.err().as_deref().map(cut);
+                Ok(BackupProgress::Done { snapshot, warning })
+            };
+            match self
+                .while_wanted(|state| state.wants(name, backup), upload)
+                .await
+            {
+                Ok(done) => self.report_backup(name, backup, done),
+                Err(reason) => self.report_failure(name, backup, &reason),
+            }
+        }
+    }
+
+    /// Copies the volumes of a job as they are at one moment.
+    async fn shadows(
+        &self,
+        job: &BackupJob,
+        writers: &dyn Writers,
+    ) -> Result<Vec<Incomplete>, String> {
+        let mut hooks = BTreeSet::new();
+        for (name, backup) in job {
+            let checked = self.check_not_lost(&mut self.lock(), name);
+            checked.map_err(|error| error.to_string())?;
+            if let Some(command) = backup
+                .before
+                .as_ref()
+                .filter(|command| hooks.insert(*command))
+            {
+                let users = self.lock().users.mounted_by(name);
+                writers.run(&users, command).await?;
+            }
+        }
+        let (this, own) = (self.clone(), job.clone());
+        let mut shadows = blocking(move || this.copy_live(&own)).await?;
+
+        let limit = job
+            .values()
+            .map(|backup| backup.pause)
+            .filter(|pause| *pause > 0)
+            .min();
+        let _turn = self.signals.pause.lock().await;
+        let _held = Held(self, job);
+        self.lock().backups.held.extend(job.keys().cloned());
+        let mut checks = if limit.is_some() {
+            MAX_SETTLE_CHECKS
+        } else {
+            0
+        };
+        let mut controllers = Vec::new();
+        while checks > 0 {
+            match self.started_users(job, writers).await {
+                Some(started) => (controllers, checks) = (started, 0),
+                None if checks == 1 => return Err("a container that uses it does not start".into()),
+                None => {
+                    checks -= 1;
+                    tokio::time::sleep(CHECK_INTERVAL).await;
+                }
+            }
+        }
+        let (mut freezers, mut holds) = (Vec::new(), Vec::new());
+        for controller in &controllers {
+            match controller
+                .interactive()
+                .map_err(|error| error.to_string())?
+            {
+                Some(container) => {
+                    let hold = container.hold().await;
+                    freezers.extend(hold.freezer.clone());
+                    holds.push(hold);
+                }
+                None => freezers.extend(controller.pid().map(Freezer::Shim)),
+            }
+        }
+        let directory = self.directory.clone();
+        let copy_rest = move || {
+            let pause = limit.filter(|_| !freezers.is_empty());
+            let pause =
+                pause.map(|limit| Pause::begin(&directory, freezers, Duration::from_nanos(limit)));
+            let pause = pause.transpose()?;
+            for shadow in &mut shadows {
+                shadow.update(Pass::Last, &|| pause.as_ref().map_or(Ok(()), Pause::check))?;
+            }
+            pause.map_or(Ok(()), Pause::end).map(|()| shadows)
+        };
+        let mut shadows = blocking(copy_rest).await?;
+        drop(holds);
+        blocking(move || shadows.iter_mut().map(Shadow::finish).collect()).await
+    }
+
+    fn copy_live(&self, job: &BackupJob) -> io::Result<Vec<Shadow>> {
+        let check = || {
+            let state = self.lock();
+            let is_wanted = job.iter().any(|(name, backup)| state.wants(name, backup));
+            is_wanted
+                .then_some(())
+                .ok_or_else(|| io::Error::other("it was cancelled"))
+        };
+        let new = |name: &String| Shadow::new(&self.directory, &self.data(name));
+        let mut shadows = job.keys().map(new).collect::<io::Result<Vec<_>>>()?;
+        // The second pass copies what has changed during the long first one.
+        for _ in 0..2 {
+            shadows
+                .iter_mut()
+                .try_for_each(|shadow| shadow.update(Pass::Live, &check))?;
+        }
+        Ok(shadows)
+    }
+
+    /// Containers that have a volume of the job mounted; none while one of them is not started.
+    async fn started_users(
+        &self,
+        job: &BackupJob,
+        writers: &dyn Writers,
+    ) -> Option<Vec<Arc<dyn Controller>>> {
+        let users: BTreeSet<TaskId> = {
+            let state = self.lock();
+            job.keys()
+                .flat_map(|name| state.users.mounted_by(name))
+                .collect()
+        };
+        let mut controllers = Vec::new();
+        for task in users {
+            controllers.push(
+                writers
+                    .controller(task)
+                    .await
+                    .filter(|own| own.pid().is_some())?,
+            );
+        }
+        Some(controllers)
+    }
+
+    /// Restores a snapshot as the next copy of a volume, through all phases of a move.
+    pub async fn restore(
+        &self,
+        moving: &Outgoing,
+        repository: &Repository,
+        snapshot: &str,
+    ) -> Result<(), String> {
+        let restic = self.restic(&moving.name, repository)?;
+        let (this, own) = (self.clone(), moving.clone());
+        let (copy, incoming) = blocking(move || {
+            let copy = this.admit_restore(&own)?;
+            Ok((copy, disk::make_incoming(&this.directory)?))
+        })
+        .await?;
+        let is_wanted = |state: &State| state.phase(moving).is_some();
+        self.while_wanted(is_wanted, restic.restore(snapshot, incoming.path()))
+            .await?;
+        let (this, moving) = (self.clone(), moving.clone());
+        blocking(move || {
+            if std::fs::read_dir(incoming.path())?.count() != 1 {
+                return Err(io::Error::other("the snapshot is not one of a volume"));
+            }
+            rustix::fs::syncfs(std::fs::File::open(incoming.path())?)?;
+            this.report_move(&moving, MoveProgress::Copied);
+            while !this.await_last_phase(&moving)? {}
+            this.await_unmount(&moving)?;
+            let old = disk::read(&this.directory, &moving.name);
+            let meta = Meta {
+                created: crate::clock::now(),
+                labels: old.map(|old| old.labels).unwrap_or_default(),
+                options: BTreeMap::new(),
+                copy: Some(copy),
+            };
+            this.complete(&moving.name, moving.id, &incoming, &meta, copy)?;
+            this.report_move(&moving, MoveProgress::Transferred);
+            Ok(())
+        })
+        .await
+    }
+}

@@ -1,0 +1,199 @@
+//! Calls of the program `restic` for one repository.
+//!
+//! Owns: its command lines and the reading of its output, from version 0.14 on.
+//! Invariants: repository and credentials are in its environment, which other users cannot read. It is
+//! never ended because it is slow, and it ends with the call's future and with the daemon.
+
+use rustix::process::Signal;
+use serde::Deserialize;
+use std::collections::{BTreeMap, VecDeque};
+use std::path::Path;
+use std::process::Stdio;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
+use tokio::process::Command;
+use wsw_api::Time;
+use wsw_api::payload::PayloadData;
+use wsw_api::volume::{Snapshot, credentials};
+
+/// Length of a line of output. The list of snapshots is one line, with 500 bytes for each.
+const MAX_LINE: u64 = 32 << 20;
+/// Last lines of its standard error that an error quotes.
+const ERROR_LINES: usize = 4;
+
+/// See the module's documentation.
+pub(super) struct Restic {
+    url: String,
+    credentials: BTreeMap<String, String>,
+}
+
+/// Line of `backup --json`.
+#[derive(Deserialize)]
+struct Status {
+    bytes_done: Option<u64>,
+    snapshot_id: Option<String>,
+}
+
+/// Element of `snapshots --json`.
+#[derive(Deserialize)]
+struct Listed {
+    id: String,
+    time: String,
+}
+
+impl Restic {
+    pub(super) fn new(url: &str, secret: &PayloadData) -> Result<Self, String> {
+        Ok(Self {
+            url: url.to_owned(),
+            credentials: credentials(secret.reveal())
+                .map_err(|why| format!("its secret: {why}"))?,
+        })
+    }
+
+    /// Creates the repository unless it exists, and removes the locks of processes that have died.
+    pub(super) async fn open(&self) -> Result<(), String> {
+        let Err(error) = self.run(&["unlock"], None, |_| ()).await else {
+            return Ok(());
+        };
+        // Old versions have no exit code for this. `init` refuses an existing repository.
+        if !error.contains("unable to open config file") {
+            return Err(error);
+        }
+        // A disk that is not mounted would otherwise get a repository in its mount point.
+        let parent = Path::new(&self.url)
+            .parent()
+            .filter(|path| path.is_absolute());
+        if let Some(missing) = parent.filter(|path| !path.is_dir()) {
+            return Err(format!("there is no directory {}", missing.display()));
+        }
+        self.run(&["init"], None, |_| ()).await
+    }
+
+    /// Saves `name` in a directory, and returns the id of the snapshot.
+    pub(super) async fn back_up(
+        &self,
+        directory: &Path,
+        name: &str,
+        mut progress: impl FnMut(u64),
+    ) -> Result<String, String> {
+        let mut snapshot = None;
+        let read = |line: &str| {
+            if let Ok(status) = serde_json::from_str::<Status>(line) {
+                status.bytes_done.into_iter().for_each(&mut progress);
+                snapshot = status.snapshot_id.or(snapshot.take());
+            }
+        };
+        // Without `--force` it would trust the times of files, which writes through `mmap` may keep.
+        let arguments = ["backup", "--json", "--force", name];
+        self.run(&arguments, Some(directory), read).await?;
+        snapshot.ok_or_else(|| "restic has named no snapshot".to_owned())
+    }
+
+    /// Removes the snapshots that these options do not keep, whichever node has made them.
+    pub(super) async fn forget(&self, keep: &[String]) -> Result<(), String> {
+        if keep.is_empty() {
+            return Ok(());
+        }
+        let mut arguments = vec!["forget", "--prune", "--group-by=tags"];
+        arguments.extend(keep.iter().map(String::as_str));
+        self.run(&arguments, None, |_| ()).await
+    }
+
+    /// Lists the snapshots, the oldest first.
+    pub(super) async fn snapshots(&self) -> Result<Vec<Snapshot>, String> {
+        let mut listed: Option<Vec<Listed>> = None;
+        let read = |line: &str| listed = serde_json::from_str(line).ok().or(listed.take());
+        self.run(&["snapshots", "--json", "--no-lock"], None, read)
+            .await?;
+        let snapshot = |Listed { id, time }| {
+            let at = OffsetDateTime::parse(&time, &Rfc3339).ok()?;
+            let at = Time(at.unix_timestamp_nanos().try_into().ok()?);
+            Some(Snapshot { id, at })
+        };
+        let snapshots: Option<Vec<_>> =
+            listed.and_then(|all| all.into_iter().map(snapshot).collect());
+        let mut snapshots = snapshots.ok_or("restic's list of snapshots cannot be read")?;
+        snapshots.sort_by_key(|snapshot| snapshot.at);
+        Ok(snapshots)
+    }
+
+    /// Writes the files of a snapshot into a directory, and reads them again.
+    pub(super) async fn restore(&self, snapshot: &str, directory: &Path) -> Result<(), String> {
+        let mut keeps_holes = false;
+        let read = |line: &str| keeps_holes |= line.contains("--sparse");
+        self.run(&["restore", "--help"], None, read).await?;
+        let mut arguments = vec!["restore", "--no-lock", "--verify", "--target=.", snapshot];
+        arguments.extend(keeps_holes.then_some("--sparse"));
+        self.run(&arguments, Some(directory), |_| ()).await
+    }
+
+    /// Runs one command, and passes the lines of its output to `read`.
+    async fn run(
+        &self,
+        arguments: &[&str],
+        directory: Option<&Path>,
+        read: impl FnMut(&str),
+    ) -> Result<(), String> {
+        let mut command = Command::new("restic");
+        let is_own = |name: &std::ffi::OsString| name.as_encoded_bytes().starts_with(b"RESTIC_");
+        for (name, _) in std::env::vars_os().filter(|(name, _)| is_own(name)) {
+            command.env_remove(name);
+        }
+        command
+            .arg("--no-cache")
+            .args(arguments)
+            .envs(&self.credentials)
+            .env("RESTIC_REPOSITORY", &self.url)
+            .env("RESTIC_PROGRESS_FPS", "0.2")
+            .current_dir(directory.unwrap_or(Path::new("/")))
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .kill_on_drop(true);
+        let prepare = || {
+            // Without a terminal, ssh asks no questions.
+            rustix::process::setsid()?;
+            Ok(rustix::process::set_parent_process_death_signal(Some(
+                Signal::KILL,
+            ))?)
+        };
+        // SAFETY: between fork and exec the closure only makes system calls.
+        unsafe { command.pre_exec(prepare) };
+        let mut child = command.spawn().map_err(|error| match error.kind() {
+            std::io::ErrorKind::NotFound => {
+                "the program restic is not installed on the node".into()
+            }
+            _ => format!("cannot start restic: {error}"),
+        })?;
+        let mut errors = VecDeque::new();
+        let remember = |line: &str| {
+            errors.extend((!line.is_empty()).then(|| wsw_api::volume::cut(line)));
+            errors.drain(..errors.len().saturating_sub(ERROR_LINES));
+        };
+        tokio::join!(
+            lines(child.stdout.take(), read),
+            lines(child.stderr.take(), remember)
+        );
+        match child.wait().await.map_err(|error| error.to_string())? {
+            status if status.success() => Ok(()),
+            status if errors.is_empty() => Err(format!("restic has ended with {status}")),
+            _ => Err(format!("restic: {}", Vec::from(errors).join(" "))),
+        }
+    }
+}
+
+async fn lines(output: Option<impl AsyncRead + Unpin>, mut read: impl FnMut(&str)) {
+    let Some(mut output) = output.map(BufReader::new) else {
+        return;
+    };
+    let mut line = Vec::new();
+    while let Ok(1..) = (&mut output)
+        .take(MAX_LINE)
+        .read_until(b'\n', &mut line)
+        .await
+    {
+        read(String::from_utf8_lossy(&line).trim());
+        line.clear();
+    }
+}

@@ -1,0 +1,69 @@
+//! The shadow of a volume: a copy on the same node, for a backup to read while tasks go on writing.
+//!
+//! Owns: a mirror through a pipe, and the thread of its receiver.
+
+use super::disk::{self, Incomplete};
+use super::mirror::{Pass, Receiver, Sender};
+use std::io::{self, BufReader, BufWriter, PipeWriter};
+use std::path::Path;
+use std::sync::mpsc;
+use std::thread::JoinHandle;
+
+/// See the module's documentation. All calls are blocking.
+pub(super) struct Shadow {
+    sender: Sender,
+    changes: BufWriter<PipeWriter>,
+    synced: mpsc::Receiver<()>,
+    receiver: Option<JoinHandle<io::Result<Incomplete>>>,
+}
+
+impl Shadow {
+    /// Begins an empty copy of `data` in the directory of volumes.
+    pub(super) fn new(directory: &Path, data: &Path) -> io::Result<Self> {
+        disk::check_space(directory, disk::size(data))?;
+        let copy = disk::make_incoming(directory)?;
+        let receiver = Receiver::new(&copy.path().join(disk::DATA))?;
+        let ((input, output), (answer, synced)) = (io::pipe()?, mpsc::channel());
+        let receive = move || {
+            let mut answer = || answer.send(()).map_err(io::Error::other);
+            receiver
+                .run(&mut BufReader::new(input), &mut answer)
+                .map(|()| copy)
+        };
+        Ok(Self {
+            sender: Sender::new(data, directory)?,
+            changes: BufWriter::new(output),
+            synced,
+            receiver: Some(
+                std::thread::Builder::new()
+                    .name("wsw-shadow".into())
+                    .spawn(receive)?,
+            ),
+        })
+    }
+
+    /// Copies the changes since the last pass; an error of `check` ends it. The last pass returns as soon
+    /// as it has read the source.
+    pub(super) fn update(
+        &mut self,
+        pass: Pass,
+        check: &dyn Fn() -> io::Result<()>,
+    ) -> io::Result<()> {
+        let sent = self.sender.pass(pass, &mut self.changes, &mut |_| check());
+        let has_failed = match &sent {
+            Ok(()) => pass == Pass::Live && self.synced.recv().is_err(),
+            Err(error) => error.kind() == io::ErrorKind::BrokenPipe,
+        };
+        if has_failed {
+            self.finish().map(drop)
+        } else {
+            sent
+        }
+    }
+
+    /// Waits for the receiver, and returns the directory that has the copy as `_data`.
+    pub(super) fn finish(&mut self) -> io::Result<Incomplete> {
+        let joined = self.receiver.take().and_then(|thread| thread.join().ok());
+        joined.unwrap_or_else(|| Err(io::Error::other("its thread has ended")))
+    }
+}
