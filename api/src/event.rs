@@ -41,6 +41,7 @@ pub enum Kind {
     Volume,
     /// The cache of builds.
     Builder,
+    Plugin,
 }
 
 /// Change of the object.
@@ -88,6 +89,8 @@ pub enum Action {
     Export,
     /// A backup of a volume has succeeded, has failed or is overdue.
     Backup,
+    Enable,
+    Disable,
 }
 
 /// One event of a task on this node.

@@ -42,6 +42,7 @@ pub mod overlay;
 mod owner;
 pub mod payload;
 pub mod placeholders;
+pub mod plugin;
 pub mod ranges;
 pub mod reference;
 pub mod registry;

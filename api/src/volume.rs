@@ -29,6 +29,8 @@ pub const DAMAGED: &str = "wsw.damaged";
 pub struct Volume {
     pub name: String,
     pub created: Time,
+    /// `local`, or the name of a plugin.
+    pub driver: String,
     pub labels: BTreeMap<String, String>,
     pub options: BTreeMap<String, String>,
     /// Directory of its content on the node.

@@ -9,7 +9,7 @@ use super::{
     container::commands as container,
     dashboard,
     example::EXAMPLE,
-    image, login, network, node, payload, service, stack, swarm, system, top, up, volume,
+    image, login, network, node, payload, plugin, service, stack, swarm, system, top, up, volume,
 };
 
 const LOGIN: &[Flag] = &[
@@ -100,6 +100,7 @@ const TREE: Command = Command::group(
         Command::group("image", "Manage images", image::commands::IMAGE),
         Command::group("network", "Manage networks", network::commands::NETWORK),
         Command::group("node", "Manage Swarm nodes", node::commands::NODE),
+        Command::group("plugin", "Manage plugins", plugin::commands::PLUGIN),
         Command::group("secret", "Manage Swarm secrets", payload::commands::SECRET),
         Command::group(
             "service",

@@ -31,6 +31,7 @@ mod output;
 mod pack;
 mod payload;
 mod platform;
+mod plugin;
 mod prune;
 mod registry;
 mod request;

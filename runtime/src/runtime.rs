@@ -328,6 +328,9 @@ impl Executor for Runtime {
             }
             Err(why) => all.containers = format!("none: {why}"),
         }
+        let plugins = self.volumes().plugins().into_iter();
+        all.plugins
+            .extend(plugins.map(|name| ("Volume".to_owned(), name)));
         all
     }
 

@@ -119,7 +119,7 @@ fn missing_features_return_501() {
     for (method, path) in [
         ("GET", "/images/search?term=x"),
         ("GET", "/containers/x/checkpoints"),
-        ("POST", "/plugins/pull"),
+        ("POST", "/plugins/x/push"),
     ] {
         let answer = node.api(method, path, b"{}");
         assert_eq!(answer.status, 501, "{method} {path}: {answer:?}");

@@ -11,6 +11,13 @@ const SAME_HELP: &[&str] = &[
     "volume prune",
     "volume rm",
     "volume update",
+    "plugin create",
+    "plugin disable",
+    "plugin enable",
+    "plugin inspect",
+    "plugin ls",
+    "plugin rm",
+    "plugin set",
     "attach",
     "container attach",
     "container cp",
@@ -135,7 +142,11 @@ const SAME_HELP: &[&str] = &[
 
 /// Commands and flags that these pages have in addition.
 const ADDITIONS: &[(&str, &str)] = &[
+    ("volume", "backup"),
+    ("volume", "cancel"),
     ("volume", "claim"),
+    ("volume", "restore"),
+    ("volume", "snapshots"),
     ("volume", "move"),
     ("volume", "release"),
     ("swarm", "backup"),

@@ -176,6 +176,7 @@ mod upgrade;
 mod volume_backups;
 mod volume_claims;
 mod volume_moves;
+mod volume_plugins;
 mod volume_postgres;
 mod volume_storage;
 mod volumes;

@@ -58,6 +58,8 @@ pub enum Command {
     RemoveContainer(TaskId, Removal),
     /// Report this address to the leader.
     Announce(String),
+    /// The capabilities of the executor have changed.
+    Describe,
     /// Report this root and the issuer of the node's certificate to the leader.
     Trust(String, Issuer),
 }
@@ -204,6 +206,7 @@ impl Agent {
                     (run.agent.base.trust_root, run.agent.base.issuer) = (root, issuer);
                     run.describe();
                 }
+                Event::Command(Some(Command::Describe)) => run.describe(),
                 Event::Command(command) => break command,
                 event => run.apply(event),
             }
@@ -212,7 +215,12 @@ impl Agent {
         match last {
             Some(Command::Leave(done)) => run.leave(done).await,
             Some(Command::Stop(done)) => run.stop(done).await,
-            Some(Command::RemoveContainer(..) | Command::Announce(_) | Command::Trust(..))
+            Some(
+                Command::RemoveContainer(..)
+                | Command::Announce(_)
+                | Command::Trust(..)
+                | Command::Describe,
+            )
             | None => run.stop(oneshot::channel().0).await,
         }
     }

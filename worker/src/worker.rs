@@ -304,6 +304,12 @@ impl Worker {
         let _ = self.commands.send(Command::Announce(addr)).await;
     }
 
+    /// Reports changes of the executor's capabilities to the leader.
+    pub async fn describe(&self) {
+        // An error means that the agent has stopped.
+        let _ = self.commands.send(Command::Describe).await;
+    }
+
     /// Returns the counters of connections to published ports.
     pub fn counters(&self) -> &Counters {
         &self.counters

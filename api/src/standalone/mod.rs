@@ -97,6 +97,9 @@ pub struct Settings {
     pub volumes_from: Vec<(String, bool)>,
     /// Networks were connected or disconnected: `endpoints` is the whole list, also if it is empty.
     pub has_own_endpoints: bool,
+    /// It runs a managed plugin, and lists of containers leave it out.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_plugin: bool,
 }
 
 impl Settings {

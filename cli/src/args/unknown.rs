@@ -24,7 +24,11 @@ const NOT_YET: &[(&str, &[&str], &str)] = &[
         &["context"],
         "Contexts are made with docker context create: wsw --context NAME uses them",
     ),
-    ("", &["plugin"], "Plugins are not available yet"),
+    (
+        "plugin",
+        &["push", "upgrade"],
+        "Plugins are only installed; remove one to install another version",
+    ),
     (
         "",
         &["search"],

@@ -8,7 +8,7 @@ mod import;
 mod inspect;
 mod load;
 mod ls;
-mod progress;
+pub mod progress;
 mod prune;
 mod pull;
 mod rm;

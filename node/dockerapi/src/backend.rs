@@ -158,7 +158,9 @@ pub enum WaitCondition {
 /// Services of the daemon that the API needs. Reads of the cluster use [`Backend::view`], which
 /// returns a snapshot at no cost.
 #[async_trait]
-pub trait Backend: ImageStore + VolumeStore + ExecStore + FileStore + ContainerStore {
+pub trait Backend:
+    ImageStore + crate::plugin_store::PluginStore + VolumeStore + ExecStore + FileStore + ContainerStore
+{
     fn local(&self) -> LocalNode;
     /// Returns the wall time.
     fn now(&self) -> Time;

@@ -27,6 +27,7 @@ mod metrics_server;
 mod names;
 mod negotiate;
 mod picture;
+pub mod plugin_store;
 mod poll_limit;
 mod resolve;
 mod router;

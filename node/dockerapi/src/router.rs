@@ -14,8 +14,8 @@ use crate::negotiate;
 use crate::picture::feed::Feed;
 use crate::routes::{
     archive, attach, build, buildkit, cluster_volumes, connections, containers, control, create,
-    events, exec, images, layers, logs, monitoring, networks, nodes, payloads, picture, remove,
-    services, stats, stubs, swarm, system, tasks, top, transfers, volumes, wait,
+    events, exec, images, layers, logs, monitoring, networks, nodes, payloads, picture, plugins,
+    remove, services, stats, swarm, system, tasks, top, transfers, volumes, wait,
 };
 use crate::stream_limit::StreamLimit;
 use axum::Router;
@@ -56,7 +56,7 @@ macro_rules! table {
 }
 
 const SEARCH: &str = "registries have no search of their own; Docker Hub has a web page for it";
-const PLUGINS: &str = "there are no plugins; shims are named by the label wsw.runtime";
+const PLUGINS: &str = "plugins are only installed; remove one to install another version";
 
 static ROUTES: &[Route] = table! {
     GET "/_ping" => system::ping;
@@ -191,17 +191,17 @@ static ROUTES: &[Route] = table! {
     POST "/configs/{}/update" => payloads::update, Config;
     DELETE "/configs/{}" => payloads::remove, Config;
 
-    GET "/plugins" => stubs::none;
-    GET "/plugins/privileges" => [PLUGINS];
-    GET "/plugins/{*}/json" => stubs::plugin;
-    POST "/plugins/pull" => [PLUGINS];
-    POST "/plugins/create" => [PLUGINS];
-    POST "/plugins/{*}/enable" => [PLUGINS];
-    POST "/plugins/{*}/disable" => [PLUGINS];
+    GET "/plugins" => plugins::list;
+    GET "/plugins/privileges" => plugins::privileges;
+    GET "/plugins/{*}/json" => plugins::inspect;
+    POST "/plugins/pull" => plugins::pull;
+    POST "/plugins/create" => plugins::create;
+    POST "/plugins/{*}/enable" => plugins::enable;
+    POST "/plugins/{*}/disable" => plugins::disable;
     POST "/plugins/{*}/upgrade" => [PLUGINS];
     POST "/plugins/{*}/push" => [PLUGINS];
-    POST "/plugins/{*}/set" => [PLUGINS];
-    DELETE "/plugins/{*}" => [PLUGINS];
+    POST "/plugins/{*}/set" => plugins::set;
+    DELETE "/plugins/{*}" => plugins::remove;
 };
 
 /// Paths that show nothing but numbers.
@@ -420,6 +420,8 @@ mod tests {
         let is_left_out = |route: &&Route| {
             matches!(route.action, Action::Serve(_))
                 && !route.pattern.starts_with("/wsw/")
+                // These need a registry or a container: `tests/it/volume_plugins.rs` has Docker's texts.
+                && !route.pattern.starts_with("/plugins/")
                 && !compared.iter().any(|found| std::ptr::eq(*found, *route))
                 && !NOT_RECORDED.iter().any(|(path, _)| *path == route.pattern)
         };

@@ -13,6 +13,8 @@ use wsw_api::{Error, NodeId, Result, TaskId};
 pub trait VolumeStore: Send + Sync + 'static {
     /// Returns all volumes, ordered by name.
     fn volumes(&self) -> Vec<Volume>;
+    /// Adds the volumes that only plugins know of.
+    async fn ask_volume_plugins(&self) {}
     /// Returns one volume.
     fn volume(&self, name: &str) -> Option<Volume>;
     /// Returns the name of the volume that a task's mount without a source uses at `target`.

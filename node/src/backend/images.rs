@@ -171,7 +171,7 @@ fn platform(text: Option<&str>) -> Result<Option<Platform>> {
 
 /// Runs work that reports progress. A failure before the first line is returned as the answer;
 /// dropping the stream cancels the work.
-async fn follow<F>(work: impl FnOnce(Sink) -> F) -> Result<ProgressStream>
+pub(super) async fn follow<F>(work: impl FnOnce(Sink) -> F) -> Result<ProgressStream>
 where
     F: Future<Output = Result<()>> + Send + 'static,
 {

@@ -13,6 +13,7 @@ mod image_config;
 mod images;
 mod layers;
 mod logs;
+mod plugins;
 mod standalone;
 mod volumes;
 
@@ -81,7 +82,15 @@ fn missing_features() -> Vec<&'static str> {
 impl Backend for DaemonBackend {
     fn local(&self) -> LocalNode {
         let node = &self.node;
-        let (running, paused, stopped) = node.containers().counts();
+        let (mut running, paused, mut stopped) = node.containers().counts();
+        for id in node.plugin_containers() {
+            let count = if node.standalones.live(id).is_some() {
+                &mut running
+            } else {
+                &mut stopped
+            };
+            *count = count.saturating_sub(1);
+        }
         let swarm = node.swarm_state();
         let advertised = match &swarm {
             SwarmState::Manager { addr, .. } | SwarmState::Worker { addr, .. } => Some(*addr),

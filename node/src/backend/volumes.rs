@@ -15,6 +15,11 @@ impl VolumeStore for DaemonBackend {
         self.node.runtime.volumes().list()
     }
 
+    async fn ask_volume_plugins(&self) {
+        let volumes = self.node.runtime.volumes().clone();
+        let _ = wsw_archive::files::blocking(move || volumes.find_plugin_volumes()).await;
+    }
+
     fn volume(&self, name: &str) -> Option<Volume> {
         self.node.runtime.volumes().get(name)
     }

@@ -20,6 +20,7 @@ mod leave;
 pub(crate) mod local_networks;
 mod parts;
 mod platform;
+mod plugins;
 mod resume;
 mod swarm;
 pub(crate) mod volume_backups;
@@ -96,6 +97,7 @@ pub struct Node {
     pub runtime: Arc<Runtime>,
     /// Containers that users run on this node, without a service.
     pub standalones: Standalones,
+    plugins: plugins::Plugins,
     /// Endpoints of these containers in networks of the swarm.
     attachments: Arc<Attachments>,
     flags: Flags,
@@ -161,6 +163,7 @@ impl Node {
             host,
             runtime,
             standalones,
+            plugins: Default::default(),
             attachments: Arc::default(),
             flags,
             local_events: Ring::default(),
@@ -193,6 +196,7 @@ impl Node {
                 let _ = node.local_events.send(volume_events::event(name, change));
             }
         }));
+        node.open_plugins().await;
         match membership {
             Some(record) => node.resume(record).await?,
             None => {
@@ -206,6 +210,7 @@ impl Node {
         tokio::spawn(attachments::keep(Arc::downgrade(&node)));
         let volumes = node.runtime.volumes().clone();
         tokio::spawn(volume_moves::keep(Arc::downgrade(&node), volumes));
+        tokio::spawn(plugins::keep(Arc::downgrade(&node)));
         tokio::spawn(clock_watch::watch(Arc::downgrade(&node)));
         tokio::spawn(node.clone().clear_builds());
         Ok(node)

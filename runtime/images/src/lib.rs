@@ -55,6 +55,6 @@ pub use progress::{MAX_WAITING, Sink};
 pub use registry::{Credentials, Insecure, Mirrors, RetryPolicy, Trust};
 pub use store::{
     BlobReader, ClaimedImage, CodeAnswer, CodeUse, Images, NewImage, NewLayer, PeerBlob, PeerName,
-    Peers, PullCounts, PullRequest, PullResult, TemporaryImage,
+    Peers, PullCounts, PullRequest, PullResult, RemotePlugin, TemporaryImage,
 };
 pub use variant::machine;

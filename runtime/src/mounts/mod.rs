@@ -254,7 +254,7 @@ impl Mounts {
                 };
                 (format!("device of volume {name}"), device.as_path(), access)
             }
-            Kind::Plain | Kind::Tmpfs { .. } | Kind::External(_) => {
+            Kind::Plain | Kind::Tmpfs { .. } | Kind::External(_) | Kind::Plugin(_) => {
                 (format!("volume {name}"), data, access)
             }
         };

@@ -214,11 +214,9 @@ fn binds(note: &Note, volumes: &Volumes) -> Result<Vec<Bind>> {
         if mount.kind == MountKind::Volume {
             volumes.check_not_fenced(&mount.source)?;
             let volume = volumes.get(&mount.source);
-            let kind = volume
-                .as_ref()
-                .and_then(|volume| Kind::read(&volume.options).ok());
+            let kind = volume.as_ref().and_then(|volume| Kind::of(volume).ok());
             let kind = kind.unwrap_or(Kind::Plain);
-            if let (Some(volume), Kind::External(_)) = (&volume, &kind) {
+            if let Some(volume) = volume.as_ref().filter(|_| kind.is_external()) {
                 volumes.activate(volume, &kind, true)?;
             }
             bind.read_only |= kind.is_read_only();
@@ -226,7 +224,7 @@ fn binds(note: &Note, volumes: &Volumes) -> Result<Vec<Bind>> {
                 Kind::Bind {
                     device, recursive, ..
                 } => (device, !recursive),
-                Kind::Plain | Kind::Tmpfs { .. } | Kind::External(_) => {
+                Kind::Plain | Kind::Tmpfs { .. } | Kind::External(_) | Kind::Plugin(_) => {
                     (volumes.data(&mount.source), true)
                 }
             };

@@ -49,7 +49,11 @@ pub(super) struct Meta {
 impl Meta {
     /// True if any access to its `_data` may block.
     pub(super) fn is_external(&self) -> bool {
-        matches!(Kind::read(&self.options), Ok(Kind::External(_)))
+        Kind::read(&self.options).is_ok_and(|kind| kind.is_external())
+    }
+
+    pub(super) fn plugin(&self) -> Option<&str> {
+        self.options.get(super::options::PLUGIN).map(String::as_str)
     }
 
     /// Stands in for metadata that cannot be read.

@@ -1,11 +1,12 @@
-//! Mounts of volumes on a server or a block device.
+//! Mounts of volumes on a server or a block device, and those of plugins.
 //!
 //! Owns: the calls that a dead server can block. Each runs in a thread of its own, and its callers
 //! wait for a limited time.
 //! Invariants: no such call is made with the store locked, and none is ended because it is slow. A
 //! volume has one call of each kind at a time. No error contains the options.
 
-use super::options::External;
+use super::options::{External, Kind};
+use super::plugin_api::Endpoint;
 use super::{State, Volumes};
 use crate::kernel;
 use parking_lot::MutexGuard;
@@ -22,6 +23,8 @@ const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Call {
+    Create,
+    Remove,
     Unmount,
     Mount,
     /// Asks the server for anything, so that a task's preparation does not block on it.
@@ -33,6 +36,11 @@ enum Call {
 pub(super) struct Calls(BTreeMap<(String, Call), Arc<OnceLock<Result<()>>>>);
 
 impl Calls {
+    pub(super) fn has_any(&self, name: &str) -> bool {
+        let mut later = self.0.range((name.to_owned(), Call::Create)..);
+        later.next().is_some_and(|((own, _), _)| own == name)
+    }
+
     fn get(&self, name: &str, call: Call) -> Option<&Arc<OnceLock<Result<()>>>> {
         self.0.get(&(name.to_owned(), call))
     }
@@ -44,19 +52,66 @@ impl Calls {
 
 impl Volumes {
     /// Mounts a volume unless that is done, and checks that it answers.
-    pub(super) fn mount_external(
-        &self,
-        name: &str,
-        external: &External,
-        patience: Duration,
-    ) -> Result<()> {
+    pub(super) fn mount_external(&self, name: &str, kind: &Kind, patience: Duration) -> Result<()> {
         let (state, until) = (&mut self.lock(), Instant::now() + patience);
-        self.finish(state, name, Call::Unmount, until)?;
-        let external = external.clone();
-        self.start(state, name, Call::Mount, move |data| mount(&external, data));
+        if let Err(waits @ Error::Waiting(_)) = self.finish(state, name, Call::Unmount, until) {
+            return Err(waits);
+        }
+        match kind.clone() {
+            Kind::Plugin(driver) => {
+                let (plugin, own) = (find_plugin(state, &driver)?, name.to_owned());
+                self.start(state, name, Call::Mount, move |data| {
+                    bind(&plugin, &own, data)
+                });
+            }
+            Kind::External(external) => {
+                self.start(state, name, Call::Mount, move |data| mount(&external, data));
+            }
+            _ => return Ok(()),
+        }
         self.finish(state, name, Call::Mount, until)?;
         self.start(state, name, Call::Probe, probe);
         self.finish(state, name, Call::Probe, until)
+    }
+
+    /// Lets a plugin create a volume.
+    pub(super) fn create_in_plugin(
+        &self,
+        state: &mut MutexGuard<'_, State>,
+        name: &str,
+        (plugin, options): (Endpoint, BTreeMap<String, String>),
+        patience: Duration,
+    ) -> Result<()> {
+        let own = name.to_owned();
+        self.start(state, name, Call::Create, move |_| {
+            plugin.create(&own, &options)
+        });
+        self.finish(state, name, Call::Create, Instant::now() + patience)
+    }
+
+    /// Lets its plugin remove a volume. With `force`, one whose plugin is missing is only forgotten.
+    pub(super) fn remove_from_plugin(
+        &self,
+        state: &mut MutexGuard<'_, State>,
+        name: &str,
+        force: bool,
+    ) -> Result<()> {
+        let Some(driver) = state.volumes.get(name).and_then(|meta| meta.plugin()) else {
+            return Ok(());
+        };
+        let (plugin, own) = match find_plugin(state, driver) {
+            Err(_) if force => return Ok(()),
+            plugin => (plugin?, name.to_owned()),
+        };
+        self.start(state, name, Call::Remove, move |_| plugin.remove(&own));
+        self.finish(
+            state,
+            name,
+            Call::Remove,
+            Instant::now() + super::CLIENT_PATIENCE,
+        )?;
+        // The lock was released meanwhile.
+        self.unmount_external(state, name)
     }
 
     /// Begins to unmount a volume, unless a task waits for its mount and will try again.
@@ -100,8 +155,19 @@ impl Volumes {
         if (state.calls.get(name, Call::Unmount)).is_some_and(|result| result.get().is_some()) {
             state.calls.remove(name, Call::Unmount);
         }
-        self.start(state, name, Call::Unmount, |data| {
-            kernel::detach(data).map_err(|error| format!("cannot unmount it: {error}"))
+        let driver = state.volumes.get(name).and_then(|meta| meta.plugin());
+        let (plugin, own) = (
+            driver.and_then(|driver| find_plugin(state, driver).ok()),
+            name.to_owned(),
+        );
+        self.start(state, name, Call::Unmount, move |data| {
+            let plugin = plugin.filter(|_| is_mounted(data));
+            kernel::detach(data).map_err(|error| format!("cannot unmount it: {error}"))?;
+            // A plugin that has restarted knows nothing of the mount.
+            if let Some(Err(error)) = plugin.map(|plugin| plugin.unmount(&own, &user(data))) {
+                tracing::warn!(volume = own, error, "a plugin has not unmounted a volume");
+            }
+            Ok(())
         });
     }
 
@@ -184,6 +250,36 @@ fn mount(external: &External, data: &Path) -> Result<(), String> {
             }
             error => format!("cannot mount {device} as {kind}: {error}"),
         }
+    })
+}
+
+fn find_plugin(state: &State, driver: &str) -> Result<Endpoint> {
+    Ok(state.plugins.find(driver).map_err(Error::Waiting)?.1)
+}
+
+/// Identifies this node to a plugin, as the one user of a volume for all its tasks.
+fn user(data: &Path) -> String {
+    let host = rustix::system::uname()
+        .nodename()
+        .to_string_lossy()
+        .into_owned();
+    super::own_name(Default::default(), &format!("{host}:{}", data.display()))
+}
+
+/// Lets a plugin mount a volume, and binds that to the volume's directory.
+fn bind(plugin: &Endpoint, name: &str, data: &Path) -> Result<(), String> {
+    if is_mounted(data) {
+        if probe(data).is_ok() {
+            return Ok(());
+        }
+        // A file system in user space does not outlive its plugin.
+        kernel::detach(data).map_err(|error| format!("cannot unmount it: {error}"))?;
+        let _ = plugin.unmount(name, &user(data));
+    }
+    let source = plugin.mount(name, &user(data))?;
+    rustix::mount::mount_bind(&source, data).map_err(|error| {
+        let _ = plugin.unmount(name, &user(data));
+        format!("cannot mount {}: {error}", source.display())
     })
 }
 

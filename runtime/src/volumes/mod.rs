@@ -18,6 +18,8 @@ mod mirror;
 mod moves;
 mod options;
 pub mod pause;
+mod plugin_api;
+mod plugins;
 mod restic;
 mod shadow;
 mod users;
@@ -26,6 +28,7 @@ mod watch;
 pub use backups::{BackupJob, Writers, snapshots};
 pub use moves::Outgoing;
 pub use options::Kind;
+pub use plugin_api::Endpoint;
 pub use watch::{Change, Watch};
 
 use crate::kernel;
@@ -70,6 +73,9 @@ struct State {
     calls: external::Calls,
     sending: moves::Sending,
     backups: backups::Backups,
+    plugins: plugins::Plugins,
+    /// Number of volumes that were removed.
+    removals: u64,
 }
 
 struct Signals {
@@ -88,6 +94,22 @@ struct Signals {
 impl State {
     fn is_external(&self, name: &str) -> bool {
         self.volumes.get(name).is_some_and(Meta::is_external)
+    }
+
+    /// Refuses a name that a volume of another driver has. The error is moby's.
+    fn check_driver(&self, name: &str, driver: &str) -> Result<()> {
+        match self
+            .volumes
+            .get(name)
+            .map(|meta| meta.plugin().unwrap_or(LOCAL_DRIVER))
+        {
+            Some(other) if other != driver && !self.damaged.contains(name) => {
+                Err(Error::Conflict(format!(
+                    "create {name}: driver '{other}' already has volume '{name}': volume name must be unique"
+                )))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// True if the volume was created for this task alone.
@@ -156,11 +178,15 @@ impl Volumes {
     }
 
     fn describe(&self, state: &State, name: &str, meta: &Meta) -> Volume {
+        let mut options = meta.options.clone();
         Volume {
             name: name.to_owned(),
+            driver: options
+                .remove(options::PLUGIN)
+                .unwrap_or_else(|| LOCAL_DRIVER.to_owned()),
             created: meta.created,
             labels: meta.labels.clone(),
-            options: meta.options.clone(),
+            options,
             mountpoint: self.data(name),
             users: state.users.of(name),
             is_claimed: state.claims.is_home(name, meta),
@@ -224,7 +250,7 @@ impl Volumes {
             new.labels.insert(OWNER.into(), task.to_string());
         }
         let volume = self.make(new, Some((task, target, read_only)))?;
-        let kind = Kind::read(&volume.options)
+        let kind = Kind::of(&volume)
             .map_err(|why| Error::Invalid(format!("volume {}: {why}", volume.name)))?;
         Ok((volume, kind))
     }
@@ -234,13 +260,13 @@ impl Volumes {
         let (flags, data) = match kind {
             Kind::Plain | Kind::Bind { .. } => return Ok(()),
             Kind::Tmpfs { flags, data } => (flags, data),
-            Kind::External(external) => {
+            Kind::External(_) | Kind::Plugin(_) => {
                 let patience = if is_standalone {
                     CLIENT_PATIENCE
                 } else {
                     TASK_PATIENCE
                 };
-                return self.mount_external(&volume.name, external, patience);
+                return self.mount_external(&volume.name, kind, patience);
             }
         };
         let _permit = self.lock();
@@ -267,17 +293,38 @@ impl Volumes {
             name,
             driver,
             labels,
-            options,
+            mut options,
         } = new;
         volume_name(&name).map_err(|why| Error::Invalid(format!("create {name}: {why}")))?;
-        if !driver.is_empty() && driver != LOCAL_DRIVER {
-            return Err(Error::NoDriver(format!(
-                "create {name}: error looking up volume plugin {driver}: plugin {driver:?} not found"
+        if options.contains_key(options::PLUGIN) {
+            return Err(Error::Invalid(format!(
+                "create {name}: invalid option: {:?}",
+                options::PLUGIN
             )));
+        }
+        let is_local = driver.is_empty() || driver == LOCAL_DRIVER;
+        if !is_local {
+            self.find_plugins();
         }
         let mut state = self.lock();
         self.check_not_lost(&mut state, &name)?;
         state.check_not_fenced(&name)?;
+        if !is_local {
+            let (plugin, endpoint) = (state.plugins.find(&driver))
+                .map_err(|why| Error::NoDriver(format!("create {name}: {why}")))?;
+            if !state.volumes.contains_key(&name) {
+                self.create_in_plugin(
+                    &mut state,
+                    &name,
+                    (endpoint, options.clone()),
+                    CLIENT_PATIENCE,
+                )?;
+            }
+            state.check_driver(&name, &plugin)?;
+            options.insert(options::PLUGIN.to_owned(), plugin);
+        } else if !options.is_empty() || (user.is_none() && !driver.is_empty()) {
+            state.check_driver(&name, LOCAL_DRIVER)?;
+        }
         self.replace_options(&mut state, &name, &options)?;
         let is_damaged = state.damaged.contains(&name);
         if is_damaged && user.is_some() && !disk::has_files(&self.data(&name)) {
@@ -505,6 +552,7 @@ impl Volumes {
             let mut state = self.lock();
             if state.is_external(name) && state.users.of(name).is_empty() {
                 self.unmount_external(&mut state, name)?;
+                self.remove_from_plugin(&mut state, name, force)?;
             }
             if !state.volumes.contains_key(name) {
                 return if force {
@@ -528,6 +576,7 @@ impl Volumes {
                 .map_err(|e| Error::io(format_args!("remove volume {name}"), &e))?;
             state.volumes.remove(name);
             state.damaged.remove(name);
+            state.removals += 1;
             self.report(name, Change::Removed);
             gone
         };

@@ -14,6 +14,9 @@ use wsw_api::mount::DEFAULT_TMPFS_BYTES;
 /// Docker's option keys of this driver.
 const KEYS: [&str; 4] = ["type", "o", "device", "size"];
 
+/// Stored option with the plugin of a volume. Versions without plugins refuse it.
+pub(super) const PLUGIN: &str = "wsw.plugin";
+
 /// Mount flags in the option `o`: the word that sets each, and the one that clears it.
 const FLAGS: [(&str, &str, MountFlags); 8] = [
     ("ro", "rw", MountFlags::RDONLY),
@@ -45,6 +48,8 @@ pub enum Kind {
     },
     /// A file system on a server or a block device.
     External(External),
+    /// Whatever the plugin of this name mounts.
+    Plugin(String),
 }
 
 /// Arguments of `mount(2)`.
@@ -95,6 +100,19 @@ impl External {
 }
 
 impl Kind {
+    /// Kind of an existing volume.
+    pub(crate) fn of(volume: &wsw_api::volume::Volume) -> Result<Self, String> {
+        match volume.driver.as_str() {
+            wsw_api::mount::LOCAL_DRIVER => Self::read(&volume.options),
+            plugin => Ok(Self::Plugin(plugin.to_owned())),
+        }
+    }
+
+    /// True if any access to its files may block.
+    pub(crate) const fn is_external(&self) -> bool {
+        matches!(self, Self::External(_) | Self::Plugin(_))
+    }
+
     /// Names of the flags that every mount of the volume has.
     pub(crate) fn flags(&self) -> Vec<&'static str> {
         let (Self::Tmpfs { flags, .. }
@@ -126,6 +144,9 @@ impl Kind {
     }
 
     pub fn read(options: &BTreeMap<String, String>) -> Result<Self, String> {
+        if let Some(plugin) = options.get(PLUGIN) {
+            return Ok(Self::Plugin(plugin.clone()));
+        }
         if let Some(unknown) = options.keys().find(|key| !KEYS.contains(&key.as_str())) {
             return Err(format!("invalid option: {unknown:?}"));
         }

@@ -235,6 +235,7 @@ impl Node {
             .arg("--listen-addr")
             .arg(self.listens(udp_port).to_string());
         command
+            .env("WSW_PLUGIN_SOCKETS", self.directory.path().join("plugins"))
             .envs(self.env.iter().map(|(name, value)| (name, value)))
             .args(&self.flags)
             .env_remove("WSW_HOST")

@@ -57,10 +57,20 @@ impl Containers {
         standalone.or_else(|| self.worker.as_ref()?.task(id))
     }
 
-    /// Returns the states of all containers.
+    /// Returns the states of all containers, except those of plugins.
     pub fn tasks(&self) -> Vec<LocalTask> {
         let mut all = self.worker.as_ref().map_or_else(Vec::new, Worker::tasks);
-        all.extend(self.standalones.tasks());
+        let is_plugin = |task: &LocalTask| {
+            task.standalone
+                .as_ref()
+                .is_some_and(|own| own.settings.is_plugin)
+        };
+        all.extend(
+            self.standalones
+                .tasks()
+                .into_iter()
+                .filter(|task| !is_plugin(task)),
+        );
         all
     }
 

@@ -136,8 +136,12 @@ fn plugins(node: &NodeDescription) -> api::Plugins {
         .map(|(_, name)| name.clone())
         .chain(["bridge", "host", "macvlan", "null"].map(str::to_owned))
         .collect();
+    let volume = node.plugins.iter().filter(|(kind, _)| kind == "Volume");
     api::Plugins {
-        volume: names(&["local"]),
+        volume: ["local".to_owned()]
+            .into_iter()
+            .chain(volume.map(|(_, name)| name.clone()))
+            .collect(),
         network: reported.into_iter().collect(),
         authorization: None,
         log: names(&["json-file", "local", "none"]),

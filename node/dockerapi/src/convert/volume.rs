@@ -5,7 +5,6 @@ use crate::error::ApiError;
 use crate::filters::Filters;
 use crate::time;
 use crate::volume_store::{NewVolume, Volume};
-use wsw_api::mount::LOCAL_DRIVER;
 use wsw_api::volume::{Backups, ClaimState, Move, MovePhase, MoveProgress, Snapshot, VolumeClaim};
 use wsw_engine_types::volume as api;
 use wsw_planner::Store;
@@ -20,7 +19,7 @@ pub fn write(volume: &Volume, size: Option<u64>) -> api::Volume {
     });
     api::Volume {
         created: Some(time::rfc3339_seconds(volume.created)),
-        driver: Some(LOCAL_DRIVER.into()),
+        driver: Some(volume.driver.clone()),
         labels: some(&volume.labels),
         mountpoint: Some(volume.mountpoint.display().to_string()),
         name: Some(volume.name.clone()),
@@ -117,7 +116,7 @@ pub fn read(new: api::NewVolume) -> Result<NewVolume, ApiError> {
 pub fn matches(volume: &Volume, filters: &Filters, dangling: Option<bool>) -> bool {
     dangling.is_none_or(|dangling| volume.users.is_empty() == dangling)
         && filters.matches_name(&volume.name)
-        && filters.exact("driver", LOCAL_DRIVER)
+        && filters.exact("driver", &volume.driver)
         && filters.labels("label", &volume.labels)
 }
 

@@ -80,7 +80,7 @@ fn line(progress: Progress) -> Bytes {
     })
 }
 
-fn progress(lines: ProgressStream) -> Answer {
+pub fn progress(lines: ProgressStream) -> Answer {
     json_lines(lines.map(|item| match item {
         Ok(progress) => line(progress),
         Err(error) => encoded(&Line::failed(error.message)),

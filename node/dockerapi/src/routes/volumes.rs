@@ -18,6 +18,7 @@ pub async fn list(call: Call) -> Answer {
         .query
         .filters(&["dangling", "driver", "label", "name"])?;
     let dangling = filters.bool("dangling")?;
+    call.backend.ask_volume_plugins().await;
     let found = call.backend.volumes();
     let shown = found
         .iter()
@@ -37,6 +38,9 @@ fn find(call: &Call) -> Result<Volume, ApiError> {
 
 /// `GET /volumes/{name}`.
 pub async fn inspect(call: Call) -> Answer {
+    if find(&call).is_err() {
+        call.backend.ask_volume_plugins().await;
+    }
     call::ok(&volume::write(&find(&call)?, None))
 }
 
@@ -95,6 +99,7 @@ pub async fn prune(call: Call) -> Answer {
             && filters.labels("label", &one.labels)
             && !excluded
             && !one.is_claimed
+            && one.driver == wsw_api::mount::LOCAL_DRIVER
             && !one.labels.contains_key(wsw_api::volume::DAMAGED)
     };
     let (mut deleted, mut reclaimed) = (Vec::new(), 0);

@@ -32,6 +32,8 @@ use wsw_planner::Store;
 /// moby's error.
 const NOT_IN_SWARM: &str = "This node is not a swarm manager. Use \"docker swarm init\" or \"docker swarm join\" to connect this node to swarm and try again.";
 
+impl wsw_dockerapi::plugin_store::PluginStore for Fixture {}
+
 #[async_trait]
 impl Backend for Fixture {
     fn local(&self) -> LocalNode {

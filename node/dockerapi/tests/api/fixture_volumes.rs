@@ -48,6 +48,7 @@ impl VolumeStore for Fixture {
         };
         let volume = Volume {
             is_claimed: false,
+            driver: "local".into(),
             created: (self.clock)(),
             labels,
             options,

@@ -70,10 +70,10 @@ async fn refuses_versions_out_of_range() {
 async fn names_unimplemented_routes() {
     let fixture = Fixture::inactive();
     expect![[r#"
-        501 {"message":"POST /plugins/pull is not implemented by wsw: there are no plugins; shims are named by the label wsw.runtime"}
+        501 {"message":"POST /plugins/x/push is not implemented by wsw: plugins are only installed; remove one to install another version"}
         501 {"message":"GET /images/search is not implemented by wsw: registries have no search of their own; Docker Hub has a web page for it"}
     "#]]
-    .assert_eq(&[text(&fixture, "POST /plugins/pull", "{}").await, text(&fixture, "GET /images/search?term=x", "").await].concat());
+    .assert_eq(&[text(&fixture, "POST /plugins/x/push", "{}").await, text(&fixture, "GET /images/search?term=x", "").await].concat());
 }
 
 #[tokio::test]

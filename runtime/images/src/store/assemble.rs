@@ -130,23 +130,33 @@ impl Images {
             return Ok(layers);
         };
         layers.push(new.layer.clone());
-        let (key, held, blobs) = (key.to_owned(), layers.clone(), self.blobs().clone());
-        self.keep(move |index| {
-            let NewLayer { area, path, layer } = new;
-            blobs
-                .take(&[(layer.digest, path)])
-                .map_err(|error| Error::io("keep a new layer", &error))?;
-            drop(area);
-            index.held.add(key, held);
-            Ok(())
-        })
-        .await?;
+        self.hold_new(key, layers.clone(), new).await?;
         let ids = diff_ids(&layers);
         let adopted = self.with_snapshots(move |snapshots, _| snapshots.adopt(&ids, &written));
         if let Err(error) = adopted.await? {
             tracing::debug!(%error, "new layer will be unpacked when it is needed");
         }
         Ok(layers)
+    }
+
+    /// Stores a new layer, and keeps it with those below it under a key.
+    pub(super) async fn hold_new(
+        &self,
+        key: &str,
+        layers: Vec<Layer>,
+        new: NewLayer,
+    ) -> Result<()> {
+        let (key, blobs) = (key.to_owned(), self.blobs().clone());
+        self.keep(move |index| {
+            let NewLayer { area, path, layer } = new;
+            blobs
+                .take(&[(layer.digest, path)])
+                .map_err(|error| Error::io("keep a new layer", &error))?;
+            drop(area);
+            index.held.add(key, layers);
+            Ok(())
+        })
+        .await
     }
 
     /// Keeps layers of this node under a key, whatever images are removed.

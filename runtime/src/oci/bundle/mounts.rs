@@ -153,7 +153,9 @@ impl MountInputs<'_> {
                 source::exists(device, false)?;
                 device
             }
-            Kind::Plain | Kind::Tmpfs { .. } | Kind::External(_) => &volume.mountpoint,
+            Kind::Plain | Kind::Tmpfs { .. } | Kind::External(_) | Kind::Plugin(_) => {
+                &volume.mountpoint
+            }
         };
         let mut path = directory.join(&options.subpath);
         let source = match source::volume(&volume.name, directory, &options.subpath) {

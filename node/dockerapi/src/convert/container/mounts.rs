@@ -67,7 +67,11 @@ impl Container<'_> {
         };
         api::MountPoint {
             kind: Some(mount.kind.as_str().into()),
-            driver: volume.is_some().then(|| mount.driver().to_owned()),
+            driver: volume.as_ref().map(|name| {
+                let found = self.volumes.binary_search_by(|one| one.name.cmp(name)).ok();
+                let found = found.and_then(|at| self.volumes.get(at));
+                found.map_or(mount.driver(), |one| &one.driver).to_owned()
+            }),
             name: volume,
             source: Some(source),
             target: Some(self.expanded(&mount.target)),

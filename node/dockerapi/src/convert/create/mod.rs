@@ -383,10 +383,6 @@ pub(super) mod tests {
                 r#"{"HostConfig":{"VolumesFrom":["db"]}}"#,
                 "No such container: db",
             ),
-            (
-                r#"{"HostConfig":{"VolumeDriver":"nfs"}}"#,
-                "plugin \"nfs\" not found",
-            ),
             (r#"{"StopSignal":"SIGNOW"}"#, "SIGNOW"),
             (
                 r#"{"Hostname":"x","HostConfig":{"NetworkMode":"container:db"}}"#,

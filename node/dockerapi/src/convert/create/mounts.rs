@@ -60,15 +60,20 @@ impl Mounts {
 /// Converts all mounts. `volumes` are the targets in `Config.Volumes`; one that is also the target
 /// of another mount needs no volume of its own.
 pub fn read<'a>(host: &HostConfig, volumes: impl Iterator<Item = &'a String>) -> Result<Mounts> {
-    match host.volume_driver.as_deref() {
-        None | Some("" | LOCAL_DRIVER) => {}
-        // moby's error for a driver that is not installed.
-        Some(driver) => {
-            return Err(Error::not_found(format!(
-                "error looking up volume plugin {driver}: plugin \"{driver}\" not found"
-            )));
+    let driver = host.volume_driver.as_deref();
+    let driver = driver.filter(|name| !name.is_empty() && *name != LOCAL_DRIVER);
+    let read_bind = |text: &str| {
+        let (mut mount, options) = read_bind(text)?;
+        if let Some(name) = driver.filter(|_| mount.kind == MountKind::Volume) {
+            let own = mount
+                .volume
+                .get_or_insert_default()
+                .driver
+                .get_or_insert_default();
+            name.clone_into(&mut own.name);
         }
-    }
+        Ok::<_, String>((mount, options))
+    };
     let mut mounts = Mounts::default();
     for text in host.binds.iter().flatten() {
         mounts.add(read_bind(text).map_err(Error::invalid)?);

@@ -15,6 +15,7 @@ pub(super) const fn kind(kind: Kind) -> &'static str {
         Kind::Container => "container",
         Kind::Volume => "volume",
         Kind::Builder => "builder",
+        Kind::Plugin => "plugin",
     }
 }
 
@@ -60,13 +61,15 @@ pub(super) const fn action(action: Action) -> &'static str {
         Action::Commit => "commit",
         Action::Export => "export",
         Action::Backup => "backup",
+        Action::Enable => "enable",
+        Action::Disable => "disable",
     }
 }
 
 const fn is_local(kind: Kind) -> bool {
     matches!(
         kind,
-        Kind::Image | Kind::Container | Kind::Volume | Kind::Builder
+        Kind::Image | Kind::Container | Kind::Volume | Kind::Builder | Kind::Plugin
     )
 }
 
