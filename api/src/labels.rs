@@ -6,9 +6,11 @@ use crate::automation;
 use crate::error::{Error, Result};
 use crate::mount::volume_name;
 use crate::outbound::Outbound;
-use crate::{shim, volume};
+use crate::shim;
 use std::collections::BTreeMap;
 
+/// Prefix of the labels of volumes.
+pub(crate) const VOLUME_PREFIX: &str = "wsw.volume.";
 pub const ALLOW_OUTBOUND: &str = "wsw.wasm.allow-outbound";
 pub const LOOPBACK: &str = "wsw.wasm.loopback";
 pub const MAX_INSTANCES: &str = "wsw.wasm.max-instances";
@@ -111,9 +113,7 @@ pub fn parse(labels: &BTreeMap<String, String>) -> Result<WasmLabels> {
                     _ => return Err(bad(name, value, "v2, or remove the label")),
                 }
             }
-            _ if automation::LABELS.contains(&name.as_str())
-                || name.starts_with(volume::settings::PREFIX) =>
-            {
+            _ if automation::LABELS.contains(&name.as_str()) || name.starts_with(VOLUME_PREFIX) => {
                 return Err(Error::invalid(format!(
                     "label {name}: set it on the service (--label, deploy.labels), not on its containers"
                 )));

@@ -6,7 +6,8 @@
 //! called again; a step that succeeded before returns the same result again.
 
 use crate::ContainerFiles;
-use crate::volumes::Volumes;
+use crate::volumes::pause::{Freezer, Hold};
+use crate::volumes::{Volumes, Writer};
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -282,12 +283,17 @@ pub struct Streams {
     pub(crate) input_over: CancellationToken,
 }
 
-/// Keeps commands, restarts and other pauses away from a container until it is dropped.
-#[derive(Default)]
-pub struct Hold<'a> {
-    /// None if it does not run, or is paused already.
-    pub(crate) freezer: Option<crate::volumes::pause::Freezer>,
-    pub(crate) _locks: Option<Box<dyn Send + Sync + 'a>>,
+#[async_trait]
+impl Writer for Arc<dyn Controller> {
+    async fn hold(&self) -> Result<Hold<'_>> {
+        Ok(match self.interactive()? {
+            Some(container) => container.hold().await,
+            None => Hold {
+                freezer: self.pid().map(Freezer::Shim),
+                _locks: None,
+            },
+        })
+    }
 }
 
 /// Streams of a running container.

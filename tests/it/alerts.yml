@@ -45,6 +45,25 @@ tests:
               summary: Services have fewer replicas than they should
               description: wsw service ls shows which ones, wsw service ps the reasons.
 
+  # A backup is overdue for five minutes.
+  - interval: 1m
+    input_series:
+      - series: 'wsw_swarm_overdue_backups{job="wsw", instance="a"}'
+        values: '0 0 1+0x4 0+0x10'
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: WswBackupOverdue
+        exp_alerts:
+          - exp_labels:
+              job: wsw
+              severity: warning
+            exp_annotations:
+              summary: Scheduled backups of volumes are overdue
+              description: wsw volume ls --cluster shows which ones, and the reasons.
+      - eval_time: 10m
+        alertname: WswBackupOverdue
+        exp_alerts: []
+
   # Two of 102 connections are refused.
   - interval: 1m
     input_series:

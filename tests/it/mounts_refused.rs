@@ -179,7 +179,8 @@ fn invalid_mounts_reject_the_task() {
             other => Err(format!("{other:?}")),
         }
     });
-    assert_eq!(node.wsw(&["volume", "ls", "-q"]).ok(), "");
+    // As with Docker, a volume that cannot be mounted stays.
+    assert_eq!(node.wsw(&["volume", "ls", "-q"]).ok(), "vv\n");
     nothing_mounted(&node);
 }
 

@@ -68,7 +68,7 @@ fn backup_of_a_follower_has_all_acknowledged_writes() {
             run => Err(run.err),
         }
     });
-    let labels = &restored.json("/services/idle")["Spec"]["Labels"];
+    let labels = &restored.json(&format!("/nodes/{}", managers.ids[0]))["Spec"]["Labels"];
     assert!(labels.get("before").is_some(), "{labels}");
 }
 

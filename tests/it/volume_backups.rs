@@ -148,34 +148,42 @@ fn failures_name_their_cause_and_change_nothing() {
 #[test]
 fn server_keeps_what_the_retention_says() {
     require!(Root, Program("restic"), Program("rclone"));
-    let labels = [".keep=1", ".before=echo dump >>/data/rows"];
-    let (cluster, directory) = backed_up(Workload::Container, &labels);
-    let (manager, address) = (&cluster.manager, format!("127.0.0.1:{}", free_tcp_port()));
-    set_labels(manager, &[&format!(".to=rest:http://{address}/")]);
-    let error = manager.line("volume backup data").failed();
+    let (node, address) = (Node::swarm(), format!("127.0.0.1:{}", free_tcp_port()));
+    Workload::Container.load([&node]);
+    Workload::Container.create(&node, "db", "source=orders", &[]);
+    node.wait_running("db", 1);
+    node.create_secret("keys", PASSWORD);
+    let to = format!(".to=rest:http://{address}/");
+    set_labels(
+        &node,
+        &[
+            &to,
+            ".secret=keys",
+            ".keep=1",
+            ".before=echo dump >>/data/rows",
+        ],
+    );
+    let back_up = || node.line("volume backup -q orders");
+    let error = back_up().failed();
     assert!(error.contains("connection refused"), "{error}");
 
     let mut rclone = Command::new("rclone");
-    let _server = Follow::start(
-        rclone
-            .args(["serve", "restic", "--addr", &address])
-            .arg(directory),
-    );
+    rclone.args(["serve", "restic", "--config=", "--addr", &address]);
+    let _server = Follow::start(rclone.arg(node.directory().join("backups")));
     until("the server", || {
         std::net::TcpStream::connect(&address).map_err(|error| error.to_string())
     });
-    back_up(manager);
-    let last = back_up(manager);
-    assert_eq!(manager.line("volume snapshots -q data").ok().trim(), last);
-    manager.line("volume restore -f --as copy data").ok();
+    back_up().ok();
+    assert_eq!(back_up().ok(), node.line("volume snapshots -q orders").ok());
+    node.line("volume restore -f --as copy orders").ok();
     until_value(
         "the copy",
-        || rows(&cluster.workers[0], "copy"),
+        || rows(&node, "copy"),
         |rows| rows == "dump\ndump\n",
     );
 
-    set_labels(manager, &[".before=echo no room >&2; exit 3"]);
-    let error = manager.line("volume backup data").failed();
+    set_labels(&node, &[".before=echo no room >&2; exit 3"]);
+    let error = back_up().failed();
     assert!(error.contains("exit code 3: no room"), "{error}");
 }
 

@@ -129,7 +129,7 @@ fn managed_plugin_serves_volumes_and_outlives_the_daemon() {
     refused(&node, &create, "plugin rc:latest already exists");
     refused(
         &node,
-        "volume create -d rc v",
+        "volume create -d rc vol",
         "plugin rc found but disabled",
     );
     node.line(&format!(
@@ -154,24 +154,26 @@ fn managed_plugin_serves_volumes_and_outlives_the_daemon() {
 
     refused(
         &node,
-        "volume create -d rc -o bad=1 v",
+        "volume create -d rc -o bad=1 vol",
         "VolumeDriver.Create: unsupported backend option",
     );
-    node.line("volume create -d rc -o remote=/remote v").ok();
-    node.line("run -d --name user -v v:/v eon01/infinite").ok();
+    node.line("volume create -d rc -o remote=/remote vol").ok();
+    node.line("run -d --name user -v vol:/v eon01/infinite")
+        .ok();
     node.kill();
     node.restart();
-    node.line("exec user sh -c 'echo one >/v/a'").ok();
+    node.wsw(&["exec", "user", "sh", "-c", "echo one >/v/a"])
+        .ok();
     node.line("rm -f user").ok();
     assert_eq!(
-        node.line("run --rm -v v:/v eon01/infinite cat /v/a").ok(),
+        node.line("run --rm -v vol:/v eon01/infinite cat /v/a").ok(),
         "one\n"
     );
     wait_file(&remote.join("a"), "one\n");
     refused(
         &node,
-        "volume create -d local v",
-        "driver 'rc:latest' already has volume 'v'",
+        "volume create -d local vol",
+        "driver 'rc:latest' already has volume 'vol'",
     );
     refused(
         &node,
@@ -183,15 +185,15 @@ fn managed_plugin_serves_volumes_and_outlives_the_daemon() {
     node.line("plugin disable -f rc").ok();
     refused(
         &node,
-        "run --rm -v v:/v eon01/infinite true",
+        "run --rm -v vol:/v eon01/infinite true",
         "found but disabled",
     );
     node.line("plugin enable rc").ok();
     assert_eq!(
-        node.line("run --rm -v v:/v eon01/infinite cat /v/a").ok(),
+        node.line("run --rm -v vol:/v eon01/infinite cat /v/a").ok(),
         "one\n"
     );
-    node.line("volume rm v").ok();
+    node.line("volume rm vol").ok();
     refused(&node, "plugin rm rc", "plugin rc:latest is enabled");
     assert_eq!(docker(&node, "plugin rm -f rc").ok(), "rc\n");
     wait_file(&remote.join("a"), "one\n");

@@ -1,8 +1,7 @@
 //! Volumes on a block device or an NFS server.
 
 use crate::harness::containers::{INFINITE, node_with_image};
-use crate::harness::{Node, Prerequisite, Root, Workload, require, run, until};
-use crate::mounts::nothing_mounted;
+use crate::harness::{Net, Node, Prerequisite, Root, Workload, require, run, until, until_value};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -36,6 +35,12 @@ impl Drop for Device {
     }
 }
 
+fn nothing_mounted(node: &Node) {
+    let volumes = node.data_root().join("volumes").display().to_string();
+    let table = || std::fs::read_to_string("/proc/self/mountinfo").unwrap();
+    until_value("the unmount", table, |table| !table.contains(&volumes));
+}
+
 fn remove_volume(node: &Node, name: &str) {
     until("the volume's removal", || {
         match node.wsw(&["volume", "rm", name]) {
@@ -46,8 +51,7 @@ fn remove_volume(node: &Node, name: &str) {
 }
 
 /// Runs a service on a volume twice, and removes the volume in between.
-fn data_outlasts_the_volume(workload: Workload, mount: &str) {
-    let mut node = Node::swarm();
+fn data_outlasts_the_volume(workload: Workload, mount: &str, mut node: Node) {
     workload.load([&node]);
     for starts in 1..=2 {
         workload.create(&node, "db", mount, &[]);
@@ -68,7 +72,7 @@ fn tasks_of_both_kinds_use_a_block_device() {
     for workload in [Workload::Container, Workload::Wasm] {
         let directory = tempfile::tempdir().unwrap();
         let device = Device::new(directory.path(), "16m");
-        data_outlasts_the_volume(workload, &device.mount_option());
+        data_outlasts_the_volume(workload, &device.mount_option(), Node::swarm());
     }
 }
 
@@ -97,7 +101,7 @@ fn new_options_replace_those_of_an_unused_volume() {
 
     create("disk", &device.0).ok();
     node.line(&format!(
-        "run --name once -v disk:/data {INFINITE} touch /data/file"
+        "run --name once -v disk:/data {INFINITE} busybox touch /data/file"
     ))
     .ok();
     nothing_mounted(&node);
@@ -112,7 +116,7 @@ fn new_options_replace_those_of_an_unused_volume() {
     remove_volume(&node, "disk");
 
     node.line(&format!(
-        "run --rm -v plain:/data {INFINITE} touch /data/file"
+        "run --rm -v plain:/data {INFINITE} busybox touch /data/file"
     ))
     .ok();
     let refused = create("plain", &device.0).failed();
@@ -168,4 +172,58 @@ fn blocked_mount_delays_only_its_own_tasks() {
     assert_eq!(node.tasks("blocked").len(), 1, "the task has waited");
     node.line("service rm blocked other").ok();
     nothing_mounted(&node);
+}
+
+/// Makes the kernel serve the directory `$0` by NFS 4 in this network namespace. The lines for
+/// `/proc/net/rpc` are the answers that `rpc.mountd` would give: the client, its export, and the root.
+const NFS_SERVER: &str = r"set -e
+    mkdir $0 $0.control
+    mount -t nfsd nfsd $0.control
+    cd /proc/net/rpc
+    echo nfsd 127.0.0.1 2147483647 all >auth.unix.ip/channel
+    echo all $0 2147483647 9218 0 0 0 >nfsd.export/channel
+    printf '%s\n' 'all 1 \x00000000 2147483647 '$0 >nfsd.fh/channel
+    cd $0.control
+    echo -3 +4 >versions
+    echo 10 >nfsv4gracetime
+    echo tcp 2049 >portlist
+    echo 2 >threads
+    cd / && umount -l $0.control";
+
+#[test]
+fn nfs_server_that_is_silent_delays_only_its_own_tasks() {
+    let known = std::fs::read_to_string("/proc/filesystems").unwrap();
+    let has_both = known.contains("\tnfs4\n") && known.contains("\tnfsd\n");
+    require!(Root, Prerequisite::Feature("nfs", has_both));
+    let net = Net::of(1);
+    let directory = tempfile::tempdir().unwrap();
+    let export = directory.path().join("export");
+    let shell =
+        |script: &str| run(net.hosts[0].enter().args(["sh", "-c", script]).arg(&export)).ok();
+    shell(NFS_SERVER);
+    let mount =
+        "source=disk,volume-opt=type=nfs,volume-opt=device=localhost:/,volume-opt=o=vers=4.2";
+    let node = net.node(0, &[]);
+    node.line("swarm init").ok();
+    Workload::Wasm.load([&node]);
+    Workload::Container.load([&node]);
+
+    shell(
+        "nft 'table ip silent { chain in { type filter hook input priority 0; tcp dport 2049 drop; }; }'",
+    );
+    Workload::Container.create(&node, "first", mount, &[]);
+    node.wait_reason("first", "waiting for the server or device of volume disk");
+    Workload::Wasm.create(&node, "other", "source=plain", &[]);
+    node.wait_starts("plain", 1);
+    node.line("system df").ok();
+
+    shell("nft delete table ip silent");
+    node.wait_starts("disk", 1);
+    Workload::Wasm.create(&node, "second", mount, &[]);
+    node.wait_starts("disk", 2);
+    node.line("service rm first second other").ok();
+    nothing_mounted(&node);
+    remove_volume(&node, "disk");
+    assert_eq!(std::fs::read(export.join("starts")).unwrap(), b"xx");
+    shell("mount -t nfsd nfsd $0.control && echo 0 >$0.control/threads && umount $0.control");
 }

@@ -9,7 +9,7 @@ use crate::time::{Nanos, SECOND};
 use std::collections::BTreeMap;
 
 /// Prefix of all these labels. A change of them replaces no task.
-pub const PREFIX: &str = "wsw.volume.";
+pub const PREFIX: &str = crate::labels::VOLUME_PREFIX;
 /// `cluster` (the default) for a volume with one home; `node` for one of its own on each node.
 pub const SCOPE: &str = "wsw.volume.scope";
 /// `manual` (the default); `drain` moves the volume when its home is drained.

@@ -95,7 +95,7 @@ pub const SPEC: &[Flag] = &[
     )
     .default("10000"),
     Flag::int("task-history-limit", "Task history retention limit").default("5"),
-    Flag::string("volume-scope", "Scope of volumes (\"cluster\", \"node\")"),
+    Flag::string("volume-scope", "Volume scope (cluster|node)"),
 ];
 
 /// Flags of `init`, `update` and `ca`.

@@ -11,7 +11,7 @@ use crate::{
     template::Val,
 };
 use wsw_engine_types::volume::{ClusterVolume, VolumeSnapshot};
-use wsw_engine_types::{human_duration::human_duration, human_size::human_size};
+use wsw_engine_types::{human_duration, human_size::human_size};
 
 const COLUMNS: table::Columns = table::Columns {
     default: "{{.ID}}\t{{.CreatedAt}}\t{{.CreatedSince}}",

@@ -6,7 +6,6 @@
 use super::Node;
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
-use std::sync::Arc;
 use std::time::Duration;
 use wsw_api::exec::Command;
 use wsw_api::payload::PayloadData;
@@ -14,8 +13,7 @@ use wsw_api::volume::settings::BACKUP_BEFORE;
 use wsw_api::volume::{MAX_REASON, Snapshot};
 use wsw_api::{NodeId, TaskId};
 use wsw_net::{Close, Connection, FrameReceiver, FrameSender, Handler, Protocol};
-use wsw_runtime::Controller;
-use wsw_runtime::volumes::{self, Writers};
+use wsw_runtime::volumes::{self, Writer, Writers};
 use wsw_worker::Containers;
 
 /// Size of a frame: the largest secret, or 50,000 snapshots.
@@ -126,7 +124,9 @@ impl Writers for Users {
         Err(format!("the command of {BACKUP_BEFORE}: {why}"))
     }
 
-    async fn controller(&self, task: TaskId) -> Option<Arc<dyn Controller>> {
-        self.0.get(task).ok()?.controller().await.ok()
+    async fn started(&self, task: TaskId) -> Option<Box<dyn Writer>> {
+        let controller = self.0.get(task).ok()?.controller().await.ok()?;
+        controller.pid()?;
+        Some(Box::new(controller))
     }
 }

@@ -240,9 +240,9 @@ impl Interactive for Container {
         self.freeze(paused).await
     }
 
-    async fn hold(&self) -> crate::executor::Hold<'_> {
+    async fn hold(&self) -> crate::volumes::pause::Hold<'_> {
         let locks = (self.stepping.lock().await, self.entering.write().await);
-        crate::executor::Hold {
+        crate::volumes::pause::Hold {
             freezer: self.freezer().filter(|_| !self.is_paused()),
             _locks: Some(Box::new(locks)),
         }

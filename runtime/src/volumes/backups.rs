@@ -9,15 +9,13 @@
 use super::disk::{self, Incomplete, Meta};
 use super::mirror::Pass;
 use super::moves::Outgoing;
-use super::pause::{Freezer, Pause};
+use super::pause::{Hold, Pause};
 use super::restic::Restic;
 use super::shadow::Shadow;
 use super::{State, Volumes};
-use crate::Controller;
 use async_trait::async_trait;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 use wsw_api::TaskId;
 use wsw_api::id::JobId;
@@ -36,7 +34,15 @@ const MAX_SETTLE_CHECKS: u32 = 120;
 pub trait Writers: Send + Sync {
     /// Runs a shell command in the first of these that is a running task of a service.
     async fn run(&self, tasks: &[TaskId], command: &str) -> Result<(), String>;
-    async fn controller(&self, task: TaskId) -> Option<Arc<dyn Controller>>;
+    /// Returns a container once it is started.
+    async fn started(&self, task: TaskId) -> Option<Box<dyn Writer>>;
+}
+
+/// A container or Wasm task that has a volume mounted.
+#[async_trait]
+pub trait Writer: Send + Sync {
+    /// Prepares it for a pause.
+    async fn hold(&self) -> crate::Result<Hold<'_>>;
 }
 
 /// Volumes that this node is to back up in one pause, by name.
@@ -250,10 +256,10 @@ impl Volumes {
         } else {
             0
         };
-        let mut controllers = Vec::new();
+        let mut users = Vec::new();
         while checks > 0 {
             match self.started_users(job, writers).await {
-                Some(started) => (controllers, checks) = (started, 0),
+                Some(started) => (users, checks) = (started, 0),
                 None if checks == 1 => return Err("a container that uses it does not start".into()),
                 None => {
                     checks -= 1;
@@ -262,18 +268,10 @@ impl Volumes {
             }
         }
         let (mut freezers, mut holds) = (Vec::new(), Vec::new());
-        for controller in &controllers {
-            match controller
-                .interactive()
-                .map_err(|error| error.to_string())?
-            {
-                Some(container) => {
-                    let hold = container.hold().await;
-                    freezers.extend(hold.freezer.clone());
-                    holds.push(hold);
-                }
-                None => freezers.extend(controller.pid().map(Freezer::Shim)),
-            }
+        for user in &users {
+            let hold = user.hold().await.map_err(|error| error.to_string())?;
+            freezers.extend(hold.freezer.clone());
+            holds.push(hold);
         }
         let directory = self.directory.clone();
         let copy_rest = move || {
@@ -315,23 +313,18 @@ impl Volumes {
         &self,
         job: &BackupJob,
         writers: &dyn Writers,
-    ) -> Option<Vec<Arc<dyn Controller>>> {
-        let users: BTreeSet<TaskId> = {
+    ) -> Option<Vec<Box<dyn Writer>>> {
+        let tasks: BTreeSet<TaskId> = {
             let state = self.lock();
             job.keys()
                 .flat_map(|name| state.users.mounted_by(name))
                 .collect()
         };
-        let mut controllers = Vec::new();
-        for task in users {
-            controllers.push(
-                writers
-                    .controller(task)
-                    .await
-                    .filter(|own| own.pid().is_some())?,
-            );
+        let mut users = Vec::new();
+        for task in tasks {
+            users.push(writers.started(task).await?);
         }
-        Some(controllers)
+        Some(users)
     }
 
     /// Restores a snapshot as the next copy of a volume, through all phases of a move.

@@ -25,7 +25,7 @@ mod shadow;
 mod users;
 mod watch;
 
-pub use backups::{BackupJob, Writers, snapshots};
+pub use backups::{BackupJob, Writer, Writers, snapshots};
 pub use moves::Outgoing;
 pub use options::Kind;
 pub use plugin_api::Endpoint;

@@ -77,6 +77,14 @@ impl Freezer {
     }
 }
 
+/// Keeps commands, restarts and other pauses away from a task until it is dropped.
+#[derive(Default)]
+pub struct Hold<'a> {
+    /// None if it does not run, or is paused already.
+    pub(crate) freezer: Option<Freezer>,
+    pub(crate) _locks: Option<Box<dyn Send + Sync + 'a>>,
+}
+
 /// Tasks that are frozen until it is dropped.
 pub(super) struct Pause {
     freezers: Vec<Freezer>,

@@ -129,6 +129,10 @@ impl Restic {
     }
 
     /// Runs one command, and passes the lines of its output to `read`.
+    #[allow(
+        unsafe_code,
+        reason = "the standard library has no safe way to these calls"
+    )]
     async fn run(
         &self,
         arguments: &[&str],

@@ -153,7 +153,8 @@ fn report_of_an_earlier_attempt_is_ignored() {
         .moving
         .clone()
         .unwrap();
-    request(&mut world, 1, false).unwrap();
+    let name = "data".to_owned();
+    world.write(Write::CancelVolume { name }).unwrap();
     request(&mut world, 2, false).unwrap();
     report(
         &mut world,

@@ -32,7 +32,7 @@ pub fn attributes(node: &OwnedFd, is_kept: fn(&str) -> bool) -> io::Result<Vec<(
     let mut names: Vec<&str> = list
         .split(|byte| *byte == 0)
         .filter_map(|name| std::str::from_utf8(name).ok())
-        .filter(|name| is_kept(name))
+        .filter(|name| !name.is_empty() && is_kept(name))
         .collect();
     names.sort_unstable();
     let mut attributes = Vec::new();

@@ -50,7 +50,7 @@ impl Images {
             self.downloads
                 .fetch(&session, self.blobs(), &want, &path, &Sink::default())
                 .await?;
-            self.downloads.forget([&want.digest].into_iter());
+            self.downloads.forget([&want.digest]);
             let config = std::fs::read(&path).map_err(|e| Error::io("read a configuration", &e))?;
             Ok(RemotePlugin {
                 config,
@@ -91,7 +91,7 @@ impl Images {
                 .await?;
             layers.push(new.layer.clone());
             self.hold_new(key, layers.clone(), new).await?;
-            self.downloads.forget([&want.digest].into_iter());
+            self.downloads.forget([&want.digest]);
             sink.layer(&short(&want.digest), "Complete").await;
         }
         Ok(layers)

@@ -131,6 +131,7 @@ pub(super) fn assignments() -> Assignments {
         number: None,
         volumes: Vec::new(),
         removed_volumes: Vec::new(),
+        volume_secrets: Vec::new(),
     }
 }
 
