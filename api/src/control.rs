@@ -12,6 +12,7 @@ use crate::registry::{AuthFrom, RegistryAuth};
 use crate::spec::{Availability, ClusterSpec, NodeRole, NodeSpec, ServiceSpec};
 use crate::trust::RootChange;
 use crate::unlock::UnlockKey;
+use crate::volume::Repository;
 use serde::{Deserialize, Serialize};
 
 /// One write.
@@ -112,6 +113,38 @@ pub enum Write {
     DetachContainers {
         node: NodeId,
         rows: Vec<(NetworkId, TaskId)>,
+    },
+    /// Makes a node the home of a volume, with whatever it has by that name.
+    ClaimVolume {
+        name: String,
+        node: NodeId,
+    },
+    /// Moves a volume, and those that share a task with it.
+    MoveVolume {
+        name: String,
+        node: NodeId,
+        /// Also to a node with another CPU architecture.
+        force: bool,
+    },
+    /// Removes the claim of a volume that no service names. Its files stay.
+    ReleaseVolume {
+        name: String,
+    },
+    /// Begins a backup of a volume, and of those that share a task with it.
+    BackUpVolume {
+        name: String,
+        repository: Repository,
+    },
+    /// Replaces the files of a volume by a snapshot, on a node that becomes its home.
+    RestoreVolume {
+        name: String,
+        node: NodeId,
+        repository: Repository,
+        snapshot: String,
+    },
+    /// Ends the move, restore or backup of a volume.
+    CancelVolume {
+        name: String,
     },
 }
 

@@ -41,6 +41,7 @@ pub enum Kind {
     Volume,
     /// The cache of builds.
     Builder,
+    Plugin,
 }
 
 /// Change of the object.
@@ -86,6 +87,10 @@ pub enum Action {
     Disconnect,
     Commit,
     Export,
+    /// A backup of a volume has succeeded, has failed or is overdue.
+    Backup,
+    Enable,
+    Disable,
 }
 
 /// One event of a task on this node.

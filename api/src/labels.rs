@@ -9,6 +9,8 @@ use crate::outbound::Outbound;
 use crate::shim;
 use std::collections::BTreeMap;
 
+/// Prefix of the labels of volumes.
+pub(crate) const VOLUME_PREFIX: &str = "wsw.volume.";
 pub const ALLOW_OUTBOUND: &str = "wsw.wasm.allow-outbound";
 pub const LOOPBACK: &str = "wsw.wasm.loopback";
 pub const MAX_INSTANCES: &str = "wsw.wasm.max-instances";
@@ -111,7 +113,7 @@ pub fn parse(labels: &BTreeMap<String, String>) -> Result<WasmLabels> {
                     _ => return Err(bad(name, value, "v2, or remove the label")),
                 }
             }
-            _ if automation::LABELS.contains(&name.as_str()) => {
+            _ if automation::LABELS.contains(&name.as_str()) || name.starts_with(VOLUME_PREFIX) => {
                 return Err(Error::invalid(format!(
                     "label {name}: set it on the service (--label, deploy.labels), not on its containers"
                 )));
@@ -165,7 +167,7 @@ fn number(name: &str, value: &str, low: u32, high: u32) -> Result<u32> {
 }
 
 /// Parses durations of one unit, as Go writes them: `500ms`, `30s`, `2m`, `1h`.
-fn duration(name: &str, value: &str) -> Result<u64> {
+pub(crate) fn duration(name: &str, value: &str) -> Result<u64> {
     let split = value
         .find(|c: char| !c.is_ascii_digit())
         .unwrap_or(value.len());

@@ -6,6 +6,8 @@
 //! called again; a step that succeeded before returns the same result again.
 
 use crate::ContainerFiles;
+use crate::volumes::pause::{Freezer, Hold};
+use crate::volumes::{Volumes, Writer};
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -134,6 +136,10 @@ pub trait Executor: Send + Sync + 'static {
     fn host_binding(&self, _container: &Standalone) -> Option<std::net::IpAddr> {
         None
     }
+    /// Volumes of the node, for their claims.
+    fn volume_store(&self) -> Option<Volumes> {
+        None
+    }
     /// Overlay networks; none if this node cannot have any.
     fn overlay(&self) -> Option<Arc<dyn Overlay>> {
         None
@@ -207,6 +213,10 @@ pub trait Controller: Send + Sync + 'static {
 pub trait Interactive: Send + Sync {
     /// Freezes the container's processes, or resumes them.
     async fn set_paused(&self, paused: bool) -> Result<()>;
+    /// Prepares the container for a short pause that its shim does not know of.
+    async fn hold(&self) -> Hold<'_> {
+        Hold::default()
+    }
     /// Stops the container's process and starts it again in place; [`Controller::wait`] keeps
     /// waiting. Reports the stop to `report`.
     async fn restart(&self, stop: Stop, report: ReportRestart<'_>) -> Result<ProcessStart>;
@@ -271,6 +281,19 @@ pub struct Streams {
     pub output: mpsc::Receiver<(Stream, Bytes)>,
     /// Cancelled once all input is written and this side is closed.
     pub(crate) input_over: CancellationToken,
+}
+
+#[async_trait]
+impl Writer for Arc<dyn Controller> {
+    async fn hold(&self) -> Result<Hold<'_>> {
+        Ok(match self.interactive()? {
+            Some(container) => container.hold().await,
+            None => Hold {
+                freezer: self.pid().map(Freezer::Shim),
+                _locks: None,
+            },
+        })
+    }
 }
 
 /// Streams of a running container.

@@ -124,10 +124,12 @@ impl Runtime {
         self.payloads.close();
     }
 
-    /// Removes the overlay networks of the swarm that this node has left. Its tasks have exited, and it
-    /// may join another one.
+    /// Removes the overlay networks and claims of the swarm that this node has left. Its tasks have
+    /// exited, and it may join another one.
     pub async fn leave(&self) {
         self.wasm.set_dialer(None);
+        self.volumes
+            .set_claims(wsw_api::NodeId::default(), true, Vec::new(), &[]);
         if let Ok(containers) = &self.containers {
             containers.leave().await;
         }
@@ -326,6 +328,9 @@ impl Executor for Runtime {
             }
             Err(why) => all.containers = format!("none: {why}"),
         }
+        let plugins = self.volumes().plugins().into_iter();
+        all.plugins
+            .extend(plugins.map(|name| ("Volume".to_owned(), name)));
         all
     }
 
@@ -336,6 +341,10 @@ impl Executor for Runtime {
         self.gateway_network(&container.settings)?
             .options()
             .host_binding
+    }
+
+    fn volume_store(&self) -> Option<Volumes> {
+        Some(self.volumes.clone())
     }
 
     fn overlay(&self) -> Option<Arc<dyn Overlay>> {

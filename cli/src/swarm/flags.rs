@@ -76,6 +76,8 @@ pub const JOIN: &[Flag] = &[
     Flag::string("token", "Token for entry into the swarm"),
 ];
 
+pub const RESTORE: &[Flag] = &[ADVERTISE, LISTEN];
+
 /// Flags of `init` and `update`.
 pub const SPEC: &[Flag] = &[
     Flag::duration(
@@ -93,6 +95,7 @@ pub const SPEC: &[Flag] = &[
     )
     .default("10000"),
     Flag::int("task-history-limit", "Task history retention limit").default("5"),
+    Flag::string("volume-scope", "Volume scope (cluster|node)"),
 ];
 
 /// Flags of `init`, `update` and `ca`.
@@ -212,6 +215,9 @@ pub fn change_spec(
     }
     if let Some(interval) = matches.uint("snapshot-interval") {
         spec["Raft"]["SnapshotInterval"] = json!(interval);
+    }
+    if let Some(scope) = matches.text("volume-scope") {
+        spec["Labels"][wsw_api::volume::settings::SCOPE] = json!(scope);
     }
     if matches.changed("autolock") {
         spec["EncryptionConfig"]["AutoLockManagers"] = json!(matches.on("autolock"));

@@ -24,6 +24,29 @@ const LS_FLAGS: &[Flag] = &[
 
 pub const VOLUME: &[Command] = &[
     Command::leaf(
+        "backup",
+        "[OPTIONS] VOLUME",
+        "Save a snapshot of a volume in its repository",
+        Arity::Exact(1),
+        go!(super::back_up),
+    )
+    .flags(&[flags::REPOSITORY, flags::WAIT]),
+    Command::leaf(
+        "cancel",
+        "VOLUME",
+        "Cancel the move, backup or restore of a volume",
+        Arity::Exact(1),
+        go!(super::cancel),
+    ),
+    Command::leaf(
+        "claim",
+        "[OPTIONS] VOLUME NODE",
+        "Make a node the home of a volume, without copying its data",
+        Arity::Exact(2),
+        go!(super::claim),
+    )
+    .flags(&[flags::CLAIM]),
+    Command::leaf(
         "create",
         "[OPTIONS] [VOLUME]",
         "Create a volume",
@@ -49,6 +72,14 @@ pub const VOLUME: &[Command] = &[
     .flags(&[LS_FLAGS])
     .aliases(&["list"], &["volume ls", "volume list"]),
     Command::leaf(
+        "move",
+        "[OPTIONS] VOLUME NODE",
+        "Move a volume and its tasks to another node",
+        Arity::Exact(2),
+        go!(super::move_to),
+    )
+    .flags(&[flags::MOVE, flags::WAIT]),
+    Command::leaf(
         "prune",
         "[OPTIONS]",
         "Remove unused local volumes",
@@ -56,6 +87,21 @@ pub const VOLUME: &[Command] = &[
         go!(super::prune),
     )
     .flags(&[flags::PRUNE]),
+    Command::leaf(
+        "release",
+        "VOLUME [VOLUME...]",
+        "Let the swarm forget the home of one or more volumes",
+        Arity::AtLeast(1),
+        go!(super::release),
+    ),
+    Command::leaf(
+        "restore",
+        "[OPTIONS] VOLUME",
+        "Replace the files of a volume by a snapshot",
+        Arity::Exact(1),
+        go!(super::restore),
+    )
+    .flags(&[flags::RESTORE, flags::REPOSITORY, flags::WAIT]),
     Command::leaf(
         "rm",
         "[OPTIONS] VOLUME [VOLUME...]",
@@ -66,6 +112,14 @@ pub const VOLUME: &[Command] = &[
     .long("Remove one or more volumes. You cannot remove a volume that is in use by a container.")
     .flags(&[flags::RM])
     .aliases(&["remove"], &["volume rm", "volume remove"]),
+    Command::leaf(
+        "snapshots",
+        "[OPTIONS] VOLUME",
+        "List the backups of a volume",
+        Arity::Exact(1),
+        go!(super::snapshots),
+    )
+    .flags(&[flags::SNAPSHOTS, flags::REPOSITORY]),
     Command::leaf(
         "update",
         "[OPTIONS] [VOLUME]",

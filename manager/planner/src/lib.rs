@@ -17,6 +17,7 @@
 
 mod agenda;
 pub mod autoscale;
+pub mod backups;
 #[cfg(any(test, feature = "checks"))]
 pub mod checks;
 pub mod constraint;
@@ -40,6 +41,7 @@ mod revision;
 pub mod store;
 mod subnets;
 pub mod trust;
+pub mod volumes;
 
 pub use agenda::Agenda;
 pub use autoscale::Autoscale;

@@ -13,6 +13,7 @@ mod image_config;
 mod images;
 mod layers;
 mod logs;
+mod plugins;
 mod standalone;
 mod volumes;
 
@@ -40,7 +41,8 @@ use wsw_api::standalone::state::WaitFor;
 use wsw_api::usage::Usage;
 use wsw_api::{LocalTask, NodeId, Result, TaskId, Time, log};
 use wsw_dockerapi::backend::{
-    Backend, Buildkit, InitRequest, JoinSwarm, LocalNode, LogStream, SwarmState, WaitCondition,
+    Backend, Buildkit, InitRequest, JoinSwarm, LocalNode, LogStream, RestoreRequest, SwarmState,
+    WaitCondition,
 };
 use wsw_planner::Store;
 
@@ -80,7 +82,15 @@ fn missing_features() -> Vec<&'static str> {
 impl Backend for DaemonBackend {
     fn local(&self) -> LocalNode {
         let node = &self.node;
-        let (running, paused, stopped) = node.containers().counts();
+        let (mut running, paused, mut stopped) = node.containers().counts();
+        for id in node.plugin_containers() {
+            let count = if node.standalones.live(id).is_some() {
+                &mut running
+            } else {
+                &mut stopped
+            };
+            *count = count.saturating_sub(1);
+        }
         let swarm = node.swarm_state();
         let advertised = match &swarm {
             SwarmState::Manager { addr, .. } | SwarmState::Worker { addr, .. } => Some(*addr),
@@ -152,6 +162,19 @@ impl Backend for DaemonBackend {
 
     async fn swarm_init(&self, request: InitRequest) -> Result<NodeId> {
         self.node.init(request).await
+    }
+
+    async fn swarm_backup(&self) -> Result<bytes::Bytes> {
+        self.node.backup().await
+    }
+
+    async fn swarm_restore(&self, request: RestoreRequest) -> Result<NodeId> {
+        // A client that goes away does not interrupt it.
+        let node = self.node.clone();
+        let restore = tokio::spawn(async move { node.restore(request).await });
+        restore
+            .await
+            .map_err(|error| wsw_api::Error::internal(error.to_string()))?
     }
 
     async fn swarm_join(&self, request: JoinSwarm) -> Result<()> {

@@ -2,7 +2,9 @@
 
 use super::DaemonBackend;
 use async_trait::async_trait;
-use wsw_api::{Result, TaskId};
+use wsw_api::payload::PayloadData;
+use wsw_api::volume::Snapshot;
+use wsw_api::{Error, NodeId, Result, TaskId};
 use wsw_dockerapi::backend::ExecStore;
 use wsw_dockerapi::volume_store::{NewVolume, Volume, VolumeStore};
 use wsw_runtime::volumes;
@@ -11,6 +13,11 @@ use wsw_runtime::volumes;
 impl VolumeStore for DaemonBackend {
     fn volumes(&self) -> Vec<Volume> {
         self.node.runtime.volumes().list()
+    }
+
+    async fn ask_volume_plugins(&self) {
+        let volumes = self.node.runtime.volumes().clone();
+        let _ = wsw_archive::files::blocking(move || volumes.find_plugin_volumes()).await;
     }
 
     fn volume(&self, name: &str) -> Option<Volume> {
@@ -27,6 +34,16 @@ impl VolumeStore for DaemonBackend {
 
     async fn volume_create(&self, new: NewVolume) -> Result<Volume> {
         Ok(self.node.runtime.volumes().create(new).await?)
+    }
+
+    async fn volume_snapshots(
+        &self,
+        node: NodeId,
+        url: String,
+        secret: PayloadData,
+    ) -> Result<Vec<Snapshot>> {
+        let listed = crate::node::volume_backups::snapshots(&self.node, node, url, secret);
+        listed.await.map_err(Error::conflict)
     }
 
     async fn volume_remove(&self, name: &str, force: bool) -> Result<()> {

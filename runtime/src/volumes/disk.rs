@@ -3,20 +3,31 @@
 //! Owns: the names below `volumes/`. `.new-…` and `.gone-…` are interrupted steps; the name of a
 //! volume never begins with a dot.
 
+use super::options::Kind;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use wsw_api::Time;
+use std::sync::atomic::{AtomicU64, Ordering};
 use wsw_api::mount::volume_name;
-use wsw_api::volume::DAMAGED;
+use wsw_api::time::{Nanos, SECOND, Time};
+use wsw_api::volume::{CopyId, DAMAGED};
 use wsw_archive::files;
 
 /// Directory of the volume's files, which tasks mount.
 pub(super) const DATA: &str = "_data";
 const META: &str = "volume.json";
+/// A removal that the swarm does not know yet.
+pub(super) const REMOVED: &str = ".removed-";
+/// Copies of a move: being received, complete, not needed, and replaced by another.
+const INCOMING: &str = ".new-.";
+pub(super) const RECEIVED: &str = ".received-";
+const DISCARDED: &str = ".gone-.";
+const OLD: &str = ".old-";
+/// Time for which the old home keeps its copy.
+const OLD_COPY_KEPT: Nanos = 24 * 3_600 * SECOND;
 /// Size of `volume.json`. Labels and options come through the API, whose bodies have at most 1 MiB.
 const MAX_META: u64 = 2 << 20;
 /// Mode of a volume's top directory, as with Docker: readable by all who can reach it.
@@ -30,15 +41,28 @@ pub(super) struct Meta {
     pub created: Time,
     pub labels: BTreeMap<String, String>,
     pub options: BTreeMap<String, String>,
+    /// Its identity in the swarm, from its last claim.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy: Option<CopyId>,
 }
 
 impl Meta {
+    /// True if any access to its `_data` may block.
+    pub(super) fn is_external(&self) -> bool {
+        Kind::read(&self.options).is_ok_and(|kind| kind.is_external())
+    }
+
+    pub(super) fn plugin(&self) -> Option<&str> {
+        self.options.get(super::options::PLUGIN).map(String::as_str)
+    }
+
     /// Stands in for metadata that cannot be read.
     pub(super) fn damaged() -> Self {
         Self {
             created: Time(0),
             labels: [(DAMAGED.to_owned(), META.to_owned())].into(),
             options: BTreeMap::new(),
+            copy: None,
         }
     }
 }
@@ -76,18 +100,22 @@ pub(super) fn scan(directory: &Path) -> io::Result<Vec<(String, Option<Meta>)>> 
             continue;
         };
         if name.starts_with(".new-") || name.starts_with(".gone-") {
-            if let Err(error) = fs::remove_dir_all(entry.path()) {
+            if let Err(error) = wsw_archive::remove_tree(&entry.path()) {
                 tracing::warn!(path = %entry.path().display(), %error, "cannot delete a removed volume");
             }
+            continue;
+        }
+        if [REMOVED, RECEIVED, OLD]
+            .iter()
+            .any(|prefix| name.starts_with(prefix))
+        {
             continue;
         }
         if volume_name(&name).is_err() || !entry.file_type()?.is_dir() {
             tracing::warn!(path = %entry.path().display(), "ignoring a directory that is not a volume");
             continue;
         }
-        let meta = files::read_bounded(&entry.path().join(META), MAX_META)
-            .and_then(|bytes| serde_json::from_slice(&bytes).map_err(io::Error::from));
-        match meta {
+        match read(directory, &name) {
             Ok(meta) => found.push((name, Some(meta))),
             Err(error) => {
                 tracing::error!(%error, "{}", damage(directory, &name));
@@ -96,6 +124,145 @@ pub(super) fn scan(directory: &Path) -> io::Result<Vec<(String, Option<Meta>)>> 
         }
     }
     Ok(found)
+}
+
+/// Reads the metadata of a volume.
+pub(super) fn read(directory: &Path, name: &str) -> io::Result<Meta> {
+    let bytes = files::read_bounded(&directory.join(name).join(META), MAX_META)?;
+    Ok(serde_json::from_slice(&bytes)?)
+}
+
+fn removal(directory: &Path, copy: CopyId) -> PathBuf {
+    directory.join(format!("{REMOVED}{}-{}", copy.volume, copy.epoch))
+}
+
+/// Records that a user removes this copy, which is then not mistaken for a lost one.
+pub(super) fn note_removal(directory: &Path, copy: CopyId) -> io::Result<()> {
+    // An empty file, which a full disk accepts.
+    fs::File::create(removal(directory, copy))?;
+    files::sync_directory(directory)
+}
+
+pub(super) fn forget_removal(directory: &Path, copy: CopyId) -> io::Result<()> {
+    files::remove(&removal(directory, copy))
+}
+
+/// Lists the copies with a record of this kind: [`REMOVED`] or [`RECEIVED`].
+pub(super) fn copies(directory: &Path, prefix: &str) -> BTreeSet<CopyId> {
+    let copy = |entry: fs::DirEntry| {
+        let name = entry.file_name();
+        let (volume, epoch) = name.to_str()?.strip_prefix(prefix)?.split_once('-')?;
+        Some(CopyId {
+            volume: volume.parse().ok()?,
+            epoch: epoch.parse().ok()?,
+        })
+    };
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    entries.filter_map(copy).collect()
+}
+
+fn received(directory: &Path, copy: CopyId) -> PathBuf {
+    directory.join(format!("{RECEIVED}{}-{}", copy.volume, copy.epoch))
+}
+
+/// Returns a name that nothing in the directory has.
+fn unique(directory: &Path, prefix: &str) -> PathBuf {
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    let (now, number) = (crate::clock::now().0, NEXT.fetch_add(1, Ordering::Relaxed));
+    directory.join(format!("{prefix}{now}-{number}"))
+}
+
+/// Directory of a copy that is deleted on drop, unless it was renamed.
+pub(super) struct Incomplete(PathBuf);
+
+impl Incomplete {
+    pub(super) fn path(&self) -> &Path {
+        &self.0
+    }
+}
+
+impl Drop for Incomplete {
+    fn drop(&mut self) {
+        let path = std::mem::take(&mut self.0);
+        // It may have a million files. What remains is deleted at the next start.
+        let _ = std::thread::Builder::new().spawn(move || wsw_archive::remove_tree(&path));
+    }
+}
+
+/// Creates the directory for a further copy of a volume.
+pub(super) fn make_incoming(directory: &Path) -> io::Result<Incomplete> {
+    let incoming = Incomplete(unique(directory, INCOMING));
+    fs::DirBuilder::new().mode(0o711).create(&incoming.0)?;
+    fs::create_dir(incoming.0.join(DATA))?;
+    Ok(incoming)
+}
+
+/// Refuses a copy of so many bytes that the disk has no room for.
+pub(super) fn check_space(directory: &Path, bytes: u64) -> io::Result<()> {
+    let disk = rustix::fs::statvfs(directory)?;
+    let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+    if free < bytes {
+        return Err(io::Error::other(format!(
+            "its copy needs {bytes} bytes, and the disk has {free} free"
+        )));
+    }
+    Ok(())
+}
+
+/// Keeps a complete copy until its claim names it, in place of that of an earlier attempt.
+pub(super) fn complete_incoming(
+    directory: &Path,
+    incoming: &Path,
+    meta: &Meta,
+    copy: CopyId,
+) -> io::Result<()> {
+    files::write_synced(&incoming.join(META), &serde_json::to_vec(meta)?, 0o600)?;
+    discard_received(directory, copy)?;
+    fs::rename(incoming, received(directory, copy))?;
+    files::sync_directory(directory)
+}
+
+pub(super) fn is_received(directory: &Path, copy: CopyId) -> bool {
+    received(directory, copy).exists()
+}
+
+/// Makes a received copy the volume of this name.
+pub(super) fn place_received(directory: &Path, copy: CopyId, name: &str) -> io::Result<()> {
+    fs::rename(received(directory, copy), directory.join(name))?;
+    files::sync_directory(directory)
+}
+
+/// Leaves a received copy to [`sweep`].
+pub(super) fn discard_received(directory: &Path, copy: CopyId) -> io::Result<()> {
+    match fs::rename(received(directory, copy), unique(directory, DISCARDED)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        renamed => renamed,
+    }
+}
+
+/// Renames a volume that is not the current copy. [`sweep`] deletes it a day later.
+pub(super) fn set_aside(directory: &Path, name: &str) -> io::Result<()> {
+    let old = unique(directory, OLD);
+    fs::rename(directory.join(name), &old)?;
+    tracing::info!(volume = name, path = %old.display(), "keeping the old copy of a volume for a day");
+    files::sync_directory(directory)
+}
+
+/// Deletes the copies that are not kept any more.
+pub(super) fn sweep(directory: &Path, now: Time) {
+    let is_due = |name: &str| {
+        let since = name
+            .strip_prefix(OLD)
+            .and_then(|rest| rest.split('-').next()?.parse().ok());
+        name.starts_with(DISCARDED)
+            || since.is_some_and(|since| Time(since).after(OLD_COPY_KEPT) < now)
+    };
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    for entry in entries.filter(|entry| entry.file_name().to_str().is_some_and(is_due)) {
+        if let Err(error) = wsw_archive::remove_tree(&entry.path()) {
+            tracing::warn!(path = %entry.path().display(), %error, "cannot delete an old copy of a volume");
+        }
+    }
 }
 
 /// Creates a volume's directory. The name must not exist yet.
@@ -121,7 +288,7 @@ pub(super) fn make(directory: &Path, name: &str, meta: &Meta) -> io::Result<()> 
 pub(super) fn rename_removed(directory: &Path, name: &str) -> io::Result<PathBuf> {
     let gone = directory.join(format!(".gone-{name}"));
     if gone.exists() {
-        fs::remove_dir_all(&gone)?;
+        wsw_archive::remove_tree(&gone)?;
     }
     fs::rename(directory.join(name), &gone)?;
     files::sync_directory(directory)?;
@@ -158,6 +325,7 @@ mod tests {
             created: Time(5),
             labels: [("a".into(), "b".into())].into(),
             options: [("type".into(), "tmpfs".into())].into(),
+            copy: None,
         };
         for more in ["", r#","colour":1"#] {
             let text = format!(

@@ -1,7 +1,7 @@
 //! The node's volumes: directories that outlive the tasks that use them (Docker's `local` driver).
 //!
 //! ```text
-//! <data root>/volumes/<name>/_data         files that tasks see         volume.json   labels, options, creation time
+//! <data root>/volumes/<name>/_data         files that tasks see         volume.json   labels, options, creation time, claim
 //! ```
 //!
 //! Owns: the list of volumes, their users and options.
@@ -10,17 +10,31 @@
 //! `_data` are changed only by the removal.
 //! Never: mounts a volume into a task (`mounts`).
 
+mod backups;
+mod claims;
 mod disk;
+mod external;
+mod mirror;
+mod moves;
 mod options;
+pub mod pause;
+mod plugin_api;
+mod plugins;
+mod restic;
+mod shadow;
 mod users;
 mod watch;
 
+pub use backups::{BackupJob, Writer, Writers, snapshots};
+pub use moves::Outgoing;
 pub use options::Kind;
+pub use plugin_api::Endpoint;
 pub use watch::{Change, Watch};
 
 use crate::kernel;
+use claims::Claims;
 use disk::Meta;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use rustix::fs::Mode;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,6 +42,8 @@ use std::ffi::CString;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::sync::{Notify, Semaphore};
 use users::Users;
 use wsw_api::TaskId;
 use wsw_api::mount::{LOCAL_DRIVER, volume_name};
@@ -40,6 +56,12 @@ use wsw_archive::files;
 const OWNER: &str = "wsw.task";
 /// Volumes of one node. Limits the memory for lists and scans.
 const MAX_VOLUMES: usize = 100_000;
+/// Backups of a node at a time; others wait. Each takes as much disk space as its volumes.
+const MAX_BACKUPS: usize = 2;
+/// Wait of a task for a server or device. After it the task shows why it waits, and tries again.
+const TASK_PATIENCE: Duration = Duration::from_secs(2);
+/// The same for a standalone container, whose client waits and gets an error.
+const CLIENT_PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 struct State {
@@ -47,9 +69,49 @@ struct State {
     /// Volumes whose `volume.json` cannot be read.
     damaged: BTreeSet<String>,
     users: Users,
+    claims: Claims,
+    calls: external::Calls,
+    sending: moves::Sending,
+    backups: backups::Backups,
+    plugins: plugins::Plugins,
+    /// Number of volumes that were removed.
+    removals: u64,
+}
+
+struct Signals {
+    /// Wakes the threads that wait for a claim, a mount or an unmount.
+    changed: Condvar,
+    /// Asks for a comparison of claims and disk.
+    survey: Notify,
+    /// There may be a move, restore or backup to begin.
+    moves: Notify,
+    /// Permits for backups that have a shadow.
+    backups: Semaphore,
+    /// Held for a pause: two could share a Wasm shim.
+    pause: tokio::sync::Mutex<()>,
 }
 
 impl State {
+    fn is_external(&self, name: &str) -> bool {
+        self.volumes.get(name).is_some_and(Meta::is_external)
+    }
+
+    /// Refuses a name that a volume of another driver has. The error is moby's.
+    fn check_driver(&self, name: &str, driver: &str) -> Result<()> {
+        match self
+            .volumes
+            .get(name)
+            .map(|meta| meta.plugin().unwrap_or(LOCAL_DRIVER))
+        {
+            Some(other) if other != driver && !self.damaged.contains(name) => {
+                Err(Error::Conflict(format!(
+                    "create {name}: driver '{other}' already has volume '{name}': volume name must be unique"
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// True if the volume was created for this task alone.
     fn is_own(&self, name: &str, task: TaskId) -> bool {
         self.volumes
@@ -66,6 +128,7 @@ pub struct Volumes {
     /// Also locked during file operations of single volumes (a few system calls), so that a use and
     /// a removal cannot overlap.
     state: Arc<Mutex<State>>,
+    signals: Arc<Signals>,
     watch: Arc<OnceLock<Watch>>,
 }
 
@@ -73,9 +136,11 @@ impl Volumes {
     /// Reads the existing volumes, completes interrupted removals and discards incomplete volumes.
     pub(crate) fn open(directory: PathBuf, mode: u32) -> Result<Self> {
         files::directory(&directory, mode)?;
+        pause::resume(&directory);
         let found = disk::scan(&directory)
             .map_err(|e| Error::io(format_args!("read {}", directory.display()), &e))?;
         let mut state = State::default();
+        state.claims.removed = disk::copies(&directory, disk::REMOVED);
         for (name, meta) in found {
             state.damaged.extend(meta.is_none().then(|| name.clone()));
             state
@@ -85,6 +150,13 @@ impl Volumes {
         Ok(Self {
             directory: Arc::new(directory),
             state: Arc::new(Mutex::new(state)),
+            signals: Arc::new(Signals {
+                changed: Condvar::new(),
+                survey: Notify::new(),
+                moves: Notify::new(),
+                backups: Semaphore::new(MAX_BACKUPS),
+                pause: tokio::sync::Mutex::new(()),
+            }),
             watch: Arc::default(),
         })
     }
@@ -106,13 +178,18 @@ impl Volumes {
     }
 
     fn describe(&self, state: &State, name: &str, meta: &Meta) -> Volume {
+        let mut options = meta.options.clone();
         Volume {
             name: name.to_owned(),
+            driver: options
+                .remove(options::PLUGIN)
+                .unwrap_or_else(|| LOCAL_DRIVER.to_owned()),
             created: meta.created,
             labels: meta.labels.clone(),
-            options: meta.options.clone(),
+            options,
             mountpoint: self.data(name),
             users: state.users.of(name),
+            is_claimed: state.claims.is_home(name, meta),
         }
     }
 
@@ -173,15 +250,24 @@ impl Volumes {
             new.labels.insert(OWNER.into(), task.to_string());
         }
         let volume = self.make(new, Some((task, target, read_only)))?;
-        let kind = Kind::read(&volume.options)
+        let kind = Kind::of(&volume)
             .map_err(|why| Error::Invalid(format!("volume {}: {why}", volume.name)))?;
         Ok((volume, kind))
     }
 
-    /// Mounts the tmpfs of a volume that a task has taken, unless another task has done so.
-    pub(crate) fn activate(&self, volume: &Volume, kind: &Kind) -> Result<()> {
-        let Kind::Tmpfs { flags, data } = kind else {
-            return Ok(());
+    /// Mounts the file system of a volume that a task has taken, unless another task has done so.
+    pub(crate) fn activate(&self, volume: &Volume, kind: &Kind, is_standalone: bool) -> Result<()> {
+        let (flags, data) = match kind {
+            Kind::Plain | Kind::Bind { .. } => return Ok(()),
+            Kind::Tmpfs { flags, data } => (flags, data),
+            Kind::External(_) | Kind::Plugin(_) => {
+                let patience = if is_standalone {
+                    CLIENT_PATIENCE
+                } else {
+                    TASK_PATIENCE
+                };
+                return self.mount_external(&volume.name, kind, patience);
+            }
         };
         let _permit = self.lock();
         if is_mounted(&volume.mountpoint) {
@@ -207,15 +293,39 @@ impl Volumes {
             name,
             driver,
             labels,
-            options,
+            mut options,
         } = new;
         volume_name(&name).map_err(|why| Error::Invalid(format!("create {name}: {why}")))?;
-        if !driver.is_empty() && driver != LOCAL_DRIVER {
-            return Err(Error::NoDriver(format!(
-                "create {name}: error looking up volume plugin {driver}: plugin {driver:?} not found"
+        if options.contains_key(options::PLUGIN) {
+            return Err(Error::Invalid(format!(
+                "create {name}: invalid option: {:?}",
+                options::PLUGIN
             )));
         }
+        let is_local = driver.is_empty() || driver == LOCAL_DRIVER;
+        if !is_local {
+            self.find_plugins();
+        }
         let mut state = self.lock();
+        self.check_not_lost(&mut state, &name)?;
+        state.check_not_fenced(&name)?;
+        if !is_local {
+            let (plugin, endpoint) = (state.plugins.find(&driver))
+                .map_err(|why| Error::NoDriver(format!("create {name}: {why}")))?;
+            if !state.volumes.contains_key(&name) {
+                self.create_in_plugin(
+                    &mut state,
+                    &name,
+                    (endpoint, options.clone()),
+                    CLIENT_PATIENCE,
+                )?;
+            }
+            state.check_driver(&name, &plugin)?;
+            options.insert(options::PLUGIN.to_owned(), plugin);
+        } else if !options.is_empty() || (user.is_none() && !driver.is_empty()) {
+            state.check_driver(&name, LOCAL_DRIVER)?;
+        }
+        self.replace_options(&mut state, &name, &options)?;
         let is_damaged = state.damaged.contains(&name);
         if is_damaged && user.is_some() && !disk::has_files(&self.data(&name)) {
             // Its files may be on a device that the lost options named.
@@ -235,6 +345,9 @@ impl Volumes {
                     created: crate::clock::now(),
                     labels,
                     options,
+                    copy: (state.claims.get(&name))
+                        .filter(|_| is_damaged)
+                        .map(|claim| claim.copy),
                 };
                 let write = if is_damaged { disk::repair } else { disk::make };
                 write(&self.directory, &name, &meta)
@@ -247,8 +360,47 @@ impl Volumes {
         };
         if let Some((task, target, read_only)) = user {
             state.users.mount(task, &name, target, read_only);
+            self.confirm(&mut state, &name)?;
         }
         Ok(self.describe(&state, &name, &meta))
+    }
+
+    /// Gives an existing volume the options of another server or device. Docker silently keeps the old
+    /// ones.
+    fn replace_options(
+        &self,
+        state: &mut MutexGuard<'_, State>,
+        name: &str,
+        options: &BTreeMap<String, String>,
+    ) -> Result<()> {
+        let is_external = matches!(Kind::read(options), Ok(Kind::External(_)));
+        let old = state
+            .volumes
+            .get(name)
+            .filter(|old| is_external && old.options != *options);
+        let Some(old) = old.filter(|_| !state.damaged.contains(name)).cloned() else {
+            return Ok(());
+        };
+        if state.users.is_mounted(name) {
+            return Err(Error::Waiting(format!(
+                "volume {name} is in use with other options"
+            )));
+        }
+        if old.is_external() {
+            self.unmount_external(state, name)?;
+        } else if disk::has_files(&self.data(name)) {
+            return Err(Error::Conflict(format!(
+                "volume {name} has files on this node, which its new options would hide; remove it, or use another name"
+            )));
+        }
+        let new = Meta {
+            options: options.clone(),
+            ..old
+        };
+        disk::repair(&self.directory, name, &new)
+            .map_err(|e| Error::io(format_args!("change volume {name}"), &e))?;
+        state.volumes.insert(name.to_owned(), new);
+        Ok(())
     }
 
     /// Registers the mounted volumes of a container that a previous daemon process prepared.
@@ -323,10 +475,11 @@ impl Volumes {
         let (removed, unmounted) = {
             let mut state = self.lock();
             let (volumes, removed) = state.users.unmount(task);
+            self.signals.changed.notify_all();
             let mut unmounted = Ok(());
             for name in volumes {
                 if !state.users.is_mounted(&name) {
-                    unmounted = unmounted.and(self.deactivate(&state, &name));
+                    unmounted = unmounted.and(self.deactivate(&mut state, &name));
                 }
             }
             (removed, unmounted)
@@ -358,7 +511,11 @@ impl Volumes {
         self.release(task).and(self.forget(task, true))
     }
 
-    fn deactivate(&self, state: &State, name: &str) -> Result<()> {
+    fn deactivate(&self, state: &mut State, name: &str) -> Result<()> {
+        if state.is_external(name) {
+            self.release_external(state, name);
+            return Ok(());
+        }
         let has_options = state
             .volumes
             .get(name)
@@ -370,15 +527,15 @@ impl Volumes {
         kernel::detach(&data).map_err(|e| Error::io(format_args!("unmount volume {name}"), &e))
     }
 
-    /// Unmounts every tmpfs that no task uses. Called at the start, when all tasks are known.
+    /// Unmounts every volume that no task uses. Called at the start, when all tasks are known.
     pub(crate) fn settle(&self) {
-        let state = self.lock();
-        for name in state
+        let mut state = self.lock();
+        let unused = state
             .volumes
             .keys()
-            .filter(|name| !state.users.is_mounted(name))
-        {
-            if let Err(error) = self.deactivate(&state, name) {
+            .filter(|name| !state.users.is_mounted(name));
+        for name in unused.cloned().collect::<Vec<_>>() {
+            if let Err(error) = self.deactivate(&mut state, &name) {
                 tracing::warn!(volume = name, %error, "cannot unmount a volume's tmpfs");
             }
         }
@@ -393,6 +550,10 @@ impl Volumes {
     fn remove_now(&self, name: &str, force: bool) -> Result<()> {
         let gone = {
             let mut state = self.lock();
+            if state.is_external(name) && state.users.of(name).is_empty() {
+                self.unmount_external(&mut state, name)?;
+                self.remove_from_plugin(&mut state, name, force)?;
+            }
             if !state.volumes.contains_key(name) {
                 return if force {
                     Ok(())
@@ -407,21 +568,28 @@ impl Volumes {
                     users,
                 });
             }
-            self.deactivate(&state, name)?;
+            if !state.is_external(name) {
+                self.deactivate(&mut state, name)?;
+            }
+            self.note_removal(&mut state, name)?;
             let gone = disk::rename_removed(&self.directory, name)
                 .map_err(|e| Error::io(format_args!("remove volume {name}"), &e))?;
             state.volumes.remove(name);
             state.damaged.remove(name);
+            state.removals += 1;
             self.report(name, Change::Removed);
             gone
         };
         // The volume's name is already gone. If the deletion fails, the next start repeats it.
-        std::fs::remove_dir_all(&gone)
+        wsw_archive::remove_tree(&gone)
             .map_err(|e| Error::io(format_args!("remove volume {name}"), &e))
     }
 
-    /// Disk space of a volume's files.
+    /// Disk space of a volume's files on this node.
     pub async fn size(&self, name: &str) -> Result<u64> {
+        if self.lock().is_external(name) {
+            return Ok(0);
+        }
         let data = self.data(name);
         files::blocking(move || disk::size(&data)).await
     }
@@ -472,5 +640,7 @@ fn random_name() -> Result<String> {
     Ok(hex::encode(bytes))
 }
 
+#[cfg(test)]
+mod claim_tests;
 #[cfg(test)]
 mod tests;

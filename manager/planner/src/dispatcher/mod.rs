@@ -47,6 +47,7 @@ use wsw_api::object::{NodeDescription, NodeState, NodeStatus};
 use wsw_api::session::{Goodbye, MAX_LOADS, MAX_STATUSES, WorkerFrame};
 use wsw_api::task::TaskStatus;
 use wsw_api::time::{MILLISECOND, Nanos, SECOND, Time};
+use wsw_api::volume::{CopyState, MAX_REPORTS, MoveProgress};
 
 /// Reason sent to the older of two sessions of one node.
 pub const REPLACED: &str = "a newer session of this node began; if this machine did not restart, another one uses its identity";
@@ -314,6 +315,28 @@ impl Sessions {
             WorkerFrame::Wake(service) => {
                 self.tables.await_service(service, node);
                 received.wake = Some(service);
+            }
+            WorkerFrame::Volumes(mut rows) => {
+                if rows.len() > MAX_REPORTS {
+                    return Err(Error::invalid(format!(
+                        "a report of {} volumes; use at most {MAX_REPORTS}",
+                        rows.len()
+                    )));
+                }
+                rows.retain(|row| {
+                    view.volume_claim(&row.name)
+                        .is_some_and(|claim| claim.accepts(node, row))
+                });
+                for row in &mut rows {
+                    if let CopyState::Moving(_, progress) = &mut row.found
+                        && let MoveProgress::Failed(reason) = progress
+                    {
+                        *progress = MoveProgress::failed(reason);
+                    }
+                }
+                if !rows.is_empty() {
+                    received.changes.push(Change::VolumeReports { node, rows });
+                }
             }
             WorkerFrame::Goodbye(why) => {
                 received.closed = true;

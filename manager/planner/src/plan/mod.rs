@@ -11,6 +11,8 @@
 
 mod addresses;
 mod after;
+pub(crate) mod backups;
+mod claims;
 mod converged;
 mod cron;
 mod emit;
@@ -19,6 +21,7 @@ mod generic;
 mod global;
 mod history;
 mod job;
+pub(crate) mod moves;
 mod networks;
 mod nodes;
 mod overlap;
@@ -39,6 +42,10 @@ mod address_tests;
 #[cfg(test)]
 mod after_tests;
 #[cfg(test)]
+mod backup_tests;
+#[cfg(test)]
+mod claim_tests;
+#[cfg(test)]
 mod cron_tests;
 #[cfg(test)]
 mod fit_tests;
@@ -48,6 +55,8 @@ mod generic_tests;
 mod history_tests;
 #[cfg(test)]
 mod job_tests;
+#[cfg(test)]
+mod move_tests;
 #[cfg(test)]
 mod node_change_tests;
 #[cfg(test)]
@@ -93,6 +102,8 @@ pub struct Dirty {
     pub capacity: bool,
     /// Some secret or config changed.
     pub payloads: bool,
+    /// Some claim of a volume changed.
+    pub volumes: bool,
     /// Everything, after a change of leader, for the periodic sweep, or after a refused entry.
     pub all: bool,
 }
@@ -111,6 +122,7 @@ impl Dirty {
         !self.all
             && !self.capacity
             && !self.payloads
+            && !self.volumes
             && self.services.is_empty()
             && self.slots.is_empty()
             && self.nodes.is_empty()
@@ -163,12 +175,25 @@ pub fn plan(view: &Store, dirty: &Dirty, now: Time, mint: &mut Mint<'_>) -> Plan
     let mut first = cron::pieces(view, scope.keys(), now);
     if first.is_empty() {
         first.extend(networks::pieces(view));
+        first.extend(claims::pieces(view, &scope, mint));
+        first.extend(moves::pieces(view, now));
+        first.extend(moves::drain_pieces(view, &scope, now, mint));
+        // After the other changes of claims: both write whole ones.
+        let has_volumes = |id| {
+            view.service(id).is_none_or(|own| {
+                crate::volumes::Mounted::of_service(view, own)
+                    .is_some_and(|_| crate::backups::has_labels(own) || dirty.services.contains(id))
+            })
+        };
+        if first.is_empty() && (dirty.all || scope.keys().any(has_volumes)) {
+            first.extend(backups::pieces(view, now, mint));
+        }
         if rollover::is_due(view) {
             first.extend(rollover::pieces(view));
         }
     }
     if !first.is_empty() {
-        // The services are planned at once afterwards, with their new specs and the networks'
+        // The services are planned at once afterwards, with their new specs, claims and the networks'
         // addresses: a rollback in the same plan would write the same service.
         return Plan {
             pieces: first,
@@ -234,6 +259,9 @@ fn whole(view: &Store, dirty: &Dirty) -> BTreeSet<ServiceId> {
         services.extend(rebalance::services(view));
         services.extend(view.global_services());
     }
+    if dirty.volumes {
+        services.extend(claims::services(view));
+    }
     if (dirty.capacity || !dirty.nodes.is_empty()) && view.knows(Feature::Networks) {
         services.extend(view.address_seekers());
     }
@@ -281,6 +309,16 @@ fn orchestrate<'a>(
     }
     if !service.pending_delete {
         cron::wake(&mut work);
+        if let Some(at) = work
+            .mounted
+            .and_then(|mounted| moves::next_try(view, mounted, now))
+        {
+            work.wake_at(at);
+        }
+        let backed_up = work.mounted.filter(|_| crate::backups::has_labels(service));
+        if let Some(at) = backed_up.and_then(|mounted| backups::next_turn(view, mounted, now)) {
+            work.wake_at(at);
+        }
     }
     Some(work)
 }

@@ -1,12 +1,14 @@
-//! Volumes of this node, and their filters.
+//! Volumes of this node and of the swarm, and their filters.
 
 use super::{task, unsupported};
 use crate::error::ApiError;
 use crate::filters::Filters;
 use crate::time;
 use crate::volume_store::{NewVolume, Volume};
-use wsw_api::mount::LOCAL_DRIVER;
+use wsw_api::volume::{Backups, ClaimState, Move, MovePhase, MoveProgress, Snapshot, VolumeClaim};
 use wsw_engine_types::volume as api;
+use wsw_planner::Store;
+use wsw_planner::volumes::{Use, node_name};
 
 /// Converts a volume to the API, with its size if it was measured.
 pub fn write(volume: &Volume, size: Option<u64>) -> api::Volume {
@@ -17,13 +19,81 @@ pub fn write(volume: &Volume, size: Option<u64>) -> api::Volume {
     });
     api::Volume {
         created: Some(time::rfc3339_seconds(volume.created)),
-        driver: Some(LOCAL_DRIVER.into()),
+        driver: Some(volume.driver.clone()),
         labels: some(&volume.labels),
         mountpoint: Some(volume.mountpoint.display().to_string()),
         name: Some(volume.name.clone()),
         options: some(&volume.options),
         scope: Some("local".into()),
         usage,
+    }
+}
+
+/// Converts a claim for `GET /wsw/volumes`.
+pub fn write_claim(store: &Store, claim: &VolumeClaim, used: Option<&Use>) -> api::ClusterVolume {
+    let status = match claim.state {
+        ClaimState::PerNode => "per node",
+        _ if store.node(&claim.node).is_none() => "node removed",
+        _ if store.is_down(&claim.node) => "node down",
+        _ if claim.moving.is_some() => "moving",
+        ClaimState::Reserved => "reserved",
+        ClaimState::Unconfirmed => "unconfirmed",
+        ClaimState::Confirmed => "ready",
+        ClaimState::Lost => "lost",
+    };
+    let services = used.into_iter().flat_map(|used| &used.services);
+    let services = services.filter_map(|id| Some(store.service(id)?.name().to_owned()));
+    let mut services: Vec<String> = services.collect();
+    services.sort();
+    let home = claim.binds().then_some(claim.node);
+    api::ClusterVolume {
+        name: claim.name.clone(),
+        node_id: home.map(|home| home.to_string()).unwrap_or_default(),
+        node: home.map(|home| node_name(store, &home)).unwrap_or_default(),
+        status: status.to_owned(),
+        size: (claim.bytes.and_then(|bytes| bytes.try_into().ok())).unwrap_or(-1),
+        services,
+        moving: claim
+            .moving
+            .as_ref()
+            .map(|moving| write_move(store, moving)),
+        move_error: (claim.failed_move.as_ref())
+            .map_or_else(String::new, |failed| failed.reason.clone()),
+        backup: write_backups(&claim.backups),
+    }
+}
+
+fn write_backups(backups: &Backups) -> api::VolumeBackup {
+    api::VolumeBackup {
+        sent: backups.running.as_ref().map(|running| running.sent),
+        last: backups.last.as_ref().map(|(_, last)| write_snapshot(last)),
+        error: (backups.failure.as_ref()).map_or_else(String::new, |failed| failed.reason.clone()),
+        warning: backups.warning.clone().unwrap_or_default(),
+        is_overdue: backups.is_overdue,
+    }
+}
+
+pub fn write_snapshot(snapshot: &Snapshot) -> api::VolumeSnapshot {
+    api::VolumeSnapshot {
+        id: snapshot.id.clone(),
+        created_at: time::rfc3339(snapshot.at),
+    }
+}
+
+fn write_move(store: &Store, moving: &Move) -> api::VolumeMove {
+    let phase = match moving.phase {
+        MovePhase::Copying => "copying",
+        MovePhase::Stopping => "stopping",
+        MovePhase::Finishing => "finishing",
+    };
+    api::VolumeMove {
+        node: node_name(store, &moving.to),
+        phase: phase.to_owned(),
+        sent: match moving.progress {
+            MoveProgress::Sending(bytes) => Some(bytes),
+            _ => None,
+        },
+        snapshot: (moving.restore.as_ref()).map_or_else(String::new, |(_, id)| id.clone()),
     }
 }
 
@@ -46,7 +116,7 @@ pub fn read(new: api::NewVolume) -> Result<NewVolume, ApiError> {
 pub fn matches(volume: &Volume, filters: &Filters, dangling: Option<bool>) -> bool {
     dangling.is_none_or(|dangling| volume.users.is_empty() == dangling)
         && filters.matches_name(&volume.name)
-        && filters.exact("driver", LOCAL_DRIVER)
+        && filters.exact("driver", &volume.driver)
         && filters.labels("label", &volume.labels)
 }
 

@@ -47,6 +47,8 @@ impl VolumeStore for Fixture {
             Vec::new()
         };
         let volume = Volume {
+            is_claimed: false,
+            driver: "local".into(),
             created: (self.clock)(),
             labels,
             options,

@@ -90,6 +90,12 @@ impl Fixture {
             | Write::CreatePayload { .. }
             | Write::UpdatePayload { .. }
             | Write::RemovePayload { .. }
+            | Write::ClaimVolume { .. }
+            | Write::MoveVolume { .. }
+            | Write::BackUpVolume { .. }
+            | Write::RestoreVolume { .. }
+            | Write::CancelVolume { .. }
+            | Write::ReleaseVolume { .. }
             | Write::AttachContainer { .. }
             | Write::DetachContainers { .. }) => {
                 let mut mint = || self.mint();

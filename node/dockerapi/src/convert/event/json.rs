@@ -15,6 +15,7 @@ pub(super) const fn kind(kind: Kind) -> &'static str {
         Kind::Container => "container",
         Kind::Volume => "volume",
         Kind::Builder => "builder",
+        Kind::Plugin => "plugin",
     }
 }
 
@@ -59,13 +60,16 @@ pub(super) const fn action(action: Action) -> &'static str {
         Action::Resize => "resize",
         Action::Commit => "commit",
         Action::Export => "export",
+        Action::Backup => "backup",
+        Action::Enable => "enable",
+        Action::Disable => "disable",
     }
 }
 
 const fn is_local(kind: Kind) -> bool {
     matches!(
         kind,
-        Kind::Image | Kind::Container | Kind::Volume | Kind::Builder
+        Kind::Image | Kind::Container | Kind::Volume | Kind::Builder | Kind::Plugin
     )
 }
 
@@ -83,7 +87,8 @@ pub(super) fn scope(event: &Event) -> &'static str {
         event.action,
         Action::Prune | Action::Connect | Action::Disconnect
     );
-    if is_local(event.kind) || is_local_network || is_of_node {
+    let is_of_swarm = event.action == Action::Backup;
+    if (is_local(event.kind) && !is_of_swarm) || is_local_network || is_of_node {
         "local"
     } else {
         "swarm"
