@@ -49,7 +49,9 @@ fn builds_images_and_watches_their_files() {
         project.0.wsw(&words).ok()
     };
     let first = started();
-    let watch = Follow::start(&mut project.command(&["watch", "--no-up"]));
+    // Its lock is a process id in this directory, which would otherwise outlast the test.
+    let mut watch = project.command(&["watch", "--no-up"]);
+    let watch = Follow::start(watch.env("XDG_RUNTIME_DIR", project.0.directory()));
     watch.line("the watch", |line| line.contains("Watch enabled"));
     project.write("web/pages/index.html", "second");
     project.wait_output("web", &["cat", "/www/index.html"], "second");
