@@ -52,7 +52,7 @@ measure_move() {
   for round in 1 2; do at "$round" load -q -i "$image" >/dev/null; done
   at 1 node update --availability pause "$(node_id 2)" >/dev/null
   # shellcheck disable=SC2016
-  at 1 service create -q --name db --mount source=data,target=/data --workdir /data eon01/infinite sh -c \
+  at 1 service create -q --name db --mount source=data,target=/data --workdir /data --stop-signal TERM --entrypoint sh eon01/infinite -c \
     'trap "for n in 1 2; do busybox dd if=/dev/urandom of=\$n bs=1M count=16 conv=notrunc; done; echo >stopped; exit" TERM; echo >started; tail -f /dev/null & wait' >/dev/null
   at 1 node update --availability active "$(node_id 2)" >/dev/null
 
