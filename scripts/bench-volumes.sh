@@ -69,7 +69,7 @@ measure_move() {
     rm -rf "$base/copy"
 
     at 1 service update -d --force db >/dev/null
-    until [ "$data/started" -nt "$data/stopped" ] && [ "$(date -r "$data/stopped" +%s%N)" -gt "$begin" ]; do sleep 0.01; done
+    until [ "$(date -r "$data/stopped" +%s%N)" -gt "$begin" ] && [ "$data/started" -nt "$data/stopped" ]; do sleep 0.01; done
     restarts+=("$(between "$data/stopped" "$data/started")")
 
     read -r copy pause < <(move_from "$home")
