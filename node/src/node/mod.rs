@@ -25,6 +25,7 @@ mod resume;
 mod swarm;
 pub(crate) mod volume_backups;
 mod volume_events;
+mod volume_jobs;
 mod volume_moves;
 
 use crate::host::Host;
@@ -190,12 +191,16 @@ impl Node {
             }
         }));
         let watcher = Arc::downgrade(&node);
-        node.runtime.volumes().watch(Arc::new(move |name, change| {
-            if let Some(node) = watcher.upgrade() {
-                // An error means that nobody subscribes.
-                let _ = node.local_events.send(volume_events::event(name, change));
-            }
-        }));
+        node.runtime
+            .volumes()
+            .watch(Arc::new(move |name, driver, change| {
+                if let Some(node) = watcher.upgrade() {
+                    // An error means that nobody subscribes.
+                    let _ = node
+                        .local_events
+                        .send(volume_events::event(name, driver, change));
+                }
+            }));
         node.open_plugins().await;
         match membership {
             Some(record) => node.resume(record).await?,
@@ -209,8 +214,9 @@ impl Node {
         tokio::spawn(crate::trust::keep(Arc::downgrade(&node)));
         tokio::spawn(attachments::keep(Arc::downgrade(&node)));
         let volumes = node.runtime.volumes().clone();
-        tokio::spawn(volume_moves::keep(Arc::downgrade(&node), volumes));
+        tokio::spawn(volume_jobs::keep(Arc::downgrade(&node), volumes));
         tokio::spawn(plugins::keep(Arc::downgrade(&node)));
+        tokio::spawn(node.clone().stop_disabled_plugins());
         tokio::spawn(clock_watch::watch(Arc::downgrade(&node)));
         tokio::spawn(node.clone().clear_builds());
         Ok(node)

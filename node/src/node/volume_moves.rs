@@ -4,36 +4,54 @@
 //! Never: touches a file, or decides who may send (`wsw_runtime::volumes`).
 
 use super::Node;
-use super::volume_backups::Users;
 use async_trait::async_trait;
+use bytes::{Buf, Bytes};
+use std::collections::VecDeque;
 use std::io::{self, Read, Write};
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
 use wsw_api::NodeId;
-use wsw_api::volume::{MAX_MOVES, MoveProgress};
+use wsw_api::volume::MAX_MOVES;
 use wsw_net::{Close, Connection, ExpectedPeer, Handler, Protocol, RecvStream, SendStream};
 use wsw_runtime::volumes::{Outgoing, Volumes};
 
 /// Longest wait for the stream of a new connection. The sender measures the volume first.
 const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(600);
+/// Packets that one read takes from the connection, whose lock the runtime needs too.
+const PIECES: usize = 64;
 
 /// Threads that receive. A peer could open any number of connections.
 static RECEIVERS: Semaphore = Semaphore::const_new(MAX_MOVES);
 
-/// One direction of a stream, for a thread outside of the runtime.
-struct Blocking<S>(Handle, S);
+/// The receiving half of a stream, for a thread outside of the runtime.
+struct Input {
+    runtime: Handle,
+    stream: RecvStream,
+    unread: VecDeque<Bytes>,
+}
 
-impl Read for Blocking<RecvStream> {
+impl Read for Input {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let read = self.0.block_on(self.1.read(buffer.len()));
-        let bytes = read.map_err(io::Error::other)?.unwrap_or_default();
-        (&*bytes).read(buffer)
+        if self.unread.is_empty() {
+            let mut pieces = [const { Bytes::new() }; PIECES];
+            let read = self.runtime.block_on(self.stream.read_pieces(&mut pieces));
+            let count = read.map_err(io::Error::other)?.unwrap_or_default();
+            self.unread.extend(pieces.into_iter().take(count));
+        }
+        let Some(piece) = self.unread.front_mut() else {
+            return Ok(0);
+        };
+        let length = piece.reader().read(buffer)?;
+        self.unread.pop_front_if(|piece| piece.is_empty());
+        Ok(length)
     }
 }
 
-impl Write for Blocking<SendStream> {
+/// The same for the sending half.
+struct Output(Handle, SendStream);
+
+impl Write for Output {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0
             .block_on(self.1.write(bytes))
@@ -46,7 +64,7 @@ impl Write for Blocking<SendStream> {
     }
 }
 
-type Streams = (Blocking<RecvStream>, Blocking<SendStream>);
+type Streams = (Input, Output);
 
 /// Runs one side of a move in a thread of its own, which the daemon's exit does not wait for. Returns
 /// the streams too, because dropping them discards what is not sent yet.
@@ -55,7 +73,12 @@ async fn transfer(
     work: impl FnOnce(&mut Streams) -> io::Result<()> + Send + 'static,
 ) -> Result<(Streams, io::Result<()>), String> {
     let runtime = Handle::current();
-    let mut streams = (Blocking(runtime.clone(), receive), Blocking(runtime, send));
+    let input = Input {
+        runtime: runtime.clone(),
+        stream: receive,
+        unread: VecDeque::new(),
+    };
+    let mut streams = (input, Output(runtime, send));
     let (done, result) = oneshot::channel();
     let thread = std::thread::Builder::new().name("wsw-move".into());
     let started = thread.spawn(move || {
@@ -64,36 +87,6 @@ async fn transfer(
     });
     started.map_err(|error| format!("cannot start a thread: {error}"))?;
     result.await.map_err(|_| "its thread has ended".to_owned())
-}
-
-/// Begins the moves, restores and backups that are this node's to do, as long as it exists.
-pub(super) async fn keep(node: Weak<Node>, volumes: Volumes) {
-    loop {
-        let (moves, backups) = volumes.jobs().await;
-        let Some(node) = node.upgrade() else { return };
-        for moving in moves {
-            let (node, volumes) = (node.clone(), volumes.clone());
-            tokio::spawn(async move {
-                if let Err(reason) = send(node, &moving).await {
-                    tracing::warn!(
-                        volume = moving.name,
-                        reason,
-                        "the move or restore of a volume has failed"
-                    );
-                    volumes.report_move(&moving, MoveProgress::failed(&reason));
-                }
-            });
-        }
-        for job in backups {
-            let (node, volumes) = (node.clone(), volumes.clone());
-            tokio::spawn(async move {
-                // Before that, tasks of a previous daemon process are not known as users.
-                let users = Users(node.containers());
-                users.0.execs_adopted().await;
-                volumes.back_up(job, &users).await;
-            });
-        }
-    }
 }
 
 impl Node {
@@ -113,22 +106,8 @@ impl Node {
     }
 }
 
-async fn send(node: Arc<Node>, moving: &Outgoing) -> Result<(), String> {
-    let containers = node.containers();
-    let users = moving.users.iter().filter_map(|id| containers.task(*id));
-    if let Some(container) = users.filter_map(|task| task.standalone).next() {
-        return Err(format!(
-            "the standalone container {} uses it",
-            container.name
-        ));
-    }
-    if let Some((repository, snapshot)) = &moving.restore {
-        return node
-            .runtime
-            .volumes()
-            .restore(moving, repository, snapshot)
-            .await;
-    }
+/// Sends a volume to the target of its move.
+pub(super) async fn send(node: &Node, moving: &Outgoing) -> Result<(), String> {
     let connection = node.dial_bulk(moving.to, Protocol::Volume).await?;
     let streams = connection.open().await.map_err(|error| error.to_string())?;
     let (volumes, moving) = (node.runtime.volumes().clone(), moving.clone());

@@ -1,4 +1,4 @@
-//! Backups of the volumes whose home is this node, and restores onto it.
+//! Backups of the volumes whose home is this node.
 //!
 //! ```text
 //!   hook ──> shadow, while tasks run ──> the rest, while they are paused ──> restic ──> retention
@@ -6,9 +6,8 @@
 //! Owns: these steps, which run as long as the claim asks for them.
 //! Invariant: a snapshot has the files of one moment, as after `kill -9`, or it fails.
 
-use super::disk::{self, Incomplete, Meta};
+use super::disk::{self, Incomplete};
 use super::mirror::Pass;
-use super::moves::Outgoing;
 use super::pause::{Hold, Pause};
 use super::restic::Restic;
 use super::shadow::Shadow;
@@ -20,9 +19,7 @@ use std::time::Duration;
 use wsw_api::TaskId;
 use wsw_api::id::JobId;
 use wsw_api::payload::PayloadData;
-use wsw_api::volume::{
-    Backup, BackupProgress, CopyState, MoveProgress, Repository, Snapshot, VolumeClaim, cut,
-};
+use wsw_api::volume::{Backup, BackupProgress, CopyState, Repository, Snapshot, VolumeClaim, cut};
 
 /// Interval of checks that a backup or restore is still wanted.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -113,7 +110,7 @@ impl State {
 }
 
 /// Runs blocking work.
-async fn blocking<T: Send + 'static>(
+pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, String> {
     let done = wsw_archive::files::blocking(work).await;
@@ -134,7 +131,7 @@ impl Volumes {
         }
     }
 
-    fn restic(&self, name: &str, repository: &Repository) -> Result<Restic, String> {
+    pub(super) fn restic(&self, name: &str, repository: &Repository) -> Result<Restic, String> {
         let secret = self.lock().backups.secrets.get(name).cloned();
         let secret = secret.ok_or_else(|| format!("secret {} not found", repository.secret))?;
         Restic::new(&repository.url, &secret)
@@ -156,7 +153,7 @@ impl Volumes {
     }
 
     /// Runs work until it is done, or not wanted any more.
-    async fn while_wanted<T>(
+    pub(super) async fn while_wanted<T>(
         &self,
         is_wanted: impl Fn(&State) -> bool,
         work: impl Future<Output = Result<T, String>>,
@@ -325,45 +322,5 @@ impl Volumes {
             users.push(writers.started(task).await?);
         }
         Some(users)
-    }
-
-    /// Restores a snapshot as the next copy of a volume, through all phases of a move.
-    pub async fn restore(
-        &self,
-        moving: &Outgoing,
-        repository: &Repository,
-        snapshot: &str,
-    ) -> Result<(), String> {
-        let restic = self.restic(&moving.name, repository)?;
-        let (this, own) = (self.clone(), moving.clone());
-        let (copy, incoming) = blocking(move || {
-            let copy = this.admit_restore(&own)?;
-            Ok((copy, disk::make_incoming(&this.directory)?))
-        })
-        .await?;
-        let is_wanted = |state: &State| state.phase(moving).is_some();
-        self.while_wanted(is_wanted, restic.restore(snapshot, incoming.path()))
-            .await?;
-        let (this, moving) = (self.clone(), moving.clone());
-        blocking(move || {
-            if std::fs::read_dir(incoming.path())?.count() != 1 {
-                return Err(io::Error::other("the snapshot is not one of a volume"));
-            }
-            rustix::fs::syncfs(std::fs::File::open(incoming.path())?)?;
-            this.report_move(&moving, MoveProgress::Copied);
-            while !this.await_last_phase(&moving)? {}
-            this.await_unmount(&moving)?;
-            let old = disk::read(&this.directory, &moving.name);
-            let meta = Meta {
-                created: crate::clock::now(),
-                labels: old.map(|old| old.labels).unwrap_or_default(),
-                options: BTreeMap::new(),
-                copy: Some(copy),
-            };
-            this.complete(&moving.name, moving.id, &incoming, &meta, copy)?;
-            this.report_move(&moving, MoveProgress::Transferred);
-            Ok(())
-        })
-        .await
     }
 }

@@ -2,6 +2,7 @@
 
 use super::*;
 use wsw_api::NodeId;
+use wsw_api::TaskId;
 use wsw_api::id::VolumeId;
 use wsw_api::volume::{ClaimState, CopyState, VolumeClaim, settings};
 

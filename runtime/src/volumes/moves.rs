@@ -64,19 +64,19 @@ struct Offer {
 #[derive(Serialize, Deserialize)]
 struct Accepted;
 
-fn another_volume(name: &str) -> io::Error {
+pub(super) fn another_volume(name: &str) -> io::Error {
     io::Error::other(format!(
         "the target has another volume {name}; remove it there"
     ))
 }
 
-fn over() -> io::Error {
+pub(super) fn over() -> io::Error {
     io::Error::other("the move is over")
 }
 
 impl State {
     /// Claim of a volume while it has this move.
-    fn moving(&self, name: &str, id: JobId) -> Option<&Arc<VolumeClaim>> {
+    pub(super) fn moving(&self, name: &str, id: JobId) -> Option<&Arc<VolumeClaim>> {
         let claim = self.claims.any(name)?;
         (claim.moving.as_ref()?.id == id).then_some(claim)
     }
@@ -282,18 +282,6 @@ impl Volumes {
         disk::complete_incoming(&self.directory, incoming.path(), meta, copy)
     }
 
-    /// Checks that a restore replaces no other volume. Returns the identity of the new copy.
-    pub(super) fn admit_restore(&self, moving: &Outgoing) -> io::Result<CopyId> {
-        let (state, name) = (self.lock(), &moving.name);
-        let copy = state.moving(name, moving.id).ok_or_else(over)?.copy;
-        match state.volumes.get(name).map(|meta| meta.copy) {
-            Some(own) if own.is_none_or(|own| own.volume != copy.volume) => {
-                Err(another_volume(name))
-            }
-            _ => Ok(copy.next()),
-        }
-    }
-
     /// Checks an offer against the claim and the disk. Returns the identity of the new copy.
     fn admit(&self, from: NodeId, offer: &Offer) -> io::Result<CopyId> {
         let (mut state, name) = (self.lock(), &offer.name);
@@ -324,7 +312,7 @@ impl Volumes {
         }
         disk::place_received(&self.directory, claim.copy, name)
             .map_err(|e| Error::io(format_args!("complete the move of volume {name}"), &e))?;
-        self.report(name, Change::Created);
+        self.report(state, name, Change::Created);
         Ok(())
     }
 
@@ -340,9 +328,9 @@ impl Volumes {
     fn set_aside(&self, state: &mut State, name: &str) -> Result<()> {
         disk::set_aside(&self.directory, name)
             .map_err(|e| Error::io(format_args!("set volume {name} aside"), &e))?;
+        self.report(state, name, Change::Removed);
         state.volumes.remove(name);
         state.damaged.remove(name);
-        self.report(name, Change::Removed);
         Ok(())
     }
 

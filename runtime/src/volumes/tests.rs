@@ -1,6 +1,8 @@
 //! Tests of the volume store: creation, use by tasks, removal.
 
 use super::*;
+use wsw_api::TaskId;
+use wsw_api::volume::ANONYMOUS;
 
 fn new(name: &str) -> NewVolume {
     NewVolume {
@@ -74,7 +76,7 @@ async fn reports_every_change_once_and_in_order() {
     let dir = tempfile::tempdir().unwrap();
     let volumes = opened(dir.path());
     let (sender, reported) = std::sync::mpsc::channel();
-    volumes.watch(Arc::new(move |name, change| {
+    volumes.watch(Arc::new(move |name, _, change| {
         sender.send(format!("{name} {change:?}")).unwrap()
     }));
     let (task, adopted) = (TaskId::from_bytes([1; 16]), TaskId::from_bytes([2; 16]));

@@ -22,5 +22,5 @@ pub enum Change<'a> {
     Removed,
 }
 
-/// Receives the volume's name and the change.
-pub type Watch = Arc<dyn Fn(&str, Change<'_>) + Send + Sync>;
+/// Receives the volume's name, its driver and the change.
+pub type Watch = Arc<dyn Fn(&str, &str, Change<'_>) + Send + Sync>;

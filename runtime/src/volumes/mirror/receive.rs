@@ -5,15 +5,19 @@
 use super::{
     BLOCK, Change, MAX_DEPTH, Properties, TreeDigest, ZEROS, at, is_copied, join, read_message,
 };
-use rustix::fs::{FallocateFlags, FileType, Mode};
+use rustix::fs::{Advice, FallocateFlags, FileType, Mode};
 use rustix::io::Errno;
 use std::ffi::CString;
 use std::fs::File;
 use std::io::{self, Read};
+use std::num::NonZeroU64;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use wsw_archive::{Child, Node, Root, proc_path};
+
+/// Bytes of a file that go to the disk together.
+const WRITE_BACK: u64 = 4 << 20;
 
 /// See the module's documentation.
 pub(in crate::volumes) struct Receiver {
@@ -101,10 +105,10 @@ impl Receiver {
                     .get_mut(..length as usize)
                     .ok_or_else(out_of_order)?;
                 input.read_exact(block)?;
-                self.file
-                    .as_ref()
-                    .ok_or_else(out_of_order)?
-                    .write_all_at(block, offset)
+                let file = self.file.as_ref().ok_or_else(out_of_order)?;
+                file.write_all_at(block, offset)?;
+                write_back(file, offset.saturating_add(length.into()));
+                Ok(())
             }
             Change::Clear { offset } => clear(self.file.as_ref().ok_or_else(out_of_order)?, offset),
             Change::Close(properties) => {
@@ -183,6 +187,17 @@ fn reopen(node: &Node) -> io::Result<File> {
     let path = proc_path(node.fd.as_fd());
     rustix::fs::chmod(&path, Mode::RUSR | Mode::WUSR)?;
     File::options().write(true).open(path)
+}
+
+/// Lets the disk write what a file has just received, so that it works beside the network instead of
+/// after it. The advice starts that for dirty pages, and does not wait.
+fn write_back(file: &File, end: u64) {
+    if let Some(begin) = end
+        .checked_sub(WRITE_BACK)
+        .filter(|_| end.is_multiple_of(WRITE_BACK))
+    {
+        let _ = rustix::fs::fadvise(file, begin, NonZeroU64::new(WRITE_BACK), Advice::DontNeed);
+    }
 }
 
 fn clear(file: &File, offset: u64) -> io::Result<()> {

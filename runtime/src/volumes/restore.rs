@@ -1,0 +1,65 @@
+//! Restores onto this node: moves whose files come from restic.
+//!
+//! Invariant: the volume's own files stay in place until the claim names the restored copy.
+
+use super::backups::blocking;
+use super::disk::{self, Meta};
+use super::moves::{Outgoing, another_volume, over};
+use super::{State, Volumes};
+use std::collections::BTreeMap;
+use std::io;
+use wsw_api::volume::{CopyId, MoveProgress, Repository};
+
+impl Volumes {
+    /// Restores a snapshot as the next copy of a volume, through all phases of a move.
+    pub async fn restore(
+        &self,
+        moving: &Outgoing,
+        repository: &Repository,
+        snapshot: &str,
+    ) -> Result<(), String> {
+        let restic = self.restic(&moving.name, repository)?;
+        let (this, own) = (self.clone(), moving.clone());
+        let (copy, incoming) = blocking(move || {
+            let copy = this.admit_restore(&own)?;
+            Ok((copy, disk::make_incoming(&this.directory)?))
+        })
+        .await?;
+        let is_wanted = |state: &State| state.phase(moving).is_some();
+        self.while_wanted(is_wanted, restic.restore(snapshot, incoming.path()))
+            .await?;
+        let (this, moving) = (self.clone(), moving.clone());
+        blocking(move || {
+            if std::fs::read_dir(incoming.path())?.count() != 1 {
+                return Err(io::Error::other("the snapshot is not one of a volume"));
+            }
+            rustix::fs::syncfs(std::fs::File::open(incoming.path())?)?;
+            this.report_move(&moving, MoveProgress::Copied);
+            while !this.await_last_phase(&moving)? {}
+            this.await_unmount(&moving)?;
+            let old = disk::read(&this.directory, &moving.name);
+            let meta = Meta {
+                created: crate::clock::now(),
+                labels: old.map(|old| old.labels).unwrap_or_default(),
+                options: BTreeMap::new(),
+                copy: Some(copy),
+            };
+            this.complete(&moving.name, moving.id, &incoming, &meta, copy)?;
+            this.report_move(&moving, MoveProgress::Transferred);
+            Ok(())
+        })
+        .await
+    }
+
+    /// Checks that a restore replaces no other volume. Returns the identity of the new copy.
+    fn admit_restore(&self, moving: &Outgoing) -> io::Result<CopyId> {
+        let (state, name) = (self.lock(), &moving.name);
+        let copy = state.moving(name, moving.id).ok_or_else(over)?.copy;
+        match state.volumes.get(name).map(|meta| meta.copy) {
+            Some(own) if own.is_none_or(|own| own.volume != copy.volume) => {
+                Err(another_volume(name))
+            }
+            _ => Ok(copy.next()),
+        }
+    }
+}

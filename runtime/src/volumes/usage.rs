@@ -1,0 +1,239 @@
+//! A container's use of its volumes, from its preparation to its removal.
+//!
+//! Owns: the moments at which a volume's file system is mounted and unmounted, and the removal of
+//! volumes that belong to one container.
+
+use super::{CLIENT_PATIENCE, Change, Kind, State, Volumes};
+use crate::kernel;
+use sha2::{Digest, Sha256};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::CString;
+use std::path::Path;
+use std::time::Duration;
+use wsw_api::TaskId;
+use wsw_api::runtime::{Error, Result};
+use wsw_api::volume::{ANONYMOUS, NewVolume, Volume};
+
+/// Label with the task that a volume was created for. The volume is removed with this task.
+const OWNER: &str = "wsw.task";
+/// Wait of a task for a server or device. After it the task shows why it waits, and tries again.
+const TASK_PATIENCE: Duration = Duration::from_secs(2);
+
+impl State {
+    /// True if the volume was created for this task alone.
+    fn is_own(&self, name: &str, task: TaskId) -> bool {
+        self.volumes
+            .get(name)
+            .and_then(|meta| meta.labels.get(OWNER))
+            .is_some_and(|owner| *owner == task.to_string())
+    }
+}
+
+impl Volumes {
+    /// Returns the volume for a mount of a task and registers the use. A missing volume is created.
+    /// Without a name, the volume belongs to the task alone and is identified by `target`.
+    pub(crate) fn take(
+        &self,
+        task: TaskId,
+        (target, read_only): (&str, bool),
+        mut new: NewVolume,
+    ) -> Result<(Volume, Kind)> {
+        if new.name.is_empty() {
+            new.name = own_name(task, target);
+            new.labels.insert(ANONYMOUS.into(), String::new());
+            new.labels.insert(OWNER.into(), task.to_string());
+        }
+        let volume = self.make(new, Some((task, target, read_only)))?;
+        let kind = Kind::of(&volume)
+            .map_err(|why| Error::Invalid(format!("volume {}: {why}", volume.name)))?;
+        Ok((volume, kind))
+    }
+
+    /// Mounts the file system of a volume that a task has taken, unless another task has done so.
+    pub(crate) fn activate(&self, volume: &Volume, kind: &Kind, is_standalone: bool) -> Result<()> {
+        let (flags, data) = match kind {
+            Kind::Plain | Kind::Bind { .. } => return Ok(()),
+            Kind::Tmpfs { flags, data } => (flags, data),
+            Kind::External(_) | Kind::Plugin(_) => {
+                let patience = if is_standalone {
+                    CLIENT_PATIENCE
+                } else {
+                    TASK_PATIENCE
+                };
+                return self.mount_external(&volume.name, kind, patience);
+            }
+        };
+        let _permit = self.lock();
+        if is_mounted(&volume.mountpoint) {
+            return Ok(());
+        }
+        let words: Vec<_> = data
+            .iter()
+            .map(|(key, value)| format!("{key}={value}"))
+            .collect();
+        let data = CString::new(words.join(",")).unwrap_or_default();
+        rustix::mount::mount(
+            "tmpfs",
+            &volume.mountpoint,
+            "tmpfs",
+            *flags,
+            data.as_c_str(),
+        )
+        .map_err(|e| Error::Invalid(format!("volume {}: cannot mount a tmpfs: {e}", volume.name)))
+    }
+
+    /// Registers the mounted volumes of a container that a previous daemon process prepared.
+    pub(crate) fn adopt(&self, task: TaskId, names: &[String]) {
+        let mut state = self.lock();
+        for name in names {
+            if state.volumes.contains_key(name) {
+                state.users.adopt(task, name, true);
+            }
+        }
+    }
+
+    /// Registers the volumes of containers that exited under a previous daemon process, including
+    /// those created for one of them alone.
+    pub(crate) fn keep(&self, exited: &BTreeMap<TaskId, BTreeSet<String>>) {
+        let mut state = self.lock();
+        let State { volumes, users, .. } = &mut *state;
+        for (task, names) in exited {
+            names
+                .iter()
+                .filter(|name| volumes.contains_key(*name))
+                .for_each(|name| users.adopt(*task, name, false));
+        }
+        for (name, meta) in volumes {
+            let owner = meta
+                .labels
+                .get(OWNER)
+                .and_then(|owner| owner.parse::<TaskId>().ok());
+            if let Some(task) = owner.filter(|task| exited.contains_key(task)) {
+                users.adopt(task, name, false);
+            }
+        }
+    }
+
+    /// True if the task uses a volume.
+    pub(crate) fn has_any(&self, task: TaskId) -> bool {
+        self.lock().users.has_any(task)
+    }
+
+    /// Names of the volumes that are mounted in a task.
+    pub(crate) fn used_by(&self, task: TaskId) -> Vec<String> {
+        self.lock().users.mounted_in(task)
+    }
+
+    /// Reports the mounts of a task that is about to start.
+    pub(crate) fn begin(&self, task: TaskId) {
+        let mut state = self.lock();
+        for (name, target, read_only) in state.users.begin(task) {
+            self.report(
+                &state,
+                &name,
+                Change::Mounted {
+                    task,
+                    target: &target,
+                    read_only,
+                },
+            );
+        }
+    }
+
+    /// Reports the unmounts of an exited task. Its volumes stay in use until the task is removed.
+    pub(crate) fn end(&self, task: TaskId) {
+        let mut state = self.lock();
+        for (name, mounts) in state.users.end(task) {
+            (0..mounts).for_each(|_| self.report(&state, &name, Change::Unmounted { task }));
+        }
+    }
+
+    /// Unmounts the volumes of an exited task. They stay in use until [`Self::forget`], but a tmpfs
+    /// that no running task uses is unmounted and its memory freed.
+    pub(crate) fn release(&self, task: TaskId) -> Result<()> {
+        self.end(task);
+        let (removed, unmounted) = {
+            let mut state = self.lock();
+            let (volumes, removed) = state.users.unmount(task);
+            self.signals.changed.notify_all();
+            let mut unmounted = Ok(());
+            for name in volumes {
+                if !state.users.is_mounted(&name) {
+                    unmounted = unmounted.and(self.deactivate(&mut state, &name));
+                }
+            }
+            (removed, unmounted)
+        };
+        match removed {
+            Some(with_own) => unmounted.and(self.forget(task, with_own)),
+            None => unmounted,
+        }
+    }
+
+    /// Releases the volumes of a removed container, as soon as it has exited. With `with_own`,
+    /// those created for it alone are removed.
+    pub(crate) fn forget(&self, task: TaskId, with_own: bool) -> Result<()> {
+        let own = {
+            let mut state = self.lock();
+            let mut names = state.users.remove(task, with_own);
+            // Another container may still use it (`--volumes-from`).
+            names.retain(|name| {
+                with_own && state.is_own(name, task) && state.users.of(name).is_empty()
+            });
+            names
+        };
+        own.into_iter()
+            .try_for_each(|name| self.remove_now(&name, true))
+    }
+
+    /// Releases the volumes of a task whose preparation failed.
+    pub(crate) fn abandon(&self, task: TaskId) -> Result<()> {
+        self.release(task).and(self.forget(task, true))
+    }
+
+    pub(super) fn deactivate(&self, state: &mut State, name: &str) -> Result<()> {
+        if state.is_external(name) {
+            self.release_external(state, name);
+            return Ok(());
+        }
+        let has_options = state
+            .volumes
+            .get(name)
+            .is_some_and(|meta| !meta.options.is_empty());
+        let data = self.data(name);
+        if !has_options || !is_mounted(&data) {
+            return Ok(());
+        }
+        kernel::detach(&data).map_err(|e| Error::io(format_args!("unmount volume {name}"), &e))
+    }
+
+    /// Unmounts every volume that no task uses. Called at the start, when all tasks are known.
+    pub(crate) fn settle(&self) {
+        let mut state = self.lock();
+        let unused = state
+            .volumes
+            .keys()
+            .filter(|name| !state.users.is_mounted(name));
+        for name in unused.cloned().collect::<Vec<_>>() {
+            if let Err(error) = self.deactivate(&mut state, &name) {
+                tracing::warn!(volume = name, %error, "cannot unmount a volume's tmpfs");
+            }
+        }
+    }
+}
+
+/// Name of the volume that belongs to a task alone and is mounted at `target`.
+pub fn own_name(task: TaskId, target: &str) -> String {
+    hex::encode(Sha256::digest(format!("{task}:{target}")))
+}
+
+/// True if a file system is mounted on the directory.
+fn is_mounted(data: &Path) -> bool {
+    let device = |path: &Path| {
+        std::fs::symlink_metadata(path)
+            .map(|meta| std::os::unix::fs::MetadataExt::dev(&meta))
+            .ok()
+    };
+    data.parent()
+        .is_some_and(|parent| device(data) != device(parent))
+}
