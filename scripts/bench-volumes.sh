@@ -12,11 +12,19 @@ stop_ssh() {
 start_ssh() { # NODE
   stop_ssh
   [ -e "$base/key" ] || ssh-keygen -q -t ed25519 -N '' -f "$base/key"
-  mkdir -p /run/sshd
   nsenter --net="/run/netns/$switch-$1" -- "$cache/sshd/usr/sbin/sshd" -D -f /dev/null -h "$base/key" -o "AuthorizedKeysFile=$base/key.pub" \
     -o StrictModes=no -o PasswordAuthentication=no -o PidFile=none -o "ListenAddress=10.78.0.$1" &
   ssh_server=$!
-  until inside "$1" bash -c "</dev/tcp/10.78.0.$1/22" 2>/dev/null; do sleep 0.01; done
+  await 0.01 inside "$1" bash -c "{ : </dev/tcp/10.78.0.$1/22; } 2>/dev/null"
+}
+
+# Repeats a command until it succeeds, for ten minutes at most.
+await() { # INTERVAL COMMAND…
+  local end=$((SECONDS + 600))
+  until "${@:2}"; do
+    [ "$SECONDS" -lt "$end" ] || die "waited in vain for: ${*:2}"
+    sleep "$1"
+  done
 }
 
 # fill DIRECTORY FILES: writes files of 16 MiB that do not compress.
@@ -32,21 +40,22 @@ move_from() { # NODE
   sync && sleep 2 # A move reads files again that are younger than this.
   begin=$(now)
   at 1 volume move -d data "$(node_id "$to")" >/dev/null
-  until in_phase 'stopping|finishing'; do sleep 0.05; done
+  await 0.05 in_phase 'stopping|finishing'
   copied=$(($(now) - begin))
-  until [ -e "$data/stopped" ] && [ "$data/started" -nt "$data/stopped" ]; do sleep 0.01; done
+  await 0.01 has_restarted "$data" "$begin"
   echo "$copied $(between "$data/stopped" "$data/started")"
   rm -rf "$base/$1"/d/volumes/.old-*
 }
+has_restarted() { # DIRECTORY SINCE
+  [ -e "$1/stopped" ] && [ "$(date -r "$1/stopped" +%s%N)" -gt "$2" ] && [ "$1/started" -nt "$1/stopped" ]
+}
+is_idle() { [ -z "$(at "$1" ps -q)" ]; }
 between() { echo $(($(date -r "$2" +%s%N) - $(date -r "$1" +%s%N))); }
 
 measure_move() {
   local home=1 data round copies=() pauses=() restarts=() rsyncs=() copy pause begin image small
   have rsync || install_packages rsync
-  have ssh || install_packages openssh-client libwrap0
-  # Only unpacked, because the package would start a service.
-  [ -x "$cache/sshd/usr/sbin/sshd" ] || unpack_deb "$(. /etc/os-release && echo "$VERSION_CODENAME")" openssh-server "$cache/sshd"
-  id sshd >/dev/null 2>&1 || useradd --system --no-create-home sshd
+  fetch_sshd
   swarm 1 1
   image=$base/image.tar && make_image "$image"
   for round in 1 2; do at "$round" load -q -i "$image" >/dev/null; done
@@ -69,7 +78,7 @@ measure_move() {
     rm -rf "$base/copy"
 
     at 1 service update -d --force db >/dev/null
-    until [ "$(date -r "$data/stopped" +%s%N)" -gt "$begin" ] && [ "$data/started" -nt "$data/stopped" ]; do sleep 0.01; done
+    await 0.01 has_restarted "$data" "$begin"
     restarts+=("$(between "$data/stopped" "$data/started")")
 
     read -r copy pause < <(move_from "$home")
@@ -81,6 +90,6 @@ measure_move() {
   row "pause of a move of 1 GiB with 32 MiB changed, beyond that of a restart" "$(awk -v a="$(middle "${pauses[@]}")" -v b="$(middle "${restarts[@]}")" 'BEGIN { printf "%.2f s (%.2f - %.2f s)", (a - b) / 1e9, a / 1e9, b / 1e9 }')"
   row "peak memory of both daemons after moves of 128 MiB; of 1 GiB" "$small; $(peak 1) and $(peak 2)"
   at 1 service rm db >/dev/null
-  for round in 1 2; do until [ -z "$(at "$round" ps -q)" ]; do sleep 0.05; done; done
+  for round in 1 2; do await 0.05 is_idle "$round"; done
   end_swarm
 }

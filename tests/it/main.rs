@@ -178,6 +178,7 @@ mod volume_claims;
 mod volume_moves;
 mod volume_plugins;
 mod volume_postgres;
+mod volume_servers;
 mod volume_storage;
 mod volumes;
 mod walkthrough;

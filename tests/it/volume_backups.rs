@@ -1,14 +1,14 @@
 //! Backups of volumes with the program restic, and restores.
 
 use crate::harness::{
-    Cluster, Follow, Node, Prerequisite::Program, Root, Workload, free_tcp_port, require, run,
-    until, until_value,
+    Cluster, Managers, Node, Prerequisite::Program, Root, Workload, require, run, until_value,
 };
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::{Duration, Instant, SystemTime};
 
-const PASSWORD: &str = "correct horse";
+pub const PASSWORD: &str = "correct horse";
 
 /// The cluster of [`Workload::database`] with a secret, and the directory that the labels name.
 fn backed_up(workload: Workload, labels: &[&str]) -> (Cluster, PathBuf) {
@@ -26,7 +26,7 @@ fn backed_up(workload: Workload, labels: &[&str]) -> (Cluster, PathBuf) {
     (cluster, directory)
 }
 
-fn set_labels(manager: &Node, labels: &[&str]) {
+pub fn set_labels(manager: &Node, labels: &[&str]) {
     let flags = labels
         .iter()
         .map(|label| format!("--label-add=wsw.volume.backup{label}"));
@@ -39,7 +39,16 @@ fn back_up(manager: &Node) -> String {
     manager.line("volume backup -q data").ok().trim().to_owned()
 }
 
-fn rows(node: &Node, volume: &str) -> String {
+/// Waits until a backup has succeeded.
+fn wait_backup(manager: &Node) {
+    let backup = || manager.claim("data")["Backup"].clone();
+    let backup = until_value("the end of the backup", backup, |backup| {
+        backup["SentBytes"].is_null()
+    });
+    assert_eq!(backup["Error"], "", "{backup}");
+}
+
+pub fn rows(node: &Node, volume: &str) -> String {
     fs::read_to_string(node.volume(volume).join("rows")).unwrap_or_default()
 }
 
@@ -146,48 +155,6 @@ fn failures_name_their_cause_and_change_nothing() {
 }
 
 #[test]
-fn server_keeps_what_the_retention_says() {
-    require!(Root, Program("restic"), Program("rclone"));
-    let (node, address) = (Node::swarm(), format!("127.0.0.1:{}", free_tcp_port()));
-    Workload::Container.load([&node]);
-    Workload::Container.create(&node, "db", "source=orders", &[]);
-    node.wait_running("db", 1);
-    node.create_secret("keys", PASSWORD);
-    let to = format!(".to=rest:http://{address}/");
-    set_labels(
-        &node,
-        &[
-            &to,
-            ".secret=keys",
-            ".keep=1",
-            ".before=echo dump >>/data/rows",
-        ],
-    );
-    let back_up = || node.line("volume backup -q orders");
-    let error = back_up().failed();
-    assert!(error.contains("connection refused"), "{error}");
-
-    let mut rclone = Command::new("rclone");
-    rclone.args(["serve", "restic", "--config=", "--addr", &address]);
-    let _server = Follow::start(rclone.arg(node.directory().join("backups")));
-    until("the server", || {
-        std::net::TcpStream::connect(&address).map_err(|error| error.to_string())
-    });
-    back_up().ok();
-    assert_eq!(back_up().ok(), node.line("volume snapshots -q orders").ok());
-    node.line("volume restore -f --as copy orders").ok();
-    until_value(
-        "the copy",
-        || rows(&node, "copy"),
-        |rows| rows == "dump\ndump\n",
-    );
-
-    set_labels(&node, &[".before=echo no room >&2; exit 3"]);
-    let error = back_up().failed();
-    assert!(error.contains("exit code 3: no room"), "{error}");
-}
-
-#[test]
 fn schedule_reports_an_overdue_backup_and_its_success() {
     require!(Program("restic"));
     crate::harness::multiply_limits(2);
@@ -226,27 +193,24 @@ fn survives_kills(workload: Workload) {
     // A file that keeps changing is read again in the pause.
     fs::write(&rows, vec![1; 32 << 20]).unwrap();
     let file = fs::File::open(&rows).unwrap();
-    let mut is_caught = false;
-    while !is_caught {
+    // The pause is over in milliseconds, so an attempt may miss it.
+    let catch_pause = |_| {
         cluster.manager.line("volume backup -d data").ok();
-        let deadline = std::time::Instant::now() + crate::harness::WAIT_TIMEOUT;
-        while !volumes.join(".paused").exists() {
-            file.set_modified(std::time::SystemTime::now()).unwrap();
-            assert!(std::time::Instant::now() < deadline, "no pause began");
-            std::thread::sleep(std::time::Duration::from_millis(1));
+        let deadline = Instant::now() + crate::harness::WAIT_TIMEOUT;
+        while !volumes.join(".paused").exists() && Instant::now() < deadline {
+            file.set_modified(SystemTime::now()).unwrap();
+            std::thread::sleep(Duration::from_millis(1));
         }
-        while !is_paused() && volumes.join(".paused").exists() {}
+        while !is_paused() && volumes.join(".paused").exists() && Instant::now() < deadline {}
         cluster.workers[0].hold(true);
-        is_caught = is_paused();
+        let is_caught = is_paused();
         if !is_caught {
             cluster.workers[0].hold(false);
-            until_value(
-                "its end",
-                || cluster.manager.claim("data"),
-                |claim| claim["Backup"]["SentBytes"].is_null(),
-            );
+            wait_backup(&cluster.manager);
         }
-    }
+        is_caught
+    };
+    assert!((0..20).any(catch_pause), "no pause was seen");
     cluster.workers[0].kill();
     until_value("the end of the pause", is_paused, |is_paused| !is_paused);
     cluster.workers[0].restart();
@@ -264,13 +228,7 @@ fn survives_kills(workload: Workload) {
     cluster.manager.kill();
     cluster.manager.restart();
     cluster.workers[0].restart();
-    let is_over = |claim: &serde_json::Value| claim["Backup"]["SentBytes"].is_null();
-    let claim = until_value(
-        "the end of the backup",
-        || cluster.manager.claim("data"),
-        is_over,
-    );
-    assert_eq!(claim["Backup"]["Error"], "", "{claim}");
+    wait_backup(&cluster.manager);
     assert_eq!(cluster.manager.running("db"), running);
     until_value("the removal of the shadow", has_shadow, |has| !has);
 
@@ -291,4 +249,45 @@ fn backup_of_a_container_survives_kills() {
 #[test]
 fn backup_of_a_wasm_task_survives_kills() {
     survives_kills(Workload::Wasm);
+}
+
+#[test]
+fn backup_needs_no_particular_leader() {
+    require!(Root, Program("restic"));
+    let mut managers = Managers::of(3);
+    let [leader, home, _] = &managers.nodes[..] else {
+        unreachable!()
+    };
+    Workload::Container.load([home]);
+    let constraint = format!("node.id=={}", managers.ids[1]);
+    Workload::Container.create(leader, "db", "source=data", &["--constraint", &constraint]);
+    leader.wait_running("db", 1);
+    leader.create_secret("keys", PASSWORD);
+    let to = format!(".to={}", home.directory().display());
+    let hook = ".before=echo >>/data/rows; until [ -e /data/go ]; do busybox usleep 20000; done";
+    set_labels(leader, &[&to, ".secret=keys", ".pause=1m", hook]);
+    leader.line("volume backup -d data").ok();
+    until_value("the hook", || rows(home, "data"), |rows| !rows.is_empty());
+
+    managers.nodes[0].kill();
+    let [_, home, other] = &managers.nodes[..] else {
+        unreachable!()
+    };
+    fs::write(home.volume("data").join("go"), "").unwrap();
+    wait_backup(other);
+    let snapshots = other.line("volume snapshots -q data").ok();
+    assert_eq!(
+        (snapshots.lines().count(), rows(home, "data")),
+        (1, "\n".into())
+    );
+}
+
+#[test]
+fn retention_removes_the_snapshots_of_a_wasm_task() {
+    require!(Program("restic"));
+    let (cluster, _) = backed_up(Workload::Wasm, &[".keep=1"]);
+    back_up(&cluster.manager);
+    let last = back_up(&cluster.manager);
+    let snapshots = cluster.manager.line("volume snapshots -q data").ok();
+    assert_eq!(snapshots.trim(), last);
 }

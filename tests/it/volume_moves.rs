@@ -1,11 +1,15 @@
 //! Moves of volumes: the task follows its data, and a failure leaves both at the old home.
 
 use crate::harness::{
-    Cluster, Managers, Net, Node, Root, Setup, SmallDisk, Workload, require, sized, until_value,
+    Cluster, Managers, Net, Node, Release, Root, Setup, SmallDisk, Version, Workload,
+    for_each_release, require, sized, until_value,
 };
 use rustix::fs::XattrFlags;
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt, MetadataExt};
+
+/// Flags of a service whose container ignores the request to stop.
+const UNTIL_KILLED: [&str; 4] = ["--stop-signal", "TERM", "--stop-grace-period", "1h"];
 
 fn start_move(manager: &Node, to: &str) {
     manager.wsw(&["volume", "move", "-d", "data", to]).ok();
@@ -126,19 +130,45 @@ fn refused_move_leaves_the_task_running() {
     refused(target, "and the disk has");
 }
 
-/// Three managers; the task runs on the second, and stops only when it is killed.
-fn three(managers: Managers) -> Managers {
+fn old_workers_keep_their_volume_until_their_upgrade(version: Version) {
+    let release = Release::unpack(version, "one-manager");
+    let binary = release.binary();
+    let old = [(); 2].map(|()| Setup {
+        binary: Some(binary.clone()),
+        ..Setup::default()
+    });
+    let mut cluster = Workload::Container.database_on(Cluster::with_workers(old), &[]);
+    let running = cluster.manager.wait_running("db", 1);
+    let command = format!("volume move data {}", cluster.workers[1].id());
+    for (at, words) in ["unconfirmed", "ready"].into_iter().enumerate() {
+        cluster.manager.wait_claims("{{.Status}}", words);
+        let error = cluster.manager.line(&command).failed();
+        assert!(at == 0 || error.contains("is too old"), "{error}");
+        assert_eq!(cluster.manager.running("db"), running);
+        let id = cluster.workers[at].id();
+        let sessions = cluster.sessions(&id);
+        cluster.workers[at].terminate();
+        cluster.workers[at].restart_upgraded();
+        until_value(
+            "its session",
+            || cluster.sessions(&id),
+            |now| *now > sessions,
+        );
+    }
+    cluster.manager.line(&command).ok();
+    cluster.workers[1].wait_starts("data", 2);
+}
+
+for_each_release!(old_workers_keep_their_volume_until_their_upgrade);
+
+/// Three managers; the task runs on the second. A container stops only when it is killed.
+fn three(managers: Managers, workload: Workload) -> Managers {
     let [leader, home, target] = &managers.nodes[..] else {
         unreachable!()
     };
     leader.line("swarm update --dispatcher-heartbeat 5s").ok();
-    Workload::Container.load([home, target]);
-    let flags = [
-        "--stop-grace-period",
-        "1h",
-        "--constraint",
-        &format!("node.id!={}", managers.ids[0]),
-    ];
+    workload.load([home, target]);
+    let flags = ["--constraint", &format!("node.id!={}", managers.ids[0])];
     let set = |availability| {
         leader
             .wsw(&[
@@ -151,7 +181,12 @@ fn three(managers: Managers) -> Managers {
             .ok()
     };
     set("pause");
-    Workload::Container.create(leader, "db", "source=data", &flags);
+    workload.create(
+        leader,
+        "db",
+        "source=data",
+        &[&UNTIL_KILLED[..], &flags].concat(),
+    );
     home.wait_starts("data", 1);
     leader.wait_running("db", 1);
     set("active");
@@ -165,17 +200,20 @@ fn kill_task(node: &Node) {
 }
 
 /// Begins a move from the second node to the third, and holds it in a phase. The target's daemon is
-/// stopped then.
+/// stopped then. The file `rows` changes as late as the phase allows.
 fn hold(managers: &Managers, phase: &str) {
     let [leader, home, target] = &managers.nodes[..] else {
         unreachable!()
     };
+    let rows = home.volume("data").join("rows");
+    fs::write(&rows, "few").unwrap();
     target.hold(phase == "copying");
     start_move(leader, &managers.ids[2]);
     if phase != "copying" {
         leader.wait_phase("data", Some("stopping"));
         target.hold(true);
     }
+    fs::write(rows, "all").unwrap();
     if phase == "finishing" {
         kill_task(home);
     }
@@ -223,10 +261,8 @@ fn outcome(managers: &Managers) -> usize {
 }
 
 /// Kills the leader (0), the home (1) or the target (2) in a phase.
-fn survives_kill(victim: usize, phase: &str) {
-    require!(Root);
-    let mut managers = three(Managers::of(3));
-    fs::write(managers.nodes[1].volume("data").join("rows"), "all").unwrap();
+fn survives_kill(workload: Workload, victim: usize, phase: &str) {
+    let mut managers = three(Managers::of(3), workload);
     hold(&managers, phase);
     managers.nodes[victim].kill();
     if victim != 2 {
@@ -238,36 +274,83 @@ fn survives_kill(victim: usize, phase: &str) {
     assert!(victim != 0 || at == 2, "a move needs no particular leader");
 }
 
-macro_rules! kills {
-    ($($name:ident: $victim:literal, $phase:literal;)*) => {$(
-        #[test]
-        fn $name() {
-            survives_kill($victim, $phase);
-        }
-    )*};
+#[test]
+fn kill_of_the_leader_in_the_last_pass() {
+    require!(Root);
+    survives_kill(Workload::Container, 0, "finishing");
 }
 
-kills! {
-    kill_of_the_leader_while_copying: 0, "copying";
-    kill_of_the_leader_while_stopping: 0, "stopping";
-    kill_of_the_leader_while_finishing: 0, "finishing";
-    kill_of_the_home_while_copying: 1, "copying";
-    kill_of_the_home_while_stopping: 1, "stopping";
-    kill_of_the_home_while_finishing: 1, "finishing";
-    kill_of_the_target_while_copying: 2, "copying";
-    kill_of_the_target_while_stopping: 2, "stopping";
-    kill_of_the_target_while_finishing: 2, "finishing";
+#[test]
+fn kill_of_the_home_in_the_last_pass() {
+    require!(Root);
+    survives_kill(Workload::Container, 1, "finishing");
+}
+
+#[test]
+fn kill_of_the_target_in_the_last_pass() {
+    require!(Root);
+    survives_kill(Workload::Container, 2, "finishing");
+}
+
+/// Runs both early phases of a container, and the one that a Wasm task can be held in.
+fn survives_early_kills(victim: usize) {
+    require!(Root);
+    survives_kill(Workload::Container, victim, "copying");
+    survives_kill(Workload::Container, victim, "stopping");
+    survives_kill(Workload::Wasm, victim, "copying");
+}
+
+#[test]
+fn early_kills_of_the_leader() {
+    survives_early_kills(0);
+}
+
+#[test]
+fn early_kills_of_the_home() {
+    survives_early_kills(1);
+}
+
+#[test]
+fn early_kills_of_the_target() {
+    survives_early_kills(2);
+}
+
+#[test]
+fn disk_that_fills_during_the_copy_leaves_the_task_at_home() {
+    require!(Root);
+    let disk = SmallDisk::mount();
+    let small = Setup {
+        data_root: Some(disk.path().join("root")),
+        ..Setup::default()
+    };
+    let cluster = Cluster::with_workers([Setup::default(), small]);
+    let cluster = Workload::Container.database_on(cluster, &UNTIL_KILLED);
+    let (manager, [home, target]) = (&cluster.manager, &cluster.workers[..]) else {
+        unreachable!()
+    };
+    start_move(manager, &target.id());
+    manager.wait_phase("data", Some("stopping"));
+    fs::write(home.volume("data").join("large"), vec![1; 60 << 20]).unwrap();
+    kill_task(home);
+    let error = manager.wait_phase("data", None)["MoveError"].to_string();
+    assert!(error.contains("/large: No space left"), "{error}");
+    home.wait_starts("data", 2);
+    let free = || rustix::fs::statvfs(disk.path()).map(|disk| disk.f_bavail * disk.f_frsize);
+    until_value(
+        "the target's space",
+        || free().unwrap(),
+        |free| *free > 16 << 20,
+    );
 }
 
 #[test]
 fn partition_or_cancellation_leaves_the_task_at_home() {
     require!(Root);
     let net = Net::of(3);
-    let managers = three(Managers::on(&net, 3));
-    let [leader, home, target] = &managers.nodes[..] else {
+    let managers = three(Managers::on(&net, 3), Workload::Container);
+    let [leader, _, target] = &managers.nodes[..] else {
         unreachable!()
     };
-    fs::write(home.volume("data").join("rows"), "all").unwrap();
     hold(&managers, "copying");
     leader.line("volume cancel data").ok();
     target.hold(false);

@@ -157,7 +157,8 @@ fn managed_plugin_serves_volumes_and_outlives_the_daemon() {
         "volume create -d rc -o bad=1 vol",
         "VolumeDriver.Create: unsupported backend option",
     );
-    node.line("volume create -d rc -o remote=/remote vol").ok();
+    node.line("volume create -d rc -o remote=/remote -o allow-other=true vol")
+        .ok();
     node.line("run -d --name user -v vol:/v eon01/infinite")
         .ok();
     node.kill();
@@ -182,6 +183,11 @@ fn managed_plugin_serves_volumes_and_outlives_the_daemon() {
     );
     refused(&node, "plugin disable rc", "plugin rc:latest is in use");
 
+    Workload::Wasm.load([&node]);
+    node.line("run --rm -v vol:/v files:latest append:/v/b:two")
+        .ok();
+    wait_file(&remote.join("b"), "two");
+
     node.line("plugin disable -f rc").ok();
     refused(
         &node,
@@ -194,6 +200,12 @@ fn managed_plugin_serves_volumes_and_outlives_the_daemon() {
         "one\n"
     );
     node.line("volume rm vol").ok();
+    let filter = ["--filter", "type=volume"];
+    let events = node.past_events(&filter, |events| events.contains("destroy"));
+    assert!(
+        events.lines().all(|line| line.contains("driver=rc:latest")),
+        "{events}"
+    );
     refused(&node, "plugin rm rc", "plugin rc:latest is enabled");
     assert_eq!(docker(&node, "plugin rm -f rc").ok(), "rc\n");
     wait_file(&remote.join("a"), "one\n");

@@ -176,6 +176,7 @@ fn blocked_mount_delays_only_its_own_tasks() {
 
 /// Makes the kernel serve the directory `$0` by NFS 4 in this network namespace. The lines for
 /// `/proc/net/rpc` are the answers that `rpc.mountd` would give: the client, its export, and the root.
+/// The server ends when `$0.control` is unmounted.
 const NFS_SERVER: &str = r"set -e
     mkdir $0 $0.control
     mount -t nfsd nfsd $0.control
@@ -187,8 +188,7 @@ const NFS_SERVER: &str = r"set -e
     echo -3 +4 >versions
     echo 10 >nfsv4gracetime
     echo tcp 2049 >portlist
-    echo 2 >threads
-    cd / && umount -l $0.control";
+    echo 2 >threads";
 
 #[test]
 fn nfs_server_that_is_silent_delays_only_its_own_tasks() {
@@ -225,5 +225,5 @@ fn nfs_server_that_is_silent_delays_only_its_own_tasks() {
     nothing_mounted(&node);
     remove_volume(&node, "disk");
     assert_eq!(std::fs::read(export.join("starts")).unwrap(), b"xx");
-    shell("mount -t nfsd nfsd $0.control && echo 0 >$0.control/threads && umount $0.control");
+    shell("echo 0 >$0.control/threads && umount $0.control");
 }
