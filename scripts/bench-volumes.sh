@@ -29,21 +29,19 @@ await() { # INTERVAL COMMAND…
 
 # fill DIRECTORY FILES: writes files of 16 MiB that do not compress.
 fill() { for n in $(seq "$2"); do head -c 16M /dev/urandom >"$1/$n"; done; }
-in_phase() { curl -sf --unix-socket "$base/1/s" http://localhost/wsw/volumes | grep -qE "\"Phase\":\"($1)\"|\"Move\":null"; }
 peak() { awk '/^VmHWM:/ { printf "%.0f MB", $2 / 1000 }' "/proc/${pids[$1]}/status"; }
 
 # Moves the volume from a node to the other one. Prints the time of the first copy, and the pause.
-# The task notes the times of its start and exit, and rewrites two of the files before it exits.
+# The task notes the times of its start, its stop signal and its exit, so nothing has to poll. It
+# rewrites two of the files before it exits.
 move_from() { # NODE
-  local to=$((3 - $1)) begin copied data
+  local to=$((3 - $1)) begin data
   data=$base/$to/d/volumes/data/_data
   sync && sleep 2 # A move reads files again that are younger than this.
   begin=$(now)
   at 1 volume move -d data "$(node_id "$to")" >/dev/null
-  await 0.05 in_phase 'stopping|finishing'
-  copied=$(($(now) - begin))
-  await 0.01 has_restarted "$data" "$begin"
-  echo "$copied $(between "$data/stopped" "$data/started")"
+  await 0.5 has_restarted "$data" "$begin"
+  echo "$(($(date -r "$data/signalled" +%s%N) - begin)) $(between "$data/stopped" "$data/started")"
   rm -rf "$base/$1"/d/volumes/.old-*
 }
 has_restarted() { # DIRECTORY SINCE
@@ -62,7 +60,7 @@ measure_move() {
   at 1 node update --availability pause "$(node_id 2)" >/dev/null
   # shellcheck disable=SC2016
   at 1 service create -q --name db --mount source=data,target=/data --workdir /data --stop-signal TERM --entrypoint sh eon01/infinite -c \
-    'trap "for n in 1 2; do busybox dd if=/dev/urandom of=\$n bs=1M count=16 conv=notrunc; done; echo >stopped; exit" TERM; echo >started; tail -f /dev/null & wait' >/dev/null
+    'trap "echo >signalled; for n in 1 2; do busybox dd if=/dev/urandom of=\$n bs=1M count=16 conv=notrunc; done; echo >stopped; exit" TERM; echo >started; tail -f /dev/null & wait' >/dev/null
   at 1 node update --availability active "$(node_id 2)" >/dev/null
 
   fill "$base/1/d/volumes/data/_data" 8
@@ -78,7 +76,7 @@ measure_move() {
     rm -rf "$base/copy"
 
     at 1 service update -d --force db >/dev/null
-    await 0.01 has_restarted "$data" "$begin"
+    await 0.5 has_restarted "$data" "$begin"
     restarts+=("$(between "$data/stopped" "$data/started")")
 
     read -r copy pause < <(move_from "$home")
