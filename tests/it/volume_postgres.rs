@@ -76,6 +76,8 @@ fn moves_under_load_lose_no_commit() {
     for round in 0.. {
         let insert =
             "while psql -qAt -c 'insert into commits default values returning id'; do :; done";
+        // A daemon that was killed in the last round may not have its session yet.
+        cluster.wait_states(&["ready"], 3);
         let node = &cluster.workers[home];
         let client = Follow::start(&mut script(node, &server(node, "db"), insert));
         let mut commits = vec![client.line("a commit", |line| line.parse::<u32>().is_ok())];

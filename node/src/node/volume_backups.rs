@@ -38,8 +38,8 @@ pub(crate) async fn snapshots(node: &Node, on: NodeId, url: String, secret: Payl
     let ask = async {
         let (send, receive) = connection.open().await?;
         let mut send = FrameSender::<Request>::new(send, MAX_FRAME);
+        // Not finished: the other node stops reading after this frame, which would be an error then.
         send.send(&Request { url, secret }).await?;
-        send.finish().await?;
         FrameReceiver::<Answer>::new(receive, MAX_FRAME)
             .only()
             .await
