@@ -1,18 +1,19 @@
 //! `wsw daemon`: the process around one node.
 //!
-//! Owns: flags, the log, limits of the process, signals, notifications to the service manager.
-//! Invariants: the socket answers only when the node is ready; SIGTERM leaves tasks running.
+//! Owns: flags, the log, limits of the process.
+//! Invariants: the socket answers only when the node is ready; tasks keep running unless the machine
+//! powers off.
 //! Never: runs a guest, decides anything about the cluster.
 
+mod signals;
+mod systemd;
+
 use anyhow::{Context, Result, bail};
-use std::ffi::OsStr;
+use signals::{Exit, Signals};
 use std::io::Write;
-use std::os::linux::net::SocketAddrExt;
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::net::{SocketAddr as UnixAddr, UnixDatagram};
 use std::sync::Arc;
 use tokio::sync::watch;
-use tracing::{info, warn};
+use tracing::warn;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -24,7 +25,7 @@ use wsw_settings::{Args, DEFAULT_PORT, Paths, RaftTiming, address};
 /// millisecond of CPU time.
 const UNMAP_INTERVAL: std::time::Duration = std::time::Duration::from_secs(30);
 
-/// Runs the daemon until SIGTERM or SIGINT.
+/// Runs the daemon until a signal ends it.
 pub fn run(args: Args) -> Result<()> {
     init_log(if args.debug { "debug" } else { &args.log_level })?;
     let listen = args
@@ -77,6 +78,7 @@ pub fn run(args: Args) -> Result<()> {
         insecure_registries: args.insecure_registries,
         registry_mirrors: args.registry_mirrors,
         registry_certs,
+        offline_key: args.offline_key.unwrap_or_else(wsw_settings::offline_key),
         runtimes,
         containers,
         max_tasks: args.max_tasks,
@@ -157,7 +159,7 @@ async fn serve(paths: Paths, sockets: Sockets, flags: Flags) -> Result<()> {
     let backend = Arc::new(DaemonBackend::new(node.clone()));
     backend.start_sweeping();
     let backend: Arc<dyn wsw_dockerapi::backend::Backend> = backend;
-    notify_systemd("READY=1");
+    systemd::notify("READY=1");
     tokio::spawn(unmap_unused_code());
     let _dashboard = dashboard.map(Dashboard::start);
     let (stopping, stopped) = watch::channel(false);
@@ -172,11 +174,13 @@ async fn serve(paths: Paths, sockets: Sockets, flags: Flags) -> Result<()> {
         wsw_dockerapi::serve(listener, router.clone(), until_stopped(stopped.clone()))
     });
     let signalled = async {
-        signals.wait().await;
+        if signals.wait().await == Exit::WithMachine {
+            systemd::with_extended_timeout(node.shut_down()).await;
+        }
         stopping.send_replace(true);
     };
     tokio::join!(futures_util::future::join_all(served), metrics, signalled);
-    notify_systemd("STOPPING=1");
+    systemd::notify("STOPPING=1");
     node.stop().await;
     Ok(())
 }
@@ -192,72 +196,6 @@ async fn unmap_unused_code() {
         tokio::time::sleep(UNMAP_INTERVAL).await;
         if let Err(error) = wsw_runtime::code::unmap_unused() {
             return tracing::debug!(%error, "cannot unmap unused code");
-        }
-    }
-}
-
-/// SIGTERM and SIGINT, caught before the first listener exists.
-struct Signals {
-    terminate: tokio::signal::unix::Signal,
-    interrupt: tokio::signal::unix::Signal,
-}
-
-impl Signals {
-    fn install() -> Result<Self> {
-        use tokio::signal::unix::{SignalKind, signal};
-        Ok(Self {
-            terminate: signal(SignalKind::terminate())?,
-            interrupt: signal(SignalKind::interrupt())?,
-        })
-    }
-
-    async fn wait(mut self) {
-        tokio::select! {
-            _ = self.terminate.recv() => info!("stopping on SIGTERM; tasks keep running"),
-            _ = self.interrupt.recv() => info!("stopping on SIGINT; tasks keep running"),
-        }
-    }
-}
-
-/// Notifies systemd (`Type=notify`) of the daemon's state; does nothing without it.
-fn notify_systemd(state: &str) {
-    let Some(path) = std::env::var_os("NOTIFY_SOCKET") else {
-        return;
-    };
-    let sent = notify_address(&path)
-        .and_then(|address| UnixDatagram::unbound()?.send_to_addr(state.as_bytes(), &address));
-    if let Err(error) = sent {
-        warn!(%error, "cannot notify systemd");
-    }
-}
-
-/// Parses a path, or a name in the abstract namespace after an `@`.
-fn notify_address(text: &OsStr) -> std::io::Result<UnixAddr> {
-    match text.as_bytes().strip_prefix(b"@") {
-        Some(name) => UnixAddr::from_abstract_name(name),
-        None => UnixAddr::from_pathname(text),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn notifies_systemd_at_paths_and_abstract_names() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("n").into_os_string();
-        let name = format!("@wsw-test-{}", std::process::id());
-        for text in [path, name.into()] {
-            let address = notify_address(&text).unwrap();
-            let systemd = UnixDatagram::bind_addr(&address).unwrap();
-            UnixDatagram::unbound()
-                .unwrap()
-                .send_to_addr(b"READY=1", &address)
-                .unwrap();
-            let mut received = [0; 16];
-            let length = systemd.recv(&mut received).unwrap();
-            assert_eq!(&received[..length], b"READY=1", "{text:?}");
         }
     }
 }

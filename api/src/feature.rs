@@ -79,6 +79,8 @@ pub enum Feature {
     FieldNumbers,
     /// Claims of volumes, and their moves.
     VolumeClaims,
+    /// The goodbye of a worker whose machine powers off.
+    Shutdown,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -96,7 +98,7 @@ impl Feature {
             | Self::NodeNetworks
             | Self::BindPropagation => 5,
             Self::FieldNumbers => 6,
-            Self::VolumeClaims => 7,
+            Self::VolumeClaims | Self::Shutdown => 7,
             Self::Test => 1_000,
         }
     }

@@ -37,6 +37,7 @@ pub mod mount;
 pub mod network;
 pub mod network_options;
 pub mod object;
+pub mod offline;
 pub mod outbound;
 pub mod overlay;
 mod owner;

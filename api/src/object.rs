@@ -63,6 +63,9 @@ pub struct Node {
 
 /// Engine label with the runtime for containers of a node, or `none: ` and the reason.
 pub const CONTAINERS_LABEL: &str = "wsw.containers";
+/// Engine label of a node that reaches others elsewhere than at their advertised addresses: `relayed`
+/// if the leader forwards its traffic to one of them, else `direct`.
+pub const PATH_LABEL: &str = "wsw.path";
 /// Engine label with the ranges of addresses that a node has routes to, separated by commas. Networks
 /// without a subnet of their own avoid them.
 pub const ROUTES_LABEL: &str = "wsw.routes";

@@ -123,7 +123,8 @@ pub struct PayloadFile {
     pub mode: u32,
 }
 
-/// Payload as the node of a task receives it; kept in memory only.
+/// Payload as the node of a task receives it. It stays in memory, unless the task is to
+/// [start offline](crate::offline).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignedPayload {
     pub id: PayloadId,

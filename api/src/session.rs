@@ -14,6 +14,7 @@ use crate::generic::GenericResource;
 use crate::id::{NodeId, ServiceId, SessionId, TaskId};
 use crate::network::NetworkAddress;
 use crate::object::{NodeDescription, Template};
+use crate::offline::Offline;
 use crate::overlay::TableChange;
 use crate::payload::AssignedPayload;
 use crate::registry::RegistryAuth;
@@ -82,6 +83,9 @@ pub enum Goodbye {
     Leaving,
     /// It will return; no new tasks until then.
     Restarting,
+    /// Its machine powers off, and its tasks stop. Sent from the level of
+    /// [`Feature::Shutdown`](crate::feature::Feature::Shutdown) on.
+    ShuttingDown,
 }
 
 /// Frame of the leader.
@@ -217,6 +221,9 @@ pub struct AssignedTask {
     /// Its addresses, in the order of its template's attachments.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<NetworkAddress>,
+    /// Follows the labels of its service, so the task is sent again when they change.
+    #[serde(default, skip_serializing_if = "Offline::is_replace")]
+    pub offline: Offline,
 }
 
 /// Nodes with tasks of a service that publishes ports.

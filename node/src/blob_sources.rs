@@ -13,7 +13,7 @@ use async_trait::async_trait;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
 use std::net::SocketAddr;
@@ -63,6 +63,14 @@ struct Source {
 }
 
 impl Source {
+    /// The address is not enough: nodes behind different routers may have the same one.
+    fn name(&self) -> String {
+        match self.node {
+            Some(node) => format!("{node} ({})", self.addr),
+            None => self.addr.to_string(),
+        }
+    }
+
     fn whom(&self) -> ExpectedPeer {
         self.node.map_or(ExpectedPeer::Manager, ExpectedPeer::Node)
     }
@@ -106,43 +114,29 @@ fn compilers(module: &str, known: Vec<Source>) -> Vec<Source> {
 impl PeerImages {
     /// All other nodes that this one knows.
     fn known(&self) -> Vec<Source> {
-        let own = self.record.get();
-        let mut known: BTreeMap<SocketAddr, Source> = BTreeMap::new();
+        let (own, peers) = (self.record.get().node, self.relay.routes().peers());
+        let mut known: Vec<Source> = (peers.borrow().values())
+            .filter(|peer| peer.node != own)
+            .map(|peer| Source {
+                addr: peer.addr,
+                node: Some(peer.node),
+                role: peer.role,
+            })
+            .collect();
         for addr in self.record.managers() {
-            known.insert(
-                addr,
-                Source {
-                    addr,
-                    node: None,
-                    role: NodeRole::Manager,
-                },
-            );
+            if known.iter().all(|source| source.addr != addr) {
+                let (node, role) = (None, NodeRole::Manager);
+                known.push(Source { addr, node, role });
+            }
         }
-        for peer in self
-            .relay
-            .routes()
-            .peers()
-            .borrow()
-            .values()
-            .filter(|peer| peer.node != own.node)
-        {
-            known.insert(
-                peer.addr,
-                Source {
-                    addr: peer.addr,
-                    node: Some(peer.node),
-                    role: peer.role,
-                },
-            );
-        }
-        known.into_values().collect()
+        known
     }
 
     fn sources(&self, digest: &str, avoid: &BTreeSet<String>) -> Vec<Source> {
         let known = self
             .known()
             .into_iter()
-            .filter(|source| !avoid.contains(&source.addr.to_string()))
+            .filter(|source| !avoid.contains(&source.name()))
             .collect::<Vec<_>>();
         let preferred = known
             .iter()
@@ -219,7 +213,7 @@ impl PeerImages {
                 BlobAnswer::Named { digest, tagged_at } => {
                     // A manager gives no time for a name that it has from a worker.
                     let is_of_manager = source.role == NodeRole::Manager && tagged_at.0 > 0;
-                    let from = source.addr.to_string();
+                    let from = source.name();
                     Some((
                         tagged_at,
                         PeerName {
@@ -341,15 +335,6 @@ impl Peers for PeerImages {
         failure.map_or(Ok(CodeAnswer::Missing), |why| Err(io::Error::other(why)))
     }
 
-    fn describe(&self, peer: &str) -> String {
-        let mut known = self.known().into_iter();
-        let node = known.find(|source| source.addr.to_string() == peer);
-        match node.and_then(|source| source.node) {
-            Some(node) => format!("{node} ({peer})"),
-            None => peer.to_owned(),
-        }
-    }
-
     fn is_manager(&self) -> bool {
         self.record.get().role == NodeRole::Manager
     }
@@ -398,7 +383,7 @@ impl Peers for PeerImages {
                 Ok(Some((BlobAnswer::Found { size }, stream))) => {
                     return Ok(Some(PeerBlob {
                         size,
-                        from: source.addr.to_string(),
+                        from: source.name(),
                         bytes: Box::new(stream),
                     }));
                 }

@@ -130,7 +130,8 @@ impl Target {
             }
             wsw_net::Error::Unreachable(addr, reason) => {
                 let text = format!(
-                    "rpc error: code = Unavailable desc = connection error: desc = \"transport: Error while dialing: dial udp {addr}: {reason}\""
+                    "rpc error: code = Unavailable desc = connection error: desc = \"transport: Error while dialing: dial udp {addr}: {reason}\"; check that the manager runs, and that no firewall on the way blocks UDP port {}",
+                    addr.port()
                 );
                 Error::unavailable(text)
             }

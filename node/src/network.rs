@@ -64,32 +64,35 @@ impl Network {
 
     /// Binds the port now; an error says why that is impossible.
     pub fn open(listen: Listen) -> Result<Self, Error> {
-        let endpoint = listen.bind()?;
-        Self::with(
+        let bulk = listen.bulk()?;
+        let endpoint = listen.bind(&bulk)?;
+        Ok(Self::with(
             &listen,
+            bulk,
             watch::channel(Some(endpoint)).1,
             Arc::default(),
             None,
-        )
+        ))
     }
 
     /// Binds the port now, or as soon as it is free.
     pub fn resume(listen: Listen) -> Result<Self, Error> {
         let (bound, control) = watch::channel(None);
-        match listen.bind() {
+        let bulk = listen.bulk()?;
+        Ok(match listen.bind(&bulk) {
             Ok(endpoint) => {
                 bound.send_replace(Some(endpoint));
-                Self::with(&listen, control, Arc::default(), None)
+                Self::with(&listen, bulk, control, Arc::default(), None)
             }
             Err(error) => {
                 tracing::error!(%error, "cannot bind the port; retrying");
                 let listen = Arc::new(listen);
                 let renewed = Arc::<Mutex<Option<Credentials>>>::default();
-                let (again, since) = (listen.clone(), renewed.clone());
+                let (again, since, other) = (listen.clone(), renewed.clone(), bulk.clone());
                 let binding = tokio::spawn(async move {
                     loop {
                         tokio::time::sleep(REBIND_DELAY).await;
-                        if let Ok(endpoint) = again.bind() {
+                        if let Ok(endpoint) = again.bind(&other) {
                             tracing::info!(addr = %again.addr, "listening for other nodes");
                             bound.send_replace(Some(endpoint.clone()));
                             let newest = since.lock().clone();
@@ -102,29 +105,30 @@ impl Network {
                 });
                 Self::with(
                     &listen,
+                    bulk,
                     control,
                     renewed,
                     Some(AbortOnDropHandle::new(binding)),
                 )
             }
-        }
+        })
     }
 
     fn with(
         listen: &Listen,
+        bulk: Endpoint,
         control: watch::Receiver<Option<Endpoint>>,
         renewed: Arc<Mutex<Option<Credentials>>>,
         binding: Option<AbortOnDropHandle<()>>,
-    ) -> Result<Self, Error> {
-        let bulk = Endpoint::dialler(listen.addr, listen.credentials.clone())?;
+    ) -> Self {
         let rechecking = Mutex::new(Some(listen.recheck(&control)));
-        Ok(Self {
+        Self {
             control,
             bulk: Some(bulk),
             renewed,
             _binding: binding,
             rechecking,
-        })
+        }
     }
 
     /// Changes certificate and handlers after a role change; connections that the new role still
@@ -201,7 +205,11 @@ fn members_changed(manager: Manager) -> impl FnMut() -> bool {
 }
 
 impl Listen {
-    fn bind(&self) -> Result<Endpoint, Error> {
+    fn bulk(&self) -> Result<Endpoint, Error> {
+        Endpoint::dialler(self.addr, self.credentials.clone())
+    }
+
+    fn bind(&self, bulk: &Endpoint) -> Result<Endpoint, Error> {
         let overlay = self.overlay.as_deref();
         let at = ListenAddr {
             addr: self.addr,
@@ -213,6 +221,11 @@ impl Listen {
             self.handlers.clone(),
             self.gate(),
         )?;
+        let peers = self.relay.routes().peers();
+        endpoint.traverse_nat(
+            bulk,
+            Box::new(move |node| Some(peers.borrow().get(&node)?.addr)),
+        );
         if let Some(overlay) = overlay {
             overlay.listen(self.relay.node(), endpoint.addr()?);
         }

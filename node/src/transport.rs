@@ -50,6 +50,7 @@ impl Dialer for Endpoint {
         let mut send = FrameSender::<WorkerFrame>::new(send, MAX_WORKER_FRAME);
         send.send(&first).await?;
         Ok(Box::new(QuicSession {
+            endpoint: self.clone(),
             connection,
             send,
             receive,
@@ -89,6 +90,7 @@ async fn exchange(connection: &Connection, request: &JoinRequest) -> Result<Join
 }
 
 struct QuicSession {
+    endpoint: Endpoint,
     connection: Connection,
     send: FrameSender<WorkerFrame>,
     receive: RecvStream,
@@ -102,7 +104,13 @@ impl SessionStream for QuicSession {
         to_worker: mpsc::Sender<ManagerFrame>,
     ) -> Error {
         let receive = FrameReceiver::new(self.receive, MAX_MANAGER_FRAME);
+        // The end of the connection is reported by the frames, after the last of them.
+        let paths = async {
+            self.endpoint.use_leader(&self.connection).await;
+            std::future::pending().await
+        };
         let end = tokio::select! {
+            end = paths => end,
             end = carry(self.send, receive, from_worker, to_worker) => end,
             error = self.connection.unanswered() => return error,
         };

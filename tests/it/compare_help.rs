@@ -149,8 +149,12 @@ const ADDITIONS: &[(&str, &str)] = &[
     ("volume", "snapshots"),
     ("volume", "move"),
     ("volume", "release"),
+    ("node", "add"),
+    ("node", "upgrade"),
     ("swarm", "backup"),
     ("swarm", "restore"),
+    ("swarm init", "--offline"),
+    ("swarm update", "--offline"),
     ("swarm init", "--volume-scope"),
     ("swarm update", "--volume-scope"),
 ];

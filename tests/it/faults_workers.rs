@@ -1,7 +1,7 @@
 //! Workers that are disconnected, restart with their tasks, or change their address.
 
 use crate::harness::{
-    Cluster, Net, Node, Root, Setup, guest, kill, kill_below, require, stays, until, until_value,
+    Cluster, Net, Node, Root, Setup, guest, kill, require, stays, until, until_value,
 };
 use rustix::process::Signal;
 use std::collections::BTreeSet;
@@ -214,10 +214,7 @@ fn tasks_are_replaced_after_a_reboot() {
         .line("service create --name ticking --replicas 4 --restart-delay 0s tick:latest")
         .ok();
     let placed = cluster.wait_placed("ticking", &[(&manager, 2), (&worker, 2)]);
-    // Simulated power failure: all processes die at once, and files on a tmpfs are lost.
-    cluster.workers[0].kill();
-    kill_below(cluster.workers[0].directory());
-    std::fs::remove_dir_all(cluster.workers[0].directory().join("e")).unwrap();
+    cluster.workers[0].lose_power();
     cluster.workers[0].restart();
     until("four tasks to run, and none of those that died", || {
         let now = cluster.placed("ticking");

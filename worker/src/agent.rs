@@ -11,33 +11,27 @@
 //! are not read any more. The loop never waits for the leader or the disk.
 //! Never: runs a task itself.
 
+mod exit;
+
 use crate::board::Board;
 use crate::description::describe_node;
 use crate::disk::WriteResult;
+use crate::pending_session::{PendingSession, SessionChannels};
 use crate::session::{Session, SessionEvent};
 use crate::tasks::{Completion, Removal, Tasks};
-use parking_lot::Mutex;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::object::NodeDescription;
-use wsw_api::session::{Goodbye, MAX_STATUSES, ManagerFrame, WorkerFrame};
+use wsw_api::session::{MAX_STATUSES, ManagerFrame, WorkerFrame};
 use wsw_api::trust::Issuer;
 use wsw_api::volume::VolumeReport;
 use wsw_api::{NodeId, SessionId, TaskId};
-use wsw_ingress::ports::{self, Ingress, Problem};
+use wsw_ingress::ports::{Ingress, Problem};
 use wsw_runtime::Executor;
 
-/// Time limit for sending the last frame to a leader that does not read.
-const GOODBYE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time limit for stopping all tasks when the node leaves: SIGKILL takes effect at once or not at
-/// all.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time limit for the last write when the daemon stops.
-const LAST_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before ports published in host mode follow a change of task states.
 const HOST_PORT_DELAY: Duration = Duration::from_millis(50);
 /// Minimum interval between two batches of statuses. A single change is sent immediately. When
@@ -47,59 +41,30 @@ const STATUS_INTERVAL: Duration = Duration::from_millis(10);
 /// Time limit for the leader's welcome. After it the session is closed and the caller connects
 /// again.
 const WELCOME_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time without a leader's assignments after which the node runs its kept tasks on its own. A manager
+/// that is in reach answers sooner, and may not want them any more.
+const OFFLINE_AFTER: Duration = Duration::from_secs(1);
+/// Delay before it then follows a change of task states.
+const OFFLINE_DELAY: Duration = Duration::from_millis(10);
 
 /// Request from the worker's handle.
 pub enum Command {
     /// Stop the loop; tasks keep running.
     Stop(oneshot::Sender<()>),
-    /// Stop all tasks, then stop the loop.
+    /// Stop all tasks within their grace periods, then stop the loop.
+    ShutDown(oneshot::Sender<()>),
+    /// Kill all tasks and delete them, then stop the loop.
     Leave(oneshot::Sender<()>),
     /// Remove an exited container from the node.
     RemoveContainer(TaskId, Removal),
     /// Report this address to the leader.
     Announce(String),
+    /// Set or remove an engine label.
+    Label(&'static str, Option<&'static str>),
     /// The capabilities of the executor have changed.
     Describe,
     /// Report this root and the issuer of the node's certificate to the leader.
     Trust(String, Issuer),
-}
-
-/// Slot for the channels of the next session; a newer session replaces one that was not taken yet.
-#[derive(Debug, Default)]
-pub struct PendingSession {
-    next: Mutex<Option<SessionChannels>>,
-    arrived: Notify,
-    /// The agent has stopped: channels of later sessions are dropped at once.
-    closed: AtomicBool,
-}
-
-/// Channels of a session: frames to the leader and frames from it.
-pub type SessionChannels = (mpsc::Sender<WorkerFrame>, mpsc::Receiver<ManagerFrame>);
-
-impl PendingSession {
-    /// Stores the channels of a new session.
-    pub fn put(&self, channels: SessionChannels) {
-        let mut next = self.next.lock();
-        *next = (!self.closed.load(Ordering::SeqCst)).then_some(channels);
-        drop(next);
-        self.arrived.notify_one();
-    }
-
-    fn close(&self) {
-        let mut next = self.next.lock();
-        self.closed.store(true, Ordering::SeqCst);
-        *next = None;
-    }
-
-    async fn next(&self) -> SessionChannels {
-        loop {
-            let channels = self.next.lock().take();
-            if let Some(channels) = channels {
-                return channels;
-            }
-            self.arrived.notified().await;
-        }
-    }
 }
 
 struct Link {
@@ -151,6 +116,8 @@ struct AgentLoop {
     problems: watch::Receiver<Arc<Vec<Problem>>>,
     disk_problem: Option<String>,
     publish_at: Option<Instant>,
+    /// Time of the next decisions without a manager.
+    offline_at: Option<Instant>,
 }
 
 /// Input of the loop.
@@ -166,6 +133,7 @@ enum Event {
     RetryDisk,
     /// Update the ports published in host mode.
     Publish,
+    Offline,
     /// The pause between two batches of statuses is over.
     PauseOver,
     Statuses,
@@ -187,6 +155,7 @@ impl Agent {
             problems,
             disk_problem: None,
             publish_at: None,
+            offline_at: Some(Instant::now() + OFFLINE_AFTER),
         };
         run.agent.tasks.adopt().await;
         run.agent.adopted.send_replace(true);
@@ -206,6 +175,12 @@ impl Agent {
                     (run.agent.base.trust_root, run.agent.base.issuer) = (root, issuer);
                     run.describe();
                 }
+                Event::Command(Some(Command::Label(key, value))) => {
+                    let labels = &mut run.agent.base.engine_labels;
+                    labels.remove(key);
+                    labels.extend(value.map(|value| (key.to_owned(), value.to_owned())));
+                    run.describe();
+                }
                 Event::Command(Some(Command::Describe)) => run.describe(),
                 Event::Command(command) => break command,
                 event => run.apply(event),
@@ -214,14 +189,9 @@ impl Agent {
         next_session.close();
         match last {
             Some(Command::Leave(done)) => run.leave(done).await,
+            Some(Command::ShutDown(done)) => run.shut_down(done).await,
             Some(Command::Stop(done)) => run.stop(done).await,
-            Some(
-                Command::RemoveContainer(..)
-                | Command::Announce(_)
-                | Command::Trust(..)
-                | Command::Describe,
-            )
-            | None => run.stop(oneshot::channel().0).await,
+            _ => run.stop(oneshot::channel().0).await,
         }
     }
 }
@@ -233,6 +203,7 @@ impl AgentLoop {
             link,
             problems,
             publish_at,
+            offline_at,
             ..
         } = self;
         let Agent {
@@ -271,6 +242,7 @@ impl AgentLoop {
             () = at(deadline) => Event::Deadline,
             () = at(retry) => Event::RetryDisk,
             () = at(*publish_at) => Event::Publish,
+            () = at(*offline_at) => Event::Offline,
             () = at(paused) => Event::PauseOver,
             () = maybe(changed) => Event::Statuses,
             () = board.waking.requested.notified() => Event::Demand,
@@ -281,7 +253,13 @@ impl AgentLoop {
     }
 
     fn apply(&mut self, event: Event) {
+        if self.agent.tasks.is_offline() && matches!(event, Event::Statuses | Event::Completion(_))
+        {
+            let at = Instant::now() + OFFLINE_DELAY;
+            self.offline_at = Some(self.offline_at.map_or(at, |known| known.min(at)));
+        }
         match event {
+            Event::Offline => self.offline_at = self.agent.tasks.run_offline(),
             Event::Connect((tx, rx)) => self.connect(tx, rx),
             Event::Frame(Some(frame)) => self.receive(*frame),
             Event::Frame(None) | Event::Room(None) => self.disconnect("closed"),
@@ -320,6 +298,10 @@ impl AgentLoop {
         self.batch = link.session.next_batch();
         self.agent.board.requeue(link.session.unconfirmed());
         self.agent.connected.send_replace(false);
+        self.agent.tasks.store_dependencies();
+        self.agent.tasks.start_write();
+        self.offline_at
+            .get_or_insert(Instant::now() + OFFLINE_AFTER);
     }
 
     fn receive(&mut self, frame: ManagerFrame) {
@@ -334,6 +316,7 @@ impl AgentLoop {
                 self.agent.connected.send_replace(true);
             }
             SessionEvent::Set(set) => {
+                self.offline_at = None;
                 if self.agent.tasks.apply(*set) {
                     self.publish();
                 }
@@ -435,61 +418,6 @@ impl AgentLoop {
         if let Some(link) = self.link.as_mut().filter(|_| changed) {
             link.session.describe();
         }
-    }
-
-    async fn goodbye(&mut self, why: Goodbye) {
-        let Some(link) = self.link.take() else { return };
-        if tokio::time::timeout(GOODBYE_TIMEOUT, link.tx.send(WorkerFrame::Goodbye(why)))
-            .await
-            .is_err()
-        {
-            tracing::debug!("leader did not receive the goodbye in time");
-        }
-        self.agent.connected.send_replace(false);
-    }
-
-    async fn stop(mut self, done: oneshot::Sender<()>) {
-        self.goodbye(Goodbye::Restarting).await;
-        // A failed write is repaired by the next daemon process with its first change.
-        let _ = tokio::time::timeout(LAST_WRITE_TIMEOUT, self.last_write()).await;
-        self.agent.ingress.stop().await;
-        let _ = done.send(());
-    }
-
-    async fn last_write(&mut self) {
-        let tasks = &mut self.agent.tasks;
-        tasks.start_write();
-        while tasks.disk.is_writing() {
-            let written = tasks.disk.write_done().await;
-            if written.error.is_some() {
-                return;
-            }
-            tasks.start_write();
-        }
-    }
-
-    async fn leave(mut self, done: oneshot::Sender<()>) {
-        self.goodbye(Goodbye::Leaving).await;
-        self.agent.ingress.set(ports::Table::default());
-        let tasks = &mut self.agent.tasks;
-        tasks.kill_all();
-        let ending = async {
-            while !tasks.is_idle() {
-                match tasks.next_completion().await {
-                    Completion::Driver(id) => tasks.driver_done(id),
-                    Completion::LogReaders(id) => tasks.log_readers_done(id),
-                    Completion::Write(written) => tasks.write_done(written),
-                }
-            }
-            tasks.reaped().await;
-        };
-        if tokio::time::timeout(LEAVE_TIMEOUT, ending).await.is_err() {
-            tracing::error!("tasks did not exit in time; the next start stops them");
-        }
-        let _ = tokio::time::timeout(LAST_WRITE_TIMEOUT, self.last_write()).await;
-        self.agent.ingress.stop().await;
-        self.agent.tasks.wipe().await;
-        let _ = done.send(());
     }
 }
 

@@ -110,29 +110,32 @@ impl Board {
             container_removed: false,
             template: None,
         };
-        self.lock().rows.entry(task.id).or_insert(Row {
-            record,
-            announced: false,
-            wanted,
-            queued: false,
-            ends_since: None,
-        });
+        self.lock()
+            .rows
+            .entry(task.id)
+            .or_insert(Row::new(record, wanted));
     }
 
     /// Adds or replaces a task without an event: one that was read from disk, or whose state may go
     /// back.
     pub fn restore(&self, record: TaskRecord, wanted: bool) {
-        let announced = record.status.state >= TaskState::Running && !record.container_removed;
-        self.lock().rows.insert(
-            record.id,
-            Row {
-                record,
-                announced,
-                wanted,
-                queued: false,
-                ends_since: None,
-            },
-        );
+        self.lock().rows.insert(record.id, Row::new(record, wanted));
+    }
+
+    /// Sets the text about a task's restarts without a manager.
+    pub fn set_note(&self, id: TaskId, note: &str) {
+        if let Some(row) = self.lock().rows.get_mut(&id).filter(|_| !note.is_empty()) {
+            row.note = Some(note.into());
+        }
+    }
+
+    /// Takes an exited task back to the time before its start.
+    pub fn begin_again(&self, id: TaskId, note: &str) {
+        if let Some(record) = self.lock().rows.get_mut(&id).map(|row| &mut row.record) {
+            record.status = TaskStatus::new(TaskState::Assigned, record.next_time(), "assigned");
+            (record.started, record.finished, record.container_removed) = (None, None, false);
+        }
+        self.set_note(id, note);
     }
 
     /// Records whether the task should be running.
@@ -153,14 +156,12 @@ impl Board {
         if status.state < row.record.status.state {
             return;
         }
-        if status.state == row.record.status.state {
+        // The leader may know a restarted task in any state.
+        if status.state == row.record.status.state || row.note.is_some() {
             status.at = row.record.next_time();
         }
         if status.state == TaskState::Running && status.err.is_empty() {
-            status.err = problems
-                .get(&row.record.service)
-                .cloned()
-                .unwrap_or_default();
+            status.err = row.remark(problems);
         }
         if !status.state.is_live() {
             row.record.finished.get_or_insert(status.at);
@@ -248,10 +249,7 @@ impl Board {
             .values_mut()
             .filter(|row| row.record.status.state == TaskState::Running)
         {
-            let text = problems
-                .get(&row.record.service)
-                .cloned()
-                .unwrap_or_default();
+            let text = row.remark(&problems);
             if row.record.status.err != text {
                 row.record.status.err = text;
                 row.record.status.at = row.record.next_time();

@@ -8,9 +8,11 @@
 //! per second.
 //! Never: blocks the agent's loop.
 
+use crate::kept::{Dependencies, KeptFile};
 use crate::logs::paths;
 use crate::store::{Error, Record, Store};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -30,6 +32,9 @@ pub struct Batch {
     pub release: Vec<TaskId>,
     /// Log files of forgotten tasks, deleted after the write.
     pub delete: Vec<PathBuf>,
+    /// New content of the file for starts without a manager.
+    kept: Option<(KeptFile, Arc<Dependencies>)>,
+    kept_error: Option<String>,
 }
 
 impl Batch {
@@ -83,6 +88,7 @@ impl Batch {
             && self.start.is_empty()
             && self.release.is_empty()
             && self.delete.is_empty()
+            && self.kept.is_none()
     }
 }
 
@@ -105,6 +111,10 @@ pub struct Disk {
     next: Batch,
     running: Option<JoinHandle<WriteOutcome>>,
     retry_at: Option<Instant>,
+    /// The file for starts without a manager, with its content as of the next write.
+    kept: Option<(KeptFile, Arc<Dependencies>)>,
+    /// Why its last write has failed. The next call of [`Self::keep`] tries again.
+    kept_error: Option<String>,
 }
 
 impl Disk {
@@ -116,6 +126,33 @@ impl Disk {
             next: Batch::default(),
             running: None,
             retry_at: None,
+            kept: None,
+            kept_error: None,
+        }
+    }
+
+    /// Reads the file for starts without a manager, and writes it from now on. Blocks.
+    pub fn with_kept(mut self, key: PathBuf) -> Self {
+        let file = KeptFile::new(&self.directory, key);
+        let dependencies = Arc::new(file.read());
+        self.kept = Some((file, dependencies));
+        self
+    }
+
+    /// Content of that file.
+    pub fn kept(&self) -> Option<Arc<Dependencies>> {
+        self.kept
+            .as_ref()
+            .map(|(_, dependencies)| dependencies.clone())
+    }
+
+    /// Replaces its content with the next batch.
+    pub fn keep(&mut self, new: Dependencies) {
+        if let Some((_, known)) = &mut self.kept
+            && (**known != new || self.kept_error.is_some())
+        {
+            *known = Arc::new(new);
+            self.next.kept.clone_from(&self.kept);
         }
     }
 
@@ -176,13 +213,16 @@ impl Disk {
 
     fn finish(&mut self, mut batch: Batch, result: Result<(), Error>) -> WriteResult {
         let start = std::mem::take(&mut batch.start);
+        if batch.kept.is_some() {
+            self.kept_error = batch.kept_error;
+        }
         match result {
             Ok(()) => {
                 self.retry_at = None;
                 WriteResult {
                     start,
                     release: batch.release,
-                    error: None,
+                    error: self.kept_error.clone(),
                 }
             }
             Err(error) => {
@@ -213,9 +253,11 @@ impl Disk {
 fn write(
     directory: &Path,
     store: Option<Store>,
-    batch: Batch,
+    mut batch: Batch,
     everything: Option<Record>,
 ) -> WriteOutcome {
+    // First, so that no stored task lacks what it needs.
+    batch.kept_error = (batch.kept.as_ref()).and_then(|(file, content)| file.write(content).err());
     let mut store = match store.map_or_else(|| Store::open(directory).map(|(store, _)| store), Ok) {
         Ok(store) => store,
         Err(error) => return (None, batch, Err(error)),
@@ -250,6 +292,7 @@ mod tests {
                 started: None,
                 finished: None,
                 container_removed: false,
+                restarts: Default::default(),
             }],
             ..Record::default()
         }
@@ -319,6 +362,7 @@ mod tests {
             start: vec![task_id(1)],
             release: vec![task_id(2)],
             delete: vec![log.clone()],
+            ..Batch::default()
         };
         disk.start_write(|| unreachable!("nothing is broken yet"));
         let written = disk.write_done().await;

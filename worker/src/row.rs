@@ -1,6 +1,7 @@
 //! One task on the status board, and the events that its changes of state cause.
 
 use crate::clock;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::Instant;
 use wsw_api::event::{TaskEvent, What};
@@ -42,9 +43,28 @@ pub struct Row {
     pub queued: bool,
     /// Time since which the running task has to stop.
     pub ends_since: Option<Instant>,
+    /// Text about restarts without a manager, for its status while it runs.
+    pub note: Option<Arc<str>>,
 }
 
 impl Row {
+    pub fn new(record: TaskRecord, wanted: bool) -> Self {
+        Self {
+            announced: record.status.state >= TaskState::Running && !record.container_removed,
+            record,
+            wanted,
+            queued: false,
+            ends_since: None,
+            note: None,
+        }
+    }
+
+    /// Error text of its status while it runs, given the problems of published ports.
+    pub fn remark(&self, problems: &BTreeMap<ServiceId, Arc<str>>) -> Arc<str> {
+        let problem = problems.get(&self.record.service);
+        problem.or(self.note.as_ref()).cloned().unwrap_or_default()
+    }
+
     /// Creates an event with the current time, so that a task's events are ordered by time even
     /// when a status carries an older one.
     pub fn event(&self, what: What, node: NodeId) -> TaskEvent {

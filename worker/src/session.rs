@@ -57,10 +57,8 @@ pub struct Session {
     boot: SessionId,
     greeted: bool,
     period: Option<Duration>,
-    /// The leader knows reports of the load and requests to wake a service.
-    scales: bool,
-    /// The leader knows claims of volumes.
-    has_claims: bool,
+    /// Feature level of the leader; zero before the welcome.
+    level: u32,
     /// Reports about volumes that are not sent yet.
     volumes: Vec<VolumeReport>,
     describe: bool,
@@ -84,8 +82,7 @@ impl Session {
             batch,
             greeted: false,
             period: None,
-            scales: false,
-            has_claims: false,
+            level: 0,
             volumes: Vec::new(),
             describe: false,
             heartbeat: false,
@@ -103,6 +100,11 @@ impl Session {
         self.period.map(|period| period / 2)
     }
 
+    /// True if the leader reads the frames of a feature.
+    pub fn knows(&self, feature: Feature) -> bool {
+        self.level >= feature.level()
+    }
+
     /// Schedules a frame with the node's new description.
     pub fn describe(&mut self) {
         self.describe = self.greeted;
@@ -110,7 +112,7 @@ impl Session {
 
     /// Schedules a frame with reports about volumes, in place of earlier ones.
     pub fn report_volumes(&mut self, rows: Vec<VolumeReport>) {
-        if self.has_claims {
+        if self.knows(Feature::VolumeClaims) {
             self.volumes = rows;
         }
     }
@@ -129,7 +131,8 @@ impl Session {
                     || self.heartbeat
                     || !self.volumes.is_empty()
                     || (!paused && self.has_statuses(board))
-                    || (self.scales && (board.waking.has_requests() || board.loads.has_report()))))
+                    || (self.knows(Feature::Scaling)
+                        && (board.waking.has_requests() || board.loads.has_report()))))
     }
 
     /// Returns true when there are statuses that may be sent.
@@ -171,11 +174,12 @@ impl Session {
     }
 
     fn wake(&self, board: &Board) -> Option<ServiceId> {
-        self.scales.then(|| board.waking.take_request())?
+        self.knows(Feature::Scaling)
+            .then(|| board.waking.take_request())?
     }
 
     fn loads(&self, board: &Board) -> Option<Vec<(ServiceId, Load)>> {
-        let loads = self.scales.then(|| board.loads.take())?;
+        let loads = self.knows(Feature::Scaling).then(|| board.loads.take())?;
         (!loads.is_empty()).then_some(loads)
     }
 
@@ -204,8 +208,7 @@ impl Session {
                 feature_level,
                 ..
             } => {
-                self.scales = feature_level >= Feature::Scaling.level();
-                self.has_claims = feature_level >= Feature::VolumeClaims.level();
+                self.level = feature_level;
                 self.period = Some(
                     Duration::from_nanos(heartbeat_ns)
                         .clamp(HEARTBEAT_PERIOD.0, HEARTBEAT_PERIOD.1),

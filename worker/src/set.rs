@@ -9,6 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use wsw_api::offline::Restarts;
 use wsw_api::payload::AssignedPayload;
 use wsw_api::registry::RegistryAuth;
 use wsw_api::session::{AssignedTask, Assignments, PeerNode, ServiceEndpoint};
@@ -21,6 +22,7 @@ pub struct TaskEntry {
     pub task: AssignedTask,
     /// The leader no longer lists the task: stop it, then forget it.
     pub removed: bool,
+    pub restarts: Restarts,
 }
 
 impl TaskEntry {
@@ -42,8 +44,8 @@ pub struct Set {
     pub endpoints: BTreeMap<ServiceId, ServiceEndpoint>,
     /// Nodes of the cluster.
     pub peers: BTreeMap<NodeId, PeerNode>,
-    /// Registry credentials of the services. Like the payloads they are never written to disk, so
-    /// after a start both are missing until the leader sends them.
+    /// Registry credentials of the services. Like the payloads they are not in the file of
+    /// assignments, so after a start both are missing until the leader sends them.
     pub auths: BTreeMap<ServiceId, RegistryAuth>,
     /// Secrets and configs.
     pub payloads: BTreeMap<PayloadId, Arc<AssignedPayload>>,
@@ -55,7 +57,7 @@ pub struct Set {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Change {
     pub added: Vec<TaskId>,
-    /// Tasks whose desired state moved forward, whose addresses changed, or that the leader no longer
+    /// Tasks whose desired state moved forward, whose addresses or offline setting changed, or that the leader no longer
     /// lists.
     pub changed: Vec<TaskId>,
     pub templates: Vec<Arc<Template>>,
@@ -162,7 +164,8 @@ impl Set {
                 if is_moved {
                     known.addresses = task.addresses;
                 }
-                if is_moved || task.desired > known.desired {
+                if is_moved || task.desired > known.desired || task.offline != known.offline {
+                    known.offline = task.offline;
                     known.desired = known.desired.max(task.desired);
                     change.changed.push(id);
                 }
@@ -175,7 +178,14 @@ impl Set {
         let key = (task.service, task.template);
         if self
             .tasks
-            .insert(task.id, TaskEntry { task, removed })
+            .insert(
+                task.id,
+                TaskEntry {
+                    task,
+                    removed,
+                    restarts: Restarts::default(),
+                },
+            )
             .is_none()
         {
             *self.uses.entry(key).or_default() += 1;

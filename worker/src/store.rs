@@ -12,6 +12,7 @@
 use crate::row::TaskRecord;
 use crate::set::Set;
 use rustix::fs::OFlags;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -19,6 +20,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use wsw_api::offline::Restarts;
 use wsw_api::session::tables::EndpointChange;
 use wsw_api::session::{AssignedTask, PeerNode, ServiceEndpoint};
 use wsw_api::{NodeId, ServiceId, TaskId, TaskStatus, Template, Time};
@@ -66,6 +68,8 @@ pub struct StoredTask {
     pub finished: Option<Time>,
     #[serde(default, rename = "put_away")]
     pub container_removed: bool,
+    #[serde(default, skip_serializing_if = "Restarts::is_empty")]
+    pub restarts: Restarts,
 }
 
 /// One change. Rows are complete; later ones replace earlier ones.
@@ -108,7 +112,7 @@ impl StoredState {
         for row in record.tasks {
             self.set.insert(row.task.clone(), row.removed);
             if let Some(entry) = self.set.tasks.get_mut(&row.task.id) {
-                entry.removed = row.removed;
+                entry.restarts.clone_from(&row.restarts);
             }
             self.tasks.insert(row.task.id, row);
         }
@@ -254,7 +258,8 @@ impl Store {
     }
 }
 
-fn frame(record: &Record) -> Result<Vec<u8>, Error> {
+/// Encodes a record behind its length and checksum.
+pub fn frame(record: &impl Serialize) -> Result<Vec<u8>, Error> {
     let mut bytes = vec![0; FRAME];
     rmp_serde::encode::write_named(&mut bytes, record)?;
     let (head, body) = bytes.split_at_mut(FRAME);
@@ -304,7 +309,8 @@ fn read(path: &Path, bytes: &[u8]) -> Result<(StoredState, usize), Error> {
     Ok((loaded, good))
 }
 
-fn next_record(bytes: &[u8]) -> Option<(Record, usize)> {
+/// Decodes the first result of [`frame`], and returns its length too.
+pub fn next_record<T: DeserializeOwned>(bytes: &[u8]) -> Option<(T, usize)> {
     let (head, rest) = bytes.split_at_checked(FRAME)?;
     let (length, crc) = head.split_at(4);
     let body = rest.get(..number(length) as usize)?;
@@ -334,164 +340,4 @@ fn write_new(path: &Path, frames: &[u8]) -> io::Result<File> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::tests::fake::{assigned, endpoint, node_id, service_id, task_id, template};
-    use wsw_api::{DesiredState, TaskState};
-
-    fn stored(n: u8) -> StoredTask {
-        StoredTask {
-            task: assigned(n, DesiredState::Running),
-            removed: false,
-            status: None,
-            created: Time(1),
-            started: None,
-            finished: None,
-            container_removed: false,
-        }
-    }
-
-    fn first() -> Record {
-        Record {
-            templates: vec![template(1)],
-            tasks: vec![stored(1), stored(2)],
-            endpoints: vec![endpoint(1, 8080)],
-            ..Record::default()
-        }
-    }
-
-    #[test]
-    fn reads_back_all_records() {
-        let directory = tempfile::tempdir().unwrap();
-        let (mut store, loaded) = Store::open(directory.path()).unwrap();
-        assert_eq!(loaded, StoredState::default());
-        store.append(&first(), true).unwrap();
-        let exited = StoredTask {
-            status: Some(TaskStatus::new(TaskState::Failed, Time(9), "started")),
-            finished: Some(Time(9)),
-            ..stored(2)
-        };
-        store
-            .append(
-                &Record {
-                    tasks: vec![exited.clone()],
-                    forgotten: vec![task_id(1)],
-                    ..Record::default()
-                },
-                true,
-            )
-            .unwrap();
-        let (mut store, loaded) = Store::open(directory.path()).unwrap();
-        assert_eq!(loaded.tasks, BTreeMap::from([(task_id(2), exited.clone())]));
-        assert_eq!(loaded.set.endpoints.len() + loaded.set.templates.len(), 2);
-        store
-            .rewrite(&Record {
-                tasks: vec![exited],
-                ..Record::default()
-            })
-            .unwrap();
-        store
-            .append(
-                &Record {
-                    endpoints: vec![endpoint(1, 81)],
-                    ..Record::default()
-                },
-                true,
-            )
-            .unwrap();
-        let changed = EndpointChange {
-            service: service_id(1),
-            nodes: vec![(node_id(2), Some(3))],
-        };
-        let record = Record {
-            endpoint_changes: vec![changed],
-            ..Record::default()
-        };
-        store.append(&record, false).unwrap();
-        let (_, loaded) = Store::open(directory.path()).unwrap();
-        assert_eq!(loaded.tasks.len(), 1);
-        let row = ServiceEndpoint {
-            nodes: vec![(node_id(1), 1), (node_id(2), 3)],
-            ..endpoint(1, 81)
-        };
-        assert_eq!(loaded.set.endpoints[&service_id(1)], row);
-        assert!(loaded.set.templates.is_empty());
-    }
-
-    #[test]
-    fn cuts_off_an_incomplete_record() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("assignments");
-        let (mut store, _) = Store::open(directory.path()).unwrap();
-        store.append(&first(), true).unwrap();
-        let whole = fs::read(&path).unwrap();
-        store
-            .append(
-                &Record {
-                    tasks: vec![stored(3)],
-                    ..Record::default()
-                },
-                true,
-            )
-            .unwrap();
-        let longer = fs::read(&path).unwrap();
-        for cut in whole.len()..longer.len() {
-            fs::write(&path, &longer[..cut]).unwrap();
-            let (mut store, loaded) = Store::open(directory.path()).unwrap();
-            assert_eq!(loaded.tasks.len(), 2, "cut at {cut}");
-            store
-                .append(
-                    &Record {
-                        tasks: vec![stored(4)],
-                        ..Record::default()
-                    },
-                    true,
-                )
-                .unwrap();
-            assert_eq!(Store::open(directory.path()).unwrap().1.tasks.len(), 3);
-        }
-    }
-
-    #[test]
-    fn refuses_newer_and_unknown_files() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("assignments");
-        for (bytes, text) in [
-            (b"wswtasks\x09\0\0\0".as_slice(), "newer version"),
-            (b"something else", "not a file of assignments"),
-            (b"x", "not a file"),
-        ] {
-            fs::write(&path, bytes).unwrap();
-            let error = Store::open(directory.path()).unwrap_err().to_string();
-            assert!(
-                error.contains(text) && error.contains("assignments"),
-                "{error}"
-            );
-        }
-    }
-
-    #[test]
-    fn requests_a_rewrite_of_outdated_content() {
-        let directory = tempfile::tempdir().unwrap();
-        let (mut store, _) = Store::open(directory.path()).unwrap();
-        while !store.wants_rewrite() {
-            store
-                .append(
-                    &Record {
-                        tasks: (0..200).map(stored).collect(),
-                        ..Record::default()
-                    },
-                    true,
-                )
-                .unwrap();
-        }
-        store.rewrite(&first()).unwrap();
-        assert!(!store.wants_rewrite());
-        assert!(
-            fs::metadata(directory.path().join("assignments"))
-                .unwrap()
-                .len()
-                < REWRITE_SLACK
-        );
-    }
-}
+mod tests;

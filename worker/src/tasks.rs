@@ -3,25 +3,24 @@
 //! Owns: the reaction to a changed assignment and a stopped driver. `start` starts the drivers.
 //! Invariants: stops are passed to the drivers immediately, starts once the assignment is on disk.
 //! A task is started once, even if it is assigned repeatedly, and an exited task is never started
-//! again, not even after a restart of the daemon. A removed task is forgotten (row, record and log)
+//! again, not even after a restart of the daemon, except by `offline`. A removed task is forgotten (row, record and log)
 //! once it has exited.
 //! Never: communicates with the leader. [`crate::agent`] is the only owner and caller.
 
+mod leave;
+mod offline;
 mod start;
 
 use crate::board::Board;
 use crate::call_limits::CallLimits;
 use crate::disk::{Disk, WriteResult};
 use crate::driver::Target;
-use crate::logs::paths::{self, log_path};
+use crate::logs::paths::log_path;
 use crate::session::SentStatuses;
 use crate::set::{Set, TaskEntry};
-use crate::standalone;
 use crate::store::{Record, StoredState, StoredTask};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsStr;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
@@ -76,8 +75,12 @@ pub struct Tasks {
     removals: BTreeMap<TaskId, Vec<Removal>>,
     /// Tasks that are forgotten once their logs have been read.
     read: JoinSet<TaskId>,
-    /// The node leaves the swarm: no task starts any more.
+    /// The node leaves the swarm or powers off: no task starts any more.
     leaving: bool,
+    /// Present while no manager answers.
+    outage: Option<offline::Outage>,
+    /// Kept tasks have what they need from the disk, although no leader has sent anything yet.
+    has_stored_dependencies: bool,
 }
 
 /// Request of a user to remove an exited container.
@@ -114,6 +117,7 @@ impl Tasks {
             if let Some(template) = loaded.set.template(&row.task) {
                 board.set_template(*id, template);
             }
+            board.set_note(*id, &row.restarts.note());
         }
         let routes = context.relay.routes();
         routes.restore(&loaded.set.endpoints, &loaded.set.peers);
@@ -138,6 +142,8 @@ impl Tasks {
             removals: BTreeMap::new(),
             read,
             leaving: false,
+            outage: None,
+            has_stored_dependencies: false,
         }
     }
 
@@ -175,6 +181,8 @@ impl Tasks {
     /// Applies a set of assignments or an incremental change. Returns true when published ports
     /// changed.
     pub fn apply(&mut self, mut frame: Assignments) -> bool {
+        self.go_online();
+        let concerns_dependencies = self.concerns_dependencies(&frame);
         // First, because a task may prepare its volumes as soon as it is admitted.
         if let Some(volumes) = self.executor.volume_store() {
             volumes.set_secrets(std::mem::take(&mut frame.volume_secrets));
@@ -196,8 +204,12 @@ impl Tasks {
         let mut change = self.set.apply(frame);
         // Before the return without changes: payloads and credentials do not count as such.
         self.start_waiting();
+        if concerns_dependencies {
+            self.store_dependencies();
+        }
         if change.is_empty() {
             self.resolve_unlisted();
+            self.start_write();
             return false;
         }
         for id in &change.changed {
@@ -420,43 +432,6 @@ impl Tasks {
             .and_then(|entry| stored(&self.board, entry))
     }
 
-    /// Stops all tasks without a grace period; [`Self::is_idle`] returns true when they have exited.
-    pub fn kill_all(&mut self) {
-        self.leaving = true;
-        self.resolve_unlisted();
-        self.disk.batch().start.clear();
-        for (id, target) in &self.targets {
-            self.board.set_wanted(*id, false);
-            target.send_modify(|target| target.kill = true);
-        }
-    }
-
-    /// Returns true when no task has a driver.
-    pub fn is_idle(&self) -> bool {
-        self.drivers.is_empty()
-    }
-
-    /// Deletes the assignments and the tasks' logs after the node has left the swarm.
-    pub async fn wipe(mut self) {
-        let exited: Vec<TaskId> = self.set.tasks.keys().copied().collect();
-        exited
-            .into_iter()
-            .for_each(|id| self.discard(id, Vec::new()));
-        self.reaped().await;
-        self.context.networks.clear();
-        let (assignments, logs) = (self.disk.directory().to_owned(), self.context.logs.clone());
-        drop(self);
-        let removal = tokio::task::spawn_blocking(move || {
-            let is_kept = |name: &OsStr| standalone::store::owns_log(&logs, name);
-            remove_dir_all(&assignments).and_then(|()| paths::remove_all(&logs, is_kept))
-        });
-        match removal.await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::error!(%error, "cannot remove assignments or logs"),
-            Err(error) => tracing::error!(%error, "cannot remove assignments or logs"),
-        }
-    }
-
     /// Waits for removals in progress.
     pub async fn reaped(&mut self) {
         while self.reapers.join_next().await.is_some() {}
@@ -484,12 +459,6 @@ fn stored(board: &Board, entry: &TaskEntry) -> Option<StoredTask> {
         started: row.started,
         finished: row.finished,
         container_removed: row.container_removed,
+        restarts: entry.restarts.clone(),
     })
-}
-
-fn remove_dir_all(directory: &Path) -> io::Result<()> {
-    match std::fs::remove_dir_all(directory) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
 }

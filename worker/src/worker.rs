@@ -5,7 +5,7 @@
 //! is connected; new tasks wait for the leader.
 //! Never: waits for a leader.
 
-use crate::agent::{Agent, Command, PendingSession};
+use crate::agent::{Agent, Command};
 use crate::board::Board;
 use crate::call_limits::ADOPTION_TIMEOUT;
 use crate::description::describe_node;
@@ -13,6 +13,7 @@ use crate::disk::Disk;
 use crate::events::Ring;
 use crate::load::Meter;
 use crate::logs::{Logs, Readers};
+use crate::pending_session::PendingSession;
 use crate::row::TaskRecord;
 use crate::store::{self, Store};
 use crate::tasks::{NodeContext, Removal, Tasks};
@@ -48,6 +49,8 @@ pub struct Config {
     pub node: NodeId,
     pub hostname: String,
     pub data_root: PathBuf,
+    /// File with the key of the secrets that are stored for starts without a manager.
+    pub offline_key: PathBuf,
     /// Address on which published ports listen; none for all addresses.
     pub publish_addr: Option<IpAddr>,
     /// Base description of the node. The executor's platforms and plugins and the worker's problems
@@ -99,9 +102,10 @@ impl Worker {
         executor: Arc<dyn Executor>,
         handover: Arc<dyn Handover>,
     ) -> Result<Self, Error> {
-        let directory = config.data_root.join(TASKS);
+        let (directory, key) = (config.data_root.join(TASKS), config.offline_key);
         let (disk, loaded) = tokio::task::spawn_blocking(move || {
-            Store::open(&directory).map(|(store, loaded)| (Disk::new(&directory, store), loaded))
+            let (store, loaded) = Store::open(&directory)?;
+            Ok::<_, store::Error>((Disk::new(&directory, store).with_kept(key), loaded))
         })
         .await??;
         let board = Arc::new(Board::of(config.node));
@@ -304,6 +308,12 @@ impl Worker {
         let _ = self.commands.send(Command::Announce(addr)).await;
     }
 
+    /// Reports an engine label of this node to the leader, or that it is gone.
+    pub async fn set_label(&self, key: &'static str, value: Option<&'static str>) {
+        // An error means that the agent has stopped.
+        let _ = self.commands.send(Command::Label(key, value)).await;
+    }
+
     /// Reports changes of the executor's capabilities to the leader.
     pub async fn describe(&self) {
         // An error means that the agent has stopped.
@@ -343,6 +353,11 @@ impl Worker {
     /// Closes the session and stops the agent; tasks keep running.
     pub async fn stop(self) {
         self.end(Command::Stop).await;
+    }
+
+    /// Stops all tasks within their grace periods, and then the agent.
+    pub async fn shut_down(self) {
+        self.end(Command::ShutDown).await;
     }
 
     /// Stops all tasks, deletes assignments and logs, and stops the agent.

@@ -74,6 +74,10 @@ pub struct Args {
     /// $XDG_CONFIG_HOME/docker/certs.d when not root]
     #[arg(long, value_name = "DIR")]
     pub registry_certs: Option<PathBuf>,
+    /// Key of the secrets that this node stores to start tasks offline; made when first needed
+    /// [default: /etc/wsw/offline.key, or $XDG_CONFIG_HOME/wsw/offline.key when not root]
+    #[arg(long, value_name = "FILE")]
+    pub offline_key: Option<PathBuf>,
     /// A further shim for containers: NAME=PATH of a program that speaks containerd's Task API;
     /// services ask for it with the label wsw.runtime=NAME
     #[arg(long = "add-runtime", value_name = "NAME=PATH")]

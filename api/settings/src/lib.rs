@@ -12,7 +12,9 @@ mod paths;
 mod saved_addresses;
 
 pub use args::{Args, RaftTiming, parse};
-pub use paths::{Paths, default_data_root, default_socket, registry_certs, socket_path};
+pub use paths::{
+    Paths, default_data_root, default_socket, offline_key, registry_certs, socket_path,
+};
 pub use saved_addresses::kept_addresses;
 
 /// Port of all node-to-node traffic (Docker's own).

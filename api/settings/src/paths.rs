@@ -72,6 +72,14 @@ pub(crate) fn default_config_file() -> Option<PathBuf> {
     user_config_dir().map(|config| config.join("wsw/daemon.json"))
 }
 
+/// Returns the key file of stored secrets, beside the configuration file; empty for a user without a home.
+pub fn offline_key() -> PathBuf {
+    let config = default_config_file();
+    config
+        .map(|file| file.with_file_name("offline.key"))
+        .unwrap_or_default()
+}
+
 fn user_config_dir() -> Option<PathBuf> {
     let home = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".config"));
     std::env::var_os("XDG_CONFIG_HOME")

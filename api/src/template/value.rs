@@ -102,7 +102,10 @@ impl Val {
     }
 
     /// Builds a row of a list from its columns.
-    pub fn row<const N: usize>(type_name: &'static str, fields: [(&str, Val); N]) -> Val {
+    pub fn row<'a>(
+        type_name: &'static str,
+        fields: impl IntoIterator<Item = (&'a str, Val)>,
+    ) -> Val {
         Val::object(
             Kind::Row(type_name),
             fields

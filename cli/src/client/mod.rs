@@ -27,6 +27,7 @@ use wsw_engine_types::Decode;
 
 pub use host::Host;
 pub use query::{escape, filter_query, filters};
+pub use ssh::Ssh;
 pub use tls::TlsFiles;
 
 use connection::{Connection, Dialer};
@@ -57,6 +58,14 @@ impl Client {
             version: OnceLock::new(),
             connection: Mutex::new(None),
         })
+    }
+
+    /// Lets a client of an `ssh://` address connect as root.
+    pub fn into_root(mut self) -> Client {
+        if let Host::Ssh(ssh) = &mut self.dialer.host {
+            *ssh = ssh.clone().into_root();
+        }
+        self
     }
 
     pub fn host(&self) -> &Host {

@@ -22,6 +22,8 @@ pub struct Ssh {
     host: String,
     port: Option<u16>,
     socket: Option<String>,
+    /// Commands run as root, by `sudo` for any other user.
+    as_root: bool,
 }
 
 impl Ssh {
@@ -53,10 +55,36 @@ impl Ssh {
             host: host.to_owned(),
             port,
             socket: (!path.is_empty()).then(|| format!("/{path}")),
+            as_root: false,
         })
     }
 
-    /// Arguments of `ssh`.
+    pub fn into_root(self) -> Self {
+        Self {
+            as_root: true,
+            ..self
+        }
+    }
+
+    /// Returns the `ssh` that runs a shell script with these arguments.
+    pub fn script(&self, script: &str, arguments: &[&str]) -> Command {
+        let words = ["sh", "-c", script, "wsw"]
+            .into_iter()
+            .chain(arguments.iter().copied());
+        let mut line = words.map(quoted).collect::<Vec<_>>().join(" ");
+        if self.as_root {
+            line = format!(r#"exec $(test "$(id -u)" = 0 || echo sudo -n) {line}"#);
+        }
+        self.command(line)
+    }
+
+    fn command(&self, line: String) -> Command {
+        let mut command = Command::new("ssh");
+        command.args(self.arguments()).arg(line);
+        command
+    }
+
+    /// Arguments of `ssh` before the command.
     fn arguments(&self) -> Vec<String> {
         let mut arguments = vec!["-o".to_owned(), "ConnectTimeout=30".into(), "-T".into()];
         if let Some(user) = &self.user {
@@ -65,19 +93,25 @@ impl Ssh {
         if let Some(port) = self.port {
             arguments.extend(["-p".to_owned(), port.to_string()]);
         }
-        let quoted = |path: &String| format!("-H 'unix://{}' ", path.replace('\'', "'\\''"));
-        let socket = self.socket.as_ref().map(quoted).unwrap_or_default();
-        let dial = format!("{socket}system dial-stdio");
-        let command = format!(
-            "if command -v wsw >/dev/null 2>&1; then exec wsw {dial}; else exec docker {dial}; fi"
-        );
-        arguments.extend(["--".to_owned(), self.host.clone(), command]);
+        arguments.extend(["--".to_owned(), self.host.clone()]);
         arguments
     }
 
+    fn dial_line(&self) -> String {
+        let host = |path| format!("-H {} ", quoted(&format!("unix://{path}")));
+        let socket = self.socket.as_ref().map(host).unwrap_or_default();
+        let dial = format!("{socket}system dial-stdio");
+        format!(
+            "if command -v wsw >/dev/null 2>&1; then exec wsw {dial}; else exec docker {dial}; fi"
+        )
+    }
+
     pub fn connect(&self) -> io::Result<Stream> {
-        let mut child = Command::new("ssh")
-            .args(self.arguments())
+        let mut command = match self.as_root {
+            true => self.script(&self.dial_line(), &[]),
+            false => self.command(self.dial_line()),
+        };
+        let mut child = command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()?;
@@ -88,6 +122,11 @@ impl Ssh {
             _child: child,
         })
     }
+}
+
+/// Makes one word of a shell's command line of any text.
+fn quoted(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "'\\''"))
 }
 
 /// Streams of the program. Its input is closed by a shutdown, which the other side sees as the end.
@@ -145,8 +184,8 @@ mod tests {
             ["-l", "me", "-p", "2222", "--", "host.test"]
         );
         assert!(
-            arguments[9].contains("exec wsw -H 'unix:///run/x.sock' system dial-stdio"),
-            "{arguments:?}"
+            ssh.dial_line()
+                .contains("exec wsw -H 'unix:///run/x.sock' system dial-stdio")
         );
         for text in ["", "me:secret@host", "-oProxyCommand=x", "host:x"] {
             assert!(Ssh::parse(text).is_err(), "{text}");

@@ -15,7 +15,35 @@ const UPDATE_FLAGS: &[Flag] = &[
     Flag::string("role", "Role of the node (\"worker\", \"manager\")"),
 ];
 
+const INSTALL_FLAGS: &[Flag] = &[
+    Flag::string(
+        "packages",
+        "Directory with packages; without it this binary is sent",
+    ),
+    Flag::duration(
+        "timeout",
+        "Time to wait for a node to be ready (ns|us|ms|s|m|h)",
+    )
+    .default("2m"),
+];
+
+const ADD_FLAGS: &[Flag] = &[
+    Flag::string(
+        "advertise-addr",
+        "Advertised address (format: \"<ip|interface>[:port]\")",
+    ),
+    Flag::string("role", "Role of the node (\"worker\", \"manager\")"),
+];
+
 pub const NODE: &[Command] = &[
+    Command::leaf(
+        "add",
+        "[OPTIONS] ssh://[USER@]HOST[:PORT]",
+        "Install wsw on a machine and join it to the swarm",
+        Arity::Exact(1),
+        go!(super::add),
+    )
+    .flags(&[ADD_FLAGS, INSTALL_FLAGS]),
     Command::leaf(
         "demote",
         "NODE [NODE...]",
@@ -72,4 +100,12 @@ pub const NODE: &[Command] = &[
         go!(super::update),
     )
     .flags(&[UPDATE_FLAGS]),
+    Command::leaf(
+        "upgrade",
+        "[OPTIONS] [NODE...]",
+        "Install a newer wsw on the nodes, one after the other",
+        Arity::AtLeast(0),
+        go!(super::upgrade),
+    )
+    .flags(&[INSTALL_FLAGS]),
 ];

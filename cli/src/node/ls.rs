@@ -1,5 +1,6 @@
 //! `node ls`.
 
+use wsw_api::object::PATH_LABEL;
 use wsw_engine_types::{
     node::{Node, TlsInfo},
     system::{Info, SwarmInfo},
@@ -26,6 +27,7 @@ const COLUMNS: table::Columns = table::Columns {
         ("ManagerStatus", "MANAGER STATUS"),
         ("EngineVersion", "ENGINE VERSION"),
         ("TLSStatus", "TLS STATUS"),
+        ("Path", "PATH"),
     ],
     raw: "node_id: {{.ID}}\nhostname: {{.Hostname}}\nstatus: {{.Status}}\navailability: {{.Availability}}\nmanager_status: {{.ManagerStatus}}\n",
 };
@@ -43,16 +45,27 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         session.client.get("/info", &[]).await?
     };
     nodes.sort_by(|a, b| natural::compare(a.description().hostname(), b.description().hostname()));
-    let rows: Vec<Val> = nodes.iter().map(|node| row(node, info.swarm())).collect();
-    let format = table::choose(
-        settings::list_format(&matches, "nodesFormat").as_deref(),
-        quiet,
-        &COLUMNS,
-    );
+    let given = settings::list_format(&matches, "nodesFormat");
+    let mut format = table::choose(given.as_deref(), quiet, &COLUMNS);
+    // Without NAT the output is docker's.
+    let has_nat = nodes.iter().any(|node| path(node).is_some());
+    if has_nat && format.ends_with(COLUMNS.default) {
+        format += "\t{{.Path}}";
+    }
+    let has_path = has_nat || format.contains(".Path");
+    let rows: Vec<Val> = nodes
+        .iter()
+        .map(|node| row(node, info.swarm(), has_path))
+        .collect();
     output::print(&table::render(&format, &COLUMNS, &rows)?)
 }
 
-fn row(node: &Node, swarm: &SwarmInfo) -> Val {
+fn path(node: &Node) -> Option<&str> {
+    let labels = node.description().engine().labels();
+    labels.get(PATH_LABEL).map(String::as_str)
+}
+
+fn row(node: &Node, swarm: &SwarmInfo, has_path: bool) -> Val {
     let manager = node.manager();
     let reachability = if manager.leader() {
         "Leader"
@@ -79,7 +92,9 @@ fn row(node: &Node, swarm: &SwarmInfo) -> Val {
                 "TLSStatus",
                 Val::from(tls_status(node.description().tls(), swarm.cluster().tls())),
             ),
-        ],
+        ]
+        .into_iter()
+        .chain(has_path.then(|| ("Path", Val::from(path(node).unwrap_or("direct"))))),
     )
 }
 

@@ -1,12 +1,16 @@
 //! `wsw node`.
 
+mod add;
 pub mod commands;
 mod inspect;
 mod ls;
+mod machine;
+mod package;
 mod ps;
 mod rm;
 mod update;
 
+pub use add::{add, upgrade};
 pub use inspect::{get as inspect_one, run as inspect};
 pub use ls::run as ls;
 pub use ps::run as ps;

@@ -70,14 +70,14 @@ async fn set_role(
 }
 
 /// Result of [`rewrite`].
-enum RewriteResult {
+pub(super) enum RewriteResult {
     Changed,
     /// Nothing was to be changed in the node with this id.
     Unchanged(String),
 }
 
 /// Reads a node, changes it and writes it back. `change` returns false if there is nothing to write.
-async fn rewrite(
+pub(super) async fn rewrite(
     session: &Session,
     name: &str,
     change: impl Fn(&mut Editable<Node>) -> Result<bool, Error>,

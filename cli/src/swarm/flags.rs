@@ -89,6 +89,7 @@ pub const SPEC: &[Flag] = &[
         "max-snapshots",
         "Number of additional Raft snapshots to retain",
     ),
+    Flag::string("offline", "Tasks of an offline node (replace|keep)"),
     Flag::uint(
         "snapshot-interval",
         "Number of log entries between Raft snapshots",
@@ -218,6 +219,9 @@ pub fn change_spec(
     }
     if let Some(scope) = matches.text("volume-scope") {
         spec["Labels"][wsw_api::volume::settings::SCOPE] = json!(scope);
+    }
+    if let Some(offline) = matches.text("offline") {
+        spec["Labels"][wsw_api::offline::OFFLINE] = json!(offline);
     }
     if matches.changed("autolock") {
         spec["EncryptionConfig"]["AutoLockManagers"] = json!(matches.on("autolock"));

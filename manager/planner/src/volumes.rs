@@ -181,7 +181,7 @@ pub(crate) fn awaits_move(view: &Store, task: &Task) -> bool {
 }
 
 /// True if a volume of the task has its home on another node now, or is about to.
-pub(crate) fn is_displaced(view: &Store, task: &Task) -> bool {
+pub fn is_displaced(view: &Store, task: &Task) -> bool {
     Mounted::of_task(view, task).is_some_and(|mounted| {
         let mut claims = mounted.claims(task.slot);
         claims.any(|claim| {

@@ -9,6 +9,7 @@
 
 use crate::connection::{Connection, identity};
 use crate::error::{Close, Error};
+use crate::nat::{self, Side};
 use crate::peer::Peer;
 use crate::protocol::Protocol;
 use async_trait::async_trait;
@@ -82,6 +83,7 @@ struct AcceptRules {
 /// State shared by all accepted connections.
 pub(crate) struct Acceptor {
     cluster: ClusterId,
+    traversal: nat::Shared,
     serving: RwLock<AcceptRules>,
     handshakes: Arc<Semaphore>,
     joins: Arc<Semaphore>,
@@ -91,13 +93,19 @@ pub(crate) struct Acceptor {
 }
 
 impl Acceptor {
-    pub(crate) fn new(cluster: ClusterId, handlers: Handlers, gate: Arc<dyn Gate>) -> Self {
+    pub(crate) fn new(
+        cluster: ClusterId,
+        traversal: nat::Shared,
+        handlers: Handlers,
+        gate: Arc<dyn Gate>,
+    ) -> Self {
         let (handshakes, joins) = (
             Arc::new(Semaphore::new(MAX_HANDSHAKES)),
             Arc::new(Semaphore::new(MAX_JOINS)),
         );
         Self {
             cluster,
+            traversal,
             serving: RwLock::new(AcceptRules { handlers, gate }),
             handshakes,
             joins,
@@ -172,6 +180,7 @@ impl Acceptor {
             tokio::select! {
                 () = handler.serve(connection.clone()) => {}
                 _ = connection.closed() => {}
+                () = nat::serve_session(&self.traversal, &connection, Side::Leader), if protocol == Protocol::Session => {}
                 () = self.expired(peer.as_deref()) => connection.close(Close::Refused, "the certificate has expired"),
             }
         }

@@ -10,7 +10,7 @@ use crate::stream::{RecvStream, SendStream};
 use bytes::Bytes;
 use quinn::SendDatagramError;
 use rustls::pki_types::CertificateDer;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use wsw_api::overlay::tunnel::EXPORT_LABEL;
@@ -42,6 +42,11 @@ impl Connection {
     /// Current address of the peer, which may change.
     pub fn remote(&self) -> SocketAddr {
         self.inner.remote_address()
+    }
+
+    /// Own address that the peer sends to, if the socket has several.
+    pub(crate) fn local_ip(&self) -> Option<IpAddr> {
+        self.inner.local_ip()
     }
 
     /// Opens a stream. The peer is notified with the first byte.

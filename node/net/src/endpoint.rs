@@ -1,12 +1,13 @@
 //! UDP endpoint: accepts connections for this node's handlers and connects to other nodes.
 //!
 //! Invariant: control and bulk traffic use separate endpoints, so image data never delays a
-//! heartbeat.
+//! heartbeat. Only connections through NAT all use the node's port, for which the routers are open.
 
 use crate::accept::{Acceptor, Gate, Handlers};
 use crate::connection::{Connection, identity};
 use crate::credentials::Credentials;
 use crate::error::{Close, Error};
+use crate::nat::{self, Members, Reach, Side, Traversal};
 use crate::port::Port;
 use crate::protocol::Protocol;
 use crate::shared_port::{self, ListenAddr};
@@ -16,6 +17,7 @@ use quinn::{ClientConfig, ServerConfig, TokioRuntime};
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 use wsw_api::NodeId;
 
 /// Longest time for sending the last packets on close. They leave at once, but quinn would answer
@@ -55,6 +57,7 @@ pub struct Endpoint {
     accepting: Option<Arc<Acceptor>>,
     /// Accepts certificates that are not valid now.
     is_timeless: bool,
+    traversal: nat::Shared,
 }
 
 impl std::fmt::Debug for Endpoint {
@@ -76,7 +79,13 @@ impl Endpoint {
         let at = at.into();
         let socket = shared_port::listening(at)?;
         let (inner, port) = Self::open(at.addr, socket, &credentials, Some(server(&credentials)?))?;
-        let accepting = Arc::new(Acceptor::new(credentials.own().cluster, handlers, gate));
+        let traversal = nat::Shared::default();
+        let accepting = Arc::new(Acceptor::new(
+            credentials.own().cluster,
+            traversal.clone(),
+            handlers,
+            gate,
+        ));
         tokio::spawn(Arc::clone(&accepting).run(inner.clone()));
         Ok(Self {
             inner,
@@ -84,6 +93,7 @@ impl Endpoint {
             credentials: Arc::new(RwLock::new(credentials)),
             accepting: Some(accepting),
             is_timeless: false,
+            traversal,
         })
     }
 
@@ -97,6 +107,7 @@ impl Endpoint {
             credentials: Arc::new(RwLock::new(credentials)),
             accepting: None,
             is_timeless: false,
+            traversal: Arc::default(),
         })
     }
 
@@ -155,10 +166,94 @@ impl Endpoint {
         self.credentials.read().clone()
     }
 
+    /// Lets this listening endpoint and the node's other one reach members behind NAT.
+    pub fn traverse_nat(&self, bulk: &Self, members: Members) {
+        let own = self.credentials.read().own().node;
+        let traversal = Traversal::new(own, self.inner.clone(), self.port.clone(), members);
+        // Only the first call has an effect.
+        let _ = self
+            .port
+            .filter
+            .set(Arc::<Traversal>::downgrade(&traversal));
+        for endpoint in [self, bulk] {
+            let _ = endpoint.traversal.set(traversal.clone());
+        }
+    }
+
+    /// Subscribes to the worst path from this node to another one; none while all are reached at
+    /// their advertised addresses.
+    pub fn reach(&self) -> Option<watch::Receiver<Option<Reach>>> {
+        Some(self.traversal.get()?.reach.subscribe())
+    }
+
+    /// Reaches nodes through the leader at the other end of a session, until that has closed.
+    pub async fn use_leader(&self, session: &Connection) {
+        nat::serve_session(&self.traversal, session, Side::Worker).await;
+    }
+
     /// Connects to a member of the cluster. A refusal by the peer only shows with the first answer
-    /// on a stream.
+    /// on a stream. A node that is not at its address is looked for behind NAT, except by Raft.
     pub async fn dial(
         &self,
+        addr: SocketAddr,
+        expected: ExpectedPeer,
+        protocol: Protocol,
+    ) -> Result<Connection, Error> {
+        let mut direct = std::pin::pin!(self.dial_direct(addr, expected, protocol));
+        let traversal = self.traversal.get().filter(|_| protocol != Protocol::Raft);
+        let (Some(traversal), ExpectedPeer::Node(node)) = (traversal, expected) else {
+            return direct.await;
+        };
+        let early = tokio::time::timeout(traversal.head_start(node), &mut direct).await;
+        // A private address may belong to another machine here.
+        if let Ok(done @ (Ok(_) | Err(Error::Busy(_) | Error::Refused(_)))) = early {
+            return done;
+        }
+        let direct = async {
+            match early {
+                Ok(failed) => failed,
+                Err(_) => direct.await,
+            }
+        };
+        let proxied = async {
+            let dialled = self.connect(
+                &traversal.endpoint,
+                traversal.proxy(node)?,
+                expected,
+                protocol,
+            );
+            dialled.await.ok()
+        };
+        let mut proxied = std::pin::pin!(proxied);
+        let mut direct = std::pin::pin!(direct);
+        let (connection, needs_proxy) = tokio::select! {
+            biased;
+            dialled = &mut direct => match dialled {
+                Ok(connection) => (connection, false),
+                Err(error) => (proxied.await.ok_or(error)?, true),
+            },
+            dialled = &mut proxied => match dialled {
+                Some(connection) => (connection, true),
+                None => (direct.await?, false),
+            },
+        };
+        traversal.set_needs_proxy(node, needs_proxy);
+        Ok(connection)
+    }
+
+    /// Connects to a member at exactly this address.
+    pub async fn dial_direct(
+        &self,
+        addr: SocketAddr,
+        expected: ExpectedPeer,
+        protocol: Protocol,
+    ) -> Result<Connection, Error> {
+        self.connect(&self.inner, addr, expected, protocol).await
+    }
+
+    async fn connect(
+        &self,
+        from: &quinn::Endpoint,
         addr: SocketAddr,
         expected: ExpectedPeer,
         protocol: Protocol,
@@ -170,8 +265,7 @@ impl Endpoint {
             tls::client(&credentials, protocol)?
         }));
         config.transport_config(Arc::new(transport::dialling(protocol)));
-        let connecting = self
-            .inner
+        let connecting = from
             .connect_with(config, addr, &expected.name())
             .map_err(|error| Error::Unreachable(addr, error.to_string()))?;
         let connection = connecting
@@ -195,6 +289,9 @@ impl Endpoint {
     pub fn recheck(&self) {
         if let Some(accepting) = &self.accepting {
             accepting.recheck();
+        }
+        if let Some(traversal) = self.traversal.get() {
+            traversal.recheck();
         }
     }
 

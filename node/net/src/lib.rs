@@ -4,7 +4,7 @@
 //!   Endpoint ──handshake (with limits)──> Protocol (ALPN) ──Gate: is this peer permitted?──> Handler ──> Connection ──> frames, streams
 //!      └──dial(address, expected peer, Protocol)─────────────────────────────────────────────────────────────^
 //! ```
-//! Owns: sockets, handshakes, the identity of peers, limits, frames on streams.
+//! Owns: sockets, handshakes, the identity of peers, limits, frames on streams, paths through NAT.
 //! Invariants: every protocol except `join` needs a valid certificate of this cluster, and the
 //! [`Gate`] must permit the peer. A dropped stream resets; only `finish` finishes it cleanly. Every
 //! queue, frame, stream count and window has a limit.
@@ -18,6 +18,7 @@ mod endpoint;
 mod error;
 mod frames;
 mod join;
+mod nat;
 mod peer;
 mod port;
 mod protocol;
@@ -38,6 +39,7 @@ pub use endpoint::{Endpoint, ExpectedPeer};
 pub use error::{Close, Error};
 pub use frames::{FrameReceiver, FrameSender};
 pub use join::{RootCheck, dial_unknown};
+pub use nat::{Members, Reach};
 pub use peer::Peer;
 pub use protocol::Protocol;
 pub use shared_port::ListenAddr;

@@ -3,17 +3,44 @@
 //! quinn keeps its socket as long as any connection or stream exists, even a closed one. But a
 //! released port must be free at once, because the node may join another swarm in the next moment.
 //!
+//! It also takes the packets of NAT traversal out of what quinn receives.
+//!
 //! Invariant: after [`Port::release`] nothing is sent or received.
 
 use parking_lot::RwLock;
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, Runtime, TokioRuntime, UdpPoller};
 use std::io::{self, IoSliceMut};
-use std::net::{SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll};
+
+/// An address of another node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Remote {
+    pub addr: SocketAddr,
+    /// Own address that the other node has sent to: its router accepts answers from no other.
+    pub local: Option<IpAddr>,
+}
+
+impl Remote {
+    /// Takes IPv4 addresses in their IPv6 form too.
+    pub(crate) fn new(addr: SocketAddr, local: Option<IpAddr>) -> Self {
+        let addr = match addr.ip().to_canonical() {
+            four @ IpAddr::V4(_) => SocketAddr::new(four, addr.port()),
+            IpAddr::V6(_) => addr,
+        };
+        Self { addr, local }
+    }
+}
+
+/// Sees each datagram before quinn does.
+pub(crate) trait Filter: Send + Sync {
+    /// Returns true for a datagram that is not quinn's.
+    fn take(&self, datagram: &[u8], source: Remote) -> bool;
+}
 
 /// UDP socket that can be closed. See the module's documentation.
 #[derive(Debug)]
@@ -23,6 +50,7 @@ pub(crate) struct Port {
     socket: RwLock<Option<Arc<dyn AsyncUdpSocket>>>,
     /// Set when the kernel's buffer was full at the last attempt. Only then its state is polled.
     is_full: AtomicBool,
+    pub filter: OnceLock<Weak<dyn Filter>>,
 }
 
 impl Port {
@@ -33,7 +61,40 @@ impl Port {
             addr,
             socket: RwLock::new(Some(socket)),
             is_full: AtomicBool::new(false),
+            filter: OnceLock::new(),
         }))
+    }
+
+    pub(crate) fn addr(&self) -> SocketAddr {
+        self.addr
+    }
+
+    /// Sends a datagram that is not quinn's, unless the socket's buffer is full.
+    pub(crate) fn send_to(&self, to: Remote, contents: &[u8]) {
+        let destination = match (self.addr, to.addr.ip()) {
+            (SocketAddr::V6(_), IpAddr::V4(ip)) => (ip.to_ipv6_mapped(), to.addr.port()).into(),
+            (SocketAddr::V4(_), IpAddr::V6(_)) => return,
+            _ => to.addr,
+        };
+        let _ = self.try_send(&Transmit {
+            destination,
+            ecn: None,
+            contents,
+            segment_size: None,
+            src_ip: to.local,
+        });
+    }
+
+    fn divert(&self, received: &mut [u8], meta: &RecvMeta) {
+        let Some(filter) = self.filter.get().and_then(Weak::upgrade) else {
+            return;
+        };
+        for datagram in received[..meta.len].chunks_mut(meta.stride.max(1)) {
+            if filter.take(datagram, Remote::new(meta.addr, meta.dst_ip)) {
+                // Without QUIC's fixed bit, quinn drops it silently.
+                datagram[0] = 0;
+            }
+        }
     }
 
     /// Closes the socket.
@@ -71,7 +132,13 @@ impl AsyncUdpSocket for Port {
         buffers: &mut [IoSliceMut<'_>],
         meta: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
-        self.with(Poll::Pending, |socket| socket.poll_recv(cx, buffers, meta))
+        let received = self.with(Poll::Pending, |socket| socket.poll_recv(cx, buffers, meta));
+        if let Poll::Ready(Ok(count)) = received {
+            for (buffer, meta) in buffers.iter_mut().zip(&*meta).take(count) {
+                self.divert(buffer, meta);
+            }
+        }
+        received
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {

@@ -16,7 +16,7 @@ use std::io;
 use std::net::{SocketAddr, UdpSocket};
 
 /// Bit of the first byte that is set in each QUIC packet and in no tunnel packet.
-const QUIC_BIT: u32 = 0x40;
+pub(crate) const QUIC_BIT: u8 = 0x40;
 
 /// Address of a listening endpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,7 +58,11 @@ fn divide(second: &UdpSocket) -> io::Result<()> {
     let mut program = [
         instruction(libc::BPF_LD | libc::BPF_B | libc::BPF_ABS, 0, 0),
         // Skips one instruction if the bit is not set.
-        instruction(libc::BPF_JMP | libc::BPF_JSET | libc::BPF_K, 1, QUIC_BIT),
+        instruction(
+            libc::BPF_JMP | libc::BPF_JSET | libc::BPF_K,
+            1,
+            QUIC_BIT.into(),
+        ),
         instruction(libc::BPF_RET | libc::BPF_K, 0, 1),
         instruction(libc::BPF_RET | libc::BPF_K, 0, 0),
     ];

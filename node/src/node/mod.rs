@@ -76,6 +76,8 @@ pub struct Flags {
     pub registry_mirrors: Vec<String>,
     /// Docker's `certs.d`.
     pub registry_certs: PathBuf,
+    /// Key of the secrets that are stored for starts without a manager.
+    pub offline_key: PathBuf,
     /// Additional OCI runtimes by name.
     pub runtimes: std::collections::BTreeMap<String, PathBuf>,
     pub containers: wsw_runtime::ContainerDefaults,
@@ -363,6 +365,22 @@ impl Node {
     /// Handle of one task or standalone container.
     pub(crate) fn container(&self, id: TaskId) -> wsw_api::Result<Container> {
         self.containers().get(id)
+    }
+
+    /// Stops all tasks and containers in order, before [`Self::stop`] on a machine that powers off.
+    pub async fn shut_down(&self) {
+        let plugins = self.plugin_containers();
+        let tasks = async {
+            if let Some(worker) = self.worker() {
+                worker.shut_down().await;
+            }
+        };
+        tokio::join!(
+            tasks,
+            self.standalones.shut_down(|id| !plugins.contains(id))
+        );
+        // They have served the volumes of the others.
+        self.standalones.shut_down(|id| plugins.contains(id)).await;
     }
 
     /// Stops the node; tasks keep running, and only shims without tasks exit.

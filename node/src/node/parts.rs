@@ -16,12 +16,12 @@ use std::sync::Arc;
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::NodeId;
 use wsw_api::code::Engine;
-use wsw_api::object::NodeDescription;
+use wsw_api::object::{NodeDescription, PATH_LABEL};
 use wsw_ingress::relay::{self, Relay, Shims};
 use wsw_ingress::tunnels::{self, Tunnels};
 use wsw_manager::Manager;
 use wsw_manager::identity::Identity;
-use wsw_net::Protocol;
+use wsw_net::{Protocol, Reach};
 use wsw_runtime::Executor;
 use wsw_worker::Worker;
 
@@ -33,6 +33,27 @@ pub(super) fn engine() -> Engine {
     Engine {
         compiles: engine.compiles && !(cfg!(debug_assertions) && is_without),
         ..engine
+    }
+}
+
+/// Keeps the node's [`PATH_LABEL`] up to date.
+async fn report_reach(network: Arc<Network>, worker: Worker) {
+    let Some(mut reach) = network
+        .control()
+        .await
+        .and_then(|endpoint| endpoint.reach())
+    else {
+        return;
+    };
+    loop {
+        let value = reach.borrow_and_update().map(|reach| match reach {
+            Reach::Direct => "direct",
+            Reach::Relayed => "relayed",
+        });
+        worker.set_label(PATH_LABEL, value).await;
+        if reach.changed().await.is_err() {
+            return;
+        }
     }
 }
 
@@ -174,6 +195,7 @@ impl Node {
             node: record.node,
             hostname: self.host.hostname.clone(),
             data_root: self.paths.data_root.clone(),
+            offline_key: self.flags.offline_key.clone(),
             // All addresses; a node that advertises a loopback address publishes on that only.
             publish_addr: Some(record.advertise.ip()).filter(|ip| ip.is_loopback()),
             description,
@@ -234,6 +256,10 @@ impl Node {
                 ]
             })
             .chain(self.keep_tunnels(&worker, record.get().node, &network))
+            .chain([AbortOnDropHandle::new(tokio::spawn(report_reach(
+                network.clone(),
+                worker.clone(),
+            )))])
             .collect();
         let managing = manager.clone();
         let link = Link {

@@ -38,6 +38,8 @@ pub(super) struct Claims {
     node: NodeId,
     /// None until a leader has sent them.
     table: Option<BTreeMap<String, Arc<VolumeClaim>>>,
+    /// Until then, the copies that an earlier daemon process knew as claimed.
+    remembered: BTreeMap<String, CopyId>,
     /// Copies that a user has removed, until their claims have ended.
     pub(super) removed: BTreeSet<CopyId>,
     sizes: BTreeMap<CopyId, u64>,
@@ -94,6 +96,11 @@ impl Claims {
     }
 }
 
+/// True if the home has had the volume.
+fn is_confirmed(claim: &VolumeClaim) -> bool {
+    matches!(claim.state, ClaimState::Confirmed | ClaimState::Lost)
+}
+
 impl Volumes {
     /// Applies the claims that the leader has sent: all of them if `complete`, or else changes.
     pub fn set_claims(
@@ -120,6 +127,24 @@ impl Volumes {
         self.signals.changed.notify_all();
         self.signals.moves.notify_one();
         self.signals.survey.notify_one();
+    }
+
+    /// Confirmed copies whose home is this node, by volume.
+    pub fn claimed(&self) -> BTreeMap<String, CopyId> {
+        let claims = &self.lock().claims;
+        let own = claims
+            .all()
+            .into_iter()
+            .filter_map(|claim| claims.get(&claim.name));
+        own.filter(|claim| is_confirmed(claim))
+            .map(|claim| (claim.name.clone(), claim.copy))
+            .collect()
+    }
+
+    /// Takes the result of an earlier [`Self::claimed`], so that no task starts without its data while
+    /// there is no leader.
+    pub fn remember(&self, claimed: BTreeMap<String, CopyId>) {
+        self.lock().claims.remembered = claimed;
     }
 
     /// Publishes the differences between claims and disk until it is dropped.
@@ -297,18 +322,22 @@ impl Volumes {
 
     /// Refuses the use or creation of a volume whose current copy is missing.
     pub(super) fn check_not_lost(&self, state: &mut State, name: &str) -> Result<()> {
-        match self.inspect(state, name)? {
-            Some((claim, CopyState::Missing))
-                if matches!(claim.state, ClaimState::Confirmed | ClaimState::Lost) =>
-            {
-                self.signals.survey.notify_one();
-                Err(Error::Waiting(format!(
-                    "this node has lost the data of volume {name}; restore {}, or accept the loss with `wsw volume claim`",
-                    self.directory.join(name).display()
-                )))
-            }
-            _ => Ok(()),
+        let is_lost = match self.inspect(state, name)? {
+            Some((claim, found)) => found == CopyState::Missing && is_confirmed(&claim),
+            None if state.claims.table.is_some() => false,
+            None => (state.claims.remembered.get(name)).is_some_and(|copy| {
+                let own = state.volumes.get(name).and_then(|meta| meta.copy);
+                own != Some(*copy) || !self.data(name).is_dir()
+            }),
+        };
+        if !is_lost {
+            return Ok(());
         }
+        self.signals.survey.notify_one();
+        Err(Error::Waiting(format!(
+            "this node has lost the data of volume {name}; restore {}, or accept the loss with `wsw volume claim`",
+            self.directory.join(name).display()
+        )))
     }
 
     /// Reports a volume that a task is about to use, and waits for the confirmation of a reserved one.

@@ -101,6 +101,7 @@ impl Member {
             node: joined.node,
             hostname: host.hostname.clone(),
             data_root: paths.data_root.clone(),
+            offline_key: paths.data_root.join("offline.key"),
             publish_addr: Some(address.ip()),
             description: NodeDescription {
                 addr: address.to_string(),

@@ -56,7 +56,7 @@ pub use leftovers::{kill, kill_and_wait, kill_below, processes_below, remove_gro
 pub use load::{Failure, Load};
 pub use managers::{Managers, WAN};
 pub use memory::{memory_kib, peak_memory_kib};
-pub use net::Net;
+pub use net::{Host, Net};
 pub use node::{Node, Setup};
 pub use ports::{free_tcp_port, free_udp_port};
 pub use proxy::Proxy;

@@ -36,6 +36,8 @@ pub struct Host {
 pub struct Net {
     switch: String,
     pub hosts: Vec<Host>,
+    /// Namespaces of hosts behind routers.
+    hidden: Vec<String>,
     /// Pairs of switch ports, source first, between which frames are dropped.
     cuts: Mutex<BTreeSet<(u8, u8)>>,
 }
@@ -90,6 +92,7 @@ impl Net {
         let mut net = Self {
             switch,
             hosts: Vec::new(),
+            hidden: Vec::new(),
             cuts: Mutex::default(),
         };
         ip(None, &format!("netns add {}", net.switch));
@@ -127,6 +130,26 @@ impl Net {
                 "link set lo up\naddr add {v4}/24 dev eth0\naddr add {v6}/64 dev eth0 nodad\nlink set eth0 up"
             ),
         );
+    }
+
+    /// Adds a host whose only link leads to another one, as its gateway. All such hosts have the same
+    /// addresses.
+    pub fn behind(&mut self, gateway: usize) -> Host {
+        let gateway = &self.hosts[gateway];
+        let namespace = format!("{}-lan", gateway.namespace);
+        ip(None, &format!("netns add {namespace}"));
+        self.hidden.push(namespace.clone());
+        let link = format!(
+            "link add lan up type veth peer name eth0 netns {namespace}\naddr add 192.168.1.1/24 dev lan"
+        );
+        ip(Some(&gateway.namespace), &link);
+        let own = "link set lo up\nlink set eth0 up\naddr add 192.168.1.2/24 dev eth0\nroute add default via 192.168.1.1";
+        ip(Some(&namespace), own);
+        Host {
+            namespace,
+            v4: Ipv4Addr::new(192, 168, 1, 2),
+            ..gateway.clone()
+        }
     }
 
     /// Starts a node on a host, with additional flags.
@@ -278,6 +301,7 @@ impl Drop for Net {
             .hosts
             .iter()
             .map(|host| &host.namespace)
+            .chain(&self.hidden)
             .chain([&self.switch])
         {
             remove(namespace);

@@ -294,6 +294,16 @@ impl Node {
         });
     }
 
+    /// Does what a power failure does: all processes of the node die at once, and its exec root and the
+    /// files of its secrets are lost.
+    pub fn lose_power(&mut self) {
+        if self.daemon.is_some() {
+            self.kill();
+        }
+        self.remains.end();
+        std::fs::remove_dir_all(self.directory().join("e")).expect("nothing uses it");
+    }
+
     /// Starts the binary under test on the data root of a stopped daemon.
     pub fn restart_upgraded(&mut self) {
         self.binary = PathBuf::from(*WSW);

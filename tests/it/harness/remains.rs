@@ -88,6 +88,12 @@ impl Remains {
 
     /// Removes the node's processes, containers, cgroups and mounts.
     pub fn remove(&self) {
+        self.end();
+        present().retain(|other| other != self);
+    }
+
+    /// The same for a node that will be started again.
+    pub fn end(&self) {
         let exec_root = self.directory.join("e");
         kill_below(&self.directory);
         remove_groups(&exec_root);
@@ -96,7 +102,6 @@ impl Remains {
         for directory in payload_directories(&exec_root) {
             let _ = std::fs::remove_dir_all(directory);
         }
-        present().retain(|other| other != self);
     }
 }
 

@@ -15,6 +15,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use wsw_api::entry::{ApplyResult, Entry};
 use wsw_api::spec::ServiceMode;
+use wsw_api::task::{DesiredState, Task};
 use wsw_planner::Store;
 use wsw_planner::checks;
 
@@ -158,6 +159,28 @@ fn of_states(before: &Store, after: &Store) {
     checks::check_jobs(after);
     services_of_tasks(before, after);
     whole_writes(after);
+    kept_tasks(before, after);
+}
+
+/// The only wanted task of a slot is not stopped while its offline node keeps it.
+fn kept_tasks(before: &Store, after: &Store) {
+    let is_stopped =
+        |task: &&Arc<Task>| task.desired == DesiredState::Shutdown && task.status.state.is_live();
+    for task in after.tasks().filter(is_stopped) {
+        let wanted = before.tasks_of_service(&task.service).filter(|other| {
+            other.desired.wants_run()
+                && other.slot == task.slot
+                && (task.slot > 0 || other.node == task.node)
+        });
+        let was_only = wanted.map(|other| other.id).eq([task.id]);
+        let is_kept = before.is_kept_offline(task) && after.is_kept_offline(task);
+        let is_displaced = wsw_planner::volumes::is_displaced(after, task);
+        assert!(
+            !(was_only && is_kept) || is_displaced,
+            "task {} is taken from its offline node",
+            task.id
+        );
+    }
 }
 
 /// No task is made, or wanted again, for a service that does not exist.

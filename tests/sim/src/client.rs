@@ -194,6 +194,9 @@ fn spec(name: &str) -> ServiceSpec {
             labels.insert(SCALE_TARGET.to_owned(), "inflight=10".to_owned());
         }
     }
+    if !mode.is_job() && chance::below(4) == 0 {
+        labels.insert(wsw_api::offline::OFFLINE.to_owned(), "keep".to_owned());
+    }
     let restart = RestartPolicy {
         delay: chance::below(3) as u64 * SECOND / 2,
         ..RestartPolicy::default()

@@ -3,7 +3,7 @@
 //!
 //! Owns: the tasks of one node, and the statuses that the leader has not confirmed. They survive
 //! the daemon, as shims do.
-//! Invariants: a state only moves forward; a task that was not assigned never runs; a status is
+//! Invariants: a state only moves forward, except by a restart without a leader; a task that was not assigned never runs; a status is
 //! kept until it is committed.
 
 use crate::bugs::Bug;
@@ -28,6 +28,7 @@ pub struct Local {
     pub desired: DesiredState,
     pub state: TaskState,
     volume: Option<String>,
+    is_kept: bool,
     next: Instant,
 }
 
@@ -46,6 +47,7 @@ pub struct Tasks {
     pub volumes: Volumes,
     /// Number of sessions so far.
     pub sessions: usize,
+    pub has_session: bool,
     /// Steps in a thousand that fail.
     pub flaky: u64,
     pub bug: Option<Bug>,
@@ -65,6 +67,7 @@ impl Tasks {
     /// Takes over the leader's assignments.
     pub fn assign(&mut self, mut assignments: Assignments) {
         assignments.unpack().unwrap();
+        self.has_session = true;
         let is_first = assignments.complete && self.set.is_none();
         self.volumes.assign(&assignments, is_first);
         let templates = assignments.templates.iter();
@@ -86,10 +89,12 @@ impl Tasks {
                 state: TaskState::Assigned,
                 volume: (self.stateful.contains(&task.service))
                     .then(|| format!("{}-{}", task.service, task.slot)),
+                is_kept: false,
                 next: Instant::now(),
             };
             let here = self.here.entry(task.id).or_insert_with(new);
             here.desired = here.desired.max(task.desired);
+            here.is_kept = !task.offline.is_replace();
         }
         for task in assignments.removed {
             self.forget(&task);
@@ -135,6 +140,13 @@ impl Tasks {
             live.any(|task| task.state >= TaskState::Ready && task.volume.as_deref() == Some(name))
         });
         let mut reported = Vec::new();
+        for (id, task) in self.here.iter_mut().filter(|_| !self.has_session) {
+            if task.is_kept && task.desired.wants_run() && !task.state.is_live() && task.next <= now
+            {
+                task.state = TaskState::Assigned;
+                self.pending.remove(id);
+            }
+        }
         for (id, task) in self
             .here
             .iter_mut()

@@ -116,6 +116,7 @@ impl Agent {
                 newer = next.recv() => newer,
                 () = self.talk(&send, &mut received) => {
                     drop((send, received));
+                    self.tasks.lock().has_session = false;
                     self.connected.send_replace(false);
                     next.recv().await
                 }

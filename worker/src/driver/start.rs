@@ -22,8 +22,11 @@ impl Run {
                     ..
                 } = &mut self.driver;
                 let (task, state) = (*task, self.facts.state);
+                let is_kept = target.borrow().is_kept;
                 let admitted = async {
-                    limits.admission.wait_for_assignment().await;
+                    if !is_kept {
+                        limits.admission.wait_for_assignment().await;
+                    }
                     let permit = Arc::clone(&limits.preparations).acquire_owned().await;
                     limits
                         .admission

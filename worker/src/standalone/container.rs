@@ -37,6 +37,8 @@ pub enum Ending {
     Stopped,
     /// A user restarts it, so it is not removed although it removes itself.
     Restarted,
+    /// The machine powers off. The policy decides at the next start of the daemon.
+    Shutdown,
 }
 
 /// State of a container.

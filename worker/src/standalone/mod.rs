@@ -159,6 +159,21 @@ impl Standalones {
         })))
     }
 
+    /// Stops these containers together, because the machine powers off.
+    pub async fn shut_down(&self, is_chosen: impl Fn(&TaskId) -> bool) {
+        self.adopted_in_time().await;
+        let mut all: Vec<_> = self.0.registry().containers.values().cloned().collect();
+        all.retain(|container| is_chosen(&container.id));
+        let stops = all.iter().map(|container| {
+            let ending = match container.state.borrow().ending {
+                container::Ending::Stopped => container::Ending::Stopped,
+                _ => container::Ending::Shutdown,
+            };
+            self.0.end(container, ending, stop::Request::default())
+        });
+        futures_util::future::join_all(stops).await;
+    }
+
     /// Stops driving the containers, which keep running. Called before the runtime is closed.
     pub fn close(&self) {
         self.0.closing.cancel();

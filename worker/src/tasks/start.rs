@@ -53,7 +53,9 @@ impl Tasks {
             match live.then(|| found.remove(id)).flatten() {
                 Some(adopted) => self.resume(entry, &row.status, adopted),
                 None if !live => {}
-                None if row.status.state == TaskState::Running => self.fail_lost(*id),
+                None if row.status.state == TaskState::Running || !entry.restarts.is_empty() => {
+                    self.fail_lost(*id)
+                }
                 None => self.start_driver(&entry.task, None, TaskState::Assigned),
             }
             if self.targets.contains_key(id) {
@@ -168,7 +170,7 @@ impl Tasks {
     /// Marks a running task without any trace in the runtime as failed: the machine was restarted.
     fn fail_lost(&mut self, id: TaskId) {
         let mut status = TaskStatus::new(TaskState::Failed, clock::now(), "started");
-        status.err = "task: lost when the node was restarted".into();
+        status.err = wsw_api::offline::LOST.into();
         self.board.post(id, status);
     }
 
@@ -240,6 +242,7 @@ impl Tasks {
         let (sender, target) = watch::channel(Target {
             desired,
             kill: false,
+            is_kept: false,
             may_release: removed,
         });
         self.targets.insert(task.id, sender);
@@ -261,7 +264,7 @@ impl Tasks {
     }
 
     /// Returns what a manager has to send before a task can start, as a text for its status.
-    /// Secrets, configs, registry credentials and networks are in no file of this node.
+    /// Only for kept tasks are configs and networks in a file of this node.
     fn missing(&self, task: &AssignedTask, template: &Template) -> Option<String> {
         let payload =
             references(template).find(|reference| !self.set.payloads.contains_key(&reference.id));
@@ -272,7 +275,9 @@ impl Tasks {
         if let Some(network) = self.context.networks.missing(&task.addresses) {
             return Some(format!("waiting for network {network} from a manager"));
         }
-        let has_assignment = self.limits.admission.is_open();
+        let is_kept = self.set.tasks.get(&task.id).is_some_and(TaskEntry::is_kept);
+        let has_assignment =
+            self.limits.admission.is_open() || (is_kept && self.has_stored_dependencies);
         (!has_assignment).then(|| "waiting for a manager".to_owned())
     }
 

@@ -425,6 +425,7 @@ async fn limits_calls_while_starting_ten_thousand_tasks() {
         desired: D::Running,
         generic: Vec::new(),
         addresses: Vec::new(),
+        offline: Default::default(),
     };
     for part in 0..5_u32 {
         let tasks = (part * 2_000..(part + 1) * 2_000).map(task).collect();

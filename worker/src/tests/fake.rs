@@ -32,6 +32,7 @@ pub(crate) fn assigned(n: u8, desired: DesiredState) -> AssignedTask {
         desired,
         generic: Vec::new(),
         addresses: Vec::new(),
+        offline: Default::default(),
     }
 }
 

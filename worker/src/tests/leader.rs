@@ -48,6 +48,7 @@ pub(crate) fn config(root: &Path) -> Config {
         node: node_id(1),
         hostname: "n1".into(),
         data_root: root.to_owned(),
+        offline_key: root.join("offline.key"),
         publish_addr: Some("127.0.0.1".parse().unwrap()),
         description: NodeDescription {
             hostname: "n1".into(),

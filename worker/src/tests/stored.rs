@@ -24,6 +24,7 @@ fn stored(number: u8) -> StoredTask {
             name: "sda".into(),
         }],
         addresses: Vec::new(),
+        offline: Default::default(),
     };
     let status = TaskStatus {
         exit_code: Some(3),
@@ -39,6 +40,7 @@ fn stored(number: u8) -> StoredTask {
         started: Some(Time(2)),
         finished: Some(Time(3)),
         container_removed: true,
+        restarts: Default::default(),
     }
 }
 
@@ -172,6 +174,7 @@ fn reads_assignments_with_other_fields() {
         desired,
         generic: Vec::new(),
         addresses: Vec::new(),
+        offline: Default::default(),
     };
     let wanted = StoredTask {
         task,
@@ -181,6 +184,7 @@ fn reads_assignments_with_other_fields() {
         started: None,
         finished: None,
         container_removed: false,
+        restarts: Default::default(),
     };
     assert_eq!(older.tasks[&task_id(4)], wanted);
 }

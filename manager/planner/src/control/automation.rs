@@ -12,6 +12,8 @@ use wsw_api::automation::{
 use wsw_api::error::Result;
 use wsw_api::feature::Feature;
 use wsw_api::object::Service;
+use wsw_api::offline::{self, OFFLINE, OFFLINE_SECRETS, Offline};
+use wsw_api::payload::PayloadKind;
 use wsw_api::spec::{EndpointMode, PublishMode, ServiceMode, ServiceSpec};
 use wsw_api::volume::settings;
 
@@ -32,7 +34,17 @@ pub(super) fn check(
     let automation = Automation::parse(labels)?;
     check_mode(&automation, spec.mode)?;
     check_cycle(view, spec)?;
-    let is_known = |name: &str| LABELS.contains(&name) || name.starts_with(settings::PREFIX);
+    offline::check(labels)?;
+    if spec.mode.is_job() && labels.get(OFFLINE).is_some_and(|value| value == "keep") {
+        return Err(invalid(format!(
+            "label {OFFLINE}: a job needs a manager to count its completions; remove the label"
+        )));
+    }
+    let is_known = |name: &str| {
+        LABELS.contains(&name)
+            || [OFFLINE, OFFLINE_SECRETS].contains(&name)
+            || name.starts_with(settings::PREFIX)
+    };
     let unknown = (labels.keys()).filter(|name| name.starts_with(PREFIX) && !is_known(name));
     let mut warnings: Vec<String> = unknown
         .map(|name| {
@@ -41,6 +53,7 @@ pub(super) fn check(
             )
         })
         .collect();
+    warnings.extend(secrets_warning(view, spec));
     let rule = automation.scale.as_ref();
     warnings.extend(rule.and_then(|rule| replicas_warning(rule, spec.mode)));
     warnings.extend(rule.and_then(|rule| sleep_warning(rule, spec)));
@@ -50,6 +63,17 @@ pub(super) fn check(
         ));
     }
     Ok(warnings)
+}
+
+fn secrets_warning(view: &Store, spec: &ServiceSpec) -> Option<String> {
+    let swarm = view
+        .cluster()
+        .map(|cluster| &cluster.spec.annotations.labels);
+    let mut payloads = spec.task.container.payloads.iter();
+    let waits = Offline::of(spec, swarm) == Offline::Keep
+        && !spec.annotations.labels.contains_key(OFFLINE_SECRETS)
+        && payloads.any(|payload| payload.kind == PayloadKind::Secret);
+    waits.then(|| format!("after a reboot its tasks wait for their secrets from a manager; set the label {OFFLINE_SECRETS}=disk to start them offline"))
 }
 
 fn check_mode(automation: &Automation, mode: ServiceMode) -> Result<()> {

@@ -15,6 +15,7 @@ use crate::Store;
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::id::{NetworkId, NodeId, ServiceId, SessionId, TaskId};
 use wsw_api::network::NetworkAddress;
+use wsw_api::offline::Offline;
 use wsw_api::payload::PayloadKind;
 use wsw_api::session::{AssignedTask, Assignments, MAX_TASKS};
 use wsw_api::task::{DesiredState, Task, TaskState};
@@ -71,6 +72,7 @@ struct SentTask {
     service: ServiceId,
     template: u64,
     addresses: Vec<NetworkAddress>,
+    offline: Offline,
 }
 
 impl AssignmentSet {
@@ -237,7 +239,9 @@ impl AssignmentSet {
         if let Some(known) = known.filter(|_| addresses.is_empty()) {
             addresses.clone_from(&known.addresses);
         }
+        let offline = view.offline(&task.service);
         let news = SentTask {
+            offline,
             desired: task.desired,
             service: task.service,
             template: task.template,
@@ -267,6 +271,7 @@ impl AssignmentSet {
             desired: task.desired,
             generic: task.claims.as_deref().unwrap_or_default().to_vec(),
             addresses,
+            offline,
         });
     }
 

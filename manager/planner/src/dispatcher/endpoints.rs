@@ -151,9 +151,11 @@ fn service_row(view: &Store, id: &ServiceId) -> Option<ServiceEndpoint> {
     if ports.is_empty() && !is_measured {
         return None;
     }
-    // Other nodes that are down lose their tasks.
-    let is_silent_home =
-        |node: &NodeId| view.is_down(node) && view.volume_claims_on(node).next().is_some();
+    // Other tasks leave a node that is down.
+    let is_kept = !view.offline(id).is_replace();
+    let is_silent_home = |node: &NodeId| {
+        view.is_down(node) && (is_kept || view.volume_claims_on(node).next().is_some())
+    };
     // Includes nodes where no task runs yet: a client may wait a moment for one.
     let nodes: Vec<(NodeId, u32)> = view
         .placed(id)

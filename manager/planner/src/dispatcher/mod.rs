@@ -44,6 +44,7 @@ use wsw_api::error::{Error, Result};
 use wsw_api::feature::{Feature, announced};
 use wsw_api::id::{NodeId, ServiceId, SessionId, TaskId};
 use wsw_api::object::{NodeDescription, NodeState, NodeStatus};
+use wsw_api::offline::Offline;
 use wsw_api::session::{Goodbye, MAX_LOADS, MAX_STATUSES, WorkerFrame};
 use wsw_api::task::TaskStatus;
 use wsw_api::time::{MILLISECOND, Nanos, SECOND, Time};
@@ -109,6 +110,8 @@ pub struct Sessions {
     /// Nodes whose sessions have just begun or have marked tasks.
     unsent: BTreeSet<NodeId>,
     closed: Vec<(NodeId, SessionId, String)>,
+    /// Services whose tasks are kept offline, as sessions have been told.
+    kept: BTreeMap<ServiceId, Offline>,
 }
 
 /// One worker's session.
@@ -155,6 +158,7 @@ impl Sessions {
         };
         for service in view.services() {
             self.tables.service(view, &service.id);
+            self.follow_offline(view, &service.id);
         }
         for node in view.nodes() {
             self.tables.node(view, &node.id);
@@ -358,7 +362,11 @@ impl Sessions {
         let (state, message) = match why {
             Goodbye::Leaving => {
                 self.deadlines.clear(&node);
-                (NodeState::Down, "node is leaving")
+                (NodeState::Down, Store::LEAVING)
+            }
+            Goodbye::ShuttingDown => {
+                self.deadlines.clear(&node);
+                (NodeState::Down, "node is shutting down")
             }
             Goodbye::Restarting => {
                 self.deadlines.set(

@@ -262,7 +262,9 @@ fn task_row(view: &Store, network: NetworkId, id: &TaskId) -> Option<TaskRow> {
         address: own.address,
         name: task.name(view.service(&task.service)?.name()),
         hostname: hostname(view, task, node).unwrap_or_default(),
-        serving: task.status.state == TaskState::Running && task.desired.wants_run(),
+        serving: task.status.state == TaskState::Running
+            && task.desired.wants_run()
+            && !view.is_kept_offline(task),
         relayed: !has_interfaces(node),
         ipv6: None,
     })

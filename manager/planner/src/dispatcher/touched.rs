@@ -8,6 +8,7 @@ use crate::store::{ChangeSet, Store};
 use std::collections::BTreeSet;
 use wsw_api::id::{NodeId, ServiceId};
 use wsw_api::object::NodeState;
+use wsw_api::offline::Offline;
 use wsw_api::time::Time;
 
 impl Sessions {
@@ -36,18 +37,22 @@ impl Sessions {
                 }
             }
         }
+        for service in &touched.services {
+            self.follow_offline(view, service);
+        }
         if touched.cluster {
             // A higher feature level brings the scaling rules of existing services into force.
             for service in view.services() {
                 self.tables.service(view, &service.id);
                 self.tables.networks.service(view, &service.id);
+                self.follow_offline(view, &service.id);
             }
         }
         for node in &touched.nodes {
             self.tables.node(view, node);
             self.look_at(view, node);
-            // Tasks with claimed volumes stay when their node goes down, and when it returns.
-            if view.volume_claims_on(node).next().is_some() {
+            // These tasks stay when their node goes down, and when it returns.
+            if view.volume_claims_on(node).next().is_some() || !self.kept.is_empty() {
                 let tasks = view.tasks_on_node(node);
                 let services: BTreeSet<ServiceId> = tasks.map(|task| task.service).collect();
                 for service in &services {
@@ -59,6 +64,26 @@ impl Sessions {
             self.tables_quiet_until = Time(0);
         }
         self.networks_touched(view, touched);
+    }
+
+    /// Marks the tasks of a service whose setting for offline nodes has changed.
+    pub(super) fn follow_offline(&mut self, view: &Store, service: &ServiceId) {
+        let offline = view.offline(service);
+        let known = match offline {
+            Offline::Replace => self.kept.remove(service),
+            _ => self.kept.insert(*service, offline),
+        };
+        if known.unwrap_or_default() == offline {
+            return;
+        }
+        for task in view.tasks_of_service(service) {
+            if let Some(node) = task.node
+                && let Some(session) = self.live.get_mut(&node)
+            {
+                session.sent.mark(&[task.id]);
+                self.unsent.insert(node);
+            }
+        }
     }
 
     fn networks_touched(&mut self, view: &Store, touched: &ChangeSet) {

@@ -60,6 +60,8 @@ mod move_tests;
 #[cfg(test)]
 mod node_change_tests;
 #[cfg(test)]
+mod offline_tests;
+#[cfg(test)]
 mod placement_tests;
 #[cfg(test)]
 mod rebalance_tests;

@@ -10,6 +10,7 @@
 //!   wanted ──old template──> shutdown + successor (ready, when it is over)  ──> running
 //!                       └──> successor (running at once) ──runs──> shutdown    (start-first)
 //!   wanted ──node is down──> shutdown + successor (running at once), unless a claimed volume is there
+//!                            or the service keeps its tasks offline
 //! ```
 
 use super::nodes::Verdict;

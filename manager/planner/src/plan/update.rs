@@ -171,6 +171,14 @@ impl Rollout {
                 *found = Some(task);
             }
         }
+        // The update reaches the slot when its node returns.
+        if [new, old]
+            .into_iter()
+            .flatten()
+            .any(|task| work.view.is_kept_offline(task))
+        {
+            return DONE;
+        }
         if let Some(task) = new {
             return match work.verdict_of(task) {
                 None | Some(Verdict::Fine) => self.progress_of_new(work, task),

@@ -228,6 +228,9 @@ impl<'a> Work<'a> {
         Some(match verdict {
             // It probably still runs, and no other node could take over.
             Verdict::Down if self.is_anchored(task) => Verdict::Fine,
+            Verdict::Down if self.view.is_kept_offline(task) && !self.is_displaced(task) => {
+                Verdict::Fine
+            }
             Verdict::Fine | Verdict::Drained if self.is_displaced(task) => Verdict::Drained,
             Verdict::Drained if self.mounted.is_some() && volumes::awaits_move(self.view, task) => {
                 Verdict::Fine

@@ -134,11 +134,13 @@ impl<'a> Writer<'a> {
         let lost = task.is_placed()
             && task.status.state.is_live()
             && task.node.is_some_and(|id| self.store.is_down(&id));
+        let is_kept = task.desired.wants_run() && self.store.is_kept_offline(task);
         let orphaned = lost.then(|| TaskStatus {
             state: TaskState::Orphaned,
             message: "node is down".into(),
             err: (volumes::anchor(self.store, task).filter(|_| task.desired.wants_run()))
                 .and_then(|claim| volumes::obstacle(self.store, claim))
+                .or_else(|| is_kept.then(|| "its node is offline, and keeps it".to_owned()))
                 .map_or_else(|| task.status.err.clone(), Into::into),
             ..task.status.clone()
         });

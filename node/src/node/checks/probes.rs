@@ -14,12 +14,15 @@ use std::time::Duration;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 use wsw_api::NodeId;
-use wsw_net::{Close, Endpoint, Error, ExpectedPeer, Protocol};
+use wsw_api::spec::NodeRole;
+use wsw_net::{Close, Connection, Endpoint, Error, ExpectedPeer, Protocol};
 
 /// Concurrent probes: 1,000 silent nodes take less than a minute.
 const CONCURRENT: usize = 64;
 /// Longest wait for a handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Every node of every release serves this protocol, and keeps nothing for its connections.
+const PROTOCOL: Protocol = Protocol::Blob;
 /// Queries to one DNS server, and the wait for each.
 const DNS_ATTEMPTS: usize = 3;
 const DNS_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -34,7 +37,9 @@ const ROOT_QUERY: [u8; 17] = [0x77, 0x73, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 2,
 pub(super) enum Target {
     Dns(IpAddr),
     /// Without an id: a manager that the node remembers from before its start.
-    Node(SocketAddr, Option<NodeId>),
+    Manager(SocketAddr, Option<NodeId>),
+    /// May be behind NAT.
+    Worker(SocketAddr, NodeId),
 }
 
 /// Results of the probes.
@@ -112,11 +117,14 @@ fn peers(node: &Node) -> Vec<Target> {
     let managers = own.other_managers().into_iter();
     let known = node.relay(own.node).routes().peers().borrow().clone();
     if known.is_empty() {
-        return managers.map(|addr| Target::Node(addr, None)).collect();
+        return managers.map(|addr| Target::Manager(addr, None)).collect();
     }
     let others = known.into_values().filter(|peer| peer.node != own.node);
     others
-        .map(|peer| Target::Node(peer.addr, Some(peer.node)))
+        .map(|peer| match peer.role {
+            NodeRole::Manager => Target::Manager(peer.addr, Some(peer.node)),
+            NodeRole::Worker => Target::Worker(peer.addr, peer.node),
+        })
         .collect()
 }
 
@@ -130,7 +138,17 @@ async fn probe(target: Target, endpoint: Option<Endpoint>) -> Option<(Target, St
                 "name a working server in /etc/resolv.conf or --dns, and allow UDP port 53 to it",
             )
         }
-        Target::Node(addr, id) => handshake(&endpoint?, addr, id).await?,
+        Target::Manager(addr, id) => {
+            let (endpoint, expected) = (
+                endpoint?,
+                id.map_or(ExpectedPeer::Manager, ExpectedPeer::Node),
+            );
+            handshake(endpoint.dial_direct(addr, expected, PROTOCOL), addr, id).await?
+        }
+        Target::Worker(addr, id) => {
+            let (endpoint, expected) = (endpoint?, ExpectedPeer::Node(id));
+            handshake(endpoint.dial(addr, expected, PROTOCOL), addr, Some(id)).await?
+        }
     };
     Some((target, text))
 }
@@ -152,16 +170,13 @@ async fn query(server: IpAddr) -> std::io::Result<()> {
     Err(std::io::ErrorKind::TimedOut.into())
 }
 
-async fn handshake(endpoint: &Endpoint, addr: SocketAddr, id: Option<NodeId>) -> Option<String> {
-    let expected = id.map_or(ExpectedPeer::Manager, ExpectedPeer::Node);
+async fn handshake(
+    dial: impl Future<Output = Result<Connection, Error>>,
+    addr: SocketAddr,
+    id: Option<NodeId>,
+) -> Option<String> {
     let name = id.map_or_else(|| "the manager".to_owned(), |id| format!("node {id}"));
-    // Every node of every release serves this protocol, and keeps nothing for its connections.
-    match timeout(
-        HANDSHAKE_TIMEOUT,
-        endpoint.dial(addr, expected, Protocol::Blob),
-    )
-    .await
-    {
+    match timeout(HANDSHAKE_TIMEOUT, dial).await {
         Ok(Ok(connection)) => {
             connection.close(Close::Done, "");
             None

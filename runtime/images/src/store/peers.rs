@@ -75,11 +75,6 @@ pub trait Peers: Send + Sync + 'static {
     /// Returns the image that other nodes have under a full name with tag.
     async fn named(&self, name: &str) -> Option<PeerName>;
 
-    /// Describes a peer for users.
-    fn describe(&self, peer: &str) -> String {
-        peer.to_owned()
-    }
-
     /// Requests the compiled code of a module from the managers, which are trusted to make it. With
     /// `look` none of them compiles it for this request.
     async fn code(&self, request: &CodeRequest, look: bool) -> io::Result<CodeAnswer>;
@@ -236,7 +231,7 @@ impl Images {
             aliases: alias.into_iter().collect(),
         };
         self.publish(area, vec![image]).await?;
-        let from = peers.describe(named.map_or(&sender, |named| &named.from));
+        let from = named.map_or(sender, |named| named.from.clone());
         let name = named.map(|named| (reference.tagged(), named.is_of_manager));
         let id = digest.clone();
         self.keep(move |index| index.set_origin(&id, from, name))

@@ -101,6 +101,7 @@ pub(super) fn assignments() -> Assignments {
         desired: DesiredState::Running,
         generic: generic(),
         addresses: Vec::new(),
+        offline: Default::default(),
     };
     Assignments {
         complete: true,

@@ -182,6 +182,7 @@ pub fn assignments() -> Assignments {
         desired: DesiredState::Running,
         generic: generic(),
         addresses: vec![address()],
+        offline: Default::default(),
     };
     Assignments {
         tasks: vec![assigned],

@@ -1,0 +1,53 @@
+#!/bin/sh
+# The steps of `wsw node add` on the new machine, as root. machine.rs sends this file with each one.
+set -eu
+PATH=$PATH:/usr/sbin:/sbin
+
+facts() {
+  echo "system=$(uname -s)"
+  echo "cpu=$(uname -m)"
+  echo "bits=$(getconf LONG_BIT 2>/dev/null)"
+  echo "kernel=$(uname -r)"
+  echo "time=$(date +%s)"
+  [ ! -d /run/systemd/system ] || echo systemd=yes
+  ! command -v dpkg >/dev/null || echo dpkg=yes
+  ! dpkg -S /usr/bin/wsw >/dev/null 2>&1 || echo packaged=yes
+  echo "version=$(wsw version --format '{{.Server.Version}}' 2>/dev/null)"
+}
+
+# Writes standard input to a file in a new directory, and checks its digest.
+receive() { # NAME SHA256
+  work=$(mktemp -d /var/tmp/wsw.XXXXXX)
+  trap 'rm -rf "$work" /usr/bin/wsw.new' EXIT
+  # apt reads files as a user of its own.
+  chmod 755 "$work"
+  cd "$work"
+  cat >"$1"
+  echo "$2  $1" | sha256sum -c >/dev/null
+}
+
+install_deb() { # SHA256
+  receive wsw.deb "$1"
+  export DEBIAN_FRONTEND=noninteractive
+  # apt adds the programs that containers need, if it reaches a mirror.
+  command -v wsw >/dev/null || apt-get -q update || true
+  apt-get -qy install ./wsw.deb || dpkg -i wsw.deb
+  systemctl start wsw.service
+}
+
+install_files() { # SHA256
+  receive wsw.tar "$1"
+  tar -xf wsw.tar
+  install -m 755 wsw /usr/bin/wsw.new
+  # Nothing is replaced by a binary that does not run here.
+  /usr/bin/wsw.new --version
+  mv /usr/bin/wsw.new /usr/bin/wsw
+  install -m 644 wsw.service wsw.socket wsw-docker.socket /etc/systemd/system/
+  install -D -m 644 wsw.sysusers /etc/sysusers.d/wsw.conf
+  systemd-sysusers
+  systemctl daemon-reload
+  systemctl enable wsw.socket wsw.service
+  systemctl restart wsw.service
+}
+
+"$@"
