@@ -219,6 +219,8 @@ fn nfs_server_that_is_silent_delays_only_its_own_tasks() {
 
     shell("nft delete table ip silent");
     node.wait_starts("disk", 1);
+    // NFS has no ID-mapped mounts, so a guest writes as the user of its shim.
+    shell("chmod 666 $0/starts");
     Workload::Wasm.create(&node, "second", mount, &[]);
     node.wait_starts("disk", 2);
     node.line("service rm first second other").ok();
