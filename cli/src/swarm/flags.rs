@@ -89,7 +89,7 @@ pub const SPEC: &[Flag] = &[
         "max-snapshots",
         "Number of additional Raft snapshots to retain",
     ),
-    Flag::string("offline", "Tasks of an offline node (replace|keep)"),
+    Flag::string("offline", "Offline mode (replace|keep)"),
     Flag::uint(
         "snapshot-interval",
         "Number of log entries between Raft snapshots",
