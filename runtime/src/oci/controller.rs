@@ -21,6 +21,7 @@ use crate::oci::exec::{self, ContainerExec};
 use crate::oci::io::stdin::{self, Reader};
 use crate::oci::shim::groups::is_gone;
 use crate::oci::{create, exited_files, removal};
+use crate::task_api::Refusal;
 use async_trait::async_trait;
 use std::sync::Arc;
 use std::time::Duration;
@@ -179,6 +180,8 @@ impl Controller for Container {
             Err(refusal) if is_gone(&refusal) => {
                 return Err(Error::Conflict("its process has just ended".into()));
             }
+            // The signal has ended the process, and its shim was stopped before it answered.
+            Err(Refusal::Died(_)) if self.running().is_err() => return Ok(()),
             done => done?,
         }
         if signal == SIGKILL || signal == record.stop_signal {
