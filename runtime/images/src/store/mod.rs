@@ -324,16 +324,17 @@ impl Images {
     }
 
     /// Opens a blob of an image on this node (or a manifest), or compiled code. Returns it with its
-    /// size, or `None` if no image here needs it.
+    /// size, or `None` if this node does not have it.
     pub async fn open_blob(&self, digest: &str) -> wsw_api::Result<Option<(std::fs::File, u64)>> {
         let index = self.inner.index();
         if !reference::is_digest(digest) {
             return Ok(None);
         }
-        if !index.has_blob(digest) {
-            return Ok(self.open_code(digest).await?);
-        }
-        let path = self.inner.blobs.path(digest);
+        // A verified download serves other nodes before its image is complete.
+        let path = match index.has_blob(digest) {
+            true => self.inner.blobs.path(digest),
+            false => self.downloads.path(digest),
+        };
         let opened = files::blocking(move || {
             let file = std::fs::File::open(path)?;
             let size = file.metadata()?.len();
@@ -341,8 +342,9 @@ impl Images {
         });
         match opened.await? {
             Ok(found) => Ok(Some(found)),
-            // The image was removed after the index was read.
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                Ok(self.open_code(digest).await?)
+            }
             Err(error) => Err(Error::io(format_args!("read blob {digest}"), &error).into()),
         }
     }
