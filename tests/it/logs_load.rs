@@ -1,6 +1,6 @@
 //! Task logs under load: fast writers, slow followers, and shims that are killed.
 
-use crate::harness::{self, Node, Root, WSW, peak_memory_kib, require, until};
+use crate::harness::{self, Node, Root, WSW, peak_memory_kib, require, sized, until};
 use crate::logs::{files, flood, id, log_files, numbers, without_gap};
 use rustix::process::Signal;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,10 +18,10 @@ fn shims(node: &Node) -> Vec<i64> {
         .collect()
 }
 
-/// Two guests write 300 MB as fast as they can.
+/// Two guests write up to 300 MB as fast as they can.
 #[test]
 fn dropped_lines_of_a_fast_writer_are_counted() {
-    const KEPT: u64 = 1_000_000;
+    let lines: u64 = sized(250_000, 1_000_000);
     let node = Node::swarm();
     flood(&node, "before", &[], &["1", "1", "60", "wait"]);
     let shim = *node
@@ -42,13 +42,13 @@ fn dropped_lines_of_a_fast_writer_are_counted() {
         &node,
         "kept",
         &[&once[..], &["max-size=200m"]].concat(),
-        &[&KEPT.to_string(), "0", "100"],
+        &[&lines.to_string(), "0", "100"],
     );
     flood(
         &node,
         "bounded",
         &[&once[..], &["max-size=1m", "--log-opt", "max-file=3"]].concat(),
-        &["2000000", "0", "100"],
+        &[&(2 * lines).to_string(), "0", "100"],
     );
     let [kept, bounded] = ["kept", "bounded"].map(|name| id(&node.wait_task(name, "complete")));
     let grown = (peak_memory_kib(pid) - before) << 10;
@@ -84,7 +84,7 @@ fn dropped_lines_of_a_fast_writer_are_counted() {
     }
     assert_eq!(
         there + dropped,
-        KEPT,
+        lines,
         "{there} lines are there, {dropped} were reported as dropped"
     );
 }

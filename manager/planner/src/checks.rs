@@ -283,11 +283,11 @@ pub fn check_claims(before: &Store, after: &Store, node: &Node) {
 }
 
 /// Checks the limits of jobs: concurrent tasks, completions, no repeated slot, no wanted task of an
-/// earlier iteration.
-pub fn check_jobs(store: &Store) {
+/// earlier iteration. `is_planned` selects the jobs.
+pub fn check_jobs(store: &Store, is_planned: impl Fn(&Service) -> bool) {
     for service in store
         .services()
-        .filter(|service| service.spec.mode.is_job())
+        .filter(|service| service.spec.mode.is_job() && is_planned(service))
     {
         let iteration = service.job.expect("a job has a status").iteration;
         let (current, past): (Vec<_>, Vec<_>) = store

@@ -69,7 +69,7 @@ fn check_settled(world: &mut World) {
     assert!(sweep(world).is_empty(), "reasons do not settle");
     check_history(&world.store);
     check_attempts(&world.store);
-    check_jobs(&world.store);
+    check_jobs(&world.store, |_| true);
 }
 
 fn check_all(before: &Store, world: &World) {

@@ -49,6 +49,16 @@ impl Host {
         inside(&self.namespace)
     }
 
+    /// Deletes the nftables tables of a daemon, as a reboot does.
+    pub fn forget_rules(&self) {
+        let nft = |line: &str| self.enter().arg("nft").arg(line).output();
+        let tables = nft("list tables").expect("nft is installed").stdout;
+        let tables = String::from_utf8_lossy(&tables);
+        for table in tables.lines().filter(|table| table.contains(" wsw")) {
+            nft(&format!("delete {table}")).expect("nft is installed");
+        }
+    }
+
     /// Moves the calling thread into this host's network, for the rest of its life.
     pub fn enter_thread(&self) {
         let file = std::fs::File::open(format!("/run/netns/{}", self.namespace))

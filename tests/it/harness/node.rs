@@ -301,6 +301,7 @@ impl Node {
             self.kill();
         }
         self.remains.end();
+        self.host.iter().for_each(Host::forget_rules);
         std::fs::remove_dir_all(self.directory().join("e")).expect("nothing uses it");
     }
 

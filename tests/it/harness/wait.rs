@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 /// Time limit for one state. It is generous because CI machines are slow and busy; no test asserts
 /// that something is fast.
-pub const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(150);
 /// Pauses between two checks. They grow, because most states come at once, and a check may start a client.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(200);

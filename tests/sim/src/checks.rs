@@ -156,7 +156,11 @@ fn of_states(before: &Store, after: &Store) {
     checks::check_placements(before, after);
     checks::check_forward(before, after);
     checks::check_updates(before, after);
-    checks::check_jobs(after);
+    // The plan for an updated job may follow in an entry of its own.
+    checks::check_jobs(after, |job| {
+        let mut tasks = after.tasks_of_service(&job.id);
+        tasks.any(|task| before.task(&task.id).is_none())
+    });
     services_of_tasks(before, after);
     whole_writes(after);
     kept_tasks(before, after);

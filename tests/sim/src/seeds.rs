@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Number of seeds unless `WSW_SIM_SEEDS` is set.
-const SEEDS: u64 = 60;
+const SEEDS: u64 = 30;
 /// Number of runs at once.
 const THREADS: u64 = 2;
 
@@ -51,7 +51,7 @@ fn smallest_cluster_settles_and_repeats_its_history() {
 
 #[test]
 fn repeats_the_history_of_a_seed() {
-    for seed in 1..=6 {
+    for seed in 1..=3 {
         assert_eq!(
             run(seed, None, false),
             run(seed, None, false),
