@@ -258,16 +258,19 @@ async fn nodes_agree_on_keys() {
 async fn new_net_shim_gets_new_keys() {
     let nodes = pair();
     let [one, two] = &nodes;
-    let before = one.shim.until("keys", |keys| !keys.send.is_empty()).await;
-    two.shim.until("keys", |keys| !keys.send.is_empty()).await;
-    two.shim.keys.send_replace(Keys::default());
+    let has_keys = |keys: &Keys| !keys.send.is_empty();
+    let before = tokio::join!(
+        one.shim.until("keys", has_keys),
+        two.shim.until("keys", has_keys)
+    );
+    // The recorder keeps the old keys: until a node learns of the new process, it may still update
+    // their packet size.
     two.shim.process.send_replace(2);
-    let old = &before.send[0].secret;
-    let is_new = |keys: &Keys| keys.send.last().is_some_and(|keys| keys.secret != *old);
-    one.shim.until("new keys", is_new).await;
-    two.shim
-        .until("new keys", |keys| !keys.send.is_empty())
-        .await;
+    for (node, before) in [(one, before.0), (two, before.1)] {
+        let old = &before.send[0].secret;
+        let is_new = |keys: &Keys| keys.send.last().is_some_and(|keys| keys.secret != *old);
+        node.shim.until("new keys", is_new).await;
+    }
     check_readable(&nodes);
 }
 
