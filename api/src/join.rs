@@ -32,6 +32,9 @@ pub struct JoinRequest {
     /// Wall clock of a node that joins. Earlier versions send none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock: Option<Time>,
+    /// The node cannot be a manager.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub worker_only: bool,
 }
 
 impl std::fmt::Debug for JoinRequest {

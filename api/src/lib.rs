@@ -63,6 +63,7 @@ pub mod trust;
 pub mod unlock;
 pub mod usage;
 pub mod volume;
+pub mod worker_only;
 
 pub use error::{Class, Error, Result};
 pub use id::{ClusterId, NetworkId, NodeId, PayloadId, RequestId, ServiceId, SessionId, TaskId};

@@ -11,6 +11,7 @@ use super::{
     example::EXAMPLE,
     image, login, network, node, payload, plugin, service, stack, swarm, system, top, up, volume,
 };
+use wsw_api::worker_only::Part;
 
 const LOGIN: &[Flag] = &[
     Flag::string("password", "Password or Personal Access Token (PAT)").short('p'),
@@ -95,19 +96,22 @@ const TREE: Command = Command::group(
     "A workload orchestrator: containers and WebAssembly side by side",
     &[
         Command::group("builder", "Manage builds", image::commands::BUILDER),
-        Command::group("config", "Manage Swarm configs", payload::commands::CONFIG),
+        Command::group("config", "Manage Swarm configs", payload::commands::CONFIG)
+            .needs(Part::Manager),
         Command::group("container", "Manage containers", container::CONTAINER),
         Command::group("image", "Manage images", image::commands::IMAGE),
         Command::group("network", "Manage networks", network::commands::NETWORK),
-        Command::group("node", "Manage Swarm nodes", node::commands::NODE),
+        Command::group("node", "Manage Swarm nodes", node::commands::NODE).needs(Part::Manager),
         Command::group("plugin", "Manage plugins", plugin::commands::PLUGIN),
-        Command::group("secret", "Manage Swarm secrets", payload::commands::SECRET),
+        Command::group("secret", "Manage Swarm secrets", payload::commands::SECRET)
+            .needs(Part::Manager),
         Command::group(
             "service",
             "Manage Swarm services",
             service::commands::SERVICE,
-        ),
-        Command::group("stack", "Manage Swarm stacks", stack::commands::STACK),
+        )
+        .needs(Part::Manager),
+        Command::group("stack", "Manage Swarm stacks", stack::commands::STACK).needs(Part::Manager),
         Command::group("swarm", "Manage Swarm", swarm::commands::SWARM),
         Command::group("system", "Manage the daemon", system::commands::SYSTEM),
         Command::group("volume", "Manage volumes", volume::commands::VOLUME),
@@ -136,7 +140,8 @@ const TREE: Command = Command::group(
             go!(dashboard::run),
         )
         .flags(&[dashboard::FLAGS])
-        .details(dashboard::DETAILS),
+        .details(dashboard::DETAILS)
+        .needs(Part::Dashboard),
         system::commands::DOCTOR,
         Command::leaf(
             "down",

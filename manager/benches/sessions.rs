@@ -188,6 +188,7 @@ async fn session(
         availability: Availability::Active,
         feature_level: wsw_api::feature::FIRST_LEVEL,
         clock: None,
+        worker_only: false,
     };
     let mut sender = FrameSender::new(send, MAX_JOIN_FRAME);
     sender.send(&request).await.expect("sent");

@@ -19,7 +19,7 @@ use wsw_api::object::Cluster;
 use wsw_api::spec::NodeRole;
 use wsw_api::time::Time;
 use wsw_api::trust::{BACKDATE_SECONDS, clock_difference};
-use wsw_api::{Error, Result};
+use wsw_api::{Error, Result, worker_only};
 use wsw_net::Peer;
 use wsw_planner::Store;
 use wsw_planner::dispatcher::REMOVED;
@@ -38,6 +38,9 @@ impl<RT: AsyncRuntime> Manager<RT> {
             .cluster()
             .ok_or_else(|| Error::unavailable("this node is not part of a swarm"))?;
         let role = role_of(cluster, &request.token)?;
+        if request.worker_only && role == NodeRole::Manager {
+            return Err(Error::invalid(worker_only::NO_PROMOTION));
+        }
         let wall = self.0.environment.wall();
         let differs = |clock| clock_difference(clock, wall, BACKDATE_SECONDS);
         if let Some(difference) = request.clock.and_then(differs) {

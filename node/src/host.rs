@@ -11,6 +11,7 @@ use wsw_api::feature;
 use wsw_api::generic::GenericResource;
 use wsw_api::object::NodeDescription;
 use wsw_api::spec::{Platform, Resources};
+use wsw_api::worker_only::{self, IS_WORKER_ONLY};
 
 /// Facts that do not change while the daemon runs.
 #[derive(Debug, Clone)]
@@ -110,6 +111,10 @@ impl Host {
             ..NodeDescription::default()
         };
         feature::announce(&mut description, self.feature_level);
+        if IS_WORKER_ONLY {
+            let labels = &mut description.engine_labels;
+            labels.insert(worker_only::LABEL.into(), true.to_string());
+        }
         description
     }
 }

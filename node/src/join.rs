@@ -168,6 +168,7 @@ pub fn renewal_request(identity: &Identity) -> Result<JoinRequest> {
         availability: Availability::Active,
         feature_level: LATEST_LEVEL,
         clock: None,
+        worker_only: false,
     })
 }
 

@@ -17,6 +17,7 @@ use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::session::{ManagerPeer, Managers};
 use wsw_api::spec::NodeRole;
+use wsw_api::worker_only::IS_WORKER_ONLY;
 use wsw_api::{ClusterId, NodeId};
 use wsw_manager::{Leadership, Manager};
 use wsw_settings::Paths;
@@ -253,6 +254,16 @@ pub enum Control {
     Worker,
 }
 
+impl Control {
+    /// The manager, if it runs.
+    pub fn manager(&self) -> Option<&Manager> {
+        match self {
+            Self::Manager(manager) if !IS_WORKER_ONLY => Some(manager),
+            _ => None,
+        }
+    }
+}
+
 /// The running parts of a member.
 pub struct Member {
     pub record: Arc<Record>,
@@ -272,10 +283,7 @@ const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
 impl Member {
     /// The manager, where one runs.
     pub fn manager(&self) -> Option<&Manager> {
-        match &self.control {
-            Control::Manager(manager) => Some(manager),
-            _ => None,
-        }
+        self.control.manager()
     }
 
     /// Closes the session with the manager of this process. It stops together with the worker, so

@@ -2,8 +2,8 @@
 //! armhf, arm64 and s390x, which differ in the width of numbers and in the order of their bytes.
 
 use crate::harness::{
-    Architecture, Cluster, Managers, Net, Node, Root, WAN, guest_path, kill_below, require, until,
-    wat,
+    Architecture, Cluster, Managers, Net, Node, Root, Run, WAN, guest_path, kill_below, require,
+    until, wat,
 };
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -168,6 +168,38 @@ fn an_arm64_worker_computes_the_same() {
         computed(&cluster, Architecture::Arm64.name()),
         computed(&cluster, std::env::consts::ARCH)
     );
+}
+
+#[test]
+fn worker_only_build_runs_tasks_and_names_what_it_lacks() {
+    let small = Architecture::ArmhfWorker;
+    require!(Root, small.runs());
+    let net = Net::of(2);
+    let cluster = cluster_of(&net, &[small]);
+    assert_eq!(
+        computed(&cluster, small.name()),
+        computed(&cluster, std::env::consts::ARCH)
+    );
+
+    let (manager, worker) = (&cluster.manager, &cluster.workers[0]);
+    let is_refused = |run: Run, words: &str| {
+        let error = run.failed();
+        assert!(error.contains(words), "{error}");
+    };
+    let promote = format!("node promote {}", worker.id());
+    is_refused(manager.line(&promote), "worker-only build");
+    is_refused(worker.line("service ls"), "run this command on a manager");
+    std::fs::write(worker.directory().join("Dockerfile"), "FROM scratch").unwrap();
+    let build = format!("build {}", worker.directory().display());
+    is_refused(worker.line(&build), "has no builder");
+    let version = worker.line("version").ok();
+    assert!(version.contains("manager, builder, dashboard"), "{version}");
+
+    worker.line("swarm leave").ok();
+    is_refused(worker.line("swarm init"), "install the package wsw");
+    let token = manager.line("swarm join-token -q manager").ok();
+    let join = format!("swarm join --token {} {}", token.trim(), manager.remote());
+    is_refused(worker.line(&join), "cannot be a manager");
 }
 
 #[test]

@@ -8,6 +8,7 @@
 use std::{future::Future, pin::Pin};
 
 use crate::{Session, args::Matches, args::check, errors::Error};
+use wsw_api::worker_only::{IS_WORKER_ONLY, Part};
 
 /// Validates one value; the error says what is wrong with it.
 pub type Check = fn(&str) -> Result<(), String>;
@@ -136,6 +137,8 @@ pub struct Command {
     pub run: Option<Run>,
     pub subs: &'static [Command],
     pub hidden: bool,
+    /// The part that it needs, if this build lacks it.
+    pub absent: Option<Part>,
 }
 
 impl Command {
@@ -154,6 +157,7 @@ impl Command {
             run: None,
             subs,
             hidden: false,
+            absent: None,
         }
     }
 
@@ -201,6 +205,19 @@ impl Command {
     pub const fn hidden(mut self) -> Self {
         self.hidden = true;
         self
+    }
+
+    /// Leaves the command and its code out of the worker-only build.
+    pub const fn needs(self, part: Part) -> Self {
+        if !IS_WORKER_ONLY {
+            return self;
+        }
+        Command {
+            aliases: self.aliases,
+            hidden: true,
+            absent: Some(part),
+            ..Command::group(self.name, self.about, &[])
+        }
     }
 
     pub const fn rest_is_command(mut self) -> Self {

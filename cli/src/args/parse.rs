@@ -63,6 +63,9 @@ pub fn parse(root: &'static Command, words: &[String]) -> Result<Outcome, Error>
         command = command
             .find(word)
             .ok_or_else(|| unknown::command(command, &path, word))?;
+        if let Some(part) = command.absent {
+            return Err(Error::Plain(part.error().message));
+        }
         path = format!("{path} {}", command.name);
         rest = &rest[1..];
     }

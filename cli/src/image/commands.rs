@@ -4,6 +4,7 @@ use crate::args::{
     Arity, Command, Flag, check,
     common::{FILTER, FORMAT, FORMAT_HELP, INSPECT_FORMAT, go},
 };
+use wsw_api::worker_only::Part;
 
 const LS_FLAGS: &[Flag] = &[
     Flag::boolean("all", "Show all images (default hides intermediate images)").short('a'),
@@ -210,7 +211,8 @@ pub const BUILD: Command = Command::leaf(
     go!(super::build),
 )
 .flags(&[super::BUILD])
-.aliases(&[], &["image build", "build", "builder build"]);
+.aliases(&[], &["image build", "build", "builder build"])
+.needs(Part::Builder);
 
 pub const IMPORT: Command = Command::leaf(
     "import",

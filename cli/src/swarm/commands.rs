@@ -2,6 +2,7 @@
 
 use super::flags;
 use crate::args::{Arity, Command, common::go};
+use wsw_api::worker_only::Part;
 
 pub const SWARM: &[Command] = &[
     Command::leaf(
@@ -10,7 +11,8 @@ pub const SWARM: &[Command] = &[
         "Write the state of the swarm to a file",
         Arity::Exact(1),
         go!(super::backup),
-    ),
+    )
+    .needs(Part::Manager),
     Command::leaf(
         "ca",
         "[OPTIONS]",
@@ -18,8 +20,9 @@ pub const SWARM: &[Command] = &[
         Arity::None,
         go!(super::ca),
     )
-    .flags(&[flags::CA, flags::CA_SPEC]),
-    INIT,
+    .flags(&[flags::CA, flags::CA_SPEC])
+    .needs(Part::Manager),
+    INIT.needs(Part::Manager),
     Command::leaf(
         "join",
         "[OPTIONS] HOST:PORT",
@@ -35,7 +38,8 @@ pub const SWARM: &[Command] = &[
         Arity::Exact(1),
         go!(super::join_token),
     )
-    .flags(&[flags::JOIN_TOKEN]),
+    .flags(&[flags::JOIN_TOKEN])
+    .needs(Part::Manager),
     Command::leaf(
         "leave",
         "[OPTIONS]",
@@ -51,14 +55,16 @@ pub const SWARM: &[Command] = &[
         Arity::Exact(1),
         go!(super::restore),
     )
-    .flags(&[flags::RESTORE]),
+    .flags(&[flags::RESTORE])
+    .needs(Part::Manager),
     Command::leaf(
         "unlock",
         "",
         "Unlock swarm",
         Arity::None,
         go!(super::unlock),
-    ),
+    )
+    .needs(Part::Manager),
     Command::leaf(
         "unlock-key",
         "[OPTIONS]",
@@ -66,8 +72,9 @@ pub const SWARM: &[Command] = &[
         Arity::None,
         go!(super::unlock_key),
     )
-    .flags(&[flags::UNLOCK_KEY]),
-    UPDATE,
+    .flags(&[flags::UNLOCK_KEY])
+    .needs(Part::Manager),
+    UPDATE.needs(Part::Manager),
 ];
 
 pub const INIT: Command = Command::leaf(

@@ -21,6 +21,8 @@ use crate::{
     container,
     errors::Error,
 };
+use futures_util::FutureExt;
+use wsw_api::worker_only::Part;
 
 const DETAILS: &str = "\
 Without a container, the services, nodes and events of the swarm are shown until \"q\" is pressed. It
@@ -60,7 +62,8 @@ pub const TOP: Command = Command::leaf(
 
 async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     if matches.args.is_empty() {
-        live::run(session).await
+        let shown = Part::Manager.run(|| live::run(session).map(Ok)).await;
+        shown.map_err(|error| Error::Plain(error.message))?
     } else {
         container::top(session, matches).await
     }

@@ -227,6 +227,17 @@ mod tests {
     }
 
     #[test]
+    fn worker_only_build_is_not_promoted() {
+        let mut world = swarm(&[NEW]);
+        world.set_node(2, |node| {
+            let labels = &mut Arc::make_mut(&mut node.description).engine_labels;
+            labels.insert(wsw_api::worker_only::LABEL.into(), "true".into());
+        });
+        let refused = write_role(&mut world, 2, NodeRole::Manager).unwrap_err();
+        assert!(refused.message.contains("worker-only build"), "{refused}");
+    }
+
+    #[test]
     fn joining_manager_needs_the_level_of_the_swarm() {
         let mut world = swarm(&[NEW]);
         raise_now(&mut world);

@@ -63,6 +63,7 @@ impl TestManager {
             availability: Availability::Drain,
             feature_level: wsw_api::feature::FIRST_LEVEL,
             clock: None,
+            worker_only: false,
         };
         // Kept until the end: dropping the sender would reset its stream.
         let mut sender = FrameSender::new(send, MAX_JOIN_FRAME);

@@ -29,6 +29,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use wsw_api::Error;
 use wsw_api::payload::PayloadKind::{Config, Secret};
+use wsw_api::worker_only::{IS_WORKER_ONLY, Part};
 
 type Handler = fn(Call) -> BoxFuture<'static, Answer>;
 
@@ -36,6 +37,8 @@ enum Action {
     Serve(Handler),
     /// Route of Docker's API that wsw does not have, with the reason.
     Missing(&'static str),
+    /// Route of a part that the worker-only build lacks.
+    Absent(Part),
 }
 
 struct Route {
@@ -46,7 +49,15 @@ struct Route {
 }
 
 /// Builds the table. A handler for several kinds of objects is followed by the kind of the route.
+/// A table may begin with the [`Part`] that all its routes need.
 macro_rules! table {
+    ($part:ident: $($method:ident $pattern:literal => $handler:path $(, $kind:path)?;)*) => {
+        &[$(Route {
+            method: Method::$method,
+            pattern: $pattern,
+            action: if IS_WORKER_ONLY { Action::Absent(Part::$part) } else { table!(@ $handler $(, $kind)?) },
+        },)*]
+    };
     ($($method:ident $pattern:literal => $($handler:path)? $(, $kind:path)? $([$missing:expr])?;)*) => {
         &[$(Route { method: Method::$method, pattern: $pattern, action: table!(@ $($handler)? $(, $kind)? $([$missing])?) },)*]
     };
@@ -73,41 +84,8 @@ static ROUTES: &[Route] = table! {
     GET "/readyz" => monitoring::readiness;
     HEAD "/readyz" => monitoring::readiness;
 
-    GET "/wsw/picture" => picture::stream;
-    GET "/wsw/swarm/backup" => swarm::backup;
-    POST "/wsw/swarm/restore" => swarm::restore;
-    GET "/wsw/volumes" => cluster_volumes::list;
-    POST "/wsw/volumes/{}/claim" => cluster_volumes::claim;
-    POST "/wsw/volumes/{}/move" => cluster_volumes::move_to;
-    POST "/wsw/volumes/{}/backup" => cluster_volumes::back_up;
-    GET "/wsw/volumes/{}/snapshots" => cluster_volumes::snapshots;
-    POST "/wsw/volumes/{}/restore" => cluster_volumes::restore;
-    POST "/wsw/volumes/{}/cancel" => cluster_volumes::cancel;
-    DELETE "/wsw/volumes/{}" => cluster_volumes::release;
-
-    GET "/swarm" => swarm::inspect;
-    POST "/swarm/init" => swarm::init;
     POST "/swarm/join" => swarm::join;
     POST "/swarm/leave" => swarm::leave;
-    POST "/swarm/update" => swarm::update;
-    GET "/swarm/unlockkey" => swarm::unlock_key;
-    POST "/swarm/unlock" => swarm::unlock;
-
-    GET "/nodes" => nodes::list;
-    GET "/nodes/{}" => nodes::inspect;
-    POST "/nodes/{}/update" => nodes::update;
-    DELETE "/nodes/{}" => nodes::remove;
-
-    GET "/services" => services::list;
-    POST "/services/create" => services::create;
-    GET "/services/{}" => services::inspect;
-    POST "/services/{}/update" => services::update;
-    DELETE "/services/{}" => services::remove;
-    GET "/services/{}/logs" => logs::service;
-
-    GET "/tasks" => tasks::list;
-    GET "/tasks/{}" => tasks::inspect;
-    GET "/tasks/{}/logs" => logs::task;
 
     GET "/images/json" => images::list;
     GET "/images/{*}/json" => images::inspect;
@@ -124,11 +102,7 @@ static ROUTES: &[Route] = table! {
     POST "/images/{*}/tag" => images::tag;
     POST "/images/prune" => images::prune;
     POST "/commit" => layers::commit;
-    POST "/build" => build::start;
     POST "/build/prune" => build::prune;
-    POST "/build/cancel" => build::cancel;
-    POST "/session" => buildkit::session;
-    POST "/grpc" => buildkit::grpc;
 
     GET "/containers/json" => containers::list;
     GET "/containers/{}/json" => containers::inspect;
@@ -179,18 +153,6 @@ static ROUTES: &[Route] = table! {
     PUT "/volumes/{}" => volumes::update;
     DELETE "/volumes/{}" => volumes::remove;
 
-    GET "/secrets" => payloads::list, Secret;
-    GET "/secrets/{}" => payloads::inspect, Secret;
-    POST "/secrets/create" => payloads::create, Secret;
-    POST "/secrets/{}/update" => payloads::update, Secret;
-    DELETE "/secrets/{}" => payloads::remove, Secret;
-
-    GET "/configs" => payloads::list, Config;
-    GET "/configs/{}" => payloads::inspect, Config;
-    POST "/configs/create" => payloads::create, Config;
-    POST "/configs/{}/update" => payloads::update, Config;
-    DELETE "/configs/{}" => payloads::remove, Config;
-
     GET "/plugins" => plugins::list;
     GET "/plugins/privileges" => plugins::privileges;
     GET "/plugins/{*}/json" => plugins::inspect;
@@ -203,6 +165,65 @@ static ROUTES: &[Route] = table! {
     POST "/plugins/{*}/set" => plugins::set;
     DELETE "/plugins/{*}" => plugins::remove;
 };
+
+static MANAGER_ROUTES: &[Route] = table! { Manager:
+    GET "/wsw/picture" => picture::stream;
+    GET "/wsw/swarm/backup" => swarm::backup;
+    POST "/wsw/swarm/restore" => swarm::restore;
+    GET "/wsw/volumes" => cluster_volumes::list;
+    POST "/wsw/volumes/{}/claim" => cluster_volumes::claim;
+    POST "/wsw/volumes/{}/move" => cluster_volumes::move_to;
+    POST "/wsw/volumes/{}/backup" => cluster_volumes::back_up;
+    GET "/wsw/volumes/{}/snapshots" => cluster_volumes::snapshots;
+    POST "/wsw/volumes/{}/restore" => cluster_volumes::restore;
+    POST "/wsw/volumes/{}/cancel" => cluster_volumes::cancel;
+    DELETE "/wsw/volumes/{}" => cluster_volumes::release;
+
+    GET "/swarm" => swarm::inspect;
+    POST "/swarm/init" => swarm::init;
+    POST "/swarm/update" => swarm::update;
+    GET "/swarm/unlockkey" => swarm::unlock_key;
+    POST "/swarm/unlock" => swarm::unlock;
+
+    GET "/nodes" => nodes::list;
+    GET "/nodes/{}" => nodes::inspect;
+    POST "/nodes/{}/update" => nodes::update;
+    DELETE "/nodes/{}" => nodes::remove;
+
+    GET "/services" => services::list;
+    POST "/services/create" => services::create;
+    GET "/services/{}" => services::inspect;
+    POST "/services/{}/update" => services::update;
+    DELETE "/services/{}" => services::remove;
+    GET "/services/{}/logs" => logs::service;
+
+    GET "/tasks" => tasks::list;
+    GET "/tasks/{}" => tasks::inspect;
+    GET "/tasks/{}/logs" => logs::task;
+
+    GET "/secrets" => payloads::list, Secret;
+    GET "/secrets/{}" => payloads::inspect, Secret;
+    POST "/secrets/create" => payloads::create, Secret;
+    POST "/secrets/{}/update" => payloads::update, Secret;
+    DELETE "/secrets/{}" => payloads::remove, Secret;
+
+    GET "/configs" => payloads::list, Config;
+    GET "/configs/{}" => payloads::inspect, Config;
+    POST "/configs/create" => payloads::create, Config;
+    POST "/configs/{}/update" => payloads::update, Config;
+    DELETE "/configs/{}" => payloads::remove, Config;
+};
+
+static BUILDER_ROUTES: &[Route] = table! { Builder:
+    POST "/build" => build::start;
+    POST "/build/cancel" => build::cancel;
+    POST "/session" => buildkit::session;
+    POST "/grpc" => buildkit::grpc;
+};
+
+fn routes() -> impl Iterator<Item = &'static Route> {
+    ROUTES.iter().chain(MANAGER_ROUTES).chain(BUILDER_ROUTES)
+}
 
 /// Paths that show nothing but numbers.
 const MONITORING: [&str; 3] = ["/metrics", "/healthz", "/readyz"];
@@ -276,6 +297,7 @@ async fn dispatch(shared: Shared, request: Request) -> Answer {
             &format!("{} {}", parts.method, path),
             why,
         )),
+        Action::Absent(part) => Err(part.error().into()),
         Action::Serve(handler) => {
             let query = axum::extract::Query::<Vec<(String, String)>>::try_from_uri(&parts.uri)
                 .map_err(|error| ApiError::invalid(format!("query could not be read: {error}")))?;
@@ -311,12 +333,10 @@ fn find(method: &Method, path: &str) -> Option<(&'static Route, String)> {
             .flatten()
             .map(|name| (route, name))
     };
-    let fixed = ROUTES
-        .iter()
-        .find(|route| route.method == *method && route.pattern == path);
+    let fixed = routes().find(|route| route.method == *method && route.pattern == path);
     match fixed {
         Some(route) => Some((route, String::new())),
-        None => ROUTES.iter().find_map(fits),
+        None => routes().find_map(fits),
     }
 }
 
@@ -425,8 +445,7 @@ mod tests {
                 && !compared.iter().any(|found| std::ptr::eq(*found, *route))
                 && !NOT_RECORDED.iter().any(|(path, _)| *path == route.pattern)
         };
-        let left_out: Vec<_> = ROUTES
-            .iter()
+        let left_out: Vec<_> = routes()
             .filter(is_left_out)
             .map(|route| format!("{} {}", route.method, route.pattern))
             .collect();
@@ -435,8 +454,7 @@ mod tests {
 
     #[test]
     fn has_no_duplicate_routes() {
-        let mut all: Vec<_> = ROUTES
-            .iter()
+        let mut all: Vec<_> = routes()
             .map(|route| (route.method.as_str(), route.pattern))
             .collect();
         let count = all.len();

@@ -39,6 +39,7 @@ use wsw_api::sandbox::Sandbox;
 use wsw_api::spec::ClusterSpec;
 use wsw_api::standalone::state::WaitFor;
 use wsw_api::usage::Usage;
+use wsw_api::worker_only::IS_WORKER_ONLY;
 use wsw_api::{LocalTask, NodeId, Result, TaskId, Time, log};
 use wsw_dockerapi::backend::{
     Backend, Buildkit, InitRequest, JoinSwarm, LocalNode, LogStream, RestoreRequest, SwarmState,
@@ -68,11 +69,14 @@ impl DaemonBackend {
     }
 }
 
-/// Returns the cargo features that this binary was built without.
+/// Returns the parts that this binary was built without.
 fn missing_features() -> Vec<&'static str> {
     let all = [
         ("compiler", cfg!(feature = "compiler")),
         ("containers", cfg!(feature = "containers")),
+        ("manager", !IS_WORKER_ONLY),
+        ("builder", !IS_WORKER_ONLY),
+        ("dashboard", !IS_WORKER_ONLY),
     ];
     let missing = all.into_iter().filter(|(_, is_built)| !is_built);
     missing.map(|(name, _)| name).collect()

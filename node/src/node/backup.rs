@@ -11,6 +11,7 @@ use std::sync::Arc;
 use tracing::info;
 use wsw_api::spec::NodeRole;
 use wsw_api::unlock::UnlockKey;
+use wsw_api::worker_only::Part;
 use wsw_api::{Error, NodeId, Result};
 use wsw_dockerapi::backend::RestoreRequest;
 use wsw_manager::Manager;
@@ -22,6 +23,10 @@ const IS_MEMBER: &str = "This node is part of a swarm. Restore on a node that is
 impl Node {
     /// Returns a backup of the swarm's state.
     pub async fn backup(&self) -> Result<Bytes> {
+        Part::Manager.run(|| self.write_backup()).await
+    }
+
+    async fn write_backup(&self) -> Result<Bytes> {
         let manager = self.manager()?;
         let store = manager.read().await?;
         let identity = async {
@@ -56,7 +61,8 @@ impl Node {
         let parse =
             |key: &str| UnlockKey::parse(key).ok_or_else(|| Error::invalid("invalid key string"));
         let key = request.unlock_key.as_deref().map(parse).transpose()?;
-        let backup = Backup::open(&self.paths.data_root, request.archive, key).await?;
+        let open = || Backup::open(&self.paths.data_root, request.archive, key);
+        let backup = Part::Manager.run(open).await?;
         let record = Membership {
             node: backup.identity.node,
             cluster: backup.identity.cluster,
@@ -68,7 +74,8 @@ impl Node {
             incarnation: 0,
         };
         self.seal.set(&backup.identity);
-        let manager = Manager::restore(self.manager_config(&record), backup).await?;
+        let restore = || Manager::restore(self.manager_config(&record), backup);
+        let manager = Part::Manager.run(restore).await?;
         let node = self.begin_alone(record, manager).await?;
         info!(%node, "restored a swarm from a backup");
         Ok(node)

@@ -23,6 +23,7 @@ use wsw_api::Time;
 use wsw_api::event::Action;
 use wsw_api::image::Image;
 use wsw_api::reference::Reference;
+use wsw_api::worker_only::Part;
 use wsw_builder::git::Repository;
 use wsw_builder::host::{
     BaseImage, DownloadedFile, FinishedImage, Host, Layer, OutputSender, Process, WrittenFiles,
@@ -112,7 +113,8 @@ impl Node {
                 .map(Arc::new)
                 .map_err(|error| wsw_api::Error::internal(error.to_string()))
         };
-        self.builder.get_or_try_init(open).await.cloned()
+        let opened = Part::Builder.run(|| self.builder.get_or_try_init(open));
+        opened.await.cloned()
     }
 }
 

@@ -4,6 +4,7 @@ use super::Node;
 use futures_util::future::BoxFuture;
 use std::net::IpAddr;
 use std::sync::Arc;
+use wsw_api::worker_only::Part;
 use wsw_api::{Error, Result};
 use wsw_builder::platform::Platform;
 use wsw_buildkit::{LocalBuilder, Server};
@@ -32,7 +33,8 @@ impl Node {
             };
             Ok(Arc::new(BuildClients(Server::new(Arc::new(builder)))))
         };
-        self.build_clients.get_or_try_init(open).await.cloned()
+        let opened = Part::Builder.run(|| self.build_clients.get_or_try_init(open));
+        opened.await.cloned()
     }
 }
 

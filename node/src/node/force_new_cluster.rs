@@ -13,6 +13,7 @@ use anyhow::Result;
 use std::sync::Arc;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{error, info};
+use wsw_api::worker_only::Part;
 use wsw_api::{Error, NodeId, Result as ApiResult};
 use wsw_dockerapi::backend::InitRequest;
 use wsw_manager::{Manager, refusal};
@@ -77,7 +78,12 @@ impl Node {
             .set_only_manager(listen, asked.unwrap_or(before.advertise))
             .map_err(|error| Error::internal(format!("{error:#}")));
         let made = match written {
-            Ok(()) => Manager::force_new_cluster(self.manager_config(&member.record.get())).await,
+            Ok(()) => {
+                let config = self.manager_config(&member.record.get());
+                Part::Manager
+                    .run(|| Manager::force_new_cluster(config))
+                    .await
+            }
             Err(error) => Err(error),
         };
         let (control, outcome) = match made {

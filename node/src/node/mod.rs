@@ -46,6 +46,7 @@ use tracing::warn;
 use wsw_api::event::Event;
 use wsw_api::object::NodeDescription;
 use wsw_api::trust::Trust;
+use wsw_api::worker_only::{IS_WORKER_ONLY, Part};
 use wsw_api::{Error, TaskId};
 use wsw_dockerapi::backend::{LOCKED, SwarmState};
 use wsw_ingress::relay::Relay;
@@ -289,6 +290,7 @@ impl Node {
     /// Returns the manager, or moby's error text when there is none.
     pub fn manager(&self) -> wsw_api::Result<Manager> {
         match self.member().as_deref().map(|member| &member.control) {
+            _ if IS_WORKER_ONLY => Err(Part::Manager.error()),
             None => Err(Error::unavailable(NO_MANAGER)),
             Some(Control::Locked) => Err(Error::unavailable(LOCKED)),
             Some(Control::Worker) => Err(Error::unavailable(WORKER)),

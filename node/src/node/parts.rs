@@ -17,6 +17,7 @@ use tokio_util::task::AbortOnDropHandle;
 use wsw_api::NodeId;
 use wsw_api::code::Engine;
 use wsw_api::object::{NodeDescription, PATH_LABEL};
+use wsw_api::worker_only::Part;
 use wsw_ingress::relay::{self, Relay, Shims};
 use wsw_ingress::tunnels::{self, Tunnels};
 use wsw_manager::Manager;
@@ -123,11 +124,7 @@ impl Node {
         identity: &Identity,
         control: &Control,
     ) -> Result<Listen> {
-        let manager = if let Control::Manager(manager) = control {
-            Some(manager.clone())
-        } else {
-            None
-        };
+        let manager = control.manager().cloned();
         let mut handlers = manager.as_ref().map(Manager::handlers).unwrap_or_default();
         handlers.insert(
             Protocol::Blob,
@@ -169,6 +166,16 @@ impl Node {
             timing: self.flags.timing,
             unlock: self.seal.key(),
         }
+    }
+
+    /// Starts a further manager of the swarm. Until it has the state it accepts only `trusted` ones.
+    pub(super) async fn join_managers(
+        &self,
+        record: &Membership,
+        trusted: Vec<NodeId>,
+    ) -> wsw_api::Result<Manager> {
+        let join = || Manager::join(self.manager_config(record), trusted);
+        Part::Manager.run(join).await
     }
 
     pub(super) async fn start_worker(
@@ -234,11 +241,7 @@ impl Node {
         network: Arc<Network>,
     ) {
         let trouble = Arc::new(Trouble::default());
-        let manager = if let Control::Manager(manager) = &control {
-            Some(manager.clone())
-        } else {
-            None
-        };
+        let manager = control.manager().cloned();
         if let Some(manager) = manager.clone() {
             let network = network.clone();
             tokio::spawn(async move {

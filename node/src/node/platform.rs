@@ -60,8 +60,7 @@ impl Platform for Node {
 
     async fn start_manager(&self, trusted: Vec<NodeId>) -> Result<Manager> {
         let member = self.member().context("this node has left the swarm")?;
-        let config = self.manager_config(&member.record.get());
-        Ok(Manager::join(config, trusted).await?)
+        Ok(self.join_managers(&member.record.get(), trusted).await?)
     }
 
     fn remove_raft(&self) -> Result<()> {

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use tracing::{error, info, warn};
 use wsw_api::spec::NodeRole;
 use wsw_api::unlock::UnlockKey;
+use wsw_api::worker_only::Part;
 use wsw_manager::Manager;
 use wsw_manager::identity::Identity;
 
@@ -169,7 +170,7 @@ impl Node {
 
     pub(crate) async fn resume_manager(&self, record: &Membership) -> Control {
         let config = self.manager_config(record);
-        let manager = match Manager::restart(config).await {
+        let manager = match Part::Manager.run(|| Manager::restart(config)).await {
             Ok(Some(manager)) => manager,
             Ok(None) if record.other_managers().is_empty() => {
                 return Control::Broken(NO_RAFT_DIRECTORY.to_owned());
@@ -177,7 +178,7 @@ impl Node {
             // Its part of the state is lost: it joins the other managers as a new one, and receives
             // all of it from them.
             Ok(None) => {
-                return match Manager::join(self.manager_config(record), Vec::new()).await {
+                return match self.join_managers(record, Vec::new()).await {
                     Ok(manager) => Control::Manager(manager),
                     Err(error) => Control::Broken(error.message),
                 };

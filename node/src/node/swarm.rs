@@ -19,6 +19,7 @@ use tracing::info;
 use wsw_api::join::JoinRequest;
 use wsw_api::object::NodeState;
 use wsw_api::spec::NodeRole;
+use wsw_api::worker_only::{IS_WORKER_ONLY, Part};
 use wsw_api::{ClusterId, Error, NodeId};
 use wsw_dockerapi::backend::{InitRequest, JoinSwarm};
 use wsw_manager::identity::ca;
@@ -62,8 +63,8 @@ impl Node {
             incarnation: 0,
         };
         self.check_port(listen)?;
-        let manager =
-            Manager::bootstrap(self.manager_config(&placeholder), request.cluster).await?;
+        let bootstrap = || Manager::bootstrap(self.manager_config(&placeholder), request.cluster);
+        let manager = Part::Manager.run(bootstrap).await?;
         // With autolock the keys are sealed from the start.
         self.seal.begin(
             manager
@@ -128,6 +129,7 @@ impl Node {
             availability: request.availability,
             feature_level: self.host.feature_level,
             clock: Some(SystemEnvironment.wall()),
+            worker_only: IS_WORKER_ONLY,
         };
         let admission = target.join(&UnknownCluster, &join_request, key).await?;
         let (identity, joined) = (admission.identity, admission.joined);
@@ -146,15 +148,11 @@ impl Node {
         };
         let control = match joined.role {
             NodeRole::Worker => Control::Worker,
-            NodeRole::Manager => Control::Manager(
-                Manager::join(self.manager_config(&record), joined.manager_nodes.clone()).await?,
-            ),
+            NodeRole::Manager => {
+                Control::Manager(self.join_managers(&record, joined.manager_nodes).await?)
+            }
         };
-        let manager = if let Control::Manager(manager) = &control {
-            Some(manager.clone())
-        } else {
-            None
-        };
+        let manager = control.manager().cloned();
         match self.begin(record, control).await {
             Ok(()) => {
                 info!(node = %joined.node, cluster = %joined.cluster, role = ?joined.role, "joined a swarm");

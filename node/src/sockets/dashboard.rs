@@ -6,6 +6,7 @@
 
 use super::listeners::Listeners;
 use anyhow::{Context, Result};
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use std::io::Write;
 use std::net::SocketAddr;
@@ -15,6 +16,7 @@ use std::sync::Arc;
 use tokio::net::{TcpListener, UnixStream};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{info, warn};
+use wsw_api::worker_only::Part;
 use wsw_dashboard::{Access, Connection, Dial};
 
 /// Socket of the Engine API for the dashboard's requests, in the exec root.
@@ -71,8 +73,8 @@ impl Dashboard {
                 Ok(Box::new(stream) as Box<dyn Connection>)
             })
         });
-        let serving = wsw_dashboard::serve(self.listener, self.access, dial);
-        AbortOnDropHandle::new(tokio::spawn(serving))
+        let serve = || wsw_dashboard::serve(self.listener, self.access, dial).map(Ok);
+        AbortOnDropHandle::new(tokio::spawn(Part::Dashboard.run(serve).map(drop)))
     }
 }
 

@@ -21,6 +21,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use tcp::Transport;
 use tokio::net::TcpListener;
+use wsw_api::worker_only::{IS_WORKER_ONLY, Part};
 use wsw_settings::{Args, default_socket};
 
 /// Sockets that the daemon is going to listen on.
@@ -44,6 +45,9 @@ impl Sockets {
             .as_deref()
             .map(metrics::parse)
             .transpose()?;
+        if IS_WORKER_ONLY && args.dashboard_addr.is_some() {
+            return Err(anyhow!("--dashboard-addr: {}", Part::Dashboard.error()));
+        }
         let dashboard = args
             .dashboard_addr
             .as_deref()

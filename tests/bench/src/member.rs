@@ -182,6 +182,7 @@ async fn admission(order: &Order, hostname: &str, address: SocketAddr) -> Result
             availability: Availability::Active,
             feature_level: LATEST_LEVEL,
             clock: None,
+            worker_only: false,
         };
         let target = Target::at(&order.token, order.managers.clone())?;
         match target.join(&UnknownCluster, &request, key).await {

@@ -19,6 +19,8 @@ const SLOWDOWN: u32 = 4;
 pub enum Architecture {
     /// 32-bit ARM with hardware floating point, without a compiler for modules.
     Armhf,
+    /// The same with the worker-only build.
+    ArmhfWorker,
     /// 64-bit ARM.
     Arm64,
     /// Big-endian, 64 bits.
@@ -29,7 +31,7 @@ impl Architecture {
     /// Name that `node inspect` prints.
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Armhf => "armv7l",
+            Self::Armhf | Self::ArmhfWorker => "armv7l",
             Self::Arm64 => "aarch64",
             Self::S390x => "s390x",
         }
@@ -39,6 +41,7 @@ impl Architecture {
     fn binary(self) -> PathBuf {
         let variable = match self {
             Self::Armhf => "WSW_ARMHF",
+            Self::ArmhfWorker => "WSW_ARMHF_WORKER",
             Self::Arm64 => "WSW_ARM64",
             Self::S390x => "WSW_S390X",
         };

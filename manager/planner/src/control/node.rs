@@ -19,6 +19,7 @@ use wsw_api::object::{ManagerStatus, Meta, Node, NodeDescription, NodeState, Nod
 use wsw_api::spec::{Annotations, Availability, NodeRole, NodeSpec};
 use wsw_api::task::{TaskState, TaskStatus};
 use wsw_api::time::Time;
+use wsw_api::worker_only;
 
 /// SwarmKit's message for tasks of a removed node.
 const ORPHANED: &str = "Task belonged to a node that has been deleted";
@@ -124,6 +125,9 @@ pub(super) fn update(view: &Store, id: &NodeId, version: u64, spec: &NodeSpec) -
     }
     if old.spec.role == NodeRole::Worker && spec.role == NodeRole::Manager {
         check_level(view, feature::announced(&old.description))?;
+        if worker_only::is_announced(&old.description) {
+            return Err(refuse(Code::FailedPrecondition, worker_only::NO_PROMOTION));
+        }
     }
     let mut node = old.clone();
     node.spec = spec.clone();

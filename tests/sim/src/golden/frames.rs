@@ -160,6 +160,7 @@ pub(super) fn others() -> Vec<Form> {
         availability: Availability::Active,
         feature_level: wsw_api::feature::FIRST_LEVEL,
         clock: None,
+        worker_only: false,
     };
     let joined = MemberCertificate {
         node: node_id(),

@@ -205,6 +205,7 @@ impl Host {
             availability: Availability::Active,
             feature_level: LATEST_LEVEL,
             clock: None,
+            worker_only: false,
         };
         let admission = Target::at(token, managers)?
             .join(&self.transport(), &request, self.key.clone())
