@@ -1,5 +1,5 @@
 //! Linker options of the binary. They are set here, and not in a script, so that `cargo install` and
-//! `make dist` build the same binary.
+//! `make dist` build the same binary, except for the version of glibc that it needs.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,10 +10,19 @@ const PACKED_RELOCATIONS: (u32, u32) = (2, 36);
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
+    println!("cargo::rerun-if-env-changed=WSW_GLIBC");
+    // A directory from `scripts/setup-glibc`, in place of this machine's C library.
+    let old_glibc = std::env::var("WSW_GLIBC").ok();
+    if let Some(directory) = &old_glibc {
+        println!("cargo::rustc-link-search=native={directory}");
+        link_with(&format!("-B{directory}"));
+        // This machine's libgcc_s needs a newer glibc; that of an older system does not.
+        link_with("-Wl,--allow-shlib-undefined");
+    }
     if variable("PROFILE") == "release" && links_with_lld() {
         // Both make the binary smaller. The first merges identical functions.
         link_with("-Wl,--icf=all");
-        if glibc_version() >= Some(PACKED_RELOCATIONS) {
+        if old_glibc.is_none() && glibc_version() >= Some(PACKED_RELOCATIONS) {
             link_with("-Wl,-z,pack-relative-relocs");
         }
     }

@@ -210,6 +210,14 @@ debian_architecture() { # TRIPLE
   esac
 }
 
+# RPM's name of a Linux target.
+rpm_architecture() { # TRIPLE
+  case $1 in
+    armv7-*) echo armv7hl ;;
+    *) echo "${1%%-*}" ;;
+  esac
+}
+
 # File with the name of the toolchain that has the standard library of a target; empty for the
 # default one. `scripts/setup-target` writes it.
 toolchain_file() { echo "$cache/toolchain-$1"; } # TRIPLE

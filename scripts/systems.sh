@@ -1,17 +1,19 @@
-# Functions of the scripts that test on another system: test-package, test-host and vm. Source it after
-# lib.sh. Owns: the cached Debian systems, the packages under test, the command line of qemu.
+# Functions of the scripts that test on another system: test-package, test-installs, test-host, vm and bench.
+# Source it after lib.sh. Owns: the cached Debian systems, the packages under test, the command line
+# of qemu.
 # shellcheck shell=bash disable=SC2154
 
 # Prints the path of a cached archive with a minimal Debian and further packages. Needs root.
+# ARCHITECTURE is another one than this machine's, after `scripts/setup-emulation`.
 debian_system() { # SUITE PACKAGE…
-  local suite=$1 archive mirror
+  local suite=$1 architecture=${ARCHITECTURE:-$(dpkg --print-architecture)} archive mirror
   shift
-  archive=$cache/debian-$suite-$(dpkg --print-architecture)-$(echo "$*" | sha256sum | cut -c 1-8).tar
+  archive=$cache/debian-$suite-$architecture-$(echo "$*" | sha256sum | cut -c 1-8).tar
   if ! [ -f "$archive" ]; then
     install_packages mmdebstrap
-    say "installing a minimal Debian $suite"
+    say "installing a minimal Debian $suite for $architecture"
     for mirror in $(debian_mirrors); do
-      mmdebstrap --quiet --variant=minbase --format=tar --include="$*" "$suite" "$archive.part" "$mirror" >&2 </dev/null || continue
+      mmdebstrap --quiet --skip=check/qemu --architectures="$architecture" --variant=minbase --format=tar --include="$*" "$suite" "$archive.part" "$mirror" >&2 </dev/null || continue
       mv "$archive.part" "$archive"
       break
     done

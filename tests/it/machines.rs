@@ -5,7 +5,7 @@
 
 use crate::harness::{
     Follow, Host, Net, Node, Prerequisite, Release, Root, Run, Version, WSW, cache, guest, require,
-    run, until,
+    run, until, until_value,
 };
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -213,6 +213,43 @@ fn debian_package_is_installed_by_apt() {
         "wsw: /usr/bin/wsw\n"
     );
     assert_eq!(fleet.add(1, "").ok(), id);
+}
+
+#[test]
+fn rpm_package_is_installed_where_there_is_no_dpkg() {
+    require!(Root, has_sshd());
+    let fleet = Fleet::of(1);
+    let packages = fleet.manager.directory().join("packages");
+    let mut pack = Command::new(wsw_tidy::root().join("scripts/package"));
+    pack.env("PACKAGE_DIR", &packages)
+        .env("COMPRESSION", "none");
+    run(pack.arg(*WSW)).ok();
+    // The database of rpm does not know Debian's packages.
+    let prepare = r#"rm /usr/bin/dpkg; mv /usr/bin/rpm /usr/bin/real-rpm
+        printf '#!/bin/sh\nexec real-rpm --nodeps "$@"' >/usr/bin/rpm; chmod 755 /usr/bin/rpm"#;
+    fleet.shell(1, prepare).ok();
+    let flags = format!("--packages {}", packages.display());
+    let id = fleet.add(1, &flags).ok();
+    assert_eq!(fleet.describe(&id), format!("Ready//{VERSION}"));
+    let owner = fleet.shell(1, "rpm -qf /usr/bin/wsw").ok();
+    assert_eq!(owner, format!("wsw-{VERSION}-1.x86_64\n"));
+    assert_eq!(fleet.add(1, &flags).ok(), id);
+}
+
+#[test]
+fn manager_is_not_restarted_beside_an_unreachable_one() {
+    require!(Root, has_sshd());
+    let fleet = Fleet::of(2);
+    let [first, second] = [1, 2].map(|machine| fleet.add(machine, "--role manager").ok());
+    fleet.net.isolate(2);
+    let state = || fleet.describe(&second);
+    until_value("the loss", state, |state| state.contains("Unreachable"));
+    let newer = fleet.manager.directory().join("newer");
+    fs::create_dir(&newer).unwrap();
+    fs::write(newer.join("wsw-99.0.0-x86_64-unknown-linux-gnu"), "").unwrap();
+    let upgrade = format!("node upgrade --packages {} {first}", newer.display());
+    let error = fleet.wsw(upgrade.trim()).failed();
+    assert!(error.contains("so no other one is restarted"), "{error}");
 }
 
 #[test]

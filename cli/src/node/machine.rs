@@ -3,7 +3,7 @@
 //! Owns: the requirements of a node that can be checked before anything is sent.
 //! Never: puts a token on a command line.
 
-use super::package::{Architecture, Package};
+use super::package::{Architecture, Format, Package};
 use crate::{
     client::{Client, Ssh},
     errors::Error,
@@ -30,9 +30,11 @@ const ERROR_LINES: usize = 8;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Facts {
     pub architecture: Architecture,
-    pub has_dpkg: bool,
-    /// wsw is installed from a Debian package.
+    /// Format of its package manager.
+    pub native: Option<Format>,
+    /// That package manager has installed wsw.
     pub is_packaged: bool,
+    pub is_worker_only: bool,
     /// Version of its running daemon.
     pub version: Option<String>,
 }
@@ -72,7 +74,12 @@ impl Facts {
         }
         Ok(Self {
             architecture,
-            has_dpkg: !fact("dpkg").is_empty(),
+            native: match fact("format") {
+                "deb" => Some(Format::Deb),
+                "rpm" => Some(Format::Rpm),
+                _ => None,
+            },
+            is_worker_only: !fact("worker_only").is_empty(),
             is_packaged: !fact("packaged").is_empty(),
             version: Some(fact("version").to_owned()).filter(|version| !version.is_empty()),
         })
@@ -142,10 +149,10 @@ impl Machine {
             .iter()
             .map(|byte| format!("{byte:02x}"))
             .collect();
-        let step = if package.is_deb {
-            "install_deb"
-        } else {
-            "install_files"
+        let step = match package.format {
+            Format::Deb => "install_deb",
+            Format::Rpm => "install_rpm",
+            Format::Binary => "install_files",
         };
         self.run(&[step, &digest], &bytes).await.map(drop)
     }

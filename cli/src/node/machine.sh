@@ -10,8 +10,15 @@ facts() {
   echo "kernel=$(uname -r)"
   echo "time=$(date +%s)"
   [ ! -d /run/systemd/system ] || echo systemd=yes
-  ! command -v dpkg >/dev/null || echo dpkg=yes
-  ! dpkg -S /usr/bin/wsw >/dev/null 2>&1 || echo packaged=yes
+  # Each system can have the other's program, too; its own knows the installed files.
+  if dpkg -S /usr/bin/env >/dev/null 2>&1; then
+    echo format=deb
+    ! dpkg -S /usr/bin/wsw >/dev/null 2>&1 || echo packaged=yes
+  elif command -v rpm >/dev/null; then
+    echo format=rpm
+    ! rpm -qf /usr/bin/wsw >/dev/null 2>&1 || echo packaged=yes
+  fi
+  ! wsw version 2>/dev/null | grep -q 'BuiltWithout:.*manager' || echo worker_only=yes
   echo "version=$(wsw version --format '{{.Server.Version}}' 2>/dev/null)"
 }
 
@@ -32,6 +39,13 @@ install_deb() { # SHA256
   # apt adds the programs that containers need, if it reaches a mirror.
   command -v wsw >/dev/null || apt-get -q update || true
   apt-get -qy install ./wsw.deb || dpkg -i wsw.deb
+  systemctl start wsw.service
+}
+
+install_rpm() { # SHA256
+  receive wsw.rpm "$1"
+  # dnf adds the programs that containers need, if it reaches a mirror.
+  dnf -qy install ./wsw.rpm || rpm -U --replacepkgs wsw.rpm
   systemctl start wsw.service
 }
 

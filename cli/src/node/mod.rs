@@ -3,19 +3,22 @@
 mod add;
 pub mod commands;
 mod inspect;
+mod install;
 mod ls;
 mod machine;
 mod package;
 mod ps;
 mod rm;
 mod update;
+mod upgrade;
 
-pub use add::{add, upgrade};
+pub use add::add;
 pub use inspect::{get as inspect_one, run as inspect};
 pub use ls::run as ls;
 pub use ps::run as ps;
 pub use rm::run as rm;
 pub use update::{demote, promote, run as update};
+pub use upgrade::upgrade;
 
 use wsw_engine_types::system::Info;
 

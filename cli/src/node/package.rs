@@ -22,22 +22,27 @@ const FOR_SYSTEMD: [(&str, &str); 4] = [
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Architecture {
     pub debian: &'static str,
+    rpm: &'static str,
     target: &'static str,
 }
 
 impl Architecture {
     /// From the output of `uname -m`. Raspberry Pi OS runs programs of 32 bits on a kernel of 64.
     pub fn of(cpu: &str, has_32_bits: bool) -> Option<Self> {
-        let (debian, target) = match (cpu, has_32_bits) {
-            ("x86_64", false) => ("amd64", "x86_64-unknown-linux-gnu"),
-            ("aarch64", false) => ("arm64", "aarch64-unknown-linux-gnu"),
+        let (debian, rpm, target) = match (cpu, has_32_bits) {
+            ("x86_64", false) => ("amd64", "x86_64", "x86_64-unknown-linux-gnu"),
+            ("aarch64", false) => ("arm64", "aarch64", "aarch64-unknown-linux-gnu"),
             ("armv7l" | "armv8l" | "arm", _) | ("aarch64", true) => {
-                ("armhf", "armv7-unknown-linux-gnueabihf")
+                ("armhf", "armv7hl", "armv7-unknown-linux-gnueabihf")
             }
-            ("s390x", false) => ("s390x", "s390x-unknown-linux-gnu"),
+            ("s390x", false) => ("s390x", "s390x", "s390x-unknown-linux-gnu"),
             _ => return None,
         };
-        Some(Self { debian, target })
+        Some(Self {
+            debian,
+            rpm,
+            target,
+        })
     }
 
     /// That of this binary, if it can be a node's.
@@ -46,24 +51,65 @@ impl Architecture {
     }
 }
 
-/// A Debian package, or a binary alone.
+/// A kind of package.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Format {
+    Deb,
+    Rpm,
+    /// The binary alone.
+    Binary,
+}
+
+impl Format {
+    /// The parts of a file's name before and behind the version.
+    fn name(self, build: &str, architecture: Architecture) -> (String, String) {
+        match self {
+            Self::Deb => (format!("{build}_"), format!("_{}.deb", architecture.debian)),
+            Self::Rpm => (format!("{build}-"), format!("-1.{}.rpm", architecture.rpm)),
+            Self::Binary => (format!("{build}-"), format!("-{}", architecture.target)),
+        }
+    }
+}
+
+/// The packages that a machine can get, the preferred one first. It keeps its build, and a package
+/// manager's files are not replaced behind its back.
+fn suitable(facts: &Facts) -> Vec<(Format, (String, String))> {
+    let builds: &[&str] = match facts.version {
+        None => &["wsw", "wsw-worker"],
+        Some(_) if facts.is_worker_only => &["wsw-worker"],
+        Some(_) => &["wsw"],
+    };
+    let formats = match (facts.native, &facts.version) {
+        (None, _) => vec![Format::Binary],
+        (Some(native), _) if facts.is_packaged => vec![native],
+        (Some(native), None) => vec![native, Format::Binary],
+        // The units of an installed binary would hide those of a package.
+        (Some(native), Some(_)) => vec![Format::Binary, native],
+    };
+    let mut all = Vec::new();
+    for build in builds {
+        let named = |format: &Format| (*format, format.name(build, facts.architecture));
+        all.extend(formats.iter().map(named));
+    }
+    all
+}
+
+/// A file that `make dist` has written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Package {
     pub path: PathBuf,
     pub version: String,
-    pub is_deb: bool,
+    pub format: Format,
 }
 
 impl Package {
     /// Chooses the newest package in a directory, or without one this binary. An error says what is
     /// missing.
     pub fn choose(directory: Option<&Path>, facts: &Facts) -> Result<Self, String> {
-        let Architecture { debian, target } = facts.architecture;
-        let wanted = match facts.is_packaged {
-            true => format!("wsw_VERSION_{debian}.deb"),
-            false if facts.has_dpkg => format!("wsw_VERSION_{debian}.deb or wsw-VERSION-{target}"),
-            false => format!("wsw-VERSION-{target}"),
-        };
+        let suitable = suitable(facts);
+        let names = suitable.iter().take(2);
+        let names = names.map(|(_, (before, behind))| format!("{before}VERSION{behind}"));
+        let wanted = names.collect::<Vec<_>>().join(" or ");
         let Some(directory) = directory else {
             let own = std::env::current_exe()
                 .ok()
@@ -71,33 +117,34 @@ impl Package {
             let own = own.map(|path| Self {
                 path,
                 version: env!("CARGO_PKG_VERSION").to_owned(),
-                is_deb: false,
+                format: Format::Binary,
             });
-            // dpkg's files are not replaced behind its back.
-            let own = own.filter(|own| !(facts.is_packaged && facts.needs(own)));
+            let needs_another = facts.is_packaged || facts.is_worker_only;
+            let own = own.filter(|own| !(needs_another && facts.needs(own)));
             return own
                 .ok_or_else(|| format!("it needs {wanted}; name the directory with --packages"));
         };
         let entries = std::fs::read_dir(directory);
         let entries = entries
             .map_err(|error| format!("--packages {}: {}", directory.display(), os_text(&error)))?;
-        let package = |path: PathBuf| {
-            let name = path.file_name()?.to_str()?;
-            let between =
-                |prefix: &str, suffix: String| name.strip_prefix(prefix)?.strip_suffix(&suffix);
-            let deb = between("wsw_", format!("_{debian}.deb")).filter(|_| facts.has_dpkg);
-            let binary = between("wsw-", format!("-{target}")).filter(|_| !facts.is_packaged);
-            Some(Self {
-                version: deb.or(binary)?.to_owned(),
-                is_deb: deb.is_some(),
-                path,
-            })
-        };
-        // The units of an installed binary would hide those of a Debian package.
-        let prefers_deb = facts.is_packaged || facts.version.is_none();
-        let rank = |package: &Self| package.is_deb == prefers_deb;
-        let all = entries.flatten().filter_map(|entry| package(entry.path()));
-        all.max_by(|a, b| natural::compare(&a.version, &b.version).then(rank(a).cmp(&rank(b))))
+        let paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
+        // Of equal versions the last one counts.
+        let all = suitable
+            .iter()
+            .rev()
+            .flat_map(|(format, (before, behind))| {
+                paths.iter().filter_map(move |path| {
+                    let name = path.file_name()?.to_str()?;
+                    let version = name.strip_prefix(before)?.strip_suffix(behind)?;
+                    let is_version = version.starts_with(|first: char| first.is_ascii_digit());
+                    is_version.then(|| Self {
+                        path: path.clone(),
+                        version: version.to_owned(),
+                        format: *format,
+                    })
+                })
+            });
+        all.max_by(|a, b| natural::compare(&a.version, &b.version))
             .ok_or_else(|| {
                 format!(
                     "it needs {wanted}, which {} does not have",
@@ -106,13 +153,13 @@ impl Package {
             })
     }
 
-    /// Returns what is sent: the Debian package, or an archive of the binary and the files for systemd.
+    /// Returns what is sent: the package, or an archive of the binary and the files for systemd.
     pub fn read(&self) -> Result<Vec<u8>, Error> {
         let bytes = std::fs::read(&self.path);
         let bytes = bytes.map_err(|error| {
             Error::Plain(format!("{}: {}", self.path.display(), os_text(&error)))
         })?;
-        if self.is_deb {
+        if self.format != Format::Binary {
             return Ok(bytes);
         }
         let mut archive = tar::Builder::new(Vec::new());
@@ -140,36 +187,46 @@ mod tests {
         for name in [
             "wsw_0.9.0_s390x.deb",
             "wsw_0.10.0_s390x.deb",
+            "wsw-worker_0.10.0_s390x.deb",
+            "wsw-0.10.0-1.s390x.rpm",
             "wsw_0.11.0_arm64.deb",
             binary,
             "wsw-0.12.0-s390x-unknown-linux-gnu.tar.gz",
+            "wsw-worker-0.10.0-1.armv7hl.rpm",
         ] {
             std::fs::write(directory.path().join(name), "").unwrap();
         }
-        let choose = |cpu, has_dpkg, version: Option<&str>| {
-            let architecture = Architecture::of(cpu, false).unwrap();
+        let choose = |cpu, native, version: Option<&str>, is_worker_only| {
             let facts = Facts {
-                architecture,
-                has_dpkg,
+                architecture: Architecture::of(cpu, false).unwrap(),
+                native,
                 is_packaged: false,
+                is_worker_only,
                 version: version.map(str::to_owned),
             };
-            let package = Package::choose(Some(directory.path()), &facts)?;
-            Ok::<_, String>(
-                package
-                    .path
-                    .file_name()
-                    .unwrap()
-                    .to_string_lossy()
-                    .into_owned(),
-            )
+            Package::choose(Some(directory.path()), &facts).map(|package| package.path)
         };
-        assert_eq!(choose("s390x", true, None).unwrap(), "wsw_0.10.0_s390x.deb");
-        assert_eq!(choose("s390x", false, None).unwrap(), binary);
-        assert_eq!(choose("s390x", true, Some("0.9.0")).unwrap(), binary);
-        let error = choose("aarch64", false, None).unwrap_err();
+        let (deb, rpm, old) = (Some(Format::Deb), Some(Format::Rpm), Some("0.9.0"));
+        for (chosen, name) in [
+            (choose("s390x", deb, None, false), "wsw_0.10.0_s390x.deb"),
+            (choose("s390x", rpm, None, false), "wsw-0.10.0-1.s390x.rpm"),
+            (choose("s390x", None, None, false), binary),
+            (choose("s390x", deb, old, false), binary),
+            (
+                choose("s390x", deb, old, true),
+                "wsw-worker_0.10.0_s390x.deb",
+            ),
+            (
+                choose("armv7l", rpm, None, false),
+                "wsw-worker-0.10.0-1.armv7hl.rpm",
+            ),
+        ] {
+            assert_eq!(chosen, Ok(directory.path().join(name)));
+        }
+        let error = choose("armv7l", rpm, old, false).unwrap_err();
+        let wanted = "wsw-VERSION-armv7-unknown-linux-gnueabihf or wsw-VERSION-1.armv7hl.rpm";
         assert!(
-            error.starts_with("it needs wsw-VERSION-aarch64-unknown-linux-gnu, which"),
+            error.starts_with(&format!("it needs {wanted}, which")),
             "{error}"
         );
     }
