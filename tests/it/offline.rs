@@ -2,10 +2,13 @@
 
 use crate::harness::overlay::{SERVER, tun};
 use crate::harness::{
-    Cluster, Net, Node, Root, Workload, guest, kill, require, stays, until, until_value,
+    Cluster, Net, Node, Root, WAIT_TIMEOUT, Workload, free_tcp_port, get_from, guest, kill,
+    require, stays, until, until_value,
 };
 use rustix::process::Signal;
 use std::fs;
+use std::io::{self, Read, Write};
+use std::net::TcpStream;
 use std::time::Duration;
 
 const KEEP: [&str; 2] = ["--label", "wsw.offline=keep"];
@@ -206,6 +209,43 @@ fn application_starts_after_a_reboot_without_a_manager() {
 }
 
 #[test]
+fn wasm_task_has_its_config_secret_and_neighbour_after_a_reboot() {
+    require!(Root, tun());
+    let net = Net::of(3);
+    let mut cluster = fleet(&net);
+    let manager = &cluster.manager;
+    manager.line("network create -d overlay net").ok();
+    manager.create_secret("word", "hunter2");
+    let file = manager.directory().join("page");
+    fs::write(&file, "settings").unwrap();
+    manager
+        .line(&format!("config create page {}", file.display()))
+        .ok();
+    for flags in [
+        "--name db --secret word --label wsw.offline.secrets=disk",
+        "--name web -p 8080:80 --config source=page,target=/etc/page",
+    ] {
+        let create = format!("service create -q --network net {flags}");
+        let lab = guest("lab_http");
+        manager
+            .line_with(&create, &[&KEEP, &[&lab.to_string_lossy()]])
+            .ok();
+    }
+
+    cut_off(&cluster, &net);
+    cluster.workers[0].lose_power();
+    cluster.workers[0].restart();
+    let host = &net.hosts[1];
+    for (path, content) in [
+        ("/file/etc/page", "settings"),
+        ("/fetch/db/file/run/secrets/word", "hunter2"),
+    ] {
+        let page = || Some(host.get((host.v4, 8080).into(), path).ok()?.body);
+        until_value(path, page, |page| page.as_deref() == Some(content));
+    }
+}
+
+#[test]
 fn task_never_starts_offline_without_its_data() {
     require!(Root);
     let net = Net::of(3);
@@ -331,4 +371,27 @@ fn poweroff_gives_everything_its_stop_signal_and_grace_period() {
         .iter()
         .for_each(|name| worker.wait_starts(name, 2));
     worker.wait_starts("moves", 1);
+}
+
+#[test]
+fn poweroff_lets_a_wasm_task_finish_its_request() {
+    let mut node = Node::swarm();
+    let port = free_tcp_port();
+    let create = format!("service create -q --stop-grace-period 1h --name lab -p {port}:80");
+    node.line_with(&create, &[&[&guest("lab_http").to_string_lossy()]])
+        .ok();
+    let mut client = TcpStream::connect((node.addr(), port)).unwrap();
+    client.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
+    let head = "POST /echo HTTP/1.1\r\nHost: lab\r\nConnection: close\r\nContent-Length: 4\r\n\r\n";
+    client.write_all(head.as_bytes()).unwrap();
+    // The guest has the request once its answer begins.
+    client.read_exact(&mut [0]).unwrap();
+
+    kill(node.pid(), Signal::POWER);
+    let ask = || get_from((node.addr(), port).into(), "/ignore").ok();
+    until_value("the end of new requests", ask, Option::is_none);
+    client.write_all(b"last").unwrap();
+    let answer = io::read_to_string(client).unwrap();
+    assert!(answer.contains("last"), "{answer}");
+    assert_eq!(node.terminate(), Some(0));
 }
