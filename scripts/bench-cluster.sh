@@ -28,8 +28,8 @@ inside() { nsenter --net="/run/netns/$switch-$1" -- "${@:2}"; }
 at() { WSW_HOST=unix://$base/$1/s "$wsw" "${@:2}"; }
 cut_off() { ip -n "$switch" link set "h$1" down; }
 heal() { ip -n "$switch" link set "h$1" up; }
-member() {
-  nsenter --net="/run/netns/$switch-$1" -- "$wsw" daemon -H "unix://$base/$1/s" --data-root "$base/$1/d" --exec-root "$execs/$1" --pidfile "$base/$1/pid" --listen-addr "10.78.0.$1:23770" >>"$base/$1/log" 2>&1 &
+member() { # NODE [ADDRESS]
+  nsenter --net="/run/netns/$switch-$1" -- "$wsw" daemon -H "unix://$base/$1/s" --data-root "$base/$1/d" --exec-root "$execs/$1" --pidfile "$base/$1/pid" --listen-addr "${2:-10.78.0.$1}:23770" >>"$base/$1/log" 2>&1 &
   pids[$1]=$!
   until curl -sf --unix-socket "$base/$1/s" http://localhost/_ping >/dev/null; do sleep 0.01; done
 }
@@ -63,7 +63,7 @@ end_swarm() {
     pid=${pids[$n]:-}
     [ -z "$pid" ] || { kill -9 "$pid" 2>/dev/null && wait "$pid"; } 2>/dev/null || true
     ip netns del "$switch-$n" 2>/dev/null || true
-    ip netns del "$switch-$n-box" 2>/dev/null || true # of start_bridge
+    ip netns del "$switch-$n-box" 2>/dev/null || true # of start_bridge and behind_router
   done
   ip netns del "$switch" 2>/dev/null || true
   { grep -lsF "$execs/" /proc/[0-9]*/cmdline || true; } | cut -d / -f 3 | grep -vx -e "$$" -e "$BASHPID" | xargs -r kill -9 2>/dev/null || true

@@ -20,9 +20,9 @@ guest_resident() { # PID
 
 measure_armhf() {
   local program=${ARMHF:-} times=() number begin
-  [ -n "$program" ] || program=$(TARGET=armv7-unknown-linux-gnueabihf "$root/scripts/release")
+  [ -n "$program" ] || program=$(TARGET=armv7-unknown-linux-gnueabihf FEATURES="containers worker-only" "$root/scripts/release")
   "$root/scripts/setup-emulation"
-  row "the stripped armhf binary, without a compiler" "$(stat -c %s "$program" | awk '{ printf "%.1f MB", $1 / 1e6 }')"
+  row "the stripped worker-only binary for armhf" "$(stat -c %s "$program" | awk '{ printf "%.1f MB", $1 / 1e6 }')"
   start_node
   start_worker env "QEMU_GUEST_BASE=$guest_base" "$program"
   sleep 35 # by then the daemon has released the memory for its start
