@@ -131,7 +131,7 @@ fetch_dockerd() {
 
 # Installs the ssh client, and unpacks the server in the cache directory: its package would start a service.
 fetch_sshd() {
-  have ssh || install_packages openssh-client libwrap0
+  install_packages openssh-client libwrap0
   [ -x "$cache/sshd/usr/sbin/sshd" ] || unpack_deb "$(. /etc/os-release && echo "$VERSION_CODENAME")" openssh-server "$cache/sshd"
   id sshd >/dev/null 2>&1 || useradd --system --no-create-home sshd
   mkdir -p /run/sshd
