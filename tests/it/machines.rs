@@ -231,7 +231,7 @@ fn rpm_package_is_installed_where_there_is_no_dpkg() {
     let flags = format!("--packages {}", packages.display());
     let id = fleet.add(1, &flags).ok();
     assert_eq!(fleet.describe(&id), format!("Ready//{VERSION}"));
-    let owner = fleet.shell(1, "rpm -qf /usr/bin/wsw").ok();
+    let owner = fleet.shell(1, "real-rpm -qf /usr/bin/wsw").ok();
     assert_eq!(owner, format!("wsw-{VERSION}-1.x86_64\n"));
     assert_eq!(fleet.add(1, &flags).ok(), id);
 }
