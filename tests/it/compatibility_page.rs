@@ -101,17 +101,15 @@ fn lists_every_route() {
         .iter()
         .flat_map(|row| quoted(row[2]).map(|route| (plain(route), row[1] == "yes")))
         .collect();
-    let (_, table) = ROUTER
-        .split_once("static ROUTES")
-        .expect("the router has a table");
-    let (table, _) = table.split_once("\n};").expect("it ends");
+    let tables = ROUTER.split("ROUTES: &[Route] = ").skip(1);
+    let tables = tables.map(|rest| rest.split_once("\n};").expect("a table ends").0);
     let entry = |line: &str| {
         let (route, action) = line.trim().split_once(" => ")?;
         let (method, path) = route.split_once(' ')?;
         let route = plain(&format!("{method} {}", path.trim_matches('"')));
         Some((route, !action.starts_with('[')))
     };
-    let served: BTreeSet<(String, bool)> = table.lines().filter_map(entry).collect();
+    let served: BTreeSet<(String, bool)> = tables.flat_map(str::lines).filter_map(entry).collect();
     assert!(served.len() > 90, "{}", served.len());
     let offences: Vec<String> = served
         .symmetric_difference(&listed)
