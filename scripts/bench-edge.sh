@@ -115,7 +115,7 @@ machine=''
 # Boots a minimal Debian with systemd and OpenSSH in the network of the second node.
 start_machine() { # ARCHIVE
   mkdir "$base/machine" && tar -C "$base/machine" -xf "$1"
-  install -D -m 600 "$base/key.pub" "$base/machine/root/.ssh/authorized_keys"
+  install -D -m 600 "$base/key.pub" "$base/machine$(echo ~root)"/.ssh/authorized_keys
   systemd-nspawn --quiet --register=no --keep-unit --network-namespace-path="/run/netns/$switch-2" --resolv-conf=off --timezone=off \
     --link-journal=no -D "$base/machine" --boot </dev/null >"$base/console" 2>&1 &
   machine=$!
