@@ -5,6 +5,7 @@
 
 use crate::entry::Outcome;
 use crate::id::{NetworkId, NodeId, PayloadId, RequestId, ServiceId, TaskId};
+use crate::keyvalue::{Batch, Key, Value};
 use crate::network::NetworkSpec;
 use crate::overlay::{ContainerRequest, WantedAttachment};
 use crate::payload::{PayloadKind, PayloadSpec};
@@ -144,6 +145,19 @@ pub enum Write {
     },
     /// Ends the move, restore or backup of a volume.
     CancelVolume {
+        name: String,
+    },
+    /// Writes of a node's tasks to key-value stores.
+    WriteValues {
+        node: NodeId,
+        batch: Batch,
+    },
+    /// Sets or removes a value for an operator.
+    SetValue {
+        key: Key,
+        value: Option<Value>,
+    },
+    RemoveKeyValueStore {
         name: String,
     },
 }

@@ -9,6 +9,7 @@ use crate::automation::Scale;
 use crate::error::Error;
 use crate::generic::GenericResource;
 use crate::id::{NetworkId, NodeId, PayloadId, RequestId, ServiceId, SessionId, TaskId};
+use crate::keyvalue::{Key, Receipt, Value};
 use crate::network::{Allocation, Network, NetworkAddress};
 use crate::object::{Cluster, Node, NodeDescription, NodeStatus, Service, Template, UpdateStatus};
 use crate::overlay::ContainerAttachment;
@@ -58,6 +59,9 @@ pub enum Outcome {
     },
     /// Address of a standalone container in a network.
     ContainerAttached(NetworkAddress),
+    /// Results of a node's writes to key-value stores. The state keeps them by node, so that guests do
+    /// not displace the outcomes of other requests.
+    ValuesWritten(Arc<Receipt>),
 }
 
 /// Condition that must hold when the entry is applied.
@@ -202,6 +206,9 @@ pub enum Change {
         node: NodeId,
         rows: Vec<VolumeReport>,
     },
+    /// Sets or removes values of key-value stores.
+    SetValues(Vec<(Key, Option<Value>)>),
+    RemoveKeyValueStore(String),
 }
 
 /// New tasks of one service and template, as columns.

@@ -46,7 +46,7 @@ use crate::object::NodeDescription;
 /// Level of the first release.
 pub const FIRST_LEVEL: u32 = 1;
 /// Highest level that this version reads and writes.
-pub const LATEST_LEVEL: u32 = 7;
+pub const LATEST_LEVEL: u32 = 8;
 
 /// Engine label that announces a node's level.
 const LABEL: &str = "wsw.feature-level";
@@ -81,6 +81,8 @@ pub enum Feature {
     VolumeClaims,
     /// The goodbye of a worker whose machine powers off.
     Shutdown,
+    /// Key-value stores of the swarm.
+    KeyValues,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -99,6 +101,7 @@ impl Feature {
             | Self::BindPropagation => 5,
             Self::FieldNumbers => 6,
             Self::VolumeClaims | Self::Shutdown => 7,
+            Self::KeyValues => 8,
             Self::Test => 1_000,
         }
     }

@@ -47,7 +47,38 @@ pub struct Check {
     pub retries: u32,
 }
 
+/// What the check of a Wasm task requests.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HttpTarget {
+    /// Port of a guest that listens itself.
+    pub port: Option<u16>,
+    pub path: String,
+}
+
 impl HealthConfig {
+    /// Reads the command as that of a Wasm task, `[:PORT]/PATH`; none if there is no check.
+    pub fn http_target(&self) -> Result<Option<HttpTarget>, String> {
+        let parse = |text: &str| {
+            let (port, path) = text.split_at(text.find('/')?);
+            let port = match port {
+                "" => None,
+                port => Some(port.strip_prefix(':')?.parse().ok()?),
+            };
+            let is_valid = path.bytes().all(|byte| byte.is_ascii_graphic());
+            let path = path.to_owned();
+            is_valid.then_some(HttpTarget { port, path })
+        };
+        match self.test.as_slice() {
+            _ if !self.is_check() => return Ok(None),
+            [_, text] => parse(text.trim()),
+            _ => None,
+        }
+        .map(Some)
+        .ok_or_else(|| {
+            "health check: a Wasm task runs no commands; name an HTTP path in place of one, such as /health or :8080/health".into()
+        })
+    }
+
     /// True when it has a command to run.
     pub fn is_check(&self) -> bool {
         self.test.first().is_some_and(|kind| kind != "NONE")

@@ -4,11 +4,13 @@
 //! Never: contains spellings of a registry or of Docker.
 
 use crate::Time;
+use crate::application::Application;
 use crate::health::HealthConfig;
 use crate::shim::Kind;
-use crate::spec::Platform;
+use crate::spec::{ContainerSpec, Platform};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// An image of this node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,7 +33,7 @@ pub struct Image {
     pub labels: BTreeMap<String, String>,
     /// Kind of the module, by its exports.
     pub wasm_kind: Option<Kind>,
-    /// Digest of the module or component; empty for images of other platforms.
+    /// Digest of the module, of an application its first one; empty for images of other platforms.
     pub module_digest: String,
     pub entrypoint: Vec<String>,
     pub cmd: Vec<String>,
@@ -79,6 +81,12 @@ pub struct Image {
     /// Variant of the CPU, as the image's configuration names it: `v7`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub variant: String,
+    /// Manifest of a Spin application.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub application: Option<Arc<Application>>,
+    /// Imports whose functions trap. Unknown if the code was copied from a manager.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unserved: Vec<String>,
 }
 
 /// One effect of removing an image.
@@ -117,6 +125,36 @@ impl Image {
             _ => format!("an image for {os}/{architecture}"),
         };
         format!("image {name} is {kind}")
+    }
+
+    /// Digests of its modules: none, one, or that of each component of an application.
+    pub fn modules(&self) -> Vec<&str> {
+        match &self.application {
+            Some(application) => (application.components.iter())
+                .map(|component| component.module.as_str())
+                .collect(),
+            None if self.module_digest.is_empty() => Vec::new(),
+            None => vec![&self.module_digest],
+        }
+    }
+
+    /// Refuses a task of this image that cannot run, or warns of what it will miss.
+    pub fn review(&self, container: &ContainerSpec) -> crate::Result<Vec<String>> {
+        let mut warnings = Vec::new();
+        if !self.unserved.is_empty() {
+            warnings.push(format!(
+                "the image imports {}, which wsw does not serve; the guest traps if it calls them",
+                self.unserved.join(", ")
+            ));
+        }
+        if let Some(application) = &self.application {
+            (application.check_variables(container)).map_err(crate::Error::invalid)?;
+            warnings.extend(application.missing_labels(container));
+        }
+        if let (Some(_), Some(check)) = (self.wasm_kind, &container.healthcheck) {
+            check.http_target().map_err(crate::Error::invalid)?;
+        }
+        Ok(warnings)
     }
 
     /// True for a container image of the nodes' operating system.

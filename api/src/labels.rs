@@ -17,10 +17,18 @@ pub const MAX_INSTANCES: &str = "wsw.wasm.max-instances";
 pub const QUEUE: &str = "wsw.wasm.queue";
 pub const REQUEST_TIMEOUT: &str = "wsw.wasm.request-timeout";
 pub const REUSE: &str = "wsw.wasm.reuse";
-pub const KEYVALUE: &str = "wsw.wasm.keyvalue";
+pub const KEYVALUE: &str = shim::KEYVALUE;
+pub const SQLITE: &str = shim::SQLITE;
+pub const BLOBSTORE: &str = shim::BLOBSTORE;
+pub const TRUSTED_PROXIES: &str = shim::TRUSTED_PROXIES;
 pub const GROUP: &str = "wsw.wasm.group";
 pub const RUNTIME: &str = "wsw.runtime";
 pub const PROXY_PROTOCOL: &str = "wsw.ingress.proxy-protocol";
+
+/// Labels that name a volume for the data of an interface. The shim's annotations have the same names.
+const STORES: [&str; 3] = [KEYVALUE, SQLITE, BLOBSTORE];
+/// Beginning of a value of [`KEYVALUE`] that names a store of the swarm instead.
+const SWARM_PREFIX: &str = "swarm:";
 
 /// Size limit of a runtime's name or path: it is part of error messages.
 const MAX_RUNTIME: usize = 255;
@@ -46,8 +54,8 @@ pub struct WasmLabels {
     /// Requests that an instance serves before it is replaced; none for the default of its WASI
     /// version.
     pub reuse: Option<u32>,
-    /// Volume for the store of `wasi:keyvalue`; none: the service has no store.
-    pub keyvalue: Option<String>,
+    /// Clients whose `X-Forwarded-*` headers the guest gets.
+    pub trusted_proxies: shim::Ranges,
     pub group: Group,
     /// Addresses that its tasks may reach.
     pub outbound: Outbound,
@@ -66,7 +74,7 @@ impl Default for WasmLabels {
             queue: shim::DEFAULT_QUEUE,
             request_timeout_ns: shim::DEFAULT_REQUEST_TIMEOUT,
             reuse: None,
-            keyvalue: None,
+            trusted_proxies: shim::Ranges::default(),
             group: Group::Shared,
             outbound: Outbound::default(),
             loopback: false,
@@ -85,9 +93,15 @@ pub fn parse(labels: &BTreeMap<String, String>) -> Result<WasmLabels> {
             QUEUE => out.queue = number(name, value, 0, 100_000)?,
             REQUEST_TIMEOUT => out.request_timeout_ns = duration(name, value)?,
             REUSE => out.reuse = Some(number(name, value, 1, 100_000)?),
-            KEYVALUE => {
-                volume_name(value).map_err(|why| Error::invalid(format!("label {name}: {why}")))?;
-                out.keyvalue = Some(value.clone());
+            KEYVALUE | SQLITE | BLOBSTORE => {
+                let store = swarm_store(labels).filter(|_| name == KEYVALUE);
+                volume_name(store.unwrap_or(value))
+                    .map_err(|why| Error::invalid(format!("label {name}: {why}")))?;
+            }
+            TRUSTED_PROXIES => {
+                let ranges = shim::Ranges::parse(value).filter(|ranges| !ranges.is_empty());
+                let want = "addresses or networks, such as 10.0.0.0/8,192.0.2.7";
+                out.trusted_proxies = ranges.ok_or_else(|| bad(name, value, want))?;
             }
             GROUP => {
                 out.group = match value.as_str() {
@@ -126,6 +140,18 @@ pub fn parse(labels: &BTreeMap<String, String>) -> Result<WasmLabels> {
         }
     }
     Ok(out)
+}
+
+/// Name of the swarm's key-value store that a task uses.
+pub fn swarm_store(labels: &BTreeMap<String, String>) -> Option<&str> {
+    labels.get(KEYVALUE)?.strip_prefix(SWARM_PREFIX)
+}
+
+/// Labels that name a volume for the data of an interface, each with its volume.
+pub fn volumes(labels: &BTreeMap<String, String>) -> impl Iterator<Item = (&'static str, &str)> {
+    let named = STORES.into_iter();
+    let named = named.filter_map(|label| Some((label, labels.get(label)?.as_str())));
+    named.filter(|(_, volume)| !volume.starts_with(SWARM_PREFIX))
 }
 
 fn bad(name: &str, value: &str, want: &str) -> Error {
@@ -205,8 +231,25 @@ mod tests {
         assert_eq!(one(GROUP, "own").unwrap().group, Group::Own);
         assert_eq!(one(MAX_INSTANCES, "7").unwrap().max_instances, 7);
         assert_eq!(one(REUSE, "7").unwrap().reuse, Some(7));
-        let keyvalue = one(KEYVALUE, "web-data").unwrap().keyvalue;
-        assert_eq!(keyvalue.as_deref(), Some("web-data"));
+    }
+
+    #[test]
+    fn tells_volumes_from_stores_of_the_swarm() {
+        let labels = [(KEYVALUE, "swarm:shop"), (SQLITE, "orders")];
+        let labels = labels
+            .map(|(name, value)| (name.into(), value.into()))
+            .into();
+        assert_eq!(swarm_store(&labels), Some("shop"));
+        assert_eq!(volumes(&labels).collect::<Vec<_>>(), [(SQLITE, "orders")]);
+        assert!(parse(&labels).is_ok());
+        for (name, value) in [
+            (KEYVALUE, "swarm:"),
+            (SQLITE, "swarm:shop"),
+            (BLOBSTORE, "../x"),
+            (TRUSTED_PROXIES, "proxy"),
+        ] {
+            assert!(one(name, value).unwrap_err().to_string().contains(name));
+        }
     }
 
     #[test]

@@ -8,6 +8,7 @@
 //! Never: decides anything (crate `planner`), knows a Docker spelling (crate `dockerapi`) or a file
 //! path on disk.
 
+pub mod application;
 pub mod architecture;
 pub mod automation;
 pub mod budget;
@@ -27,6 +28,7 @@ pub mod health;
 pub mod id;
 pub mod image;
 pub mod join;
+pub mod keyvalue;
 pub mod labels;
 pub mod local_task;
 pub mod log;

@@ -9,7 +9,8 @@ use super::{
     container::commands as container,
     dashboard,
     example::EXAMPLE,
-    image, login, network, node, payload, plugin, service, stack, swarm, system, top, up, volume,
+    image, kv, login, network, node, payload, plugin, service, stack, swarm, system, top, up,
+    volume,
 };
 use wsw_api::worker_only::Part;
 
@@ -100,6 +101,7 @@ const TREE: Command = Command::group(
             .needs(Part::Manager),
         Command::group("container", "Manage containers", container::CONTAINER),
         Command::group("image", "Manage images", image::commands::IMAGE),
+        Command::group("kv", "Manage the swarm's key-value stores", kv::KV).needs(Part::Manager),
         Command::group("network", "Manage networks", network::commands::NETWORK),
         Command::group("node", "Manage Swarm nodes", node::commands::NODE).needs(Part::Manager),
         Command::group("plugin", "Manage plugins", plugin::commands::PLUGIN),

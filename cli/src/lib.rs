@@ -22,6 +22,7 @@ mod example;
 mod format;
 mod image;
 mod json;
+mod kv;
 mod log_stream;
 mod login;
 pub mod manual;

@@ -58,6 +58,7 @@ pub(crate) struct Inner<RT: AsyncRuntime> {
     pub trusted: Vec<NodeId>,
     /// Raft ids of the managers that the leader last reported as not answering.
     pub silent: Mutex<Vec<RaftId>>,
+    pub guests: crate::guest_share::GuestShare,
     /// Set while the clock differs from the leader's.
     pub clock_warning: Mutex<Option<String>>,
     /// Runtime of the manager's thread: carries workers' frames.

@@ -5,6 +5,7 @@
 
 use crate::attach::Attachments;
 use crate::errors::refusal;
+use crate::keyvalue::KeyValues;
 use crate::leader::inbox::Origin;
 use crate::manager::Manager;
 use crate::peers::Peers;
@@ -35,6 +36,7 @@ impl Manager {
             (Protocol::Session, session),
             (Protocol::Raft, peers),
             (Protocol::Attach, attachments),
+            (Protocol::KeyValue, Arc::new(KeyValues(self.clone()))),
         ]
         .into()
     }

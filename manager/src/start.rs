@@ -95,6 +95,7 @@ impl Parts {
             outbox,
             trusted: self.trusted,
             silent: Mutex::default(),
+            guests: Default::default(),
             clock_warning: Mutex::default(),
             runtime,
             connections: AtomicU64::new(0),

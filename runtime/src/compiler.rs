@@ -33,7 +33,7 @@ use wsw_api::Time;
 use wsw_api::code::{CodeRequest, Engine};
 use wsw_api::image::Code;
 use wsw_api::runtime::{Error, Result};
-use wsw_api::shim::{CompileReport, Kind};
+use wsw_api::shim::{CompileReport, Description, Kind};
 use wsw_archive::files;
 use wsw_images::{Compile, MAX_ARTIFACT};
 use wsw_shim_common::binary::Binary;
@@ -194,7 +194,12 @@ impl Compiler {
     }
 
     /// Compiles a module to a file of the cache.
-    async fn make(&self, target: PathBuf, module: &Path, arguments: &[String]) -> Result<Kind> {
+    async fn make(
+        &self,
+        target: PathBuf,
+        module: &Path,
+        arguments: &[String],
+    ) -> Result<Description> {
         let temp = UnfinishedFile(files::temporary(&self.directory));
         let output = OpenOptions::new()
             .write(true)
@@ -203,12 +208,12 @@ impl Compiler {
             .open(&temp.0);
         let output =
             output.map_err(|e| Error::io(format_args!("write {}", temp.0.display()), &e))?;
-        let kind = self.run(module, output.into(), arguments).await?;
+        let described = self.run(module, output.into(), arguments).await?;
         let from = temp.0.clone();
         files::blocking(move || checksums::publish(&from, &target))
             .await?
             .map_err(|e| Error::io("keep compiled code", &e))?;
-        Ok(kind)
+        Ok(described)
     }
 
     /// Reports whether this node compiles for an engine at all.
@@ -225,7 +230,7 @@ impl Compiler {
         }
     }
 
-    async fn run(&self, module: &Path, output: Stdio, arguments: &[String]) -> Result<Kind> {
+    async fn run(&self, module: &Path, output: Stdio, arguments: &[String]) -> Result<Description> {
         let input = File::open(module)
             .map_err(|e| Error::io(format_args!("read {}", module.display()), &e))?;
         let mut command = tokio::process::Command::from(self.binary.command(
@@ -257,7 +262,7 @@ impl Compiler {
 }
 
 /// Parses the report in the last line of the compiler's output.
-fn report(status: ExitStatus, messages: &[u8]) -> Result<Kind> {
+fn report(status: ExitStatus, messages: &[u8]) -> Result<Description> {
     let text = String::from_utf8_lossy(messages);
     let last = text
         .lines()
@@ -265,12 +270,12 @@ fn report(status: ExitStatus, messages: &[u8]) -> Result<Kind> {
         .find(|line| !line.trim().is_empty())
         .unwrap_or_default();
     match serde_json::from_str(last) {
-        Ok(CompileReport::Ok { kind }) if status.success() => Ok(kind),
+        Ok(CompileReport::Ok(described)) if status.success() => Ok(described),
         Ok(CompileReport::Err { mut message }) => {
             message.truncate(message.floor_char_boundary(MAX_REASON));
             Err(Error::Invalid(message))
         }
-        Ok(CompileReport::Ok { .. }) | Err(_) => {
+        Ok(CompileReport::Ok(_)) | Err(_) => {
             let last = last.chars().take(400).collect::<String>();
             let what = if last.is_empty() {
                 String::new()
@@ -295,13 +300,13 @@ impl Compile for Compiler {
         self.is_eager
     }
 
-    async fn describe(&self, module: &Path) -> Result<Kind> {
+    async fn describe(&self, module: &Path) -> Result<Description> {
         let arguments = ["--describe", "true"].map(str::to_owned);
         let _slot = self.slot().await?;
         self.run(module, Stdio::null(), &arguments).await
     }
 
-    async fn compile(&self, digest: &str, module: &Path) -> Result<Kind> {
+    async fn compile(&self, digest: &str, module: &Path) -> Result<Description> {
         let _slot = self.slot().await?;
         self.make(self.artifact(digest), module, &[]).await
     }
@@ -327,7 +332,7 @@ impl Compile for Compiler {
         {
             return Err(Error::Unsupported(why.clone()));
         }
-        made
+        made.map(|described| described.kind)
     }
 
     fn artifact(&self, digest: &str) -> PathBuf {

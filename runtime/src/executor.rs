@@ -191,6 +191,15 @@ pub trait Controller: Send + Sync + 'static {
     fn health_check(&self) -> Option<Check> {
         None
     }
+    /// False for a Wasm task, whose shim takes the stop signal and exits for it.
+    fn handles_signals(&self) -> bool {
+        true
+    }
+    /// Runs the health check of a Wasm task once; an error is the output of a failed probe. None for a
+    /// container, whose check is a command.
+    async fn probe(&self) -> Option<Result<String, String>> {
+        None
+    }
     /// Connects a client to the input of a prepared Wasm task, if that is open. With `ends` the guest
     /// reads an end of file once the sender is dropped.
     fn guest_input(&self, _ends: bool) -> Option<mpsc::Sender<Bytes>> {

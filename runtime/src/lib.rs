@@ -74,6 +74,7 @@ pub use metrics::ShimCounts;
 #[cfg(feature = "containers")]
 pub use oci::host::runtime_probe;
 pub use runtime::Runtime;
+pub use wasm::shim::SwarmStores;
 pub use wsw_api::runtime::{Error, Result};
 pub use wsw_api::shim::HandoverOutcome;
 pub use wsw_container_net::{

@@ -24,9 +24,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
 use std::sync::{Arc, Weak};
-use wsw_api::exec::NO_SHELL;
 use wsw_api::files::NO_FILES;
-use wsw_api::health::HealthConfig;
 use wsw_api::image::Image;
 use wsw_api::network::Bridge;
 use wsw_api::runtime::{Error, Result};
@@ -239,6 +237,11 @@ impl Runtime {
             .and_then(|containers| containers.problem())
     }
 
+    /// Sets the way in which Wasm tasks reach the key-value stores of the swarm.
+    pub fn set_swarm_stores(&self, stores: Arc<dyn crate::SwarmStores>) {
+        self.wasm.swarm_stores.send_replace(Some(stores));
+    }
+
     /// The containers' network on this node.
     pub fn bridge(&self) -> Option<Bridge> {
         self.containers.as_ref().ok()?.bridge()
@@ -255,12 +258,6 @@ impl Runtime {
     fn wasm_task(&self, request: &TaskRequest, image: Image) -> Result<Arc<dyn Controller>> {
         if let Some(standalone) = &request.standalone {
             check_wasm(&standalone.settings)?;
-        }
-        let health = request.spec.container.healthcheck.as_ref();
-        if health.is_some_and(HealthConfig::is_check) {
-            return Err(Error::Unsupported(format!(
-                "health check: {NO_SHELL}; leave it out, or use --no-healthcheck"
-            )));
         }
         if image.module_digest.is_empty() {
             return Err(Error::Unsupported(format!(

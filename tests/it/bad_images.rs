@@ -51,7 +51,7 @@ fn rejects_files_that_cannot_run() {
     refused(
         &node,
         &wat(node.directory(), "foreign-import"),
-        &["acme:rocket/launch", "acme:rocket/land"],
+        &["rocket::launch", "rocket::land"],
     );
     let good = std::fs::read(guest("sum")).expect("it is built");
     refused(&node, &write("cut.wasm", &good[..good.len() / 2]), &[]);

@@ -114,10 +114,7 @@ fn a_refused_module_names_its_import() {
     let load = ["image", "load", "-q", "-i", &archive.to_string_lossy()];
     let refused = worker.wsw(&load);
     assert_eq!(refused.code, 1, "{refused}");
-    assert!(
-        refused.err.contains("`acme:rocket/launch@1.0.0`"),
-        "{refused}"
-    );
+    assert!(refused.err.contains("`rocket::launch`"), "{refused}");
 }
 
 #[test]

@@ -151,6 +151,8 @@ const ADDITIONS: &[(&str, &str)] = &[
     ("volume", "release"),
     ("node", "add"),
     ("node", "upgrade"),
+    ("run", "--watch"),
+    ("container run", "--watch"),
     ("swarm", "backup"),
     ("swarm", "restore"),
     ("swarm init", "--offline"),

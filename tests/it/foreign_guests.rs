@@ -1,7 +1,13 @@
 //! Guests of other tool chains (`scripts/guests-foreign`): they run like our own, or are refused by
 //! the name of what they import.
 
-use crate::harness::{self, Node, foreign, foreign_guest, free_tcp_port, multiply_limits, require};
+use crate::harness::spin::{
+    Lab, MANIFEST, PASSWORD, SERVERS, application, start_servers, wait_logged,
+};
+use crate::harness::{
+    self, Node, Root, foreign, foreign_guest, free_tcp_port, multiply_limits, overlay::tun,
+    programs::programs, require, until,
+};
 
 /// Factor of the time limits for a guest with a whole interpreter, which takes a CPU half a minute to
 /// compile.
@@ -118,4 +124,45 @@ fn runs_a_job_in_go() {
     node.line_with(create, &[&[&job]]).ok();
     let log = node.line("service logs --raw report").ok();
     assert_eq!(log, "hello from Go: report\n");
+}
+
+/// Calls each interface of an application that was built with one of Spin's SDKs.
+fn serves_spin(name: &str) -> (Node, Lab) {
+    multiply_limits(2 * SLOWER);
+    let node = Node::swarm();
+    start_servers(&node);
+    let stores =
+        "--container-label wsw.wasm.keyvalue=swarm:shop --container-label wsw.wasm.sqlite=orders";
+    let manifest = application(&node, &foreign_guest(name), MANIFEST);
+    let (lab, _) = Lab::create(&node, &format!("{PASSWORD} {SERVERS} {stores}"), manifest);
+    lab.answers("variable", "login", "hello:word");
+    lab.answers("put", "colour red", "3 colour");
+    lab.answers("sqlite", "select 'a' union select 'b'", "a,b");
+    lab.answers(
+        "fetch",
+        "http://back.spin.internal/variable own",
+        "only here",
+    );
+    assert_eq!(until("Redis", || lab.ask("redis", "visits")), "1");
+    assert_eq!(
+        until("PostgreSQL", || lab
+            .ask("postgres", "select ($1::int * 6)::text")),
+        "42"
+    );
+    (node, lab)
+}
+
+#[test]
+fn runs_a_spin_application_in_python() {
+    require!(Root, tun(), programs(), foreign("spin-python"));
+    let (node, lab) = serves_spin("spin-python");
+    lab.answers("users/ann/file", "/index.html", "<p>shop");
+    lab.refuses("infer", "", "500");
+    wait_logged(&node, "shop", "`infer` of fermyon:spin/llm@2.0.0");
+}
+
+#[test]
+fn runs_a_spin_application_in_javascript() {
+    require!(Root, tun(), programs(), foreign("spin-javascript"));
+    serves_spin("spin-javascript");
 }

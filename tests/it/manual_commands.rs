@@ -17,11 +17,11 @@ use std::process::Command;
 use wsw_tidy::pages::{code, commands, pages, shown_files};
 
 /// Words that begin a command line, as opposed to other text in a code block.
-const PROGRAMS: [&str; 5] = ["wsw ", "docker ", "curl ", "printf ", "source "];
+const PROGRAMS: [&str; 5] = ["wsw ", "docker ", "curl ", "printf ", "source <"];
 
 /// Parts of command lines that cannot run on this node, with the reason. `manual.rs` checks that
 /// the client accepts them.
-const PARSED_ONLY: [(&str, &str); 13] = [
+const PARSED_ONLY: [(&str, &str); 14] = [
     ("wsw daemon", "the node has its daemon"),
     ("wsw swarm init", "the node is in a swarm"),
     ("wsw swarm join ", "needs another machine"),
@@ -31,6 +31,7 @@ const PARSED_ONLY: [(&str, &str); 13] = [
     (" NODE", "needs another machine"),
     ("wsw events", "does not end"),
     ("wsw dashboard", "does not end"),
+    (" --watch ", "does not end"),
     (" -it ", "needs a terminal"),
     (" parent=", "would use the machine's own LAN"),
     ("--config-from lan", "would use the machine's own LAN"),
@@ -64,7 +65,7 @@ const PORTS: [&str; 4] = ["8080", "8081", "8082", "9000"];
 const IMAGES: [&str; 2] = ["nginx:alpine", "postgres:17"];
 
 /// Files that a reader has and no page shows.
-const TEXTS: [&str; 2] = ["web.conf", "new-password.txt"];
+const TEXTS: [&str; 3] = ["schema.sql", "web.conf", "new-password.txt"];
 
 /// Pages with a test of their own: one starts and stops a daemon, the other waits for updates.
 const README: &str = "README.md";

@@ -2,9 +2,7 @@
 //! and all clients show the state.
 
 use crate::harness::containers::{config, docker_save, node_with_image, system};
-use crate::harness::{
-    self, Follow, Node, Root, WSW, clients, free_tcp_port, guest, require, run, until,
-};
+use crate::harness::{self, Follow, Node, Root, WSW, clients, free_tcp_port, require, run, until};
 use serde_json::{Value, json};
 use std::path::Path;
 
@@ -244,21 +242,4 @@ fn health_checks_of_images_apply() {
             .failed();
         assert!(message.contains(names), "{message}");
     }
-}
-
-#[test]
-fn wasm_tasks_reject_health_checks() {
-    let node = Node::swarm();
-    node.line(&format!(
-        "service create -d --name ticks --health-cmd true --restart-condition none {}",
-        guest("tick").display()
-    ))
-    .ok();
-    let task = node.wait_task("ticks", "rejected");
-    assert!(
-        task["Status"]["Err"]
-            .as_str()
-            .is_some_and(|why| why.contains("health check: a Wasm task has no shell")),
-        "{task}"
-    );
 }

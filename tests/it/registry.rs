@@ -68,21 +68,13 @@ fn a_service_runs_an_image_from_a_registry() {
     node.wait_task("again", "complete");
 }
 
-/// Command that imports two interfaces which no node has.
-const UNSERVED: &str = r#"(component
-    (import "acme:mail/send@1.0.0" (instance (export "send" (func))))
-    (import "acme:mail/read@1.0.0" (instance (export "read" (func))))
-    (core module $m (func (export "run") (result i32) (i32.const 0)))
-    (core instance $i (instantiate $m))
-    (func $run (result (result)) (canon lift (core func $i "run")))
-    (instance $inst (export "run" (func $run)))
-    (export "wasi:cli/run@0.2.3" (instance $inst)))"#;
+/// Module that imports two functions which no node has.
+const UNSERVED: &str = r#"(module (import "mail" "send" (func)) (import "mail" "read" (func)) (func (export "_start")))"#;
 
 #[test]
 fn unserved_imports_are_refused_before_a_service_exists() {
     require!(Registry::PROGRAM, Registry::LOGIN);
-    const REASON: &str =
-        "it imports `acme:mail/send@1.0.0`, `acme:mail/read@1.0.0`, which are not served here";
+    const REASON: &str = "it imports `mail::send`, `mail::read`, which are not served here";
     let (node, registry) = (Node::swarm(), Registry::with_login());
     let component = node.directory().join("mail.wasm");
     let bytes = wat::parse_str(UNSERVED).expect("it is WAT");

@@ -20,10 +20,10 @@ fn dockers_names_for_wasm_are_accepted() {
     node.line("service create -d --name app --restart-condition none --container-label wsw.runtime=io.containerd.wasmtime.v1 app").ok();
     node.wait_task("app", "complete");
     let error = node
-        .line("run --runtime io.containerd.spin.v2 app")
+        .line("run --runtime io.containerd.slight.v1 app")
         .failed();
     assert!(
-        error.contains("HostConfig.Runtime: runtime io.containerd.spin.v2"),
+        error.contains("HostConfig.Runtime: runtime io.containerd.slight.v1"),
         "{error}"
     );
     let error = node

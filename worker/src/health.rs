@@ -108,8 +108,13 @@ async fn run_probes(
     }
 }
 
-/// Runs the check's command once and returns its exit code and output.
+/// Runs the check once and returns its exit code and output.
 async fn probe(board: &Arc<Board>, task: TaskId, check: &Check) -> (i32, String) {
+    if let Ok(controller) = board.controllers.of(task)
+        && let Some(result) = controller.probe().await
+    {
+        return result.map_or_else(|output| (1, output), |output| (0, output));
+    }
     let command = Command {
         args: check.args.clone(),
         stdout: true,

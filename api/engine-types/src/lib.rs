@@ -17,6 +17,7 @@ pub mod exec;
 mod human_duration;
 pub mod human_size;
 pub mod image;
+pub mod keyvalue;
 pub mod mount;
 pub mod network;
 pub mod node;

@@ -77,16 +77,19 @@ impl fmt::Display for Listen {
     }
 }
 
-/// Address ranges of a task's overlay networks. They only show where an address belongs: whether it
-/// can be reached is the daemon's decision.
+/// Address ranges, such as those of a task's overlay networks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Ranges(Vec<Subnet>);
 
 impl Ranges {
-    /// Reads the annotation's value: `10.0.1.0/24,fd00:1::/64`.
+    /// Reads a list of networks and single addresses: `10.0.1.0/24,fd00:1::/64,192.0.2.7`.
     pub fn parse(text: &str) -> Option<Self> {
         let ranges = text.split(',').filter(|range| !range.is_empty());
-        let ranges = ranges.map(|range| range.parse().ok());
+        let ranges = ranges.map(|range| match range.trim().parse() {
+            Ok(address @ IpAddr::V4(_)) => Subnet::new(address, 32),
+            Ok(address @ IpAddr::V6(_)) => Subnet::new(address, 128),
+            Err(_) => range.trim().parse().ok(),
+        });
         ranges.collect::<Option<_>>().map(Self)
     }
 
@@ -162,6 +165,6 @@ mod tests {
             );
         }
         assert_eq!(Ranges::parse(""), Some(Ranges::default()));
-        assert_eq!(Ranges::parse("10.0.1.0"), None);
+        assert_eq!(Ranges::parse("10.0.1"), None);
     }
 }

@@ -20,9 +20,21 @@ pub const REQUEST_TIMEOUT: &str = "wsw.wasm.request-timeout";
 /// Requests that an instance serves before it is replaced. Absent: 1 for a component of WASI 0.2,
 /// the shim's default for one of 0.3.
 pub const REUSE: &str = "wsw.wasm.reuse";
-/// Target of the mount that contains the store of `wasi:keyvalue`. The guest does not see this
-/// mount. Absent: it has no store.
+/// The application, as JSON: an `ApplicationBundle`. Absent: the task is a single program.
+pub const APPLICATION: &str = "wsw.wasm.application";
+/// Targets of the mounts with the data of these interfaces. The guest does not see the mounts. Absent:
+/// access is denied.
 pub const KEYVALUE: &str = "wsw.wasm.keyvalue";
+pub const SQLITE: &str = "wsw.wasm.sqlite";
+pub const BLOBSTORE: &str = "wsw.wasm.blobstore";
+/// Present if the key-value store is one of the swarm, which the daemon serves.
+pub const SWARM_STORE: &str = "wsw.wasm.swarm-store";
+/// Present if the task gets no clients before `Resume`, only the probes of its health check.
+pub const STANDBY: &str = "wsw.wasm.standby";
+/// Clients whose `X-Forwarded-*` headers reach the guest: [`super::Ranges`] as text.
+pub const TRUSTED_PROXIES: &str = "wsw.wasm.trusted-proxies";
+/// Paths of the task's secrets, like [`CONFIGS`].
+pub const SECRETS: &str = "wsw.wasm.secrets";
 /// Paths of the task's configs, as the guest knows them, as a JSON list.
 pub const CONFIGS: &str = "wsw.wasm.configs";
 /// Ports that a command may bind: [`super::Listen`] as text. Absent or empty: none.
@@ -40,7 +52,7 @@ pub const LOG_BUFFER: &str = "wsw.wasm.log-buffer";
 /// Prefix of the contract's annotations: those not listed here are refused by name.
 pub const PREFIX: &str = "wsw.wasm.";
 /// Every annotation of the contract.
-pub const ANNOTATIONS: [&str; 17] = [
+pub const ANNOTATIONS: [&str; 24] = [
     MODULE_DIGEST,
     COMPILED,
     KIND,
@@ -50,7 +62,14 @@ pub const ANNOTATIONS: [&str; 17] = [
     QUEUE,
     REQUEST_TIMEOUT,
     REUSE,
+    APPLICATION,
     KEYVALUE,
+    SQLITE,
+    BLOBSTORE,
+    SWARM_STORE,
+    STANDBY,
+    TRUSTED_PROXIES,
+    SECRETS,
     CONFIGS,
     LISTEN,
     PROXY_PROTOCOL,
@@ -66,5 +85,8 @@ pub const DEFAULT_MAX_INSTANCES: u32 = 64;
 pub const DEFAULT_QUEUE: u32 = 256;
 /// Default of [`REQUEST_TIMEOUT`]: 60 s.
 pub const DEFAULT_REQUEST_TIMEOUT: u64 = 60 * crate::time::SECOND;
-/// Target of the mount for [`KEYVALUE`].
-pub const KEYVALUE_TARGET: &str = "/run/wsw/keyvalue";
+
+/// Target of the mount for [`KEYVALUE`], [`SQLITE`] or [`BLOBSTORE`].
+pub fn store_target(annotation: &str) -> String {
+    format!("/run/wsw/{}", annotation.trim_start_matches(PREFIX))
+}

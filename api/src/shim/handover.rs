@@ -4,7 +4,7 @@
 //! channels for connections   daemon -> shim   Handover, with a client's connection
 //!                            shim -> daemon   HandoverAnswer
 //! channels for guests        daemon -> shim   GuestFrame::Serve first
-//!                            shim -> daemon   GuestRequest, of a task in overlay networks
+//!                            shim -> daemon   GuestRequest, of a task with overlay networks or a store of the swarm
 //!                            daemon -> shim   GuestFrame::Answer
 //! ```
 
@@ -37,6 +37,9 @@ pub struct Handover {
     /// The only task that may take the connection; none for any task of the service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub task: Option<TaskId>,
+    /// The connection is a probe of that task's health check, and does not count as load.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_probe: bool,
 }
 
 /// The shim's answer to one [`Handover`] (MessagePack, named fields).
@@ -46,7 +49,7 @@ pub struct HandoverAnswer {
     pub outcome: HandoverOutcome,
 }
 
-/// Request of a shim for one of its tasks, which is in overlay networks (MessagePack, named fields).
+/// Request of a shim for one of its tasks (MessagePack, named fields).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GuestRequest {
     /// Number of the request of this shim; the answer repeats it.
@@ -62,6 +65,9 @@ pub enum GuestCall {
     Lookup(String),
     /// Delivers the connection whose descriptor comes with the message. `port` is the client's.
     Connect { port: u16, target: SocketAddr },
+    /// Calls the task's store of the swarm. The descriptor is a memfd with a
+    /// [`crate::keyvalue::Operation`], which may be larger than a message.
+    KeyValue,
 }
 
 /// Message of the daemon about requests of guests (MessagePack, named fields). It comes without a
@@ -88,6 +94,8 @@ pub enum GuestResult {
     Refused,
     /// Too many requests of this shim are running.
     Busy,
+    /// The memfd of the request has its result now: a [`crate::keyvalue::Reply`] or an error.
+    Replied,
 }
 
 /// Maximum number of addresses of a name; each takes up to 9 of the [`MAX_HANDOVER`] bytes.

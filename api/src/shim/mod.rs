@@ -21,28 +21,30 @@ mod sandbox;
 
 pub use addresses::{Listen, Ranges};
 pub use annotations::{
-    ALLOW_OUTBOUND, ANNOTATIONS, COMPILED, CONFIGS, DEFAULT_MAX_INSTANCES, DEFAULT_QUEUE,
-    DEFAULT_REQUEST_TIMEOUT, KEYVALUE, KEYVALUE_TARGET, KIND, LISTEN, LOG_BUFFER, LOG_MAX_FILES,
+    ALLOW_OUTBOUND, ANNOTATIONS, APPLICATION, BLOBSTORE, COMPILED, CONFIGS, DEFAULT_MAX_INSTANCES,
+    DEFAULT_QUEUE, DEFAULT_REQUEST_TIMEOUT, KEYVALUE, KIND, LISTEN, LOG_BUFFER, LOG_MAX_FILES,
     LOG_MAX_SIZE, MAX_INSTANCES, MODULE_DIGEST, NETWORKS, PREFIX, PROXY_PROTOCOL, QUEUE,
-    REQUEST_TIMEOUT, REUSE, SERVICE,
+    REQUEST_TIMEOUT, REUSE, SECRETS, SERVICE, SQLITE, STANDBY, SWARM_STORE, TRUSTED_PROXIES,
+    store_target,
 };
 pub use handover::{
     GuestCall, GuestFrame, GuestRequest, GuestResult, HANDOVER_SUFFIX, Handover, HandoverAnswer,
     HandoverOutcome, MAX_ADDRESSES, MAX_HANDOVER,
 };
-pub use reports::{CompileReport, ExitReport, Kind};
+pub use reports::{CompileReport, Description, ExitReport, Kind};
 pub use sandbox::{Confinement, Network};
 
 /// Version of this contract. A handover contains the shim's version.
-pub const CONTRACT: u32 = 5;
+pub const CONTRACT: u32 = 6;
 /// Oldest version whose shims understand today's handovers: they ignore the fields that they do not
 /// know.
 pub const OLDEST_HANDOVER: u32 = 2;
 
 /// The name of our shim, as `wsw.runtime` and a node's plugins spell it.
 pub const RUNTIME_NAME: &str = "io.wsw.wasm.v1";
-/// containerd's shims for plain WASI programs, which Docker's users name. Ours replaces them.
-const RUNTIME_ALIASES: [&str; 4] = [
+/// containerd's shims for WebAssembly, which Docker's users name. Ours replaces them.
+const RUNTIME_ALIASES: [&str; 5] = [
+    "io.containerd.spin.v2",
     "io.containerd.wamr.v1",
     "io.containerd.wasmedge.v1",
     "io.containerd.wasmer.v1",

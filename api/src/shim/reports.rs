@@ -31,13 +31,29 @@ impl Kind {
     }
 }
 
+/// What a Wasm file is, and what it will miss.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Description {
+    pub kind: Kind,
+    /// Imports of a component whose functions trap, because the shim does not have them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unserved: Vec<String>,
+}
+
+impl From<Kind> for Description {
+    fn from(kind: Kind) -> Self {
+        let unserved = Vec::new();
+        Self { kind, unserved }
+    }
+}
+
 /// Last line that `wsw wasm-compile` writes to stderr, as JSON. The module is its stdin, the
 /// artefact its stdout.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum CompileReport {
     /// The module compiles and links with the supported interfaces.
-    Ok { kind: Kind },
+    Ok(Description),
     /// It does not; the message names the reason (the import, the missing export, …) for the user.
     Err { message: String },
 }

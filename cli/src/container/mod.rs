@@ -19,6 +19,7 @@ mod run;
 mod start;
 mod stats;
 mod update;
+mod watch;
 
 pub use act::{kill, pause, rename, restart, rm, stop, top, unpause, wait};
 pub use attach::run as attach;

@@ -15,6 +15,9 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     create::check_pull(&matches).map_err(|why| refused(&why))?;
     let mut request =
         create::request(session.client.host(), &matches).map_err(|why| refused(&why))?;
+    if matches.on("watch") {
+        return Box::pin(super::watch::run(&session, &matches, request)).await;
+    }
     let tty = request.tty();
     if matches.on("detach") {
         if !matches.list("attach").is_empty() {

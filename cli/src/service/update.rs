@@ -54,7 +54,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         .await?;
         if let Some(image) = matches.text("image") {
             let image = if pack::is_path(image) {
-                pack::load(&session, image).await?
+                pack::load(&session, image).await?.image
             } else {
                 normalize(image)
             };

@@ -100,6 +100,12 @@ impl Constraint {
         texts.iter().map(|text| Self::parse(text)).collect()
     }
 
+    /// True if at most one node can satisfy it.
+    pub(crate) fn names_one_node(&self) -> bool {
+        let attribute = Attribute::parse(&self.key);
+        self.equal && matches!(attribute, Some(Attribute::Id | Attribute::Hostname))
+    }
+
     /// True when the node satisfies it.
     pub fn matches(&self, node: &Node) -> bool {
         match Attribute::parse(&self.key) {

@@ -7,7 +7,7 @@
 use crate::Store;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use wsw_api::labels::KEYVALUE;
+use wsw_api::labels;
 use wsw_api::object::{NodeState, Service, Template};
 use wsw_api::placeholders::Fields;
 use wsw_api::spec::{Availability, Mount, ServiceMode};
@@ -55,11 +55,11 @@ impl<'a> Mounted<'a> {
             let own = current.unwrap_or(mount).labels();
             mount.is_plain_volume() && !settings::is_per_node(own.into_iter().chain([labels]))
         };
-        let store = container.labels.get(KEYVALUE);
-        let store = store.filter(|_| !settings::is_per_node([labels]));
+        let stores = labels::volumes(&container.labels);
+        let stores = stores.filter(move |_| !settings::is_per_node([labels]));
         (container.mounts.iter().filter(is_bound))
             .map(|mount| (mount.source.as_str(), !mount.read_only))
-            .chain(store.map(|name| (name.as_str(), true)))
+            .chain(stores.map(|(_, name)| (name, true)))
     }
 
     /// Replaces the placeholders of a name. Those of node and task get made-up values, which differ
@@ -128,7 +128,9 @@ impl<'a> Mounted<'a> {
             .mounts
             .iter()
             .filter(|mount| mount.is_plain_volume());
-        let has_store = spec.task.container.labels.contains_key(KEYVALUE);
+        let has_store = labels::volumes(&spec.task.container.labels)
+            .next()
+            .is_some();
         (has_store && settings::moves_on_drain(around()))
             || mounts
                 .any(|mount| settings::moves_on_drain(mount.labels().into_iter().chain(around())))

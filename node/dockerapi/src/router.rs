@@ -14,8 +14,8 @@ use crate::negotiate;
 use crate::picture::feed::Feed;
 use crate::routes::{
     archive, attach, build, buildkit, cluster_volumes, connections, containers, control, create,
-    events, exec, images, layers, logs, monitoring, networks, nodes, payloads, picture, plugins,
-    remove, services, stats, swarm, system, tasks, top, transfers, volumes, wait,
+    events, exec, images, keyvalue, layers, logs, monitoring, networks, nodes, payloads, picture,
+    plugins, remove, services, stats, swarm, system, tasks, top, transfers, volumes, wait,
 };
 use crate::stream_limit::StreamLimit;
 use axum::Router;
@@ -178,6 +178,12 @@ static MANAGER_ROUTES: &[Route] = table! { Manager:
     POST "/wsw/volumes/{}/restore" => cluster_volumes::restore;
     POST "/wsw/volumes/{}/cancel" => cluster_volumes::cancel;
     DELETE "/wsw/volumes/{}" => cluster_volumes::release;
+    GET "/wsw/kv" => keyvalue::list;
+    GET "/wsw/kv/{}" => keyvalue::keys;
+    DELETE "/wsw/kv/{}" => keyvalue::remove_store;
+    GET "/wsw/kv/{}/value" => keyvalue::get;
+    PUT "/wsw/kv/{}/value" => keyvalue::set;
+    DELETE "/wsw/kv/{}/value" => keyvalue::remove;
 
     GET "/swarm" => swarm::inspect;
     POST "/swarm/init" => swarm::init;

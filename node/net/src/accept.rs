@@ -307,9 +307,11 @@ impl AcceptRules {
             return Ok(());
         }
         Err(Error::Refused(match protocol {
-            Protocol::Join | Protocol::Session | Protocol::Attach | Protocol::Raft => {
-                "this node is not a manager".into()
-            }
+            Protocol::Join
+            | Protocol::Session
+            | Protocol::Attach
+            | Protocol::KeyValue
+            | Protocol::Raft => "this node is not a manager".into(),
             Protocol::Blob => "this node gives out no blobs".into(),
             Protocol::Logs => "this node gives out no logs".into(),
             Protocol::Relay => "this node takes no connections from others".into(),

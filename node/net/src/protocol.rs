@@ -25,6 +25,8 @@ pub enum Protocol {
     Volume,
     /// Snapshots in a repository of backups, which a node lists for a manager.
     Snapshots,
+    /// Calls of guests to the key-value stores of the swarm.
+    KeyValue,
     /// Messages between managers: votes, entries, snapshots, and requests to the leader.
     Raft,
 }
@@ -44,7 +46,7 @@ pub(crate) struct Limits {
 
 impl Protocol {
     /// All protocols.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Join,
         Self::Session,
         Self::Blob,
@@ -54,6 +56,7 @@ impl Protocol {
         Self::Attach,
         Self::Volume,
         Self::Snapshots,
+        Self::KeyValue,
         Self::Raft,
     ];
 
@@ -69,6 +72,7 @@ impl Protocol {
             Self::Attach => "wsw-attach/1",
             Self::Volume => "wsw-volume/1",
             Self::Snapshots => "wsw-snapshots/1",
+            Self::KeyValue => "wsw-keyvalue/1",
             Self::Raft => "wsw-raft/1",
         }
     }
@@ -119,6 +123,10 @@ impl Protocol {
             Self::Volume | Self::Snapshots => Limits {
                 streams: 1,
                 window: STREAM_WINDOW,
+            },
+            Self::KeyValue => Limits {
+                streams: 64,
+                window: 1 << 20,
             },
             Self::Relay => Limits {
                 streams: RELAYED,

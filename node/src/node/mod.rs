@@ -16,6 +16,7 @@ pub(crate) mod checks;
 mod clock_watch;
 mod endpoints;
 mod force_new_cluster;
+mod keyvalue;
 mod leave;
 pub(crate) mod local_networks;
 mod parts;
@@ -185,6 +186,8 @@ impl Node {
         });
         let link = SwarmLink(Arc::downgrade(&node));
         node.standalones.connect_swarm(Arc::new(link));
+        let stores = keyvalue::Stores::new(Arc::downgrade(&node));
+        node.runtime.set_swarm_stores(Arc::new(stores));
         let watcher = Arc::downgrade(&node);
         node.runtime.watch_networks(Arc::new(move |joined| {
             if let Some(node) = watcher.upgrade() {

@@ -12,16 +12,19 @@ use crate::layout::{
     head, parse,
 };
 use crate::limits::{ImageSize, MAX_LAYER};
-use crate::module_search;
 use crate::staging::{StagedFile, StagingArea};
+use crate::{module_search, spin};
 use oci_spec::image::{Descriptor, ImageManifest};
 use serde::Deserialize;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use time::format_description::well_known::Rfc3339;
 use wsw_api::Time;
+use wsw_api::application::{Application, Component};
 use wsw_api::health::HealthConfig;
 use wsw_api::image::Image;
 use wsw_api::runtime::{Error, Result};
+use wsw_api::shim::{Description, Kind};
 use wsw_api::spec::Platform;
 
 /// The CNCF Wasm artifact, which has exactly one layer.
@@ -37,7 +40,6 @@ const MODULE_LAYERS: [&str; 4] = [
     "application/vnd.wasm.content.layer.v1+wasm",
     "application/vnd.module.wasm.content.layer.v1+wasm",
 ];
-const SPIN: &str = "application/vnd.fermyon.spin.";
 const TITLE: &str = "org.opencontainers.image.title";
 /// Annotations that mark a Wasm image whose platform says otherwise (crun).
 const COMPAT: [(&str, &[&str]); 2] = [
@@ -52,10 +54,10 @@ pub(crate) const MAX_MODULE: u64 = 256 << 20;
 /// An image with the files it consists of.
 #[derive(Debug)]
 pub(crate) struct ClassifiedImage {
-    /// Complete except for `wasm_kind`, which the compiler determines.
+    /// Complete except for what the compiler determines ([`add_description`]).
     pub image: Image,
-    /// `None` for an image that is not Wasm.
-    pub module: Option<StagedFile>,
+    /// In the order of [`Image::modules`].
+    pub modules: Vec<StagedFile>,
     /// Manifest, configuration, layers and module.
     pub blobs: Vec<StagedFile>,
 }
@@ -165,24 +167,26 @@ pub(crate) fn classify(area: &mut StagingArea, found: &ArchiveImage) -> Result<C
         os: config.os.unwrap_or_default().to_lowercase(),
         architecture: config.architecture.unwrap_or_default().to_lowercase(),
     };
-    let module = match module_layer(&manifest, &title)? {
-        Some(at) => Some(
-            layers
-                .get(at)
-                .cloned()
-                .ok_or_else(|| Error::Invalid(format!("image {title}: layer {at} is missing")))?,
-        ),
-        None if !is_wasm(&manifest, &own) => None,
-        None => {
-            let program = entrypoint.first().or(cmd.first()).map(String::as_str);
-            let (name, module) = module_search::find_module(area, &layers, program, &working_dir)
-                .map_err(|error| named(&title, error))?;
-            if entrypoint.is_empty() && cmd.is_empty() {
-                entrypoint = vec![format!("/{name}")];
-            }
-            Some(module)
+    let application =
+        application(area, &manifest, &layers).map_err(|error| named(&title, error))?;
+    let (application, mut modules) = application.unzip();
+    if modules.is_none() {
+        let at = module_layer(&manifest, &title)?;
+        modules = at
+            .and_then(|at| layers.get(at))
+            .map(|own| vec![own.clone()]);
+    }
+    if modules.is_none() && is_wasm(&manifest, &own) {
+        let program = entrypoint.first().or(cmd.first()).map(String::as_str);
+        let (name, module) = module_search::find_module(area, &layers, program, &working_dir)
+            .map_err(|error| named(&title, error))?;
+        if entrypoint.is_empty() && cmd.is_empty() {
+            entrypoint = vec![format!("/{name}")];
         }
-    };
+        modules = Some(vec![module]);
+    }
+    let modules = modules.unwrap_or_default();
+    let module = modules.first();
     if module.is_some() && entrypoint.is_empty() && cmd.is_empty() {
         let name = manifest
             .layers()
@@ -190,7 +194,7 @@ pub(crate) fn classify(area: &mut StagingArea, found: &ArchiveImage) -> Result<C
             .find_map(|layer| annotations(layer.annotations().as_ref(), TITLE));
         entrypoint = vec![name.unwrap_or_else(|| DEFAULT_NAME.to_owned())];
     }
-    if let Some(module) = &module {
+    for module in &modules {
         check_module(module, &title)?;
     }
 
@@ -198,14 +202,7 @@ pub(crate) fn classify(area: &mut StagingArea, found: &ArchiveImage) -> Result<C
         digest: found.manifest.digest.clone(),
         tags: Vec::new(),
         repo_digests: found.aliases.clone(),
-        platform: if module.is_some() {
-            Platform {
-                os: "wasi".into(),
-                architecture: "wasm".into(),
-            }
-        } else {
-            own
-        },
+        platform: module.map_or(own, |_| wasm_platform()),
         size: found.manifest.size
             + staged.size
             + layers.iter().map(|layer| layer.size).sum::<u64>(),
@@ -213,7 +210,6 @@ pub(crate) fn classify(area: &mut StagingArea, found: &ArchiveImage) -> Result<C
         labels: labels(process.labels, &manifest),
         wasm_kind: None,
         module_digest: module
-            .as_ref()
             .map(|module| module.digest.clone())
             .unwrap_or_default(),
         entrypoint,
@@ -253,17 +249,86 @@ pub(crate) fn classify(area: &mut StagingArea, found: &ArchiveImage) -> Result<C
         } else {
             config.variant.unwrap_or_default()
         },
+        application: application.map(Arc::new),
+        unserved: Vec::new(),
     };
     let blobs = [found.manifest.clone(), staged]
         .into_iter()
         .chain(layers)
-        .chain(module.clone())
+        .chain(modules.clone())
         .collect();
     Ok(ClassifiedImage {
         image,
-        module,
+        modules,
         blobs,
     })
+}
+
+fn wasm_platform() -> Platform {
+    Platform {
+        os: "wasi".into(),
+        architecture: "wasm".into(),
+    }
+}
+
+/// Reads the manifest of a Spin application, and finds the module of each component.
+fn application(
+    area: &StagingArea,
+    manifest: &ImageManifest,
+    layers: &[StagedFile],
+) -> Result<Option<(Application, Vec<StagedFile>)>> {
+    let Some(locked) = spin::manifest_of(manifest) else {
+        return Ok(None);
+    };
+    let what = "Spin manifest";
+    let invalid = |why: String| Error::Invalid(format!("{what}: {why}"));
+    let json = area.json(&checked(area, locked, what)?, what)?;
+    let (application, _) = spin::read(&json).map_err(invalid)?;
+    let module = |component: &Component| {
+        let found = layers.iter().find(|layer| layer.digest == component.module);
+        let missing = || {
+            invalid(format!(
+                "component {}: no layer has its source",
+                component.id
+            ))
+        };
+        found.cloned().ok_or_else(missing)
+    };
+    let modules = application.components.iter().map(module);
+    let modules = modules.collect::<Result<_>>()?;
+    Ok(Some((application, modules)))
+}
+
+/// Records what the compiler has found in the module at this position.
+pub(crate) fn add_description(
+    image: &mut Image,
+    position: usize,
+    found: Result<Description>,
+) -> Result<()> {
+    let application = image.application.as_deref();
+    let is_server = application.map(|application| !application.routes.is_empty());
+    let found = found.and_then(|found| match (is_server, found.kind == Kind::Http) {
+        (Some(true), false) => Err(Error::Invalid("it exports no handler of wasi:http".into())),
+        (Some(false), true) => Err(Error::Invalid("it is a server, not a command".into())),
+        _ => Ok(found),
+    });
+    let component = application.and_then(|application| application.components.get(position));
+    let found = found.map_err(|error| match (error, component) {
+        (Error::Invalid(why), Some(own)) => Error::Invalid(format!("component {}: {why}", own.id)),
+        (other, _) => other,
+    })?;
+    image.wasm_kind = Some(found.kind);
+    for import in found.unserved {
+        if !image.unserved.contains(&import) {
+            image.unserved.push(import);
+        }
+    }
+    Ok(())
+}
+
+/// Largest number of layers of such an image.
+pub(crate) fn max_layers(manifest: &ImageManifest) -> usize {
+    spin::manifest_of(manifest).map_or(MAX_LAYERS, |_| spin::MAX_SPIN_LAYERS)
 }
 
 /// Labels of the configuration, and the manifest's annotations.
@@ -277,7 +342,7 @@ fn labels(
     labels
 }
 
-fn named(title: &str, error: Error) -> Error {
+pub(crate) fn named(title: &str, error: Error) -> Error {
     match error {
         Error::Invalid(text) => Error::Invalid(format!("image {title}: {text}")),
         Error::Unsupported(text) => Error::Unsupported(format!("image {title}: {text}")),
@@ -308,7 +373,7 @@ fn documents(
     check_count(
         &format!("manifest {}: layers", found.manifest.digest),
         manifest.layers().len(),
-        MAX_LAYERS,
+        max_layers(&manifest),
     )?;
     let mut sum = ImageSize::default();
     manifest
@@ -330,7 +395,6 @@ fn is_module(layer: &Descriptor) -> bool {
 
 /// Index of the layer that is the module itself; `None` if the layers are file systems.
 fn module_layer(manifest: &ImageManifest, title: &str) -> Result<Option<usize>> {
-    let media = |layer: &Descriptor| layer.media_type().to_string();
     let modules = manifest
         .layers()
         .iter()
@@ -340,26 +404,6 @@ fn module_layer(manifest: &ImageManifest, title: &str) -> Result<Option<usize>> 
         .collect::<Vec<_>>();
     let config = manifest.config().media_type().to_string();
     let artifact = config == ARTIFACT_CONFIG || config == LEGACY_CONFIG;
-    // A Spin application runs here only if it is a single component: triggers, files and further
-    // components are not supported.
-    if manifest
-        .layers()
-        .iter()
-        .any(|layer| media(layer).starts_with(SPIN))
-    {
-        let others = manifest
-            .layers()
-            .iter()
-            .filter(|layer| !is_module(layer) && !media(layer).starts_with(SPIN))
-            .count();
-        return match (modules.as_slice(), others) {
-            ([only], 0) => Ok(Some(*only)),
-            (several, files) => Err(Error::Unsupported(format!(
-                "image {title} is a Spin application of {} components and {files} files; only those of exactly one component (wasi:http or wasi:cli) run here",
-                several.len()
-            ))),
-        };
-    }
     match (modules.as_slice(), artifact) {
         ([only], false) => Ok(Some(*only)),
         ([only], true) if manifest.layers().len() == 1 => Ok(Some(*only)),

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use wsw_api::code::{CodeRequest, Engine};
 use wsw_api::image::Code;
 use wsw_api::runtime::Result;
-use wsw_api::shim::Kind;
+use wsw_api::shim::{Description, Kind};
 
 /// Size limit of compiled code, which is about three times as large as its module (at most 256
 /// MiB).
@@ -19,9 +19,9 @@ pub trait Compile: Send + Sync + 'static {
     /// True if this node compiles new modules without asking a manager first.
     fn is_eager(&self) -> bool;
     /// Determines the kind of a module by its exports. Needs no code generator.
-    async fn describe(&self, module: &Path) -> Result<Kind>;
-    /// Compiles a module for this node; returns its kind.
-    async fn compile(&self, digest: &str, module: &Path) -> Result<Kind>;
+    async fn describe(&self, module: &Path) -> Result<Description>;
+    /// Compiles a module for this node.
+    async fn compile(&self, digest: &str, module: &Path) -> Result<Description>;
     /// Compiles a module for the engine of another node. The errors mean: `Invalid` that the module
     /// does not compile, `Unsupported` that this node has no compiler for that engine, `Waiting`
     /// that all compilers are busy.

@@ -20,7 +20,7 @@ use std::time::Duration;
 use wsw_api::code::{CodeRequest, CodeTarget, Engine};
 use wsw_api::image::Code;
 use wsw_api::runtime::{Error, Result};
-use wsw_api::shim::Kind;
+use wsw_api::shim::{Description, Kind};
 
 pub const ARTIFACT_CONFIG: &str = "application/vnd.wasm.config.v0+json";
 pub const OCI_CONFIG: &str = "application/vnd.oci.image.config.v1+json";
@@ -91,19 +91,19 @@ impl Compile for FakeCompiler {
     fn is_eager(&self) -> bool {
         self.engine.compiles
     }
-    async fn describe(&self, module: &Path) -> Result<Kind> {
+    async fn describe(&self, module: &Path) -> Result<Description> {
         let text = String::from_utf8_lossy(&std::fs::read(module).unwrap()).into_owned();
         if text.contains("unserved") {
             return Err(Error::Invalid("import env::x is not served".into()));
         }
-        Ok(Kind::Command)
+        Ok(Kind::Command.into())
     }
-    async fn compile(&self, digest: &str, module: &Path) -> Result<Kind> {
+    async fn compile(&self, digest: &str, module: &Path) -> Result<Description> {
         assert!(self.engine.compiles, "this node has no compiler");
         if self.stalls.load(Ordering::Relaxed) {
             std::future::pending::<()>().await;
         }
-        self.make(self.artifact(digest), module)
+        self.make(self.artifact(digest), module).map(Into::into)
     }
     async fn compile_for(&self, request: &CodeRequest, module: &Path) -> Result<Kind> {
         // Other requests for the same code arrive meanwhile.

@@ -38,6 +38,7 @@ mod module_search;
 mod progress;
 mod registry;
 mod snapshots;
+mod spin;
 mod staging;
 mod store;
 #[cfg(test)]

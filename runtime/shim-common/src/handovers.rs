@@ -9,7 +9,7 @@
 use crate::seqpacket::{Seqpacket, is_closed};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
@@ -90,20 +90,55 @@ impl Handovers {
         &self,
         service: ServiceId,
         task: Option<TaskId>,
-        (protocol, port): (Protocol, u16),
+        port: (Protocol, u16),
         client: SocketAddr,
         conn: BorrowedFd<'_>,
     ) -> Result<Option<HandoverOutcome>> {
-        let seq = self.next.fetch_add(1, Ordering::Relaxed);
-        let message = rmp_serde::to_vec_named(&Handover {
+        self.send(self.handover(service, task, port, client), conn)
+            .await
+    }
+
+    /// Offers the connection of a task's health check, which the task takes in standby, too.
+    pub async fn offer_probe(
+        &self,
+        service: ServiceId,
+        task: TaskId,
+        port: u16,
+        conn: BorrowedFd<'_>,
+    ) -> Result<Option<HandoverOutcome>> {
+        let client = (Ipv4Addr::LOCALHOST, 0).into();
+        let handover = Handover {
+            is_probe: true,
+            ..self.handover(service, Some(task), (Protocol::Tcp, port), client)
+        };
+        self.send(handover, conn).await
+    }
+
+    fn handover(
+        &self,
+        service: ServiceId,
+        task: Option<TaskId>,
+        (protocol, port): (Protocol, u16),
+        client: SocketAddr,
+    ) -> Handover {
+        Handover {
             contract: self.contract,
-            seq,
+            seq: self.next.fetch_add(1, Ordering::Relaxed),
             service,
             port,
             protocol,
             client,
             task,
-        });
+            is_probe: false,
+        }
+    }
+
+    async fn send(
+        &self,
+        handover: Handover,
+        conn: BorrowedFd<'_>,
+    ) -> Result<Option<HandoverOutcome>> {
+        let (seq, message) = (handover.seq, rmp_serde::to_vec_named(&handover));
         let message = message.map_err(|error| Error::Invalid(format!("handover: {error}")))?;
         let (answer, answered) = oneshot::channel();
         {

@@ -53,7 +53,7 @@ async fn caches_code_per_engine() {
     );
     assert_eq!(
         compiler.compile("sha256:ab", &module).await,
-        Ok(Kind::Command)
+        Ok(Kind::Command.into())
     );
     let artifact = compiler.artifact("sha256:ab");
     assert_eq!(fs::read(&artifact).unwrap(), b"\0asm");
@@ -231,7 +231,7 @@ async fn describes_a_module_without_code() {
     let (dir, compiler, module) = fixture(
         r#"test "$4 $5" = "--describe true" || exit 9; echo '{"ok":{"kind":"module"}}' >&2"#,
     );
-    assert_eq!(compiler.describe(&module).await, Ok(Kind::Module));
+    assert_eq!(compiler.describe(&module).await, Ok(Kind::Module.into()));
     assert_eq!(
         fs::read_dir(dir.path().join("compiled")).unwrap().count(),
         0

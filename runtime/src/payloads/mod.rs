@@ -58,13 +58,13 @@ pub(crate) struct PayloadDirectory {
     pub files: Vec<(PathBuf, PathBuf)>,
 }
 
-/// Returns the paths of a task's configs in the task, without those of its secrets.
-pub(crate) fn config_paths(container: &ContainerSpec) -> Result<Vec<String>> {
+/// Returns the paths that a task's configs, or its secrets, have in the task.
+pub(crate) fn paths(container: &ContainerSpec, kind: PayloadKind) -> Result<Vec<String>> {
     let targets = targets::resolve(container)?;
-    let configs = targets
+    let of_kind = targets
         .iter()
-        .filter(|(_, target)| target.reference.kind == PayloadKind::Config);
-    Ok(configs
+        .filter(|(_, target)| target.reference.kind == kind);
+    Ok(of_kind
         .map(|(path, _)| path.to_string_lossy().into_owned())
         .collect())
 }

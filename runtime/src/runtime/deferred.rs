@@ -105,6 +105,12 @@ impl Controller for DeferredController {
     fn health_check(&self) -> Option<Check> {
         self.inner.get().and_then(|inner| inner.health_check())
     }
+    fn handles_signals(&self) -> bool {
+        self.inner.get().is_none_or(|inner| inner.handles_signals())
+    }
+    async fn probe(&self) -> Option<Result<String, String>> {
+        self.inner.get()?.probe().await
+    }
     fn guest_input(&self, ends: bool) -> Option<mpsc::Sender<Bytes>> {
         self.inner.get()?.guest_input(ends)
     }

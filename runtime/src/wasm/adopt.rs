@@ -47,11 +47,7 @@ async fn one(wasm: &Wasm, record: Record, report: Option<ExitReport>) -> Option<
     wasm.volumes.adopt(record.task, &record.volumes);
     let lease = if record.boot == wasm.boot {
         let lease = wasm.pool.resume(record.shim, record.service, record.memory);
-        if record.in_networks {
-            lease.map(|lease| lease.join_networks(record.task))
-        } else {
-            lease
-        }
+        lease.map(|lease| wasm.serve_guests(lease, &record))
     } else {
         None
     };

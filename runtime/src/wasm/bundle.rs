@@ -55,6 +55,11 @@ pub(crate) struct Record {
     /// It is in overlay networks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub in_networks: bool,
+    /// Name of its key-value store of the swarm.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub swarm_store: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health: Option<Box<super::controller::HttpCheck>>,
 }
 
 /// Directory of all bundles.
@@ -204,6 +209,8 @@ mod tests {
         let task = TaskId::from_bytes([byte; 16]);
         let service = ServiceId::from_bytes([9; 16]);
         Record {
+            swarm_store: None,
+            health: None,
             task,
             service,
             slot: 1,

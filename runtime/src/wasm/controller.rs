@@ -5,7 +5,10 @@
 //! when the task has exited; an exit is reported once it is known and never changes.
 
 mod create;
+mod health;
 mod streams;
+
+pub(crate) use health::HttpCheck;
 
 use super::Wasm;
 use crate::clock::now;
@@ -22,6 +25,7 @@ use std::time::Duration;
 use tokio::net::unix::pipe;
 use tokio::sync::mpsc;
 use ttrpc::Code;
+use wsw_api::health::Check;
 use wsw_api::image::Image;
 use wsw_api::log::Stream;
 use wsw_api::runtime::{Error, Result};
@@ -59,7 +63,11 @@ struct State {
     /// Held until the task has exited.
     lease: Option<Lease>,
     /// Keeps the compiled code until the task has exited.
-    code: Option<CodeUse>,
+    code: Vec<CodeUse>,
+    in_networks: bool,
+    health: Option<Box<HttpCheck>>,
+    /// It was asked to stop, or has exited.
+    is_stopping: bool,
     /// Number of the shim whose directory contains the bundle.
     shim: Option<u32>,
     pid: Option<u32>,
@@ -101,21 +109,26 @@ impl TaskController {
         pid: Option<u32>,
         exit: Option<Exit>,
     ) -> Self {
-        let module = wasm
+        let image = wasm
             .images
             .find(&record.image)
-            .map(|image| image.module_digest)
             .ok()
             .filter(|_| lease.is_some());
         if lease.is_some() {
             wasm.image_uses.begin(record.task, &record.image);
         }
-        let code = module.map(|module| wasm.images.hold_code(&module));
+        let modules = image.iter().flat_map(Image::modules);
+        let code = modules
+            .map(|module| wasm.images.hold_code(module))
+            .collect();
         let state = State {
             request: None,
             image: None,
             lease,
             code,
+            in_networks: record.in_networks,
+            health: record.health.clone(),
+            is_stopping: false,
             shim: Some(record.shim),
             pid,
             ready: None,
@@ -129,7 +142,7 @@ impl TaskController {
             state: Mutex::new(state),
             stepping: tokio::sync::Mutex::default(),
         };
-        if pid.is_some() {
+        if pid.is_some() && record.health.as_ref().is_none_or(|it| !it.is_gate) {
             this.accept_connections(wasm);
         }
         this
@@ -152,14 +165,18 @@ impl TaskController {
     fn accept_connections(&self, wasm: &Wasm) {
         let mut state = self.lock();
         let number = state.lease.as_ref().map(|lease| lease.shim.number);
-        if let (None, Some(number)) = (state.ready, number) {
+        if let (None, Some(number), false) = (state.ready, number, state.is_stopping) {
             state.ready = Some(number);
             wasm.services.add(self.service, self.task, number);
         }
     }
 
     fn refuse_connections(&self) {
-        let ready = self.lock().ready.take();
+        let ready = {
+            let mut state = self.lock();
+            state.is_stopping = true;
+            state.ready.take()
+        };
         if let (Some(number), Some(wasm)) = (ready, self.wasm.upgrade()) {
             wasm.services.remove_task(self.service, self.task, number);
         }
@@ -216,7 +233,7 @@ impl TaskController {
     /// Stores the exit, unless one is known already.
     fn keep(&self, exit: Exit) -> Exit {
         let mut state = self.lock();
-        let held = (state.lease.take(), state.code.take());
+        let held = (state.lease.take(), std::mem::take(&mut state.code));
         let exit = state.exit.get_or_insert(exit).clone();
         state.outputs.clear();
         drop(state);
@@ -287,7 +304,7 @@ impl Controller for TaskController {
         let (lease, code) = self.create(&wasm, &request, &image).await?;
         wasm.image_uses.begin(self.task, &image.digest);
         let mut state = self.lock();
-        (state.lease, state.code) = (Some(lease), Some(code));
+        (state.lease, state.code) = (Some(lease), code);
         state.request = None;
         Ok(())
     }
@@ -312,8 +329,30 @@ impl Controller for TaskController {
             other => other?,
         };
         self.lock().pid = Some(pid);
-        self.accept_connections(&*self.wasm()?);
+        if self.lock().health.as_ref().is_none_or(|it| !it.is_gate) {
+            self.accept_connections(&*self.wasm()?);
+        }
         Ok(ProcessStart { pid, at })
+    }
+
+    fn serve(&self) {
+        if let Some(wasm) = self.wasm.upgrade() {
+            self.accept_connections(&wasm);
+        }
+    }
+
+    fn health_check(&self) -> Option<Check> {
+        Some(self.lock().health.as_ref()?.check.clone())
+    }
+
+    fn handles_signals(&self) -> bool {
+        false
+    }
+
+    async fn probe(&self) -> Option<Result<String, String>> {
+        let check = self.lock().health.clone()?;
+        let output = self.probe_once(&check).await;
+        Some(output.map_err(|error| error.to_string()))
     }
 
     async fn wait(&self) -> Result<Exit> {
@@ -333,7 +372,7 @@ impl Controller for TaskController {
     }
 
     async fn drain(&self, grace: Duration) {
-        let is_attached = |state: &State| state.lease.as_ref().is_some_and(Lease::is_in_networks);
+        let is_attached = |state: &State| state.in_networks && state.lease.is_some();
         let waits = is_attached(&self.lock());
         if waits {
             tokio::time::sleep(ANNOUNCEMENT_DELAY.min(grace / 2)).await;
@@ -390,7 +429,7 @@ impl Controller for TaskController {
                 let held = {
                     let mut state = self.lock();
                     state.outputs.clear();
-                    (state.lease.take(), state.code.take())
+                    (state.lease.take(), std::mem::take(&mut state.code))
                 };
                 drop(held);
             }

@@ -13,12 +13,12 @@
 mod adopt;
 pub(crate) mod bundle;
 mod controller;
-mod keyvalue;
 mod open;
 mod requirements;
 mod services;
 pub(crate) mod shim;
 mod spec;
+mod stores;
 #[cfg(test)]
 mod tests;
 
@@ -65,6 +65,7 @@ pub(crate) struct Wasm {
     bundles: Bundles,
     pool: Arc<Pool>,
     services: Services,
+    pub swarm_stores: shim::SharedStores,
     volumes: Volumes,
     mounts: Mounts,
     preparing: Semaphore,
@@ -85,6 +86,19 @@ impl Wasm {
     /// Makes the controller of a task whose image is on the node.
     pub(crate) fn controller_of(&self, task: TaskRequest, image: Image) -> Arc<dyn Controller> {
         Arc::new(TaskController::of_image(self.me.clone(), task, image))
+    }
+
+    /// Answers the requests of a task's guests, if it may have any.
+    fn serve_guests(&self, lease: shim::Lease, record: &bundle::Record) -> shim::Lease {
+        let store = record.swarm_store.clone().map(|name| shim::SwarmStore {
+            name,
+            stores: self.swarm_stores.clone(),
+        });
+        if record.in_networks || store.is_some() {
+            lease.serve_guests(record.task, store)
+        } else {
+            lease
+        }
     }
 
     /// Path to which a shim writes a task's log, in the format of `wsw_api::log`. Each shim has a

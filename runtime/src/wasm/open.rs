@@ -42,6 +42,7 @@ pub(super) async fn open(config: &Config, stores: &Stores) -> Result<Arc<Wasm>> 
         image_uses: ImageUses::default(),
         bundles: Bundles::open(stores.wasm.join(HOMES), user),
         pool,
+        swarm_stores: Default::default(),
         services: Services::default(),
         volumes: stores.volumes.clone(),
         mounts: Mounts::new(stores.volumes.clone(), stores.payloads.clone(), user)

@@ -16,7 +16,10 @@ pub(super) fn for_task(
     opens_directories: bool,
 ) -> Requirements {
     let group = match labels.group {
-        _ if opens_directories => Group::Own(request.task),
+        // SQLite is C code that a guest controls, and has one heap for its process.
+        _ if opens_directories || request.spec.container.labels.contains_key(labels::SQLITE) => {
+            Group::Own(request.task)
+        }
         labels::Group::Shared => Group::Shared,
         labels::Group::Service => Group::Service(request.service),
         labels::Group::Own => Group::Own(request.task),

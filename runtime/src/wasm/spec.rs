@@ -9,10 +9,12 @@ use crate::payloads;
 use crate::process_spec::{args, cwd, fields, hostname, merged};
 use oci_spec::runtime::{Linux, LinuxCpu, LinuxMemory, LinuxResources, Mount, Process, Root, Spec};
 use std::collections::HashMap;
-use std::path::Path;
+use wsw_api::application::ApplicationBundle;
 use wsw_api::generic;
+use wsw_api::health::HealthConfig;
 use wsw_api::image::Image;
 use wsw_api::labels::{self, WasmLabels};
+use wsw_api::payload::PayloadKind;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim;
 
@@ -43,7 +45,7 @@ pub(crate) fn runtime_spec(
     request: &TaskRequest,
     image: &Image,
     labels: &WasmLabels,
-    artifact: &Path,
+    artifacts: Vec<String>,
     mounts: &[GuestDirectory],
 ) -> Result<Vec<u8>> {
     let container = &request.spec.container;
@@ -86,7 +88,7 @@ pub(crate) fn runtime_spec(
         .set_mounts(some_mounts(mounts));
     spec.set_hostname(Some(hostname(request)))
         .set_linux(linux(request)?)
-        .set_annotations(Some(annotations(request, image, labels, artifact)?));
+        .set_annotations(Some(annotations(request, image, labels, artifacts)?));
     serde_json::to_vec(&spec).map_err(|error| Error::Invalid(format!("runtime spec: {error}")))
 }
 
@@ -190,17 +192,15 @@ fn annotations(
     request: &TaskRequest,
     image: &Image,
     labels: &WasmLabels,
-    artifact: &Path,
+    artifacts: Vec<String>,
 ) -> Result<HashMap<String, String>> {
     let kind = image
         .wasm_kind
         .ok_or_else(|| Error::Unsupported(format!("image {} is not a Wasm image", image.digest)))?;
-    let artifact = artifact
-        .to_str()
-        .ok_or_else(|| Error::Invalid(format!("data root: {} is not UTF-8", artifact.display())))?;
+    let first = artifacts.first().cloned().unwrap_or_default();
     let mut all = HashMap::from([
         (shim::MODULE_DIGEST.to_owned(), image.module_digest.clone()),
-        (shim::COMPILED.to_owned(), artifact.to_owned()),
+        (shim::COMPILED.to_owned(), first),
         (shim::KIND.to_owned(), kind.as_str().to_owned()),
         (shim::SERVICE.to_owned(), request.service.to_string()),
     ]);
@@ -227,18 +227,26 @@ fn annotations(
         }
     }
     if kind != shim::Kind::Module {
-        if labels.keyvalue.is_some() {
-            let target = shim::KEYVALUE_TARGET.to_owned();
-            all.insert(shim::KEYVALUE.to_owned(), target);
-        }
-        let configs = payloads::config_paths(&request.spec.container)?;
-        if !configs.is_empty() {
-            let list = serde_json::to_string(&configs);
-            let list = list.map_err(|error| Error::Invalid(format!("configs: {error}")))?;
-            all.insert(shim::CONFIGS.to_owned(), list);
-        }
+        all.extend(interfaces(request)?);
+    }
+    if let Some(manifest) = image.application.clone() {
+        let bundle = ApplicationBundle {
+            manifest,
+            compiled: artifacts,
+        };
+        all.insert(shim::APPLICATION.to_owned(), json(&bundle)?);
+    }
+    let health = request.spec.container.healthcheck.as_ref();
+    if health.is_some_and(HealthConfig::is_check) && request.standalone.is_none() {
+        all.insert(shim::STANDBY.to_owned(), true.to_string());
     }
     if kind == shim::Kind::Http {
+        if !labels.trusted_proxies.is_empty() {
+            all.insert(
+                shim::TRUSTED_PROXIES.to_owned(),
+                labels.trusted_proxies.to_string(),
+            );
+        }
         if let Some(requests) = labels.reuse {
             all.insert(shim::REUSE.to_owned(), requests.to_string());
         }
@@ -261,6 +269,32 @@ fn annotations(
         all.insert(shim::LOG_BUFFER.to_owned(), log.buffer.to_string());
     }
     Ok(all)
+}
+
+/// Annotations for the interfaces that components have beside WASI.
+fn interfaces(request: &TaskRequest) -> Result<HashMap<String, String>> {
+    let container = &request.spec.container;
+    let volumes = labels::volumes(&container.labels);
+    let mut all: HashMap<_, _> = volumes
+        .map(|(label, _)| (label.to_owned(), shim::store_target(label)))
+        .collect();
+    if labels::swarm_store(&container.labels).is_some() {
+        all.insert(shim::SWARM_STORE.to_owned(), true.to_string());
+    }
+    for (name, kind) in [
+        (shim::CONFIGS, PayloadKind::Config),
+        (shim::SECRETS, PayloadKind::Secret),
+    ] {
+        let paths = payloads::paths(container, kind)?;
+        if !paths.is_empty() {
+            all.insert(name.to_owned(), json(&paths)?);
+        }
+    }
+    Ok(all)
+}
+
+fn json(value: &impl serde::Serialize) -> Result<String> {
+    serde_json::to_string(value).map_err(|error| Error::Invalid(format!("annotation: {error}")))
 }
 
 #[cfg(test)]

@@ -125,6 +125,7 @@ async fn wasm(root: &Path, exec_root: &Path, images: Images, boot: &str) -> Arc<
     let volumes = Volumes::open(root.join("volumes"), 0o700).unwrap();
     let mounts = Mounts::new(volumes.clone(), Payloads::new(exec_root), None);
     Arc::new_cyclic(|me| Wasm {
+        swarm_stores: Default::default(),
         image_uses: Default::default(),
         images: Arc::new(images),
         bundles,

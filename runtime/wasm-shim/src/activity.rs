@@ -5,20 +5,26 @@
 
 use crate::cpu;
 use parking_lot::Mutex;
-use std::time::Instant;
+use std::{sync::Arc, time::Instant};
 use wsw_api::usage::{Activity, ServedCount};
 
 /// Requests of an HTTP server, connections of a guest that listens itself.
 #[derive(Debug, Default)]
 pub struct TaskActivity(Mutex<Activity>);
 
-impl TaskActivity {
-    pub fn begin(&self) {
-        self.update(Activity::begin);
-    }
+/// One request or connection, counted until dropped.
+pub struct Active(Arc<TaskActivity>);
 
-    pub fn end(&self) {
-        self.update(Activity::end);
+impl Drop for Active {
+    fn drop(&mut self) {
+        self.0.update(Activity::end);
+    }
+}
+
+impl TaskActivity {
+    pub fn begin(self: &Arc<Self>) -> Active {
+        self.update(Activity::begin);
+        Active(self.clone())
     }
 
     pub fn served(&self) -> ServedCount {

@@ -6,6 +6,7 @@
 //! less than it requested.
 //! Never: writes `exit.json`; the log writer does.
 
+mod application;
 mod directories;
 mod limits;
 mod workdir;
@@ -15,6 +16,7 @@ use crate::{
     net::NetSpec,
     preopens::{self, Preopens},
 };
+use application::Application;
 use directories::{assign, directories};
 use oci_spec::runtime::Spec;
 use std::{
@@ -24,6 +26,7 @@ use std::{
     time::Duration,
 };
 use wsw_api::{
+    application::Component,
     id::ServiceId,
     log::{LogLimits, MAX_LOG_FILES},
     outbound::Outbound,
@@ -46,11 +49,52 @@ pub struct TaskSpec {
     pub reuse: Option<u32>,
     /// Configs, for `wasi:config`.
     pub configs: Vec<ConfigFile>,
-    /// Directory of the store for `wasi:keyvalue`.
-    pub keyvalue: Option<PathBuf>,
+    /// Secrets, which only Spin's variables read.
+    pub secrets: Vec<ConfigFile>,
+    pub keyvalue: Option<KeyValueStore>,
+    /// Directories of the SQLite databases, and of `wasi:blobstore`.
+    pub sqlite: Option<PathBuf>,
+    pub blobstore: Option<PathBuf>,
+    pub application: Option<Application>,
+    pub trusted_proxies: shim::Ranges,
     /// Size and number of its log files.
     pub log: LogLimits,
     pub net: NetSpec,
+}
+
+impl TaskSpec {
+    /// What the manifest says about a component; none if the task is a single program.
+    pub fn manifest(&self, component: usize) -> Option<&Component> {
+        self.application
+            .as_ref()?
+            .manifest
+            .components
+            .get(component)
+    }
+
+    pub fn identity_of(&self, component: usize) -> &Identity {
+        let own = (self.application.as_ref()).and_then(|it| it.components.get(component));
+        own.map_or(&self.identity, |(_, identity)| identity)
+    }
+
+    /// Compiled code of each component.
+    pub fn artefacts(&self) -> Vec<&Path> {
+        match &self.application {
+            Some(application) => application
+                .components
+                .iter()
+                .map(|(path, _)| &**path)
+                .collect(),
+            None => vec![&self.compiled],
+        }
+    }
+}
+
+/// Place of a task's key-value store.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum KeyValueStore {
+    Volume(PathBuf),
+    Swarm,
 }
 
 /// Arguments, environment and directories of a task, the same for all its instances.
@@ -110,7 +154,16 @@ pub fn read(bundle: &Path) -> Result<TaskSpec, Error> {
     let mut directories = assign(directories(&spec)?, &spec, &mut task)?;
     let cwd = task.identity.cwd.as_ref();
     let _open = cwd.and_then(|cwd| workdir::enter(&mut directories, cwd));
-    task.identity.directories = Preopens::open(directories)?;
+    match spec
+        .annotations()
+        .as_ref()
+        .and_then(|all| all.get(shim::APPLICATION))
+    {
+        Some(text) => {
+            task.application = Some(Application::read(text, &task.identity, &directories)?)
+        }
+        None => task.identity.directories = Preopens::open(directories)?,
+    }
     Ok(task)
 }
 
@@ -174,7 +227,15 @@ fn interpret(spec: &Spec) -> Result<TaskSpec, Error> {
             text.parse().ok().filter(|requests| *requests > 0)
         })?,
         configs: Vec::new(),
-        keyvalue: None,
+        secrets: Vec::new(),
+        keyvalue: annotations
+            .get(shim::SWARM_STORE)
+            .map(|_| KeyValueStore::Swarm),
+        sqlite: None,
+        blobstore: None,
+        application: None,
+        trusted_proxies: optional(annotations, shim::TRUSTED_PROXIES, shim::Ranges::parse)?
+            .unwrap_or_default(),
         log: log(&number)?,
         net: net(annotations, service)?,
     })
@@ -244,6 +305,7 @@ fn net(
         listen,
         networks,
         proxy_protocol,
+        is_standby: annotations.contains_key(shim::STANDBY),
     })
 }
 
@@ -394,7 +456,7 @@ pub(super) mod tests {
                 config["annotations"][shim::LISTEN] = json!("80")
             }),
             (shim::NETWORKS, |config| {
-                config["annotations"][shim::NETWORKS] = json!("10.0.1.0")
+                config["annotations"][shim::NETWORKS] = json!("10.0.1")
             }),
             (shim::PROXY_PROTOCOL, |config| {
                 config["annotations"][shim::PROXY_PROTOCOL] = json!("v1")

@@ -10,12 +10,13 @@ use crate::{
     linker::LinkedProgram,
     metered::{Metered, interrupt_by_epochs},
     modules::Program,
+    stdio::Sink,
     task::{KILLED, NOT_STARTED, Stop, TRAPPED, Task},
 };
 use futures_util::FutureExt;
 use std::{panic::AssertUnwindSafe, pin::Pin, sync::Arc};
 use wasmtime::{
-    Store, Trap,
+    Store, Trap, WasmBacktrace,
     component::{Accessor, ResourceTableError},
 };
 use wasmtime_wasi::I32Exit;
@@ -25,6 +26,7 @@ use wsw_api::shim::ExitReport;
 const RUN_FAILED: u32 = 1;
 /// Longest reason, which is sent in the task's status.
 const MAX_REASON: usize = 512;
+const MAX_BACKTRACE_LINES: usize = 40;
 
 /// Running guest, to be polled. Boxed to stay small, because thousands may sleep.
 type Guest = Pin<Box<dyn Future<Output = ExitReport> + Send>>;
@@ -79,6 +81,8 @@ fn stopped(stop: Stop) -> ExitReport {
 /// Creates the guest's store and the future that instantiates and runs it.
 fn guest(task: &Arc<Task>, program: &Program) -> Result<Guest, ExitReport> {
     let (ticker, cpu) = (program.engines().ticker().clone(), task.cpu.clone());
+    let sink = task.sink.clone();
+    let report = move |result| report(&sink, result);
     match program
         .on_demand()
         .map_err(|error| not_started(&error.to_string()))?
@@ -102,12 +106,12 @@ fn guest(task: &Arc<Task>, program: &Program) -> Result<Guest, ExitReport> {
                     .map_err(GuestFailure::Run)
             };
             Ok(Box::pin(
-                Metered::new(run, ticker, cpu).map(|result| report(result.map(|()| 0))),
+                Metered::new(run, ticker, cpu).map(move |result| report(result.map(|()| 0))),
             ))
         }
         LinkedProgram::Command(pre) => {
             let pre = pre.clone();
-            let mut store = component_store(pre.engine(), task);
+            let mut store = component_store(pre.engine(), task, 0, None);
             let run = async move {
                 let command = pre
                     .instantiate_async(&mut store)
@@ -120,12 +124,12 @@ fn guest(task: &Arc<Task>, program: &Program) -> Result<Guest, ExitReport> {
                     .map_err(GuestFailure::Run)
             };
             Ok(Box::pin(
-                Metered::new(run, ticker, cpu).map(|result| report(result.map(code))),
+                Metered::new(run, ticker, cpu).map(move |result| report(result.map(code))),
             ))
         }
         LinkedProgram::AsyncCommand(pre) => {
             let pre = pre.clone();
-            let mut store = component_store(pre.engine(), task);
+            let mut store = component_store(pre.engine(), task, 0, None);
             let run = async move {
                 let command = pre
                     .instantiate_async(&mut store)
@@ -140,7 +144,7 @@ fn guest(task: &Arc<Task>, program: &Program) -> Result<Guest, ExitReport> {
                 result.await.flatten().map_err(GuestFailure::Run)
             };
             Ok(Box::pin(
-                Metered::new(run, ticker, cpu).map(|result| report(result.map(code))),
+                Metered::new(run, ticker, cpu).map(move |result| report(result.map(code))),
             ))
         }
         LinkedProgram::Http(_) | LinkedProgram::Service(_) => {
@@ -160,7 +164,14 @@ enum GuestFailure {
     Run(wasmtime::Error),
 }
 
-fn report(result: Result<u32, GuestFailure>) -> ExitReport {
+fn report(sink: &Sink, result: Result<u32, GuestFailure>) -> ExitReport {
+    if let Err(GuestFailure::Run(error) | GuestFailure::Instantiate(error)) = &result
+        && !error.is::<I32Exit>()
+        && !error.is::<MemoryLimitReached>()
+        && error.is::<WasmBacktrace>()
+    {
+        sink.note(&format!("wsw: the guest failed: {}", explain(error)));
+    }
     match result {
         Ok(code) => ExitReport {
             code,
@@ -209,7 +220,7 @@ fn not_started(text: &str) -> ExitReport {
 }
 
 /// Returns a one-line reason for a guest's failure: the limit or the trap, without the stack trace.
-pub fn reason(error: &wasmtime::Error) -> String {
+fn reason(error: &wasmtime::Error) -> String {
     if let Some(limit) = error.downcast_ref::<MemoryLimitReached>() {
         return limit.to_string();
     }
@@ -223,6 +234,18 @@ pub fn reason(error: &wasmtime::Error) -> String {
         Some(trap) => trap.to_string(),
         None => cut(&error.root_cause().to_string()),
     }
+}
+
+/// Returns the reason, and a line for each function that was running, the innermost first.
+pub fn explain(error: &wasmtime::Error) -> String {
+    let backtrace = error
+        .downcast_ref::<WasmBacktrace>()
+        .map(ToString::to_string);
+    let frames = backtrace.iter().flat_map(|text| text.lines().skip(1));
+    let frames = frames
+        .filter(|line| line.starts_with(' '))
+        .take(MAX_BACKTRACE_LINES);
+    frames.fold(reason(error), |text, frame| text + "\n" + &cut(frame))
 }
 
 fn cut(text: &str) -> String {

@@ -148,6 +148,7 @@ impl Listener {
         let receiver = Receiver {
             key: (handover.service, handover.protocol, handover.port),
             task: handover.task,
+            is_probe: handover.is_probe,
         };
         let task = handover.task.map(|task| task.to_string());
         if handover.protocol == Protocol::Udp {
@@ -161,7 +162,10 @@ impl Listener {
                 None,
             ));
         }
-        let connection = self.services.connect(&handover.service);
+        let connection = match task.as_ref().filter(|_| handover.is_probe) {
+            Some(task) => self.services.probe(task),
+            None => self.services.connect(&handover.service),
+        };
         let connection = connection.filter(|connection| {
             let is_ready = |task: &String| connection.service().is_ready(task);
             task.as_ref().is_none_or(is_ready)
@@ -170,7 +174,7 @@ impl Listener {
             let Some(permit) = self.connections.enter(handover.service) else {
                 return Ok((HandoverOutcome::Full, None));
             };
-            let client = ForwardedHeaders::new(handover.client.ip());
+            let client = ForwardedHeaders::new(handover.client);
             let context = ConnectionContext {
                 services: self.services.clone(),
                 id: handover.service,

@@ -51,6 +51,8 @@ mod process;
 mod quota;
 mod sandbox;
 mod server;
+#[cfg(feature = "databases")]
+mod sqlite;
 mod stats;
 mod stdio;
 mod target;

@@ -5,6 +5,8 @@
 //! component may import interfaces of several versions: Rust's standard library uses those of 0.2 in
 //! a component of 0.3, too.
 
+pub mod unserved;
+
 use crate::{
     guest::{ComponentGuest, ModuleGuest, files, sockets},
     interfaces,
@@ -124,13 +126,15 @@ pub fn module_linker(engine: &Engine) -> Result<wasmtime::Linker<ModuleGuest>, E
 /// Links a component; its exports decide the kind.
 pub fn component(component: &Component) -> Result<LinkedProgram, Error> {
     let engine = component.engine();
-    let linker = component_linker(engine)?;
+    let mut linker = component_linker(engine)?;
+    interfaces::adapt(&mut linker, component).map_err(engine_error)?;
+    unserved::define(&mut linker, component).map_err(engine_error)?;
     let ty = component.component_type();
     let names: Vec<&str> = ty.exports(engine).map(|(name, _)| name).collect();
     let entry = component_entry(&names)?;
     let pre = linker
         .instantiate_pre(component)
-        .map_err(|error| component_import(&error))?;
+        .map_err(|error| Error::Imports(format!("{error:#}")))?;
     match entry {
         Entry::Http => ProxyPre::new(pre).map(LinkedProgram::Http),
         Entry::Service => ServicePre::new(pre).map(LinkedProgram::Service),
@@ -164,13 +168,16 @@ pub const fn no_start(is_reactor: bool) -> Error {
     })
 }
 
-fn engine_error(error: wasmtime::Error) -> Error {
+pub fn engine_error(error: wasmtime::Error) -> Error {
     Error::Engine(format!("{error:#}"))
 }
 
 /// Finds the function to call among the names of a component's exports.
 pub fn component_entry(names: &[&str]) -> Result<Entry, Error> {
-    let exported = |prefix: &str| names.iter().any(|name| name.starts_with(prefix));
+    let exported = |prefix: &str| {
+        let mut patches = names.iter().filter_map(|name| name.strip_prefix(prefix));
+        patches.any(|patch| !patch.starts_with("0-rc"))
+    };
     let entry = ENTRIES
         .iter()
         .find_map(|(prefix, entry)| exported(prefix).then_some(*entry));
@@ -181,20 +188,6 @@ pub fn component_entry(names: &[&str]) -> Result<Entry, Error> {
             names.join(", ")
         })
     })
-}
-
-/// Extracts the name of a missing import. wasmtime reports it in its text only: "component imports
-/// instance `a:b/c`, but a matching implementation was not found".
-fn component_import(error: &wasmtime::Error) -> Error {
-    let text = format!("{error:#}");
-    match text
-        .split('`')
-        .nth(1)
-        .filter(|_| text.contains("was not found"))
-    {
-        Some(name) => Error::Import(name.to_owned()),
-        None => Error::Imports(text),
-    }
 }
 
 #[cfg(test)]
@@ -271,14 +264,5 @@ mod tests {
         assert_eq!(link_component(&next), Ok(Kind::Command));
         let both = ["wasi:cli/run@0.3.1", "wasi:http/incoming-handler@0.2.3"];
         assert_eq!(component_entry(&both).unwrap(), Entry::Http);
-    }
-
-    #[test]
-    fn names_the_unsupported_import_of_a_component() {
-        let wat = format!(
-            r#"(component (import "wasi:keyvalue/store@0.2.0" (instance (export "open" (func)))) {RUN} (export "wasi:cli/run@0.2.3" (instance $inst)))"#
-        );
-        let error = link_component(&wat).unwrap_err();
-        assert!(error.contains("`wasi:keyvalue/store@0.2.0`"), "{error}");
     }
 }

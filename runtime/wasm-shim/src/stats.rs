@@ -17,7 +17,8 @@ const TYPE_URL: &str = "io.containerd.cgroups.v2.Metrics";
 /// Size of the compiled code, which stays mapped while the task exists, even when a server handles
 /// no request. Tasks of one program share the mapping, but each reports it.
 fn code(task: &Task) -> u64 {
-    std::fs::metadata(&task.spec.compiled).map_or(0, |file| file.len())
+    let size = |path: &std::path::Path| path.metadata().map_or(0, |file| file.len());
+    task.spec.artefacts().into_iter().map(size).sum()
 }
 
 /// Returns the current metrics of the task.

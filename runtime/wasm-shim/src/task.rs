@@ -94,6 +94,8 @@ pub struct Task {
     pub quota: TaskQuota,
     pub files: Arc<TaskFiles>,
     pub net: Arc<TaskNet>,
+    #[cfg(feature = "databases")]
+    pub databases: crate::sqlite::Databases,
     logs: Arc<Logs>,
     started: AtomicBool,
     /// Zero, or the number of the received signal; `SIGKILL` overrides others.
@@ -169,6 +171,8 @@ impl Task {
             input: new.input,
             sink,
             net,
+            #[cfg(feature = "databases")]
+            databases: Default::default(),
             logs: logs.clone(),
             started: AtomicBool::new(false),
             signal: AtomicU8::new(0),

@@ -283,8 +283,9 @@ impl shim_async::Task for TaskApi {
         unimplemented("Pause")
     }
 
-    async fn resume(&self, _: &TtrpcContext, _: api::ResumeRequest) -> ttrpc::Result<Empty> {
-        unimplemented("Resume")
+    async fn resume(&self, _: &TtrpcContext, request: api::ResumeRequest) -> ttrpc::Result<Empty> {
+        answer(self.tasks.resume(&request.id))?;
+        Ok(Empty::new())
     }
 
     async fn checkpoint(

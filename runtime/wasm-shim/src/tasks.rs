@@ -70,8 +70,8 @@ struct Table {
 #[derive(Clone)]
 struct TaskEntry {
     task: Arc<Task>,
-    /// Moved to the running guest by `Start`.
-    program: Option<Arc<Program>>,
+    /// One for each component; moved to the running guest by `Start`.
+    programs: Vec<Arc<Program>>,
 }
 
 /// Tasks of a shim.
@@ -151,7 +151,10 @@ impl Tasks {
         }
         let (reserved, capacity_permit) = self.reserve(&create.id)?;
         let spec = bundle::read(&create.bundle)?;
-        let program = self.programs.get(&spec.compiled, spec.kind).await?;
+        let mut programs = Vec::new();
+        for artefact in spec.artefacts() {
+            programs.push(self.programs.get(artefact, spec.kind).await?);
+        }
         let input = Input::open(&create.bundle).map_err(|error| Error::Invalid {
             field: "stdin",
             reason: error.to_string(),
@@ -177,10 +180,7 @@ impl Tasks {
             self.net.clone(),
             &self.descriptors,
         ));
-        reserved.fill(TaskEntry {
-            task,
-            program: Some(program),
-        });
+        reserved.fill(TaskEntry { task, programs });
         Ok(())
     }
 
@@ -214,7 +214,7 @@ impl Tasks {
     /// Starts the guest, or makes the server ready for requests. The first server of a program
     /// creates one instance beforehand ([`request::warm`]).
     pub async fn start(&self, id: &str) -> Result<(), Error> {
-        let (task, program) = {
+        let (task, first, programs) = {
             let mut table = self.table();
             let loaded = table
                 .tasks
@@ -227,8 +227,9 @@ impl Tasks {
                     reason: "has ended",
                 });
             }
-            match loaded.program.take() {
-                Some(program) if loaded.task.start() => (loaded.task.clone(), program),
+            let programs = std::mem::take(&mut loaded.programs);
+            match programs.first().cloned() {
+                Some(first) if loaded.task.start() => (loaded.task.clone(), first, programs),
                 _ => {
                     return Err(Error::State {
                         id: id.to_owned(),
@@ -240,22 +241,32 @@ impl Tasks {
         match (task.spec.kind, task.spec.service) {
             (Kind::Http, Some(service)) => {
                 let (replica, (ready, is_ready)) =
-                    (Replica::new(task, program), oneshot::channel());
+                    (Replica::new(task, programs), oneshot::channel());
                 let services = self.services.clone();
                 // Runs in a separate tokio task, so that the start completes even if the caller
                 // disconnects.
                 self.guests.spawn(async move {
-                    if replica.program.is_unused() {
+                    if first.is_unused() {
                         // A panic of the guest will occur again with its first request.
                         let _ = tokio::spawn(request::warm(replica.clone())).await;
                     }
+                    drop(first);
                     services.add(service, replica.clone());
                     let _ = ready.send(());
                     replica::run(services, service, replica).await;
                 });
                 let _ = is_ready.await;
             }
-            _ => drop(self.guests.spawn(command::run(task, program))),
+            _ => drop(self.guests.spawn(command::run(task, first))),
+        }
+        Ok(())
+    }
+
+    /// Lets a task in standby take clients.
+    pub fn resume(&self, id: &str) -> Result<(), Error> {
+        let task = self.get(id)?;
+        if let (true, Some(service)) = (task.net.end_standby(), task.spec.service) {
+            self.services.resume(service, id);
         }
         Ok(())
     }
@@ -271,7 +282,7 @@ impl Tasks {
         }
         if task.start() {
             if let Some(Some(loaded)) = self.table().tasks.get_mut(id) {
-                loaded.program = None;
+                loaded.programs.clear();
             }
             task.finish(ExitReport {
                 code: stop.code(),

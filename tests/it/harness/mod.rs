@@ -36,6 +36,7 @@ mod registry;
 mod release;
 mod remains;
 pub mod root_authority;
+pub mod spin;
 mod stateful;
 mod terminal;
 pub mod untrusted_peer;

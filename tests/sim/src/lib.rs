@@ -24,6 +24,7 @@ mod faults;
 mod golden;
 mod history;
 mod host;
+mod keyvalue;
 mod links;
 mod net;
 mod operator;

@@ -129,7 +129,7 @@ impl SmallCluster {
     }
 }
 
-fn service(mode: ServiceMode) -> ServiceSpec {
+pub fn service(mode: ServiceMode) -> ServiceSpec {
     ServiceSpec {
         annotations: Annotations {
             name: "web".into(),

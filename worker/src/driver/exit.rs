@@ -20,10 +20,14 @@ const OUT_OF_MEMORY: &str = "out of memory";
 
 impl Run {
     pub(super) async fn stop(&mut self, how: Stop, limit: Duration) -> Event {
+        let is_unhealthy = self.facts.health == State::Unhealthy;
+        // A Wasm server that is asked to stop exits with 0, which would not count as a failure.
+        let is_killed = is_unhealthy && !self.driver.controller.handles_signals();
+        let how = if is_killed { Stop::Killed } else { how };
         self.facts.stop = how;
         let begun = Instant::now();
         // An unhealthy task is not trusted to answer.
-        let drains = how == Stop::Requested && self.facts.health != State::Unhealthy;
+        let drains = how == Stop::Requested && !is_unhealthy;
         if drains && !self.drain(limit).await {
             return Event::Recheck;
         }

@@ -138,6 +138,7 @@ pub const RUN: &[Flag] = &[
     )
     .default("missing"),
     Flag::boolean("sig-proxy", "Proxy received signals to the process").default("true"),
+    Flag::boolean("watch", "Rerun when the Wasm file changes"),
 ];
 
 /// Flags of `create` only.

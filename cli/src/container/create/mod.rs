@@ -26,7 +26,7 @@ use wsw_engine_types::create::{Config, HostConfig};
 
 use crate::{Session, args::Matches, binary, client::Host, errors::Error, output, request::set};
 
-pub use send::{check_pull, send};
+pub use send::{check_pull, send, send_image};
 
 /// docker's exit code when a container could not be created.
 pub const FAILED: u8 = 125;

@@ -27,21 +27,34 @@ pub fn check_pull(matches: &Matches) -> Result<(), String> {
 /// Creates the container and returns its id.
 pub async fn send(session: &Session, matches: &Matches, request: Config) -> Result<String, Error> {
     let given = matches.args.first().map(String::as_str).unwrap_or_default();
-    let pull = matches.text_or("pull", MISSING);
     warn(request.host());
     let id_file = IdFile::create(matches.text_or("cidfile", ""))?;
     let is_file = pack::is_path(given);
     let image = if is_file {
         let loaded = pack::load(session, given).await?;
-        reference::without_digest(&loaded)
+        reference::without_digest(&loaded.image)
     } else if let Err(why) = reference::validate_name_or_id(given) {
         return Err(Error::Plain(why));
     } else {
         given.to_owned()
     };
+    let id = send_image(session, matches, request, &image, !is_file).await?;
+    id_file.write(&id)?;
+    Ok(id)
+}
+
+/// Creates the container of an image, which is pulled as the flags say if it `may_pull`.
+pub async fn send_image(
+    session: &Session,
+    matches: &Matches,
+    request: Config,
+    image: &str,
+    may_pull: bool,
+) -> Result<String, Error> {
+    let pull = matches.text_or("pull", MISSING);
     let (platform, quiet) = (matches.text_or("platform", ""), matches.on("quiet"));
-    if pull == "always" && !is_file {
-        image::fetch(session, &image, platform, quiet, false).await?;
+    if pull == "always" && may_pull {
+        image::fetch(session, image, platform, quiet, false).await?;
     }
     let mut query = Vec::new();
     for flag in ["name", "platform"] {
@@ -50,7 +63,7 @@ pub async fn send(session: &Session, matches: &Matches, request: Config) -> Resu
         }
     }
     let body = part(&Config {
-        image: Some(image.clone()),
+        image: Some(image.to_owned()),
         ..request
     });
     let create = || {
@@ -58,14 +71,14 @@ pub async fn send(session: &Session, matches: &Matches, request: Config) -> Resu
             .client
             .post("/containers/create", &query, Some(&body))
     };
-    let pulls_missing = pull == MISSING && !is_file && !reference::is_id(given);
+    let pulls_missing = pull == MISSING && may_pull && !reference::is_id(image);
     let created = match create().await {
         Err(error) if error.is_not_found() && pulls_missing => {
             if !quiet {
-                let name = reference::normalize(&image);
+                let name = reference::normalize(image);
                 output::warn(&format!("Unable to find image '{name}' locally"));
             }
-            image::fetch(session, &image, platform, quiet, true).await?;
+            image::fetch(session, image, platform, quiet, true).await?;
             create().await?
         }
         other => other?,
@@ -74,9 +87,7 @@ pub async fn send(session: &Session, matches: &Matches, request: Config) -> Resu
     for warning in created.warnings() {
         output::warn(&format!("WARNING: {warning}"));
     }
-    let id = created.id().to_owned();
-    id_file.write(&id)?;
-    Ok(id)
+    Ok(created.id().to_owned())
 }
 
 /// Prints docker's warnings about settings that often are mistakes.

@@ -7,6 +7,7 @@
 mod automation;
 mod cluster;
 mod container;
+mod keyvalue;
 mod mounts;
 mod network;
 mod node;
@@ -116,5 +117,8 @@ pub fn handle(view: &Store, write: &Write, now: Time, mint: &mut Mint<'_>) -> Re
             snapshot,
         } => volume::restore(view, name, *node, (repository, snapshot), mint),
         Write::CancelVolume { name } => volume::cancel(view, name, now),
+        Write::WriteValues { node, batch } => keyvalue::write(view, *node, batch),
+        Write::SetValue { key, value } => keyvalue::set(view, key, value.as_ref()),
+        Write::RemoveKeyValueStore { name } => keyvalue::remove_store(view, name),
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Owns: the checks of these writes, and the previous spec.
 
-use super::{Decision, scale, validate, volume};
+use super::{Decision, keyvalue, scale, validate, volume};
 use crate::plan::write_job;
 use crate::refusal::{Code, invalid, out_of_sequence, refuse};
 use crate::revision::{self, next_version, ports, rollback_status, template};
@@ -28,6 +28,7 @@ pub(super) fn create(
     let mut warnings = super::automation::check(view, None, spec)?;
     warnings.extend(validate::unknown_descriptors(spec));
     warnings.extend(volume::check_service(view, None, spec)?);
+    warnings.extend(keyvalue::check_service(view, spec)?);
     check_host_network(view, spec)?;
     check_propagation(view, spec)?;
     ports::check(view, &spec.endpoint, None)?;
@@ -138,6 +139,7 @@ pub(super) fn update(
         warnings = super::automation::check(view, Some(old), spec)?;
         warnings.extend(validate::unknown_descriptors(spec));
         warnings.extend(volume::check_service(view, Some(&old.spec), spec)?);
+        warnings.extend(keyvalue::check_service(view, spec)?);
         if discriminant(&old.spec.mode) != discriminant(&spec.mode) {
             return Err(refuse(
                 Code::Unimplemented,

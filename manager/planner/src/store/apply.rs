@@ -12,7 +12,7 @@ use std::sync::Arc;
 use wsw_api::automation::REBALANCE;
 use wsw_api::entry::{ApplyResult, Change, Entry, Outcome, REMEMBERED_REQUESTS};
 use wsw_api::id::{NetworkId, NodeId, RequestId, ServiceId, SessionId};
-use wsw_api::object::{Cluster, Meta, Node, Service};
+use wsw_api::object::{Cluster, Meta, Node, Service, UpdateStatus};
 use wsw_api::registry::ServiceAuth;
 use wsw_api::spec::{PortConfig, PublishMode, ServiceMode, UpdateOrder};
 
@@ -81,6 +81,7 @@ impl Store {
                 self.detach_containers_on(id, touched);
                 self.remove_node(id);
                 self.sessions.remove(id);
+                self.receipts.remove(id);
                 self.forget_failures_on(id);
             }
             Change::NodeSession { id, session } => self.set_session(*id, *session),
@@ -90,16 +91,7 @@ impl Store {
             }
             Change::PutService(service) => self.put_service(service, touched, loose),
             Change::ServiceUpdateStatus { id, status } => {
-                if let Some(old) = self.services.get(id).cloned() {
-                    let mut service = (*old).clone();
-                    service.update_status = status.clone();
-                    // The version stays: otherwise the progress of a rollout would make its user's
-                    // next write "out of sequence".
-                    service.meta.updated_at = self.time;
-                    self.index_seeker(&service);
-                    touched.services.insert(*id);
-                    self.services.insert(*id, Arc::new(service));
-                }
+                self.set_update_status(id, status.clone(), touched)
             }
             Change::RemoveService(id) => self.remove_service(id, touched, loose),
             Change::CreateTasks(new) => self.create_tasks(new, false, touched),
@@ -167,7 +159,30 @@ impl Store {
             Change::VolumeReports { node, rows } => rows
                 .iter()
                 .for_each(|row| self.report_volume(*node, row, touched)),
+            Change::SetValues(rows) => rows
+                .iter()
+                .for_each(|(key, value)| self.values.set(key, value.as_ref())),
+            Change::RemoveKeyValueStore(name) => self.values.remove_store(name),
         }
+    }
+
+    fn set_update_status(
+        &mut self,
+        id: &ServiceId,
+        status: Option<UpdateStatus>,
+        touched: &mut ChangeSet,
+    ) {
+        let Some(old) = self.services.get(id) else {
+            return;
+        };
+        let mut service = (**old).clone();
+        service.update_status = status;
+        // The version stays: otherwise the progress of a rollout would make its user's next write "out
+        // of sequence".
+        service.meta.updated_at = self.time;
+        self.index_seeker(&service);
+        touched.services.insert(*id);
+        self.services.insert(*id, Arc::new(service));
     }
 
     /// Makes the new root the trusted one, unless another rotation has replaced it.
@@ -219,6 +234,10 @@ impl Store {
     }
 
     fn remember(&mut self, id: RequestId, outcome: &Outcome) {
+        if let Outcome::ValuesWritten(receipt) = outcome {
+            self.receipts.insert(receipt.node, receipt.clone());
+            return;
+        }
         if self
             .outcomes
             .insert(id, Arc::new(outcome.clone()))

@@ -16,6 +16,7 @@ mod differences;
 mod failures;
 mod guard;
 mod index;
+mod keyvalue;
 mod network;
 mod nodes;
 mod payload;
@@ -37,6 +38,7 @@ pub use differences::TaskChange;
 pub use failures::Failures;
 pub(crate) use index::is_container;
 pub use index::{Load, TaskCounts};
+pub use keyvalue::{StoreSize, Values};
 pub(crate) use network::mtu;
 pub use network::network_row;
 pub(crate) use scale::{NOT_READY, clamp};
@@ -48,6 +50,7 @@ use std::sync::Arc;
 use wsw_api::automation::Scale;
 use wsw_api::entry::Outcome;
 use wsw_api::id::{NetworkId, NodeId, PayloadId, RequestId, ServiceId, SessionId, TaskId};
+use wsw_api::keyvalue::Receipt;
 use wsw_api::network::{Network, NetworkAddress};
 use wsw_api::object::{Cluster, Node, NodeState, Service, Template};
 use wsw_api::offline::Offline;
@@ -111,6 +114,8 @@ pub struct Store {
     volumes: OrdMap<String, Arc<VolumeClaim>>,
     volumes_by_node: OrdMap<NodeId, OrdSet<String>>,
     moving_volumes: OrdSet<String>,
+    values: Values,
+    receipts: OrdMap<NodeId, Arc<Receipt>>,
     /// Nanoseconds that the leader's wall clock is ahead of cluster time. Set by the manager for
     /// readers and drafts: no part of the replicated state.
     wall_ahead: i64,

@@ -9,6 +9,7 @@ use wsw_api::automation::Scale;
 use wsw_api::entry::Outcome;
 use wsw_api::error::{Error, Result};
 use wsw_api::id::{NodeId, RequestId, ServiceId, SessionId, TaskId};
+use wsw_api::keyvalue::{Key, Receipt, Value};
 use wsw_api::network::{Network, NetworkAddress};
 use wsw_api::object::{Cluster, Node, Service, Template};
 use wsw_api::overlay::ContainerAttachment;
@@ -62,6 +63,11 @@ pub struct Snapshot {
     /// Claims of volumes, from the seventh feature level on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<Arc<VolumeClaim>>,
+    /// Key-value stores, from the eighth feature level on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub values: Vec<(Arc<Key>, Value)>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub receipts: Vec<Arc<Receipt>>,
 }
 
 impl Store {
@@ -117,6 +123,8 @@ impl Store {
                 .map(|(service, scale)| (*service, scale.clone()))
                 .collect(),
             volumes: self.volumes.values().cloned().collect(),
+            values: self.values.rows(),
+            receipts: self.receipts.values().cloned().collect(),
         }
     }
 
@@ -172,6 +180,12 @@ impl Store {
         }
         for claim in snapshot.volumes {
             store.set_volume_claim(&claim.name, Some(claim.clone()), &mut touched);
+        }
+        for (key, value) in snapshot.values {
+            store.values.set(&key, Some(&value));
+        }
+        for receipt in snapshot.receipts {
+            store.receipts.insert(receipt.node, receipt);
         }
         for (id, outcome) in snapshot.requests {
             store.request_order.push_back(id);

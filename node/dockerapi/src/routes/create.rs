@@ -45,7 +45,9 @@ pub async fn create(mut call: Call) -> Answer {
     let networks = networks(&call).await;
     let settings = settings(&call, config, &image, &networks)?;
     let is_discarded = settings.network == NetworkMode::Host && !settings.ports.is_empty();
+    let advice = image.review(&settings.spec.container)?;
     let (id, mut warnings) = call.backend.container_create(name, settings).await?;
+    warnings.extend(advice);
     if is_discarded {
         warnings.push("Published ports are discarded when using host network mode".to_owned());
     }

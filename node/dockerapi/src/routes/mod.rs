@@ -16,6 +16,7 @@ pub mod events;
 pub mod exec;
 pub mod hijack;
 pub mod images;
+pub mod keyvalue;
 pub mod layers;
 pub mod logs;
 pub mod monitoring;

@@ -88,6 +88,7 @@ pub async fn create(mut call: Call) -> Answer {
     check_propagation(&call, &spec.task).await?;
     let auth = transfers::auth(&call.headers)?;
     check_image(&call, &spec.task, auth.as_ref()).await?;
+    let advice = review_image(&call, &spec.task).await?;
     let write = Write::CreateService {
         spec: Box::new(spec),
     };
@@ -100,7 +101,8 @@ pub async fn create(mut call: Call) -> Answer {
         None => write,
     };
     match call.backend.write(write).await? {
-        Outcome::ServiceCreated { id, warnings } => {
+        Outcome::ServiceCreated { id, mut warnings } => {
+            warnings.extend(advice);
             let warnings = (!warnings.is_empty()).then_some(warnings);
             call::json(
                 StatusCode::CREATED,
@@ -159,6 +161,10 @@ pub async fn update(mut call: Call) -> Answer {
     if has_new_image && rollback == Rollback::No {
         check_image(&call, &spec.task, auth.as_ref()).await?;
     }
+    let mut warnings = Vec::new();
+    if spec.task.container != current.spec.task.container && rollback == Rollback::No {
+        warnings = review_image(&call, &spec.task).await?;
+    }
     let write = Write::UpdateService {
         id: current.id,
         version,
@@ -171,10 +177,9 @@ pub async fn update(mut call: Call) -> Answer {
         auth,
         from,
     };
-    let warnings = match call.backend.write(write).await? {
-        Outcome::Warnings(warnings) => warnings,
-        _ => Vec::new(),
-    };
+    if let Outcome::Warnings(more) = call.backend.write(write).await? {
+        warnings.extend(more);
+    }
     call::ok(&model::Updated {
         warnings: (!warnings.is_empty()).then_some(warnings),
     })
@@ -193,6 +198,14 @@ async fn check_image(
         call.backend.image_check(image, auth.cloned()).await?;
     }
     Ok(())
+}
+
+/// Compares a Wasm image with the service's settings, if this node has it. Returns warnings.
+async fn review_image(call: &Call, task: &TaskSpec) -> Result<Vec<String>, Error> {
+    match call.backend.image(&task.container.image).await {
+        Ok(image) => image.review(&task.container),
+        Err(_) => Ok(Vec::new()),
+    }
 }
 
 /// Replaces names of networks, secrets and configs by ids. Only a spec with any of them needs the

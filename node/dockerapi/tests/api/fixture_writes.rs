@@ -95,6 +95,9 @@ impl Fixture {
             | Write::BackUpVolume { .. }
             | Write::RestoreVolume { .. }
             | Write::CancelVolume { .. }
+            | Write::WriteValues { .. }
+            | Write::SetValue { .. }
+            | Write::RemoveKeyValueStore { .. }
             | Write::ReleaseVolume { .. }
             | Write::AttachContainer { .. }
             | Write::DetachContainers { .. }) => {

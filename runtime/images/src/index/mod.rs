@@ -22,7 +22,7 @@ use wsw_api::Time;
 use wsw_api::image::Image;
 use wsw_api::reference::{self, Reference, familiar};
 use wsw_api::runtime::{Error, Result};
-use wsw_api::shim::Kind;
+use wsw_api::shim::Description;
 use wsw_archive::files;
 
 const VERSION: u32 = 1;
@@ -340,21 +340,23 @@ impl Index {
             .unwrap_or_default()
     }
 
-    /// Kind of a module that belongs to an image.
-    pub(crate) fn kind_of(&self, module: &str) -> Option<Kind> {
-        self.images
-            .values()
-            .find(|record| record.image.module_digest == module)
-            .and_then(|record| record.image.wasm_kind)
+    /// Describes a module that belongs to an image.
+    pub(crate) fn description_of(&self, module: &str) -> Option<Description> {
+        let mut images = self.images.values().map(|record| &record.image);
+        let image = images.find(|image| image.modules().contains(&module))?;
+        Some(Description {
+            kind: image.wasm_kind?,
+            unserved: image.unserved.clone(),
+        })
     }
 
     /// Digests of the modules of all images.
     pub(crate) fn modules(&self) -> BTreeSet<String> {
-        self.images
+        let all = self
+            .images
             .values()
-            .map(|record| record.image.module_digest.clone())
-            .filter(|module| !module.is_empty())
-            .collect()
+            .flat_map(|record| record.image.modules());
+        all.map(str::to_owned).collect()
     }
 }
 
@@ -385,7 +387,12 @@ mod tests {
                 old.module_digest.as_str(),
                 old.layers.len()
             ),
-            (Some(Time(7)), Some(Kind::Http), "sha256:m", 1)
+            (
+                Some(Time(7)),
+                Some(wsw_api::shim::Kind::Http),
+                "sha256:m",
+                1
+            )
         );
         assert_eq!(
             (old.tags.len(), old.healthcheck.is_none(), old.tagged_at),

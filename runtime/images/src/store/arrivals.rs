@@ -18,7 +18,7 @@ use std::path::Path;
 use wsw_api::code::{CodeOffer, CodeRequest};
 use wsw_api::reference;
 use wsw_api::runtime::{Error, Result};
-use wsw_api::shim::Kind;
+use wsw_api::shim::Description;
 use wsw_archive::files;
 
 /// Moment at which a node that compiles for itself gets the code of a new module.
@@ -51,7 +51,7 @@ impl Images {
         digest: &str,
         module: &Path,
         compilation: Compilation,
-    ) -> Result<Kind> {
+    ) -> Result<Description> {
         let is_alone = self.compiler.engine().compiles && self.peers().is_none();
         if compilation == Compilation::AtOnce && (self.compiler.is_eager() || is_alone) {
             self.compile_or_copy(digest, module).await
@@ -103,7 +103,7 @@ impl Images {
 
     /// Compiles a module, and looks for its code on the managers meanwhile. The first result cancels
     /// the other attempt, so unreachable managers delay nothing.
-    async fn compile_or_copy(&self, digest: &str, module: &Path) -> Result<Kind> {
+    async fn compile_or_copy(&self, digest: &str, module: &Path) -> Result<Description> {
         // A manager compiles at once: it is the one that others ask.
         let Some(peers) = self.peers().filter(|peers| !peers.is_manager()) else {
             return self.compiler.compile(digest, module).await;
@@ -123,8 +123,8 @@ impl Images {
         });
         tokio::select! {
             biased;
-            Some(kind) = copied => Ok(kind),
-            kind = self.compiler.compile(digest, module) => kind,
+            Some(kind) = copied => Ok(kind.into()),
+            compiled = self.compiler.compile(digest, module) => compiled,
         }
     }
 

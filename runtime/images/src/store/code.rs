@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use wsw_api::Time;
-use wsw_api::image::{Code, Image};
+use wsw_api::image::Code;
 use wsw_api::runtime::Result;
 use wsw_archive::files;
 
@@ -71,12 +71,12 @@ impl Images {
         }
     }
 
-    /// Returns the compiled code of an image's module and registers its use by the calling task.
+    /// Returns the compiled code of a module and registers its use by the calling task.
     /// Gets it if it is missing: on a node that compiles nothing at import, after an engine update,
     /// or when it was removed for space or is damaged.
-    pub async fn artifact(&self, image: &Image) -> Result<(PathBuf, CodeUse)> {
+    pub async fn artifact(&self, module: &str) -> Result<(PathBuf, CodeUse)> {
         // Register the use first, so that the code cannot be removed meanwhile.
-        let (module, held) = (&image.module_digest, self.hold_code(&image.module_digest));
+        let held = self.hold_code(module);
         let path = self.compiler.artifact(module);
         let ensure = Box::pin(async {
             if !self.has_code(&path).await? {

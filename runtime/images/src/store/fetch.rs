@@ -5,7 +5,7 @@
 
 use super::Images;
 use super::arrivals::Compilation;
-use crate::layout::{ArchiveImage, MAX_LAYERS, parse};
+use crate::layout::{ArchiveImage, parse};
 use crate::limits::{ImageSize, MAX_LAYER};
 use crate::progress::{Sink, short};
 use crate::registry::downloads::BlobSpec;
@@ -113,9 +113,10 @@ pub(super) fn names_of(reference: &Reference, top: &str) -> (Vec<Reference>, Vec
 /// Blobs of an image: the configuration first, then the layers, without duplicates.
 pub(super) fn wants(manifest: &ImageManifest) -> Result<Vec<BlobSpec>> {
     let layers = manifest.layers();
-    if layers.len() > MAX_LAYERS {
+    let most = crate::classify::max_layers(manifest);
+    if layers.len() > most {
         return Err(Error::Invalid(format!(
-            "the manifest lists {} layers; at most {MAX_LAYERS} are taken",
+            "the manifest lists {} layers; at most {most} are taken",
             layers.len()
         )));
     }

@@ -5,6 +5,8 @@
 //! Invariants: nothing is written through a symbolic link. All of them are relative,
 //! because WASI follows no others. Owners and modes are not kept: a guest may read everything.
 
+mod packaged;
+
 use super::Images;
 use crate::archive::{self, unreadable};
 use crate::blobs::Blobs;
@@ -57,8 +59,7 @@ impl Images {
 }
 
 /// Returns the blobs of the layers that are file systems.
-fn layers(blobs: &Blobs, image: &Image) -> Result<Vec<PathBuf>> {
-    let manifest: ImageManifest = parse(&blobs.read(&image.digest, MAX_JSON)?, "manifest")?;
+fn layers(blobs: &Blobs, image: &Image, manifest: &ImageManifest) -> Result<Vec<PathBuf>> {
     let is_artifact = image.layers.contains(&image.module_digest);
     let all = manifest.layers().iter().zip(&image.layers);
     all.filter(|(layer, _)| !is_artifact || layer.media_type().to_string().contains(".tar"))
@@ -72,7 +73,11 @@ fn open(layer: &Path) -> Result<impl Read> {
 }
 
 fn unpack(blobs: &Blobs, image: &Image, root: &Path) -> Result<()> {
-    let layers = layers(blobs, image)?;
+    let manifest: ImageManifest = parse(&blobs.read(&image.digest, MAX_JSON)?, "manifest")?;
+    if image.application.is_some() {
+        return packaged::unpack(blobs, image, &manifest, root);
+    }
+    let layers = layers(blobs, image, &manifest)?;
     let (mut tree, mut bytes) = (Tree::new(), 0);
     for (at, layer) in layers.iter().enumerate() {
         add_names(open(layer)?, at, &mut tree, &mut bytes)?;
@@ -97,9 +102,7 @@ fn unpack(blobs: &Blobs, image: &Image, root: &Path) -> Result<()> {
             )));
         }
     }
-    files::directory(root, DIRECTORY_MODE)?;
-    let confined = Root::open(root).map_err(|e| Error::io("open the layer's directory", &e))?;
-    let confined = confined.without_symlinks().without_mounts();
+    let confined = create_root(root)?;
     directories.remove(Path::new(""));
     for directory in directories {
         create_directory(&confined, directory).map_err(|e| {
@@ -119,6 +122,16 @@ fn unpack(blobs: &Blobs, image: &Image, root: &Path) -> Result<()> {
                 .map_err(|e| failed(path.as_bytes(), &e))?;
         }
     }
+    sync(root)
+}
+
+fn create_root(root: &Path) -> Result<Root> {
+    files::directory(root, DIRECTORY_MODE)?;
+    let confined = Root::open(root).map_err(|e| Error::io("open the layer's directory", &e))?;
+    Ok(confined.without_symlinks().without_mounts())
+}
+
+fn sync(root: &Path) -> Result<()> {
     File::open(root)
         .and_then(|root| Ok(rustix::fs::syncfs(root)?))
         .map_err(|e| Error::io("write the image's files to the disk", &e))

@@ -253,7 +253,7 @@ impl Inner {
         self.snapshots.sweep(&index);
         modules
             .iter()
-            .filter(|module| index.kind_of(module).is_none())
+            .filter(|module| index.description_of(module).is_none())
             .for_each(|module| compiler.forget(module));
         Ok(done)
     }
@@ -280,7 +280,7 @@ impl Images {
         compiler
             .kept()
             .iter()
-            .filter(|code| index.kind_of(&code.module).is_none())
+            .filter(|code| index.description_of(&code.module).is_none())
             .for_each(|code| compiler.forget(&code.module));
         let snapshots = Snapshots::open(root)?;
         snapshots.sweep(&index);
@@ -481,7 +481,7 @@ impl Images {
             files::blocking(move || classify::classify_all(area, found)).await??;
         let modules = images
             .iter()
-            .filter_map(|(_, classified)| classified.module.as_ref())
+            .flat_map(|(_, classified)| &classified.modules)
             .map(|module| module.digest.clone())
             .collect::<BTreeSet<_>>();
         let loaded = match self.compile(&mut images, compilation).await {
@@ -497,7 +497,7 @@ impl Images {
             let index = self.inner.index();
             modules
                 .iter()
-                .filter(|module| index.kind_of(module).is_none())
+                .filter(|module| index.description_of(module).is_none())
                 .for_each(|module| self.compiler.forget(module));
         }
         loaded
@@ -511,24 +511,18 @@ impl Images {
         compilation: Compilation,
     ) -> Result<()> {
         for (found, classified) in images {
-            let Some(module) = &classified.module else {
-                continue;
-            };
-            let known = self
-                .inner
-                .index()
-                .kind_of(&module.digest)
-                .filter(|_| self.compiler.artifact(&module.digest).exists());
-            let kind = match known {
-                Some(kind) => Ok(kind),
-                None => self.admit(&module.digest, &module.path, compilation).await,
-            };
-            self.compiler.used(&self.compiler.artifact(&module.digest));
-            self.trim_code();
-            classified.image.wasm_kind = Some(kind.map_err(|error| match error {
-                Error::Invalid(text) => Error::Invalid(format!("image {}: {text}", found.title())),
-                other => other,
-            })?);
+            for (position, module) in classified.modules.iter().enumerate() {
+                let known = self.inner.index().description_of(&module.digest);
+                let known = known.filter(|_| self.compiler.artifact(&module.digest).exists());
+                let described = match known {
+                    Some(known) => Ok(known),
+                    None => self.admit(&module.digest, &module.path, compilation).await,
+                };
+                self.compiler.used(&self.compiler.artifact(&module.digest));
+                self.trim_code();
+                classify::add_description(&mut classified.image, position, described)
+                    .map_err(|error| classify::named(&found.title(), error))?;
+            }
         }
         Ok(())
     }

@@ -153,7 +153,7 @@ impl Images {
         if !self.has_code(&path).await? {
             return Ok(None);
         }
-        let kind = kind.or_else(|| self.snapshot().kind_of(&request.module));
+        let kind = kind.or_else(|| Some(self.snapshot().description_of(&request.module)?.kind));
         let (offers, file) = (self.offers.clone(), path.clone());
         let offer = files::blocking(move || offers.describe(&file, kind))
             .await?

@@ -45,7 +45,7 @@ async fn tasks_use_the_downloaded_image() {
     let compiled = store.compiler.compiled.lock().len();
     assert_eq!(compiled, 0, "the client does not wait for the compiler");
     let found = store.images.of_task(&image).unwrap();
-    let (code, _held) = store.images.artifact(&found).await.unwrap();
+    let (code, _held) = store.images.artifact(&found.module_digest).await.unwrap();
     assert!(code.exists());
     let path = format!("/v2/app/blobs/{}", digest_of(&module));
     assert_eq!(registry.requests(&path).len(), 1);

@@ -27,14 +27,26 @@ async fn removes_and_recompiles_code_beyond_the_limit() {
     }
     let found = |name: &str| store.images.resolve(&format!("{name}:1")).unwrap();
     // The oldest code is in use, the next one was just used.
-    let (path_a, held) = store.images.artifact(&found("a")).await.unwrap();
-    let (path_b, unused) = store.images.artifact(&found("b")).await.unwrap();
+    let (path_a, held) = store
+        .images
+        .artifact(&found("a").module_digest)
+        .await
+        .unwrap();
+    let (path_b, unused) = store
+        .images
+        .artifact(&found("b").module_digest)
+        .await
+        .unwrap();
     drop(unused);
     store.load(artifact("d:1", &large("d", 2))).await.unwrap();
     assert!(path_a.exists() && path_b.exists());
     assert_eq!(code(&store), 3, "that of c went: it was used longest ago");
     assert_eq!(store.images.count(), 4, "the image stays");
-    let (path_c, _) = store.images.artifact(&found("c")).await.unwrap();
+    let (path_c, _) = store
+        .images
+        .artifact(&found("c").module_digest)
+        .await
+        .unwrap();
     assert!(path_c.exists(), "it is made again when a task wants it");
     assert!(path_a.exists(), "what a task has stays");
     drop(held);
@@ -52,7 +64,7 @@ async fn pruning_keeps_code_in_use() {
             .unwrap();
     }
     let image = store.images.resolve("a:1").unwrap();
-    let held = store.images.artifact(&image).await.unwrap();
+    let held = store.images.artifact(&image.module_digest).await.unwrap();
     let again = store.images.hold_code(&image.module_digest);
     assert_eq!(
         store
@@ -70,7 +82,7 @@ async fn pruning_keeps_code_in_use() {
     drop(held);
     assert_eq!((store.images.prune_code(None).len(), code(&store)), (1, 0));
     // The code is removed together with the image.
-    store.images.artifact(&image).await.unwrap();
+    store.images.artifact(&image.module_digest).await.unwrap();
     store
         .images
         .remove("a:1", false, BTreeMap::new)
@@ -129,6 +141,11 @@ async fn other_nodes_get_neither_damaged_code_nor_that_of_a_damaged_module() {
     std::fs::write(store.images.blobs().path(&request.module), module("b")).unwrap();
     let answer = store.images.code_for(&request, false, None).await;
     assert_eq!(answer, CodeAnswer::Missing);
-    let error = store.images.artifact(&image).await.unwrap_err().to_string();
+    let error = store
+        .images
+        .artifact(&image.module_digest)
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("is damaged; remove its image"), "{error}");
 }

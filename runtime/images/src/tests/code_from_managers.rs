@@ -100,7 +100,7 @@ async fn node_without_compiler_uses_a_managers_code() {
     let (here, manager) = (Store::without_compiler(), Arc::new(Store::new()));
     let image = load(&here, "hello").await;
     assert!(image.wasm_kind.is_some(), "it is described without code");
-    let missing = here.images.artifact(&image).await.map(drop);
+    let missing = here.images.artifact(&image.module_digest).await.map(drop);
     assert_eq!(
         missing,
         Err(Error::Waiting("waiting for code for pulley32".into()))
@@ -108,7 +108,7 @@ async fn node_without_compiler_uses_a_managers_code() {
 
     load(&manager, "hello").await;
     here.images.set_peers(Others::of(&manager, Content::Right));
-    let (path, _held) = here.images.artifact(&image).await.unwrap();
+    let (path, _held) = here.images.artifact(&image.module_digest).await.unwrap();
     assert_eq!(std::fs::read(&path).unwrap(), code(&module("hello")));
     assert_eq!(
         manager.compiler.compiled.lock().len(),
@@ -118,7 +118,7 @@ async fn node_without_compiler_uses_a_managers_code() {
 
     here.images.set_peers(None);
     let here = here.reopen();
-    here.images.artifact(&image).await.unwrap();
+    here.images.artifact(&image.module_digest).await.unwrap();
 }
 
 #[tokio::test]
@@ -158,7 +158,7 @@ async fn manager_copies_the_module_from_a_worker() {
     here.images.set_peers(Others::of(&manager, Content::Right));
     for content in [Content::Forged, Content::ForgedFirst] {
         manager.images.set_peers(Others::of(&here, content));
-        let got = here.images.artifact(&image).await;
+        let got = here.images.artifact(&image.module_digest).await;
         assert_eq!(got.is_ok(), content == Content::ForgedFirst, "{content:?}");
     }
     assert_eq!(manager.images.count(), 0);
@@ -176,11 +176,11 @@ async fn refuses_forged_code() {
     load(&manager, "hello").await;
     let image = load(&here, "hello").await;
     here.images.set_peers(Others::of(&manager, Content::Forged));
-    let forged = here.images.artifact(&image).await.map(drop);
+    let forged = here.images.artifact(&image.module_digest).await.map(drop);
     assert!(matches!(forged, Err(Error::Waiting(_))), "{forged:?}");
     here.images
         .set_peers(Others::of(&manager, Content::ForgedFirst));
-    let (path, _held) = here.images.artifact(&image).await.unwrap();
+    let (path, _held) = here.images.artifact(&image.module_digest).await.unwrap();
     assert_eq!(std::fs::read(path).unwrap(), code(&module("hello")));
 }
 
@@ -192,7 +192,7 @@ async fn reports_why_a_manager_refuses_a_module() {
     manager.images.set_peers(Others::of(&here, Content::Right));
     for _ in 0..2 {
         assert_eq!(
-            here.images.artifact(&image).await.map(drop),
+            here.images.artifact(&image.module_digest).await.map(drop),
             Err(Error::Invalid("import wasi:nn/tensor is not served".into()))
         );
     }
@@ -211,7 +211,7 @@ async fn the_faster_of_compiler_and_managers_wins() {
     here.images.set_peers(Others::of(&manager, Content::Right));
     here.compiler.stalls.store(true, Ordering::Relaxed);
     let image = load(&here, "hello").await;
-    assert!(here.images.artifact(&image).await.is_ok());
+    assert!(here.images.artifact(&image.module_digest).await.is_ok());
     assert_eq!(here.compiler.compiled.lock().len(), 0);
 
     let here = Store::new();

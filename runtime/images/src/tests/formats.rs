@@ -195,19 +195,30 @@ async fn chooses_the_wasm_entry_of_an_index() {
 const SPIN: &str = "application/vnd.fermyon.spin.application.v1+config";
 
 #[tokio::test]
-async fn runs_spin_applications_with_one_component() {
-    let store = Store::new();
+async fn unpacks_the_files_of_a_spin_application() {
+    const DATA: &str = "application/vnd.wasm.content.layer.v1+data";
+    let (store, digest) = (Store::new(), crate::blobs::digest_of);
+    let files = json!([{"path": "a/small", "inline": "aGk"}, {"path": "large", "digest": digest(b"own layer")}]);
+    let locked = json!({
+        "triggers": [{"trigger_type": "command", "trigger_config": {"component": "job"}}],
+        "components": [{"id": "job", "source": {"digest": digest(&module("only"))}, "files": files}],
+    });
     let mut layout = Layout::default();
     layout.image(
         Some("spin:1"),
         (OCI_CONFIG, json!({"architecture": "wasm", "os": "Wasip1"})),
-        &[(SPIN, b"{}"), (WASM, &module("only"))],
+        &[
+            (SPIN, locked.to_string().as_bytes()),
+            (DATA, b"own layer"),
+            (WASM, &module("only")),
+        ],
     );
     store.load(layout.tar()).await.unwrap();
-    assert_eq!(
-        store.images.resolve("spin:1").unwrap().module_digest,
-        crate::blobs::digest_of(&module("only"))
-    );
+    let image = store.images.resolve("spin:1").unwrap();
+    assert_eq!(image.modules(), [digest(&module("only"))]);
+    let root = store.images.guest_files(&image).await.unwrap().unwrap();
+    let read = |path| std::fs::read_to_string(root.join(".components/0").join(path)).unwrap();
+    assert_eq!([read("a/small"), read("large")], ["hi", "own layer"]);
 }
 
 #[tokio::test]
@@ -336,7 +347,7 @@ async fn refuses_unsupported_images_with_a_reason() {
     );
     cases.push((
         layout.tar(),
-        "image spin:1 is a Spin application of 2 components and 0 files",
+        "image spin:1: Spin manifest: triggers: the application has no route",
     ));
     for (archive, wanted) in cases {
         let store = Store::new();

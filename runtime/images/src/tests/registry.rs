@@ -185,7 +185,7 @@ async fn pruning_during_a_pull_keeps_needed_blobs() {
             .images
             .resolve(&second.unwrap().image)
             .unwrap_or_else(|error| panic!("{round}: {error}"));
-        let (code, _held) = store.images.artifact(&image).await.unwrap();
+        let (code, _held) = store.images.artifact(&image.module_digest).await.unwrap();
         assert!(code.exists());
         for image in store.images.list() {
             for blob in store.images.snapshot().blobs_of(&image.digest) {

@@ -66,6 +66,7 @@ pub(super) fn offer(port: u16, client: SocketAddr) -> Handover {
         protocol: Protocol::Tcp,
         client,
         task: None,
+        is_probe: false,
     }
 }
 

@@ -1,12 +1,12 @@
 //! Creation of a Wasm task in a shim: its slot, its bundle and its mounts.
 
-use super::{TaskController, streams};
+use super::{HttpCheck, TaskController, streams};
 use crate::executor::TaskRequest;
 use crate::mounts::Mounts;
 use crate::task_api::Refusal;
 use crate::wasm::bundle::Record;
 use crate::wasm::shim::Lease;
-use crate::wasm::{Wasm, keyvalue, requirements, spec};
+use crate::wasm::{Wasm, requirements, spec, stores};
 use ttrpc::Code;
 use wsw_api::image::Image;
 use wsw_api::mount::is_root;
@@ -25,10 +25,16 @@ impl TaskController {
         wasm: &Wasm,
         request: &TaskRequest,
         image: &Image,
-    ) -> Result<(Lease, CodeUse)> {
+    ) -> Result<(Lease, Vec<CodeUse>)> {
         let labels = spec::labels(request)?;
-        let request = &keyvalue::with_store(request, &labels, image.wasm_kind);
-        let (artifact, code) = wasm.images.artifact(image).await?;
+        let request = &stores::with_mounts(request, image.wasm_kind);
+        let record = self.record(wasm, request, image)?;
+        let (mut artifacts, mut code) = (Vec::new(), Vec::new());
+        for module in image.modules() {
+            let (artifact, held) = wasm.images.artifact(module).await?;
+            artifacts.push(text(&artifact)?);
+            code.push(held);
+        }
         // A mount on `/` hides the image.
         let files = if request
             .spec
@@ -53,23 +59,23 @@ impl TaskController {
             let requirements =
                 requirements::for_task(request, &labels, image.wasm_kind, !opened.is_empty());
             let lease = wasm.pool.take_with(requirements, opened).await?;
-            let lease = if request.networks.is_empty() {
-                lease
-            } else {
-                lease.join_networks(self.task)
-            };
+            let lease = wasm.serve_guests(lease, &record);
             let number = lease.shim.number;
             let path = wasm.bundles.path(number, self.task);
             let config = spec::runtime_spec(
                 request,
                 image,
                 &labels,
-                &artifact,
+                artifacts.clone(),
                 &Mounts::plan(&found, &path)?,
             )?;
             let bundle = text(&path)?;
             let log = text(&wasm.log_path(number, self.task))?;
-            let record = self.record(wasm, request, &image.digest, number);
+            let record = Record {
+                shim: number,
+                volumes: wasm.mounts.volumes_of(self.task),
+                ..record.clone()
+            };
             // Leftovers of an interrupted attempt.
             Mounts::clear(&path)?;
             self.lock().shim = Some(number);
@@ -112,20 +118,29 @@ impl TaskController {
         Err(last)
     }
 
-    fn record(&self, wasm: &Wasm, request: &TaskRequest, image: &str, shim: u32) -> Record {
-        Record {
+    /// Checks the task's settings, and returns its record without what depends on the shim.
+    fn record(&self, wasm: &Wasm, request: &TaskRequest, image: &Image) -> Result<Record> {
+        if let Some(application) = &image.application {
+            (application.check_variables(&request.spec.container)).map_err(Error::Invalid)?;
+        }
+        let record = Record {
             task: self.task,
             service: self.service,
             slot: request.slot,
             template: request.template,
-            image: image.to_owned(),
+            image: image.digest.clone(),
             memory: requirements::memory(request),
-            shim,
+            shim: 0,
             api: containerd_shim_protos::TASK_API_VERSION as u32,
             boot: wasm.boot.clone(),
-            volumes: wasm.mounts.volumes_of(self.task),
+            volumes: Vec::new(),
             in_networks: !request.networks.is_empty(),
-        }
+            swarm_store: stores::of_swarm(request)?,
+            health: HttpCheck::of(request)?.map(Box::new),
+        };
+        let mut state = self.lock();
+        (state.in_networks, state.health) = (record.in_networks, record.health.clone());
+        Ok(record)
     }
 
     /// Removes the bundle, if there is one.

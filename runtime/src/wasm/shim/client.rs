@@ -162,11 +162,11 @@ impl Shim {
     }
 
     /// Answers requests for a task until the result is dropped.
-    pub(crate) fn serve_guests(&self, task: TaskId) -> Admission {
+    pub(crate) fn serve_guests(&self, task: TaskId, store: Option<super::SwarmStore>) -> Admission {
         if let Err(error) = self.guests.serve(&self.paths.handover()) {
-            tracing::warn!(shim = self.number, %error, "its tasks cannot reach overlay networks");
+            tracing::warn!(shim = self.number, %error, "its tasks reach neither overlay networks nor stores of the swarm");
         }
-        self.guests.admit(task)
+        self.guests.admit(task, store)
     }
 
     pub(crate) fn life(&self) -> &Arc<ExitWatch> {
@@ -256,6 +256,17 @@ impl Shim {
             ..Default::default()
         };
         self.call("CloseIO", self.tasks.close_io(Context::default(), &request))
+            .await
+            .map(drop)
+    }
+
+    /// Lets a task in standby take clients.
+    pub(crate) async fn resume(&self, id: &str) -> Result<(), Refusal> {
+        let request = api::ResumeRequest {
+            id: id.into(),
+            ..Default::default()
+        };
+        self.call("Resume", self.tasks.resume(Context::default(), &request))
             .await
             .map(drop)
     }

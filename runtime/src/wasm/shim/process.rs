@@ -127,6 +127,10 @@ pub(crate) fn start(
             .arg(if *read_only { "--read" } else { "--write" })
             .arg(path);
     }
+    // Guests trust the same authorities as the daemon.
+    for name in ["SSL_CERT_FILE", "SSL_CERT_DIR"] {
+        command.envs(std::env::var_os(name).map(|value| (name, value)));
+    }
     command.stdout(second).stderr(log);
     let child = tokio::process::Command::from(command)
         .spawn()

@@ -131,7 +131,7 @@ fn network_annotations_depend_on_the_guests_kind() {
                 ..image()
             },
             &labels,
-            Path::new("/c"),
+            vec!["/c".into()],
         )
         .unwrap()
     };
@@ -176,11 +176,11 @@ fn components_learn_their_store_and_configs() {
             wasm_kind: Some(kind),
             ..image()
         };
-        super::annotations(&request, &image, &labels, Path::new("/c")).unwrap()
+        super::annotations(&request, &image, &labels, vec!["/c".into()]).unwrap()
     };
     let http = annotations(Kind::Http);
     assert_eq!(http[shim::REUSE], "7");
-    assert_eq!(http[shim::KEYVALUE], shim::KEYVALUE_TARGET);
+    assert_eq!(http[shim::KEYVALUE], "/run/wsw/keyvalue");
     assert_eq!(http[shim::CONFIGS], r#"["/app/port"]"#);
     assert!(!annotations(Kind::Command).contains_key(shim::REUSE));
     assert!(!annotations(Kind::Module).contains_key(shim::KEYVALUE));
@@ -213,7 +213,7 @@ fn spec_contains_only_documented_annotations() {
         &request,
         &image(),
         &WasmLabels::default(),
-        Path::new("/c/m.cwasm"),
+        vec!["/c/m.cwasm".into()],
         &mounts,
     )
     .unwrap();

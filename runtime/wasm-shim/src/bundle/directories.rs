@@ -1,7 +1,7 @@
-//! Directories of a task: what the guest gets, the store of `wasi:keyvalue`, and the files of its
-//! configs.
+//! Directories of a task: what the guest gets, the stores of its interfaces, and the files of its
+//! configs and secrets.
 
-use super::{Error, TaskSpec};
+use super::{Error, KeyValueStore, TaskSpec};
 use crate::{bundle::ConfigFile, preopens::Directory};
 use oci_spec::runtime::{Mount, Spec};
 use std::{
@@ -53,7 +53,7 @@ pub(super) fn directories(spec: &Spec) -> Result<Vec<Directory>, Error> {
     mounts.iter().map(directory).collect()
 }
 
-/// Finds the store and the configs in the directories; returns the directories that the guest gets.
+/// Finds the stores, configs and secrets in the directories; returns the directories that the guest gets.
 pub(super) fn assign(
     mut directories: Vec<Directory>,
     spec: &Spec,
@@ -65,19 +65,41 @@ pub(super) fn assign(
         name,
         value: value.to_owned(),
     };
-    if let Some(text) = annotations.get(shim::CONFIGS) {
-        let paths: Vec<PathBuf> =
-            serde_json::from_str(text).map_err(|_| invalid(shim::CONFIGS, text))?;
-        let configs = paths.iter().map(|path| config(path, &directories));
-        let configs: Option<Vec<_>> = configs.collect();
-        task.configs = configs.ok_or_else(|| invalid(shim::CONFIGS, text))?;
+    for (name, files) in [
+        (shim::CONFIGS, &mut task.configs),
+        (shim::SECRETS, &mut task.secrets),
+    ] {
+        if let Some(text) = annotations.get(name) {
+            let paths: Vec<PathBuf> =
+                serde_json::from_str(text).map_err(|_| invalid(name, text))?;
+            let found: Option<_> = paths
+                .iter()
+                .map(|path| config(path, &directories))
+                .collect();
+            *files = found.ok_or_else(|| invalid(name, text))?;
+        }
     }
-    if let Some(target) = annotations.get(shim::KEYVALUE) {
-        let index = directories
-            .iter()
-            .position(|directory| directory.target == *target);
-        let index = index.ok_or_else(|| invalid(shim::KEYVALUE, target))?;
-        task.keyvalue = Some(directories.remove(index).source);
+    let mut store = |name| {
+        let take = |target: &String| {
+            let index = directories.iter().position(|it| it.target == *target);
+            Ok(directories
+                .remove(index.ok_or_else(|| invalid(name, target))?)
+                .source)
+        };
+        annotations.get(name).map(take).transpose()
+    };
+    let found: [Result<_, Error>; 3] =
+        [shim::KEYVALUE, shim::SQLITE, shim::BLOBSTORE].map(&mut store);
+    let [keyvalue, sqlite, blobstore] = found;
+    task.keyvalue = keyvalue?
+        .map(KeyValueStore::Volume)
+        .or(task.keyvalue.take());
+    (task.sqlite, task.blobstore) = (sqlite?, blobstore?);
+    if task.sqlite.is_some() && !cfg!(feature = "databases") {
+        return Err(Error::Refused {
+            field: shim::SQLITE,
+            reason: "this binary was built without the databases",
+        });
     }
     Ok(directories)
 }
@@ -152,7 +174,10 @@ mod tests {
         };
         let annotations = json!({ shim::KEYVALUE: "/run/kv", shim::CONFIGS: r#"["/app/port"]"# });
         let (given, spec) = read(annotations).unwrap();
-        assert_eq!((given, spec.keyvalue), (2, Some("/x/run/kv".into())));
+        assert_eq!(
+            (given, spec.keyvalue),
+            (2, Some(KeyValueStore::Volume("/x/run/kv".into())))
+        );
         let port = ConfigFile {
             name: "app/port".to_owned(),
             path: "/x/app/port".into(),

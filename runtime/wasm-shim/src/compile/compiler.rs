@@ -10,6 +10,7 @@
 use super::{
     describe,
     input::{Error, Form, first_line, form},
+    normalize::normalize,
     skeleton::skeleton,
 };
 use crate::{
@@ -17,7 +18,7 @@ use crate::{
     target::{compiler_config, host_config, own_target},
 };
 use wasmtime::{Engine, Module, component::Component};
-use wsw_api::{code::CodeTarget, shim::Kind};
+use wsw_api::{code::CodeTarget, shim::Description};
 
 /// Module with one empty function.
 const SMALLEST: &[u8] = b"\0asm\x01\0\0\0\x01\x04\x01\x60\0\0\x03\x02\x01\0\x0a\x04\x01\x02\0\x0b";
@@ -55,8 +56,11 @@ impl Compiler {
         Ok(compiler)
     }
 
-    /// Compiles a module or a component.
-    pub fn compile(&self, bytes: &[u8]) -> Result<(Kind, Vec<u8>), Error> {
+    /// Compiles a module or a component. Its imports are checked first, which takes a small part of the
+    /// time.
+    pub fn compile(&self, bytes: &[u8]) -> Result<(Description, Vec<u8>), Error> {
+        let bytes = &*normalize(bytes)?;
+        let described = describe::file(&self.host, bytes)?;
         match form(bytes)? {
             Form::Module => {
                 let artefact = self.target.precompile_module(bytes).map_err(invalid)?;
@@ -66,9 +70,8 @@ impl Compiler {
                 } else {
                     Module::from_binary(&self.host, &skeleton(bytes)?)
                 };
-                let linked = linker::module(&module.map_err(invalid)?)
-                    .map_err(|error| self.with_all_imports(error, bytes))?;
-                Ok((linked.kind(), artefact))
+                linker::module(&module.map_err(invalid)?)?;
+                Ok((described, artefact))
             }
             Form::Component => {
                 let artefact = self.target.precompile_component(bytes).map_err(invalid)?;
@@ -78,18 +81,9 @@ impl Compiler {
                 } else {
                     Component::from_binary(&self.host, &skeleton(bytes)?)
                 };
-                let linked = linker::component(&component.map_err(invalid)?)
-                    .map_err(|error| self.with_all_imports(error, bytes))?;
-                Ok((linked.kind(), artefact))
+                linker::component(&component.map_err(invalid)?)?;
+                Ok((described, artefact))
             }
-        }
-    }
-
-    /// Replaces an error of the linker, which names only the first missing import.
-    fn with_all_imports(&self, error: linker::Error, bytes: &[u8]) -> Error {
-        match describe::kind(&self.host, bytes) {
-            Err(all) if matches!(error, linker::Error::Import(_)) => all,
-            _ => error.into(),
         }
     }
 }
@@ -103,6 +97,7 @@ mod tests {
     use super::*;
     use crate::target::INTERPRETS;
     use wasmtime::Precompiled;
+    use wsw_api::shim::Kind;
 
     const MODULE: &str = r#"(module
         (import "wasi_snapshot_preview1" "sched_yield" (func $yield (result i32)))
@@ -133,13 +128,13 @@ mod tests {
         ] {
             let compiler = compiler(triple);
             let module = wat::parse_str(MODULE).unwrap();
-            let (kind, artefact) = compiler.compile(&module).unwrap();
-            assert_eq!(kind, Kind::Module, "{triple}");
+            let (described, artefact) = compiler.compile(&module).unwrap();
+            assert_eq!(described.kind, Kind::Module, "{triple}");
             let found = Engine::detect_precompiled(&artefact);
             assert!(matches!(found, Some(Precompiled::Module)), "{triple}");
             let component = wat::parse_str(COMMAND).unwrap();
-            let (kind, artefact) = compiler.compile(&component).unwrap();
-            assert_eq!(kind, Kind::Command, "{triple}");
+            let (described, artefact) = compiler.compile(&component).unwrap();
+            assert_eq!(described.kind, Kind::Command, "{triple}");
             let found = Engine::detect_precompiled(&artefact);
             assert!(matches!(found, Some(Precompiled::Component)), "{triple}");
         }

@@ -1,47 +1,51 @@
-//! Kind of a module or component, read without the compiler.
+//! Kind of a module or component and the imports that it will miss, read without the compiler.
 //!
-//! Reports the same errors as the compiler, with the same texts and one exception: the type of an
-//! import that exists is not compared. The description is the same on every node, so it accepts
-//! guests that only 64-bit nodes run.
+//! The type of an import that exists is not compared; only the compiler does that. The description is
+//! the same on every node, so it accepts guests that only 64-bit nodes run.
 
-use super::input::{Error, Form, form};
-use crate::{
-    guest::{ComponentGuest, sockets},
-    linker,
+use super::{
+    advice,
+    input::{Error, Form, form},
+    normalize::is_unfinished_component,
+    outline::Outline,
 };
+use crate::linker::{self, unserved::registered};
 use wasmtime::{
     Engine,
-    component::Linker,
     wasmparser::{
-        self, CompositeInnerType, Parser, Payload, Validator, WasmFeatures,
+        self, CompositeInnerType, Validator, WasmFeatures,
         component_types::ComponentEntityType,
         types::{EntityType, TypesRef},
     },
 };
-use wsw_api::shim::Kind;
+use wsw_api::shim::{Description, Kind};
 
 /// Features that wasmtime has by default on 64-bit nodes.
 const FEATURES: WasmFeatures = WasmFeatures::WASM3
     .union(WasmFeatures::COMPONENT_MODEL)
     .union(WasmFeatures::CM_ASYNC);
 
-/// Version of the interfaces of WASI 0.3 that wasmtime-wasi registers.
-const WASI_3: &str = "0.3.0";
-
-/// Validates a file, and derives its kind from its exports. `engine` is only used for the linker.
-pub fn kind(engine: &Engine, bytes: &[u8]) -> Result<Kind, Error> {
+/// Validates a normalized file, and derives its kind from its exports. `engine` is only used for the
+/// linker.
+pub fn file(engine: &Engine, bytes: &[u8]) -> Result<Description, Error> {
     let form = form(bytes)?;
     let types = Validator::new_with_features(FEATURES)
         .validate_all(bytes)
         .map_err(invalid)?;
-    match form {
-        Form::Module => module(engine, types.as_ref()),
-        Form::Component => component(
-            engine,
-            types.as_ref(),
-            &outer_names(bytes).map_err(invalid)?,
-        ),
+    let outline = Outline::read(bytes).map_err(invalid)?;
+    if let Some(advice) = advice::for_old_sdk(&outline) {
+        return Err(Error::Advice(advice));
     }
+    let described = match form {
+        // Only in a binary without the compiler; a manager makes the component.
+        Form::Module if is_unfinished_component(&outline) => {
+            let entry = linker::component_entry(&outline.exports);
+            Ok(entry.map_or(Kind::Command, linker::Entry::kind).into())
+        }
+        Form::Module => module(engine, types.as_ref()).map(Into::into),
+        Form::Component => component(engine, types.as_ref(), &outline),
+    };
+    described.map_err(|error| advice::for_refused(&outline).map_or(error, Error::Advice))
 }
 
 fn invalid(error: wasmparser::Error) -> Error {
@@ -79,87 +83,35 @@ fn is_start(types: TypesRef<'_>, ty: EntityType) -> bool {
     }
 }
 
-/// Names of a component's own imports and exports.
-#[derive(Default)]
-struct Names<'a> {
-    imports: Vec<&'a str>,
-    exports: Vec<&'a str>,
-}
-
-fn outer_names(bytes: &[u8]) -> wasmparser::Result<Names<'_>> {
-    let mut names = Names::default();
-    let mut depth = 0_usize;
-    for payload in Parser::new(0).parse_all(bytes) {
-        match payload? {
-            Payload::ModuleSection { .. } | Payload::ComponentSection { .. } => depth += 1,
-            Payload::End(_) => depth = depth.saturating_sub(1),
-            Payload::ComponentImportSection(section) if depth == 0 => {
-                for import in section {
-                    names.imports.push(import?.name.name);
-                }
-            }
-            Payload::ComponentExportSection(section) if depth == 0 => {
-                for export in section {
-                    names.exports.push(export?.name.name);
-                }
-            }
-            _ => {}
-        }
-    }
-    Ok(names)
-}
-
-fn component(engine: &Engine, types: TypesRef<'_>, names: &Names<'_>) -> Result<Kind, Error> {
-    let kind = linker::component_entry(&names.exports)?.kind();
-    let mut linker = linker::component_linker(engine)?;
-    let mut missing = Vec::new();
-    for &name in &names.imports {
-        let item = types.component_item_for_import(name);
-        if item.is_some_and(|item| !is_served(&mut linker, types, name, &item.ty)) {
-            missing.push(name.to_owned());
-        }
-    }
-    linker::Error::missing(&missing).map_or(Ok(kind), |error| Err(error.into()))
-}
-
-/// Returns true if the linker has all functions of an import. Adds the missing ones, so this works
-/// once for each linker and import.
-fn is_served(
-    linker: &mut Linker<ComponentGuest>,
+fn component(
+    engine: &Engine,
     types: TypesRef<'_>,
-    name: &str,
-    ty: &ComponentEntityType,
-) -> bool {
-    match ty {
-        ComponentEntityType::Type { .. } => true,
-        ComponentEntityType::Instance(id) => {
-            let Ok(mut instance) = linker.instance(&registered(name)) else {
-                return false;
-            };
-            types[*id].exports.iter().all(|(name, item)| match item.ty {
-                ComponentEntityType::Type { .. } => true,
-                // The linker refuses to define a name twice.
-                ComponentEntityType::Func(_) => {
-                    instance.func_new(name, |_, _, _, _| Ok(())).is_err()
+    outline: &Outline<'_>,
+) -> Result<Description, Error> {
+    let kind = linker::component_entry(&outline.exports)?.kind();
+    let mut linker = linker::component_linker(engine)?;
+    let (mut unserved, mut missing) = (Vec::new(), Vec::new());
+    for &(name, _) in &outline.imports {
+        match types.component_item_for_import(name).map(|item| item.ty) {
+            None | Some(ComponentEntityType::Type { .. }) => {}
+            Some(ComponentEntityType::Instance(id)) => {
+                let mut instance = linker
+                    .instance(&registered(name))
+                    .map_err(linker::engine_error)?;
+                let mut is_served = true;
+                for (function, item) in &types[id].exports {
+                    // The linker refuses to define a name twice.
+                    is_served &= !matches!(item.ty, ComponentEntityType::Func(_))
+                        || instance.func_new(function, |_, _, _, _| Ok(())).is_err();
                 }
-                _ => false,
-            })
-        }
-        _ => false,
-    }
-}
-
-/// Returns the name under which wasmtime-wasi registers an interface: guests of any WASI 0.2 link
-/// to the same version, and so do those of any WASI 0.3.
-fn registered(name: &str) -> String {
-    for (version, served) in [("@0.2.", sockets::VERSION), ("@0.3.", WASI_3)] {
-        if let Some((interface, patch)) = name.split_once(version)
-            && patch.bytes().all(|byte| byte.is_ascii_digit())
-        {
-            return format!("{interface}@{served}");
+                unserved.extend((!is_served).then(|| name.replace("@0.3.0+rc", "@0.3.0-rc")));
+            }
+            Some(_) => missing.push(name.to_owned()),
         }
     }
-    name.to_owned()
+    linker::Error::missing(&missing).map_or(Ok(Description { kind, unserved }), |error| {
+        Err(error.into())
+    })
 }
 
 #[cfg(test)]
@@ -173,101 +125,123 @@ mod tests {
         (func $run (result (result)) (canon lift (core func $i "run")))
         (instance $inst (export "run" (func $run)))"#;
 
-    fn describe(wat: &str) -> Result<Kind, String> {
-        let engine = Engine::new(&host_config()).unwrap();
-        kind(&engine, &wat::parse_str(wat).unwrap()).map_err(|error| error.to_string())
-    }
+    const COMMAND: &str = r#"(export "wasi:cli/run@0.2.3" (instance $inst))"#;
 
-    /// Modules and components that the compiler accepts, and those that it rejects.
-    fn cases() -> Vec<String> {
-        let component =
-            |imports: &str, export: &str| format!("(component {imports} {RUN} {export})");
-        let command = r#"(export "wasi:cli/run@0.2.3" (instance $inst))"#;
-        let import = |name: &str, function: &str| {
-            let import = format!(r#"(import "{name}" (instance (export "{function}" (func))))"#);
-            component(&import, command)
-        };
-        vec![
-            r#"(module (func (export "_start")))"#.into(),
-            r#"(module (import "wasi_snapshot_preview1" "sched_yield" (func (result i32))) (func (export "_start")))"#.into(),
-            r#"(module (import "env" "launch" (func)) (func (export "_start")))"#.into(),
-            r#"(module (import "env" "memory" (memory 1)) (func (export "_start")))"#.into(),
-            r#"(module (func (export "_start") (param i32)))"#.into(),
-            r#"(module (memory (export "_start") 1))"#.into(),
-            r#"(module (func (export "_initialize")))"#.into(),
-            "(module)".into(),
-            component("", command),
-            component("", r#"(export "wasi:cli/run@0.3.0" (instance $inst))"#),
-            component("", r#"(export "acme:tools/run@1.0.0" (instance $inst))"#),
-            component("", ""),
-            component(
-                r#"(import "wasi:random/random@0.2.0" (instance (export "get-random-u64" (func (result u64)))))"#,
-                command,
-            ),
-            component(r#"(import "launch" (func))"#, command),
-            component(r#"(import "acme:types/x@1.0.0" (instance))"#, command),
-            import("wasi:keyvalue/store@0.2.0", "open"),
-            import("wasi:random/random@0.2.0", "launch"),
-            import("wasi:random/random@0.4.0", "get-random-u64"),
-            component(
-                r#"(import "acme:mail/send@1.0.0" (instance (export "send" (func)))) (import "acme:mail/read@1.0.0" (instance (export "read" (func))))"#,
-                command,
-            ),
-        ]
-    }
-
-    #[test]
-    fn finds_the_kind_and_missing_imports() {
-        let cases = cases();
-        let found: Vec<_> = cases.iter().map(|wat| describe(wat)).collect();
-        assert_eq!(found.iter().filter(|found| found.is_ok()).count(), 6);
-        assert_eq!(found[0], Ok(Kind::Module));
-        assert!(found[2].as_ref().unwrap_err().contains("`env::launch`"));
-        assert_eq!(found[8], Ok(Kind::Command));
-        assert_eq!(found[9], Ok(Kind::Command));
-        assert!(
-            found[15]
-                .as_ref()
-                .unwrap_err()
-                .contains("`wasi:keyvalue/store@0.2.0`")
+    /// Describes a file, and checks that the compiler says the same.
+    fn describe(wat: &str) -> Result<Description, String> {
+        let (engine, bytes) = (
+            Engine::new(&host_config()).unwrap(),
+            wat::parse_str(wat).unwrap(),
         );
-        assert_eq!(
-            found[18].as_ref().unwrap_err(),
-            "it imports `acme:mail/send@1.0.0`, `acme:mail/read@1.0.0`, which are not served here"
-        );
-    }
-
-    #[cfg(feature = "compiler")]
-    #[test]
-    fn describes_files_like_the_compiler() {
-        let compiler =
-            crate::compile::compiler::Compiler::new(&crate::target::own_target()).unwrap();
-        for wat in cases() {
-            let compiled = compiler.compile(&wat::parse_str(&wat).unwrap());
-            let compiled = compiled
-                .map(|(kind, _)| kind)
-                .map_err(|error| error.to_string());
-            assert_eq!(describe(&wat), compiled, "{wat}");
+        let normal = crate::compile::normalize::normalize(&bytes);
+        let described = normal
+            .and_then(|bytes| file(&engine, &bytes))
+            .map_err(|error| error.to_string());
+        #[cfg(feature = "compiler")]
+        {
+            let compiler = crate::compile::compiler::Compiler::new(&crate::target::own_target());
+            let compiled = compiler.unwrap().compile(&bytes);
+            assert_eq!(
+                compiled.map(|it| it.0).map_err(|it| it.to_string()),
+                described,
+                "{wat}"
+            );
         }
+        described
     }
 
-    #[cfg(feature = "compiler")]
+    fn component(imports: &str, export: &str) -> String {
+        format!("(component {imports} {RUN} {export})")
+    }
+
     #[test]
-    fn rejects_invalid_files_like_the_compiler() {
-        let compiler =
-            crate::compile::compiler::Compiler::new(&crate::target::own_target()).unwrap();
-        let engine = Engine::new(&host_config()).unwrap();
-        let module = wat::parse_str(r#"(module (func (export "_start")))"#).unwrap();
-        let cut = &module[..module.len() - 3];
-        for bytes in [
-            b"".as_slice(),
-            b"#!/bin/sh",
-            b"\0asm\x01\0\0\0\xff\xff",
-            cut,
+    fn exports_decide_the_kind() {
+        let module = r#"(module (import "wasi_snapshot_preview1" "sched_yield" (func (result i32))) (func (export "_start")))"#;
+        assert_eq!(describe(module), Ok(Kind::Module.into()));
+        let imports = r#"(import "acme:types/x@1.0.0" (instance))
+            (import "wasi:random/random@0.2.0" (instance (export "get-random-u64" (func (result u64)))))
+            (import "wasi:random/random@0.3.0" (instance (export "get-random-u64" (func (result u64)))))
+            (import "wasi:random/random@0.3.0-rc-2026-03-15" (instance (export "get-random-u64" (func (result u64)))))"#;
+        assert_eq!(
+            describe(&component(imports, COMMAND)),
+            Ok(Kind::Command.into())
+        );
+    }
+
+    #[test]
+    fn lists_the_interfaces_that_trap() {
+        let names = [
+            "wasi:keyvalue/store@0.2.0",
+            "wasi:random/random@0.2.0",
+            "wasi:random/random@0.4.0",
+        ];
+        let import = |name| {
+            format!(
+                r#"(import "{name}" (instance (export "own" (type (sub resource))) (export "launch" (func))))"#
+            )
+        };
+        let described = describe(&component(&names.map(import).concat(), COMMAND));
+        assert_eq!(described.unwrap().unserved, names);
+    }
+
+    #[test]
+    fn refusals_name_the_cause() {
+        let module = |rest: &str| format!(r#"(module {rest} (func (export "_start")))"#);
+        for (wat, cause) in [
+            (
+                module(r#"(import "env" "launch" (func)) (import "env" "memory" (memory 1))"#),
+                "it imports `env::launch`, `env::memory`, which",
+            ),
+            (
+                module(r#"(import "gojs" "runtime.ticks" (func))"#),
+                "GOOS=wasip1",
+            ),
+            (
+                module(r#"(import "./a_bg.js" "__wbindgen_throw" (func))"#),
+                "wasm-bindgen",
+            ),
+            (
+                module(r#"(func (export "handle-http-request"))"#),
+                "Spin SDK that is too old",
+            ),
+            (
+                r#"(module (func (export "_start") (param i32)))"#.into(),
+                "no `_start`",
+            ),
+            (
+                r#"(module (memory (export "_start") 1))"#.into(),
+                "no `_start`",
+            ),
+            (
+                r#"(module (func (export "_initialize")))"#.into(),
+                "library",
+            ),
+            (
+                component(r#"(import "launch" (func))"#, COMMAND),
+                "`launch`",
+            ),
+            (
+                component("", r#"(export "acme:tools/run@1.0.0" (instance $inst))"#),
+                "exports acme:tools/run@1.0.0",
+            ),
+            (
+                component(
+                    "",
+                    r#"(export "spin:redis/inbound-redis@3.0.0" (instance $inst))"#,
+                ),
+                "messages of a broker",
+            ),
+            (
+                component(
+                    "",
+                    r#"(export "wasi:http/incoming-handler@0.2.0-rc-2023-10-18" (instance $inst))"#,
+                ),
+                "release candidate of WASI 0.2",
+            ),
+            (component("", ""), "exports nothing"),
         ] {
-            let described = kind(&engine, bytes).unwrap_err().to_string();
-            let compiled = compiler.compile(bytes).unwrap_err().to_string();
-            assert_eq!(described, compiled);
+            let error = describe(&wat).unwrap_err();
+            assert!(error.contains(cause), "{wat}: {error}");
         }
     }
 }

@@ -43,6 +43,11 @@ pub enum Error {
     Version(String),
     #[error("not valid: {0}")]
     Invalid(String),
+    #[cfg(feature = "compiler")]
+    #[error("the module describes a component, but cannot become one: {0}")]
+    Encoding(String),
+    #[error("{0}")]
+    Advice(&'static str),
     #[error("the compiler failed on it: it ran out of memory, or has a fault")]
     Panicked,
     #[error(transparent)]

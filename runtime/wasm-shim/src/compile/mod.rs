@@ -7,11 +7,14 @@
 //! report follows the last byte of the artefact. Invalid input ends in a report, never in a panic.
 //! Never: opens a file or a socket (`limits`).
 
+mod advice;
 #[cfg(feature = "compiler")]
 pub mod compiler;
 mod describe;
 mod input;
 mod limits;
+mod normalize;
+mod outline;
 #[cfg(feature = "compiler")]
 mod skeleton;
 
@@ -29,13 +32,13 @@ use std::{
 use wasmtime::Engine;
 use wsw_api::{
     code::CodeTarget,
-    shim::{CompileReport, Kind},
+    shim::{CompileReport, Description},
 };
 
 /// Runs `wsw wasm-compile`; `args` are the arguments after the subcommand's name.
 pub fn compile_main(args: Vec<String>) -> ExitCode {
     let (report, code) = match run(&args) {
-        Ok(kind) => (CompileReport::Ok { kind }, ExitCode::SUCCESS),
+        Ok(described) => (CompileReport::Ok(described), ExitCode::SUCCESS),
         Err(error) => (
             CompileReport::Err {
                 message: error.to_string(),
@@ -50,7 +53,7 @@ pub fn compile_main(args: Vec<String>) -> ExitCode {
     code
 }
 
-fn run(args: &[String]) -> Result<Kind, Error> {
+fn run(args: &[String]) -> Result<Description, Error> {
     let args = args::compile(args)?;
     let target = args.target.clone().unwrap_or_else(own_target);
     if args
@@ -71,17 +74,17 @@ fn run(args: &[String]) -> Result<Kind, Error> {
     let work = prepare(&args, &target)?;
     // From here on the process handles untrusted input.
     limits::enter(args.memory).map_err(Error::Sandbox)?;
-    let (kind, artefact) = std::panic::catch_unwind(AssertUnwindSafe(|| work(&bytes)))
+    let (described, artefact) = std::panic::catch_unwind(AssertUnwindSafe(|| work(&bytes)))
         .unwrap_or(Err(Error::Panicked))?;
     let mut out = io::stdout().lock();
     out.write_all(&artefact)
         .and_then(|()| out.flush())
         .map_err(Error::Write)?;
-    Ok(kind)
+    Ok(described)
 }
 
-/// Function from a file to its kind and artefact; the artefact is empty after `--describe`.
-type Work = Box<dyn Fn(&[u8]) -> Result<(Kind, Vec<u8>), Error>>;
+/// Function from a file to its description and artefact; the artefact is empty after `--describe`.
+type Work = Box<dyn Fn(&[u8]) -> Result<(Description, Vec<u8>), Error>>;
 
 /// Creates the engines, which has to precede the sandbox.
 fn prepare(args: &CompileArgs, target: &CodeTarget) -> Result<Work, Error> {
@@ -89,7 +92,10 @@ fn prepare(args: &CompileArgs, target: &CodeTarget) -> Result<Work, Error> {
         let engine = Engine::new(&host_config())
             .map_err(|error| Error::Target(target.triple.clone(), format!("{error:#}")))?;
         return Ok(Box::new(move |bytes: &[u8]| {
-            Ok((describe::kind(&engine, bytes)?, Vec::new()))
+            Ok((
+                describe::file(&engine, &normalize::normalize(bytes)?)?,
+                Vec::new(),
+            ))
         }));
     }
     #[cfg(feature = "compiler")]
@@ -105,9 +111,9 @@ fn prepare(args: &CompileArgs, target: &CodeTarget) -> Result<Work, Error> {
 mod tests {
     use super::*;
 
-    fn described(bytes: &[u8]) -> Result<Kind, String> {
+    fn described(bytes: &[u8]) -> Result<Description, String> {
         let engine = Engine::new(&host_config()).unwrap();
-        describe::kind(&engine, bytes).map_err(|error| error.to_string())
+        describe::file(&engine, bytes).map_err(|error| error.to_string())
     }
 
     #[test]

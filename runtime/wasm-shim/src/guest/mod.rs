@@ -10,10 +10,11 @@ pub mod sockets;
 
 use crate::{
     attached::Output,
+    bundle::Identity,
     files::TaskFiles,
     limits::Limiter,
     metered::interrupt_by_epochs,
-    net::{self, TaskNet},
+    net::{self, TaskNet, stream::GuestTls},
     task::Task,
 };
 use http::Request;
@@ -24,7 +25,8 @@ use wasmtime_wasi_http::{
     Error, RequestOptions, WasiBody, WasiHttpCtx, WasiHttpCtxView, WasiHttpHooks, WasiHttpView,
     p2::bindings::http::types::ErrorCode, p3::bindings::http::types as p3,
 };
-use wsw_api::{log::Stream, shim};
+use wasmtime_wasi_tls::{WasiTlsCtx, WasiTlsCtxBuilder, WasiTlsCtxView, WasiTlsView};
+use wsw_api::{application::Component, log::Stream, shim};
 
 /// Resources (streams, headers, bodies, …) that the host holds for one instance: six for each
 /// socket that a task may have. A guest that reaches the limit leaks them or attacks the host, and
@@ -54,13 +56,12 @@ const MAX_CALLS: usize = 16_384;
 /// applies to clients.
 const MAX_FIELDS: usize = 64 << 10;
 
-fn context(task: &Task) -> wasmtime_wasi::WasiCtxBuilder {
+fn context(task: &Task, identity: &Identity) -> wasmtime_wasi::WasiCtxBuilder {
     let client = |name: &str| {
         task.input.as_ref()?;
         Output::open(&task.bundle.join(name))
     };
-    let (identity, stdout, stderr) = (
-        &task.spec.identity,
+    let (stdout, stderr) = (
         task.sink.stream_with(Stream::Stdout, client(shim::STDOUT)),
         task.sink.stream_with(Stream::Stderr, client(shim::STDERR)),
     );
@@ -90,7 +91,7 @@ pub struct ModuleGuest {
 
 impl ModuleGuest {
     pub fn new(task: &Task) -> Self {
-        let mut wasi = context(task).build_p1();
+        let mut wasi = context(task, &task.spec.identity).build_p1();
         task.spec.identity.directories.give_module(&mut wasi);
         wasi.ctx().table.set_max_capacity(MAX_RESOURCES);
         Self {
@@ -105,7 +106,11 @@ impl ModuleGuest {
 /// Store data of a component.
 pub struct ComponentGuest {
     pub task: Arc<Task>,
+    /// Position of the component in its application; 0 for a single program.
+    pub component: usize,
     wasi: WasiCtx,
+    /// Created at its first use.
+    tls: Option<WasiTlsCtx>,
     http: WasiHttpCtx,
     hooks: Hooks,
     pub net: Arc<TaskNet>,
@@ -118,26 +123,30 @@ pub struct ComponentGuest {
 }
 
 impl ComponentGuest {
-    pub fn new(task: &Arc<Task>) -> Self {
+    fn new(task: &Arc<Task>, component: usize, siblings: Option<Box<dyn Siblings>>) -> Self {
+        let identity = task.spec.identity_of(component);
         let (net, limiter) = (task.net.clone(), Limiter::new(task.memory.clone()));
         let mut table = ResourceTable::new();
         table.set_max_capacity(MAX_RESOURCES);
-        let mut context = context(task);
+        let mut context = context(task, identity);
         let open = net::sockets::Sockets::default();
         net.enable_sockets(&mut context, open.accepted());
         let hooks = Hooks {
             net: net.clone(),
+            siblings,
             memory: limiter.another(),
             large: LARGE_BODIES,
             piece: BODY_PIECE,
         };
         let mut wasi = context.build();
-        task.spec.identity.directories.give(&mut wasi);
+        identity.directories.give(&mut wasi);
         let mut http = WasiHttpCtx::new();
         http.set_field_size_limit(MAX_FIELDS);
         Self {
             task: task.clone(),
+            component,
             wasi,
+            tls: None,
             http,
             hooks,
             net,
@@ -148,9 +157,12 @@ impl ComponentGuest {
             limiter,
         }
     }
-}
 
-impl ComponentGuest {
+    /// What its application's manifest says about it.
+    pub fn manifest(&self) -> Option<&Component> {
+        self.task.spec.manifest(self.component)
+    }
+
     /// Prepares the instance for another request of WASI 0.2, whose response gets large buffers
     /// again.
     pub fn renew(&mut self) {
@@ -160,8 +172,13 @@ impl ComponentGuest {
 }
 
 /// Creates the store of an instance, with its limits.
-pub fn component_store(engine: &Engine, task: &Arc<Task>) -> Store<ComponentGuest> {
-    let mut store = Store::new(engine, ComponentGuest::new(task));
+pub fn component_store(
+    engine: &Engine,
+    task: &Arc<Task>,
+    component: usize,
+    siblings: Option<Box<dyn Siblings>>,
+) -> Store<ComponentGuest> {
+    let mut store = Store::new(engine, ComponentGuest::new(task, component, siblings));
     store.limiter(|guest| &mut guest.limiter);
     if let Some(calls) = store.concurrent_resource_table() {
         calls.set_max_capacity(MAX_CALLS);
@@ -189,12 +206,34 @@ impl WasiHttpView for ComponentGuest {
     }
 }
 
-type ResponseFuture =
+impl WasiTlsView for ComponentGuest {
+    fn tls(&mut self) -> WasiTlsCtxView<'_> {
+        let new = || {
+            WasiTlsCtxBuilder::new()
+                .provider(Box::new(GuestTls(self.net.clone())))
+                .build()
+        };
+        WasiTlsCtxView {
+            ctx: self.tls.get_or_insert_with(new),
+            table: &mut self.table,
+        }
+    }
+}
+
+/// The components of the guest's own application.
+pub trait Siblings: Send {
+    /// True for a host name that means one of them.
+    fn serves(&self, host: &str) -> bool;
+    fn call(&self, request: Request<WasiBody>) -> ResponseFuture;
+}
+
+pub type ResponseFuture =
     Box<dyn Future<Output = Result<(http::Response<WasiBody>, net::http::Io), Error>> + Send>;
 
 /// Sends outgoing HTTP requests through the shim's own client, and limits the buffers of bodies.
 struct Hooks {
     net: Arc<TaskNet>,
+    siblings: Option<Box<dyn Siblings>>,
     memory: Limiter,
     /// Large bodies that the instance may still create.
     large: usize,
@@ -209,7 +248,10 @@ impl WasiHttpHooks for Hooks {
         options: Option<RequestOptions>,
         _: net::http::Io,
     ) -> ResponseFuture {
-        Box::new(net::http::send(self.net.clone(), request, options))
+        match (&self.siblings, request.uri().host()) {
+            (Some(siblings), Some(host)) if siblings.serves(host) => siblings.call(request),
+            _ => Box::new(net::http::send(self.net.clone(), request, options)),
+        }
     }
 
     /// wasmtime-wasi-http calls this one first for each body.

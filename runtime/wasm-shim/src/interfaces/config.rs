@@ -1,23 +1,19 @@
 //! `wasi:config`: the task's environment variables and configs as settings by name.
 //!
 //! Owns: the names. A variable has its own name. A config has its target without the leading slash:
-//! `app/port` for `/app/port`. A variable takes precedence over a config of the same name.
-//! Invariants: secrets are never listed here; a guest reads them as files. Files are read when they
+//! `app/port` for `/app/port`. A variable takes precedence over a config of the same name. A
+//! component of an application has the variables of its manifest instead.
+//! Invariants: secrets are not listed by their own names; a guest reads them as files. Files are read when they
 //! are asked for, by blocking calls that count like those for files.
 
-#![allow(
-    unsafe_code,
-    clippy::undocumented_unsafe_blocks,
-    reason = "wasmtime's derived traits are unsafe to write by hand"
-)]
-
-use super::Store;
+use super::{Store, variables};
 use crate::{bundle::ConfigFile, guest::ComponentGuest, task::Task};
 use std::collections::BTreeMap;
 use wasmtime::component::{ComponentType, Linker, Lower};
 
 /// Drafts with the same functions; `runtime` is the first name of `store`.
-const NAMES: [&str; 3] = [
+const NAMES: [&str; 4] = [
+    "wasi:config/store@0.2.0-draft-2024-09-27",
     "wasi:config/store@0.2.0-rc.1",
     "wasi:config/store@0.2.0-draft",
     "wasi:config/runtime@0.2.0-draft",
@@ -55,7 +51,16 @@ fn read_all(files: &[ConfigFile]) -> Result<Vec<(String, String)>, Error> {
     Ok(found)
 }
 
-async fn get(task: &Task, name: String) -> wasmtime::Result<Result<Option<String>, Error>> {
+async fn get(
+    task: &Task,
+    component: usize,
+    name: String,
+) -> wasmtime::Result<Result<Option<String>, Error>> {
+    if task.spec.application.is_some() {
+        return Ok(variables::of_component(task, component, &name)
+            .await
+            .map_err(Error::Upstream));
+    }
     let mut variables = task.spec.identity.env.iter().rev();
     if let Some((_, value)) = variables.find(|(variable, _)| *variable == name) {
         return Ok(Ok(Some(value.clone())));
@@ -68,7 +73,20 @@ async fn get(task: &Task, name: String) -> wasmtime::Result<Result<Option<String
     Ok(text.map(Some))
 }
 
-async fn get_all(task: &Task) -> wasmtime::Result<Result<Vec<(String, String)>, Error>> {
+async fn get_all(
+    task: &Task,
+    component: usize,
+) -> wasmtime::Result<Result<Vec<(String, String)>, Error>> {
+    if let Some(manifest) = task.spec.manifest(component) {
+        let mut all = Vec::new();
+        for name in manifest.variables.keys() {
+            match variables::of_component(task, component, name).await {
+                Ok(value) => all.extend(value.map(|value| (name.clone(), value))),
+                Err(error) => return Ok(Err(Error::Upstream(error))),
+            }
+        }
+        return Ok(Ok(all));
+    }
     let files = task.spec.configs.clone();
     let configs = if files.is_empty() {
         Ok(Vec::new())
@@ -87,14 +105,14 @@ pub(super) fn add_to_linker(linker: &mut Linker<ComponentGuest>) -> wasmtime::Re
         let mut config = linker.instance(name)?;
         config.func_wrap_async("get", |store: Store<'_>, (name,): (String,)| {
             Box::new(async move {
-                let task = store.data().task.clone();
-                wasmtime::Result::Ok((get(&task, name).await?,))
+                let (task, component) = (store.data().task.clone(), store.data().component);
+                wasmtime::Result::Ok((get(&task, component, name).await?,))
             })
         })?;
         config.func_wrap_async("get-all", |store: Store<'_>, (): ()| {
             Box::new(async move {
-                let task = store.data().task.clone();
-                wasmtime::Result::Ok((get_all(&task).await?,))
+                let (task, component) = (store.data().task.clone(), store.data().component);
+                wasmtime::Result::Ok((get_all(&task, component).await?,))
             })
         })?;
     }

@@ -1,371 +1,275 @@
-//! `wasi:keyvalue` (store, atomics, batch) on the store of `store`.
+//! `wasi:keyvalue` (store, atomics, batch), and Spin's `key-value`.
 //!
-//! Owns: the resources, and the differences between the drafts: `draft2` has text cursors, signed
-//! increments and compare-and-swap.
-//! Invariants: a task without a store gets `access-denied`, and its log names the label. Calls that
-//! reach the disk count as the task's file calls.
+//! Owns: the resources, and the differences between the versions: `draft2` has text cursors, signed
+//! increments and compare-and-swap. Spin's store is a bucket.
 
-#![allow(
-    unsafe_code,
-    clippy::undocumented_unsafe_blocks,
-    reason = "wasmtime's derived traits are unsafe to write by hand"
-)]
-
-use super::{Store, store};
+use super::bucket::{Bucket, Pairs};
+use super::define::{Interface, Store, get, push, stream};
 use crate::guest::ComponentGuest;
-use wasmtime::component::{ComponentType, Linker, LinkerInstance, Lower, Resource, ResourceType};
+use std::{future::ready, io};
+use wasmtime::component::{
+    Component, ComponentType, Lift, Linker, Lower, Resource, Type, types::ComponentItem,
+};
 use wasmtime_wasi::WasiView;
-use wsw_api::labels;
+use wsw_api::keyvalue::Action;
 
 const FIRST: &str = "0.2.0-draft";
 const SECOND: &str = "0.2.0-draft2";
-/// Size of the values that one call of `get-many` returns, which the host holds in memory.
-const MAX_BATCH: usize = 16 << 20;
 
-#[derive(Debug, ComponentType, Lower)]
-#[component(variant)]
-enum Error {
-    /// Part of the interface. Buckets exist with their first value, so none is missing.
-    #[component(name = "no-such-store")]
-    #[allow(dead_code, reason = "the variants are part of the type")]
-    NoSuchStore,
-    #[component(name = "access-denied")]
-    AccessDenied,
-    #[component(name = "other")]
-    Other(String),
+wit! {
+    variant Error { NoSuchStore "no-such-store", AccessDenied "access-denied", Other "other" (String) }
+    variant SpinError { TableFull "store-table-full", NoSuchStore "no-such-store", AccessDenied "access-denied", Other "other" (String) }
+    variant CasError { Store "store-error" (Error), Failed "cas-failed" (Resource<Cas>) }
 }
 
-impl From<store::Error> for Error {
-    fn from(error: store::Error) -> Self {
+impl From<io::Error> for Error {
+    fn from(error: io::Error) -> Self {
         Self::Other(error.to_string())
     }
 }
 
-/// Page of keys with the cursor of the first draft: the number of keys before the next page.
-#[derive(ComponentType, Lower)]
-#[component(record)]
-struct NumberedPage {
-    keys: Vec<String>,
-    cursor: Option<u64>,
+impl From<io::Error> for SpinError {
+    fn from(error: io::Error) -> Self {
+        Self::Other(error.to_string())
+    }
 }
 
+/// Page of keys. The cursor of the first draft is the number of keys before the next page.
 #[derive(ComponentType, Lower)]
 #[component(record)]
-struct Page {
+struct Page<C> {
     keys: Vec<String>,
-    cursor: Option<String>,
+    cursor: Option<C>,
 }
 
 /// Value that a guest wants to replace if nobody else has changed it.
-struct Cas {
-    bucket: store::Bucket,
+pub(super) struct Cas {
+    bucket: Bucket,
     key: String,
     seen: Option<Vec<u8>>,
 }
 
-#[derive(ComponentType, Lower)]
-#[component(variant)]
-enum CasError {
-    #[component(name = "store-error")]
-    Store(Error),
-    #[component(name = "cas-failed")]
-    Failed(Resource<Cas>),
-}
-
-type Bucket = Resource<store::Bucket>;
-type Answer<T> = wasmtime::Result<(Result<T, Error>,)>;
-type Pairs = Vec<Option<(String, Vec<u8>)>>;
-
-/// Opens a bucket, if the task has a store.
-fn open(guest: &mut ComponentGuest, name: &str) -> Answer<Bucket> {
-    let Some(directory) = &guest.task.spec.keyvalue else {
-        guest.net.note("wasi:keyvalue", || {
-            let label = labels::KEYVALUE;
-            format!("wsw: wasi:keyvalue was refused: to allow it, name a volume for it in the label {label} of the service")
-        });
-        return Ok((Err(Error::AccessDenied),));
-    };
-    match store::Bucket::new(directory, name) {
-        Ok(bucket) => Ok((Ok(guest.ctx().table.push(bucket)?),)),
-        Err(error) => Ok((Err(error.into()),)),
+impl Cas {
+    async fn new(bucket: Bucket, key: String) -> Result<Self, Error> {
+        let seen = bucket.get(key.clone()).await?;
+        Ok(Self { bucket, key, seen })
     }
-}
 
-/// Makes a call to a bucket on a blocking thread.
-async fn call<T: Send + 'static>(
-    store: &mut Store<'_>,
-    bucket: &Bucket,
-    call: impl FnOnce(&store::Bucket) -> store::Result<T> + Send + 'static,
-) -> wasmtime::Result<Result<T, Error>> {
-    let guest = store.data_mut();
-    let bucket = guest.ctx().table.get(bucket)?.clone();
-    let (done, bucket) = guest
-        .task
-        .files
-        .run(move || (call(&bucket), bucket))
-        .await?;
-    if let Some(damage) = bucket.damage() {
-        guest.net.note(damage, || format!("wsw: {damage}"));
-    }
-    Ok(done.map_err(Error::from))
-}
-
-fn get_many(bucket: &store::Bucket, keys: Vec<String>) -> store::Result<Pairs> {
-    let mut size = 0;
-    let mut found = Vec::new();
-    for key in keys {
-        let value = bucket.get(&key)?;
-        size += value.as_ref().map_or(0, Vec::len);
-        if size > MAX_BATCH {
-            let why = format!("the values are larger than {MAX_BATCH} bytes: get fewer at a time");
-            return Err(std::io::Error::other(why).into());
+    /// Returns the next attempt if the value has changed.
+    async fn swap(self, value: Vec<u8>) -> Result<Option<Self>, Error> {
+        match self.bucket.swap(self.key.clone(), self.seen, value).await? {
+            true => Ok(None),
+            false => Self::new(self.bucket, self.key).await.map(Some),
         }
-        found.push(value.map(|value| (key, value)));
     }
-    Ok(found)
 }
+
+type Handle = Resource<Bucket>;
 
 /// Lists the page after `before` keys.
-fn numbered_page(bucket: &store::Bucket, before: u64) -> store::Result<NumberedPage> {
+async fn numbered_page(bucket: Bucket, before: u64) -> Result<Page<u64>, Error> {
     let (mut skipped, mut from) = (0, None);
     loop {
-        let page = bucket.list(from.as_deref())?;
-        let after = skipped + u64::try_from(page.keys.len()).unwrap_or(u64::MAX);
-        if after > before || page.next.is_none() {
+        let (keys, next) = bucket.page(from).await?;
+        let after = skipped + u64::try_from(keys.len()).unwrap_or(u64::MAX);
+        if after > before || next.is_none() {
             let skip = usize::try_from(before - skipped).unwrap_or(usize::MAX);
-            return Ok(NumberedPage {
-                keys: page.keys.into_iter().skip(skip).collect(),
-                cursor: page.next.map(|_| after),
+            return Ok(Page {
+                keys: keys.into_iter().skip(skip).collect(),
+                cursor: next.map(|_| after),
             });
         }
-        (skipped, from) = (after, page.next);
+        (skipped, from) = (after, next);
     }
 }
 
-/// Adds the functions that both drafts have.
-fn add_store(store: &mut LinkerInstance<'_, ComponentGuest>) -> wasmtime::Result<()> {
-    store.resource(
-        "bucket",
-        ResourceType::host::<store::Bucket>(),
-        |mut store, number| {
-            let bucket = Bucket::new_own(number);
-            store.data_mut().ctx().table.delete(bucket)?;
-            Ok(())
-        },
-    )?;
-    store.func_wrap("open", |mut store: Store<'_>, (name,): (String,)| {
-        open(store.data_mut(), &name)
+/// Adds the resource and the methods that all versions have.
+fn add_methods<const IS_ASYNC: bool, E: From<io::Error> + Lower + 'static>(
+    interface: &mut Interface<'_, IS_ASYNC>,
+    resource: &str,
+) -> wasmtime::Result<()> {
+    let method = |name: &str| format!("[method]{resource}.{name}");
+    interface.resource::<Bucket>(resource)?;
+    interface.function(&method("get"), |guest, (bucket, key): (Handle, _)| {
+        let bucket = get(guest, &bucket)?;
+        Ok(async move { bucket.get(key).await.map_err(E::from) })
     })?;
-    store.func_wrap_async(
-        "[method]bucket.get",
-        |mut store: Store<'_>, (bucket, key): (Bucket, String)| {
-            Box::new(async move {
-                let done = call(&mut store, &bucket, move |bucket| bucket.get(&key)).await?;
-                wasmtime::Result::Ok((done,))
-            })
+    interface.function(
+        &method("set"),
+        |guest, (bucket, key, value): (Handle, _, _)| {
+            let bucket = get(guest, &bucket)?;
+            Ok(async move { bucket.set(key, value).await.map_err(E::from) })
         },
     )?;
-    store.func_wrap_async(
-        "[method]bucket.set",
-        |mut store: Store<'_>, (bucket, key, value): (Bucket, String, Vec<u8>)| {
-            Box::new(async move {
-                let set = move |bucket: &store::Bucket| bucket.set(&key, &value);
-                wasmtime::Result::Ok((call(&mut store, &bucket, set).await?,))
-            })
-        },
-    )?;
-    store.func_wrap_async(
-        "[method]bucket.delete",
-        |mut store: Store<'_>, (bucket, key): (Bucket, String)| {
-            Box::new(async move {
-                let done = call(&mut store, &bucket, move |bucket| bucket.delete(&key)).await?;
-                wasmtime::Result::Ok((done,))
-            })
-        },
-    )?;
-    store.func_wrap_async(
-        "[method]bucket.exists",
-        |mut store: Store<'_>, (bucket, key): (Bucket, String)| {
-            Box::new(async move {
-                let done = call(&mut store, &bucket, move |bucket| bucket.exists(&key)).await?;
-                wasmtime::Result::Ok((done,))
-            })
-        },
-    )
+    interface.function(&method("delete"), |guest, (bucket, key): (Handle, _)| {
+        let bucket = get(guest, &bucket)?;
+        Ok(async move { bucket.delete(key).await.map_err(E::from) })
+    })?;
+    interface.function(&method("exists"), |guest, (bucket, key): (Handle, _)| {
+        let bucket = get(guest, &bucket)?;
+        Ok(async move { bucket.exists(key).await.map_err(E::from) })
+    })
 }
 
-fn add_batch(batch: &mut LinkerInstance<'_, ComponentGuest>) -> wasmtime::Result<()> {
-    batch.func_wrap_async(
-        "get-many",
-        |mut store: Store<'_>, (bucket, keys): (Bucket, Vec<String>)| {
-            Box::new(async move {
-                let get = move |bucket: &store::Bucket| get_many(bucket, keys);
-                wasmtime::Result::Ok((call(&mut store, &bucket, get).await?,))
-            })
-        },
-    )?;
-    batch.func_wrap_async(
+fn interface<'a>(
+    linker: &'a mut Linker<ComponentGuest>,
+    name: &str,
+    draft: &str,
+) -> wasmtime::Result<Interface<'a>> {
+    Interface::open(linker, &format!("wasi:keyvalue/{name}@{draft}"))
+}
+
+/// Adds what both drafts have.
+fn add_draft(linker: &mut Linker<ComponentGuest>, draft: &str) -> wasmtime::Result<()> {
+    let mut store = interface(linker, "store", draft)?;
+    add_methods::<false, Error>(&mut store, "bucket")?;
+    let open = |guest: &mut ComponentGuest, (name,)| {
+        Ok(ready(Bucket::open(guest, name).ok_or(Error::AccessDenied)))
+    };
+    store.function_with("open", open, push)?;
+    let mut batch = interface(linker, "batch", draft)?;
+    batch.function("get-many", |guest, (bucket, keys): (Handle, _)| {
+        let bucket = get(guest, &bucket)?;
+        Ok(async move { Ok::<Pairs, Error>(bucket.get_many(keys).await?) })
+    })?;
+    batch.function(
         "set-many",
-        |mut store: Store<'_>, (bucket, pairs): (Bucket, Vec<(String, Vec<u8>)>)| {
-            Box::new(async move {
-                let set = move |bucket: &store::Bucket| {
-                    let mut pairs = pairs.iter();
-                    pairs.try_for_each(|(key, value)| bucket.set(key, value))
-                };
-                wasmtime::Result::Ok((call(&mut store, &bucket, set).await?,))
+        |guest, (bucket, pairs): (Handle, Vec<(_, _)>)| {
+            let bucket = get(guest, &bucket)?;
+            Ok(async move {
+                for (key, value) in pairs {
+                    bucket.set(key, value).await?;
+                }
+                Ok::<_, Error>(())
             })
         },
     )?;
-    batch.func_wrap_async(
-        "delete-many",
-        |mut store: Store<'_>, (bucket, keys): (Bucket, Vec<String>)| {
-            Box::new(async move {
-                let delete = move |bucket: &store::Bucket| {
-                    let mut keys = keys.iter();
-                    keys.try_for_each(|key| bucket.delete(key))
-                };
-                wasmtime::Result::Ok((call(&mut store, &bucket, delete).await?,))
-            })
-        },
-    )
+    batch.function("delete-many", |guest, (bucket, keys): (Handle, Vec<_>)| {
+        let bucket = get(guest, &bucket)?;
+        Ok(async move {
+            for key in keys {
+                bucket.delete(key).await?;
+            }
+            Ok::<_, Error>(())
+        })
+    })
 }
 
 fn add_first_draft(linker: &mut Linker<ComponentGuest>) -> wasmtime::Result<()> {
-    let mut store = linker.instance(&format!("wasi:keyvalue/store@{FIRST}"))?;
-    add_store(&mut store)?;
-    store.func_wrap_async(
+    add_draft(linker, FIRST)?;
+    let mut store = interface(linker, "store", FIRST)?;
+    store.function(
         "[method]bucket.list-keys",
-        |mut store: Store<'_>, (bucket, cursor): (Bucket, Option<u64>)| {
-            Box::new(async move {
-                let list = move |bucket: &store::Bucket| numbered_page(bucket, cursor.unwrap_or(0));
-                wasmtime::Result::Ok((call(&mut store, &bucket, list).await?,))
-            })
+        |guest, (bucket, cursor): (Handle, Option<u64>)| {
+            Ok(numbered_page(get(guest, &bucket)?, cursor.unwrap_or(0)))
         },
     )?;
-    add_batch(&mut linker.instance(&format!("wasi:keyvalue/batch@{FIRST}"))?)?;
-    let mut atomics = linker.instance(&format!("wasi:keyvalue/atomics@{FIRST}"))?;
-    atomics.func_wrap_async(
-        "increment",
-        |mut store: Store<'_>, (bucket, key, by): (Bucket, String, u64)| {
-            Box::new(async move {
-                let add = move |bucket: &store::Bucket| bucket.increment(&key, by);
-                wasmtime::Result::Ok((call(&mut store, &bucket, add).await?,))
-            })
-        },
-    )
+    let mut atomics = interface(linker, "atomics", FIRST)?;
+    atomics.function("increment", |guest, (bucket, key, by): (Handle, _, _)| {
+        let bucket = get(guest, &bucket)?;
+        Ok(async move { Ok::<u64, Error>(bucket.add(key, Action::AddUnsigned(by)).await?) })
+    })
 }
 
 fn add_second_draft(linker: &mut Linker<ComponentGuest>) -> wasmtime::Result<()> {
-    let mut store = linker.instance(&format!("wasi:keyvalue/store@{SECOND}"))?;
-    add_store(&mut store)?;
-    store.func_wrap_async(
+    add_draft(linker, SECOND)?;
+    let mut store = interface(linker, "store", SECOND)?;
+    store.function(
         "[method]bucket.list-keys",
-        |mut store: Store<'_>, (bucket, cursor): (Bucket, Option<String>)| {
-            Box::new(async move {
-                let list = move |bucket: &store::Bucket| {
-                    let store::Keys { keys, next } = bucket.list(cursor.as_deref())?;
-                    Ok(Page { keys, cursor: next })
-                };
-                wasmtime::Result::Ok((call(&mut store, &bucket, list).await?,))
+        |guest, (bucket, cursor): (Handle, _)| {
+            let bucket = get(guest, &bucket)?;
+            Ok(async move {
+                let (keys, cursor) = bucket.page(cursor).await?;
+                Ok::<_, Error>(Page { keys, cursor })
             })
         },
     )?;
-    add_batch(&mut linker.instance(&format!("wasi:keyvalue/batch@{SECOND}"))?)?;
-    let mut atomics = linker.instance(&format!("wasi:keyvalue/atomics@{SECOND}"))?;
-    atomics.func_wrap_async(
-        "increment",
-        |mut store: Store<'_>, (bucket, key, by): (Bucket, String, i64)| {
-            Box::new(async move {
-                let add = move |bucket: &store::Bucket| bucket.increment(&key, by);
-                wasmtime::Result::Ok((call(&mut store, &bucket, add).await?,))
-            })
-        },
-    )?;
-    add_cas(&mut atomics)
-}
-
-async fn begin(store: &mut Store<'_>, bucket: Bucket, key: String) -> Answer<Resource<Cas>> {
-    let seen = {
-        let key = key.clone();
-        call(store, &bucket, move |bucket| bucket.get(&key)).await?
-    };
-    let table = store.data_mut().ctx().table;
-    let bucket = table.get(&bucket)?.clone();
-    match seen {
-        Ok(seen) => Ok((Ok(table.push(Cas { bucket, key, seen })?),)),
-        Err(error) => Ok((Err(error),)),
-    }
-}
-
-async fn swap(
-    store: &mut Store<'_>,
-    cas: Resource<Cas>,
-    value: Vec<u8>,
-) -> wasmtime::Result<(Result<(), CasError>,)> {
-    let guest = store.data_mut();
-    let Cas { bucket, key, seen } = guest.ctx().table.delete(cas)?;
-    let work = move || {
-        let done = bucket.swap(&key, seen.as_deref(), &value);
-        done.map(|done| done.map_err(|seen| Cas { bucket, key, seen }))
-    };
-    let done = guest.task.files.run(work).await?;
-    Ok((match done {
-        Ok(Ok(())) => Ok(()),
-        Ok(Err(next)) => Err(CasError::Failed(guest.ctx().table.push(next)?)),
-        Err(error) => Err(CasError::Store(error.into())),
-    },))
-}
-
-fn add_cas(atomics: &mut LinkerInstance<'_, ComponentGuest>) -> wasmtime::Result<()> {
-    atomics.resource("cas", ResourceType::host::<Cas>(), |mut store, number| {
-        let cas = Resource::<Cas>::new_own(number);
-        store.data_mut().ctx().table.delete(cas)?;
-        Ok(())
+    let mut atomics = interface(linker, "atomics", SECOND)?;
+    atomics.function("increment", |guest, (bucket, key, by): (Handle, _, _)| {
+        let bucket = get(guest, &bucket)?;
+        Ok(async move { Ok::<i64, Error>(bucket.add(key, Action::Add(by)).await?) })
     })?;
-    atomics.func_wrap_async(
-        "[static]cas.new",
-        |mut store: Store<'_>, (bucket, key): (Bucket, String)| {
-            Box::new(async move { begin(&mut store, bucket, key).await })
-        },
-    )?;
-    atomics.func_wrap(
-        "[method]cas.current",
-        |mut store: Store<'_>, (cas,): (Resource<Cas>,)| {
-            let seen = store.data_mut().ctx().table.get(&cas)?.seen.clone();
-            Ok((Ok::<_, Error>(seen),))
-        },
-    )?;
-    atomics.func_wrap_async(
-        "swap",
-        |mut store: Store<'_>, (cas, value): (Resource<Cas>, Vec<u8>)| {
-            Box::new(async move { swap(&mut store, cas, value).await })
-        },
-    )
+    atomics.resource::<Cas>("cas")?;
+    let new = |guest: &mut ComponentGuest, (bucket, key): (Handle, _)| {
+        Ok(Cas::new(get(guest, &bucket)?, key))
+    };
+    atomics.function_with("[static]cas.new", new, push)?;
+    atomics.function("[method]cas.current", |guest, (cas,): (Resource<Cas>,)| {
+        let seen = guest.ctx().table.get(&cas)?.seen.clone();
+        Ok(ready(Ok::<_, Error>(seen)))
+    })?;
+    let swap = |guest: &mut ComponentGuest, (cas, value): (Resource<Cas>, _)| {
+        Ok(guest.ctx().table.delete(cas)?.swap(value))
+    };
+    atomics.function_with("swap", swap, |mut store: Store<'_>, swapped| {
+        Ok(match swapped {
+            Ok(None) => Ok(()),
+            Ok(Some(next)) => Err(CasError::Failed(store.data_mut().ctx().table.push(next)?)),
+            Err(error) => Err(CasError::Store(error)),
+        })
+    })
+}
+
+/// Adds a version of Spin's interface, except for its list of keys.
+fn add_spin<'a, const IS_ASYNC: bool>(
+    linker: &'a mut Linker<ComponentGuest>,
+    name: &str,
+) -> wasmtime::Result<Interface<'a, IS_ASYNC>> {
+    let mut spin = Interface::open(linker, name)?;
+    add_methods::<IS_ASYNC, SpinError>(&mut spin, "store")?;
+    let open = |guest: &mut ComponentGuest, (name,)| {
+        Ok(ready(
+            Bucket::open(guest, name).ok_or(SpinError::AccessDenied),
+        ))
+    };
+    spin.function_with("[static]store.open", open, push)?;
+    Ok(spin)
 }
 
 pub(super) fn add_to_linker(linker: &mut Linker<ComponentGuest>) -> wasmtime::Result<()> {
     add_first_draft(linker)?;
-    add_second_draft(linker)
+    add_second_draft(linker)?;
+    let keys = |guest: &mut ComponentGuest, (bucket,): (Handle,)| {
+        let bucket = get(guest, &bucket)?;
+        Ok(async move { bucket.all_keys().await.map_err(SpinError::from) })
+    };
+    let mut second = add_spin::<false>(linker, "fermyon:spin/key-value@2.0.0")?;
+    second.function("[method]store.get-keys", keys)?;
+    let mut third = add_spin::<true>(linker, "spin:key-value/key-value@3.0.0")?;
+    third.function_with("[method]store.get-keys", keys, stream)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn numbered_pages_continue_where_they_stopped() {
-        let directory = tempfile::tempdir().unwrap();
-        let bucket = store::Bucket::new(directory.path(), "b").unwrap();
-        for number in 0..1_500 {
-            bucket.set(&number.to_string(), b"").unwrap();
-        }
-        let first = numbered_page(&bucket, 0).unwrap();
-        let second = numbered_page(&bucket, first.cursor.unwrap()).unwrap();
-        assert_eq!(second.cursor, None);
-        let mut all = [first.keys, second.keys].concat();
-        all.sort_unstable();
-        all.dedup();
-        assert_eq!(all.len(), 1_500);
-        assert!(numbered_page(&bucket, u64::MAX).unwrap().keys.is_empty());
+/// True if the component has Spin's copy of the second draft, whose `get-many` returns each key with an
+/// optional value.
+fn has_spins_batch(component: &Component) -> Option<bool> {
+    let (engine, ty) = (component.engine(), component.component_type());
+    let batch = ty.get_import(engine, &format!("wasi:keyvalue/batch@{SECOND}"))?;
+    if let ComponentItem::ComponentInstance(batch) = batch.ty
+        && let ComponentItem::ComponentFunc(function) = batch.get_export(engine, "get-many")?.ty
+        && let Type::Result(result) = function.results().next()?
+        && let Type::List(list) = result.ok()?
+    {
+        return Some(matches!(list.ty(), Type::Tuple(_)));
     }
+    None
+}
+
+/// Replaces the function that has two types under one name, if the component imports the other one.
+pub fn adapt(linker: &mut Linker<ComponentGuest>, component: &Component) -> wasmtime::Result<()> {
+    if has_spins_batch(component) == Some(true) {
+        let mut batch = interface(linker.allow_shadowing(true), "batch", SECOND)?;
+        batch.function(
+            "get-many",
+            |guest, (bucket, keys): (Handle, Vec<String>)| {
+                let bucket = get(guest, &bucket)?;
+                Ok(async move {
+                    let found = bucket.get_many(keys.clone()).await?.into_iter();
+                    let values = found.map(|pair| pair.map(|(_, value)| value));
+                    Ok::<Vec<_>, Error>(keys.into_iter().zip(values).collect())
+                })
+            },
+        )?;
+        linker.allow_shadowing(false);
+    }
+    Ok(())
 }

@@ -1,4 +1,4 @@
-//! Requests to the daemon for tasks that are in overlay networks.
+//! Requests to the daemon for tasks that are in overlay networks or have a store of the swarm.
 //!
 //! ```text
 //! guest ──► TaskNet ──► Daemon ──► newest channel for requests ──► daemon
@@ -6,8 +6,8 @@
 //!                         '───── handover ◄─────'
 //! ```
 //! Owns: the requests that have no answer yet.
-//! Invariants: their number is limited, and each has a time limit. Without a channel a request waits
-//! for the next one, because a daemon that is restarted comes back.
+//! Invariants: their number is limited, and each has a time limit: that of a call to a store is the
+//! daemon's. Without a channel a request waits for the next one, because a daemon that is restarted comes back.
 //! Never: opens a channel; the daemon does, when a task starts.
 
 use parking_lot::Mutex;
@@ -75,6 +75,7 @@ impl Daemon {
             .await
             .ok()??;
         let seq = self.next.fetch_add(1, Ordering::Relaxed);
+        let is_timed = call != GuestCall::KeyValue;
         let message = rmp_serde::to_vec_named(&GuestRequest { seq, task, call }).ok()?;
         let (answer, answered) = oneshot::channel();
         {
@@ -89,7 +90,13 @@ impl Daemon {
             channel.send(&message, connection.as_slice()).await.ok()?;
             answered.await.ok()
         };
-        tokio::time::timeout(ANSWER_TIMEOUT, asking).await.ok()?
+        let mut channels = self.channels.subscribe();
+        tokio::select! {
+            biased;
+            answer = asking => answer,
+            () = tokio::time::sleep(ANSWER_TIMEOUT), if is_timed => None,
+            _ = channels.wait_for(|open| !open.iter().any(|it| Arc::ptr_eq(it, &channel))) => None,
+        }
     }
 
     /// Waits for an open channel.

@@ -32,7 +32,8 @@ use tokio::{
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody};
 
 /// Timeouts: the default, and the largest that a guest may set.
-const CONNECT_TIMEOUT: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(60));
+pub(super) const CONNECT_TIMEOUT: (Duration, Duration) =
+    (Duration::from_secs(10), Duration::from_secs(60));
 const FIRST_BYTE_TIMEOUT: (Duration, Duration) =
     (Duration::from_secs(60), Duration::from_secs(600));
 const BETWEEN_BYTES_TIMEOUT: (Duration, Duration) =
@@ -118,7 +119,7 @@ async fn open(net: &Arc<TaskNet>, request: Request<WasiBody>) -> Result<(Sending
     send_over(stream, is_h2, request).await
 }
 
-async fn connect(net: &Arc<TaskNet>, host: &str, port: u16) -> Result<TcpStream, Error> {
+pub(super) async fn connect(net: &Arc<TaskNet>, host: &str, port: u16) -> Result<TcpStream, Error> {
     let addresses = net.lookup(host).await.map_err(lookup_failed)?;
     let (mut last, mut judged) = (Error::HttpRequestDenied, false);
     for address in addresses {

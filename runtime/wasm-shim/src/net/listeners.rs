@@ -1,11 +1,12 @@
 //! Tasks of this shim that listen on a port, by service and port.
 //!
 //! Owns: the choice of the task for the next connection.
-//! Invariants: an entry exists as long as the guest's socket. A draining task is never chosen. The
+//! Invariants: an entry exists as long as the guest's socket. A draining task is never chosen, and one in standby only by its id. The
 //! task with the fewest connections is chosen, round-robin among equals; a connection counts from
 //! the moment of the choice.
 
 use super::TaskNet;
+use crate::activity::Active;
 use parking_lot::Mutex;
 use std::{
     collections::BTreeMap,
@@ -26,6 +27,8 @@ pub struct Receiver {
     pub key: Key,
     /// The only task that may take it; none for any.
     pub task: Option<TaskId>,
+    /// It belongs to a health check, and is no load.
+    pub is_probe: bool,
 }
 
 /// Listening socket of a task.
@@ -74,19 +77,19 @@ impl Drop for Entry {
 }
 
 /// Connection counted at a task; released on drop.
-pub struct AssignedConnection(pub Arc<ListeningSocket>);
+pub struct AssignedConnection(pub Arc<ListeningSocket>, Option<Active>);
 
 impl AssignedConnection {
-    fn new(listening: Arc<ListeningSocket>) -> Self {
+    fn new(listening: Arc<ListeningSocket>, is_probe: bool) -> Self {
         listening.net.active.fetch_add(1, Ordering::SeqCst);
-        listening.net.activity.begin();
-        Self(listening)
+        let active = (!is_probe).then(|| listening.net.activity.begin());
+        Self(listening, active)
     }
 }
 
 impl Drop for AssignedConnection {
     fn drop(&mut self) {
-        self.0.net.activity.end();
+        self.1.take();
         if self.0.net.active.fetch_sub(1, Ordering::SeqCst) == 1 {
             self.0.net.idle.notify_waiters();
         }
@@ -119,7 +122,10 @@ impl Listeners {
         let free = |listening: &&Arc<ListeningSocket>| {
             !listening.net.is_draining()
                 && !tried.contains(&listening.address)
-                && (receiver.task.is_none() || receiver.task == listening.net.task)
+                && match receiver.task {
+                    Some(task) => listening.net.task == Some(task),
+                    None => !listening.net.is_standby(),
+                }
         };
         let load = |listening: &&Arc<ListeningSocket>| listening.net.active.load(Ordering::SeqCst);
         after
@@ -127,6 +133,6 @@ impl Listeners {
             .chain(before)
             .filter(free)
             .min_by_key(load)
-            .map(|listening| AssignedConnection::new(listening.clone()))
+            .map(|listening| AssignedConnection::new(listening.clone(), receiver.is_probe))
     }
 }

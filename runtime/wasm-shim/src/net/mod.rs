@@ -18,6 +18,7 @@
 
 pub mod daemon;
 pub mod http;
+mod keyvalue;
 pub mod listeners;
 mod local_addresses;
 mod loopback;
@@ -27,6 +28,7 @@ mod proxy;
 pub mod relay;
 pub mod resolver;
 pub mod sockets;
+pub mod stream;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -45,7 +47,7 @@ use std::{
     net::{IpAddr, SocketAddr},
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -111,6 +113,8 @@ pub struct NetSpec {
     /// Addresses of its overlay networks.
     pub networks: Ranges,
     pub proxy_protocol: bool,
+    /// At first it takes only connections that are addressed to it.
+    pub is_standby: bool,
 }
 
 /// Network of one task, shared by its instances.
@@ -134,7 +138,9 @@ pub struct TaskNet {
     active: AtomicUsize,
     activity: Arc<TaskActivity>,
     idle: Notify,
-    draining: std::sync::atomic::AtomicBool,
+    draining: AtomicBool,
+    standby: AtomicBool,
+    store_calls: Semaphore,
 }
 
 /// Reason why a look-up failed.
@@ -163,6 +169,8 @@ impl TaskNet {
     ) -> Arc<Self> {
         Arc::new(Self {
             task,
+            standby: spec.is_standby.into(),
+            store_calls: Semaphore::new(keyvalue::MAX_STORE_CALLS),
             spec,
             shared,
             sink,
@@ -305,6 +313,15 @@ impl TaskNet {
     /// Stops accepting new connections.
     pub fn drain(&self) {
         self.draining.store(true, Ordering::SeqCst);
+    }
+
+    pub fn is_standby(&self) -> bool {
+        self.standby.load(Ordering::SeqCst)
+    }
+
+    /// Returns false if it was not in standby.
+    pub fn end_standby(&self) -> bool {
+        self.standby.swap(false, Ordering::SeqCst)
     }
 
     fn is_draining(&self) -> bool {

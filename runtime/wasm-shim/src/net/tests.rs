@@ -153,6 +153,7 @@ async fn listening_streams_outlive_their_socket() {
     let receiver = listeners::Receiver {
         key: (service, Protocol::Tcp, 80),
         task: None,
+        is_probe: false,
     };
     let reached = || {
         let assigned = net.shared.listeners.pick(receiver, &[]);
@@ -323,7 +324,7 @@ fn answer_requests(channel: OwnedFd, net: Arc<TaskNet>) {
                 });
                 GuestResult::Connected
             }
-            GuestCall::Connect { .. } => GuestResult::Refused,
+            GuestCall::Connect { .. } | GuestCall::KeyValue => GuestResult::Refused,
         };
         net.shared.daemon.answer(request.seq, result);
     }

@@ -5,9 +5,16 @@
 //! before the sandbox denies access to files, so changes apply to new shims only.
 //! Never: lets a guest disable verification.
 
-use rustls::{ClientConfig, RootCertStore, crypto::ring, pki_types::ServerName};
+use rustls::{
+    ClientConfig, RootCertStore,
+    crypto::ring,
+    pki_types::{CertificateDer, ServerName, pem::PemObject},
+};
 use std::{io, sync::Arc};
-use tokio::net::TcpStream;
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpStream,
+};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use wasmtime_wasi_http::Error;
 
@@ -67,6 +74,27 @@ impl Tls {
             .map_err(|error| failed(&error))?;
         let is_h2 = stream.get_ref().1.alpn_protocol() == Some(PROTOCOLS[0]);
         Ok((stream, is_h2))
+    }
+
+    /// Opens a TLS connection for any other protocol. `root` (PEM) replaces the machine's certificates.
+    pub async fn wrap<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        host: String,
+        root: Option<&str>,
+        stream: S,
+    ) -> io::Result<TlsStream<S>> {
+        let mut config = self.0.clone();
+        if let Some(root) = root {
+            let mut roots = RootCertStore::empty();
+            roots.add_parsable_certificates(
+                CertificateDer::pem_slice_iter(root.as_bytes()).flatten(),
+            );
+            config = Self::with_roots(roots).0;
+        }
+        let mut config = config.ok_or(io::ErrorKind::Unsupported)?;
+        Arc::make_mut(&mut config).alpn_protocols.clear();
+        let name = ServerName::try_from(host).map_err(io::Error::other)?;
+        TlsConnector::from(config).connect(name, stream).await
     }
 }
 

@@ -15,6 +15,7 @@ use super::{
     request::{self, TaskKilled},
     request_checks,
     response_body::ResponseBody,
+    routing::{self, Origin},
     watch::{Watch, WatchedStream},
 };
 use crate::net::transport::Transport;
@@ -186,7 +187,6 @@ async fn respond(
         return Ok(request::closing(rejection.status, rejection.text, busy));
     }
     request_checks::add_missing_host(&mut request);
-    context.client.overwrite(request.headers_mut());
     // The service may have stopped and started again since the connection was accepted.
     let service = context.connection.service();
     let in_flight = context
@@ -196,12 +196,26 @@ async fn respond(
             context.pick(&restarted)
         })
         .or_else(|| context.pick_last(service));
-    match in_flight {
-        Some(in_flight) => request::serve(in_flight, request, busy).await,
-        // Only possible between the exit of the last replica and the close of this connection.
-        None => Ok(request::closing_for_now(
+    // Only possible between the exit of the last replica and the close of this connection.
+    let Some(in_flight) = in_flight else {
+        return Ok(request::closing_for_now(
             "no task of this service is ready here\n",
             busy,
-        )),
+        ));
+    };
+    let spec = &in_flight.replica().task.spec;
+    let origin = Origin {
+        is_secure: context
+            .client
+            .apply(request.headers_mut(), &spec.trusted_proxies),
+        address: context.client.address,
+    };
+    let component = match &spec.application {
+        Some(application) => routing::route_of_client(&application.manifest, &mut request, origin),
+        None => Ok(0),
+    };
+    match component {
+        Ok(component) => request::serve(in_flight, component, request, busy).await,
+        Err(response) => Ok(response.map(|text| ResponseBody::text(text, busy))),
     }
 }

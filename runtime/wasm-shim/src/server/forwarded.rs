@@ -1,41 +1,66 @@
 //! Headers with the client's address.
 //!
 //! Owns: `X-Forwarded-For` and `Forwarded` (RFC 7239).
-//! Invariant: values that the client sent in these headers never reach the guest.
+//! Invariant: values in these headers reach the guest only from a trusted proxy. A service that names
+//! such proxies gets no other `X-Forwarded-*` header from anybody else either.
 
 use http::{HeaderMap, HeaderName, HeaderValue, header::FORWARDED};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
+use wsw_api::shim::Ranges;
 
 const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 
 /// Values of the headers for one client, created once per connection.
 #[derive(Clone)]
 pub struct ForwardedHeaders {
+    pub address: SocketAddr,
     plain: Option<HeaderValue>,
     forwarded: Option<HeaderValue>,
 }
 
 impl ForwardedHeaders {
-    pub fn new(address: IpAddr) -> Self {
-        let address = address.to_canonical();
+    pub fn new(client: SocketAddr) -> Self {
+        let address = client.ip().to_canonical();
         let forwarded = match address {
             IpAddr::V4(v4) => format!("for={v4};proto=http"),
             IpAddr::V6(v6) => format!("for=\"[{v6}]\";proto=http"),
         };
         Self {
+            address: SocketAddr::new(address, client.port()),
             plain: HeaderValue::try_from(address.to_string()).ok(),
             forwarded: HeaderValue::try_from(forwarded).ok(),
         }
     }
 
-    /// Replaces the client's own values.
-    pub fn overwrite(&self, headers: &mut HeaderMap) {
-        for (name, value) in [(X_FORWARDED_FOR, &self.plain), (FORWARDED, &self.forwarded)] {
+    /// Appends to the values of a trusted proxy, and replaces those of any other client. Returns true if
+    /// a trusted proxy says that its client has used TLS.
+    pub fn apply(&self, headers: &mut HeaderMap, proxies: &Ranges) -> bool {
+        let is_trusted = proxies.contains(self.address.ip());
+        if !is_trusted && !proxies.is_empty() {
+            let claims = headers
+                .keys()
+                .filter(|name| name.as_str().starts_with("x-forwarded-"));
+            for name in claims.cloned().collect::<Vec<_>>() {
+                headers.remove(name);
+            }
+        }
+        for (name, own) in [(X_FORWARDED_FOR, &self.plain), (FORWARDED, &self.forwarded)] {
+            let value = if is_trusted {
+                let all = headers.get_all(&name).iter().chain(own);
+                let all: Vec<&[u8]> = all.map(HeaderValue::as_bytes).collect();
+                HeaderValue::from_bytes(&all.join(&b", "[..])).ok()
+            } else {
+                own.clone()
+            };
             match value {
-                Some(value) => drop(headers.insert(name, value.clone())),
+                Some(value) => drop(headers.insert(name, value)),
                 None => drop(headers.remove(name)),
             }
         }
+        is_trusted
+            && headers
+                .get("x-forwarded-proto")
+                .is_some_and(|it| it == "https")
     }
 }
 
@@ -43,18 +68,33 @@ impl ForwardedHeaders {
 mod tests {
     use super::*;
 
-    #[test]
-    fn overwrites_headers_sent_by_the_client() {
+    /// Returns the headers that a guest gets of a request that claims to come through proxies.
+    fn seen(client: &str, proxies: &str) -> (HeaderMap, bool) {
         let mut headers = HeaderMap::new();
         headers.append(X_FORWARDED_FOR, HeaderValue::from_static("1.1.1.1"));
         headers.append(X_FORWARDED_FOR, HeaderValue::from_static("2.2.2.2"));
-        ForwardedHeaders::new("::ffff:10.0.0.7".parse().unwrap()).overwrite(&mut headers);
-        assert_eq!(
-            headers.get_all(X_FORWARDED_FOR).iter().collect::<Vec<_>>(),
-            ["10.0.0.7"]
-        );
+        headers.append("x-forwarded-proto", HeaderValue::from_static("https"));
+        let client = ForwardedHeaders::new(SocketAddr::new(client.parse().unwrap(), 1));
+        let is_secure = client.apply(&mut headers, &Ranges::parse(proxies).unwrap());
+        assert_eq!(headers.get_all(X_FORWARDED_FOR).iter().count(), 1);
+        (headers, is_secure)
+    }
+
+    #[test]
+    fn overwrites_headers_sent_by_the_client() {
+        let (headers, is_secure) = seen("::ffff:10.0.0.7", "");
+        assert_eq!(headers[X_FORWARDED_FOR], "10.0.0.7");
         assert_eq!(headers[FORWARDED], "for=10.0.0.7;proto=http");
-        ForwardedHeaders::new("2001:db8::1".parse().unwrap()).overwrite(&mut headers);
+        assert!(!is_secure);
+        let (headers, _) = seen("2001:db8::1", "10.0.0.0/8");
         assert_eq!(headers[FORWARDED], "for=\"[2001:db8::1]\";proto=http");
+        assert!(!headers.contains_key("x-forwarded-proto"));
+    }
+
+    #[test]
+    fn extends_headers_of_a_trusted_proxy() {
+        let (headers, is_secure) = seen("::ffff:10.0.0.7", "192.0.2.1,10.0.0.7");
+        assert_eq!(headers[X_FORWARDED_FOR], "1.1.1.1, 2.2.2.2, 10.0.0.7");
+        assert!(is_secure);
     }
 }

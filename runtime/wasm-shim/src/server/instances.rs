@@ -8,29 +8,28 @@
 //! run: one tokio task per instance ── Metered ── store ── guest
 //! ```
 //! Owns: the creation of instances, and the end of those that serve several requests.
-//! Invariants: guest code runs only inside a [`Metered`] future. A failure of the guest ends its
-//! instance; each of its requests gets an error, and the log has one line. An instance without
+//! Invariants: guest code runs only inside a `Metered` future. A failure of the guest ends its
+//! instance; each of its requests gets an error, and the log has one entry. An instance without
 //! requests is dropped after a short time, so an idle server needs no memory for guests.
 //! Never: decides when an instance is retired (`reuse`), or creates responses (`request`).
 
 use super::{
+    calls::Caller,
     replica::Replica,
-    response_body::RequestBody,
     reuse::{Limits, Occupancy, RequestEnd},
     settle::Settler,
 };
 use crate::{
-    command::reason,
-    guest::{ComponentGuest, component_store},
+    command::explain,
+    guest::{ComponentGuest, Siblings, component_store},
     linker::LinkedProgram,
-    metered::{Metered, is_interrupted},
+    metered::is_interrupted,
 };
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use http::{
     Request, Response, Uri, header,
     uri::{self, Authority},
 };
-use hyper::body::Incoming;
 use parking_lot::{Mutex, MutexGuard};
 use std::{
     future::poll_fn,
@@ -51,7 +50,7 @@ use wasmtime::{
 };
 use wasmtime_wasi::WasiView;
 use wasmtime_wasi_http::{
-    Error, WasiHttpView,
+    Error, WasiBody, WasiHttpView,
     p2::{
         bindings::{Proxy, http::types::Scheme},
         body::HyperOutgoingBody,
@@ -68,11 +67,19 @@ pub type SharedResponse = Result<Response<HyperOutgoingBody>, String>;
 
 /// Request for an instance.
 pub struct Job {
-    pub request: Request<RequestBody<Incoming>>,
+    pub request: Request<WasiBody>,
     pub send: oneshot::Sender<SharedResponse>,
 }
 
-/// Instances of one replica.
+/// Place of an instance in its replica.
+#[derive(Clone, Copy, Default)]
+pub struct Position {
+    pub component: usize,
+    /// Calls between components that have led to it.
+    pub depth: usize,
+}
+
+/// Instances of one position.
 pub struct Instances {
     limits: Limits,
     live: Mutex<Vec<Arc<Instance>>>,
@@ -183,7 +190,7 @@ impl Instances {
     }
 
     /// Assigns a request to an instance, which begins to serve it.
-    pub fn assign(&self, replica: &Arc<Replica>, mut job: Job) -> Occupant {
+    pub fn assign(&self, replica: &Arc<Replica>, position: Position, mut job: Job) -> Occupant {
         let occupant = |instance: &Arc<Instance>| Occupant {
             instance: instance.clone(),
             left: Mutex::new(Some(RequestEnd::Gone)),
@@ -211,19 +218,19 @@ impl Instances {
         live.push(instance.clone());
         drop(live);
         let occupant = occupant(&instance);
-        tokio::spawn(run(replica.clone(), instance, jobs));
+        tokio::spawn(run(replica.clone(), position, instance, jobs));
         occupant
     }
 }
 
 /// Runs an instance until it is over.
-async fn run(replica: Arc<Replica>, instance: Arc<Instance>, jobs: mpsc::UnboundedReceiver<Job>) {
-    let (ticker, cpu) = (
-        replica.program.engines().ticker().clone(),
-        replica.task.cpu.clone(),
-    );
-    let serving = serve(replica.clone(), instance.clone(), jobs);
-    let mut guest = Metered::new(serving, ticker, cpu);
+async fn run(
+    replica: Arc<Replica>,
+    position: Position,
+    instance: Arc<Instance>,
+    jobs: mpsc::UnboundedReceiver<Job>,
+) {
+    let mut guest = replica.metered(serve(replica.clone(), position, instance.clone(), jobs));
     let result = tokio::select! {
         biased;
         result = AssertUnwindSafe(&mut guest).catch_unwind() => Some(result),
@@ -233,7 +240,7 @@ async fn run(replica: Arc<Replica>, instance: Arc<Instance>, jobs: mpsc::Unbound
     };
     let failure = match result {
         Some(Ok(Ok(()))) | None => None,
-        Some(Ok(Err(error))) => Some(reason(&error)),
+        Some(Ok(Err(error))) => Some(explain(&error)),
         Some(Err(_)) => Some("internal error of the shim while the guest ran".to_owned()),
     };
     instance.change(Occupancy::retire);
@@ -272,10 +279,11 @@ impl Drop for FailureGuard<'_> {
 /// Creates the instance and serves its requests.
 async fn serve(
     replica: Arc<Replica>,
+    position: Position,
     instance: Arc<Instance>,
     jobs: mpsc::UnboundedReceiver<Job>,
 ) -> wasmtime::Result<()> {
-    let (mut store, server) = create(&replica).await?;
+    let (mut store, server) = create(&replica, position).await?;
     let mut guard = FailureGuard {
         instance: &instance,
         has_failed: true,
@@ -330,28 +338,36 @@ pub enum Server {
 }
 
 /// Creates an instance: in the pool, if it has a free slot.
-pub async fn create(replica: &Replica) -> wasmtime::Result<(Store<ComponentGuest>, Server)> {
-    let program = &replica.program;
-    match instantiate(replica, program.pooled()).await {
+pub async fn create(
+    replica: &Arc<Replica>,
+    position: Position,
+) -> wasmtime::Result<(Store<ComponentGuest>, Server)> {
+    let program = &replica.components[position.component].program;
+    match instantiate(replica, position, program.pooled()).await {
         Err(error) if error.is::<PoolConcurrencyLimitError>() => {
-            instantiate(replica, program.on_demand()).await
+            instantiate(replica, position, program.on_demand()).await
         }
         other => other,
     }
 }
 
 async fn instantiate(
-    replica: &Replica,
+    replica: &Arc<Replica>,
+    Position { component, depth }: Position,
     linked: Result<&LinkedProgram, crate::modules::Error>,
 ) -> wasmtime::Result<(Store<ComponentGuest>, Server)> {
+    let siblings = replica.task.spec.application.as_ref().map(|_| {
+        let replica = replica.clone();
+        Box::new(Caller { replica, depth }) as Box<dyn Siblings>
+    });
     match linked? {
         LinkedProgram::Http(pre) => {
-            let mut store = component_store(pre.engine(), &replica.task);
+            let mut store = component_store(pre.engine(), &replica.task, component, siblings);
             let proxy = pre.instantiate_async(&mut store).await?;
             Ok((store, Server::Http(proxy)))
         }
         LinkedProgram::Service(pre) => {
-            let mut store = component_store(pre.engine(), &replica.task);
+            let mut store = component_store(pre.engine(), &replica.task, component, siblings);
             let service = pre.instantiate_async(&mut store).await?;
             Ok((store, Server::Service(service)))
         }

@@ -3,8 +3,10 @@
 //! ```text
 //! connection ──► request_checks ──► replica ──► queue ──► request ──► instances ──► response_body
 //!     └─ connections, watch: limits and timeouts                          └─ reuse, settle
+//! an application: routing chooses the component; calls lead from one instance to another
 //! ```
 
+mod calls;
 pub mod connection;
 pub mod connections;
 pub mod forwarded;
@@ -15,5 +17,6 @@ pub mod request;
 mod request_checks;
 mod response_body;
 mod reuse;
+mod routing;
 mod settle;
 mod watch;

@@ -4,14 +4,22 @@
 //! Invariants:
 //! - A request goes to the ready replica with the fewest requests in flight, round-robin among
 //!   equals.
+//! - A replica in standby gets only the probes of its health check.
 //! - A draining replica gets no new requests; its task exits after the last response.
 //! - When a service has no ready replica left, its connections are closed and new ones are
 //!   rejected. The last replica still answers requests on connections that were accepted before, so
 //!   no request is lost between the handover of a connection and its first bytes.
 
-use super::{instances::Instances, queue::Queue, reuse::Limits};
+use super::{
+    calls::MAX_CALL_DEPTH,
+    instances::{Instances, Job, Occupant, Position},
+    queue::Queue,
+    reuse::Limits,
+};
 use crate::{
+    activity::Active,
     linker::LinkedProgram,
+    metered::Metered,
     modules::Program,
     task::{Stop, Task},
 };
@@ -31,33 +39,63 @@ use wsw_api::{id::ServiceId, shim::ExitReport};
 /// Task of a server, with its limit on concurrent requests.
 pub struct Replica {
     pub task: Arc<Task>,
-    pub program: Arc<Program>,
+    /// At least one.
+    pub components: Vec<Component>,
     /// Queue for the instances.
     pub queue: Queue,
-    /// Instances that serve several requests; `None` if each request gets one of its own.
-    pub instances: Option<Instances>,
     /// Cancels the requests in flight.
     pub cut: CancellationToken,
     in_flight: AtomicUsize,
     idle: Notify,
 }
 
+/// Program of a replica, with its instances.
+pub struct Component {
+    pub program: Arc<Program>,
+    /// An instance serves several requests. Otherwise a client's request runs its instance itself.
+    pub is_shared: bool,
+    /// By the depth of their calls.
+    instances: Vec<Instances>,
+}
+
 impl Replica {
-    pub fn new(task: Arc<Task>, program: Arc<Program>) -> Arc<Self> {
+    pub fn new(task: Arc<Task>, programs: Vec<Arc<Program>>) -> Arc<Self> {
         let queue = Queue::new(task.spec.max_instances, task.spec.queue);
-        let limits = match program.pooled() {
-            Ok(LinkedProgram::Service(_)) => Some(Limits::of_service(task.spec.reuse)),
-            _ => Limits::of_http(task.spec.reuse),
+        let deepest = task.spec.application.as_ref().map_or(0, |_| MAX_CALL_DEPTH);
+        let component = |program: Arc<Program>| {
+            let limits = match program.pooled() {
+                Ok(LinkedProgram::Service(_)) => Some(Limits::of_service(task.spec.reuse)),
+                _ => Limits::of_http(task.spec.reuse),
+            };
+            let instances = (0..=deepest).map(|_| Instances::new(limits.unwrap_or(Limits::SINGLE)));
+            Component {
+                program,
+                is_shared: limits.is_some(),
+                instances: instances.collect(),
+            }
         };
         Arc::new(Self {
+            components: programs.into_iter().map(component).collect(),
             task,
-            program,
             queue,
-            instances: limits.map(Instances::new),
             cut: CancellationToken::new(),
             in_flight: AtomicUsize::new(0),
             idle: Notify::new(),
         })
+    }
+
+    /// Assigns a request to an instance, which begins to serve it.
+    pub fn assign(self: &Arc<Self>, position: Position, job: Job) -> Occupant {
+        self.components[position.component].instances[position.depth].assign(self, position, job)
+    }
+
+    /// Makes a future that runs guest code interruptible, at the task's expense.
+    pub fn metered<F: Future<Output: Send + 'static> + Send + 'static>(
+        &self,
+        guest: F,
+    ) -> Metered<F> {
+        let ticker = self.components[0].program.engines().ticker();
+        Metered::new(guest, ticker.clone(), self.task.cpu.clone())
     }
 
     async fn idle(&self) {
@@ -72,15 +110,9 @@ impl Replica {
 }
 
 /// Request assigned to a replica; dropped when it is answered.
-pub struct InFlight(Arc<Replica>);
+pub struct InFlight(Arc<Replica>, Option<Active>);
 
 impl InFlight {
-    fn new(replica: Arc<Replica>) -> Self {
-        replica.in_flight.fetch_add(1, Ordering::SeqCst);
-        replica.task.activity.begin();
-        Self(replica)
-    }
-
     pub const fn replica(&self) -> &Arc<Replica> {
         &self.0
     }
@@ -88,7 +120,7 @@ impl InFlight {
 
 impl Drop for InFlight {
     fn drop(&mut self) {
-        self.0.task.activity.end();
+        self.1.take();
         if self.0.in_flight.fetch_sub(1, Ordering::SeqCst) == 1 {
             self.0.idle.notify_waiters();
         }
@@ -112,6 +144,8 @@ pub struct Service {
     left: Notify,
     /// Cancelled when no ready replica is left: connections close after their current response.
     pub closing: CancellationToken,
+    /// It stands for one replica in a health check, whose requests are no load.
+    is_probe: bool,
 }
 
 /// Connection of the service, counted until dropped.
@@ -132,9 +166,20 @@ impl Drop for ServiceConnection {
 }
 
 impl Service {
+    fn begin(&self, replica: &Arc<Replica>) -> InFlight {
+        replica.in_flight.fetch_add(1, Ordering::SeqCst);
+        let active = (!self.is_probe).then(|| replica.task.activity.begin());
+        InFlight(replica.clone(), active)
+    }
+
+    fn connect(self: Arc<Self>) -> ServiceConnection {
+        self.connections.fetch_add(1, Ordering::SeqCst);
+        ServiceConnection(self)
+    }
+
     /// Returns the last replica, for a request that arrives when none is ready any more.
     pub fn pick_last(&self) -> Option<InFlight> {
-        self.last.lock().clone().map(InFlight::new)
+        self.last.lock().as_ref().map(|last| self.begin(last))
     }
 
     /// Waits until the connections have closed; no request can arrive afterwards.
@@ -163,7 +208,7 @@ impl Service {
     pub fn pick_task(&self, id: &str) -> Option<InFlight> {
         let ready = self.ready.read();
         let replica = ready.iter().find(|replica| replica.task.id == id)?;
-        Some(InFlight::new(replica.clone()))
+        Some(self.begin(replica))
     }
 
     /// Chooses the replica for the next request.
@@ -178,7 +223,7 @@ impl Service {
             .iter()
             .chain(before)
             .min_by_key(load)
-            .map(|replica| InFlight::new(replica.clone()))
+            .map(|replica| self.begin(replica))
     }
 }
 
@@ -186,6 +231,8 @@ impl Service {
 #[derive(Default)]
 pub struct Services {
     services: Mutex<HashMap<ServiceId, Arc<Service>>>,
+    /// All running replicas, by task. Locked before `services`.
+    replicas: Mutex<HashMap<String, Arc<Replica>>>,
 }
 
 impl Services {
@@ -198,19 +245,44 @@ impl Services {
     /// held, so that draining sees it.
     pub fn connect(&self, id: &ServiceId) -> Option<ServiceConnection> {
         let services = self.services.lock();
-        let service = services.get(id)?.clone();
-        service.connections.fetch_add(1, Ordering::SeqCst);
-        Some(ServiceConnection(service))
+        Some(services.get(id)?.clone().connect())
     }
 
-    /// Makes the replica available for requests.
+    /// Opens a connection to one replica for its health check.
+    pub fn probe(&self, task: &str) -> Option<ServiceConnection> {
+        let service = Service {
+            ready: RwLock::new(vec![self.replicas.lock().get(task)?.clone()]),
+            is_probe: true,
+            ..Service::default()
+        };
+        Some(Arc::new(service).connect())
+    }
+
+    /// Makes the replica available for probes, and for requests unless it is in standby.
     pub fn add(&self, id: ServiceId, replica: Arc<Replica>) {
-        let mut services = self.services.lock();
-        services.entry(id).or_default().ready.write().push(replica);
+        let task = replica.task.clone();
+        self.replicas.lock().insert(task.id.clone(), replica);
+        if !task.net.is_standby() {
+            self.resume(id, &task.id);
+        }
+    }
+
+    /// Makes a running replica available for requests.
+    pub fn resume(&self, id: ServiceId, task: &str) {
+        if let Some(replica) = self.replicas.lock().get(task) {
+            let mut services = self.services.lock();
+            services
+                .entry(id)
+                .or_default()
+                .ready
+                .write()
+                .push(replica.clone());
+        }
     }
 
     /// Removes the replica from the ready ones; returns the service when it was the last one.
     pub fn remove(&self, id: &ServiceId, replica: &Arc<Replica>) -> Option<Arc<Service>> {
+        self.replicas.lock().remove(&replica.task.id);
         let mut services = self.services.lock();
         let service = services.get(id)?;
         let mut ready = service.ready.write();

@@ -3,7 +3,7 @@
 //! Owns: the responses for failed requests (503 no capacity, 504 timeout, 500 trap or incomplete
 //! response), and the lifetime of an instance.
 //! Invariants:
-//! - An instance serves one request, unless its replica has `instances`. Its store is dropped when
+//! - An instance serves one request, unless its component is shared. Its store is dropped when
 //!   the guest has returned or was killed, at the deadline, or when the client disconnects,
 //!   whichever comes first.
 //! - The permit of the instance is held as long, or until the response was sent if the task has no
@@ -12,15 +12,16 @@
 //! - Requests get permits in order of arrival.
 
 use super::{
-    instances::{self, Instances, Job, Server, SharedResponse},
+    instances::{self, Job, Position, Server, SharedResponse},
     queue::Admission,
     replica::{InFlight, Replica},
     response_body::{self, Exchange, RequestBody, ResponseBody, SharedInstance},
     reuse::RequestEnd,
     watch::ActiveRequest,
 };
-use crate::{command::reason, guest::MAX_QUEUED, metered::Metered};
+use crate::{command::explain, guest::MAX_QUEUED};
 use http::{HeaderValue, Request, Response, StatusCode, header};
+use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -48,9 +49,10 @@ type GuestResponse = Result<Response<HyperOutgoingBody>, ErrorCode>;
 #[error("the task was killed")]
 pub struct TaskKilled;
 
-/// Serves a request with the chosen replica.
+/// Serves a request with the chosen replica and component.
 pub async fn serve(
     in_flight: InFlight,
+    component: usize,
     request: Request<Incoming>,
     busy: ActiveRequest,
 ) -> Result<Response<ResponseBody>, TaskKilled> {
@@ -80,11 +82,15 @@ pub async fn serve(
         head: response_body::is_head(request.method()),
         busy,
     };
-    if let Some(instances) = &replica.instances {
-        return serve_shared(&replica, instances, request, reply, deadline).await;
+    let position = Position {
+        component,
+        depth: 0,
+    };
+    if replica.components[component].is_shared {
+        return serve_shared(&replica, position, request, reply, deadline).await;
     }
     let (send, mut response) = oneshot::channel();
-    let mut guest = guest(exchange.clone(), request, send);
+    let mut guest = replica.metered(run(exchange.clone(), position, request, send));
     // Polls the guest first: most guests respond and return on the first poll, and then neither a
     // timer nor a task is needed.
     let early = tokio::select! {
@@ -130,7 +136,7 @@ fn as_text(code: ErrorCode) -> String {
 /// of them, so a request that ends early retires the instance instead.
 async fn serve_shared(
     replica: &Arc<Replica>,
-    instances: &Instances,
+    position: Position,
     request: Request<Incoming>,
     reply: Reply,
     deadline: Instant,
@@ -140,9 +146,10 @@ async fn serve_shared(
         body,
         exchange: Arc::downgrade(&exchange),
     });
+    let request = request.map(BodyExt::boxed_unsync);
     let (send, mut response) = oneshot::channel::<SharedResponse>();
     let shared = exchange.shared.get_or_init(|| SharedInstance {
-        occupant: instances.assign(replica, Job { request, send }),
+        occupant: replica.assign(position, Job { request, send }),
         deadline,
     });
     let response = tokio::select! {
@@ -172,29 +179,15 @@ async fn watch_disconnect(busy: &ActiveRequest) {
     std::future::pending().await
 }
 
-/// Creates the guest's future. Not an `async fn`, which would reserve space for the future in
-/// addition to its box.
-fn guest(
-    exchange: Arc<Exchange>,
-    request: Request<Incoming>,
-    send: oneshot::Sender<GuestResponse>,
-) -> Metered<impl Future<Output = wasmtime::Result<()>>> {
-    let replica = exchange.in_flight.replica();
-    let (ticker, cpu) = (
-        replica.program.engines().ticker().clone(),
-        replica.task.cpu.clone(),
-    );
-    Metered::new(run(exchange, request, send), ticker, cpu)
-}
-
 /// Runs the guest for one request.
 async fn run(
     exchange: Arc<Exchange>,
+    position: Position,
     request: Request<Incoming>,
     send: oneshot::Sender<GuestResponse>,
 ) -> wasmtime::Result<()> {
     let replica = exchange.in_flight.replica();
-    let (mut store, server) = instances::create(replica).await?;
+    let (mut store, server) = instances::create(replica, position).await?;
     let Server::Http(proxy) = server else {
         return Err(wasmtime::format_err!(
             "the component serves shared instances"
@@ -221,14 +214,14 @@ async fn run(
 /// image) are paid before the first request. Errors are ignored, because they will occur again with
 /// a request.
 pub async fn warm(replica: Arc<Replica>) {
-    let (ticker, cpu, cut) = (
-        replica.program.engines().ticker().clone(),
-        replica.task.cpu.clone(),
-        replica.clone(),
-    );
-    let instance = async move { instances::create(&replica).await.map(drop) };
+    let cut = replica.clone();
+    let instance = async move {
+        instances::create(&replica, Position::default())
+            .await
+            .map(drop)
+    };
     tokio::select! {
-        made = tokio::time::timeout(WARM_UP_TIMEOUT, Metered::new(instance, ticker, cpu)) => match made {
+        made = tokio::time::timeout(WARM_UP_TIMEOUT, cut.metered(instance)) => match made {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::debug!(task = cut.task.id, "first instance failed: {error:#}"),
             Err(_) => tracing::debug!(task = cut.task.id, "first instance timed out"),
@@ -274,7 +267,7 @@ fn note(replica: &Replica, result: &wasmtime::Result<()>) {
         replica
             .task
             .sink
-            .note(&format!("wsw: a request failed: {}", reason(error)));
+            .note(&format!("wsw: a request failed: {}", explain(error)));
     }
 }
 

@@ -214,9 +214,9 @@ impl ResponseBody {
         }
     }
 
-    pub fn text(text: &'static str, busy: ActiveRequest) -> Self {
+    pub fn text(text: impl Into<Bytes>, busy: ActiveRequest) -> Self {
         Self {
-            body: Inner::Text(Full::new(Bytes::from_static(text.as_bytes()))),
+            body: Inner::Text(Full::new(text.into())),
             _busy: busy,
         }
     }

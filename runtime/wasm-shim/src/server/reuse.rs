@@ -35,6 +35,11 @@ pub struct Limits {
 }
 
 impl Limits {
+    pub const SINGLE: Self = Self {
+        requests: 1,
+        at_once: 1,
+    };
+
     /// Returns the limits of a server of WASI 0.3.
     pub fn of_service(requests: Option<u32>) -> Self {
         Self {

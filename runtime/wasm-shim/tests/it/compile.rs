@@ -15,7 +15,7 @@ fn refusal(compiled: CompilerOutput) -> String {
     assert!(compiled.artefact.is_empty());
     match compiled.report {
         CompileReport::Err { message } => message,
-        CompileReport::Ok { kind } => panic!("compiled as {kind:?}"),
+        CompileReport::Ok(described) => panic!("compiled as {described:?}"),
     }
 }
 
@@ -27,7 +27,7 @@ fn compiles_each_kind() {
         (guests::SERVER, Kind::Http),
     ] {
         let compiled = compile(&wat::parse_str(wat).unwrap(), MEMORY);
-        assert_eq!(compiled.report, CompileReport::Ok { kind });
+        assert_eq!(compiled.report, CompileReport::Ok(kind.into()));
         assert!(compiled.success);
         assert!(compiled.artefact.starts_with(b"\x7fELF"));
     }
@@ -42,7 +42,7 @@ fn describes_without_an_artefact() {
     ] {
         let wasm = wat::parse_str(wat).unwrap();
         let described = run_compiler(&wasm, MEMORY, &["--describe", "true"]);
-        assert_eq!(described.report, CompileReport::Ok { kind });
+        assert_eq!(described.report, CompileReport::Ok(kind.into()));
         assert!(described.success);
         assert!(described.artefact.is_empty());
     }
@@ -55,7 +55,7 @@ fn compiles_for_other_architectures() {
     let wasm = wat::parse_str(guests::SERVER).unwrap();
     for target in ["pulley32", "s390x-unknown-linux-gnu"] {
         let compiled = run_compiler(&wasm, MEMORY, &["--target", target, "--features", ""]);
-        assert_eq!(compiled.report, CompileReport::Ok { kind: Kind::Http });
+        assert_eq!(compiled.report, CompileReport::Ok(Kind::Http.into()));
         assert!(compiled.artefact.starts_with(b"\x7fELF"));
     }
 }

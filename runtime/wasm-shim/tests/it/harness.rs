@@ -163,7 +163,7 @@ impl Shim {
     /// Compiles a guest in text format; returns the path of its artefact and its kind.
     pub fn program(&self, wat: &str) -> (PathBuf, Kind) {
         let compiled = compile(&wat::parse_str(wat).unwrap(), MEMORY);
-        let CompileReport::Ok { kind } = compiled.report else {
+        let CompileReport::Ok(wsw_api::shim::Description { kind, .. }) = compiled.report else {
             panic!("{:?}", compiled.report)
         };
         let path = self.directory.path().join(format!("{:x}.cwasm", wat.len()));
@@ -316,6 +316,7 @@ impl Shim {
             protocol: Protocol::Tcp,
             client: address,
             task,
+            is_probe: false,
         };
         send(
             &self.handover,

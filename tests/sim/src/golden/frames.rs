@@ -311,6 +311,7 @@ fn shims() -> Vec<Form> {
         protocol: Protocol::Udp,
         client: address("10.0.0.9:4000"),
         task: None,
+        is_probe: false,
     };
     vec![
         form(How::Named, "shim.handover", &handover),
@@ -350,7 +351,7 @@ fn shims() -> Vec<Form> {
         form(
             How::Json,
             "compiler.ok",
-            &CompileReport::Ok { kind: Kind::Module },
+            &CompileReport::Ok(Kind::Module.into()),
         ),
         form(
             How::Json,

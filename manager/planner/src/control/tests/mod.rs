@@ -3,6 +3,7 @@
 mod automation;
 mod cluster;
 mod containers;
+mod keyvalue;
 mod networks;
 mod nodes;
 mod services;

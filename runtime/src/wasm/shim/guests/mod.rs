@@ -1,4 +1,4 @@
-//! Requests of one shim's guests that are in overlay networks: names and connections.
+//! Requests of one shim's guests: names and connections in overlay networks, and stores of the swarm.
 //!
 //! Owns: the tasks of the shim for which it may ask, and the number of running requests.
 //! Invariants: a request for a task of another shim is refused, whatever the shim claims. The client
@@ -6,10 +6,14 @@
 //! Never: decides what a task can reach; the [`ServiceDialer`] does.
 
 mod channel;
+mod keyvalue;
+
+pub use keyvalue::SwarmStores;
+pub(crate) use keyvalue::{SharedStores, SwarmStore};
 
 use channel::Channel;
 use parking_lot::{Mutex, MutexGuard};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
@@ -32,7 +36,7 @@ pub(crate) type SharedDialer = watch::Sender<Option<Arc<dyn ServiceDialer>>>;
 /// See the module's documentation.
 pub(crate) struct Guests {
     dialer: SharedDialer,
-    tasks: Mutex<BTreeSet<TaskId>>,
+    tasks: Mutex<BTreeMap<TaskId, Option<SwarmStore>>>,
     running: Arc<Semaphore>,
     /// Gone when the shim has closed it.
     channel: Mutex<Weak<Channel>>,
@@ -67,13 +71,13 @@ impl Guests {
         Ok(())
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<TaskId>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<TaskId, Option<SwarmStore>>> {
         self.tasks.lock()
     }
 
     /// Accepts requests for a task until the admission is dropped.
-    pub(crate) fn admit(self: &Arc<Self>, task: TaskId) -> Admission {
-        self.lock().insert(task);
+    pub(crate) fn admit(self: &Arc<Self>, task: TaskId, store: Option<SwarmStore>) -> Admission {
+        self.lock().insert(task, store);
         Admission {
             guests: self.clone(),
             task,
@@ -92,9 +96,16 @@ impl Guests {
         connection: Option<OwnedFd>,
     ) -> GuestResult {
         let GuestRequest { task, call, .. } = request;
-        if !self.lock().contains(&task) {
+        let Some(store) = self.lock().get(&task).cloned() else {
             tracing::warn!(%task, "request for a task of another shim refused");
             return GuestResult::Refused;
+        };
+        if call == GuestCall::KeyValue {
+            let Some((store, file)) = store.zip(connection) else {
+                return GuestResult::Refused;
+            };
+            let answered = store.answer(task, file).await;
+            return answered.map_or(GuestResult::Refused, |()| GuestResult::Replied);
         }
         let Some(dialer) = self.dialer().await else {
             return GuestResult::Refused;

@@ -19,14 +19,14 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
-    /// Lets the task's guests use its overlay networks.
-    pub(crate) fn join_networks(mut self, task: TaskId) -> Self {
-        self.admission = Some(self.shim.serve_guests(task));
+    /// Lets the task's guests use its overlay networks, and its store of the swarm.
+    pub(crate) fn serve_guests(
+        mut self,
+        task: TaskId,
+        store: Option<crate::wasm::shim::SwarmStore>,
+    ) -> Self {
+        self.admission = Some(self.shim.serve_guests(task, store));
         self
-    }
-
-    pub(crate) fn is_in_networks(&self) -> bool {
-        self.admission.is_some()
     }
 
     /// Records that the shim refused the task for lack of room.

@@ -1,11 +1,15 @@
-//! Packs a local `.wasm` file as an image: the CNCF Wasm OCI artifact (one `application/wasm`
-//! layer) in an OCI layout, as a tar archive.
+//! Packs a local `.wasm` file or a Spin application as an image: an OCI layout in a tar archive. The
+//! former becomes the CNCF Wasm artifact, with one `application/wasm` layer.
 //!
 //! The archive is built in memory and is deterministic, so that loading a file twice changes
 //! nothing. The file is only examined as far as the format requires (module or component); the
 //! daemon decides whether it can run.
 
-use std::path::Path;
+mod spin;
+mod spin_files;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -20,6 +24,7 @@ use super::{
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 const CONFIG: &str = "application/vnd.wasm.config.v0+json";
+const SPIN_CONFIG: &str = "application/vnd.oci.image.config.v1+json";
 const LAYER: &str = "application/wasm";
 /// Wasm's magic number; the version behind it distinguishes modules and components.
 const MAGIC: &[u8] = b"\0asm";
@@ -32,9 +37,41 @@ pub struct WasmImage {
     pub archive: Vec<u8>,
 }
 
+/// An image that the daemon has got.
+pub struct Loaded {
+    /// Reference like `name:latest@sha256:…`.
+    pub image: String,
+    /// Files that went into it.
+    pub inputs: Vec<PathBuf>,
+}
+
+impl Loaded {
+    pub fn id(&self) -> &str {
+        self.image.rsplit('@').next().unwrap_or_default()
+    }
+}
+
+/// Part of an image.
+struct Layer {
+    descriptor: Value,
+    content: Vec<u8>,
+}
+
+impl Layer {
+    fn new(media_type: &str, content: Vec<u8>) -> Self {
+        let descriptor =
+            json!({"mediaType": media_type, "digest": digest(&content), "size": content.len()});
+        Self {
+            descriptor,
+            content,
+        }
+    }
+}
+
 /// Reports whether the argument names a file instead of an image.
 pub fn is_path(word: &str) -> bool {
     let looks_so = word.ends_with(".wasm")
+        || word == "spin.toml"
         || word.starts_with("./")
         || word.starts_with("../")
         || word.starts_with('/');
@@ -43,13 +80,24 @@ pub fn is_path(word: &str) -> bool {
     looks_so || (word.contains('/') && Path::new(word).is_file())
 }
 
-/// Packs the file, loads it into the daemon and returns the image's reference.
-pub async fn load(session: &Session, path: &str) -> Result<String, Error> {
-    let content = std::fs::read(path)
-        .map_err(|error| Error::Plain(format!("open {path}: {}", os_text(&error))))?;
-    let packed = pack(&name_of(path), &content)?;
+/// Packs a file and loads it into the daemon.
+pub async fn load(session: &Session, path: &str) -> Result<Loaded, Error> {
+    let (packed, inputs) = if path.ends_with(".toml") {
+        let packed = spin::pack(Path::new(path));
+        let packed = packed.map_err(|why| Error::Plain(format!("{path}: {why}")))?;
+        let rootfs = json!({"type": "layers", "diff_ids": []});
+        let config = json!({"architecture": "wasm", "os": "wasip1", "rootfs": rootfs});
+        let config = Layer::new(SPIN_CONFIG, config.to_string().into_bytes());
+        let name = name_of(&format!("{}.toml", packed.name));
+        (assemble(&name, config, packed.layers)?, packed.inputs)
+    } else {
+        let content = std::fs::read(path)
+            .map_err(|error| Error::Plain(format!("open {path}: {}", os_text(&error))))?;
+        (pack(&name_of(path), &content)?, vec![path.into()])
+    };
     image::load_bytes(session, Bytes::from(packed.archive)).await?;
-    Ok(packed.image)
+    let image = packed.image;
+    Ok(Loaded { image, inputs })
 }
 
 /// Derives the image name from a file name: lower case, with hyphens for invalid characters.
@@ -77,67 +125,68 @@ fn name_of(path: &str) -> String {
 }
 
 fn digest(content: &[u8]) -> String {
-    Sha256::digest(content)
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    let bytes = Sha256::digest(content);
+    let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    format!("sha256:{digits}")
 }
 
-fn descriptor(media_type: &str, content: &[u8]) -> Value {
-    json!({"mediaType": media_type, "digest": format!("sha256:{}", digest(content)), "size": content.len()})
-}
-
-/// Builds the archive.
+/// Builds the archive of a module or component.
 pub fn pack(name: &str, wasm: &[u8]) -> Result<WasmImage, Error> {
     let is_component = wasm.get(MAGIC.len()..8) == Some(COMPONENT_VERSION);
     let os = if is_component { "wasip2" } else { "wasip1" };
-    let layer_digest = format!("sha256:{}", digest(wasm));
-    let mut config = json!({"architecture": "wasm", "os": os, "layerDigests": [layer_digest]});
+    let mut layer = Layer::new(LAYER, wasm.to_vec());
+    let digests = [&layer.descriptor["digest"]];
+    let mut config = json!({"architecture": "wasm", "os": os, "layerDigests": digests});
     if is_component {
         // The format requires this member; the daemon reads the actual lists from the component.
         config["component"] = json!({"exports": [], "imports": []});
     }
-    let config = config.to_string().into_bytes();
-    let mut layer = descriptor(LAYER, wasm);
-    layer["annotations"] = json!({"org.opencontainers.image.title": format!("{name}.wasm")});
+    layer.descriptor["annotations"] =
+        json!({"org.opencontainers.image.title": format!("{name}.wasm")});
+    assemble(
+        name,
+        Layer::new(CONFIG, config.to_string().into_bytes()),
+        vec![layer],
+    )
+}
+
+fn assemble(name: &str, config: Layer, layers: Vec<Layer>) -> Result<WasmImage, Error> {
     let manifest = json!({
         "schemaVersion": 2,
         "mediaType": MANIFEST,
-        "config": descriptor(CONFIG, &config),
-        "layers": [layer],
+        "config": config.descriptor,
+        "layers": layers.iter().map(|layer| &layer.descriptor).collect::<Vec<_>>(),
     });
-    let manifest = manifest.to_string().into_bytes();
-    let mut entry = descriptor(MANIFEST, &manifest);
-    entry["annotations"] = json!({"io.containerd.image.name": format!("docker.io/library/{name}:latest"), "org.opencontainers.image.ref.name": "latest"});
-    let index = json!({"schemaVersion": 2, "mediaType": INDEX, "manifests": [entry]})
-        .to_string()
-        .into_bytes();
-    let manifest_digest = digest(&manifest);
-    let files = [
+    let mut manifest = Layer::new(MANIFEST, manifest.to_string().into_bytes());
+    manifest.descriptor["annotations"] = json!({"io.containerd.image.name": format!("docker.io/library/{name}:latest"), "org.opencontainers.image.ref.name": "latest"});
+    let index = json!({"schemaVersion": 2, "mediaType": INDEX, "manifests": [manifest.descriptor]})
+        .to_string();
+    let mut files = BTreeMap::from([
         (
             "oci-layout".to_owned(),
             br#"{"imageLayoutVersion":"1.0.0"}"#.as_slice(),
         ),
-        ("index.json".to_owned(), &index),
-        (format!("blobs/sha256/{manifest_digest}"), &manifest),
-        (format!("blobs/sha256/{}", digest(&config)), &config),
-        (format!("blobs/sha256/{}", digest(wasm)), wasm),
-    ];
-    let archive = archive(&files)
+        ("index.json".to_owned(), index.as_bytes()),
+    ]);
+    for blob in layers.iter().chain([&config, &manifest]) {
+        let digest = blob.descriptor["digest"].as_str().unwrap_or_default();
+        files.insert(format!("blobs/{}", digest.replace(':', "/")), &blob.content);
+    }
+    let archive = archive(files)
         .map_err(|error| Error::Plain(format!("the archive of {name} cannot be made: {error}")))?;
     Ok(WasmImage {
-        image: format!("{name}:latest@sha256:{manifest_digest}"),
+        image: format!("{name}:latest@{}", digest(&manifest.content)),
         archive,
     })
 }
 
-fn archive(files: &[(String, &[u8])]) -> std::io::Result<Vec<u8>> {
+fn archive<'a>(files: impl IntoIterator<Item = (String, &'a [u8])>) -> std::io::Result<Vec<u8>> {
     let mut builder = tar::Builder::new(Vec::new());
     for (path, content) in files {
         let mut header = tar::Header::new_gnu();
         header.set_size(content.len() as u64);
         header.set_mode(0o644);
-        builder.append_data(&mut header, path, *content)?;
+        builder.append_data(&mut header, path, content)?;
     }
     builder.into_inner()
 }
@@ -180,7 +229,10 @@ mod tests {
         let config: Value =
             serde_json::from_slice(&files[&format!("blobs/sha256/{config}")]).unwrap();
         assert_eq!(config["os"], "wasip2");
-        assert_eq!(files[&format!("blobs/sha256/{}", digest(wasm))], wasm);
+        assert_eq!(
+            files[&format!("blobs/{}", digest(wasm).replace(':', "/"))],
+            wasm
+        );
     }
 
     #[test]
