@@ -1,9 +1,10 @@
 //! Clusters of nodes with different architectures: x86_64 (or that of this machine), and emulated
 //! armhf, arm64 and s390x, which differ in the width of numbers and in the order of their bytes.
 
+use crate::harness::spin::{Lab, MANIFEST, PASSWORD, application};
 use crate::harness::{
-    Architecture, Cluster, Managers, Net, Node, Root, Run, WAN, guest_path, kill_below, require,
-    until, wat,
+    Architecture, Cluster, Managers, Net, Node, Root, Run, WAN, guest, guest_path, kill_below,
+    require, until, wat,
 };
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -241,4 +242,62 @@ fn an_s390x_manager_leads() {
     managers.wait_shows(2, "without");
     let service = managers.nodes[2].json("/services/idle");
     assert_eq!(service["Spec"]["Mode"]["Replicated"]["Replicas"], 0);
+}
+
+/// Starts an application with stores on a worker of this architecture, and calls what all builds have.
+fn run_application(net: &Net, architecture: Architecture, flags: &str) -> (Cluster, Lab) {
+    let cluster = cluster_of(net, &[architecture]);
+    let manifest = application(&cluster.manager, &guest("spin_lab"), MANIFEST);
+    let stores =
+        "--container-label wsw.wasm.keyvalue=swarm:shop --container-label wsw.wasm.blobstore=media";
+    let flags = format!("{PASSWORD} --constraint node.role==worker {stores} {flags}");
+    let (lab, _) = Lab::create(&cluster.manager, &flags, manifest);
+    net.hosts[0].enter_thread();
+    until("an answer", || lab.ask("health", ""));
+    lab.answers("variable", "login", "hello:word");
+    lab.answers(
+        "fetch",
+        "http://back.spin.internal/file /index.html",
+        "<p>shop",
+    );
+    lab.answers("count", "visits", "1");
+    lab.answers("blob", "note text", "true note");
+    (cluster, lab)
+}
+
+const SQLITE: &str = "wsw.wasm.sqlite=orders";
+
+#[test]
+fn applications_run_on_s390x() {
+    require!(Root, Architecture::S390x.runs());
+    let net = Net::of(2);
+    let (_cluster, lab) = run_application(
+        &net,
+        Architecture::S390x,
+        &format!("--container-label {SQLITE}"),
+    );
+    lab.answers("sqlite", "create table orders as select 258 as count", "");
+    lab.answers("sqlite", "select cast(count as text) from orders", "258");
+}
+
+#[test]
+fn applications_run_on_armhf_without_databases() {
+    require!(Root, Architecture::Armhf.runs());
+    let net = Net::of(2);
+    let (cluster, lab) = run_application(&net, Architecture::Armhf, "");
+    lab.refuses("redis", "visits", "500");
+    crate::harness::spin::wait_logged(&cluster.manager, "shop", "of spin:redis/redis@3.0.0");
+    cluster
+        .manager
+        .line(&format!(
+            "service update -d --container-label-add {SQLITE} shop"
+        ))
+        .ok();
+    until("the reason", || {
+        let shown = cluster.manager.line("service ps --no-trunc shop").ok();
+        shown
+            .contains("built without the databases")
+            .then_some(())
+            .ok_or(shown)
+    });
 }

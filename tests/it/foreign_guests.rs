@@ -154,8 +154,8 @@ fn serves_spin(name: &str) -> (Node, Lab) {
 
 #[test]
 fn runs_a_spin_application_in_python() {
-    require!(Root, tun(), programs(), foreign("spin-python"));
-    let (node, lab) = serves_spin("spin-python");
+    require!(Root, tun(), programs(), foreign("spin-python-5"));
+    let (node, lab) = serves_spin("spin-python-5");
     lab.answers("users/ann/file", "/index.html", "<p>shop");
     lab.refuses("infer", "", "500");
     wait_logged(&node, "shop", "`infer` of fermyon:spin/llm@2.0.0");
@@ -165,4 +165,10 @@ fn runs_a_spin_application_in_python() {
 fn runs_a_spin_application_in_javascript() {
     require!(Root, tun(), programs(), foreign("spin-javascript"));
     serves_spin("spin-javascript");
+}
+
+#[test]
+fn runs_a_spin_application_of_the_release_candidate() {
+    require!(Root, tun(), programs(), foreign("spin-python-4"));
+    serves_spin("spin-python-4");
 }
