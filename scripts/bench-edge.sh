@@ -16,10 +16,10 @@ behind_router() { # NODE
   printf '%s\n' 'link set eth0 up' 'address add 192.168.1.2/24 dev eth0' 'route add default via 192.168.1.1' | inside "$1" ip -batch -
   router "$1" sh -c 'echo 1 >/proc/sys/net/ipv4/ip_forward'
   router "$1" nft 'table ip router {
-    counter all { }; counter direct { };
+    counter total { }; counter direct { };
     chain out { type nat hook postrouting priority 100; oifname eth0 masquerade; };
     chain in { type filter hook input priority 0; iifname eth0 ct state new drop; };
-    chain through { type filter hook forward priority 0; counter name all; iifname eth0 ip saddr != 10.78.0.1 udp length > 150 counter name direct; };
+    chain through { type filter hook forward priority 0; counter name total; iifname eth0 ip saddr != 10.78.0.1 udp length > 150 counter name direct; };
   }'
 }
 counted() { router "$1" nft list counter ip router "$2" | awk '$3 == "bytes" { print $4 }'; } # NODE COUNTER
@@ -36,6 +36,8 @@ two_sites() { # HEARTBEAT
     member $n 192.168.1.2
     at $n swarm join --token "$(at 1 swarm join-token -q worker)" 10.78.0.1:23770 >/dev/null
   done
+  # With the image at hand, the second site asks no other node for it.
+  at 3 create "$guests/hello_http.wasm" >/dev/null
   at 1 service create -q --name h --constraint "node.id==$(node_id 3)" -p 18080:80 "$guests/hello_http.wasm" >/dev/null
   await 0.01 inside 2 sh -c 'ss -Hltn "sport = 18080" | grep -q .'
 }
@@ -58,7 +60,7 @@ measure_nat() {
 
   two_sites 5s
   router 2 ip route add blackhole 10.78.0.3
-  inside 2 wrk -t 1 -c 16 -d 20s http://192.168.1.2:18080/ >"$base/wrk" &
+  inside 2 wrk -t 1 -c 16 -d 20s --timeout 10s http://192.168.1.2:18080/ >"$base/wrk" &
   loading=$!
   await 0.1 sh -c "'$wsw' -H unix://$base/1/s node ls | grep -q relayed"
   router 2 ip route delete blackhole 10.78.0.3
@@ -68,10 +70,10 @@ measure_nat() {
     "$(tr -d , <"$base/wrk" | awk '/requests in/ { n = $1 } /Socket errors/ { lost += $4 + $6 + $8 + $10 } /Non-2xx/ { lost += $NF } END { print lost + 0, "of", n }')"
 
   two_sites 1m
-  before=$(counted 2 all)
+  before=$(counted 2 total)
   sleep $period
   row "idle worker behind NAT with a heartbeat of a minute: IP packets in both directions" \
-    "$(awk -v bytes=$(($(counted 2 all) - before)) -v period=$period 'BEGIN { printf "%.1f MB a day", bytes * 86400 / period / 1e6 }') (from $period s)"
+    "$(awk -v bytes=$(($(counted 2 total) - before)) -v period=$period 'BEGIN { printf "%.1f MB a day", bytes * 86400 / period / 1e6 }') (from $period s)"
   end_swarm
 }
 
@@ -127,21 +129,21 @@ stop_machine() {
 }
 
 measure_add() {
-  local times=() begin system
+  local times=() begin system packages=$CARGO_TARGET_DIR/bench-packages
   have systemd-nspawn || install_packages systemd-container
   have ssh || install_packages openssh-client
   system=$(debian_system bookworm systemd-sysv openssh-server)
+  PACKAGE_DIR=$packages "$root/scripts/package" "$wsw" >/dev/null
   for _ in $(seq "${ROUNDS:-3}"); do
     network 2
     member 1
     at 1 swarm init >/dev/null
-    PACKAGE_DIR=$base/packages "$root/scripts/package" "$wsw" >/dev/null
     ssh-keygen -q -t ed25519 -N '' -f "$base/key"
     printf '#!/bin/sh\nexec %s -F none -i %s -o BatchMode=yes -o StrictHostKeyChecking=accept-new -o UserKnownHostsFile=%s "$@"\n' \
       "$(type -P ssh)" "$base/key" "$base/hosts" | install /dev/stdin "$base/ssh"
     start_machine "$system"
     begin=$(now)
-    inside 1 env "PATH=$base:$PATH" "$wsw" -H "unix://$base/1/s" node add --packages "$base/packages" ssh://root@10.78.0.2 >/dev/null
+    inside 1 env "PATH=$base:$PATH" "$wsw" -H "unix://$base/1/s" node add --packages "$packages" ssh://root@10.78.0.2 >/dev/null
     times+=($(($(now) - begin)))
     stop_machine
     end_swarm
