@@ -76,6 +76,21 @@ groups:
           summary: Scheduled backups of volumes are overdue
           description: wsw volume ls --cluster shows which ones, and the reasons.
 
+      - alert: WswCertificateDoesNotRenew
+        expr: max by (job, host) (last_over_time(wsw_swarm_certificate_failures[3m])) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: The certificate for {{ $labels.host }} cannot be ordered or renewed
+          description: wsw route ls shows the reason, and when the present one expires.
+
+      - alert: WswCertificateExpires
+        expr: max by (job, host) (last_over_time(wsw_swarm_certificate_expiry_time_seconds[3m])) - time() < 7 * 86400
+        labels: {severity: critical}
+        annotations:
+          summary: The certificate for {{ $labels.host }} expires within a week
+          description: Update its secret, or see in wsw route ls why it does not renew.
+
       - alert: WswShimsDie
         expr: increase(wsw_shim_deaths_total[15m]) > 0
         labels: {severity: warning}

@@ -12,7 +12,7 @@ stop_peers() {
 etcd_of() { inside "$1" "$cache/etcd/bin/etcdctl" --endpoints "10.78.0.$1:2379" "${@:2}"; } # NODE ARGUMENT…
 start_etcd() {
   local n cluster=e1=http://10.78.0.1:2380,e2=http://10.78.0.2:2380,e3=http://10.78.0.3:2380
-  [ -x "$cache/etcd/bin/etcd" ] || micromamba create -y -q -p "$cache/etcd" -c conda-forge etcd >&2
+  fetch_conda etcd etcd
   for n in 1 2 3; do
     nsenter --net="/run/netns/$switch-$n" -- "$cache/etcd/bin/etcd" --name "e$n" --data-dir "$base/$n/etcd" --initial-cluster "$cluster" \
       --{listen,initial-advertise}-peer-urls="http://10.78.0.$n:2380" --{listen,advertise}-client-urls="http://10.78.0.$n:2379" >"$base/$n/etcd.log" 2>&1 &

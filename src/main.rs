@@ -39,6 +39,10 @@ fn main() -> ExitCode {
             set_name(c"wsw-probe");
             wsw_runtime::runtime_probe::main(&words[1..])
         }
+        Some(wsw_api::gateway::shim::SUBCOMMAND) => {
+            set_name(c"wsw-gateway");
+            wsw_gateway::main(&words[1..])
+        }
         Some(wsw_runtime::volumes::pause::SUBCOMMAND) => {
             set_name(c"wsw-end-pause");
             wsw_runtime::volumes::pause::main(&words[1..])

@@ -4,11 +4,12 @@
 //! applied state. The manager assigns a request id, so that a retry gets the recorded answer.
 
 use crate::entry::Outcome;
+use crate::gateway::certificate::Certificate;
 use crate::id::{NetworkId, NodeId, PayloadId, RequestId, ServiceId, TaskId};
 use crate::keyvalue::{Batch, Key, Value};
 use crate::network::NetworkSpec;
 use crate::overlay::{ContainerRequest, WantedAttachment};
-use crate::payload::{PayloadKind, PayloadSpec};
+use crate::payload::{PayloadData, PayloadKind, PayloadSpec};
 use crate::registry::{AuthFrom, RegistryAuth};
 use crate::spec::{Availability, ClusterSpec, NodeRole, NodeSpec, ServiceSpec};
 use crate::trust::RootChange;
@@ -159,6 +160,22 @@ pub enum Write {
     },
     RemoveKeyValueStore {
         name: String,
+    },
+    /// Stores a step of an order. Its version must be the stored one.
+    PutCertificate(Box<Certificate>),
+    RemoveCertificate {
+        host: String,
+        version: u64,
+    },
+    /// Orders a new certificate now.
+    RenewCertificate {
+        host: String,
+    },
+    /// Replaces the swarm's credentials at an issuer, if they are still the `old` ones.
+    SetIssuer {
+        issuer: String,
+        old: Option<PayloadData>,
+        new: Option<PayloadData>,
     },
 }
 

@@ -7,13 +7,14 @@
 
 use crate::automation::Scale;
 use crate::error::Error;
+use crate::gateway::certificate::Certificate;
 use crate::generic::GenericResource;
 use crate::id::{NetworkId, NodeId, PayloadId, RequestId, ServiceId, SessionId, TaskId};
 use crate::keyvalue::{Key, Receipt, Value};
 use crate::network::{Allocation, Network, NetworkAddress};
 use crate::object::{Cluster, Node, NodeDescription, NodeStatus, Service, Template, UpdateStatus};
 use crate::overlay::ContainerAttachment;
-use crate::payload::{Payload, PayloadKind};
+use crate::payload::{Payload, PayloadData, PayloadKind};
 use crate::registry::ServiceAuth;
 use crate::spec::Annotations;
 use crate::task::{DesiredState, TaskStatus};
@@ -209,6 +210,10 @@ pub enum Change {
     /// Sets or removes values of key-value stores.
     SetValues(Vec<(Key, Option<Value>)>),
     RemoveKeyValueStore(String),
+    /// Sets or removes the certificate of a host.
+    SetCertificate(String, Option<Arc<Certificate>>),
+    /// Sets or removes the swarm's credentials at an issuer of certificates.
+    SetIssuer(String, Option<PayloadData>),
 }
 
 /// New tasks of one service and template, as columns.

@@ -46,7 +46,7 @@ use crate::object::NodeDescription;
 /// Level of the first release.
 pub const FIRST_LEVEL: u32 = 1;
 /// Highest level that this version reads and writes.
-pub const LATEST_LEVEL: u32 = 8;
+pub const LATEST_LEVEL: u32 = 9;
 
 /// Engine label that announces a node's level.
 const LABEL: &str = "wsw.feature-level";
@@ -83,6 +83,8 @@ pub enum Feature {
     Shutdown,
     /// Key-value stores of the swarm.
     KeyValues,
+    /// Routes of the gateway, and their certificates.
+    Gateway,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -102,6 +104,7 @@ impl Feature {
             Self::FieldNumbers => 6,
             Self::VolumeClaims | Self::Shutdown => 7,
             Self::KeyValues => 8,
+            Self::Gateway => 9,
             Self::Test => 1_000,
         }
     }

@@ -127,7 +127,10 @@ pub fn parse(labels: &BTreeMap<String, String>) -> Result<WasmLabels> {
                     _ => return Err(bad(name, value, "v2, or remove the label")),
                 }
             }
-            _ if automation::LABELS.contains(&name.as_str()) || name.starts_with(VOLUME_PREFIX) => {
+            _ if automation::LABELS.contains(&name.as_str())
+                || name.starts_with(VOLUME_PREFIX)
+                || name.starts_with(crate::gateway::labels::PREFIX) =>
+            {
                 return Err(Error::invalid(format!(
                     "label {name}: set it on the service (--label, deploy.labels), not on its containers"
                 )));

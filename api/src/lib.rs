@@ -23,6 +23,7 @@ pub mod event;
 pub mod exec;
 pub mod feature;
 pub mod files;
+pub mod gateway;
 pub mod generic;
 pub mod health;
 pub mod id;

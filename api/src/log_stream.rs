@@ -25,6 +25,8 @@ pub const MAX_LOG_FRAME: usize = 3 << 20;
 pub enum LogSelector {
     Service(ServiceId),
     Task(TaskId),
+    /// Requests to the gateway, by the [id of their host](crate::gateway::log_id).
+    Access(TaskId),
 }
 
 /// A request for log lines.

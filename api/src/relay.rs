@@ -42,6 +42,21 @@ pub struct Opening {
     pub may_bypass: bool,
 }
 
+impl Opening {
+    /// Opening for a connection that was handed over, and that its client made to `hit`.
+    pub fn of(handover: &crate::shim::Handover, hit: SocketAddr) -> Self {
+        Self {
+            service: handover.service,
+            port: handover.port,
+            protocol: handover.protocol,
+            client: handover.client,
+            hit,
+            task: handover.task,
+            may_bypass: false,
+        }
+    }
+}
+
 /// Answer of the node that has the tasks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answer {

@@ -74,6 +74,9 @@ pub enum WorkerFrame {
     /// Volumes of this node that differ from their claims. Sent from the level of
     /// [`Feature::VolumeClaims`](crate::feature::Feature::VolumeClaims) on.
     Volumes(Vec<VolumeReport>),
+    /// The node's gateway has the challenges up to this Raft index, or cannot run. Sent in answer to
+    /// a [row](crate::gateway::table::Row::Confirm) only.
+    Confirm(u64),
 }
 
 /// Reason why a worker closes its session.
@@ -183,6 +186,9 @@ pub struct Assignments {
     /// Changes of endpoints that the worker has. Sent within `tables` only.
     #[serde(skip)]
     pub endpoint_changes: Vec<EndpointChange>,
+    /// Changes of the gateway's table. Sent within `tables` only.
+    #[serde(skip)]
+    pub gateway: crate::gateway::table::Changes,
     /// Number of the frame among the assignments of its session, from 1 on: a worker that misses one
     /// closes the session, and gets the complete set in the next. Earlier versions send none.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -9,8 +9,8 @@ use super::{
     container::commands as container,
     dashboard,
     example::EXAMPLE,
-    image, kv, login, network, node, payload, plugin, service, stack, swarm, system, top, up,
-    volume,
+    image, kv, login, network, node, payload, plugin, route, service, stack, swarm, system, top,
+    up, volume,
 };
 use wsw_api::worker_only::Part;
 
@@ -105,6 +105,8 @@ const TREE: Command = Command::group(
         Command::group("network", "Manage networks", network::commands::NETWORK),
         Command::group("node", "Manage Swarm nodes", node::commands::NODE).needs(Part::Manager),
         Command::group("plugin", "Manage plugins", plugin::commands::PLUGIN),
+        Command::group("route", "Manage routes of the HTTP gateway", route::ROUTE)
+            .needs(Part::Manager),
         Command::group("secret", "Manage Swarm secrets", payload::commands::SECRET)
             .needs(Part::Manager),
         Command::group(

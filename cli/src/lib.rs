@@ -36,6 +36,7 @@ mod plugin;
 mod prune;
 mod registry;
 mod request;
+mod route;
 mod service;
 mod session;
 mod settings;

@@ -144,6 +144,11 @@ impl<RT: AsyncRuntime> Manager<RT> {
         self.0.view.applied()
     }
 
+    /// Watches the index up to which all gateways have the challenges of certificates.
+    pub fn confirmed(&self) -> watch::Receiver<u64> {
+        self.0.view.confirmed.subscribe()
+    }
+
     /// Opens a connection for a worker: of this process without `from`, else of another node. When
     /// both channels close, the session has closed and the worker has to connect again.
     pub fn connect(

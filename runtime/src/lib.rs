@@ -36,6 +36,7 @@ mod container_files;
 mod container_settings;
 mod executor;
 mod fifo;
+mod gateway;
 pub mod heap;
 mod image_uses;
 mod kernel;
@@ -74,6 +75,7 @@ pub use metrics::ShimCounts;
 #[cfg(feature = "containers")]
 pub use oci::host::runtime_probe;
 pub use runtime::Runtime;
+pub use stores::GatewayHome;
 pub use wasm::shim::SwarmStores;
 pub use wsw_api::runtime::{Error, Result};
 pub use wsw_api::shim::HandoverOutcome;

@@ -14,7 +14,7 @@ use crate::executor::{AdoptedTask, Capabilities, Controller, Executor, TaskReque
 use crate::oci::Containers;
 use crate::payloads::Payloads;
 use crate::standalone::check_wasm;
-use crate::stores::Stores;
+use crate::stores::{GatewayHome, Stores};
 use crate::task_image;
 use crate::volumes::Volumes;
 use crate::wasm::Wasm;
@@ -45,6 +45,7 @@ pub struct Runtime {
     containers: Result<Arc<Containers>, String>,
     defaults: wsw_api::defaults::NodeDefaults,
     pub(crate) network_defaults: wsw_api::network::NetworkDefaults,
+    pub(crate) gateway: GatewayHome,
     me: Weak<Runtime>,
 }
 
@@ -60,6 +61,7 @@ impl Runtime {
             tracing::info!(why, "no containers on this node");
         }
         let Stores {
+            gateway,
             images,
             volumes,
             payloads,
@@ -73,6 +75,7 @@ impl Runtime {
             containers,
             defaults: config.containers.node,
             network_defaults: config.containers.network,
+            gateway,
             me: me.clone(),
         }))
     }
@@ -173,7 +176,7 @@ impl Runtime {
         client: SocketAddr,
         conn: BorrowedFd<'_>,
     ) -> Result<HandoverOutcome> {
-        if self.wasm.serves_task(task) {
+        if self.wasm.shim_of(task).is_some() {
             return self
                 .wasm
                 .handover_to(task, service, port, client, conn)

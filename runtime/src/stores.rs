@@ -24,6 +24,15 @@ const MAX_SOCKET_PATH: usize = 107;
 /// Longest socket name below the exec root: a shim's number has at most ten digits.
 const LONGEST_SOCKET: &str = "wasm/s/4294967295.sock.fd";
 
+/// Place of a node's gateway. The directories are made for its first process.
+#[derive(Debug, Clone)]
+pub struct GatewayHome {
+    pub binary: Arc<Binary>,
+    pub user: Option<User>,
+    pub sockets: PathBuf,
+    pub logs: PathBuf,
+}
+
 /// Opened stores of a node.
 pub(crate) struct Stores {
     pub images: Arc<Images>,
@@ -32,6 +41,7 @@ pub(crate) struct Stores {
     pub payloads: Payloads,
     pub binary: Arc<Binary>,
     pub users: Users,
+    pub gateway: GatewayHome,
     /// Directory of compiled Wasm code.
     pub code: PathBuf,
     /// Directory of the tasks' logs.
@@ -97,6 +107,12 @@ impl Stores {
             volumes,
             roots,
             payloads: Payloads::new(&config.exec_root),
+            gateway: GatewayHome {
+                binary: binary.clone(),
+                user: users.gateway,
+                sockets: config.exec_root.join("gateway"),
+                logs: logs.join("gateway"),
+            },
             binary,
             users,
             code,

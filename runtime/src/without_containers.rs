@@ -96,6 +96,10 @@ impl Containers {
         match *self {}
     }
 
+    pub(crate) fn open_channel(&self) -> Option<wsw_shim_common::seqpacket::Seqpacket> {
+        match *self {}
+    }
+
     pub(crate) async fn traffic(&self) -> Option<Counters> {
         match *self {}
     }

@@ -64,6 +64,35 @@ tests:
         alertname: WswBackupOverdue
         exp_alerts: []
 
+  # A renewal fails for two hours, six days before the end.
+  - interval: 1m
+    input_series:
+      - series: 'wsw_swarm_certificate_failures{job="wsw", instance="a", host="a.org"}'
+        values: '1+0x120 0+0x10'
+      - series: 'wsw_swarm_certificate_expiry_time_seconds{job="wsw", instance="a", host="a.org"}'
+        values: '518400+0x120 7776000+0x10'
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: WswCertificateDoesNotRenew
+        exp_alerts: []
+      - eval_time: 90m
+        alertname: WswCertificateDoesNotRenew
+        exp_alerts:
+          - exp_labels: {job: wsw, host: a.org, severity: warning}
+            exp_annotations:
+              summary: The certificate for a.org cannot be ordered or renewed
+              description: wsw route ls shows the reason, and when the present one expires.
+      - eval_time: 90m
+        alertname: WswCertificateExpires
+        exp_alerts:
+          - exp_labels: {job: wsw, host: a.org, severity: critical}
+            exp_annotations:
+              summary: The certificate for a.org expires within a week
+              description: Update its secret, or see in wsw route ls why it does not renew.
+      - eval_time: 128m
+        alertname: WswCertificateExpires
+        exp_alerts: []
+
   # Two of 102 connections are refused.
   - interval: 1m
     input_series:

@@ -253,8 +253,12 @@ fn first_commands_work_in_an_empty_directory() {
     let text = page(README);
     let (_, section) = text.split_once("## Try it\n").expect("the heading exists");
     let section = section.split("\n## ").next().unwrap_or_default();
-    let ports = ["8080", "8081"].map(|typed| (typed, free_tcp_port().to_string()));
-    let up = format!("wsw up --listen-addr 127.0.0.1:{}", free_udp_port());
+    let ports = ["8443", "8081"].map(|typed| (typed, free_tcp_port().to_string()));
+    let up = format!(
+        "wsw up --listen-addr 127.0.0.1:{} && printf 'http-port: off\\nhttps-port: {}' | wsw config create wsw-gateway -",
+        free_udp_port(),
+        ports[0].1
+    );
     let mut answers = 0;
     for command in code(section).into_iter().flat_map(commands) {
         if command.is_empty() || command.starts_with("cargo ") || command.starts_with("make ") {
@@ -271,6 +275,7 @@ fn first_commands_work_in_an_empty_directory() {
         }
     }
     assert!(answers > 0, "no request was sent");
+    run(&mut shell(home.path(), "wsw down --all")).ok();
     until(
         "nothing to run after down --all",
         || match processes_below(home.path()) {

@@ -29,6 +29,7 @@ use wsw_api::session::{MAX_STATUSES, ManagerFrame, WorkerFrame};
 use wsw_api::trust::Issuer;
 use wsw_api::volume::VolumeReport;
 use wsw_api::{NodeId, SessionId, TaskId};
+use wsw_ingress::gateway::{self, Gateway};
 use wsw_ingress::ports::{Ingress, Problem};
 use wsw_runtime::Executor;
 
@@ -93,6 +94,7 @@ pub struct Agent {
     pub board: Arc<Board>,
     pub executor: Arc<dyn Executor>,
     pub ingress: Ingress,
+    pub gateway: Arc<Gateway>,
     pub base: NodeDescription,
     pub description: watch::Sender<Arc<NodeDescription>>,
     pub connected: watch::Sender<bool>,
@@ -114,6 +116,7 @@ struct AgentLoop {
     /// Maximum number of statuses in the first batch of the next session.
     batch: usize,
     problems: watch::Receiver<Arc<Vec<Problem>>>,
+    gateway: watch::Receiver<gateway::Status>,
     disk_problem: Option<String>,
     publish_at: Option<Instant>,
     /// Time of the next decisions without a manager.
@@ -141,6 +144,7 @@ enum Event {
     Demand,
     Volumes,
     Problems,
+    Gateway,
 }
 
 impl Agent {
@@ -149,6 +153,7 @@ impl Agent {
         let next_session = Arc::clone(&self.next_session);
         let problems = self.ingress.problems();
         let mut run = AgentLoop {
+            gateway: self.gateway.status(),
             agent: self,
             link: None,
             batch: MAX_STATUSES,
@@ -202,6 +207,7 @@ impl AgentLoop {
             agent,
             link,
             problems,
+            gateway,
             publish_at,
             offline_at,
             ..
@@ -249,6 +255,7 @@ impl AgentLoop {
             () = board.loads.ready.notified() => Event::Demand,
             Ok(()) = volume_reports.changed() => Event::Volumes,
             Ok(()) = problems.changed() => Event::Problems,
+            Ok(()) = gateway.changed() => Event::Gateway,
         }
     }
 
@@ -275,6 +282,7 @@ impl AgentLoop {
             Event::Statuses => self.statuses(),
             Event::Volumes => self.report_volumes(),
             Event::Problems => self.problems(),
+            Event::Gateway => self.report_gateway(),
             // Handled by the caller, because it may stop the loop.
             Event::Command(_) => {}
         }
@@ -315,7 +323,9 @@ impl AgentLoop {
                     Instant::now() + link.session.heartbeat_interval().unwrap_or(WELCOME_TIMEOUT);
                 self.agent.connected.send_replace(true);
             }
-            SessionEvent::Set(set) => {
+            SessionEvent::Set(mut set) => {
+                let rows = std::mem::take(&mut set.gateway);
+                self.agent.gateway.apply(set.complete, rows);
                 self.offline_at = None;
                 if self.agent.tasks.apply(*set) {
                     self.publish();
@@ -393,6 +403,14 @@ impl AgentLoop {
         }
     }
 
+    /// A new session brings the row again that asks for a confirmation.
+    fn report_gateway(&mut self) {
+        if let Some(link) = self.link.as_mut() {
+            link.session.confirm(self.gateway.borrow().confirmed);
+        }
+        self.describe();
+    }
+
     fn problems(&mut self) {
         let by_service = Problem::by_service(&self.problems.borrow_and_update());
         self.agent.board.set_problems(by_service);
@@ -407,6 +425,7 @@ impl AgentLoop {
             .map(Problem::to_string)
             .collect();
         problems.extend(self.disk_problem.clone());
+        problems.extend(self.gateway.borrow().problems.clone());
         let description = describe_node(&self.agent.base, &*self.agent.executor, problems);
         let changed = self.agent.description.send_if_modified(|current| {
             let differs = **current != description;

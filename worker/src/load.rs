@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! shims ── Stats (CPU time, requests of Wasm tasks) ────────┐
+//! gateway ── its requests to tasks of all nodes ────────────┤
 //! net shim ── connections to containers ────────────────────┴─► Meter ──► LoadReports ──► session
 //! ```
 //! Owns: the previous measurement of each task.
@@ -24,6 +25,7 @@ use wsw_api::time::Nanos;
 use wsw_api::usage::{ServedCount, Usage};
 use wsw_api::{ServiceId, TaskId};
 use wsw_ingress::Handover;
+use wsw_ingress::gateway::Gateway;
 use wsw_ingress::relay::Relay;
 
 /// Interval between two measurements. Ten times the load has to have an effect within three seconds.
@@ -70,6 +72,7 @@ impl Totals {
 pub struct Meter {
     pub board: Arc<Board>,
     pub relay: Arc<Relay>,
+    pub gateway: Arc<Gateway>,
     pub handover: Arc<dyn Handover>,
 }
 
@@ -81,11 +84,13 @@ struct Sample {
     tasks: BTreeMap<TaskId, (ServiceId, Usage)>,
     /// Connections to containers.
     served: BTreeMap<ServiceId, ServedCount>,
+    /// Requests through the gateway.
+    routed: BTreeMap<ServiceId, ServedCount>,
 }
 
 impl Sample {
     /// Growth of each service's counters since an earlier sample. A service without a task that is in
-    /// both has none.
+    /// both has none, unless the gateway had requests for it.
     fn since(&self, earlier: &Self) -> BTreeMap<ServiceId, Totals> {
         let mut grown = BTreeMap::<ServiceId, Totals>::new();
         for (task, (service, usage)) in &self.tasks {
@@ -112,6 +117,13 @@ impl Sample {
             let before = earlier.served.get(service);
             if let (Some(before), Some(totals)) = (before, grown.get_mut(service)) {
                 totals.served = totals.served.plus(served.since(*before));
+            }
+        }
+        for (service, routed) in &self.routed {
+            let growth = earlier.routed.get(service).map(|it| routed.since(*it));
+            if let Some(growth) = growth.filter(|it| *it != ServedCount::default()) {
+                let totals = grown.entry(*service).or_default();
+                totals.served = totals.served.plus(growth);
             }
         }
         grown
@@ -144,8 +156,13 @@ impl Meter {
 
     async fn measure(&self, services: &BTreeSet<ServiceId>) -> Sample {
         let running = self.board.running_of(services);
+        let routed = self.gateway.served(services.iter().copied().collect());
+        let routed = routed.await.into_iter().collect();
         if running.is_empty() {
-            return Sample::default();
+            return Sample {
+                routed,
+                ..Sample::default()
+            };
         }
         let here: BTreeSet<ServiceId> = running.iter().map(|(service, _)| *service).collect();
         let here: Vec<ServiceId> = here.into_iter().collect();
@@ -162,6 +179,7 @@ impl Meter {
         let tasks = usages.take_until(tokio::time::sleep(MEASUREMENT_TIMEOUT));
         Sample {
             running: ids,
+            routed,
             tasks: tasks.filter_map(std::future::ready).collect().await,
             served: self.handover.served(&here).await.into_iter().collect(),
         }
@@ -191,6 +209,7 @@ mod tests {
             running: rows.iter().map(|(number, ..)| task_id(*number)).collect(),
             tasks: rows.iter().map(task).collect(),
             served: served.into_iter().collect(),
+            routed: BTreeMap::new(),
         }
     }
 

@@ -61,6 +61,8 @@ pub struct Session {
     level: u32,
     /// Reports about volumes that are not sent yet.
     volumes: Vec<VolumeReport>,
+    /// Index of the challenges that the gateway has, if the leader has not heard of it.
+    confirmed: Option<u64>,
     describe: bool,
     heartbeat: bool,
     next_seq: u64,
@@ -84,6 +86,7 @@ impl Session {
             period: None,
             level: 0,
             volumes: Vec::new(),
+            confirmed: None,
             describe: false,
             heartbeat: false,
             next_seq: 1,
@@ -117,6 +120,11 @@ impl Session {
         }
     }
 
+    /// Schedules the confirmation of the gateway's challenges.
+    pub fn confirm(&mut self, index: Option<u64>) {
+        self.confirmed = index.filter(|_| self.knows(Feature::Gateway));
+    }
+
     /// Schedules a heartbeat: nothing was sent for [`Self::heartbeat_interval`].
     pub fn schedule_heartbeat(&mut self) {
         self.heartbeat = true;
@@ -129,6 +137,7 @@ impl Session {
             || (self.period.is_some()
                 && (self.describe
                     || self.heartbeat
+                    || self.confirmed.is_some()
                     || !self.volumes.is_empty()
                     || (!paused && self.has_statuses(board))
                     || (self.knows(Feature::Scaling)
@@ -158,6 +167,8 @@ impl Session {
         // A client waits for the first one.
         let frame = if let Some(service) = self.wake(board) {
             Some(WorkerFrame::Wake(service))
+        } else if let Some(index) = self.confirmed.take() {
+            Some(WorkerFrame::Confirm(index))
         } else if std::mem::take(&mut self.describe) {
             Some(WorkerFrame::Describe(Arc::clone(description)))
         } else if !self.volumes.is_empty() {
@@ -268,6 +279,7 @@ impl Session {
                 set.volumes.extend(part.volumes);
                 set.removed_volumes.extend(part.removed_volumes);
                 set.volume_secrets.extend(part.volume_secrets);
+                set.gateway.extend(part.gateway);
                 set.networks.extend(*part.networks);
                 set
             }

@@ -32,6 +32,7 @@ use wsw_api::object::NodeDescription;
 use wsw_api::session::{ManagerFrame, WorkerFrame};
 use wsw_api::trust::Issuer;
 use wsw_api::{LocalTask, NodeId, SessionId, TaskId, TaskState};
+use wsw_ingress::gateway::{self, Gateway};
 use wsw_ingress::ports::{self, Counters, Ingress};
 use wsw_ingress::relay::Relay;
 use wsw_ingress::{Dialer, Handover, Networks};
@@ -79,6 +80,7 @@ pub struct Worker {
     counters: Arc<Counters>,
     relay: Arc<Relay>,
     networks: Arc<Networks>,
+    gateway: Arc<Gateway>,
     description: watch::Receiver<Arc<NodeDescription>>,
     connected: watch::Receiver<bool>,
     adopted: watch::Receiver<bool>,
@@ -140,7 +142,14 @@ impl Worker {
             // Before the first table: otherwise it would close the ways to tasks of plain networks.
             overlay.set_nodes(config.relay.routes().addresses());
         }
+        let gateway = Gateway::start(gateway::Context {
+            address: config.publish_addr,
+            handover: Arc::clone(&handover),
+            relay: Arc::clone(&config.relay),
+            waking: Arc::clone(&board.waking),
+        });
         let meter = Meter {
+            gateway: Arc::clone(&gateway),
             board: Arc::clone(&board),
             relay: Arc::clone(&config.relay),
             handover: Arc::clone(&handover),
@@ -173,6 +182,7 @@ impl Worker {
             board: Arc::clone(&board),
             executor: Arc::clone(&executor),
             ingress,
+            gateway: Arc::clone(&gateway),
             base: config.description,
             description,
             connected,
@@ -193,6 +203,7 @@ impl Worker {
             counters,
             relay,
             networks,
+            gateway,
             description: descriptions,
             connected: is_connected,
             adopted: is_adopted,
@@ -323,6 +334,10 @@ impl Worker {
     /// Returns the counters of connections to published ports.
     pub fn counters(&self) -> &Counters {
         &self.counters
+    }
+
+    pub fn gateway(&self) -> &Gateway {
+        &self.gateway
     }
 
     /// Returns the relay of connections to other nodes.

@@ -1,7 +1,7 @@
 //! Metrics: families, the histogram of durations, and the text that Prometheus reads ([`Page`]).
 //!
 //! Owns: the rules of names and units. Which families exist is decided where they are collected.
-//! Invariants: a family has at most one label, and its values come from a fixed set, never from users.
+//! Invariants: the values of a label come from a fixed set or from the routes of the swarm, never from requests.
 //! An observation is two additions to atomic numbers, without a lock.
 //! Never: reads a clock.
 
@@ -48,6 +48,7 @@ pub struct Family {
     /// Name without the suffix that its kind adds (`_total`, `_info`).
     pub name: &'static str,
     pub kind: Kind,
+    /// Several are separated by a comma and a space.
     pub label: Option<&'static str>,
     pub help: &'static str,
 }

@@ -55,11 +55,22 @@ impl Page {
         family: &Family,
         rows: impl IntoIterator<Item = (&'a str, V)>,
     ) {
+        self.table(
+            family,
+            rows.into_iter().map(|(text, value)| ([text], value)),
+        );
+    }
+
+    /// Writes a family whose samples have several labels.
+    pub fn table<'a, const N: usize, V: Display>(
+        &mut self,
+        family: &Family,
+        rows: impl IntoIterator<Item = ([&'a str; N], V)>,
+    ) {
         self.header(family);
-        let name = family.query_name();
-        for (text, value) in rows {
-            let label = family.label.map(|label| (label, text));
-            self.sample(&name, label, value);
+        let (name, labels) = (family.query_name(), family.label.unwrap_or_default());
+        for (texts, value) in rows {
+            self.sample(&name, labels.split(", ").zip(texts), value);
         }
     }
 
@@ -123,9 +134,17 @@ impl Page {
         }
     }
 
-    fn sample(&mut self, name: &str, label: Option<(&str, &str)>, value: impl Display) {
-        let label = label.map(|(label, text)| format!("{{{label}=\"{}\"}}", escaped(text)));
-        self.line(&format!("{name}{} {value}", label.unwrap_or_default()));
+    fn sample<'a>(
+        &mut self,
+        name: &str,
+        labels: impl IntoIterator<Item = (&'a str, &'a str)>,
+        value: impl Display,
+    ) {
+        let pair = |(label, text)| format!("{label}=\"{}\"", escaped(text));
+        match labels.into_iter().map(pair).collect::<Vec<_>>().join(",") {
+            none if none.is_empty() => self.line(&format!("{name} {value}")),
+            labels => self.line(&format!("{name}{{{labels}}} {value}")),
+        }
     }
 
     fn line(&mut self, line: &str) {

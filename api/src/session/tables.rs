@@ -1,5 +1,5 @@
 //! Tables that many workers have: the nodes with tasks of each published service, the address of each
-//! node, and the overlay networks.
+//! node, the overlay networks, and the routes of the gateway.
 //!
 //! ```text
 //! TableRows ──encoded once──> EncodedRows ──in the Assignments of many workers──> unpack ──> rows
@@ -30,6 +30,8 @@ pub struct TableRows {
     pub removed_peers: Vec<NodeId>,
     #[serde(skip_serializing_if = "TableChange::is_empty")]
     pub networks: TableChange,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub gateway: crate::gateway::table::Changes,
 }
 
 /// Change of the nodes in the row of a published service.
@@ -92,6 +94,7 @@ impl Assignments {
         self.peers.extend(rows.peers);
         self.removed_peers.extend(rows.removed_peers);
         self.networks.extend(rows.networks);
+        self.gateway.extend(rows.gateway);
     }
 
     /// True if the lists contain changes of endpoints or peers.

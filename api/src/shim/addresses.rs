@@ -30,6 +30,12 @@ impl Listen {
         }
     }
 
+    /// Adds TCP ports.
+    pub fn and_tcp(mut self, ports: impl Iterator<Item = u16>) -> Self {
+        self.ports.extend(ports.map(|port| (Protocol::Tcp, port)));
+        self
+    }
+
     /// Adds all TCP ports, for a task that is reached over its networks or its own loopback.
     pub fn and_all_tcp(self) -> Self {
         Self {
@@ -106,6 +112,12 @@ impl Ranges {
 impl FromIterator<Subnet> for Ranges {
     fn from_iter<I: IntoIterator<Item = Subnet>>(subnets: I) -> Self {
         Self(subnets.into_iter().collect())
+    }
+}
+
+impl From<Ranges> for Vec<Subnet> {
+    fn from(ranges: Ranges) -> Self {
+        ranges.0
     }
 }
 

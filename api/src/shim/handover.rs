@@ -8,7 +8,7 @@
 //!                            daemon -> shim   GuestFrame::Answer
 //! ```
 
-use crate::id::{ServiceId, TaskId};
+use crate::id::{NodeId, ServiceId, TaskId};
 use crate::spec::Protocol;
 use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -40,6 +40,18 @@ pub struct Handover {
     /// The connection is a probe of that task's health check, and does not count as load.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_probe: bool,
+    /// The gateway asks the net shim for its socket to that task. The descriptor
+    /// is a lease then: the gateway closes it with the socket, and reads its end when the task drains.
+    /// A shim of an earlier version takes it for a connection, and sends no socket with its answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loan: Option<Loan>,
+}
+
+/// Place of the task whose socket the gateway borrows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Loan {
+    Local,
+    Remote(NodeId),
 }
 
 /// The shim's answer to one [`Handover`] (MessagePack, named fields).

@@ -29,13 +29,13 @@ pub use annotations::{
 };
 pub use handover::{
     GuestCall, GuestFrame, GuestRequest, GuestResult, HANDOVER_SUFFIX, Handover, HandoverAnswer,
-    HandoverOutcome, MAX_ADDRESSES, MAX_HANDOVER,
+    HandoverOutcome, Loan, MAX_ADDRESSES, MAX_HANDOVER,
 };
 pub use reports::{CompileReport, Description, ExitReport, Kind};
 pub use sandbox::{Confinement, Network};
 
 /// Version of this contract. A handover contains the shim's version.
-pub const CONTRACT: u32 = 6;
+pub const CONTRACT: u32 = 7;
 /// Oldest version whose shims understand today's handovers: they ignore the fields that they do not
 /// know.
 pub const OLDEST_HANDOVER: u32 = 2;

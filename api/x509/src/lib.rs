@@ -6,10 +6,12 @@
 
 mod certificate;
 mod direct;
+mod served;
 #[cfg(test)]
 mod tests;
 mod verifier;
 
+pub use served::Served;
 pub use verifier::Verifier;
 
 use certificate::parse;
@@ -27,6 +29,13 @@ pub fn identity(
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<Identity, Error> {
+    Ok(Arc::new(certified_key(chain, key)?.into()))
+}
+
+fn certified_key(
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+) -> Result<CertifiedKey, Error> {
     let pair = CertifiedKey::new(chain, ring::sign::any_supported_type(&key)?);
     let certified = parse(pair.end_entity_cert()?)?.public_key().raw.to_vec();
     if pair
@@ -36,7 +45,7 @@ pub fn identity(
     {
         return Err(InconsistentKeys::KeyMismatch.into());
     }
-    Ok(Arc::new(pair.into()))
+    Ok(pair)
 }
 
 /// Returns the configuration of a client.

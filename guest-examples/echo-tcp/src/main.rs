@@ -1,8 +1,8 @@
 //! TCP server over wasi:sockets: sends the task's name on each connection, then echoes the received
 //! data until the client closes it.
 //!
-//! Usage: `echo-tcp [address] [--plain]`. The default address is `0.0.0.0:8080`; `--plain` omits
-//! the name. The guest has a single thread and serves one connection at a time; others wait in the
+//! Usage: `echo-tcp [address] [--plain|--upgrade]`. The default address is `0.0.0.0:8080`; `--plain` omits
+//! the name, and `--upgrade` first accepts an HTTP request for another protocol. The guest has a single thread and serves one connection at a time; others wait in the
 //! backlog.
 
 use std::io::{Read, Write};
@@ -11,9 +11,11 @@ use std::net::{TcpListener, TcpStream};
 fn main() {
     let mut words = std::env::args().skip(1);
     let (mut address, mut greets) = ("0.0.0.0:8080".to_owned(), true);
+    let mut upgrades = false;
     for word in &mut words {
         match word.as_str() {
             "--plain" => greets = false,
+            "--upgrade" => upgrades = true,
             other => address = other.to_owned(),
         }
     }
@@ -34,7 +36,7 @@ fn main() {
         match listener.accept() {
             Ok((stream, from)) => {
                 // A client that disconnects early is not an error of the server.
-                if let Err(error) = serve(stream, greets) {
+                if let Err(error) = serve(stream, greets, upgrades) {
                     eprintln!("{from}: {error}");
                 }
             }
@@ -43,7 +45,15 @@ fn main() {
     }
 }
 
-fn serve(mut stream: TcpStream, greets: bool) -> std::io::Result<()> {
+fn serve(mut stream: TcpStream, greets: bool, upgrades: bool) -> std::io::Result<()> {
+    if upgrades {
+        let mut last = [0; 4];
+        while &last != b"\r\n\r\n" {
+            last.rotate_left(1);
+            stream.read_exact(&mut last[3..])?;
+        }
+        stream.write_all(b"HTTP/1.1 101 \r\nConnection: Upgrade\r\nUpgrade: echo\r\n\r\n")?;
+    }
     if greets {
         let name = std::env::var("WSW_TASK_NAME").unwrap_or_else(|_| "nobody".into());
         stream.write_all(format!("{name}\n").as_bytes())?;

@@ -31,6 +31,7 @@ pub mod feature_level;
 mod fixture;
 #[cfg(test)]
 mod garbage;
+pub mod gateway;
 pub mod keyvalue;
 pub mod membership;
 mod mint;

@@ -151,6 +151,7 @@ impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
             let view = self.view.store();
             self.trust(&view);
             self.workers.send(&view, self.clock.now());
+            self.view.confirmed.send_replace(self.workers.confirmed());
             // A copy that stays would keep replaced objects in memory.
             drop(view);
             self.count_sessions(self.workers.sessions());

@@ -49,6 +49,8 @@ struct Connection {
 /// All workers' connections of a leader.
 pub struct Workers {
     sessions: Sessions,
+    /// Index of the state that the sessions know.
+    index: u64,
     autoscale: Autoscale,
     connections: BTreeMap<ConnectionId, Connection>,
     by_node: BTreeMap<NodeId, ConnectionId>,
@@ -78,6 +80,7 @@ impl Workers {
         let (connections, by_node) = (BTreeMap::new(), BTreeMap::new());
         Self {
             sessions: Sessions::new(heartbeat),
+            index: 0,
             autoscale: Autoscale::default(),
             connections,
             by_node,
@@ -102,6 +105,7 @@ impl Workers {
     /// Starts a leadership. The returned changes belong into the log.
     pub fn lead(&mut self, view: &Store, now: Time) -> Vec<Change> {
         self.read_managers(view);
+        self.index = view.index();
         self.sessions.lead(view, now)
     }
 
@@ -278,6 +282,7 @@ impl Workers {
     /// Records which objects the applied entries changed.
     pub fn touched(&mut self, view: &Store, touched: &ChangeSet) {
         self.sessions.touched(view, touched);
+        self.index = view.index();
         let is_manager = |id: &NodeId| {
             let node = view.node(id);
             let mut known = self.managers.peers.iter();
@@ -394,6 +399,14 @@ impl Workers {
             connection.flush();
             !connection.waiting.is_empty()
         });
+    }
+
+    /// Index up to which all gateways have the challenges of certificates; zero while one lacks any.
+    pub fn confirmed(&self) -> u64 {
+        match self.sessions.has_confirmed_challenges() {
+            true => self.index,
+            false => 0,
+        }
     }
 
     /// Number of workers with a session.

@@ -55,6 +55,8 @@ pub struct View {
     /// Reason why Raft is being reopened.
     pub storage_error: watch::Sender<Option<String>>,
     pub events: Events,
+    /// Index up to which all gateways have the challenges of certificates, while this manager leads.
+    pub confirmed: watch::Sender<u64>,
     /// Measurements of the leader loop.
     pub work: LeaderWork,
     /// Nanoseconds that the leader's wall clock is ahead of cluster time, as last known here.
@@ -83,6 +85,7 @@ impl Default for View {
             later: watch::Sender::new(0),
             storage_error: watch::Sender::new(None),
             events: Events::default(),
+            confirmed: watch::Sender::new(0),
             work: LeaderWork::default(),
             wall_ahead: AtomicI64::new(0),
             observer: None,

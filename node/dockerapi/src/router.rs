@@ -14,8 +14,8 @@ use crate::negotiate;
 use crate::picture::feed::Feed;
 use crate::routes::{
     archive, attach, build, buildkit, cluster_volumes, connections, containers, control, create,
-    events, exec, images, keyvalue, layers, logs, monitoring, networks, nodes, payloads, picture,
-    plugins, remove, services, stats, swarm, system, tasks, top, transfers, volumes, wait,
+    events, exec, gateway, images, keyvalue, layers, logs, monitoring, networks, nodes, payloads,
+    picture, plugins, remove, services, stats, swarm, system, tasks, top, transfers, volumes, wait,
 };
 use crate::stream_limit::StreamLimit;
 use axum::Router;
@@ -178,6 +178,10 @@ static MANAGER_ROUTES: &[Route] = table! { Manager:
     POST "/wsw/volumes/{}/restore" => cluster_volumes::restore;
     POST "/wsw/volumes/{}/cancel" => cluster_volumes::cancel;
     DELETE "/wsw/volumes/{}" => cluster_volumes::release;
+    GET "/wsw/routes" => gateway::list;
+    GET "/wsw/routes/ca" => gateway::authority;
+    POST "/wsw/routes/{}/renew" => gateway::renew;
+    GET "/wsw/routes/{}/logs" => logs::access;
     GET "/wsw/kv" => keyvalue::list;
     GET "/wsw/kv/{}" => keyvalue::keys;
     DELETE "/wsw/kv/{}" => keyvalue::remove_store;

@@ -198,7 +198,7 @@ impl LogMerge {
     }
 }
 
-/// Returns the other nodes that run, or have run, tasks of the query.
+/// Returns the other nodes that run, or have run, tasks of the query, or its gateways.
 fn nodes(store: &Store, of: LogSelector, own: NodeId) -> BTreeSet<NodeId> {
     let started = |task: &Task| {
         task.node.filter(|node| {
@@ -206,6 +206,10 @@ fn nodes(store: &Store, of: LogSelector, own: NodeId) -> BTreeSet<NodeId> {
         })
     };
     match of {
+        LogSelector::Access(_) => (store.nodes())
+            .filter(|node| node.id != own && wsw_planner::store::has_gateway(node))
+            .map(|node| node.id)
+            .collect(),
         LogSelector::Service(id) => store
             .tasks_of_service(&id)
             .filter_map(|task| started(task))

@@ -55,6 +55,16 @@ families! {
         "Datagrams to published ports that were dropped because a limit was reached.";
     REQUESTS = Summary "wsw_wasm_request_duration_seconds":
         "Requests to WebAssembly servers: their number, and the sum of their durations.";
+    GATEWAY_REQUESTS = Counter "wsw_gateway_requests" by "route, service, status":
+        "Requests to routes, by the class of their status.";
+    GATEWAY_SECONDS = Counter "wsw_gateway_request_seconds" by "route, service":
+        "Sum of their durations, until the end of the response.";
+    GATEWAY_UNROUTED = Counter "wsw_gateway_unrouted_requests":
+        "Requests to the gateway that had no route or were malformed.";
+    GATEWAY_RETRIES = Counter "wsw_gateway_retries":
+        "Requests that the gateway sent again, after a task had given no response.";
+    GATEWAY_CONNECTIONS = Gauge "wsw_gateway_open_connections":
+        "Open connections of clients to the gateway.";
     RELAYED = Counter "wsw_relay_connections" by "direction":
         "Connections that tasks of another node took for this one, and the reverse.";
     RELAY_FAILURES = Counter "wsw_relay_failures" by "reason":
@@ -102,6 +112,10 @@ families! {
         "Replicas that should run and do not.";
     SWARM_NETWORKS = Gauge "wsw_swarm_networks":
         "Overlay networks of the swarm.";
+    CERTIFICATE_EXPIRY = Gauge "wsw_swarm_certificate_expiry_time_seconds" by "host":
+        "End of the certificate of a route's host in Unix time.";
+    CERTIFICATE_FAILURES = Gauge "wsw_swarm_certificate_failures" by "host":
+        "Failed attempts in a row to get or renew the certificate of a route's host.";
     OVERDUE_BACKUPS = Gauge "wsw_swarm_overdue_backups":
         "Volumes whose scheduled backup is overdue.";
     BACKUP_AGE = Gauge "wsw_swarm_oldest_backup_age_seconds":

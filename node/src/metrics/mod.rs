@@ -2,11 +2,12 @@
 //!
 //! Owns: the value of each family. The counters belong to the code that they count.
 //! Invariants: each family is on the page of every node, without samples where it has no meaning. A
-//! label has a fixed set of values. Numbers of the whole swarm come from the leader alone: other
+//! label has a fixed set of values, or those of the swarm's routes. Numbers of the whole swarm come from the leader alone: other
 //! managers may lag behind.
 //! Never: changes anything, is part of a request to a task.
 
 mod families;
+mod gateway;
 
 use crate::node::Node;
 use families::*;
@@ -30,7 +31,7 @@ const NODE_STATES: [NodeState; 4] = [
     NodeState::Disconnected,
 ];
 /// Families of the leader.
-const OF_LEADER: [&Family; 10] = [
+const OF_LEADER: [&Family; 12] = [
     &PLANS,
     &COMMITS,
     &SESSIONS,
@@ -39,6 +40,8 @@ const OF_LEADER: [&Family; 10] = [
     &SWARM_SERVICES,
     &MISSING_REPLICAS,
     &SWARM_NETWORKS,
+    &CERTIFICATE_EXPIRY,
+    &CERTIFICATE_FAILURES,
     &OVERDUE_BACKUPS,
     &BACKUP_AGE,
 ];
@@ -55,6 +58,7 @@ pub async fn page(node: &Node, started: Time, format: Format) -> String {
     let requests = node.runtime.wasm_requests().await;
     ingress(&mut page, node, worker.as_ref());
     page.summary(&REQUESTS, requests);
+    gateway::requests(&mut page, worker.as_ref()).await;
     relay(&mut page, worker.as_ref());
     networks(&mut page, node, worker.as_ref()).await;
     let manager = node.manager().ok();
@@ -255,6 +259,7 @@ fn swarm(page: &mut Page, leader: Option<&Manager>) {
     });
     page.value(&MISSING_REPLICAS, missing.sum::<u64>());
     page.value(&SWARM_NETWORKS, store.networks().count());
+    gateway::certificates(page, &store);
     let backups = || store.volume_claims().map(|claim| &claim.backups);
     page.value(
         &OVERDUE_BACKUPS,

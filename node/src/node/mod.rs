@@ -231,6 +231,7 @@ impl Node {
     /// Removes the rest of a membership, also after an interrupted init or leave: neither leaves a
     /// membership record.
     async fn clear_leftovers(&self) {
+        wsw_ingress::gateway::retire_all(self.runtime.gateway_home(), None).await;
         self.runtime.leave().await;
         if let Err(error) = wsw_manager::wipe(&self.paths.data_root) {
             warn!(%error, "cannot remove the state of an earlier swarm");

@@ -11,6 +11,7 @@ use crate::member::{Control, Member, Membership, Record, Trouble};
 use crate::network::{self, Listen, Network};
 use crate::{blobs, logs, role, trust};
 use anyhow::{Context, Result};
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio_util::task::AbortOnDropHandle;
@@ -258,6 +259,10 @@ impl Node {
                     force_new_cluster::follow(self, manager),
                 ]
             })
+            .chain(manager.clone().map(|manager| {
+                let keep = || wsw_certificates::keep(manager).map(Ok);
+                AbortOnDropHandle::new(tokio::spawn(Part::Manager.run(keep).map(drop)))
+            }))
             .chain(self.keep_tunnels(&worker, record.get().node, &network))
             .chain([AbortOnDropHandle::new(tokio::spawn(report_reach(
                 network.clone(),

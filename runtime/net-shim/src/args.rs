@@ -3,6 +3,7 @@
 //! Owns: their names. Only the daemon starts the subcommand, so there is no help text.
 
 use std::path::PathBuf;
+use wsw_shim_common::users::User;
 
 /// See each field.
 #[derive(Debug, PartialEq, Eq)]
@@ -13,13 +14,6 @@ pub struct Args {
     pub router: Option<PathBuf>,
     /// User that the process changes to; none to keep the current one.
     pub user: Option<User>,
-}
-
-/// Numbers of a user and its group.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct User {
-    pub uid: u32,
-    pub gid: u32,
 }
 
 /// Reason why the arguments were rejected.
@@ -45,7 +39,7 @@ pub fn parse(arguments: &[String]) -> Result<Args, Error> {
         match name.as_str() {
             "--folder" => directory = Some(absolute(value).ok_or(wrong("an absolute path"))?),
             "--router" => router = Some(absolute(value).ok_or(wrong("an absolute path"))?),
-            "--user" => user = Some(parse_user(value).ok_or(wrong("UID:GID"))?),
+            "--user" => user = Some(User::parse(value).ok_or(wrong("UID:GID"))?),
             _ => return Err(Error::Unknown(name.clone())),
         }
     }
@@ -59,16 +53,6 @@ pub fn parse(arguments: &[String]) -> Result<Args, Error> {
 
 fn absolute(value: &str) -> Option<PathBuf> {
     Some(PathBuf::from(value)).filter(|path| path.is_absolute())
-}
-
-fn parse_user(value: &str) -> Option<User> {
-    let (uid, gid) = value.split_once(':')?;
-    // The largest number means "unchanged" to the kernel.
-    let number = |text: &str| text.parse().ok().filter(|number| *number != u32::MAX);
-    Some(User {
-        uid: number(uid)?,
-        gid: number(gid)?,
-    })
 }
 
 #[cfg(test)]

@@ -238,14 +238,13 @@ impl Control {
             Ok([client]) => client,
             Err(reason) => return Some(Err(reason)),
         };
-        let reaches = |(_, transport): &(NodeId, Transport)| transport.reaches(request.node);
-        if !self.carrier().as_ref().is_some_and(reaches) {
+        let Some(bypass) = self.bypass_to(request.node) else {
             return Some(Ok(Answer::Bypassed(None)));
-        }
+        };
         let Some(permit) = self.bypass.reserve() else {
             return Some(Ok(Answer::Bypassed(Some(HandoverOutcome::Full))));
         };
-        let (bypass, connection) = (self.bypass.clone(), connection.clone());
+        let connection = connection.clone();
         tokio::spawn(async move {
             let outcome = bypass.offer(&request, client, permit).await;
             if let Err(error) = respond(&connection, seq, Answer::Bypassed(outcome)).await {
@@ -253,6 +252,13 @@ impl Control {
             }
         });
         None
+    }
+
+    /// Returns the bypass if there is a tunnel to the node.
+    pub fn bypass_to(&self, node: NodeId) -> Option<Arc<Bypass>> {
+        let carrier = self.carrier();
+        let (_, transport) = carrier.as_ref()?;
+        transport.reaches(node).then(|| self.bypass.clone())
     }
 
     fn state(&self) -> State {

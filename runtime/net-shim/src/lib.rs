@@ -7,6 +7,7 @@
 //! containers ── dns ──► table, upstream DNS servers       127.0.0.11 in each container
 //! daemon ── forward ──► containers                        published connections, as descriptors
 //!              └── bypass ──► net shims of other nodes    the same, to their containers
+//! gateway ── forward ──► a socket to a container          lent, so that no byte passes here
 //! ```
 //! Never: decides where an address is (the daemon's table does), opens a device or enters a
 //! container's namespace (the daemon passes descriptors).
@@ -16,7 +17,6 @@ mod control;
 mod dns;
 mod forward;
 mod router;
-mod sandbox;
 mod shared;
 #[cfg(test)]
 mod tests;
@@ -26,7 +26,6 @@ use args::Args;
 use control::Control;
 use forward::Services;
 use router::RouterSockets;
-use rustix::process::{Resource, Rlimit};
 use shared::Shared;
 use std::io;
 use std::os::fd::OwnedFd;
@@ -35,6 +34,7 @@ use std::sync::Arc;
 use wsw_api::overlay::shim::SOCKET;
 pub use wsw_api::overlay::shim::SUBCOMMAND;
 use wsw_api::shim::HANDOVER_SUFFIX;
+use wsw_shim_common::confine::{self, Needs};
 use wsw_shim_common::listener;
 
 /// Runs the shim until it is asked to exit; `arguments` are those after the subcommand's name.
@@ -62,14 +62,15 @@ pub fn main(arguments: &[String]) -> ExitCode {
 
 /// Opens what needs rights, gives them up, then serves.
 fn run(args: &Args) -> io::Result<()> {
-    raise_descriptor_limit()?;
     let control = listener::bind(&args.directory.join(SOCKET))?;
     let handovers = listener::bind(&args.directory.join(format!("{SOCKET}{HANDOVER_SUFFIX}")))?;
     let router = args.router.as_deref().map(RouterSockets::enter);
     let router = router.transpose()?;
-    if !sandbox::enter(args.user, router.as_ref())? {
-        tracing::warn!("the kernel has no Landlock: access to files is limited by the user only");
+    let user = args.user;
+    if let Some(router) = &router {
+        router.run(move || confine::thread(user, Needs::Connections))?;
     }
+    confine::process(user, Needs::Connections)?;
     // One thread: its memory stays small, and DNS and handovers need little time.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -83,20 +84,10 @@ async fn serve(
     router: Option<RouterSockets>,
 ) -> io::Result<()> {
     let services = Services::new(router);
-    let shared = Arc::new(Shared::default());
+    let daemon = Control::new(Arc::new(Shared::default()), services.clone());
+    let ways = daemon.clone();
     tokio::select! {
-        result = Control::new(shared, services.clone()).serve(control) => result,
-        result = services.serve(handovers) => result,
+        result = daemon.serve(control) => result,
+        result = services.serve(handovers, Arc::new(move |node| ways.bypass_to(node))) => result,
     }
-}
-
-/// Permits as many descriptors as the daemon's limit allows: each published connection has two,
-/// each container two and each forwarded query one.
-fn raise_descriptor_limit() -> io::Result<()> {
-    let limit = rustix::process::getrlimit(Resource::Nofile);
-    let raised = Rlimit {
-        current: limit.maximum,
-        maximum: limit.maximum,
-    };
-    Ok(rustix::process::setrlimit(Resource::Nofile, raised)?)
 }

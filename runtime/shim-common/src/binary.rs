@@ -10,6 +10,7 @@ use crate::users::User;
 use rustix::process::{Resource, Rlimit};
 use std::fs::File;
 use std::os::fd::AsRawFd;
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -40,6 +41,20 @@ impl Binary {
             path: path.to_owned(),
             _file: None,
         }
+    }
+
+    /// Text that differs for another file, such as that of an upgrade.
+    pub fn identity(&self) -> String {
+        let text = |file: std::fs::Metadata| {
+            format!(
+                "{}-{}-{}.{}",
+                file.ino(),
+                file.len(),
+                file.mtime(),
+                file.mtime_nsec()
+            )
+        };
+        self.path.metadata().map(text).unwrap_or_default()
     }
 
     /// Builds a command for one of the hidden subcommands. Its streams are closed until the caller

@@ -10,7 +10,7 @@ use crate::seqpacket::{Seqpacket, is_closed};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::os::fd::BorrowedFd;
+use std::os::fd::{BorrowedFd, OwnedFd};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{
-    CONTRACT, Handover, HandoverAnswer, HandoverOutcome, MAX_HANDOVER, OLDEST_HANDOVER,
+    CONTRACT, Handover, HandoverAnswer, HandoverOutcome, Loan, MAX_HANDOVER, OLDEST_HANDOVER,
 };
 use wsw_api::spec::Protocol;
 use wsw_api::{ServiceId, TaskId};
@@ -30,7 +30,9 @@ const MAX_PENDING: usize = 1_024;
 /// container for at most four seconds; a longer delay means that the shim hangs.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
-type Pending = Mutex<BTreeMap<u64, oneshot::Sender<HandoverOutcome>>>;
+/// Outcome of a handover, with the socket of a loan.
+pub type Reply = (HandoverOutcome, Option<OwnedFd>);
+type Pending = Mutex<BTreeMap<u64, oneshot::Sender<Reply>>>;
 
 /// Channel to one shim.
 pub struct Handovers {
@@ -47,25 +49,27 @@ impl Handovers {
     pub fn connect(path: &Path) -> Result<Self> {
         let socket = Seqpacket::connect(path)
             .map_err(|e| Error::io(format_args!("connect to {}", path.display()), &e))?;
+        Ok(Self::new(socket))
+    }
+
+    pub fn new(socket: Seqpacket) -> Self {
         let socket = Arc::new(socket);
         let pending = Arc::new(Pending::default());
         let closed = CancellationToken::new();
         tokio::spawn(receive(socket.clone(), pending.clone(), closed.clone()));
-        Ok(Self {
+        Self {
             socket,
             pending,
             next: AtomicU64::new(1),
             contract: CONTRACT,
             closed,
-        })
+        }
     }
 
     /// Sets the version of the shim's contract.
-    pub fn speaking(self, contract: u32) -> Self {
-        Self {
-            contract: contract.max(OLDEST_HANDOVER),
-            ..self
-        }
+    pub fn speaking(mut self, contract: u32) -> Self {
+        self.contract = contract.max(OLDEST_HANDOVER);
+        self
     }
 
     /// True if the channel has closed; the shim may still run and accept a new one.
@@ -94,8 +98,8 @@ impl Handovers {
         client: SocketAddr,
         conn: BorrowedFd<'_>,
     ) -> Result<Option<HandoverOutcome>> {
-        self.send(self.handover(service, task, port, client), conn)
-            .await
+        let reply = self.send(self.handover(service, task, port, client), conn);
+        Ok(reply.await?.map(|(outcome, _)| outcome))
     }
 
     /// Offers the connection of a task's health check, which the task takes in standby, too.
@@ -111,7 +115,29 @@ impl Handovers {
             is_probe: true,
             ..self.handover(service, Some(task), (Protocol::Tcp, port), client)
         };
+        Ok(self.send(handover, conn).await?.map(|(outcome, _)| outcome))
+    }
+
+    /// Offers a connection of the gateway, or [borrows](Handover::loan) a socket in its place.
+    pub async fn borrow(
+        &self,
+        (service, task): (ServiceId, TaskId),
+        port: u16,
+        loan: Loan,
+        conn: BorrowedFd<'_>,
+    ) -> Result<Option<Reply>> {
+        let client = wsw_api::gateway::CLIENT;
+        let handover = Handover {
+            loan: Some(loan),
+            ..self.handover(service, Some(task), (Protocol::Tcp, port), client)
+        };
         self.send(handover, conn).await
+    }
+
+    /// Sends a message that has no descriptor and gets no answer.
+    pub async fn notify(&self, message: &impl serde::Serialize) -> std::io::Result<()> {
+        let message = rmp_serde::to_vec_named(message).map_err(std::io::Error::other)?;
+        self.socket.send(&message, &[]).await
     }
 
     fn handover(
@@ -130,21 +156,18 @@ impl Handovers {
             client,
             task,
             is_probe: false,
+            loan: None,
         }
     }
 
-    async fn send(
-        &self,
-        handover: Handover,
-        conn: BorrowedFd<'_>,
-    ) -> Result<Option<HandoverOutcome>> {
+    async fn send(&self, handover: Handover, conn: BorrowedFd<'_>) -> Result<Option<Reply>> {
         let (seq, message) = (handover.seq, rmp_serde::to_vec_named(&handover));
         let message = message.map_err(|error| Error::Invalid(format!("handover: {error}")))?;
         let (answer, answered) = oneshot::channel();
         {
             let mut pending = self.pending.lock();
             if pending.len() >= MAX_PENDING {
-                return Ok(Some(HandoverOutcome::Full));
+                return Ok(Some((HandoverOutcome::Full, None)));
             }
             // The table is cleared once at the end, under this lock.
             if self.is_closed() {
@@ -170,6 +193,13 @@ impl Handovers {
     }
 }
 
+/// The channel closes with its last user: the gateway replaces its channels.
+impl Drop for Handovers {
+    fn drop(&mut self) {
+        let _ = rustix::net::shutdown(&*self.socket, rustix::net::Shutdown::Write);
+    }
+}
+
 /// Removes an entry of the table when it is dropped.
 struct PendingEntry<'a> {
     pending: &'a Pending,
@@ -185,19 +215,14 @@ impl Drop for PendingEntry<'_> {
 /// Passes each answer to its caller until the socket closes, which it does with the shim. Remaining
 /// callers then learn that their connection was not taken.
 async fn receive(socket: Arc<Seqpacket>, pending: Arc<Pending>, closed: CancellationToken) {
-    let mut buffer = [0_u8; MAX_HANDOVER];
-    loop {
-        let answer = match socket.receive(&mut buffer).await {
-            Ok(0) | Err(_) => break,
-            Ok(length) => {
-                rmp_serde::from_slice::<HandoverAnswer>(buffer.get(..length).unwrap_or_default())
-            }
-        };
-        match answer {
+    while let Ok(Some(mut message)) = socket.receive_message(MAX_HANDOVER).await {
+        match rmp_serde::from_slice::<HandoverAnswer>(&message.bytes) {
+            // No descriptor was free for the lent socket.
+            Ok(answer) if message.is_truncated => drop(pending.lock().remove(&answer.seq)),
             Ok(answer) => {
                 let waiting = pending.lock().remove(&answer.seq);
                 // The caller may have timed out: its connection is closed then.
-                waiting.map(|waiting| waiting.send(answer.outcome));
+                waiting.map(|waiting| waiting.send((answer.outcome, message.descriptors.pop())));
             }
             Err(error) => tracing::warn!(%error, "invalid handover answer"),
         }
@@ -205,4 +230,19 @@ async fn receive(socket: Arc<Seqpacket>, pending: Arc<Pending>, closed: Cancella
     let mut pending = pending.lock();
     closed.cancel();
     pending.clear();
+}
+
+/// Answers a handover, unless the other end has exited.
+pub async fn answer(
+    channel: &Seqpacket,
+    seq: u64,
+    outcome: HandoverOutcome,
+    lent: Option<BorrowedFd<'_>>,
+) -> std::io::Result<()> {
+    let answer = HandoverAnswer { seq, outcome };
+    let answer = rmp_serde::to_vec_named(&answer).map_err(std::io::Error::other)?;
+    match channel.send(&answer, lent.as_slice()).await {
+        Err(error) if !is_closed(&error) => Err(error),
+        _ => Ok(()),
+    }
 }

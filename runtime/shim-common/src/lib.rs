@@ -5,12 +5,14 @@
 //!                 shim_process, liveness    notice that it has exited or hangs
 //!                 handovers                 offer connections to it
 //! in a shim       listener                  accepts the daemon's connections
+//!                 confine                   drops the rights of the net shim and the gateway
 //! in both         seqpacket, reactor        messages with file descriptors
 //!                 log                       writes the logs of tasks
 //! ```
-//! Invariant: code that runs in a shim makes only system calls that the Wasm shim's sandbox allows.
+//! Invariant: code that runs in the Wasm shim makes only system calls that its sandbox allows.
 
 pub mod binary;
+pub mod confine;
 pub mod handovers;
 pub mod listener;
 pub mod liveness;

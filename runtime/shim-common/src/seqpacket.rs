@@ -8,6 +8,7 @@ use rustix::net::{
     SendAncillaryBuffer, SendAncillaryMessage, SendFlags, SocketAddrUnix, SocketFlags, SocketType,
     sockopt,
 };
+use serde::{Serialize, de::DeserializeOwned};
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -20,6 +21,10 @@ use wsw_api::overlay::shim::MAX_DESCRIPTORS;
 const BUFFER: usize = 1 << 20;
 /// The kernel's limit of descriptors in one message. A receiver takes only [`MAX_DESCRIPTORS`].
 const SCM_MAX_FD: usize = 253;
+
+/// Size of the messages into which a value is split, and the limit of a whole one.
+const PART: usize = 32 << 10;
+const MAX_VALUE: usize = 256 << 20;
 
 /// One message.
 #[derive(Debug)]
@@ -40,13 +45,35 @@ impl From<UnixStream> for Seqpacket {
     }
 }
 
+impl TryFrom<OwnedFd> for Seqpacket {
+    type Error = io::Error;
+
+    fn try_from(socket: OwnedFd) -> io::Result<Self> {
+        UnixStream::from_std(socket.into()).map(Self)
+    }
+}
+
+impl AsFd for Seqpacket {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.0.as_fd()
+    }
+}
+
 impl Seqpacket {
+    /// Creates both ends of a connection.
+    pub fn pair() -> io::Result<(Self, Self)> {
+        let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+        let (one, other) =
+            rustix::net::socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, flags, None)?;
+        Ok((one.try_into()?, other.try_into()?))
+    }
+
     /// Connects to a listening socket.
     pub fn connect(path: &Path) -> io::Result<Self> {
         let socket = socket()?;
         rustix::net::connect(&socket, &SocketAddrUnix::new(path)?)?;
         let _ = sockopt::set_socket_send_buffer_size(&socket, BUFFER);
-        UnixStream::from_std(socket.into()).map(Self)
+        socket.try_into()
     }
 
     /// Process id of the other end; none if the kernel does not know it.
@@ -71,6 +98,43 @@ impl Seqpacket {
     /// Receives a message of at most `limit` bytes with its descriptors; none once the connection is closed.
     pub async fn receive_message(&self, limit: usize) -> io::Result<Option<Message>> {
         self.read(|| receive(&self.0, limit)).await
+    }
+
+    /// Sends a value of any size as MessagePack. All its messages but the last are full, and
+    /// have the byte 1 in front. Nothing else may be sent meanwhile.
+    pub async fn send_value(
+        &self,
+        value: &impl Serialize,
+        descriptors: &[BorrowedFd<'_>],
+    ) -> io::Result<()> {
+        let bytes = rmp_serde::to_vec_named(value).map_err(io::Error::other)?;
+        let mut parts = bytes.chunks(PART - 1);
+        let last = parts.next_back().unwrap_or_default();
+        for part in parts {
+            self.send(&[&[1], part].concat(), &[]).await?;
+        }
+        self.send(&[&[0], last].concat(), descriptors).await
+    }
+
+    /// Receives such a value; none once the connection is closed. One that is not understood gives
+    /// an error of the kind `InvalidData`, and the connection stays usable.
+    pub async fn receive_value<T: DeserializeOwned>(
+        &self,
+    ) -> io::Result<Option<(T, Vec<OwnedFd>)>> {
+        let mut bytes = Vec::new();
+        while let Some(message) = self.receive_message(PART).await? {
+            let is_within = !message.is_truncated && bytes.len() < MAX_VALUE;
+            let Some((more, part)) = message.bytes.split_first().filter(|_| is_within) else {
+                return Err(io::Error::other("the message is too large"));
+            };
+            bytes.extend_from_slice(part);
+            if *more == 0 {
+                let value = rmp_serde::from_slice(&bytes)
+                    .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+                return Ok(Some((value, message.descriptors)));
+            }
+        }
+        Ok(None)
     }
 
     async fn read<T>(&self, mut call: impl FnMut() -> io::Result<T>) -> io::Result<T> {

@@ -17,6 +17,8 @@ use tokio::process::Child;
 
 /// Time limit for a shim to exit after its connection was closed; then it is killed.
 const EXIT_TIMEOUT: Duration = Duration::from_millis(500);
+/// First and last pause between two attempts to connect to a new process; the pause doubles.
+const CONNECT_BACKOFF: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
 /// Length of the quoted tail of its log if it fails to start.
 const LOG_TAIL: u64 = 2_048;
 
@@ -52,6 +54,18 @@ pub fn log_tail(path: &Path) -> String {
             .join("; "))
     };
     read().unwrap_or_default()
+}
+
+/// Connects to a new process as soon as it listens.
+pub async fn connect_soon<T, E>(connect: impl Fn() -> Result<T, E>) -> T {
+    let mut pause = CONNECT_BACKOFF.0;
+    loop {
+        if let Ok(connection) = connect() {
+            return connection;
+        }
+        tokio::time::sleep(pause).await;
+        pause = (pause * 2).min(CONNECT_BACKOFF.1);
+    }
 }
 
 /// Handle of a shim's process.

@@ -1,7 +1,7 @@
 //! Users that the shims and the compiler run as if the daemon is root.
 //!
 //! Owns: the choice, and the files that store it (`<data root>/wasm-user`, `compile-user`,
-//! `net-user`). A named account takes precedence. Otherwise an id without an account is chosen once
+//! `net-user`, `gateway-user`). A named account takes precedence. Otherwise an id without an account is chosen once
 //! and kept, so that files of earlier tasks still belong to the same user. Without root everything
 //! runs as the daemon's own user.
 
@@ -26,6 +26,17 @@ pub struct User {
 }
 
 impl User {
+    /// Reads `UID:GID`.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (uid, gid) = text.split_once(':')?;
+        // The largest number means "unchanged" to the kernel.
+        let number = |text: &str| text.parse().ok().filter(|number| *number != u32::MAX);
+        Some(Self {
+            uid: number(uid)?,
+            gid: number(gid)?,
+        })
+    }
+
     /// Owner of a service's files: `--user`, or root by default, as with Docker.
     pub fn of_service(text: &str) -> Result<Self> {
         let id = |text: &str| {
@@ -55,6 +66,7 @@ pub struct Users {
     pub compiler: Option<User>,
     /// User of the net shim.
     pub net: Option<User>,
+    pub gateway: Option<User>,
 }
 
 impl Users {
@@ -64,31 +76,21 @@ impl Users {
             return Ok(Self::default());
         }
         let accounts = Accounts::read();
-        let shim = choose(
-            &accounts,
-            "wsw-wasm",
-            &data_root.join("wasm-user"),
-            data_root,
-            &[],
-        )?;
-        let compiler = choose(
-            &accounts,
-            "wsw-compile",
-            &data_root.join("compile-user"),
-            data_root,
-            &[shim.uid],
-        )?;
-        let net = choose(
-            &accounts,
-            "wsw-net",
-            &data_root.join("net-user"),
-            data_root,
-            &[shim.uid, compiler.uid],
-        )?;
+        let mut taken = Vec::new();
+        let mut next = |role: &str| -> Result<_> {
+            let (name, memory) = (
+                format!("wsw-{role}"),
+                data_root.join(format!("{role}-user")),
+            );
+            let user = choose(&accounts, &name, &memory, data_root, &taken)?;
+            taken.push(user.uid);
+            Ok(Some(user))
+        };
         Ok(Self {
-            shim: Some(shim),
-            compiler: Some(compiler),
-            net: Some(net),
+            shim: next("wasm")?,
+            compiler: next("compile")?,
+            net: next("net")?,
+            gateway: next("gateway")?,
         })
     }
 }

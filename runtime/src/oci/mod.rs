@@ -318,6 +318,11 @@ impl Containers {
         self.groups.count()
     }
 
+    /// Opens a further channel to the net shim, if it runs.
+    pub(crate) fn open_channel(&self) -> Option<wsw_shim_common::seqpacket::Seqpacket> {
+        self.router.shim().open_channel()
+    }
+
     /// Packets between nodes and name queries of containers; none without a net shim.
     pub(crate) async fn traffic(&self) -> Option<Counters> {
         Some(self.router.shim().state().await?.counters)

@@ -172,9 +172,9 @@ impl Wasm {
         self.services.has(service)
     }
 
-    /// True if the task accepts connections on this node.
-    pub fn serves_task(&self, task: TaskId) -> bool {
-        self.services.has_task(task)
+    /// Number of the shim in which a task accepts connections.
+    pub fn shim_of(&self, task: TaskId) -> Option<u32> {
+        self.services.shim_of(task)
     }
 
     /// Sets the way in which tasks reach their overlay networks; none outside of a swarm.

@@ -54,7 +54,9 @@ fn network(request: &TaskRequest, kind: Option<Kind>) -> Network {
         .labels
         .get(labels::ALLOW_OUTBOUND)
         .is_some_and(|allowed| !allowed.trim().is_empty());
-    let listens = !matches!(kind, Some(Kind::Http)) && !request.ports.is_empty();
+    let mut routed = wsw_api::gateway::ports(&request.service_labels);
+    let has_ports = !request.ports.is_empty() || routed.next().is_some();
+    let listens = !matches!(kind, Some(Kind::Http)) && has_ports;
     if reaches_out || listens || !request.networks.is_empty() {
         Network::Inet
     } else {

@@ -74,8 +74,8 @@ impl Services {
         self.lock().services.contains_key(&service)
     }
 
-    pub(super) fn has_task(&self, task: TaskId) -> bool {
-        self.lock().tasks.contains_key(&task)
+    pub(super) fn shim_of(&self, task: TaskId) -> Option<u32> {
+        self.lock().tasks.get(&task).copied()
     }
 
     /// Shims of the service in the order in which they are offered a connection. Each comes first
@@ -113,7 +113,7 @@ impl Services {
         let (service, task, shims) = match receiver {
             Receiver::Service(service) => (service, None, self.order(service)),
             Receiver::Task(service, task) => {
-                let shim = self.lock().tasks.get(&task).copied();
+                let shim = self.shim_of(task);
                 (service, Some(task), shim.into_iter().collect())
             }
         };
@@ -165,7 +165,7 @@ mod tests {
             services.remove_task(service, task(number), 1);
         }
         assert_eq!(services.order(service), [2]);
-        assert!(services.has_task(task(4)) && !services.has_task(task(3)));
+        assert_eq!([4, 3].map(|it| services.shim_of(task(it))), [Some(2), None]);
         services.remove_task(service, task(4), 2);
         assert!(!services.has(service));
         assert!(services.order(service).is_empty());

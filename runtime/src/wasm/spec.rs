@@ -215,7 +215,8 @@ fn annotations(
     if kind != shim::Kind::Http {
         // An HTTP server is handed connections and sees the client's address; a command listens and
         // is connected to.
-        let published = shim::Listen::of(&request.ports);
+        let published = shim::Listen::of(&request.ports)
+            .and_tcp(wsw_api::gateway::ports(&request.service_labels));
         let listen = if networks.is_empty() && !labels.loopback {
             published
         } else {

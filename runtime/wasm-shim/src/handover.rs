@@ -145,10 +145,12 @@ impl Listener {
         handover: &Handover,
         descriptor: OwnedFd,
     ) -> Result<(HandoverOutcome, Option<Work>), Error> {
+        // The gateway counts its requests itself.
+        let is_load = !handover.is_probe && handover.client != wsw_api::gateway::CLIENT;
         let receiver = Receiver {
             key: (handover.service, handover.protocol, handover.port),
             task: handover.task,
-            is_probe: handover.is_probe,
+            is_load,
         };
         let task = handover.task.map(|task| task.to_string());
         if handover.protocol == Protocol::Udp {
@@ -180,6 +182,7 @@ impl Listener {
                 id: handover.service,
                 connection,
                 task,
+                is_load,
                 client,
             };
             let work = connection::serve(Transport::new(descriptor)?, context, permit);

@@ -129,7 +129,7 @@ fn without_message(result: &Value) -> Value {
 }
 
 /// Writes a JSON object with one case on each line.
-fn record(file: &Path, results: &Results) {
+pub fn record(file: &Path, results: &Results) {
     let line =
         |(case, result): (&String, &Value)| format!("{}: {}", json!(case), without_message(result));
     let lines: Vec<String> = results.iter().map(line).collect();
@@ -138,7 +138,7 @@ fn record(file: &Path, results: &Results) {
 }
 
 #[track_caller]
-fn check(file: &Path, results: &Results, differences: &[Difference<'_>]) {
+pub fn check(file: &Path, results: &Results, differences: &[Difference<'_>]) {
     let text = std::fs::read_to_string(file);
     let text = text.unwrap_or_else(|error| panic!("{}: {error}", file.display()));
     let recorded: Results = serde_json::from_str(&text).expect("a recording is JSON");
@@ -164,7 +164,7 @@ fn check(file: &Path, results: &Results, differences: &[Difference<'_>]) {
     }
     assert!(
         faults.is_empty(),
-        "{} cases differ from {}, which `WSW_DOCKERD=record make test-long PART=dockerd` writes:\n{}",
+        "{} cases differ from {}, which `make test-long` writes with WSW_DOCKERD or WSW_TRAEFIK set to record:\n{}",
         faults.len(),
         file.display(),
         faults.join("\n")

@@ -4,6 +4,7 @@
 //! Owns: starting, stopping and cleaning up real processes.
 //! Never: assertions about the product's behaviour, or a sleep in place of waiting for a state.
 
+pub mod acme;
 pub mod archive;
 mod bridges;
 pub mod cases;
@@ -17,6 +18,7 @@ mod disk;
 mod dns_server;
 pub mod dockerd;
 mod emulation;
+pub mod gateway;
 mod guests;
 mod home;
 mod http;

@@ -159,6 +159,11 @@ impl Node {
     pub fn addr(&self) -> IpAddr {
         self.addr
     }
+    /// Makes the daemon's next start an upgrade to the same version in another file.
+    pub fn replace_binary(&mut self) {
+        self.binary = ordinary_user(self.directory.path()).0;
+    }
+
     /// Sets a variable of the daemon's environment from its next start on.
     pub fn set_env(&mut self, name: &str, value: &str) {
         self.env.retain(|(known, _)| known != name);
@@ -236,6 +241,7 @@ impl Node {
             .arg(self.listens(udp_port).to_string());
         command
             .env("WSW_PLUGIN_SOCKETS", self.directory.path().join("plugins"))
+            .env("NO_PROXY", "127.0.0.1,localhost,::1")
             .envs(self.env.iter().map(|(name, value)| (name, value)))
             .args(&self.flags)
             .env_remove("WSW_HOST")
@@ -244,7 +250,6 @@ impl Node {
             command.env(name, &self.proxy);
         }
         command
-            .env("NO_PROXY", "127.0.0.1,localhost,::1")
             .env_remove("no_proxy")
             .env_remove("ALL_PROXY")
             .env_remove("all_proxy");

@@ -70,8 +70,8 @@ pub struct Release {
 }
 
 impl Release {
-    /// Unpacks the data roots of an archive.
-    pub fn unpack(version: Version, archive: &str) -> Self {
+    /// Makes a copy without data roots.
+    pub fn empty(version: Version) -> Self {
         let directory = tempfile::Builder::new()
             .prefix("r")
             .rand_bytes(5)
@@ -80,6 +80,12 @@ impl Release {
         // Shims run as another user.
         let open = std::os::unix::fs::PermissionsExt::from_mode(0o755);
         std::fs::set_permissions(directory.path(), open).expect("the directory is the test's own");
+        Self { version, directory }
+    }
+
+    /// Unpacks the data roots of an archive.
+    pub fn unpack(version: Version, archive: &str) -> Self {
+        let Self { directory, .. } = Self::empty(version);
         let packed = version.source().join(format!("{archive}.tar.zst"));
         let mut tar = Command::new("tar");
         succeed(

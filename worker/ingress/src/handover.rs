@@ -7,11 +7,13 @@ use socket2::{Domain, Socket, Type};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::BorrowedFd;
+use wsw_api::gateway::shim::Channel;
 use wsw_api::shim::HandoverOutcome;
 use wsw_api::spec::Protocol;
 use wsw_api::usage::ServedCount;
 use wsw_api::{ServiceId, TaskId};
-use wsw_runtime::{OpenPort, PortOwner, Runtime};
+use wsw_runtime::{GatewayHome, OpenPort, PortOwner, Runtime};
+use wsw_shim_common::seqpacket::Seqpacket;
 
 /// Passes accepted connections and datagram flows to tasks of a service on this node.
 #[async_trait]
@@ -66,6 +68,21 @@ pub trait Handover: Send + Sync + 'static {
     fn accepts_flow(&self, _service: ServiceId, _task: SocketAddr) -> bool {
         true
     }
+
+    /// Returns none on a node that runs no processes.
+    fn gateway_home(&self) -> Option<&GatewayHome> {
+        None
+    }
+
+    /// Number of the Wasm shim in which a task accepts connections.
+    fn shim_of(&self, _task: TaskId) -> Option<u32> {
+        None
+    }
+
+    /// Connects to a running shim; returns the socket with the version of its contract.
+    fn open_channel(&self, _channel: Channel) -> Option<(Seqpacket, u32)> {
+        None
+    }
 }
 
 #[async_trait]
@@ -112,6 +129,18 @@ impl Handover for Runtime {
     }
     fn accepts_flow(&self, service: ServiceId, task: SocketAddr) -> bool {
         Runtime::accepts_flow(self, service, task)
+    }
+
+    fn gateway_home(&self) -> Option<&GatewayHome> {
+        Some(Runtime::gateway_home(self))
+    }
+
+    fn shim_of(&self, task: TaskId) -> Option<u32> {
+        Runtime::shim_of(self, task)
+    }
+
+    fn open_channel(&self, channel: Channel) -> Option<(Seqpacket, u32)> {
+        Runtime::open_channel(self, channel)
     }
 }
 

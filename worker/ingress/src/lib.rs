@@ -6,7 +6,8 @@
 //!                       ├─► relay ◄────► other nodes (a stream, or the bypass through `tunnels`)
 //!                       └─► waking       while the service sleeps
 //! ```
-//! `routes` and `networks` hold the leader's tables, which the worker keeps up to date.
+//! `routes` and `networks` hold the leader's tables, which the worker keeps up to date. `gateway` runs
+//! the process for HTTP and HTTPS.
 //!
 //! Invariants:
 //! - A connection is offered until a task has taken it, and no byte is read before that.
@@ -18,6 +19,7 @@ mod choice;
 mod dialer;
 #[cfg(test)]
 mod fixture;
+pub mod gateway;
 mod handover;
 mod networks;
 pub mod ports;

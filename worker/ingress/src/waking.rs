@@ -140,6 +140,16 @@ impl Waking {
         self.requested.notify_one();
     }
 
+    /// Asks the leader for a task on behalf of the gateway, which holds its requests itself.
+    pub fn request(&self, service: ServiceId) {
+        let mut state = self.lock();
+        if state.requests.len() < MAX_HELD {
+            state.requests.insert(service);
+        }
+        drop(state);
+        self.requested.notify_one();
+    }
+
     /// Reports whether there is a request for the leader.
     pub fn has_requests(&self) -> bool {
         !self.lock().requests.is_empty()

@@ -29,6 +29,7 @@ impl AgentLoop {
 
     pub(super) async fn stop(mut self, done: oneshot::Sender<()>) {
         self.goodbye(Goodbye::Restarting).await;
+        self.agent.gateway.stop().await;
         self.agent.tasks.store_dependencies();
         // A failed write is repaired by the next daemon process with its first change.
         let _ = tokio::time::timeout(LAST_WRITE_TIMEOUT, self.last_write()).await;
@@ -56,6 +57,7 @@ impl AgentLoop {
             tracing::error!("tasks did not exit in time");
         }
         let _ = tokio::time::timeout(LAST_WRITE_TIMEOUT, self.last_write()).await;
+        self.agent.gateway.retire().await;
         self.agent.ingress.stop().await;
         let _ = done.send(());
     }
@@ -75,6 +77,7 @@ impl AgentLoop {
     pub(super) async fn leave(mut self, done: oneshot::Sender<()>) {
         self.goodbye(Goodbye::Leaving).await;
         self.agent.ingress.set(ports::Table::default());
+        self.agent.gateway.retire().await;
         let tasks = &mut self.agent.tasks;
         tasks.kill_all();
         if tokio::time::timeout(LEAVE_TIMEOUT, tasks.drivers_done())

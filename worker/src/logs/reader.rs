@@ -85,7 +85,7 @@ impl Reader {
                 .board
                 .get(id)
                 .is_none_or(|row| !row.status.state.is_live()),
-            LogSelector::Service(_) => false,
+            LogSelector::Service(_) | LogSelector::Access(_) => false,
         }
     }
 
@@ -119,6 +119,10 @@ impl Reader {
                 })
                 .into_iter()
                 .collect(),
+            LogSelector::Access(id) => {
+                let (service, exited) = (ServiceId::default(), false);
+                vec![(id, TaskInfo { service, exited })]
+            }
             LogSelector::Service(service) => board
                 .of_service(service)
                 .into_iter()

@@ -40,6 +40,8 @@ const CHANGE_INTERVAL: Nanos = SECOND;
 /// Age from which on a report no longer counts. Workers send one each second, or fewer if they have
 /// many tasks to measure.
 const REPORT_TTL: Nanos = 20 * SECOND;
+/// The same for a node without tasks, whose gateway is silent without requests.
+const GATEWAY_REPORT_TTL: Nanos = 3 * SECOND;
 /// Time for which a lower number must have been enough.
 const WINDOW: Nanos = 60 * SECOND;
 
@@ -256,8 +258,14 @@ impl ServiceMeasurements {
                 silent_nodes += 1;
             }
         }
+        // Nodes without a task report the requests of their gateways.
+        let is_routed = view.is_routed(&service.spec);
         self.reports
-            .retain(|node, report| running.contains(node) && now.since(report.at) < REPORT_TTL);
+            .retain(|node, report| match running.contains(node) {
+                true => now.since(report.at) < REPORT_TTL,
+                false => is_routed && now.since(report.at) < GATEWAY_REPORT_TTL,
+            });
+        let is_reported = |node| self.reports.contains_key(node);
         let mut demand = Demand::new(rule.target, &service.spec.task.resources);
         for report in self.reports.values() {
             demand.add(&report.load);
@@ -265,7 +273,7 @@ impl ServiceMeasurements {
         demand.extrapolate(measured, all);
         Measurement {
             demand,
-            is_complete: !running.is_empty() && self.reports.len() == running.len(),
+            is_complete: !running.is_empty() && running.iter().all(is_reported),
             silent_nodes,
         }
     }

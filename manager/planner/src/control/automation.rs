@@ -44,6 +44,7 @@ pub(super) fn check(
         LABELS.contains(&name)
             || [OFFLINE, OFFLINE_SECRETS].contains(&name)
             || name.starts_with(settings::PREFIX)
+            || name.starts_with(wsw_api::gateway::labels::PREFIX)
     };
     let unknown = (labels.keys()).filter(|name| name.starts_with(PREFIX) && !is_known(name));
     let mut warnings: Vec<String> = unknown
@@ -56,7 +57,10 @@ pub(super) fn check(
     warnings.extend(secrets_warning(view, spec));
     let rule = automation.scale.as_ref();
     warnings.extend(rule.and_then(|rule| replicas_warning(rule, spec.mode)));
-    warnings.extend(rule.and_then(|rule| sleep_warning(rule, spec)));
+    warnings.extend(
+        rule.filter(|_| !view.is_routed(spec))
+            .and_then(|rule| sleep_warning(rule, spec)),
+    );
     if rule.is_some() && !view.knows(Feature::Scaling) {
         warnings.push(format!(
             "label {SCALE_TARGET} has no effect until every manager has this version of wsw"

@@ -109,7 +109,7 @@ pub(super) fn update(
 
 pub(super) fn remove(view: &Store, id: &PayloadId) -> Result<Decision> {
     view.require(Feature::Payloads)?;
-    find(view, id)?;
+    super::gateway::check_unused(view, find(view, id)?)?;
     if let Some(reason) = view.payload_in_use(id) {
         return Err(invalid(reason));
     }
@@ -244,7 +244,7 @@ fn check_labels(annotations: &Annotations) -> Result<()> {
 fn check_data(kind: PayloadKind, spec: &PayloadSpec) -> Result<()> {
     let (bytes, limit) = (spec.data.reveal().len(), kind.max_bytes());
     if (1..limit).contains(&bytes) {
-        return Ok(());
+        return super::gateway::check_payload(kind, spec);
     }
     Err(invalid(format!(
         "{} data must be larger than 0 and less than {limit} bytes",

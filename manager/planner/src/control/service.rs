@@ -2,7 +2,7 @@
 //!
 //! Owns: the checks of these writes, and the previous spec.
 
-use super::{Decision, keyvalue, scale, validate, volume};
+use super::{Decision, gateway, keyvalue, scale, validate, volume};
 use crate::plan::write_job;
 use crate::refusal::{Code, invalid, out_of_sequence, refuse};
 use crate::revision::{self, next_version, ports, rollback_status, template};
@@ -29,6 +29,7 @@ pub(super) fn create(
     warnings.extend(validate::unknown_descriptors(spec));
     warnings.extend(volume::check_service(view, None, spec)?);
     warnings.extend(keyvalue::check_service(view, spec)?);
+    warnings.extend(gateway::check_service(view, None, spec)?);
     check_host_network(view, spec)?;
     check_propagation(view, spec)?;
     ports::check(view, &spec.endpoint, None)?;
@@ -134,12 +135,13 @@ pub(super) fn update(
     }
     let old = find(view, id)?;
     let mut service = (**old).clone();
-    let mut warnings = Vec::new();
+    let mut warnings;
     if rollback == Rollback::No {
         warnings = super::automation::check(view, Some(old), spec)?;
         warnings.extend(validate::unknown_descriptors(spec));
         warnings.extend(volume::check_service(view, Some(&old.spec), spec)?);
         warnings.extend(keyvalue::check_service(view, spec)?);
+        warnings.extend(gateway::check_service(view, Some(old), spec)?);
         if discriminant(&old.spec.mode) != discriminant(&spec.mode) {
             return Err(refuse(
                 Code::Unimplemented,
@@ -165,6 +167,7 @@ pub(super) fn update(
             ));
         };
         super::automation::check_cycle(view, &previous)?;
+        warnings = gateway::check_service(view, Some(old), &previous)?;
         service.previous_spec = Some(std::mem::replace(&mut service.spec, previous));
         service.update_status = Some(rollback_status(now, "manually requested rollback"));
     }

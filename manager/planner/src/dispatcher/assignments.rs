@@ -11,8 +11,9 @@ use super::attached::AttachedNetworks;
 use super::dependencies::Dependencies;
 use super::endpoints::{Progress, Tables};
 use super::frames::Frames;
-use crate::Store;
+use crate::store::{Store, has_gateway};
 use std::collections::{BTreeMap, BTreeSet};
+use wsw_api::feature::Feature;
 use wsw_api::id::{NetworkId, NodeId, ServiceId, SessionId, TaskId};
 use wsw_api::network::NetworkAddress;
 use wsw_api::offline::Offline;
@@ -29,7 +30,7 @@ const ROUTES: Interval = Interval {
     nodes_of_step: 100,
     max_steps: 20,
 };
-/// Overlay networks: others have to learn of the end of a task while it accepts connections.
+/// Overlay networks and gateways: others have to learn of the end of a task while it accepts connections.
 const NETWORKS: Interval = Interval {
     nodes_of_step: 1_000,
     max_steps: 3,
@@ -48,8 +49,8 @@ impl super::Sessions {
 #[derive(Debug)]
 pub(super) struct AssignmentSet {
     boot: SessionId,
-    /// The worker reads rows in their shared encoded form.
-    reads_shared: bool,
+    /// Feature level of the worker.
+    level: u32,
     fresh: bool,
     tasks: BTreeMap<TaskId, SentTask>,
     dependencies: Dependencies,
@@ -59,6 +60,8 @@ pub(super) struct AssignmentSet {
     /// Volumes whose claims have changed.
     dirty_volumes: BTreeSet<String>,
     seen: Progress,
+    /// Last change of the gateways' table that the worker has; none on a node without a gateway.
+    gateway_seen: Option<u64>,
     /// Earliest times for the next differences of the routes and of the networks. When one is sent,
     /// the other one is, too.
     routes_at: Time,
@@ -76,10 +79,10 @@ struct SentTask {
 }
 
 impl AssignmentSet {
-    pub(super) fn new(boot: SessionId, reads_shared: bool) -> Self {
+    pub(super) fn new(boot: SessionId, level: u32) -> Self {
         Self {
             boot,
-            reads_shared,
+            level,
             fresh: true,
             tasks: BTreeMap::new(),
             dependencies: Dependencies::default(),
@@ -87,6 +90,7 @@ impl AssignmentSet {
             dirty: BTreeSet::new(),
             dirty_volumes: BTreeSet::new(),
             seen: Progress::default(),
+            gateway_seen: None,
             routes_at: Time(0),
             networks_at: Time(0),
         }
@@ -127,10 +131,26 @@ impl AssignmentSet {
         }
     }
 
+    /// The state may have the level of the node's previous daemon.
+    fn wants_gateway(&self, view: &Store, node: &NodeId) -> bool {
+        self.level >= Feature::Gateway.level() && view.node(node).is_some_and(|it| has_gateway(it))
+    }
+
+    /// Begins again with the complete set if the node has got or lost its gateway. Returns whether it has.
+    pub(super) fn follow_gateway(&mut self, view: &Store, node: &NodeId) -> bool {
+        let has_changed =
+            !self.fresh && self.gateway_seen.is_some() != self.wants_gateway(view, node);
+        if has_changed {
+            *self = Self::new(self.boot, self.level);
+        }
+        has_changed
+    }
+
     /// Time at which the next difference of the tables may be sent, if there is one.
     pub(super) fn flush_at(&self, tables: &Tables) -> Option<Time> {
         let routes = (self.seen != tables.last()).then_some(self.routes_at);
-        let networks = (!self.networks.is_current()).then_some(self.networks_at);
+        let lacks_rows = (self.gateway_seen).is_some_and(|it| it != tables.gateway.rows.last());
+        let networks = (lacks_rows || !self.networks.is_current()).then_some(self.networks_at);
         routes.into_iter().chain(networks).min()
     }
 
@@ -154,12 +174,16 @@ impl AssignmentSet {
         tables: &mut Tables,
         now: Time,
     ) -> Vec<Assignments> {
-        if tables.are_too_new(self.seen) || self.networks.is_too_old(&tables.networks, &node) {
-            *self = Self::new(self.boot, self.reads_shared);
+        if tables.are_too_new(self.seen)
+            || self.networks.is_too_old(&tables.networks, &node)
+            || (self.gateway_seen).is_some_and(|it| tables.gateway.rows.is_too_old(it))
+        {
+            *self = Self::new(self.boot, self.level);
         }
         let complete = std::mem::take(&mut self.fresh);
-        let mut frames = Frames::new(complete, self.reads_shared);
+        let mut frames = Frames::new(complete, self.level >= Feature::SharedTables.level());
         if complete {
+            self.gateway_seen = self.wants_gateway(view, &node).then_some(0);
             let claims = view.volume_claims_on(&node);
             self.dirty_volumes = claims.map(|claim| claim.name.clone()).collect();
         }
@@ -212,7 +236,7 @@ impl AssignmentSet {
     }
 
     fn tables(&mut self, tables: &mut Tables, frames: &mut Frames) {
-        let shared = self.reads_shared.then(|| tables.encoded_since(self.seen));
+        let shared = frames.reads_shared.then(|| tables.encoded_since(self.seen));
         match shared.flatten() {
             Some(shared) => shared.iter().for_each(|rows| frames.share(rows)),
             None => {
@@ -223,6 +247,11 @@ impl AssignmentSet {
             }
         }
         self.seen = tables.last();
+        if let Some(seen) = &mut self.gateway_seen {
+            let changes = tables.gateway.since(*seen);
+            changes.iter().for_each(|rows| frames.share(rows));
+            *seen = tables.gateway.rows.last();
+        }
     }
 
     fn task(

@@ -7,6 +7,7 @@
 //! lack the same changes share their encoded form.
 
 use super::encoded::EncodedDifferences;
+use super::gateway::GatewayTable;
 use super::networks::NetworkTables;
 use super::node_changes::{NodeChanges, changed_nodes};
 use super::rows::Rows;
@@ -27,6 +28,7 @@ pub(super) struct Tables {
     pub(super) endpoints: Rows<ServiceId, ServiceEndpoint>,
     pub(super) peers: Rows<NodeId, PeerNode>,
     pub(super) networks: NetworkTables,
+    pub(super) gateway: GatewayTable,
     /// Nodes whose clients wait for the first running task of a service.
     awaited: BTreeMap<ServiceId, BTreeSet<NodeId>>,
     /// Last changes within the row of each service.

@@ -18,6 +18,7 @@ mod dependencies;
 mod encoded;
 mod endpoints;
 mod frames;
+mod gateway;
 mod heartbeat;
 mod networks;
 mod node_changes;
@@ -41,7 +42,7 @@ use std::sync::Arc;
 use wsw_api::automation::Load;
 use wsw_api::entry::Change;
 use wsw_api::error::{Error, Result};
-use wsw_api::feature::{Feature, announced};
+use wsw_api::feature::announced;
 use wsw_api::id::{NodeId, ServiceId, SessionId, TaskId};
 use wsw_api::object::{NodeDescription, NodeState, NodeStatus};
 use wsw_api::offline::Offline;
@@ -164,6 +165,7 @@ impl Sessions {
             self.tables.node(view, &node.id);
         }
         self.tables.networks.fill(view);
+        self.tables.gateway.fill(view);
         let patience = self.patience(view);
         let mut changes = Vec::new();
         for node in view
@@ -202,10 +204,9 @@ impl Sessions {
             )));
         };
         let session = SessionId::from_bytes(mint());
-        let reads_shared = announced(description) >= Feature::SharedTables.level();
         self.quiet_until = Time(0);
         let replaced = self.end(&node).map(|old| old.id);
-        let sent = AssignmentSet::new(boot, reads_shared);
+        let sent = AssignmentSet::new(boot, announced(description));
         self.live.insert(node, Session { id: session, sent });
         self.unsent.insert(node);
         self.deadlines.heard(node, now, &self.heartbeat);
@@ -342,6 +343,7 @@ impl Sessions {
                     received.changes.push(Change::VolumeReports { node, rows });
                 }
             }
+            WorkerFrame::Confirm(index) => self.tables.gateway.confirm(&node, index),
             WorkerFrame::Goodbye(why) => {
                 received.closed = true;
                 received.changes = self.goodbye(view, node, why, now);
@@ -429,6 +431,11 @@ impl Sessions {
     /// Returns sessions that the dispatcher closed, with the reason for their workers.
     pub fn take_closed(&mut self) -> Vec<(NodeId, SessionId, String)> {
         std::mem::take(&mut self.closed)
+    }
+
+    /// True if all gateways have the challenges of the state that was last [touched](Self::touched).
+    pub fn has_confirmed_challenges(&self) -> bool {
+        self.tables.gateway.is_confirmed()
     }
 
     /// The node's live session.

@@ -35,13 +35,19 @@ impl<K, V> Default for Rows<K, V> {
     }
 }
 
-impl<K: Ord + Copy, V: PartialEq> Rows<K, V> {
+impl<K: Ord + Clone, V: PartialEq> Rows<K, V> {
     pub(super) fn last(&self) -> u64 {
         self.last
     }
 
     pub(super) fn get(&self, id: &K) -> Option<&V> {
         self.rows.get(id).and_then(|(_, row)| row.as_ref())
+    }
+
+    /// Keys of the current rows, from this one on.
+    pub(super) fn keys_from(&self, first: K) -> impl Iterator<Item = &K> {
+        let later = self.rows.range(first..);
+        later.filter_map(|(key, (_, row))| row.as_ref().map(|_| key))
     }
 
     /// Sets a row. If it differs, it gets a new number, and the result is true.
@@ -57,7 +63,7 @@ impl<K: Ord + Copy, V: PartialEq> Rows<K, V> {
         if row.is_none() {
             self.graves.insert(self.last);
         }
-        self.by_number.insert(self.last, id);
+        self.by_number.insert(self.last, id.clone());
         self.rows.insert(id, (self.last, row));
         if self.graves.len() > MAX_GRAVES {
             self.forget_oldest();
@@ -85,7 +91,7 @@ impl<K: Ord + Copy, V: PartialEq> Rows<K, V> {
     pub(super) fn since(&self, seen: u64) -> impl Iterator<Item = (K, Option<&V>)> + '_ {
         self.by_number
             .range(seen + 1..)
-            .map(|(_, id)| (*id, self.get(id)))
+            .map(|(_, id)| (id.clone(), self.get(id)))
             .filter(move |(_, row)| seen > 0 || row.is_some())
     }
 }

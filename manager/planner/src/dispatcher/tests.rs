@@ -1,6 +1,7 @@
 //! Tests of the dispatcher: fencing, differences, deadlines.
 
 mod dependencies;
+mod gateway;
 mod networks;
 mod scaling;
 mod tables;

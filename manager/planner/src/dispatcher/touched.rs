@@ -64,6 +64,7 @@ impl Sessions {
             self.tables_quiet_until = Time(0);
         }
         self.networks_touched(view, touched);
+        self.gateway_touched(view, touched);
     }
 
     /// Marks the tasks of a service whose setting for offline nodes has changed.
@@ -82,6 +83,21 @@ impl Sessions {
             {
                 session.sent.mark(&[task.id]);
                 self.unsent.insert(node);
+            }
+        }
+    }
+
+    fn gateway_touched(&mut self, view: &Store, touched: &ChangeSet) {
+        let before = self.tables.gateway.rows.last();
+        self.tables.gateway.touched(view, touched);
+        if self.tables.gateway.rows.last() != before {
+            self.tables_quiet_until = Time(0);
+        }
+        for node in &touched.nodes {
+            if let Some(session) = self.live.get_mut(node)
+                && session.sent.follow_gateway(view, node)
+            {
+                self.unsent.insert(*node);
             }
         }
     }

@@ -163,6 +163,10 @@ impl Store {
                 .iter()
                 .for_each(|(key, value)| self.values.set(key, value.as_ref())),
             Change::RemoveKeyValueStore(name) => self.values.remove_store(name),
+            Change::SetCertificate(host, new) => {
+                self.set_certificate(host, new.as_deref(), touched)
+            }
+            Change::SetIssuer(name, credentials) => self.set_issuer(name, credentials.as_ref()),
         }
     }
 

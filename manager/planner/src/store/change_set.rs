@@ -36,6 +36,8 @@ pub struct ChangeSet {
     pub volumes_by_node: BTreeMap<NodeId, BTreeSet<String>>,
     /// A claim changed in a way that may concern tasks.
     pub volume_homes: bool,
+    /// Hosts whose certificates or orders changed.
+    pub certificates: BTreeSet<String>,
 }
 
 impl ChangeSet {
@@ -58,6 +60,7 @@ impl ChangeSet {
         }
         self.endpoints.extend(other.endpoints);
         self.starts.extend(other.starts);
+        self.certificates.extend(other.certificates);
         self.volume_homes |= other.volume_homes;
         for (node, names) in other.volumes_by_node {
             self.volumes_by_node.entry(node).or_default().extend(names);

@@ -10,10 +10,12 @@
 mod addresses;
 mod apply;
 mod apply_tasks;
+mod certificates;
 mod change_set;
 mod containers;
 mod differences;
 mod failures;
+mod gateway;
 mod guard;
 mod index;
 mod keyvalue;
@@ -36,6 +38,7 @@ pub(crate) use addresses::{has_its_vips, vip_networks};
 pub use change_set::ChangeSet;
 pub use differences::TaskChange;
 pub use failures::Failures;
+pub use gateway::has_gateway;
 pub(crate) use index::is_container;
 pub use index::{Load, TaskCounts};
 pub use keyvalue::{StoreSize, Values};
@@ -49,13 +52,14 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use wsw_api::automation::Scale;
 use wsw_api::entry::Outcome;
+use wsw_api::gateway::certificate::Certificate;
 use wsw_api::id::{NetworkId, NodeId, PayloadId, RequestId, ServiceId, SessionId, TaskId};
 use wsw_api::keyvalue::Receipt;
 use wsw_api::network::{Network, NetworkAddress};
 use wsw_api::object::{Cluster, Node, NodeState, Service, Template};
 use wsw_api::offline::Offline;
 use wsw_api::overlay::ContainerAttachment;
-use wsw_api::payload::{Payload, PayloadKind};
+use wsw_api::payload::{Payload, PayloadData, PayloadKind};
 use wsw_api::registry::ServiceAuth;
 use wsw_api::spec::Protocol;
 use wsw_api::task::Task;
@@ -116,6 +120,8 @@ pub struct Store {
     moving_volumes: OrdSet<String>,
     values: Values,
     receipts: OrdMap<NodeId, Arc<Receipt>>,
+    certificates: OrdMap<String, Arc<Certificate>>,
+    issuers: OrdMap<String, PayloadData>,
     /// Nanoseconds that the leader's wall clock is ahead of cluster time. Set by the manager for
     /// readers and drafts: no part of the replicated state.
     wall_ahead: i64,

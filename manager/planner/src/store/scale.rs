@@ -59,11 +59,13 @@ impl Store {
         (has_failed && self.is_asleep(service)).then_some(&*scale.reason)
     }
 
-    /// True if requests reach the service through a published port or a VIP, where nodes hold them
+    /// True if requests reach the service through a published port, a VIP or a route, where nodes hold them
     /// until a replica runs.
     pub(crate) fn can_wake(&self, service: &Service) -> bool {
         let mut ports = service.ports.iter();
-        !service.vips.is_empty() || ports.any(|port| port.mode == PublishMode::Ingress)
+        !service.vips.is_empty()
+            || ports.any(|port| port.mode == PublishMode::Ingress)
+            || self.is_routed(&service.spec)
     }
 
     /// Scaling rule of a replicated service; none before every manager knows such rules.

@@ -8,12 +8,13 @@ use std::sync::Arc;
 use wsw_api::automation::Scale;
 use wsw_api::entry::Outcome;
 use wsw_api::error::{Error, Result};
+use wsw_api::gateway::certificate::Certificate;
 use wsw_api::id::{NodeId, RequestId, ServiceId, SessionId, TaskId};
 use wsw_api::keyvalue::{Key, Receipt, Value};
 use wsw_api::network::{Network, NetworkAddress};
 use wsw_api::object::{Cluster, Node, Service, Template};
 use wsw_api::overlay::ContainerAttachment;
-use wsw_api::payload::Payload;
+use wsw_api::payload::{Payload, PayloadData};
 use wsw_api::registry::ServiceAuth;
 use wsw_api::task::Task;
 use wsw_api::time::Time;
@@ -68,6 +69,11 @@ pub struct Snapshot {
     pub values: Vec<(Arc<Key>, Value)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub receipts: Vec<Arc<Receipt>>,
+    /// Certificates of routes, from the ninth feature level on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub certificates: Vec<Arc<Certificate>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub issuers: Vec<(String, PayloadData)>,
 }
 
 impl Store {
@@ -125,6 +131,8 @@ impl Store {
             volumes: self.volumes.values().cloned().collect(),
             values: self.values.rows(),
             receipts: self.receipts.values().cloned().collect(),
+            certificates: self.certificates().cloned().collect(),
+            issuers: self.issuers.clone().into_iter().collect(),
         }
     }
 
@@ -187,6 +195,9 @@ impl Store {
         for receipt in snapshot.receipts {
             store.receipts.insert(receipt.node, receipt);
         }
+        let certificates = snapshot.certificates.into_iter();
+        store.certificates = certificates.map(|own| (own.host.clone(), own)).collect();
+        store.issuers = snapshot.issuers.into_iter().collect();
         for (id, outcome) in snapshot.requests {
             store.request_order.push_back(id);
             store.outcomes.insert(id, outcome);

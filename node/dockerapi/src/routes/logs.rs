@@ -57,6 +57,14 @@ pub async fn task(call: Call) -> Answer {
     .await
 }
 
+/// `GET /wsw/routes/{host}/logs`: requests for a host on all nodes.
+pub async fn access(call: Call) -> Answer {
+    let host = super::gateway::logged_host(&call).await?;
+    let query = query(&call, service_tail(&call)?)?;
+    let of = LogSelector::Access(wsw_api::gateway::log_id(&host));
+    stream(&call, of, query, true, false).await
+}
+
 /// `GET /containers/{id}/logs`: logs of one container of this node.
 pub async fn container(call: Call) -> Answer {
     let id = super::containers::find(&call).await?;

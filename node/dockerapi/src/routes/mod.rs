@@ -14,6 +14,7 @@ pub mod control;
 pub mod create;
 pub mod events;
 pub mod exec;
+pub mod gateway;
 pub mod hijack;
 pub mod images;
 pub mod keyvalue;

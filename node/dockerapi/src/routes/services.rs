@@ -8,7 +8,7 @@ use crate::error::{Answer, ApiError};
 use crate::filters::Filters;
 use crate::names;
 use crate::resolve;
-use crate::routes::{payloads, service_networks};
+use crate::routes::{gateway, payloads, service_networks};
 use http::{HeaderMap, StatusCode, header};
 use wsw_api::control::{Rollback, Write};
 use wsw_api::entry::Outcome;
@@ -88,7 +88,8 @@ pub async fn create(mut call: Call) -> Answer {
     check_propagation(&call, &spec.task).await?;
     let auth = transfers::auth(&call.headers)?;
     check_image(&call, &spec.task, auth.as_ref()).await?;
-    let advice = review_image(&call, &spec.task).await?;
+    let mut advice = review_image(&call, &spec.task).await?;
+    advice.extend(gateway::check_certificates(&call, None, &spec).await?);
     let write = Write::CreateService {
         spec: Box::new(spec),
     };
@@ -164,6 +165,9 @@ pub async fn update(mut call: Call) -> Answer {
     let mut warnings = Vec::new();
     if spec.task.container != current.spec.task.container && rollback == Rollback::No {
         warnings = review_image(&call, &spec.task).await?;
+    }
+    if rollback == Rollback::No {
+        warnings.extend(gateway::check_certificates(&call, Some(&current), &spec).await?);
     }
     let write = Write::UpdateService {
         id: current.id,

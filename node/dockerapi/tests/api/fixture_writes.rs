@@ -98,6 +98,10 @@ impl Fixture {
             | Write::WriteValues { .. }
             | Write::SetValue { .. }
             | Write::RemoveKeyValueStore { .. }
+            | Write::PutCertificate(_)
+            | Write::RemoveCertificate { .. }
+            | Write::RenewCertificate { .. }
+            | Write::SetIssuer { .. }
             | Write::ReleaseVolume { .. }
             | Write::AttachContainer { .. }
             | Write::DetachContainers { .. }) => {

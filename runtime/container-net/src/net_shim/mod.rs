@@ -32,6 +32,7 @@ use wsw_api::spec::Protocol;
 use wsw_api::{ServiceId, TaskId};
 use wsw_shim_common::binary::Binary;
 use wsw_shim_common::handovers::Handovers;
+use wsw_shim_common::seqpacket::Seqpacket;
 use wsw_shim_common::shim_process::Process;
 use wsw_shim_common::users::User;
 
@@ -185,6 +186,11 @@ impl NetShim {
         // Nothing is left to be started again.
         slot.failure = None;
         self.end(&mut slot).await;
+    }
+
+    /// Opens a further channel for connections; none without a process.
+    pub fn open_channel(&self) -> Option<Seqpacket> {
+        Seqpacket::connect(&self.paths.handover()).ok()
     }
 
     /// Returns the channel for connections; none without a process.

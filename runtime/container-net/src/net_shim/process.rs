@@ -4,20 +4,18 @@
 
 use super::client::Control;
 use crate::kernel::namespace;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 use wsw_api::overlay::shim::{SOCKET, SUBCOMMAND};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::HANDOVER_SUFFIX;
 use wsw_archive::files;
 use wsw_shim_common::binary::Binary;
-use wsw_shim_common::shim_process::{Process, log_tail, open_log};
+use wsw_shim_common::shim_process::{Process, connect_soon, log_tail, open_log};
 use wsw_shim_common::users::User;
 
 /// Time limit for a new process to listen.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
-/// First and last pause between two attempts to connect; the pause doubles.
-const CONNECT_BACKOFF: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
 
 /// Files of the net shim.
 #[derive(Debug, Clone)]
@@ -75,7 +73,7 @@ pub(super) async fn start(
     let mut process = spawn(binary, user, paths)?;
     let socket = paths.socket();
     let connected = tokio::select! {
-        connected = tokio::time::timeout(START_TIMEOUT, connect_soon(&socket)) => {
+        connected = tokio::time::timeout(START_TIMEOUT, connect_soon(|| Control::connect(&socket))) => {
             connected.map_err(|_| format!("it did not listen within {} s", START_TIMEOUT.as_secs()))
         }
         how = process.exited() => Err(how),
@@ -112,15 +110,4 @@ fn spawn(binary: &Binary, user: Option<User>, paths: &ShimPaths) -> Result<Proce
         .spawn()
         .map_err(|e| Error::io("start the net shim", &e))?;
     Ok(Process::Child(Box::new(child)))
-}
-
-async fn connect_soon(path: &Path) -> Control {
-    let mut pause = CONNECT_BACKOFF.0;
-    loop {
-        if let Ok(control) = Control::connect(path) {
-            return control;
-        }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(CONNECT_BACKOFF.1);
-    }
 }

@@ -117,7 +117,7 @@ impl Bypass {
         Some(outcome)
     }
 
-    async fn ask(&self, request: &Request) -> io::Result<(HandoverOutcome, TcpStream)> {
+    pub(super) async fn ask(&self, request: &Request) -> io::Result<(HandoverOutcome, TcpStream)> {
         let mut other = self.services.connect_in_router(request.address).await?;
         configure(&other)?;
         send(&mut other, &request.opening).await?;
@@ -127,10 +127,10 @@ impl Bypass {
 }
 
 /// Counts a connection to a node while it exists.
-struct OpenToNode(Arc<Bypass>, NodeId);
+pub(super) struct OpenToNode(Arc<Bypass>, NodeId);
 
 impl OpenToNode {
-    fn count(bypass: &Arc<Bypass>, node: NodeId) -> Self {
+    pub(super) fn count(bypass: &Arc<Bypass>, node: NodeId) -> Self {
         *bypass.open.lock().entry(node).or_default() += 1;
         Self(bypass.clone(), node)
     }

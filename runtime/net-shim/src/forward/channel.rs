@@ -9,17 +9,17 @@
 //! end open as long as it lives, so it can offer the connection to nobody else then. An invalid
 //! message closes its channel and is logged.
 
+use super::loan::{Ways, lend};
 use super::services::Services;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use tokio::net::UnixListener;
-use wsw_api::shim::{
-    CONTRACT, Handover, HandoverAnswer, HandoverOutcome, MAX_HANDOVER, OLDEST_HANDOVER,
-};
+use wsw_api::shim::{CONTRACT, Handover, HandoverOutcome, MAX_HANDOVER, OLDEST_HANDOVER};
 use wsw_api::spec::Protocol;
+use wsw_shim_common::handovers::answer;
 use wsw_shim_common::listener;
-use wsw_shim_common::seqpacket::{Seqpacket, is_closed};
+use wsw_shim_common::seqpacket::Seqpacket;
 
 /// Reason for closing a channel.
 #[derive(Debug, thiserror::Error)]
@@ -32,22 +32,20 @@ enum Error {
     Descriptors(usize),
     #[error("{0}")]
     Decode(#[from] rmp_serde::decode::Error),
-    #[error("{0}")]
-    Encode(#[from] rmp_serde::encode::Error),
 }
 
 impl Services {
     /// Serves channels. Returns only if the socket cannot be used.
-    pub async fn serve(self: Arc<Self>, listener: OwnedFd) -> io::Result<()> {
+    pub async fn serve(self: Arc<Self>, listener: OwnedFd, ways: Ways) -> io::Result<()> {
         let socket = UnixListener::from_std(listener.into())?;
-        let receive = |channel| receive_all(self.clone(), channel);
+        let receive = |channel| receive_all(self.clone(), ways.clone(), channel);
         listener::serve(socket, "published connections", receive).await;
         Ok(())
     }
 }
 
 /// Receives connections until the daemon closes the channel.
-async fn receive_all(services: Arc<Services>, channel: Seqpacket) -> Result<(), Error> {
+async fn receive_all(services: Arc<Services>, ways: Ways, channel: Seqpacket) -> Result<(), Error> {
     let channel = Arc::new(channel);
     while let Some(message) = channel.receive_message(MAX_HANDOVER).await? {
         if message.is_truncated {
@@ -61,17 +59,23 @@ async fn receive_all(services: Arc<Services>, channel: Seqpacket) -> Result<(), 
         // The daemon connects the sockets of UDP flows itself.
         let is_known = (OLDEST_HANDOVER..=CONTRACT).contains(&handover.contract);
         if !is_known || handover.protocol != Protocol::Tcp {
-            answer(&channel, handover.seq, HandoverOutcome::None).await?;
+            answer(&channel, handover.seq, HandoverOutcome::None, None).await?;
             continue;
         }
         let Some(permit) = services.reserve() else {
-            answer(&channel, handover.seq, HandoverOutcome::Full).await?;
+            answer(&channel, handover.seq, HandoverOutcome::Full, None).await?;
             continue;
         };
-        let (services, channel) = (services.clone(), channel.clone());
+        let (services, ways, channel) = (services.clone(), ways.clone(), channel.clone());
         tokio::spawn(async move {
+            if handover.loan.is_some() {
+                if let Err(error) = lend((&services, &ways), channel, &handover, descriptor).await {
+                    tracing::warn!(%error, "cannot answer the gateway");
+                }
+                return;
+            }
             let (outcome, connection) = services.connect(&handover, descriptor).await;
-            if let Err(error) = answer(&channel, handover.seq, outcome).await {
+            if let Err(error) = answer(&channel, handover.seq, outcome, None).await {
                 tracing::warn!(%error, "cannot answer the daemon");
                 return;
             }
@@ -84,15 +88,6 @@ async fn receive_all(services: Arc<Services>, channel: Seqpacket) -> Result<(), 
         });
     }
     Ok(())
-}
-
-/// Answers the daemon, unless it has exited.
-async fn answer(channel: &Seqpacket, seq: u64, outcome: HandoverOutcome) -> Result<(), Error> {
-    let answer = rmp_serde::to_vec_named(&HandoverAnswer { seq, outcome })?;
-    match channel.send(&answer, &[]).await {
-        Err(error) if !is_closed(&error) => Err(error.into()),
-        _ => Ok(()),
-    }
 }
 
 #[cfg(test)]

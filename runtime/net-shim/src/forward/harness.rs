@@ -67,6 +67,7 @@ pub(super) fn offer(port: u16, client: SocketAddr) -> Handover {
         client,
         task: None,
         is_probe: false,
+        loan: None,
     }
 }
 
@@ -103,7 +104,11 @@ impl Container {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("shim.sock.fd");
         let services = Services::new(router);
-        tokio::spawn(services.clone().serve(listener::bind(&path).unwrap()));
+        tokio::spawn(
+            services
+                .clone()
+                .serve(listener::bind(&path).unwrap(), Arc::new(|_| None)),
+        );
         services.admit(target);
         Self {
             services,

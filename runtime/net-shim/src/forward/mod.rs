@@ -14,6 +14,7 @@ mod counter;
 #[cfg(test)]
 mod harness;
 mod http1;
+mod loan;
 mod services;
 
 pub use bypass::{Bypass, Request as BypassRequest};

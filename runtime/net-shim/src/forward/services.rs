@@ -292,15 +292,7 @@ impl Services {
             }
         };
         let _ = client.set_nodelay(true);
-        let opening = Opening {
-            service: handover.service,
-            port: handover.port,
-            protocol: handover.protocol,
-            client: handover.client,
-            hit: client.local_addr().unwrap_or(handover.client),
-            task: handover.task,
-            may_bypass: false,
-        };
+        let opening = Opening::of(handover, client.local_addr().unwrap_or(handover.client));
         match self.find(&opening).await {
             Some((server, open)) => {
                 let connection = Connection::new(client, server, Some(open));
@@ -323,7 +315,9 @@ impl Services {
             };
             let limit = end.min(now + CONNECT_TIMEOUT);
             if let Ok(Ok(server)) = timeout_at(limit, self.open(&container.target, opening)).await {
-                return Some((server, open.accepted()));
+                // The gateway counts its requests itself.
+                let is_load = opening.client != wsw_api::gateway::CLIENT;
+                return Some((server, if is_load { open.accepted() } else { open }));
             }
         }
         None

@@ -26,6 +26,7 @@ use wsw_api::usage::{ServedCount, Usage};
 use wsw_api::{TaskId, Time};
 use wsw_shim_common::handovers::Handovers;
 use wsw_shim_common::liveness;
+use wsw_shim_common::seqpacket::Seqpacket;
 use wsw_shim_common::shim_process::Process;
 
 /// Time after which a missing answer is a reason to look at the process.
@@ -181,6 +182,14 @@ impl Shim {
     /// Sandbox that the shim reports.
     pub(crate) fn confinement(&self) -> Confinement {
         self.confinement
+    }
+
+    /// Opens a further channel for connections; returns it with the version of its contract.
+    pub(crate) fn open_channel(&self) -> Option<(Seqpacket, u32)> {
+        Some((
+            Seqpacket::connect(&self.paths.handover()).ok()?,
+            self.contract,
+        ))
     }
 
     /// Channel for handing over connections; opened at its first use and again after it broke.

@@ -27,8 +27,8 @@ pub struct Receiver {
     pub key: Key,
     /// The only task that may take it; none for any.
     pub task: Option<TaskId>,
-    /// It belongs to a health check, and is no load.
-    pub is_probe: bool,
+    /// False for those of health checks and of the gateway.
+    pub is_load: bool,
 }
 
 /// Listening socket of a task.
@@ -80,9 +80,9 @@ impl Drop for Entry {
 pub struct AssignedConnection(pub Arc<ListeningSocket>, Option<Active>);
 
 impl AssignedConnection {
-    fn new(listening: Arc<ListeningSocket>, is_probe: bool) -> Self {
+    fn new(listening: Arc<ListeningSocket>, is_load: bool) -> Self {
         listening.net.active.fetch_add(1, Ordering::SeqCst);
-        let active = (!is_probe).then(|| listening.net.activity.begin());
+        let active = is_load.then(|| listening.net.activity.begin());
         Self(listening, active)
     }
 }
@@ -133,6 +133,6 @@ impl Listeners {
             .chain(before)
             .filter(free)
             .min_by_key(load)
-            .map(|listening| AssignedConnection::new(listening.clone(), receiver.is_probe))
+            .map(|listening| AssignedConnection::new(listening.clone(), receiver.is_load))
     }
 }

@@ -153,7 +153,7 @@ async fn listening_streams_outlive_their_socket() {
     let receiver = listeners::Receiver {
         key: (service, Protocol::Tcp, 80),
         task: None,
-        is_probe: false,
+        is_load: true,
     };
     let reached = || {
         let assigned = net.shared.listeners.pick(receiver, &[]);

@@ -75,21 +75,26 @@ pub struct ConnectionContext {
     pub connection: ServiceConnection,
     /// Id of the only task that may answer; none for any.
     pub task: Option<String>,
+    /// False for a health check and for the gateway.
+    pub is_load: bool,
     pub client: ForwardedHeaders,
 }
 
 impl ConnectionContext {
     fn pick(&self, service: &Service) -> Option<InFlight> {
-        match &self.task {
-            Some(task) => service.pick_task(task),
-            None => service.pick(),
-        }
+        let own = self.task.as_ref().and_then(|task| service.pick_task(task));
+        own.or_else(|| self.takes_any().then(|| service.pick())?)
     }
 
     fn pick_last(&self, service: &Service) -> Option<InFlight> {
         let last = service.pick_last()?;
         let fits = |task: &String| last.replica().task.id == *task;
-        self.task.as_ref().is_none_or(fits).then_some(last)
+        (self.takes_any() || self.task.as_ref().is_some_and(fits)).then_some(last)
+    }
+
+    /// The gateway learns a moment later that its task drains.
+    fn takes_any(&self) -> bool {
+        self.task.is_none() || self.client.is_gateway()
     }
 }
 
@@ -197,18 +202,21 @@ async fn respond(
         })
         .or_else(|| context.pick_last(service));
     // Only possible between the exit of the last replica and the close of this connection.
-    let Some(in_flight) = in_flight else {
+    let Some(mut in_flight) = in_flight else {
         return Ok(request::closing_for_now(
             "no task of this service is ready here\n",
             busy,
         ));
     };
+    if context.is_load {
+        in_flight.count_as_load();
+    }
     let spec = &in_flight.replica().task.spec;
     let origin = Origin {
         is_secure: context
             .client
             .apply(request.headers_mut(), &spec.trusted_proxies),
-        address: context.client.address,
+        address: context.client.origin(request.headers()),
     };
     let component = match &spec.application {
         Some(application) => routing::route_of_client(&application.manifest, &mut request, origin),

@@ -1,7 +1,7 @@
 //! Headers with the client's address.
 //!
 //! Owns: `X-Forwarded-For` and `Forwarded` (RFC 7239).
-//! Invariant: values in these headers reach the guest only from a trusted proxy. A service that names
+//! Invariant: values in these headers reach the guest only from the gateway or a trusted proxy. A service that names
 //! such proxies gets no other `X-Forwarded-*` header from anybody else either.
 
 use http::{HeaderMap, HeaderName, HeaderValue, header::FORWARDED};
@@ -32,9 +32,27 @@ impl ForwardedHeaders {
         }
     }
 
+    pub fn is_gateway(&self) -> bool {
+        self.address == wsw_api::gateway::CLIENT
+    }
+
+    /// Address of the client of a request.
+    pub fn origin(&self, headers: &HeaderMap) -> SocketAddr {
+        let named = || headers.get("x-real-ip")?.to_str().ok()?.parse().ok();
+        let named = self.is_gateway().then(named).flatten();
+        named.map_or(self.address, |ip| SocketAddr::new(ip, 0))
+    }
+
     /// Appends to the values of a trusted proxy, and replaces those of any other client. Returns true if
     /// a trusted proxy says that its client has used TLS.
     pub fn apply(&self, headers: &mut HeaderMap, proxies: &Ranges) -> bool {
+        let is_secure = |headers: &HeaderMap| {
+            let protocol = headers.get("x-forwarded-proto");
+            protocol.is_some_and(|it| it == "https")
+        };
+        if self.is_gateway() {
+            return is_secure(headers);
+        }
         let is_trusted = proxies.contains(self.address.ip());
         if !is_trusted && !proxies.is_empty() {
             let claims = headers
@@ -57,10 +75,7 @@ impl ForwardedHeaders {
                 None => drop(headers.remove(name)),
             }
         }
-        is_trusted
-            && headers
-                .get("x-forwarded-proto")
-                .is_some_and(|it| it == "https")
+        is_trusted && is_secure(headers)
     }
 }
 

@@ -113,6 +113,15 @@ impl Replica {
 pub struct InFlight(Arc<Replica>, Option<Active>);
 
 impl InFlight {
+    fn begin(replica: &Arc<Replica>) -> Self {
+        replica.in_flight.fetch_add(1, Ordering::SeqCst);
+        Self(replica.clone(), None)
+    }
+
+    pub fn count_as_load(&mut self) {
+        self.1 = Some(self.0.task.activity.begin());
+    }
+
     pub const fn replica(&self) -> &Arc<Replica> {
         &self.0
     }
@@ -144,8 +153,6 @@ pub struct Service {
     left: Notify,
     /// Cancelled when no ready replica is left: connections close after their current response.
     pub closing: CancellationToken,
-    /// It stands for one replica in a health check, whose requests are no load.
-    is_probe: bool,
 }
 
 /// Connection of the service, counted until dropped.
@@ -166,12 +173,6 @@ impl Drop for ServiceConnection {
 }
 
 impl Service {
-    fn begin(&self, replica: &Arc<Replica>) -> InFlight {
-        replica.in_flight.fetch_add(1, Ordering::SeqCst);
-        let active = (!self.is_probe).then(|| replica.task.activity.begin());
-        InFlight(replica.clone(), active)
-    }
-
     fn connect(self: Arc<Self>) -> ServiceConnection {
         self.connections.fetch_add(1, Ordering::SeqCst);
         ServiceConnection(self)
@@ -179,7 +180,7 @@ impl Service {
 
     /// Returns the last replica, for a request that arrives when none is ready any more.
     pub fn pick_last(&self) -> Option<InFlight> {
-        self.last.lock().as_ref().map(|last| self.begin(last))
+        self.last.lock().as_ref().map(InFlight::begin)
     }
 
     /// Waits until the connections have closed; no request can arrive afterwards.
@@ -208,7 +209,7 @@ impl Service {
     pub fn pick_task(&self, id: &str) -> Option<InFlight> {
         let ready = self.ready.read();
         let replica = ready.iter().find(|replica| replica.task.id == id)?;
-        Some(self.begin(replica))
+        Some(InFlight::begin(replica))
     }
 
     /// Chooses the replica for the next request.
@@ -223,7 +224,7 @@ impl Service {
             .iter()
             .chain(before)
             .min_by_key(load)
-            .map(|replica| self.begin(replica))
+            .map(InFlight::begin)
     }
 }
 
@@ -252,7 +253,6 @@ impl Services {
     pub fn probe(&self, task: &str) -> Option<ServiceConnection> {
         let service = Service {
             ready: RwLock::new(vec![self.replicas.lock().get(task)?.clone()]),
-            is_probe: true,
             ..Service::default()
         };
         Some(Arc::new(service).connect())

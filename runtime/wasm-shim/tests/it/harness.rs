@@ -317,6 +317,7 @@ impl Shim {
             client: address,
             task,
             is_probe: false,
+            loan: None,
         };
         send(
             &self.handover,

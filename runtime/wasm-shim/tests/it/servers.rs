@@ -221,6 +221,7 @@ async fn invalid_frames_close_only_their_channel() {
             client: "127.0.0.1:1".parse().unwrap(),
             task: None,
             is_probe: false,
+            loan: None,
         };
         rmp_serde::to_vec_named(&handover).unwrap()
     };

@@ -104,6 +104,7 @@ pub(super) fn assignments() -> Assignments {
         offline: Default::default(),
     };
     Assignments {
+        gateway: Vec::new(),
         complete: true,
         more: true,
         templates: vec![Arc::new(template())],
@@ -306,6 +307,7 @@ fn shims() -> Vec<Form> {
     let handover = Handover {
         contract: OLDEST_HANDOVER,
         seq: 9,
+        loan: None,
         service: service_id(),
         port: 80,
         protocol: Protocol::Udp,

@@ -13,6 +13,7 @@ mod containers;
 mod fifth_level;
 mod files;
 mod frames;
+mod gateway;
 mod keyvalue;
 mod managers;
 mod networks;
@@ -87,7 +88,10 @@ pub fn form<T: Serialize + DeserializeOwned + Debug>(how: How, name: &str, value
 /// All forms that have stored bytes.
 pub fn all() -> Vec<Form> {
     let all = frames::all().into_iter().chain(stored::all());
-    all.chain(volumes::all()).chain(keyvalue::all()).collect()
+    all.chain(volumes::all())
+        .chain(keyvalue::all())
+        .chain(gateway::all())
+        .collect()
 }
 
 fn path() -> PathBuf {

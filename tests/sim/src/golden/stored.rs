@@ -254,6 +254,7 @@ fn name(change: &Change) -> &'static str {
         Change::DetachContainers(_) => "detach-containers",
         Change::SetScale { .. } => "set-scale",
         Change::SetValues(_) | Change::RemoveKeyValueStore(_) => "values",
+        Change::SetCertificate(..) | Change::SetIssuer(..) => "certificates",
         Change::PutVolumeClaim(_) | Change::RemoveVolumeClaim(_) | Change::VolumeReports { .. } => {
             "volumes"
         }

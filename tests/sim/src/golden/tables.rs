@@ -10,6 +10,7 @@ use wsw_api::session::tables::{EncodedRows, EndpointChange, TableRows};
 pub(super) fn rows() -> TableRows {
     let whole = frames::assignments();
     TableRows {
+        gateway: Vec::new(),
         endpoints: whole.endpoints,
         endpoint_changes: vec![EndpointChange {
             service: service_id(),

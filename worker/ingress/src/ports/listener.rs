@@ -35,7 +35,7 @@ pub fn other_loopback(address: Option<IpAddr>) -> Option<IpAddr> {
     }
 }
 
-pub(super) fn no_ipv6(error: &io::Error) -> bool {
+pub(crate) fn no_ipv6(error: &io::Error) -> bool {
     let unsupported = rustix::io::Errno::AFNOSUPPORT.raw_os_error();
     error.raw_os_error() == Some(unsupported) || error.kind() == io::ErrorKind::AddrNotAvailable
 }

@@ -17,7 +17,7 @@
 
 mod accept;
 mod container_ports;
-mod listener;
+pub(crate) mod listener;
 mod refusal;
 mod table;
 mod udp;

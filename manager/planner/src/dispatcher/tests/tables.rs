@@ -3,7 +3,7 @@
 use super::*;
 use crate::fixture::session;
 use std::ptr;
-use wsw_api::feature::announce;
+use wsw_api::feature::{Feature, announce};
 
 const NODES: u64 = 40;
 

@@ -1,0 +1,363 @@
+//! The service labels `wsw.http.*`, and the routes that they describe.
+//!
+//! `wsw.http.SETTING` belongs to the routes of `wsw.http.route`, and `wsw.http.NAME.SETTING` to those of
+//! `wsw.http.NAME.route`, which inherit nothing but the port.
+
+use super::route::{
+    BasicAuth, Cookie, DEFAULT_WEIGHT, MAX_SERVICE_ROUTES, Middleware, Route, Rule, Schemes,
+    Target, Tls,
+};
+use super::{host, htpasswd, log_id, path};
+use crate::error::{Error, Result};
+use crate::id::ServiceId;
+use crate::payload::Payload;
+use crate::shim::Ranges;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+pub const PREFIX: &str = "wsw.http.";
+const SETTINGS: [&str; 11] = [
+    "route", "port", "protocol", "tls", "weight", "sticky", "strip", "allow", "auth", "redirect",
+    "compress",
+];
+const SECRET: &str = "secret:";
+const MAX_WEIGHT: u32 = 1_000_000;
+
+type Labels = BTreeMap<String, String>;
+
+/// A service, as far as its routes depend on more than its labels.
+#[derive(Clone, Copy)]
+pub struct Owner<'a> {
+    pub service: ServiceId,
+    pub labels: &'a Labels,
+    /// Port of routes that name none.
+    pub port: u16,
+    /// Finds a secret by the name in a label.
+    pub secret: &'a dyn Fn(&str) -> Option<&'a Payload>,
+}
+
+/// The labels, each with the name of its route and its setting.
+fn own(labels: &Labels) -> impl Iterator<Item = (Option<&str>, &str, &str)> {
+    let later = labels.range(PREFIX.to_owned()..);
+    later.map_while(|(label, value)| {
+        let rest = label.strip_prefix(PREFIX)?;
+        Some(match rest.rsplit_once('.') {
+            Some((name, setting)) => (Some(name), setting, value.trim()),
+            None => (None, rest, value.trim()),
+        })
+    })
+}
+
+/// True if the labels name a route.
+pub fn has_routes(labels: &Labels) -> bool {
+    own(labels).any(|(_, setting, _)| setting == "route")
+}
+
+/// True if the service has said that it shares its routes.
+pub fn has_weight(labels: &Labels) -> bool {
+    own(labels).any(|(_, setting, _)| setting == "weight")
+}
+
+/// Ports that the labels name.
+pub fn ports(labels: &Labels) -> impl Iterator<Item = u16> {
+    let named = own(labels).filter(|(_, setting, _)| *setting == "port");
+    named.filter_map(|(_, _, value)| value.parse().ok())
+}
+
+/// Secrets, by their names in the labels.
+pub fn secrets(labels: &Labels) -> impl Iterator<Item = &str> {
+    own(labels).filter_map(|(_, setting, value)| match setting {
+        "auth" => Some(value),
+        "tls" => value.strip_prefix(SECRET),
+        _ => None,
+    })
+}
+
+/// Parses the labels. A route whose secret is missing or wrong is disabled.
+pub fn routes(owner: Owner<'_>) -> Result<Vec<Route>> {
+    let mut names = BTreeSet::new();
+    for (name, setting, _) in own(owner.labels) {
+        let group = Group { owner, name };
+        if !SETTINGS.contains(&setting) {
+            let why = format!("unknown setting; use one of {}", SETTINGS.join(", "));
+            return Err(group.error(setting, &why));
+        }
+        let stands_alone = name.is_none() && ["port", "tls"].contains(&setting);
+        if group.get("route").is_none() && !stands_alone {
+            let why = format!("the label {} is missing", group.label("route"));
+            return Err(group.error(setting, &why));
+        }
+        names.insert(name);
+    }
+    let (mut routes, mut seen) = (Vec::new(), BTreeSet::new());
+    for group in names.into_iter().map(|name| Group { owner, name }) {
+        group.port()?;
+        group.tls()?;
+        for text in group.get("route").into_iter().flat_map(|it| it.split(',')) {
+            let route = group.route(text.trim())?;
+            if !seen.insert(route.name.clone()) {
+                return Err(group.error("route", &format!("{} is named twice", route.name)));
+            }
+            if seen.len() > MAX_SERVICE_ROUTES {
+                let why = format!("a service has at most {MAX_SERVICE_ROUTES} routes");
+                return Err(group.error("route", &why));
+            }
+            routes.push(route);
+        }
+    }
+    Ok(routes)
+}
+
+/// Source of the certificates for routes from other labels, if `wsw.http.tls` names one.
+pub fn tls(owner: Owner<'_>) -> Option<Tls> {
+    Group { owner, name: None }.tls().ok().flatten()
+}
+
+/// Labels of the routes that share their settings.
+struct Group<'a> {
+    owner: Owner<'a>,
+    name: Option<&'a str>,
+}
+
+impl Group<'_> {
+    fn label(&self, setting: &str) -> String {
+        match self.name {
+            Some(name) => format!("{PREFIX}{name}.{setting}"),
+            None => format!("{PREFIX}{setting}"),
+        }
+    }
+
+    fn get(&self, setting: &str) -> Option<&str> {
+        Some(self.owner.labels.get(&self.label(setting))?.trim())
+    }
+
+    fn error(&self, setting: &str, why: &str) -> Error {
+        Error::invalid(format!("label {}: {why}", self.label(setting)))
+    }
+
+    fn parse<T>(
+        &self,
+        setting: &str,
+        wanted: &str,
+        read: impl FnOnce(&str) -> Option<T>,
+    ) -> Result<Option<T>> {
+        let Some(text) = self.get(setting) else {
+            return Ok(None);
+        };
+        let wrong = || self.error(setting, &format!("{text:?} is not valid; use {wanted}"));
+        read(text).map(Some).ok_or_else(wrong)
+    }
+
+    /// Reads a setting with two values, of which `off` is the default.
+    fn is_on(&self, setting: &str, on: &str, off: &str) -> Result<bool> {
+        let read = |text: &str| [on, off].contains(&text).then_some(text == on);
+        Ok(self.parse(setting, &format!("{on} or {off}"), read)? == Some(true))
+    }
+
+    fn port(&self) -> Result<u16> {
+        let read = |text: &str| text.parse().ok().filter(|port| *port > 0);
+        match self.parse("port", "a number from 1 to 65535", read)? {
+            Some(port) => Ok(port),
+            None if self.name.is_some() => Self {
+                name: None,
+                ..*self
+            }
+            .port(),
+            None => Ok(self.owner.port),
+        }
+    }
+
+    fn tls(&self) -> Result<Option<Tls>> {
+        let read = |text: &str| match text {
+            "auto" => Some(Some(Tls::Auto)),
+            "internal" => Some(Some(Tls::Internal)),
+            "off" => Some(None),
+            _ => {
+                let name = text.strip_prefix(SECRET).filter(|it| !it.is_empty())?;
+                let full = (self.owner.secret)(name).map_or(name, Payload::name);
+                Some(Some(Tls::Secret(full.to_owned())))
+            }
+        };
+        let given = self.parse("tls", "auto, internal, secret:NAME or off", read)?;
+        Ok(given.unwrap_or(Some(Tls::Auto)))
+    }
+
+    fn route(&self, text: &str) -> Result<Route> {
+        let wrong = |why: &str| self.error("route", &format!("{text:?} is not valid; {why}"));
+        let (host, path) = text.split_at(text.find('/').unwrap_or(text.len()));
+        let host = host::parse(host).map_err(wrong)?;
+        let has_pattern = path.contains(['*', '?', '#', ' ']);
+        let path = format!("{path}/");
+        let path = path::normalize(&path).filter(|_| !has_pattern);
+        let path = path.ok_or_else(|| wrong("its path is a prefix, such as /shop"))?;
+        let path = path.trim_end_matches('/').to_owned();
+        let tls = match self.tls()? {
+            Some(_) if host::is_address(&host) && self.get("tls").is_some() => {
+                return Err(self.error("tls", &format!("the address {host} needs the value off")));
+            }
+            Some(Tls::Auto) if host.starts_with('*') && !host::is_private(&host) => {
+                let why = format!("the wildcard {host} needs secret:NAME, internal or off");
+                return Err(self.error("tls", &why));
+            }
+            tls => tls.filter(|_| !host::is_address(&host)),
+        };
+        let name = format!("{host}{path}");
+        let read = |text: &str| text.parse().ok().filter(|it| *it <= MAX_WEIGHT);
+        let weight = self.parse("weight", &format!("a number from 0 to {MAX_WEIGHT}"), read)?;
+        let mut route = Route {
+            schemes: tls.as_ref().map_or(Schemes::Both, |_| Schemes::Https),
+            middlewares: self.middlewares(&path)?,
+            target: Ok(self.target(&name, tls.is_some())?),
+            weight: weight.unwrap_or(DEFAULT_WEIGHT),
+            rule: Rule::Prefix { host, path },
+            name,
+            tls,
+        };
+        if let Err(error) = self.check_secrets() {
+            route.disable(error.message);
+        }
+        Ok(route)
+    }
+
+    fn target(&self, route: &str, is_secure: bool) -> Result<Target> {
+        let cookie = || Cookie {
+            // Routes of one host need different names.
+            name: format!("wsw_{:.8}", log_id(route).to_string()),
+            attributes: format!(
+                "; Path=/; HttpOnly; SameSite=Lax{}",
+                if is_secure { "; Secure" } else { "" }
+            ),
+        };
+        Ok(Target {
+            service: self.owner.service,
+            port: self.port()?,
+            is_h2c: self.is_on("protocol", "h2c", "http1")?,
+            sticky: self.is_on("sticky", "cookie", "off")?.then(cookie),
+        })
+    }
+
+    fn middlewares(&self, path: &str) -> Result<Vec<Arc<Middleware>>> {
+        let ranges = |text: &str| Ranges::parse(text).filter(|ranges| !ranges.is_empty());
+        let allow = self.parse("allow", "networks such as 10.0.0.0/8,192.0.2.7", ranges)?;
+        let users = self.get("auth").and_then(self.owner.secret);
+        let auth = users.map(|secret| BasicAuth {
+            realm: "restricted".into(),
+            users: secret.spec.data.clone(),
+            user_header: Some("x-forwarded-user".into()),
+            hides_password: true,
+        });
+        let url = |text: &str| {
+            let rest = (text.strip_prefix("https://")).or_else(|| text.strip_prefix("http://"))?;
+            let is_allowed = |byte: u8| byte.is_ascii_graphic() && !b"?#".contains(&byte);
+            let is_url = !rest.is_empty() && !rest.starts_with('/') && rest.bytes().all(is_allowed);
+            is_url.then(|| text.trim_end_matches('/').to_owned())
+        };
+        let redirect = self.parse("redirect", "a URL such as https://example.com", url)?;
+        let prefix = path.to_owned();
+        let strips = self.is_on("strip", "true", "false")? && !path.is_empty();
+        let all = [
+            allow.map(|ranges| Middleware::Allow(ranges.into())),
+            auth.map(Middleware::BasicAuth),
+            redirect.map(|url| Middleware::Redirect { prefix, url }),
+            strips.then(|| Middleware::StripPrefix(vec![path.to_owned()])),
+            (self.is_on("compress", "true", "false")?).then_some(Middleware::Compress),
+        ];
+        Ok(all.into_iter().flatten().map(Arc::new).collect())
+    }
+
+    fn check_secrets(&self) -> Result<()> {
+        let find = |setting: &str, name: &str| {
+            let missing = || self.error(setting, &format!("secret {name} not found"));
+            (self.owner.secret)(name).ok_or_else(missing)
+        };
+        if let Some(name) = self.get("tls").and_then(|it| it.strip_prefix(SECRET)) {
+            find("tls", name)?;
+        }
+        if let Some(name) = self.get("auth") {
+            htpasswd::check(&find("auth", name)?.spec.data)
+                .map_err(|why| self.error("auth", &format!("secret {name}: {why}")))?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    /// Parses labels without their prefix, separated by spaces.
+    fn parse(text: &str) -> Result<Vec<Route>> {
+        let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
+        let labels = pairs.map(|(name, value)| (format!("{PREFIX}{name}"), value.to_owned()));
+        routes(Owner {
+            service: ServiceId::default(),
+            labels: &labels.collect(),
+            port: 80,
+            secret: &|_| None,
+        })
+    }
+
+    #[test]
+    fn named_routes_inherit_the_port_only() {
+        let routes = parse(
+            "route=Shop.example.com,example.com/shop/ port=3000 strip=true api.route=10.0.0.1/a",
+        );
+        let shown = |route: &Route| {
+            let port = route.target.as_ref().unwrap().port;
+            let steps = route.middlewares.len();
+            format!("{} {:?} {port} {steps}", route.name, route.schemes)
+        };
+        assert_eq!(
+            routes.unwrap().iter().map(shown).collect::<Vec<_>>(),
+            [
+                "shop.example.com Https 3000 0",
+                "example.com/shop Https 3000 1",
+                "10.0.0.1/a Both 3000 0"
+            ]
+        );
+    }
+
+    #[test]
+    fn a_missing_secret_disables_the_route() {
+        let routes = parse("route=a.example.com auth=staff").unwrap();
+        let reason = "label wsw.http.auth: secret staff not found";
+        assert_eq!(routes[0].target, Err(reason.into()));
+    }
+
+    #[test]
+    fn errors_name_the_label() {
+        for (labels, wanted) in [
+            ("route=", "route: \"\" is not valid"),
+            ("route=https://a.com", "scheme"),
+            ("route=a.com/x/*", "prefix"),
+            ("route=a.com/%zz", "prefix"),
+            (
+                "route=a.com b.route=A.com/",
+                "b.route: a.com is named twice",
+            ),
+            ("route=*.a.com", "tls: the wildcard"),
+            ("route=10.0.0.1 tls=auto", "tls: the address"),
+            ("route=a.com tls=secret:", "secret:NAME"),
+            ("route=a.com prot=80", "prot: unknown setting"),
+            ("auth=staff", "auth: the label wsw.http.route is missing"),
+            ("route=a.com b.port=1", "wsw.http.b.route is missing"),
+            ("port=0", "1 to 65535"),
+            ("route=a.com weight=-1", "0 to 1000000"),
+            ("route=a.com protocol=h3", "h2c or http1"),
+            ("route=a.com allow=", "10.0.0.0/8"),
+            ("route=a.com redirect=b.com", "https://"),
+        ] {
+            let error = parse(labels).unwrap_err().message;
+            assert!(error.starts_with("label wsw.http."), "{error}");
+            assert!(error.contains(wanted), "{labels}: {error}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn no_text_panics(text in r"((a\.)?(route|port|tls|allow|redirect|ä)=[a*.,/:%2äh0-9]{0,9} ){0,4}") {
+            let _ = parse(&text);
+        }
+    }
+}

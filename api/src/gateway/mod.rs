@@ -1,0 +1,51 @@
+//! Vocabulary of the gateway, which routes HTTP and HTTPS requests to services.
+//!
+//! ```text
+//! labels, traefik ──► route ──┐
+//! settings ───────────────────┼──► table ──► nodes ──► shim (the gateway's process)
+//! certificate ────────────────┘
+//! ```
+
+pub mod certificate;
+pub mod host;
+pub mod htpasswd;
+pub mod labels;
+pub mod path;
+mod pattern;
+pub mod route;
+pub mod settings;
+pub mod shim;
+pub mod table;
+pub mod traefik;
+
+pub use pattern::Pattern;
+
+use crate::id::TaskId;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+
+/// Client address of the gateway's connections to tasks; no real client has it. Their requests name
+/// their clients in headers, and the gateway counts them as load.
+pub const CLIENT: SocketAddr = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), 0);
+/// Port of a route without that label, unless its service publishes exactly one.
+pub const DEFAULT_PORT: u16 = 80;
+/// Node label whose value `false` keeps the gateway, and all keys of certificates, off a node.
+pub const NODE_LABEL: &str = "wsw.gateway";
+/// Beginning of a node's problems that concern its gateway.
+pub const PROBLEM: &str = "gateway: ";
+
+/// Ports that a service's labels name for its routes.
+pub fn ports(labels: &BTreeMap<String, String>) -> impl Iterator<Item = u16> {
+    let default = labels::has_routes(labels).then_some(DEFAULT_PORT);
+    (labels::ports(labels).chain(traefik::ports(labels)))
+        .chain(default)
+        .filter(|port| *port > 0)
+}
+
+/// Id under which nodes store the access log of a route's host: its FNV-1a hash.
+pub fn log_id(host: &str) -> TaskId {
+    const BASIS: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
+    const PRIME: u128 = (1 << 88) + 0x13b;
+    let step = |hash: u128, byte| (hash ^ u128::from(byte)).wrapping_mul(PRIME);
+    TaskId::from_bytes(host.bytes().fold(BASIS, step).to_be_bytes())
+}

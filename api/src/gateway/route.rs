@@ -1,0 +1,242 @@
+//! Routes: which requests a service gets, and what happens to them on their way.
+
+use super::{Pattern, host};
+use crate::id::ServiceId;
+use crate::payload::PayloadData;
+use crate::subnet::Subnet;
+use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// Weight of a route without that label.
+pub const DEFAULT_WEIGHT: u32 = 100;
+/// Routes of one service.
+pub const MAX_SERVICE_ROUTES: usize = 1_000;
+
+/// One route.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Route {
+    /// Host and path, or the name of Traefik's router.
+    pub name: String,
+    pub rule: Rule,
+    pub schemes: Schemes,
+    /// Source of the certificates for its hosts; none if it needs none.
+    pub tls: Option<Tls>,
+    /// In the order in which a request passes them.
+    pub middlewares: Vec<Arc<Middleware>>,
+    /// The error is the reason why the route is disabled. It refuses its requests then, so that they
+    /// reach no other route, which may lack its login.
+    pub target: Result<Target, String>,
+    /// Its share of the requests, if several services have the same [`Rule::Prefix`].
+    pub weight: u32,
+}
+
+impl Route {
+    /// Hosts that the route names.
+    pub fn hosts(&self) -> Vec<&str> {
+        match &self.rule {
+            Rule::Prefix { host, .. } => vec![host],
+            Rule::Traefik { matcher, .. } => matcher.named_hosts(),
+        }
+    }
+
+    /// Refuses all requests from now on.
+    pub fn disable(&mut self, reason: String) {
+        self.middlewares.clear();
+        self.target = Err(reason);
+    }
+}
+
+/// Requests of a route.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Rule {
+    /// The path has whole segments and no final slash, so it is empty for all paths.
+    Prefix { host: String, path: String },
+    /// Tried after all prefixes, the highest priority first.
+    Traefik { matcher: Matcher, priority: i64 },
+}
+
+/// Condition of a rule in Traefik's language.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Matcher {
+    Host(String),
+    HostRegexp(Pattern),
+    Path(String),
+    /// Compares characters, not segments.
+    PathPrefix(String),
+    PathRegexp(Pattern),
+    Method(String),
+    Header(String, String),
+    HeaderRegexp(String, Pattern),
+    ClientIp(Subnet),
+    Not(Box<Matcher>),
+    All(Vec<Matcher>),
+    Any(Vec<Matcher>),
+}
+
+/// What rules can ask about a request.
+#[derive(Clone, Copy)]
+pub struct Facts<'a> {
+    /// In lower case, without a port.
+    pub host: &'a str,
+    /// Normalized.
+    pub path: &'a str,
+    pub method: &'a str,
+    pub client: IpAddr,
+    pub headers: &'a dyn Headers,
+}
+
+/// Headers of a request.
+pub trait Headers {
+    /// True if a header of this name has a value that `fits`.
+    fn has(&self, name: &str, fits: &dyn Fn(&str) -> bool) -> bool;
+}
+
+impl Matcher {
+    pub fn matches(&self, request: &Facts<'_>) -> bool {
+        let Facts { path, headers, .. } = *request;
+        match self {
+            Self::Host(own) => host::covers(own, request.host),
+            Self::HostRegexp(pattern) => pattern.is_match(request.host),
+            Self::Path(own) => own == path,
+            Self::PathPrefix(own) => path.starts_with(own),
+            Self::PathRegexp(pattern) => pattern.is_match(path),
+            Self::Method(own) => own == request.method,
+            Self::Header(name, own) => headers.has(name, &|value| value == own),
+            Self::HeaderRegexp(name, own) => headers.has(name, &|value| own.is_match(value)),
+            Self::ClientIp(range) => range.contains(request.client),
+            Self::Not(inner) => !inner.matches(request),
+            Self::All(parts) => parts.iter().all(|part| part.matches(request)),
+            Self::Any(parts) => parts.iter().any(|part| part.matches(request)),
+        }
+    }
+
+    fn named_hosts(&self) -> Vec<&str> {
+        match self {
+            Self::Host(host) => vec![host],
+            Self::All(parts) | Self::Any(parts) => {
+                parts.iter().flat_map(Self::named_hosts).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// True if it matches no other hosts than those that it names.
+    pub fn is_bound_to_hosts(&self) -> bool {
+        match self {
+            Self::Host(_) => true,
+            Self::All(parts) => parts.iter().any(Self::is_bound_to_hosts),
+            Self::Any(parts) => parts.iter().all(Self::is_bound_to_hosts),
+            _ => false,
+        }
+    }
+}
+
+/// Protocols over which a route is served.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Schemes {
+    Http,
+    /// Plain requests are redirected.
+    Https,
+    Both,
+}
+
+/// Source of a certificate. Of several for one host, the greatest counts.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Tls {
+    Internal,
+    /// ACME, or the internal authority for a private name.
+    Auto,
+    /// Full name of a secret with the chain and the key.
+    Secret(String),
+}
+
+/// Receiver of a route's requests.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Target {
+    pub service: ServiceId,
+    pub port: u16,
+    /// HTTP/2 without TLS, as gRPC needs it; otherwise HTTP/1.1.
+    pub is_h2c: bool,
+    pub sticky: Option<Cookie>,
+}
+
+/// Cookie that keeps a client at one slot.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cookie {
+    pub name: String,
+    /// Text after the value, such as `; Path=/; HttpOnly`.
+    pub attributes: String,
+}
+
+/// Step between a client and a task.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Middleware {
+    /// Refuses clients of other addresses.
+    Allow(Vec<Subnet>),
+    BasicAuth(BasicAuth),
+    ForwardAuth(ForwardAuth),
+    /// Redirects for good. The part of the path after the prefix is appended to the URL.
+    Redirect {
+        prefix: String,
+        url: String,
+    },
+    RedirectScheme {
+        scheme: String,
+        port: Option<u16>,
+        is_permanent: bool,
+    },
+    /// Replaces parts of the whole URL.
+    RedirectRegex {
+        pattern: Pattern,
+        replacement: String,
+        is_permanent: bool,
+    },
+    /// Removes the first prefix that the path has.
+    StripPrefix(Vec<String>),
+    AddPrefix(String),
+    ReplacePath {
+        pattern: Pattern,
+        replacement: String,
+    },
+    Headers(HeaderChanges),
+    Compress,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BasicAuth {
+    pub realm: String,
+    /// Content of an [htpasswd](super::htpasswd) file.
+    pub users: PayloadData,
+    /// Header in which the task gets the user's name.
+    pub user_header: Option<String>,
+    /// The task does not get the password.
+    pub hides_password: bool,
+}
+
+/// Service that is asked about each request; any answer but a success goes to the client.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForwardAuth {
+    pub target: Target,
+    /// `Host` of the question, and its path with the query.
+    pub authority: String,
+    pub path: String,
+    /// Headers of the request that the service gets; all if empty.
+    pub request_headers: Vec<String>,
+    /// Headers of its answer that replace those of the request.
+    pub response_headers: Vec<String>,
+}
+
+/// Headers to set; an empty value removes one.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HeaderChanges {
+    pub request: Vec<(String, String)>,
+    pub response: Vec<(String, String)>,
+    /// For responses over HTTPS only.
+    pub secure_response: Vec<(String, String)>,
+    /// Origins whose pages may read the responses, or `*`.
+    pub origins: Vec<String>,
+    /// Headers of the answer to a browser's preflight request. Without any the task answers it.
+    pub preflight: Vec<(String, String)>,
+    pub varies_by_origin: bool,
+}

@@ -1,0 +1,235 @@
+//! Settings of all gateways: the config [`CONFIG`], a YAML mapping of names to values or lists.
+
+use crate::error::{Error, Result};
+use crate::shim::Ranges;
+use crate::subnet::Subnet;
+use saphyr_parser::{Event, Parser};
+use serde::{Deserialize, Serialize};
+
+/// Name of the config.
+pub const CONFIG: &str = "wsw-gateway";
+const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Settings {
+    pub serving: Serving,
+    pub acme: Acme,
+    pub traefik: Traefik,
+}
+
+/// The part that nodes get.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Serving {
+    pub http_port: Option<u16>,
+    pub https_port: Option<u16>,
+    /// Clients whose `X-Forwarded-*` headers are believed.
+    pub trusted_proxies: Vec<Subnet>,
+    pub access_log: AccessLog,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AccessLog {
+    Off,
+    /// Without query strings, which may contain credentials.
+    #[default]
+    On,
+    WithQueries,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Acme {
+    /// URL of the authority.
+    pub directory: String,
+    pub email: Option<String>,
+    /// PEM of further roots for the authority's own certificate.
+    pub ca: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Traefik {
+    pub reads_labels: bool,
+    /// Services need no `traefik.enable=true`.
+    pub is_exposed_by_default: bool,
+    /// Names of the entry points that stand for the two ports.
+    pub http_entrypoints: Vec<String>,
+    pub https_entrypoints: Vec<String>,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            serving: Serving {
+                http_port: Some(80),
+                https_port: Some(443),
+                ..Serving::default()
+            },
+            acme: Acme {
+                directory: LETS_ENCRYPT.into(),
+                email: None,
+                ca: String::new(),
+            },
+            traefik: Traefik {
+                reads_labels: false,
+                is_exposed_by_default: false,
+                http_entrypoints: list("web,http"),
+                https_entrypoints: list("websecure,web-secure,https"),
+            },
+        }
+    }
+}
+
+impl Settings {
+    /// Reads the content of the config.
+    pub fn parse(content: &[u8]) -> Result<Self> {
+        let read = || {
+            let text = std::str::from_utf8(content).ok();
+            let text = text.filter(|it| !it.contains('\0'));
+            let text = text.ok_or("it is not UTF-8 text")?;
+            let mut settings = Self::default();
+            for (name, value) in entries(text.trim_start_matches('\u{feff}'))? {
+                let set = settings.set(&name, value.trim());
+                set.map_err(|why| format!("{name}: {why}"))?;
+            }
+            match (settings.serving.http_port, settings.serving.https_port) {
+                (http, https) if http == https => {
+                    Err("http-port and https-port must differ".into())
+                }
+                _ => Ok(settings),
+            }
+        };
+        read().map_err(|why: String| Error::invalid(format!("config {CONFIG}: {why}")))
+    }
+
+    fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
+        let wrong = |wanted: &str| format!("{value:?} is not valid; use {wanted}");
+        let flag = || value.parse().map_err(|_| wrong("true or false"));
+        let port = || match value.parse() {
+            Ok(port @ 1..) => Ok(Some(port)),
+            _ if value == "off" => Ok(None),
+            _ => Err(wrong("a number from 1 to 65535, or off")),
+        };
+        let is_word = value.bytes().all(|byte| byte.is_ascii_graphic());
+        match name {
+            "http-port" => self.serving.http_port = port()?,
+            "https-port" => self.serving.https_port = port()?,
+            "trusted-proxies" => {
+                let ranges = Ranges::parse(value).map(Into::into);
+                self.serving.trusted_proxies =
+                    ranges.ok_or_else(|| wrong("networks such as 10.0.0.0/8"))?;
+            }
+            "access-log" => {
+                self.serving.access_log = match value {
+                    "on" | "true" => AccessLog::On,
+                    "off" | "false" => AccessLog::Off,
+                    "queries" => AccessLog::WithQueries,
+                    _ => return Err(wrong("on, off or queries")),
+                }
+            }
+            "acme-directory" if is_word && value.starts_with("https://") => {
+                value.clone_into(&mut self.acme.directory);
+            }
+            "acme-directory" => return Err(wrong("a URL that begins with https://")),
+            "acme-email" if is_word && value.contains('@') => self.acme.email = Some(value.into()),
+            "acme-email" => return Err(wrong("an address such as ops@example.com")),
+            "acme-ca" if value.contains("-----BEGIN CERTIFICATE-----\n") => {
+                value.clone_into(&mut self.acme.ca);
+            }
+            "acme-ca" => return Err("use the PEM text of a certificate, in a block after |".into()),
+            "traefik-labels" => self.traefik.reads_labels = flag()?,
+            "traefik-exposed-by-default" => self.traefik.is_exposed_by_default = flag()?,
+            "traefik-http-entrypoints" => self.traefik.http_entrypoints = list(value),
+            "traefik-https-entrypoints" => self.traefik.https_entrypoints = list(value),
+            _ => return Err("unknown setting".into()),
+        }
+        Ok(())
+    }
+}
+
+/// Splits a list at its commas.
+pub(super) fn list(text: &str) -> Vec<String> {
+    let items = text.split(',').map(str::trim).filter(|it| !it.is_empty());
+    items.map(str::to_owned).collect()
+}
+
+/// Returns the names and values of a mapping. The items of a list are joined by commas.
+fn entries(text: &str) -> Result<Vec<(String, String)>, String> {
+    let mut entries: Vec<(String, String)> = Vec::new();
+    let (mut mappings, mut awaits_value, mut is_in_list) = (0, false, false);
+    for event in Parser::new_from_str(text) {
+        let (event, span) = event.map_err(|error| error.to_string())?;
+        let line = span.start.line();
+        match event {
+            Event::MappingStart(..) if mappings == 0 => mappings += 1,
+            Event::SequenceStart(..) if awaits_value && !is_in_list => is_in_list = true,
+            Event::SequenceEnd => (awaits_value, is_in_list) = (false, false),
+            Event::Scalar(item, ..) if awaits_value => {
+                if let Some((_, value)) = entries.last_mut() {
+                    value.extend((!value.is_empty()).then_some(','));
+                    value.push_str(&item);
+                }
+                awaits_value = is_in_list;
+            }
+            Event::Scalar(name, ..) if mappings > 0 => {
+                if entries.iter().any(|(known, _)| *known == name) {
+                    return Err(format!("{name}: it is set twice"));
+                }
+                entries.push((name.into_owned(), String::new()));
+                awaits_value = true;
+            }
+            Event::Scalar(text, ..) if text.is_empty() || text == "~" => {}
+            Event::Scalar(..)
+            | Event::Alias(_)
+            | Event::MappingStart(..)
+            | Event::SequenceStart(..) => {
+                return Err(format!("line {line}: write each setting as NAME: VALUE"));
+            }
+            _ => {}
+        }
+    }
+    Ok(entries)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn reads_yaml_and_json_as_editors_save_them() {
+        for text in [
+            "http-port: off\ntrusted-proxies: 10.0.0.0/8, 192.0.2.7",
+            "\u{feff}# ours\r\n---\r\nhttp-port: 'off'\r\ntrusted-proxies:\r\n  - 10.0.0.0/8\r\n  - 192.0.2.7\r\n",
+            r#"{"http-port": "off", "trusted-proxies": ["10.0.0.0/8", "192.0.2.7"]}"#,
+        ] {
+            let serving = Settings::parse(text.as_bytes()).unwrap().serving;
+            assert_eq!((serving.http_port, serving.https_port), (None, Some(443)));
+            assert_eq!(serving.trusted_proxies.len(), 2);
+        }
+        assert_eq!(Settings::parse(b"# none\n"), Ok(Settings::default()));
+    }
+
+    #[test]
+    fn errors_name_the_setting_or_the_line() {
+        for (text, wanted) in [
+            ("http-prot: 80", "http-prot: unknown"),
+            ("http-port: 443", "must differ"),
+            ("https-port: 0", "https-port: \"0\""),
+            ("access-log: on\naccess-log: off", "twice"),
+            ("acme-directory: http://ca", "https://"),
+            ("\nacme:\n  email: a@b", "line 3"),
+            ("traefik-labels=true", "line 1"),
+            ("a\0:\0", "UTF-8"),
+        ] {
+            let error = Settings::parse(text.as_bytes()).unwrap_err().message;
+            assert!(error.contains(wanted), "{text}: {error}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn no_text_panics(text in r"(http-port|acme-ca|[\[\]{}:,&*|\-a1 \n]){0,24}") {
+            let _ = Settings::parse(text.as_bytes());
+        }
+    }
+}

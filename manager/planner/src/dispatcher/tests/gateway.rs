@@ -1,0 +1,96 @@
+//! Tests of the gateways' table.
+
+use super::*;
+use wsw_api::gateway::NODE_LABEL;
+use wsw_api::gateway::certificate::{Certificate, Challenge, Order};
+use wsw_api::gateway::table::{Changes, Key};
+use wsw_api::time::SECOND;
+
+/// Two nodes with sessions, of which the second has no gateway, and a service with a route.
+fn routed() -> (Desk, ServiceId) {
+    let mut desk = Desk {
+        world: World::latest(2),
+        ..Desk::new(0)
+    };
+    desk.world.set_node(2, |node| {
+        node.spec
+            .annotations
+            .labels
+            .insert(NODE_LABEL.into(), "false".into());
+    });
+    desk.hello(1);
+    desk.hello(2);
+    assert!(rows(&mut desk, 1).is_empty());
+    let mut web = spec("web", 1);
+    web.annotations
+        .labels
+        .insert("wsw.http.route".into(), "a.org".into());
+    let id = desk.world.create(web);
+    desk.world.settle();
+    desk.all_touched();
+    (desk, id)
+}
+
+fn rows(desk: &mut Desk, node: u64) -> Changes {
+    desk.world.now = desk.world.now.after(SECOND);
+    desk.frames(node)
+        .into_iter()
+        .flat_map(|it| it.gateway)
+        .collect()
+}
+
+#[test]
+fn nodes_with_gateways_get_the_rows_until_the_last_route_is_gone() {
+    let (mut desk, id) = routed();
+    let keys = |rows: Changes| {
+        rows.into_iter()
+            .map(|(key, _)| key)
+            .collect::<BTreeSet<_>>()
+    };
+    let task = desk.world.store.tasks().next().unwrap().id;
+    let all = BTreeSet::from([
+        Key::Settings,
+        Key::Routes(id),
+        Key::Service(id),
+        Key::Task(id, task),
+    ]);
+    assert_eq!(keys(rows(&mut desk, 1)), all);
+    assert!(rows(&mut desk, 2).is_empty());
+    desk.world
+        .update(id, |spec| spec.annotations.labels.clear());
+    desk.all_touched();
+    let removed = rows(&mut desk, 1);
+    assert!(removed.iter().all(|(_, row)| row.is_none()));
+    assert_eq!(keys(removed), all);
+}
+
+#[test]
+fn a_challenge_is_confirmed_when_all_gateways_have_it() {
+    let (mut desk, ..) = routed();
+    let challenge = Some(Challenge::TlsAlpn(Default::default()));
+    let (issuer, url, key) = Default::default();
+    let own = Certificate {
+        host: "a.org".into(),
+        order: Some(Order {
+            issuer,
+            url,
+            key,
+            challenge,
+        }),
+        ..Certificate::default()
+    };
+    desk.commit(vec![Change::SetCertificate(
+        "a.org".into(),
+        Some(Arc::new(own)),
+    )]);
+    assert!(
+        rows(&mut desk, 1)
+            .iter()
+            .any(|(key, _)| *key == Key::Confirm)
+    );
+    let index = desk.world.store.index();
+    for (confirmed, is_enough) in [(index - 1, false), (index, true)] {
+        desk.sessions.tables.gateway.confirm(&node_id(1), confirmed);
+        assert_eq!(desk.sessions.has_confirmed_challenges(), is_enough);
+    }
+}

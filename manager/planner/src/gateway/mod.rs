@@ -1,0 +1,244 @@
+//! Routes of the whole swarm, from the labels of its services.
+//!
+//! Owns: who gets a route that several services name.
+//! Invariants: the older service keeps it, unless both belong to one stack. A route that cannot work as
+//! its labels say is disabled, with the reason.
+
+pub mod certificates;
+#[cfg(test)]
+mod tests;
+
+use crate::Store;
+use std::collections::{BTreeMap, BTreeSet};
+use wsw_api::automation::STACK;
+use wsw_api::feature::Feature;
+use wsw_api::gateway::labels::{self, Owner};
+use wsw_api::gateway::route::{Matcher, Middleware, Route, Rule, Tls};
+use wsw_api::gateway::settings::{Serving, Settings};
+use wsw_api::gateway::traefik::{self, Translator};
+use wsw_api::gateway::{DEFAULT_PORT, host};
+use wsw_api::id::ServiceId;
+use wsw_api::payload::{Payload, PayloadKind};
+use wsw_api::spec::{Protocol, ServiceSpec};
+
+/// Encoded size of one service's routes, which travel as one row.
+const MAX_ROUTES_BYTES: usize = 1 << 20;
+
+/// See the module's documentation.
+#[derive(Debug, Default)]
+pub struct Routing {
+    pub settings: Settings,
+    /// Services with labels for the gateway.
+    pub services: BTreeMap<ServiceId, ServiceRoutes>,
+    /// Problems that concern all routes.
+    pub warnings: Vec<String>,
+}
+
+#[derive(Debug, Default)]
+pub struct ServiceRoutes {
+    pub routes: Vec<Route>,
+    /// Why some labels give no route: they are not valid, or another service has it.
+    pub errors: Vec<String>,
+    /// Labels without effect.
+    pub warnings: Vec<String>,
+}
+
+/// True if a service has labels that may describe a route.
+pub(crate) fn has_labels(spec: &ServiceSpec) -> bool {
+    let own = &spec.annotations.labels;
+    own.keys().any(|name| name.starts_with(labels::PREFIX)) || traefik::has_labels(own)
+}
+
+fn stack(spec: &ServiceSpec) -> Option<&str> {
+    spec.annotations.labels.get(STACK).map(String::as_str)
+}
+
+/// Finds a secret by its name in the service's stack, or by its full name.
+pub(crate) fn secret<'a>(view: &'a Store, spec: &ServiceSpec, name: &str) -> Option<&'a Payload> {
+    let find = |name: &str| view.payload_by_name(PayloadKind::Secret, name);
+    let own = stack(spec).and_then(|stack| find(&format!("{stack}_{name}")));
+    own.or_else(|| find(name)).map(|found| &**found)
+}
+
+/// Finds a service by a name that tasks of a stack can use.
+fn service(view: &Store, stack: Option<&str>, host: &str) -> Option<ServiceId> {
+    let name = host.strip_prefix("tasks.").unwrap_or(host);
+    let own = stack.and_then(|stack| view.service_by_name(&format!("{stack}_{name}")));
+    Some(own.or_else(|| view.service_by_name(name))?.id)
+}
+
+impl Routing {
+    pub fn of(view: &Store) -> Self {
+        Self::with(view, None)
+    }
+
+    /// The routing if a service had this spec. It counts as the newest one.
+    pub fn with(view: &Store, changed: Option<(ServiceId, &ServiceSpec)>) -> Self {
+        let mut routing = Self::default();
+        let is_kept = |id| changed.is_none_or(|(changed, _)| changed != id);
+        let labelled = view
+            .services()
+            .filter(|it| has_labels(&it.spec) && is_kept(it.id));
+        let mut by_age: Vec<_> = labelled.collect();
+        by_age.sort_by_key(|service| (service.meta.created_at, service.id));
+        let specs = by_age.iter().map(|service| (service.id, &*service.spec));
+        let specs: Vec<(ServiceId, &ServiceSpec)> = specs.chain(changed).collect();
+        match view.gateway_settings() {
+            Ok(settings) if view.knows(Feature::Gateway) => routing.settings = settings,
+            Ok(_) => return routing,
+            Err(error) => {
+                routing.warnings.push(error.message);
+                return routing;
+            }
+        }
+        let find_service = |stack: Option<&str>, host: &str| service(view, stack, host);
+        let labels = specs
+            .iter()
+            .map(|(id, spec)| (*id, &spec.annotations.labels));
+        let translator = Translator::new(&routing.settings.traefik, labels, &find_service);
+        let mut claims = BTreeMap::new();
+        for (id, spec) in &specs {
+            let mut own = ServiceRoutes::read(view, *id, spec, &translator);
+            own.claim(spec, &mut claims);
+            routing.services.insert(*id, own);
+        }
+        routing.yield_ports(view);
+        routing
+    }
+
+    /// Leaves a port to the service that has published it.
+    fn yield_ports(&mut self, view: &Store) {
+        let has_routes = self.routes().next().is_some();
+        let Serving {
+            http_port,
+            https_port,
+            ..
+        } = &mut self.settings.serving;
+        for own in [http_port, https_port].into_iter().filter(|_| has_routes) {
+            let owner = own.and_then(|port| view.port_owner(Protocol::Tcp, port));
+            if let Some(owner) = owner.and_then(|id| view.service(&id))
+                && let Some(port) = own.take()
+            {
+                self.warnings.push(format!(
+                    "the gateway does not listen on port {port}: service {} publishes it",
+                    owner.name()
+                ));
+            }
+        }
+    }
+
+    /// All routes, each with the service whose labels describe it.
+    pub fn routes(&self) -> impl Iterator<Item = (ServiceId, &Route)> {
+        let all = self.services.iter();
+        all.flat_map(|(id, own)| own.routes.iter().map(|route| (*id, route)))
+    }
+
+    /// Services that get requests.
+    pub(crate) fn targets(&self) -> BTreeSet<ServiceId> {
+        let mut targets = BTreeSet::new();
+        for (owner, route) in self.routes() {
+            // The owner's name is in logs and metrics.
+            targets.insert(owner);
+            targets.extend(route.target.iter().map(|target| target.service));
+            for step in &route.middlewares {
+                if let Middleware::ForwardAuth(auth) = &**step {
+                    targets.insert(auth.target.service);
+                }
+            }
+        }
+        targets
+    }
+
+    /// Hosts that need a certificate, with its source.
+    pub fn certificates(&self) -> BTreeMap<String, Tls> {
+        let mut wanted = BTreeMap::<String, Tls>::new();
+        for (_, route) in self.routes() {
+            for name in route.hosts().into_iter().filter(|it| !host::is_address(it)) {
+                let source = match &route.tls {
+                    None => continue,
+                    Some(Tls::Auto) if host::is_private(name) => Tls::Internal,
+                    Some(source) => source.clone(),
+                };
+                if wanted.get(name) < Some(&source) {
+                    wanted.insert(name.to_owned(), source);
+                }
+            }
+        }
+        wanted
+    }
+}
+
+impl ServiceRoutes {
+    fn read(view: &Store, id: ServiceId, spec: &ServiceSpec, translator: &Translator<'_>) -> Self {
+        let published = spec.endpoint.ports.iter();
+        let published = published.filter(|port| port.protocol == Protocol::Tcp);
+        let mut targets: BTreeSet<u16> = published.map(|port| port.target).collect();
+        let only = targets.pop_first().filter(|_| targets.is_empty());
+        let owner = Owner {
+            service: id,
+            labels: &spec.annotations.labels,
+            port: only.unwrap_or(DEFAULT_PORT),
+            secret: &|name| secret(view, spec, name),
+        };
+        let mut own = Self::default();
+        match labels::routes(owner) {
+            Ok(routes) => own.routes = routes,
+            Err(error) => own.errors.push(error.message),
+        }
+        let (routes, warnings) = translator.routes(id, &labels::tls(owner).unwrap_or(Tls::Auto));
+        own.routes.extend(routes);
+        own.warnings = warnings;
+        let is_large = crate::encoding::size(&own.routes) > MAX_ROUTES_BYTES;
+        if is_large || spec.task.host_network {
+            let why = match is_large {
+                true => format!("the routes of one service may take {MAX_ROUTES_BYTES} bytes"),
+                false => "routes do not lead to services on the network host".to_owned(),
+            };
+            (own.routes.iter_mut()).for_each(|route| route.disable(why.clone()));
+        }
+        own
+    }
+
+    /// Takes the routes that are free, and drops the others.
+    fn claim<'a>(&mut self, spec: &'a ServiceSpec, claims: &mut BTreeMap<String, &'a ServiceSpec>) {
+        let has_weight = |spec: &ServiceSpec| labels::has_weight(&spec.annotations.labels);
+        let may_share = |other: &ServiceSpec| {
+            let is_meant = || stack(spec).is_some() || has_weight(spec) || has_weight(other);
+            std::ptr::eq(spec, other) || (stack(spec) == stack(other) && is_meant())
+        };
+        self.routes.retain(|route| {
+            let names = claimed(route);
+            let mut owners = names.iter().filter_map(|name| claims.get(name));
+            if let Some(other) = owners.find(|other| !may_share(other)) {
+                self.errors.push(format!(
+                    "route {} is already in use by service {}; only services of one stack, or with the label wsw.http.weight outside of stacks, share a route",
+                    route.name, other.annotations.name
+                ));
+                return false;
+            }
+            for name in names {
+                claims.entry(name).or_insert(spec);
+            }
+            true
+        });
+    }
+}
+
+/// Names that are equal for routes with the same requests, however their labels spell them.
+fn claimed(route: &Route) -> Vec<String> {
+    let Rule::Traefik { matcher, .. } = &route.rule else {
+        return vec![route.name.clone()];
+    };
+    fn names(matcher: &Matcher) -> Vec<String> {
+        match matcher {
+            Matcher::Host(host) => vec![host.clone()],
+            Matcher::Any(parts) => parts.iter().flat_map(names).collect(),
+            Matcher::All(parts) if let [hosts, Matcher::PathPrefix(path)] = &parts[..] => {
+                let path = path.trim_end_matches('/');
+                names(hosts).into_iter().map(|host| host + path).collect()
+            }
+            other => vec![format!("{other:?}")],
+        }
+    }
+    names(matcher)
+}

@@ -1,0 +1,38 @@
+//! What the state says about gateways, without a look at all routes.
+
+use super::Store;
+use wsw_api::error::Result;
+use wsw_api::feature::{Feature, announced};
+use wsw_api::gateway::settings::{CONFIG, Settings};
+use wsw_api::gateway::{NODE_LABEL, labels, traefik};
+use wsw_api::object::Node;
+use wsw_api::payload::PayloadKind;
+use wsw_api::spec::ServiceSpec;
+
+/// True for a node that runs a gateway while there is a route.
+pub fn has_gateway(node: &Node) -> bool {
+    let label = node.spec.annotations.labels.get(NODE_LABEL);
+    label.is_none_or(|value| value != "false")
+        && announced(&node.description) >= Feature::Gateway.level()
+}
+
+impl Store {
+    /// Fails for a config that an earlier version has accepted.
+    pub fn gateway_settings(&self) -> Result<Settings> {
+        match self.payload_by_name(PayloadKind::Config, CONFIG) {
+            Some(config) => Settings::parse(config.spec.data.reveal()),
+            None => Ok(Settings::default()),
+        }
+    }
+
+    /// True if the service's labels are meant for the gateway.
+    pub(crate) fn is_routed(&self, spec: &ServiceSpec) -> bool {
+        let own = &spec.annotations.labels;
+        let reads_traefik = || {
+            self.gateway_settings()
+                .is_ok_and(|it| it.traefik.reads_labels)
+        };
+        self.knows(Feature::Gateway)
+            && (labels::has_routes(own) || (traefik::has_labels(own) && reads_traefik()))
+    }
+}

@@ -1,0 +1,230 @@
+//! `/wsw/routes`: routes of the gateway, and their certificates.
+//!
+//! Never: sends a private key.
+
+use crate::call::{self, Call};
+use crate::error::{Answer, ApiError};
+use crate::time::rfc3339_seconds;
+use axum::response::IntoResponse;
+use http::header;
+use std::collections::BTreeMap;
+use wsw_api::control::Write;
+use wsw_api::feature::Feature;
+use wsw_api::gateway::certificate::{INTERNAL, KEY_START};
+use wsw_api::gateway::route::{Route, Rule, Schemes, Tls};
+use wsw_api::gateway::{NODE_LABEL, PROBLEM, host, labels};
+use wsw_api::payload::PayloadKind;
+use wsw_api::spec::ServiceSpec;
+use wsw_api::time::SECOND;
+use wsw_api::{Error, Service, ServiceId, Time};
+use wsw_engine_types::route::{CertificateSummary, RouteList, RouteSummary};
+use wsw_planner::Store;
+use wsw_planner::gateway::Routing;
+use wsw_planner::store::has_gateway;
+use wsw_x509::Served;
+
+/// Problems of nodes that a list names.
+const MAX_NODE_WARNINGS: usize = 20;
+
+/// `GET /wsw/routes`.
+pub async fn list(call: Call) -> Answer {
+    let view = call.view().await?;
+    let routing = Routing::of(&view);
+    let (wanted, now) = (routing.certificates(), call.backend.now());
+    let mut routes = Vec::new();
+    for (owner, route) in routing.routes() {
+        let mut hosts = route.hosts();
+        hosts.extend(hosts.is_empty().then_some(host::ANY));
+        for host in hosts {
+            let mut summary = summary(&view, &routing, (owner, route), host);
+            let source = wanted.get(host).filter(|_| route.tls.is_some());
+            summary.certificate = source.map(|source| certificate(&view, host, source, now));
+            routes.push(summary);
+        }
+    }
+    routes.sort_by(|a, b| (&a.name, &a.service, &a.url).cmp(&(&b.name, &b.service, &b.url)));
+    let mut warnings = routing.warnings.clone();
+    for (id, own) in &routing.services {
+        let name = view.service(id).map(|it| it.name()).unwrap_or_default();
+        let all = own.errors.iter().chain(&own.warnings);
+        warnings.extend(all.map(|text| format!("service {name}: {text}")));
+    }
+    if !routes.is_empty() {
+        warnings.extend(node_warnings(&view).take(MAX_NODE_WARNINGS));
+    }
+    call::ok(&RouteList { routes, warnings })
+}
+
+fn node_warnings(view: &Store) -> impl Iterator<Item = String> {
+    view.nodes().flat_map(|node| {
+        let problems = node.description.problems.iter();
+        let is_excluded = node.spec.annotations.labels.contains_key(NODE_LABEL);
+        let old =
+            (!has_gateway(node) && !is_excluded).then_some("its version of wsw has no gateway");
+        let all = problems
+            .filter_map(|it| it.strip_prefix(PROBLEM))
+            .chain(old);
+        all.map(|text| format!("node {}: {text}", node.description.hostname))
+    })
+}
+
+fn summary(
+    view: &Store,
+    routing: &Routing,
+    (owner, route): (ServiceId, &Route),
+    host: &str,
+) -> RouteSummary {
+    let target = route.target.as_ref().ok();
+    let service = view.service(&target.map_or(owner, |it| it.service));
+    let serving = &routing.settings.serving;
+    let (scheme, port, usual) = match route.tls.is_some() && route.schemes != Schemes::Http {
+        true => ("https", serving.https_port, 443),
+        false => ("http", serving.http_port, 80),
+    };
+    let port = port.filter(|it| *it != usual).map(|it| format!(":{it}"));
+    let path = match &route.rule {
+        Rule::Prefix { path, .. } => path,
+        Rule::Traefik { .. } => "",
+    };
+    RouteSummary {
+        name: route.name.clone(),
+        url: format!("{scheme}://{host}{}{path}", port.unwrap_or_default()),
+        service: service.map(|it| it.name().to_owned()).unwrap_or_default(),
+        port: target.map_or(0, |it| it.port.into()),
+        weight: route.weight.into(),
+        tasks: service.map_or(0, |it| view.running_tasks(&it.id)),
+        asleep: service.is_some_and(|it| view.is_asleep(it)),
+        error: route.target.clone().err().unwrap_or_default(),
+        certificate: None,
+    }
+}
+
+fn seconds(unix: u64) -> Time {
+    Time(unix.saturating_mul(SECOND))
+}
+
+fn certificate(view: &Store, host: &str, source: &Tls, now: Time) -> CertificateSummary {
+    let mut own = CertificateSummary::default();
+    if let Tls::Secret(name) = source {
+        own.issuer = format!("secret:{name}");
+        let read = read_secret(view, name);
+        if let Ok(read) = &read {
+            own.not_before = rfc3339_seconds(seconds(read.not_before));
+            own.not_after = rfc3339_seconds(seconds(read.not_after));
+        }
+        own.error = read
+            .map_or_else(Some, |it| defect(&it, name, host, now))
+            .unwrap_or_default();
+        return own;
+    }
+    if *source == Tls::Auto && host.starts_with('*') {
+        own.error = "a wildcard needs the label wsw.http.tls=secret:NAME".into();
+    }
+    let stored = view.certificate(host);
+    if let Some(issued) = stored.and_then(|it| it.issued.as_ref()) {
+        own.issuer.clone_from(&issued.issuer);
+        own.not_before = rfc3339_seconds(issued.not_before);
+        own.not_after = rfc3339_seconds(issued.not_after);
+        own.renew_at = rfc3339_seconds(issued.renew_at.max(issued.not_before));
+    }
+    if let Some(failure) = stored.and_then(|it| it.failure.as_ref()) {
+        own.error.clone_from(&failure.reason);
+        own.retry_at = rfc3339_seconds(failure.retry_at.max(now));
+    }
+    own
+}
+
+fn read_secret(view: &Store, name: &str) -> Result<Served, String> {
+    let secret = view.payload_by_name(PayloadKind::Secret, name);
+    let secret = secret.ok_or_else(|| format!("secret {name} not found"))?;
+    Served::read(secret.spec.data.reveal()).map_err(|why| format!("secret {name}: {why}"))
+}
+
+/// Why clients will not accept a certificate.
+fn defect(read: &Served, name: &str, host: &str, now: Time) -> Option<String> {
+    if !read.names.iter().any(|own| host::covers(own, host)) {
+        return Some(format!("secret {name}: its certificate is not for {host}"));
+    }
+    (seconds(read.not_after) < now).then(|| format!("secret {name}: its certificate has expired"))
+}
+
+/// Refuses new labels that name a secret without a certificate and its key; returns warnings.
+pub(super) async fn check_certificates(
+    call: &Call,
+    old: Option<&Service>,
+    spec: &ServiceSpec,
+) -> Result<Vec<String>, Error> {
+    let own = &spec.annotations.labels;
+    if labels::secrets(own).next().is_none()
+        || old.is_some_and(|it| it.spec.annotations.labels == *own)
+    {
+        return Ok(Vec::new());
+    }
+    let (view, id) = (
+        call.backend.view().await?,
+        old.map(|it| it.id).unwrap_or_default(),
+    );
+    let routing = Routing::with(&view, Some((id, spec)));
+    let mut warnings = BTreeMap::new();
+    // The planner says why a route is disabled.
+    for (_, route) in routing
+        .routes()
+        .filter(|(owner, route)| *owner == id && route.target.is_ok())
+    {
+        if let Some(Tls::Secret(name)) = &route.tls {
+            let read = read_secret(&view, name).map_err(Error::invalid)?;
+            for host in route.hosts() {
+                warnings.insert(host, defect(&read, name, host, call.backend.now()));
+            }
+        }
+    }
+    Ok(warnings.into_values().flatten().collect())
+}
+
+/// `GET /wsw/routes/ca`: the root certificate of the swarm's own authority.
+pub async fn authority(call: Call) -> Answer {
+    let view = call.view().await?;
+    let stored = view
+        .issuer(INTERNAL)
+        .map(|it| String::from_utf8_lossy(it.reveal()));
+    let Some((root, _)) = stored.as_ref().and_then(|it| it.split_once(KEY_START)) else {
+        return Err(ApiError::not_found(
+            "the swarm has no internal authority yet: it is made for the first route with a private name, such as shop.localhost",
+        ));
+    };
+    Ok((
+        [(header::CONTENT_TYPE, "application/x-pem-file")],
+        root.to_owned(),
+    )
+        .into_response())
+}
+
+/// `POST /wsw/routes/{host}/renew`.
+pub async fn renew(call: Call) -> Answer {
+    // A leader of an earlier version could not read it.
+    call.view().await?.require(Feature::Gateway)?;
+    let host = call.name.to_ascii_lowercase();
+    call.backend.write(Write::RenewCertificate { host }).await?;
+    call::empty()
+}
+
+/// The host whose log has the requests for the name in a call: itself, or its wildcard.
+pub(super) async fn logged_host(call: &Call) -> Result<String, ApiError> {
+    let routing = Routing::of(&call.view().await?);
+    let name = call.name.to_ascii_lowercase();
+    let is_routed = |host: &String| {
+        host == host::ANY
+            || routing
+                .routes()
+                .any(|(_, it)| it.hosts().contains(&host.as_str()))
+    };
+    let found = [Some(name.clone()), host::wildcard(&name)]
+        .into_iter()
+        .flatten()
+        .find(is_routed);
+    found.ok_or_else(|| {
+        ApiError::not_found(format!(
+            "no route has the host {name}; the log '*' has the requests for all other hosts"
+        ))
+    })
+}

@@ -1,0 +1,148 @@
+//! New connections to tasks, through the channels to shims and to the daemon.
+//!
+//! Invariant: a shim is asked first, so the daemon is needed only for what no shim reaches.
+
+use crate::balance::Task;
+use crate::pool::{Connection, IDLE_TIMEOUT, InUse, Sender};
+use crate::socket::ReadsToEnd;
+use hyper::client::conn::{http1, http2};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use parking_lot::RwLock;
+use std::collections::BTreeMap;
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
+use tokio::net::{TcpStream, UnixStream};
+use tokio::sync::oneshot;
+use wsw_api::gateway::route::Target;
+use wsw_api::gateway::shim::{Channel, Wake};
+use wsw_api::shim::{HandoverOutcome, Loan};
+use wsw_api::{NodeId, ServiceId};
+use wsw_shim_common::handovers::Handovers;
+use wsw_shim_common::seqpacket::Seqpacket;
+
+/// Size of a response's head, and of the buffers for bodies.
+const MAX_RESPONSE_HEAD: u32 = 128 << 10;
+
+pub struct Channels {
+    node: NodeId,
+    open: RwLock<BTreeMap<Channel, Arc<Handovers>>>,
+}
+
+impl Channels {
+    pub fn new(node: NodeId) -> Self {
+        let open = RwLock::default();
+        Self { node, open }
+    }
+
+    pub fn set(&self, channel: Channel, socket: Seqpacket, contract: u32) {
+        let handovers = Arc::new(Handovers::new(socket).speaking(contract));
+        self.open.write().insert(channel, handovers);
+    }
+
+    /// Forgets the channels that have closed, and returns the others.
+    pub fn open(&self) -> Vec<Channel> {
+        let mut open = self.open.write();
+        open.retain(|_, handovers| !handovers.is_closed());
+        open.keys().copied().collect()
+    }
+
+    fn get(&self, channel: Channel) -> Option<Arc<Handovers>> {
+        self.open.read().get(&channel).cloned()
+    }
+
+    pub async fn wake(&self, service: ServiceId) {
+        if let Some(daemon) = self.get(Channel::Daemon) {
+            // Fails while the daemon is away; a request that waits asks again.
+            let _ = daemon.notify(&Wake(service)).await;
+        }
+    }
+
+    /// Connects to a task; none if it takes no connection now.
+    pub async fn connect(&self, target: &Target, task: &Arc<Task>) -> Option<Connection> {
+        let generation = task.pool.generation();
+        let loan = match task.row.node {
+            node if node == self.node => Loan::Local,
+            node => Loan::Remote(node),
+        };
+        for channel in [
+            task.row.shim.map_or(Channel::Net, Channel::Wasm),
+            Channel::Daemon,
+        ] {
+            let Some(handovers) = self.get(channel) else {
+                continue;
+            };
+            let (near, far) = UnixStream::pair().ok()?;
+            let offer = handovers.borrow((target.service, task.id), target.port, loan, far.as_fd());
+            let (sender, in_use) = match offer.await {
+                Ok(Some((HandoverOutcome::Taken, Some(lent)))) => {
+                    open(
+                        TcpStream::from_std(lent.into()).ok()?,
+                        Some(near),
+                        target,
+                        task,
+                    )
+                    .await?
+                }
+                Ok(Some((HandoverOutcome::Taken, None))) => open(near, None, target, task).await?,
+                Ok(Some((HandoverOutcome::Full, _))) => return None,
+                Ok(Some((HandoverOutcome::None, _)) | None) | Err(_) => continue,
+            };
+            let port = target.port;
+            return Some(Connection {
+                sender,
+                port,
+                generation,
+                in_use,
+                is_doubtful: false,
+            });
+        }
+        None
+    }
+}
+
+/// Begins to speak HTTP on a socket.
+async fn open(
+    socket: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    lease: Option<UnixStream>,
+    target: &Target,
+    task: &Arc<Task>,
+) -> Option<(Sender, InUse)> {
+    let sender = if target.is_h2c {
+        let mut builder = http2::Builder::new(TokioExecutor::new());
+        let handshake = builder
+            .max_header_list_size(MAX_RESPONSE_HEAD)
+            .handshake(TokioIo::new(socket));
+        let (sender, driver) = handshake.await.ok()?;
+        tokio::spawn(driver);
+        Sender::Http2(sender)
+    } else {
+        let mut builder = http1::Builder::new();
+        let handshake = builder
+            .max_buf_size(MAX_RESPONSE_HEAD as usize)
+            .handshake(TokioIo::new(ReadsToEnd(socket)));
+        let (sender, driver) = handshake.await.ok()?;
+        tokio::spawn(driver.with_upgrades());
+        Sender::Http1(sender)
+    };
+    let (in_use, unused) = oneshot::channel();
+    tokio::spawn(watch(task.clone(), lease, unused));
+    Some((sender, Arc::new(in_use)))
+}
+
+/// Looks after the pool while one of its connections exists, and holds the lease of that one.
+async fn watch(task: Arc<Task>, mut lease: Option<UnixStream>, mut unused: oneshot::Receiver<()>) {
+    let mut is_draining = false;
+    loop {
+        let drains = async { lease.as_mut()?.read(&mut [0]).await.ok().or(Some(0)) };
+        tokio::select! {
+            _ = &mut unused => return,
+            Some(_) = drains, if !is_draining => {
+                is_draining = true;
+                task.avoid();
+                task.pool.flush();
+            }
+            () = tokio::time::sleep(IDLE_TIMEOUT / 2) => task.pool.close_expired(),
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! The client at the other end of a connection, and the progress of its requests.
+
+use crate::shared::Shared;
+use http::HeaderValue;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use tokio::sync::Notify;
+
+/// Requests that a client may cancel before their response, beyond half of all its requests. Each
+/// costs a connection to a task (CVE-2023-44487).
+const MAX_CANCELLED: u64 = 500;
+
+pub struct Peer {
+    pub shared: Arc<Shared>,
+    pub address: IpAddr,
+    pub is_tls: bool,
+    /// The address, and the port to which it has connected.
+    pub address_text: HeaderValue,
+    pub port_text: HeaderValue,
+    pub is_http2: AtomicBool,
+    /// The next response is the last one.
+    pub is_closing: AtomicBool,
+    /// Notified when it has cancelled too many requests.
+    pub misbehaved: Notify,
+    begun: AtomicU64,
+    ended: AtomicU64,
+    cancelled: AtomicU64,
+    _held: Box<dyn Send + Sync>,
+}
+
+impl Peer {
+    /// `held` is dropped after the connection and its last request.
+    pub fn new(
+        shared: Arc<Shared>,
+        address: IpAddr,
+        (is_tls, port): (bool, u16),
+        held: Box<dyn Send + Sync>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            shared,
+            address,
+            is_tls,
+            address_text: crate::headers::value(address.to_string()),
+            port_text: port.into(),
+            is_http2: AtomicBool::new(false),
+            is_closing: AtomicBool::new(false),
+            misbehaved: Notify::new(),
+            begun: AtomicU64::new(0),
+            ended: AtomicU64::new(0),
+            cancelled: AtomicU64::new(0),
+            _held: held,
+        })
+    }
+
+    pub fn begin(&self) {
+        self.begun.fetch_add(1, Relaxed);
+    }
+
+    pub fn end(&self, is_cancelled: bool) {
+        let ended = self.ended.fetch_add(1, Relaxed);
+        if is_cancelled && self.cancelled.fetch_add(1, Relaxed) > MAX_CANCELLED + ended / 2 {
+            self.misbehaved.notify_one();
+        }
+    }
+
+    /// Numbers of the requests that have begun, and of those that have ended.
+    pub fn requests(&self) -> (u64, u64) {
+        (self.begun.load(Relaxed), self.ended.load(Relaxed))
+    }
+}
