@@ -28,7 +28,7 @@ start_proxies() {
   at 1 import "$cache/programs/nginx.tar" web >/dev/null
   at 1 config create nginx - >/dev/null <<<"daemon off; pid /dev/shm/pid; events {} http { access_log off; keepalive_requests 1000000;
     $(printf '%s_temp_path /dev/shm; ' client_body proxy fastcgi uwsgi scgi) server { listen 8000; return 200 $(printf 'x%.0s' {1..1024}); } }"
-  at 1 service create -q --name web --user 33 --config nginx --label wsw.http.{route=web.example.com,port=8000,tls=secret:tls} \
+  at 1 service create -q --name web --user 33 --config nginx --label=wsw.http.{route=web.example.com,port=8000,tls=secret:tls} \
     --no-resolve-image web /usr/sbin/nginx -e stderr -c /nginx >/dev/null
   task=$(at 1 inspect --format '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' "$(at 1 ps -q)"):8000
   echo "{http: {routers: {web: {rule: 'Host(\`web.example.com\`)', service: web, tls: {}}}, services: {web: {loadBalancer: {servers: [{url: 'http://$task'}]}}}},
@@ -65,7 +65,7 @@ measure_gateway() {
     local -A costs=()
     for _ in $(seq "$runs"); do
       costs[wsw]+="$(request_cost 443 $flag $(of_node)) " port=4430
-      for peer in Traefik Caddy HAProxy; do costs[$peer]+="$(request_cost $((++port)) $flag "${pids[$peer]}") "; done
+      for peer in Traefik Caddy HAProxy; do ((++port)) && costs[$peer]+="$(request_cost $port $flag "${pids[$peer]}") "; done
     done
     for peer in Traefik Caddy HAProxy; do
       row "ns of CPU time for an HTTPS request, HTTP/$([ $flag = --h1 ] && echo 1.1 || echo 2), wsw : $peer" "$(ratio_of "${costs[wsw]% }" "${costs[$peer]% }")"
@@ -86,7 +86,7 @@ measure_gateway() {
   add_routes own 999 internal
   for n in $(seq 999); do await 0.1 is_routed "own-$n"; done
   request_cost 443 --h1 $(of_node) >/dev/null
-  row "gateway with 1,000 routes and their certificates, each used, after the load; resident" "$(resident "$(gateway_pid)") MB"
+  row "gateway with 1,000 routes and their certificates, each used, after the load" "$(($(pss "$(gateway_pid)") / 1024)) MB; $(resident "$(gateway_pid)") resident"
   at 1 swarm leave --force >/dev/null
   end_swarm
 }
@@ -128,7 +128,7 @@ measure_routes() {
   for round in $(seq "$runs"); do
     sleep 1 # lets the machine become idle
     begin=$(now)
-    at 1 service update -d --label-add wsw.http.{route="r$round.example.com",tls=off} web >/dev/null
+    at 1 service update -d --label-add=wsw.http.{route="r$round.example.com",tls=off} web >/dev/null
     inside 1 bash -c "$(declare -f await_route); await_route r$round.example.com"
     changes+=($(($(now) - begin)))
   done
