@@ -11,11 +11,13 @@ use crate::network::NetworkSpec;
 use crate::overlay::{ContainerRequest, WantedAttachment};
 use crate::payload::{PayloadData, PayloadKind, PayloadSpec};
 use crate::registry::{AuthFrom, RegistryAuth};
+use crate::release::{Part, Release};
 use crate::spec::{Availability, ClusterSpec, NodeRole, NodeSpec, ServiceSpec};
 use crate::trust::RootChange;
 use crate::unlock::UnlockKey;
 use crate::volume::Repository;
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 /// One write.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -176,6 +178,26 @@ pub enum Write {
         issuer: String,
         old: Option<PayloadData>,
         new: Option<PayloadData>,
+    },
+    /// Stores parts of a stack's next release. The first ones replace what another client has staged.
+    StageRelease {
+        release: Box<Release>,
+        parts: Vec<Arc<Part>>,
+        is_first: bool,
+    },
+    /// Begins the staged release, if its services still have the versions that its plan saw.
+    BeginRelease {
+        stack: String,
+        id: u64,
+        versions: Vec<(String, Option<u64>)>,
+    },
+    /// Rolls back the release that is being deployed.
+    CancelRelease {
+        stack: String,
+    },
+    /// Removes the history of a stack, except the release that it runs.
+    PruneReleases {
+        stack: String,
     },
 }
 

@@ -16,6 +16,7 @@ use crate::object::{Cluster, Node, NodeDescription, NodeStatus, Service, Templat
 use crate::overlay::ContainerAttachment;
 use crate::payload::{Payload, PayloadData, PayloadKind};
 use crate::registry::ServiceAuth;
+use crate::release::{Part, Release, Step};
 use crate::spec::Annotations;
 use crate::task::{DesiredState, TaskStatus};
 use crate::time::Time;
@@ -214,6 +215,20 @@ pub enum Change {
     SetCertificate(String, Option<Arc<Certificate>>),
     /// Sets or removes the swarm's credentials at an issuer of certificates.
     SetIssuer(String, Option<PayloadData>),
+    /// Creates a release or changes its state, and adds these parts to it.
+    PutRelease(Arc<Release>, Vec<Arc<Part>>),
+    /// Records the progress of a release with a service. [`Step::Applied`] also records the spec that
+    /// the service has at this moment, so it comes before the change of the service.
+    ReleaseStep {
+        stack: String,
+        number: u64,
+        service: String,
+        step: Step,
+    },
+    RemoveRelease {
+        stack: String,
+        number: u64,
+    },
 }
 
 /// New tasks of one service and template, as columns.

@@ -46,7 +46,7 @@ use crate::object::NodeDescription;
 /// Level of the first release.
 pub const FIRST_LEVEL: u32 = 1;
 /// Highest level that this version reads and writes.
-pub const LATEST_LEVEL: u32 = 9;
+pub const LATEST_LEVEL: u32 = 10;
 
 /// Engine label that announces a node's level.
 const LABEL: &str = "wsw.feature-level";
@@ -85,6 +85,11 @@ pub enum Feature {
     KeyValues,
     /// Routes of the gateway, and their certificates.
     Gateway,
+    /// Releases of stacks, and builds on other nodes.
+    Releases,
+    /// The labels of [`crate::host_labels`] and [`crate::service_labels`], and log drivers with a
+    /// receiver.
+    ServiceOptions,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -105,6 +110,7 @@ impl Feature {
             Self::VolumeClaims | Self::Shutdown => 7,
             Self::KeyValues => 8,
             Self::Gateway => 9,
+            Self::Releases | Self::ServiceOptions => 10,
             Self::Test => 1_000,
         }
     }

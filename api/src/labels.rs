@@ -127,10 +127,8 @@ pub fn parse(labels: &BTreeMap<String, String>) -> Result<WasmLabels> {
                     _ => return Err(bad(name, value, "v2, or remove the label")),
                 }
             }
-            _ if automation::LABELS.contains(&name.as_str())
-                || name.starts_with(VOLUME_PREFIX)
-                || name.starts_with(crate::gateway::labels::PREFIX) =>
-            {
+            _ if crate::host_labels::is_known(name) => {}
+            _ if is_of_service(name) => {
                 return Err(Error::invalid(format!(
                     "label {name}: set it on the service (--label, deploy.labels), not on its containers"
                 )));
@@ -143,6 +141,15 @@ pub fn parse(labels: &BTreeMap<String, String>) -> Result<WasmLabels> {
         }
     }
     Ok(out)
+}
+
+/// True for the labels that wsw reads from a service, and not from its containers.
+pub fn is_of_service(name: &str) -> bool {
+    automation::LABELS.contains(&name)
+        || [crate::offline::OFFLINE, crate::offline::OFFLINE_SECRETS].contains(&name)
+        || name.starts_with(VOLUME_PREFIX)
+        || name.starts_with(crate::gateway::labels::PREFIX)
+        || crate::service_labels::is_known(name)
 }
 
 /// Name of the swarm's key-value store that a task uses.

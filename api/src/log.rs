@@ -10,6 +10,10 @@
 //! identifies it among all files of the log: rotation changes names, and inodes are reused. (After
 //! a clock was set back by more than [`MAX_DRIFT`], times start again from the new clock.)
 
+mod receiver;
+
+pub use receiver::{Address, Compression, Format, REMOTE_DRIVERS, Receiver, SyslogStyle, Tls};
+
 use crate::error::{Error, Result};
 use crate::id::{NodeId, ServiceId, TaskId};
 use crate::spec::LogDriver;
@@ -90,10 +94,18 @@ pub struct Driver {
     pub env_regex: String,
     /// Template of the detail `tag`; empty for none.
     pub tag: String,
+    /// Gets a copy of the lines.
+    pub receiver: Option<Receiver>,
 }
 
-/// Reads a service's log driver: `json-file`, `local` (both are written in this module's format)
-/// and `none`.
+/// Docker's limits for the driver `local`, and for the cache of drivers with a receiver.
+const LOCAL_LIMITS: LogLimits = LogLimits {
+    max_size: 20 << 20,
+    max_files: 5,
+    buffer: 0,
+};
+
+/// Reads a service's log driver. All but `none` write files in this module's format.
 pub fn driver(given: Option<&LogDriver>) -> Result<Driver> {
     let mut driver = Driver::default();
     let Some(given) = given else {
@@ -107,18 +119,17 @@ pub fn driver(given: Option<&LogDriver>) -> Result<Driver> {
             });
         }
         "" | "json-file" => true,
-        // Docker's limits for `local`.
         "local" => {
-            driver.limits = LogLimits {
-                max_size: 20 << 20,
-                max_files: 5,
-                buffer: 0,
-            };
+            driver.limits = LOCAL_LIMITS;
+            false
+        }
+        name if REMOTE_DRIVERS.contains(&name) => {
+            driver.limits = LOCAL_LIMITS;
             false
         }
         other => {
             return Err(Error::unimplemented(format!(
-                "LogDriver.Name: log driver {other:?} is not supported; use json-file, local or none"
+                "LogDriver.Name: log driver {other:?} is not supported; use json-file, local, none, journald, syslog, fluentd, gelf or loki"
             )));
         }
     };
@@ -133,14 +144,20 @@ pub fn driver(given: Option<&LogDriver>) -> Result<Driver> {
     {
         driver.limits.buffer = DEFAULT_BUFFER;
     }
-    for (name, value) in &given.options {
-        option(&mut driver, is_json, name, value)?;
+    let mut options = given.options.clone();
+    driver.receiver = receiver::take(&given.name, &mut options)?;
+    for (name, value) in &options {
+        option(&mut driver, &given.name, name, value)?;
     }
     Ok(driver)
 }
 
-fn option(driver: &mut Driver, is_json: bool, name: &str, value: &str) -> Result<()> {
-    match name {
+fn option(driver: &mut Driver, kind: &str, name: &str, value: &str) -> Result<()> {
+    let has_details = kind != "local";
+    let cached = name
+        .strip_prefix("cache-")
+        .filter(|it| it.starts_with("max-"));
+    match cached.filter(|_| driver.receiver.is_some()).unwrap_or(name) {
         "max-size" => {
             driver.limits.max_size =
                 size(value).ok_or_else(|| wrong(name, value, "a positive size such as 10m"))?
@@ -174,13 +191,18 @@ fn option(driver: &mut Driver, is_json: bool, name: &str, value: &str) -> Result
         }
         // Docker has a cache only for drivers whose logs it cannot read.
         "cache-disabled" | "cache-max-size" | "cache-max-file" | "cache-compress" => {}
-        "tag" if is_json => value.clone_into(&mut driver.tag),
-        "labels-regex" if is_json => value.clone_into(&mut driver.labels_regex),
-        "env-regex" if is_json => value.clone_into(&mut driver.env_regex),
-        "labels" if is_json => driver.labels = list(value),
-        "env" if is_json => driver.env = list(value),
+        "tag" if has_details => value.clone_into(&mut driver.tag),
+        "labels-regex" if has_details => value.clone_into(&mut driver.labels_regex),
+        "env-regex" if has_details => value.clone_into(&mut driver.env_regex),
+        "labels" if has_details => driver.labels = list(value),
+        "env" if has_details => driver.env = list(value),
+        _ if driver.receiver.is_some() => {
+            return Err(Error::invalid(format!(
+                "LogDriver.Options: unknown log opt '{name}' for {kind} log driver"
+            )));
+        }
         _ => {
-            let (kind, all) = if is_json {
+            let (kind, all) = if has_details {
                 (
                     "json-file",
                     "max-size, max-file, compress, mode, max-buffer-size, tag, labels, labels-regex, env, env-regex",
@@ -408,10 +430,10 @@ mod tests {
     fn refuses_unsupported_options_by_name() {
         for (name, option, value, message) in [
             (
-                "syslog",
+                "splunk",
                 "x",
                 "y",
-                "\"syslog\" is not supported; use json-file, local or none",
+                "\"splunk\" is not supported; use json-file, local, none, journald, syslog, fluentd, gelf or loki",
             ),
             ("json-file", "max-size", "0", "max-size: \"0\""),
             (

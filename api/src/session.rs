@@ -19,6 +19,7 @@ use crate::overlay::TableChange;
 use crate::payload::AssignedPayload;
 use crate::registry::RegistryAuth;
 use crate::spec::{NodeRole, PortConfig};
+use crate::subnet::Subnet;
 use crate::task::{DesiredState, TaskStatus};
 use crate::trust::Trust;
 use crate::volume::{VolumeClaim, VolumeReport};
@@ -246,4 +247,8 @@ pub struct ServiceEndpoint {
     /// The service has a scaling rule: nodes report the load of its tasks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_measured: bool,
+    /// Ports that are published within some ranges of addresses only. They are not among `ports`,
+    /// which an earlier version would publish on all addresses.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub restricted: Vec<(PortConfig, Vec<Subnet>)>,
 }

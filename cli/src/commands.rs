@@ -7,7 +7,7 @@ use super::{
     args::{Arity, Command, Flag, check, common::go},
     binary, completion,
     container::commands as container,
-    dashboard,
+    dashboard, deploy,
     example::EXAMPLE,
     image, kv, login, network, node, payload, plugin, route, service, stack, swarm, system, top,
     up, volume,
@@ -146,6 +146,7 @@ const TREE: Command = Command::group(
         .flags(&[dashboard::FLAGS])
         .details(dashboard::DETAILS)
         .needs(Part::Dashboard),
+        deploy::DEPLOY,
         system::commands::DOCTOR,
         Command::leaf(
             "down",

@@ -16,6 +16,7 @@ mod container;
 mod contexts;
 mod credentials;
 mod dashboard;
+mod deploy;
 mod download;
 mod errors;
 mod example;

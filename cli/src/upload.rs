@@ -20,16 +20,16 @@ const CHUNK: usize = 256 << 10;
 pub type Body = UnsyncBoxBody<Bytes, io::Error>;
 
 /// Builds a body from what `write` writes in a thread of its own.
-pub fn written(
-    write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
-) -> (JoinHandle<io::Result<()>>, Body) {
+pub fn written<T: Send + 'static>(
+    write: impl FnOnce(&mut dyn Write) -> io::Result<T> + Send + 'static,
+) -> (JoinHandle<io::Result<T>>, Body) {
     let (send, mut chunks) = mpsc::channel(MAX_QUEUED_CHUNKS);
     let writing = tokio::task::spawn_blocking(move || {
         let mut out = ChunkWriter::new(|chunk| {
             let sent = send.blocking_send(Ok(Bytes::from(chunk)));
             sent.map_err(|_| io::ErrorKind::BrokenPipe.into())
         });
-        let done = write(&mut out).and_then(|()| out.flush());
+        let done = write(&mut out).and_then(|result| out.flush().map(|()| result));
         if done.is_err() {
             // Without an error at the end of the body, the daemon would take the archive as
             // complete.

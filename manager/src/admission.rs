@@ -113,6 +113,9 @@ impl OwnState<'_> {
             Some(known) if protocol == Protocol::Logs && known.manager.is_none() => Err(
                 Error::Refused("only managers read the logs of other nodes".into()),
             ),
+            Some(known) if protocol == Protocol::Build && known.manager.is_none() => {
+                Err(Error::Refused("only managers build on other nodes".into()))
+            }
             Some(_)
                 if protocol != Protocol::Raft || role(store, &claims.node) == NodeRole::Manager =>
             {

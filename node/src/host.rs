@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use wsw_api::Time;
-use wsw_api::architecture::Architecture;
 use wsw_api::feature;
 use wsw_api::generic::GenericResource;
 use wsw_api::object::NodeDescription;
@@ -58,9 +57,10 @@ impl Host {
             kernel_version: uname.release().to_string_lossy().into_owned(),
             platform: Platform {
                 os: "linux".into(),
-                architecture: Architecture::parse(std::env::consts::ARCH).architecture,
+                architecture: wsw_images::native().architecture,
             },
-            machine: uname.machine().to_string_lossy().into_owned(),
+            machine: wsw_images::pretended_architecture()
+                .unwrap_or_else(|| uname.machine().to_string_lossy().into_owned()),
             cpus: std::thread::available_parallelism().map_or(1, |n| n.get() as u64),
             memory_bytes,
             usable_bytes,

@@ -263,11 +263,15 @@ impl Gate for Members {
             | Protocol::Logs
             | Protocol::Blob
             | Protocol::Snapshots
+            | Protocol::Build
             | Protocol::Volume => match routes.peer(peer.node) {
                 Some(node) if protocol == Protocol::Snapshots && node.role != NodeRole::Manager => {
                     Err(Error::Refused(
                         "only managers list snapshots on other nodes".into(),
                     ))
+                }
+                Some(node) if protocol == Protocol::Build && node.role != NodeRole::Manager => {
+                    Err(Error::Refused("only managers build on other nodes".into()))
                 }
                 Some(node) if protocol == Protocol::Logs && node.role != NodeRole::Manager => Err(
                     Error::Refused("only managers read the logs of other nodes".into()),

@@ -55,6 +55,8 @@ pub struct TaskRequest {
     pub payloads: Vec<Arc<AssignedPayload>>,
     /// Environment variables with secrets (`NAME=value`), in addition to those of the spec.
     pub secret_env: Vec<PayloadData>,
+    /// Options that a service sets by labels. The runtime fills them in.
+    pub labelled: Option<Arc<HostOptions>>,
     /// Overlay networks, in the order of the spec's attachments.
     pub networks: Vec<Attachment>,
     /// Set for a standalone container.
@@ -62,11 +64,10 @@ pub struct TaskRequest {
 }
 
 impl TaskRequest {
-    /// Settings that only standalone containers have.
+    /// Settings that standalone containers have, and services by labels.
     pub(crate) fn host(&self) -> Option<&HostOptions> {
-        self.standalone
-            .as_ref()
-            .map(|standalone| &standalone.settings.host)
+        let own = self.standalone.as_ref().map(|it| &it.settings.host);
+        own.or(self.labelled.as_deref())
     }
 
     /// Name of the setting that chooses the task's runtime, for errors.

@@ -74,7 +74,7 @@ pub use layer_mount::LayerMount;
 pub use metrics::ShimCounts;
 #[cfg(feature = "containers")]
 pub use oci::host::runtime_probe;
-pub use runtime::Runtime;
+pub use runtime::{LogShipper, Runtime};
 pub use stores::GatewayHome;
 pub use wasm::shim::SwarmStores;
 pub use wsw_api::runtime::{Error, Result};

@@ -172,6 +172,7 @@ pub(crate) mod tests {
             auth: None,
             payloads: Vec::new(),
             secret_env: Vec::new(),
+            labelled: None,
             networks: Vec::new(),
             standalone: None,
         }

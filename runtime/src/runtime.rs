@@ -5,6 +5,7 @@
 //! Never: knows how either kind runs.
 
 mod deferred;
+mod labelled;
 mod volumes_from;
 
 use crate::ContainerFiles;
@@ -23,7 +24,7 @@ use deferred::DeferredController;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use wsw_api::files::NO_FILES;
 use wsw_api::image::Image;
 use wsw_api::network::Bridge;
@@ -46,7 +47,15 @@ pub struct Runtime {
     defaults: wsw_api::defaults::NodeDefaults,
     pub(crate) network_defaults: wsw_api::network::NetworkDefaults,
     pub(crate) gateway: GatewayHome,
+    shipper: OnceLock<Arc<dyn LogShipper>>,
     me: Weak<Runtime>,
+}
+
+/// Sends the logs of tasks to the receivers of their log drivers.
+#[async_trait]
+pub trait LogShipper: Send + Sync {
+    /// Called before each start of a task, whatever its driver.
+    async fn add(&self, task: &TaskRequest, image: &Image) -> Result<()>;
 }
 
 impl Runtime {
@@ -76,6 +85,7 @@ impl Runtime {
             defaults: config.containers.node,
             network_defaults: config.containers.network,
             gateway,
+            shipper: OnceLock::new(),
             me: me.clone(),
         }))
     }
@@ -245,6 +255,11 @@ impl Runtime {
         self.wasm.swarm_stores.send_replace(Some(stores));
     }
 
+    /// Sets the shipper of logs; the first one stays.
+    pub fn set_log_shipper(&self, shipper: Arc<dyn LogShipper>) {
+        self.shipper.get_or_init(|| shipper);
+    }
+
     /// The containers' network on this node.
     pub fn bridge(&self) -> Option<Bridge> {
         self.containers.as_ref().ok()?.bridge()
@@ -400,6 +415,7 @@ impl Executor for Runtime {
     async fn create_files(&self, container: TaskRequest) -> Result<()> {
         let image = task_image::find_or_pull(&self.images, &container).await?;
         // Refuses what no start would accept.
+        self.add_labelled(&mut container.clone(), &image).await?;
         self.choose(&container, image.clone())?;
         match &self.containers {
             Ok(containers) if image.is_linux() => containers.create_files(&container, &image).await,

@@ -6,6 +6,7 @@
 
 use crate::executor::TaskRequest;
 use wsw_api::image::Image;
+use wsw_api::registry::RegistryAuth;
 use wsw_api::runtime::{Error, Result};
 use wsw_images::{Images, PullRequest};
 
@@ -15,7 +16,15 @@ pub(crate) async fn find_or_pull(images: &Images, request: &TaskRequest) -> Resu
     if let Some(standalone) = &request.standalone {
         return images.of_standalone(&standalone.image);
     }
-    let name = &request.spec.container.image;
+    by_name(images, &request.spec.container.image, request.auth.clone()).await
+}
+
+/// Returns an image that a service names.
+pub(crate) async fn by_name(
+    images: &Images,
+    name: &str,
+    auth: Option<RegistryAuth>,
+) -> Result<Image> {
     let found = images.of_task(name);
     let settled = found
         .as_ref()
@@ -26,9 +35,9 @@ pub(crate) async fn find_or_pull(images: &Images, request: &TaskRequest) -> Resu
     let image = {
         let pulled = images
             .ensure(PullRequest {
-                reference: name.clone(),
+                reference: name.to_owned(),
                 platform: None,
-                auth: request.auth.clone(),
+                auth,
             })
             .await;
         match (pulled, found) {

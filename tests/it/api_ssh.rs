@@ -15,7 +15,7 @@ exec sh -c \"$*\"
 ";
 
 /// Directory of a machine that has `wsw` under these names, and the script.
-fn programs(node: &Node, names: &[&str]) -> PathBuf {
+pub(crate) fn programs(node: &Node, names: &[&str]) -> PathBuf {
     let directory = node.directory().join(names.concat());
     std::fs::create_dir(&directory).unwrap();
     for name in names {

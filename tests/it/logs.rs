@@ -190,8 +190,8 @@ fn log_drivers_store_as_configured() {
     assert!(files(&node, &task).is_empty());
     for (flags, message) in [
         (
-            &["--log-driver", "syslog"][..],
-            "TaskTemplate.LogDriver.Name: log driver \"syslog\" is not supported; use json-file, local or none",
+            &["--log-driver", "splunk"][..],
+            "TaskTemplate.LogDriver.Name: log driver \"splunk\" is not supported; use json-file, local, none, journald, syslog, fluentd, gelf or loki",
         ),
         (
             &["--log-driver", "json-file", "--log-opt", "max-file=0"],

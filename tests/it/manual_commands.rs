@@ -159,10 +159,9 @@ fn commands_of_all_pages_work_in_order() {
     let path = search_path(&[Path::new(*WSW), &docker]);
     let ports = PORTS.map(|typed| (typed, free_tcp_port().to_string()));
     let (mut of_docker, mut unused) = (0, PARSED_ONLY.to_vec());
-    for (_, text) in pages()
-        .iter()
-        .filter(|(name, _)| name != README && name != TUTORIAL)
-    {
+    for (_, text) in pages().iter().filter(|(name, _)| {
+        ![README, TUTORIAL, crate::deploy_manual::PAGE].contains(&name.as_str())
+    }) {
         for (name, content) in shown_files(text) {
             let content = with_free_ports(&content, &ports);
             std::fs::write(directory.join(name), content).expect("the directory is writable");

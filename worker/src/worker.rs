@@ -12,6 +12,7 @@ use crate::description::describe_node;
 use crate::disk::Disk;
 use crate::events::Ring;
 use crate::load::Meter;
+use crate::logs::paths::LOGS;
 use crate::logs::{Logs, Readers};
 use crate::pending_session::PendingSession;
 use crate::row::TaskRecord;
@@ -40,9 +41,8 @@ use wsw_runtime::{Executor, ServiceDialer};
 
 /// Maximum number of queued commands for the agent; further callers wait.
 const MAX_COMMANDS: usize = 16;
-/// Subdirectories of the data root.
+/// Subdirectory of the data root.
 const TASKS: &str = "tasks";
-const LOGS: &str = "logs";
 
 /// Parameters of a worker.
 #[derive(Debug, Clone)]

@@ -22,6 +22,7 @@ pub mod mount;
 pub mod network;
 pub mod node;
 pub mod payload;
+pub mod release;
 pub mod route;
 pub mod schema;
 pub mod service;

@@ -8,7 +8,6 @@ use std::fmt;
 /// Maximum dependencies of one service: each is looked up whenever its tasks are planned.
 pub const MAX_DEPENDENCIES: usize = 64;
 
-/// Label of `docker stack deploy` with the name of the stack.
 /// Label with the name of a service's stack.
 pub const STACK: &str = "com.docker.stack.namespace";
 

@@ -103,6 +103,10 @@ impl Ranges {
         self.0.is_empty()
     }
 
+    pub fn into_subnets(self) -> Vec<Subnet> {
+        self.0
+    }
+
     pub fn contains(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
         self.0.iter().any(|range| range.contains(address))

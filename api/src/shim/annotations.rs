@@ -35,6 +35,9 @@ pub const STANDBY: &str = "wsw.wasm.standby";
 pub const TRUSTED_PROXIES: &str = "wsw.wasm.trusted-proxies";
 /// Paths of the task's secrets, like [`CONFIGS`].
 pub const SECRETS: &str = "wsw.wasm.secrets";
+/// Variables with the path of the secret that is their value, as a JSON object. The shim reads the
+/// files, so that no secret is in the bundle.
+pub const SECRET_ENV: &str = "wsw.wasm.secret-env";
 /// Paths of the task's configs, as the guest knows them, as a JSON list.
 pub const CONFIGS: &str = "wsw.wasm.configs";
 /// Ports that a command may bind: [`super::Listen`] as text. Absent or empty: none.
@@ -52,7 +55,8 @@ pub const LOG_BUFFER: &str = "wsw.wasm.log-buffer";
 /// Prefix of the contract's annotations: those not listed here are refused by name.
 pub const PREFIX: &str = "wsw.wasm.";
 /// Every annotation of the contract.
-pub const ANNOTATIONS: [&str; 24] = [
+pub const ANNOTATIONS: [&str; 25] = [
+    SECRET_ENV,
     MODULE_DIGEST,
     COMPILED,
     KIND,

@@ -12,6 +12,7 @@ mod local_network;
 mod macvlan;
 mod mounts;
 pub mod names;
+mod options;
 pub mod restart;
 pub mod state;
 
@@ -22,6 +23,8 @@ pub use macvlan::{Macvlan, MacvlanMode};
 pub use mounts::{
     ImageMount, MountOptions, check_propagation, read_bind, read_tmpfs, tmpfs_options,
 };
+
+pub use options::{device_rules, security_option};
 
 use crate::exec::Size;
 use crate::id::{NetworkId, TaskId};
@@ -229,7 +232,7 @@ pub struct DeviceRequest {
     pub options: BTreeMap<String, String>,
 }
 
-/// Settings of `HostConfig` that a service cannot have; zero and empty mean the default.
+/// Settings of `HostConfig` that a service has no fields for; zero and empty mean the default.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HostOptions {

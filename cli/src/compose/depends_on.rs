@@ -10,7 +10,7 @@ use wsw_api::automation::AFTER;
 use super::Context;
 
 /// Conditions of Compose files and of the label.
-const CONDITIONS: [(&str, &str); 3] = [
+pub const CONDITIONS: [(&str, &str); 3] = [
     ("service_started", "started"),
     ("service_healthy", "healthy"),
     ("service_completed_successfully", "completed"),

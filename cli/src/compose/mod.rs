@@ -4,12 +4,12 @@
 //! Steps: `yaml` parses, `interpolate` replaces variables, `schema` validates, `service` and
 //! `objects` normalize short and long forms, `merge` combines files, `emit` prints the result,
 //! `convert` builds service specs. Values stay JSON throughout; the canonical form has the file
-//! format's keys.
+//! format's keys. `project` reads files as `docker compose` does instead, for `wsw deploy`.
 //! Pure, except for environment files and the files of configs and secrets. Never: connects to a
 //! daemon.
 
 pub mod convert;
-mod depends_on;
+pub mod depends_on;
 mod deploy;
 mod emit;
 mod env;
@@ -19,6 +19,7 @@ mod merge;
 mod objects;
 mod order;
 mod ports;
+pub mod project;
 mod scalar;
 mod schema;
 mod service;
@@ -109,15 +110,7 @@ impl Context {
 
     /// Resolves `path` against the directory of the first file.
     fn absolute(&self, path: &str) -> String {
-        let joined = self.directory.join(path);
-        let mut clean = PathBuf::new();
-        for part in joined.components() {
-            match part {
-                std::path::Component::CurDir => {}
-                std::path::Component::ParentDir => drop(clean.pop()),
-                other => clean.push(other),
-            }
-        }
+        let clean = project::absolute(&self.directory, path);
         clean.to_string_lossy().into_owned()
     }
 }
@@ -142,18 +135,21 @@ pub fn read(names: &[String]) -> Result<Files, Error> {
         .iter()
         .map(|name| yaml::parse(&text(name)?).map_err(Error::Plain))
         .collect::<Result<_, _>>()?;
-    // A variable that is not UTF-8 cannot be interpolated.
-    let env = std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-        .collect();
     Ok(Files {
         context: Context {
             directory,
-            env,
+            env: environment(),
             warnings: RefCell::default(),
         },
         texts,
     })
+}
+
+/// Returns the variables of this process. One that is not UTF-8 cannot be interpolated.
+pub fn environment() -> BTreeMap<String, String> {
+    std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .collect()
 }
 
 fn text(name: &str) -> Result<String, Error> {

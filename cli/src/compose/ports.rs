@@ -13,11 +13,11 @@ const HIGHEST_PORT: u64 = 65_535;
 /// One container port with its host ports.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Binding {
-    address: String,
+    pub address: String,
     /// First and last host port; zero lets the daemon choose.
-    host: (u64, u64),
-    target: u64,
-    protocol: String,
+    pub host: (u64, u64),
+    pub target: u64,
+    pub protocol: String,
 }
 
 pub fn all(ports: &Value, context: &Context) -> Result<Value, String> {

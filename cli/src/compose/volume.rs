@@ -47,15 +47,20 @@ fn located(source: &str, context: &Context) -> String {
             None => context.warn("cannot expand '~', because the environment lacks HOME".into()),
         }
     }
-    let mut chars = path.chars();
-    let drive = chars.next().is_some_and(char::is_alphabetic)
-        && chars.next() == Some(':')
-        && chars.next().is_some_and(|c| c == '\\' || c == '/');
-    if path.starts_with('/') || path.starts_with("\\\\") || drive {
+    if is_absolute(&path) {
         path
     } else {
         context.absolute(&path)
     }
+}
+
+/// True for an absolute path of any system.
+pub fn is_absolute(path: &str) -> bool {
+    let mut chars = path.chars();
+    let drive = chars.next().is_some_and(char::is_alphabetic)
+        && chars.next() == Some(':')
+        && chars.next().is_some_and(|c| c == '\\' || c == '/');
+    path.starts_with('/') || path.starts_with("\\\\") || drive
 }
 
 fn long(volume: &Value) -> Map<String, Value> {
@@ -80,7 +85,7 @@ fn long(volume: &Value) -> Map<String, Value> {
     map
 }
 
-fn parse(spec: &str) -> Result<Map<String, Value>, String> {
+pub fn parse(spec: &str) -> Result<Map<String, Value>, String> {
     let mut map = Map::new();
     if spec.is_empty() {
         return Err("invalid empty volume spec".into());

@@ -3,8 +3,7 @@
 //!
 //! The parser emits events; this file builds the value from them with an explicit stack, so that
 //! nesting costs no recursion here. Limits: the depth of a file, and the number of values that its
-//! aliases expand to. Only the first document of a file counts, as with docker.
-//! unfold to. Only the first document of a file counts, as with docker.
+//! aliases expand to. In a stack file only the first document counts, as with docker.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +16,10 @@ use super::scalar;
 const DEEPEST: usize = 100;
 /// Maximum number of values after expanding aliases, which can grow exponentially.
 const MOST_VALUES: usize = 1_000_000;
+
+/// Keys of the mappings that stand for a value with the tag `!reset` or `!override`.
+pub const RESET: &str = "\0reset";
+pub const OVERRIDE: &str = "\0override";
 
 /// List or mapping that is not complete yet.
 enum OpenNode {
@@ -45,11 +48,29 @@ struct Builder {
     anchors: BTreeMap<usize, Value>,
     values: usize,
     done: Option<Value>,
+    /// For a file of a Compose project, which has tags, and keys that are numbers.
+    is_project: bool,
+    /// Tags of the open lists and mappings.
+    tags: Vec<Option<&'static str>>,
 }
 
-/// Parses the top-level mapping of a file.
+/// Parses the top-level mapping of a stack file.
 pub fn parse(text: &str) -> Result<Map<String, Value>, String> {
-    let mut builder = Builder::default();
+    Ok(documents(text, false)?.pop().unwrap_or_default())
+}
+
+/// Parses all documents in a file of a Compose project.
+pub fn parse_project(text: &str) -> Result<Vec<Map<String, Value>>, String> {
+    documents(text, true)
+}
+
+fn documents(text: &str, is_project: bool) -> Result<Vec<Map<String, Value>>, String> {
+    let not_a_mapping = || "top-level object must be a mapping".to_owned();
+    let mut builder = Builder {
+        is_project,
+        ..Builder::default()
+    };
+    let mut all = Vec::new();
     for event in Parser::new_from_str(text) {
         let (event, span) = event.map_err(|error| {
             // Removes the parser's own context ("while …") from the message.
@@ -60,19 +81,37 @@ pub fn parse(text: &str) -> Result<Map<String, Value>, String> {
                 .map_or(error.info(), |(_, why)| why);
             format!("yaml: line {}: {why}", error.marker().line())
         })?;
-        if builder.take(event, span.start.line())? {
+        if !builder.take(event, span.start.line())? {
+            continue;
+        }
+        match builder.done.take() {
+            Some(Value::Object(map)) => all.push(map),
+            None | Some(Value::Null) => {}
+            Some(_) => return Err(not_a_mapping()),
+        }
+        if !is_project {
             break;
         }
     }
-    match builder.done {
-        Some(Value::Object(map)) => Ok(map),
-        _ => Err("top-level object must be a mapping".into()),
+    if all.is_empty() {
+        return Err(not_a_mapping());
+    }
+    Ok(all)
+}
+
+fn tagged(value: Value, tag: Option<&str>) -> Value {
+    match tag {
+        Some(key) => Map::from_iter([(key.to_owned(), value)]).into(),
+        None => value,
     }
 }
 
 impl Builder {
-    /// Processes one event; returns true at the end of the first document.
+    /// Processes one event; returns true at the end of a document.
     fn take(&mut self, event: Event<'_>, line: usize) -> Result<bool, String> {
+        if let Event::SequenceStart(_, tag) | Event::MappingStart(_, tag) = &event {
+            self.tags.push(self.key_of(tag.as_deref()));
+        }
         match event {
             Event::DocumentEnd | Event::StreamEnd => return Ok(true),
             Event::SequenceStart(anchor, _) => self.begin(OpenNode::List {
@@ -91,6 +130,7 @@ impl Builder {
             Event::SequenceEnd | Event::MappingEnd => self.end(line)?,
             Event::Scalar(text, style, anchor, tag) => {
                 let value = resolve(&text, style, tag.as_deref())?;
+                let value = tagged(value, self.key_of(tag.as_deref()));
                 if anchor > 0 {
                     self.anchors.insert(anchor, value.clone());
                 }
@@ -109,6 +149,13 @@ impl Builder {
             Event::Nothing | Event::StreamStart | Event::DocumentStart(_) => {}
         }
         Ok(false)
+    }
+
+    fn key_of(&self, tag: Option<&Tag>) -> Option<&'static str> {
+        let name = &tag.filter(|_| self.is_project)?.suffix;
+        [RESET, OVERRIDE]
+            .into_iter()
+            .find(|key| key.get(1..) == Some(name))
     }
 
     fn begin(&mut self, open: OpenNode) -> Result<(), String> {
@@ -135,6 +182,7 @@ impl Builder {
             }
             None => return Ok(()),
         };
+        let value = tagged(value, self.tags.pop().flatten());
         if anchor > 0 {
             self.anchors.insert(anchor, value.clone());
         }
@@ -159,6 +207,9 @@ impl Builder {
                 ..
             }) => match (key.take(), value) {
                 (None, _) if is_merge => *key = Some(Key::Merge),
+                (None, Value::Number(number)) if self.is_project => {
+                    *key = Some(Key::Name(number.to_string()))
+                }
                 (None, Value::String(name)) => {
                     if let Some(first) = lines.insert(name.clone(), line) {
                         return Err(format!(

@@ -1,7 +1,7 @@
 //! `wsw image` and its top-level forms (`images`, `load`, `pull`, `push`, `rmi`, `save`, `tag`,
 //! `history`, `build`, `import`).
 
-mod build;
+pub mod build;
 pub mod commands;
 mod history;
 mod import;

@@ -87,6 +87,11 @@ pub fn keep_access(before: &Metadata, file: &File) -> io::Result<()> {
     file.set_permissions(before.permissions())
 }
 
+/// Files have no such permission here; docker takes all as executable.
+pub fn is_executable(_: &Metadata) -> bool {
+    true
+}
+
 pub fn special_file(_: FileType) -> &'static str {
     "a special file"
 }

@@ -154,6 +154,10 @@ pub fn keep_access(before: &Metadata, file: &File) -> io::Result<()> {
     file.set_permissions(before.permissions())
 }
 
+pub fn is_executable(status: &Metadata) -> bool {
+    status.mode() & 0o100 != 0
+}
+
 /// Names the type of a file that is neither regular, nor a directory, nor a link.
 pub fn special_file(kind: FileType) -> &'static str {
     if kind.is_fifo() {

@@ -73,6 +73,14 @@ pub const SERVICE: &[Command] = &[
     )
     .flags(&[TASKS]),
     Command::leaf(
+        "restart",
+        "[OPTIONS] SERVICE [SERVICE...]",
+        "Replace the tasks of one or more services",
+        Arity::AtLeast(1),
+        go!(super::lifecycle::restart),
+    )
+    .flags(&[&[DETACH, QUIET_PROGRESS]]),
+    Command::leaf(
         "rm",
         "SERVICE [SERVICE...]",
         "Remove one or more services",
@@ -96,6 +104,22 @@ pub const SERVICE: &[Command] = &[
         go!(super::scale::run),
     )
     .flags(&[&[DETACH]]),
+    Command::leaf(
+        "start",
+        "[OPTIONS] SERVICE [SERVICE...]",
+        "Start one or more stopped services",
+        Arity::AtLeast(1),
+        go!(super::lifecycle::start),
+    )
+    .flags(&[&[DETACH, QUIET_PROGRESS]]),
+    Command::leaf(
+        "stop",
+        "[OPTIONS] SERVICE [SERVICE...]",
+        "Stop the tasks of one or more services, and keep their settings",
+        Arity::AtLeast(1),
+        go!(super::lifecycle::stop),
+    )
+    .flags(&[&[DETACH, QUIET_PROGRESS]]),
     Command::leaf(
         "update",
         "[OPTIONS] SERVICE",

@@ -6,6 +6,7 @@ pub mod create;
 pub mod environment;
 pub mod flags;
 pub mod inspect;
+pub mod lifecycle;
 pub mod logs;
 pub mod ls;
 pub mod mounts;

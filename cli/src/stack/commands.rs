@@ -5,6 +5,7 @@ use crate::args::{
     Arity, Command, Flag,
     common::{FILTER, FORMAT, LIST, go},
 };
+use crate::deploy::history;
 
 const STACK_TASKS: &[Flag] = &[
     FILTER,
@@ -31,6 +32,7 @@ pub const STACK: &[Command] = &[
     )
     .flags(&[flags::DEPLOY])
     .aliases(&["up"], &["stack deploy", "stack up"]),
+    history::HISTORY,
     Command::leaf(
         "ls",
         "[OPTIONS]",
@@ -60,6 +62,7 @@ pub const STACK: &[Command] = &[
         &["remove", "down"],
         &["stack rm", "stack remove", "stack down"],
     ),
+    history::ROLLBACK,
     Command::leaf(
         "services",
         "[OPTIONS] STACK",

@@ -7,7 +7,6 @@ use wsw_api::payload::PayloadKind;
 use wsw_engine_types::{
     Created, Updated,
     service::{Service, ServiceSpec},
-    system::Info,
     task::ContainerSpec,
 };
 
@@ -63,13 +62,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     if !matches.changed("detach") {
         output::warn(BACKGROUND);
     }
-    let info: Info = session.client.get("/info", &[]).await?;
-    if !info.swarm().control() {
-        let advice = "Use \"wsw swarm init\" or \"wsw swarm join\" to connect this node to swarm and try again";
-        return Err(Error::Plain(format!(
-            "this node is not a swarm manager. {advice}"
-        )));
-    }
+    session.manager().await?;
     let namespace = Namespace(stack);
     // Everything is converted before the first request, so that an error changes nothing.
     let drafts = drafts(namespace, &config)?;

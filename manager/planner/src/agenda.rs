@@ -19,6 +19,8 @@ pub struct Agenda {
     queue: BTreeSet<(Time, ServiceId)>,
     /// Services that wait for another one ([`Plan::held`]).
     held: BTreeMap<ServiceId, Option<ServiceId>>,
+    /// Time at which a release is due.
+    pub(crate) release_at: Option<Time>,
 }
 
 impl Agenda {
@@ -61,7 +63,8 @@ impl Agenda {
 
     /// Time at which something is due without an event.
     pub fn next_wake(&self) -> Option<Time> {
-        self.queue.first().map(|(at, _)| *at)
+        let service = self.queue.first().map(|(at, _)| *at);
+        service.into_iter().chain(self.release_at).min()
     }
 
     /// True when there is something to plan.

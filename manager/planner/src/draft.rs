@@ -1,7 +1,7 @@
 //! One group commit: API writes, reports of workers, and the resulting plan, on one copy of the
 //! applied state.
 //!
-//! Owns: the order (workers, writes, plan), the choice of guards, and the split into entries.
+//! Owns: the order (workers, writes, releases, plan), the choice of guards, and the split into entries.
 //! Invariants: an entry is at most [`MAX_ENTRY_BYTES`]; a guard that becomes true only through
 //! earlier changes of this draft is left out; a refused write leaves no trace.
 
@@ -9,6 +9,7 @@ use crate::Mint;
 use crate::agenda::Agenda;
 use crate::control;
 use crate::plan::{Piece, Plan, plan};
+use crate::release;
 use crate::store::{ChangeSet, Store};
 use wsw_api::control::Request;
 use wsw_api::entry::{Change, Entry, Guard, MAX_ENTRY_BYTES, Outcome};
@@ -94,6 +95,7 @@ impl Draft {
 
     /// Plans everything that is dirty on the copy, and updates the agenda.
     pub fn plan(&mut self, agenda: &mut Agenda, mint: &mut Mint<'_>) -> Plan {
+        agenda.release_at = self.advance_releases(mint);
         agenda.touch(&self.touched);
         let plan = plan(&self.copy, &agenda.take(self.now), self.now, mint);
         agenda.absorb(&plan);
@@ -108,6 +110,21 @@ impl Draft {
     pub fn finish(mut self) -> Vec<Entry> {
         self.cut();
         self.done
+    }
+
+    /// Takes the steps of releases that are due. They are writes to services, so each needs the state
+    /// after the one before. Returns the time of the next step without an event.
+    fn advance_releases(&mut self, mint: &mut Mint<'_>) -> Option<Time> {
+        loop {
+            let release::Due { actions, wake } = release::due(&self.copy, self.now);
+            if actions.is_empty() {
+                return wake;
+            }
+            for action in actions {
+                let piece = release::carry_out(&self.copy, action, self.now, mint);
+                self.stage(None, piece.guards, piece.changes);
+            }
+        }
     }
 
     /// Adds the statuses of a frame, which may need several entries.

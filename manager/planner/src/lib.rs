@@ -39,6 +39,7 @@ pub mod plan;
 #[cfg(test)]
 mod properties;
 mod refusal;
+pub mod release;
 mod revision;
 pub mod store;
 mod subnets;

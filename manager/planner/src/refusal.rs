@@ -35,3 +35,10 @@ pub(crate) fn invalid(text: impl fmt::Display) -> Error {
 pub(crate) fn out_of_sequence() -> Error {
     refuse(Code::Unknown, "update out of sequence")
 }
+
+/// Returns the text of an error without the code in front of it.
+pub(crate) fn description(message: &str) -> &str {
+    let coded = message.strip_prefix("rpc error: code = ");
+    let text = coded.and_then(|rest| rest.split_once(" desc = "));
+    text.map_or(message, |(_, text)| text)
+}

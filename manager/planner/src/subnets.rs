@@ -41,7 +41,7 @@ pub(crate) fn allocate(view: &Store, id: &NetworkId, spec: &NetworkSpec) -> Resu
         }
     }
     if pools.is_empty() {
-        pools.push(chosen(view).ok_or_else(used_up)?);
+        pools.push(chosen(view, spec).ok_or_else(used_up)?);
     }
     if spec.ipv6 && ipv6.is_none() {
         ipv6 = ranges::unique_local(id);
@@ -80,11 +80,17 @@ fn number(view: &Store) -> u32 {
 }
 
 /// The first free subnet of the default pool.
-fn chosen(view: &Store) -> Option<AllocatedPool> {
+fn chosen(view: &Store, spec: &NetworkSpec) -> Option<AllocatedPool> {
     let cluster = view.cluster();
     let own = cluster.and_then(|cluster| cluster.spec.address_pool.as_deref());
-    let pool = own.cloned().unwrap_or_default();
+    let mut pool = own.cloned().unwrap_or_default();
     let taken = taken(view, &pool);
+    let asked = spec
+        .annotations
+        .labels
+        .get(wsw_api::service_labels::NETWORK_PREFIX);
+    let asked = asked.and_then(|length| length.parse().ok());
+    pool.prefix = pool.prefix.min(asked.unwrap_or(u8::MAX));
     let mut avoided = taken.clone();
     avoided.extend(routes(view));
     // With a route to the whole pool, such as a company's 10.0.0.0/8, any subnet overlaps it.

@@ -8,6 +8,7 @@ use futures_util::stream::BoxStream;
 use std::collections::BTreeMap;
 pub use wsw_api::image::{Code, Image, ImageDescriptor, ImageRemoval, Progress, Prune, Step};
 use wsw_api::registry::RegistryAuth;
+use wsw_api::spec::Platform;
 use wsw_api::{Result, Time};
 
 /// Progress of a pull or push; an `Err` ends the stream.
@@ -54,6 +55,10 @@ pub trait ImageStore: Send + Sync + 'static {
     /// Fails if the image of a new service is a Wasm image at a registry that cannot run here. An
     /// image that cannot be checked within seconds is accepted.
     async fn image_check(&self, reference: &str, auth: Option<RegistryAuth>) -> Result<()>;
+    /// Lets a second node copy an image that is at no registry. Returns a warning if that fails.
+    async fn image_spread(&self, _reference: &str, _platforms: &[Platform]) -> Option<String> {
+        None
+    }
     async fn image_tag(&self, reference: &str, name: &str) -> Result<()>;
     async fn image_history(&self, reference: &str) -> Result<Vec<Step>>;
     async fn image_save(

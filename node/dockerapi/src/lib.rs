@@ -44,6 +44,7 @@ pub use convert::event::{
     of_image as image_event, of_network as network_event, of_prune as prune_event,
     of_task as task_event, of_volume as volume_event,
 };
+pub use convert::log_details::LogSubject;
 pub use convert::predefined::bridge_id as default_bridge_id;
 pub use convert::task::container_id;
 pub use metrics_server::serve_metrics;

@@ -15,7 +15,8 @@ use crate::picture::feed::Feed;
 use crate::routes::{
     archive, attach, build, buildkit, cluster_volumes, connections, containers, control, create,
     events, exec, gateway, images, keyvalue, layers, logs, monitoring, networks, nodes, payloads,
-    picture, plugins, remove, services, stats, swarm, system, tasks, top, transfers, volumes, wait,
+    picture, plugins, releases, remove, services, stats, swarm, system, tasks, top, transfers,
+    volumes, wait,
 };
 use crate::stream_limit::StreamLimit;
 use axum::Router;
@@ -182,6 +183,10 @@ static MANAGER_ROUTES: &[Route] = table! { Manager:
     GET "/wsw/routes/ca" => gateway::authority;
     POST "/wsw/routes/{}/renew" => gateway::renew;
     GET "/wsw/routes/{}/logs" => logs::access;
+    GET "/wsw/stacks/{}/releases" => releases::list;
+    POST "/wsw/stacks/{}/releases" => releases::create;
+    DELETE "/wsw/stacks/{}/releases" => releases::prune;
+    POST "/wsw/stacks/{}/cancel" => releases::cancel;
     GET "/wsw/kv" => keyvalue::list;
     GET "/wsw/kv/{}" => keyvalue::keys;
     DELETE "/wsw/kv/{}" => keyvalue::remove_store;
@@ -227,6 +232,7 @@ static MANAGER_ROUTES: &[Route] = table! { Manager:
 static BUILDER_ROUTES: &[Route] = table! { Builder:
     POST "/build" => build::start;
     POST "/build/cancel" => build::cancel;
+    GET "/wsw/contexts/{}" => build::signature;
     POST "/session" => buildkit::session;
     POST "/grpc" => buildkit::grpc;
 };

@@ -316,6 +316,7 @@ impl AcceptRules {
             Protocol::Logs => "this node gives out no logs".into(),
             Protocol::Relay => "this node takes no connections from others".into(),
             Protocol::Snapshots => "this node lists no snapshots".into(),
+            Protocol::Build => "this node builds no images".into(),
             Protocol::Volume => "this node takes no volumes".into(),
             Protocol::Frames => "this node has no overlay networks".into(),
         }))

@@ -27,6 +27,8 @@ pub enum Protocol {
     Snapshots,
     /// Calls of guests to the key-value stores of the swarm.
     KeyValue,
+    /// Builds and copies of images, which a node makes for a manager.
+    Build,
     /// Messages between managers: votes, entries, snapshots, and requests to the leader.
     Raft,
 }
@@ -46,7 +48,7 @@ pub(crate) struct Limits {
 
 impl Protocol {
     /// All protocols.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Join,
         Self::Session,
         Self::Blob,
@@ -57,6 +59,7 @@ impl Protocol {
         Self::Volume,
         Self::Snapshots,
         Self::KeyValue,
+        Self::Build,
         Self::Raft,
     ];
 
@@ -73,6 +76,7 @@ impl Protocol {
             Self::Volume => "wsw-volume/1",
             Self::Snapshots => "wsw-snapshots/1",
             Self::KeyValue => "wsw-keyvalue/1",
+            Self::Build => "wsw-build/1",
             Self::Raft => "wsw-raft/1",
         }
     }
@@ -120,7 +124,7 @@ impl Protocol {
                 streams: 1,
                 window: 64 << 10,
             },
-            Self::Volume | Self::Snapshots => Limits {
+            Self::Volume | Self::Snapshots | Self::Build => Limits {
                 streams: 1,
                 window: STREAM_WINDOW,
             },

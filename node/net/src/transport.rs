@@ -58,8 +58,8 @@ pub(crate) fn accepting() -> TransportConfig {
 pub(crate) fn dialling(protocol: Protocol) -> TransportConfig {
     let (keep_alive, idle) = match protocol {
         Protocol::Session => (SESSION_KEEP_ALIVE_INTERVAL, SESSION_IDLE_TIMEOUT),
-        // A move that ends has to begin anew.
-        Protocol::Volume => (KEEP_ALIVE_INTERVAL, SESSION_IDLE_TIMEOUT),
+        // A move or build that ends has to begin anew.
+        Protocol::Volume | Protocol::Build => (KEEP_ALIVE_INTERVAL, SESSION_IDLE_TIMEOUT),
         _ => (KEEP_ALIVE_INTERVAL, IDLE_TIMEOUT),
     };
     let mut config = common();

@@ -18,11 +18,12 @@ use wsw_api::event::Action;
 use wsw_api::reference::Reference;
 use wsw_api::registry::RegistryAuth;
 use wsw_api::spec::Platform;
-use wsw_api::{Class, Error, Result, TaskId, Time};
+use wsw_api::{Class, Error, Result, TaskId, Time, host_labels};
 use wsw_dockerapi::image_store::{
     Archive, Code, Image, ImageDescriptor, ImageRemoval, ImageStore, ProgressStream, Prune, Step,
 };
 use wsw_images::{self as store, ImageUser, Images, Sink};
+use wsw_planner::Store;
 
 /// Interval at which unused images are removed; each stays for an hour anyway.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
@@ -104,17 +105,13 @@ impl DaemonBackend {
         let running = || self.images_in_use().into_keys().collect::<BTreeSet<_>>();
         let named = match self.node.manager() {
             Ok(manager) => match manager.read().await {
-                Ok(view) => view
-                    .all_services()
-                    .flat_map(|service| {
-                        service
-                            .previous_spec
-                            .iter()
-                            .chain([&service.spec])
-                            .map(|spec| spec.task.container.image.clone())
-                            .collect::<Vec<_>>()
-                    })
-                    .collect(),
+                Ok(view) => {
+                    let specs = view
+                        .all_services()
+                        .flat_map(|it| it.previous_spec.iter().chain([&it.spec]));
+                    let own = specs.flat_map(|spec| host_labels::images(&spec.task.container));
+                    own.chain(released_images(&view)).collect()
+                }
                 // Without the services, any image may still be needed.
                 Err(_) => return,
             },
@@ -126,6 +123,12 @@ impl DaemonBackend {
             Err(error) => tracing::warn!(%error, "cannot remove unused images"),
         }
     }
+}
+
+/// Returns the images that the releases of stacks name.
+fn released_images(view: &Store) -> impl Iterator<Item = String> {
+    let specs = view.releases().flat_map(|release| release.specs());
+    specs.flat_map(|spec| host_labels::images(&spec.task.container))
 }
 
 /// Chooses one container for each image: one that runs, if there is any, because its image cannot be
@@ -291,6 +294,9 @@ impl ImageStore for DaemonBackend {
         reference: &str,
         auth: Option<RegistryAuth>,
     ) -> Result<ImageDescriptor> {
+        if let Some(list) = self.store().look_at_list(reference).await {
+            return Ok(list);
+        }
         let here = self.store().resolve(reference).ok();
         let local = |found: &Image| ImageDescriptor {
             media_type: found.manifest_media_type.clone(),
@@ -331,6 +337,12 @@ impl ImageStore for DaemonBackend {
         }
     }
 
+    async fn image_spread(&self, reference: &str, platforms: &[Platform]) -> Option<String> {
+        let here = self.store().of_task(reference).ok();
+        here.filter(|image| image.repo_digests.is_empty() && reference.contains('@'))?;
+        crate::node::build::remote::spread(&self.node, reference, platforms).await
+    }
+
     async fn image_check(&self, reference: &str, auth: Option<RegistryAuth>) -> Result<()> {
         // Only a manager accepts services.
         self.node.manager()?;
@@ -365,7 +377,14 @@ impl ImageStore for DaemonBackend {
 
     async fn image_prune(&self, prune: Prune) -> Result<(Vec<ImageRemoval>, u64)> {
         let images = self.store().list();
-        let in_use = || self.images_in_use();
+        let in_use = || {
+            let view = self.node.manager().map(|it| it.store()).unwrap_or_default();
+            let released =
+                released_images(&view).filter_map(|name| self.store().of_task(&name).ok());
+            let mut all = users(released.map(|image| (image.digest, TaskId::default(), false)));
+            all.extend(self.images_in_use());
+            all
+        };
         let (done, freed) = self.store().prune(prune, in_use).await?;
         Ok((self.removed(&images, done), freed))
     }

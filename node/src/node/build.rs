@@ -5,11 +5,12 @@
 //!                   mounts    files that are being copied     (layers are in the image store)
 //! ```
 //! Owns: that directory; base images, layers and finished images. `container` runs the processes, `git`
-//! loads repositories.
+//! loads repositories, `remote` builds on other nodes.
 //! Never: reads a Dockerfile.
 
 mod container;
 mod git;
+pub(crate) mod remote;
 
 use super::Node;
 use crate::host;
@@ -29,7 +30,7 @@ use wsw_builder::host::{
     BaseImage, DownloadedFile, FinishedImage, Host, Layer, OutputSender, Process, WrittenFiles,
 };
 use wsw_builder::platform::Platform;
-use wsw_builder::{Builder, Client, Error};
+use wsw_builder::{Build, Builder, BuiltImage, Client, Error, ProgressSender};
 use wsw_images::{self as store, NewImage, PullRequest, WrittenDirectory};
 use wsw_runtime::{LayerMount, Runtime};
 
@@ -314,6 +315,37 @@ impl Host for BuildHost {
         self.send_event(Action::Create, &digest, None);
         let stored = images.resolve(&digest).map_err(failed)?;
         Ok((digest, stored.config_digest))
+    }
+
+    async fn join(&self, images: &[String], names: &[String]) -> Result<String, Error> {
+        let digest = self
+            .runtime
+            .images()
+            .join(images, names)
+            .await
+            .map_err(failed)?;
+        for name in names {
+            self.send_event(Action::Tag, &digest, Some(name));
+        }
+        Ok(digest)
+    }
+
+    async fn build_elsewhere(
+        &self,
+        platform: &Platform,
+        build: &Build,
+        client: &Arc<dyn Client>,
+        progress: &ProgressSender,
+    ) -> Option<Result<BuiltImage, Error>> {
+        let platform = store::parse_platform(&platform.to_string()).ok()??;
+        if store::runnable()
+            .iter()
+            .any(|own| store::fits(own, &platform))
+        {
+            return None;
+        }
+        let node = self.node.upgrade()?;
+        remote::build(&node, platform, build, &**client, progress).await
     }
 
     async fn download(&self, url: &str, file: &Path) -> Result<DownloadedFile, Error> {

@@ -10,7 +10,7 @@ mod addresses;
 pub(crate) mod attachments;
 mod autolock;
 mod backup;
-mod build;
+pub(crate) mod build;
 mod buildkit;
 pub(crate) mod checks;
 mod clock_watch;
@@ -19,6 +19,7 @@ mod force_new_cluster;
 mod keyvalue;
 mod leave;
 pub(crate) mod local_networks;
+mod log_drivers;
 mod parts;
 mod platform;
 mod plugins;
@@ -40,7 +41,7 @@ use parking_lot::{Mutex, RwLock};
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::watch;
 use tracing::warn;
@@ -52,6 +53,7 @@ use wsw_api::{Error, TaskId};
 use wsw_dockerapi::backend::{LOCKED, SwarmState};
 use wsw_ingress::relay::Relay;
 use wsw_ingress::tunnels::Tunnels;
+use wsw_log_drivers::Shipper;
 use wsw_manager::Manager;
 use wsw_runtime::Runtime;
 use wsw_settings::Paths;
@@ -129,6 +131,9 @@ pub struct Node {
     seal: Seal,
     /// Builder of images, once it was used.
     builder: tokio::sync::OnceCell<Arc<wsw_builder::Builder>>,
+    /// Sends logs to the receivers of log drivers.
+    shipper: Arc<Shipper>,
+    me: Weak<Self>,
 }
 
 impl Node {
@@ -156,14 +161,19 @@ impl Node {
             budget: wsw_worker::memory::budget(),
         })
         .await?;
+        let shipper = Shipper::open(&paths.data_root, host.hostname.clone()).await;
+        runtime.set_log_shipper(Arc::new(log_drivers::Origins(shipper.clone())));
         let standalones =
             Standalones::open(&paths.data_root, host.hostname.clone(), runtime.clone())
                 .await
                 .context("cannot read the records of standalone containers")?;
         let ports = paths.exec_root.join("ports");
         standalones.publish(runtime.clone(), None, ports);
-        let node = Arc::new(Self {
-            installation_id: installation::id(&paths.data_root)?,
+        let installation_id = installation::id(&paths.data_root)?;
+        let node = Arc::new_cyclic(|me| Self {
+            installation_id,
+            shipper,
+            me: me.clone(),
             paths,
             host,
             runtime,

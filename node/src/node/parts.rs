@@ -142,6 +142,10 @@ impl Node {
         let volumes = volume_moves::Server(self.runtime.volumes().clone());
         handlers.insert(Protocol::Volume, Arc::new(volumes));
         handlers.insert(Protocol::Snapshots, Arc::new(super::volume_backups::Server));
+        handlers.insert(
+            Protocol::Build,
+            Arc::new(super::build::remote::Server(self.me.clone())),
+        );
         handlers.insert(Protocol::Relay, Arc::new(relay::Server(relay.clone())));
         handlers.insert(
             Protocol::Frames,

@@ -91,7 +91,7 @@ async fn transfer(
 
 impl Node {
     /// Dials the bulk endpoint of another node.
-    pub(super) async fn dial_bulk(
+    pub(crate) async fn dial_bulk(
         &self,
         to: NodeId,
         protocol: Protocol,

@@ -27,6 +27,7 @@ mod chunks;
 mod compression;
 #[cfg(target_os = "linux")]
 mod decompress;
+pub mod delta;
 mod error;
 #[cfg(target_os = "linux")]
 pub mod files;

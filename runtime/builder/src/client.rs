@@ -2,13 +2,14 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tokio::net::UnixStream;
 use tokio::sync::mpsc;
 use wsw_api::log::Stream;
 use wsw_api::registry::RegistryAuth;
 
 /// Event of a running build.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Progress {
     /// A step begins. Numbers start with 1 and are unique within the build.
     Started {
@@ -27,6 +28,7 @@ pub enum Progress {
     Output {
         step: u32,
         stream: Stream,
+        #[serde(serialize_with = "to_frame", deserialize_with = "from_frame")]
         bytes: Bytes,
     },
     Ended {
@@ -36,6 +38,14 @@ pub enum Progress {
         state: String,
     },
     Warning(String),
+}
+
+fn to_frame<S: Serializer>(bytes: &Bytes, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_bytes(bytes)
+}
+
+fn from_frame<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::Error> {
+    serde_bytes::ByteBuf::deserialize(deserializer).map(|bytes| bytes.into_vec().into())
 }
 
 /// Person or program that started the build: source of secrets, credentials and SSH agents.

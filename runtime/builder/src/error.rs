@@ -3,7 +3,7 @@
 use wsw_archive::ignore;
 
 /// Reason why a build failed. Users see these texts.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, serde::Serialize, serde::Deserialize)]
 pub enum Error {
     /// The Dockerfile is not valid, in this line.
     #[error("dockerfile parse error on line {line}: {message}")]

@@ -5,7 +5,7 @@
 
 use crate::git::Repository;
 use crate::platform::Platform;
-use crate::{Client, Error};
+use crate::{Build, Client, Error, ProgressSender};
 use async_trait::async_trait;
 use bytes::Bytes;
 use serde_json::Value;
@@ -17,6 +17,15 @@ use wsw_api::Time;
 use wsw_api::log::Stream;
 use wsw_api::payload::PayloadData;
 use wsw_api::spec::{Resources, Ulimit};
+
+/// Image that a build made.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BuiltImage {
+    /// Digest of its manifest, which is its id.
+    pub image: String,
+    pub config: String,
+    pub names: Vec<String>,
+}
 
 /// Layer in the store of the node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -162,6 +171,19 @@ pub trait Host: Send + Sync + 'static {
     async fn release(&self, keys: Vec<String>) -> Result<(), Error>;
     /// Adds an image. Returns the digests of its manifest and its configuration.
     async fn assemble(&self, image: FinishedImage) -> Result<(String, String), Error>;
+    /// Joins images for several platforms under these names. Returns the digest of their index.
+    async fn join(&self, images: &[String], names: &[String]) -> Result<String, Error>;
+    /// Builds on a node of the platform and copies the image to this one. None if there is no such
+    /// node.
+    async fn build_elsewhere(
+        &self,
+        _platform: &Platform,
+        _build: &Build,
+        _client: &Arc<dyn Client>,
+        _progress: &ProgressSender,
+    ) -> Option<Result<BuiltImage, Error>> {
+        None
+    }
     /// Stores the content of a URL in a new file.
     async fn download(&self, url: &str, file: &Path) -> Result<DownloadedFile, Error>;
     /// Returns the id of the commit that the reference of a repository names.

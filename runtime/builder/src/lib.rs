@@ -4,7 +4,7 @@
 //! language   text → instructions        plan    stages that the target needs
 //! steps      instructions → state       files   copies, keys of copied files, contexts
 //! cache      results of earlier steps   host    what a build needs of its node
-//! git        addresses of repositories
+//! git        addresses of repositories  platforms  builds for several, or on another node
 //! ```
 //!
 //! Owns: the language of Dockerfiles, the order of steps, the cache's keys.
@@ -17,6 +17,7 @@ mod cache;
 mod changes;
 mod client;
 mod config;
+mod contexts;
 mod error;
 pub mod files;
 pub mod git;
@@ -26,6 +27,7 @@ mod options;
 mod output;
 pub mod plan;
 pub mod platform;
+mod platforms;
 mod steps;
 #[cfg(test)]
 mod tests;
@@ -34,9 +36,11 @@ pub use build_directory::BuildDirectory;
 pub use cache::{Prune, Record};
 pub use changes::change_config;
 pub use client::{Client, Progress, ProgressSender};
+pub use contexts::Contexts;
 pub use error::Error;
+pub use host::BuiltImage;
 pub use options::{Build, NamedContext, Options};
-pub use output::{BuiltFiles, BuiltImage};
+pub use output::BuiltFiles;
 pub use wsw_archive::{glob, ignore};
 
 use cache::Cache;
@@ -106,16 +110,9 @@ impl Builder {
         git::directory_within(directory, &repository.directory)
     }
 
-    /// Builds an image and stores it. The build stops when the future is dropped or nobody receives
-    /// its progress any more.
-    pub async fn build(
-        &self,
-        build: Build,
-        client: Arc<dyn Client>,
-        progress: ProgressSender,
-    ) -> Result<BuiltImage, Error> {
-        let work = |session: steps::Session| session.run();
-        self.carry_out(build, client, progress, work).await
+    /// Returns the contexts that are kept for the next builds of their clients.
+    pub fn contexts(&self) -> Contexts {
+        Contexts(self.directory.join("contexts"))
     }
 
     /// Builds like [`Self::build`], but returns the files instead of storing an image.
@@ -153,6 +150,11 @@ impl Builder {
 
     /// Removes records of the build cache and returns them.
     pub async fn prune(&self, prune: Prune) -> Result<Vec<Record>, Error> {
+        if prune.before.is_none() {
+            let (contexts, bytes) = (self.contexts(), prune.keep_bytes);
+            // An error means that the daemon is shutting down.
+            let _ = tokio::task::spawn_blocking(move || contexts.trim(bytes)).await;
+        }
         self.cache.prune(prune).await
     }
 }

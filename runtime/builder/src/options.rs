@@ -1,5 +1,6 @@
 //! Input of a build: context, Dockerfile and flags.
 
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use wsw_api::spec::{Resources, Ulimit};
@@ -14,7 +15,8 @@ pub struct Build {
 }
 
 /// Settings of a build, from flags of `docker build`.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Options {
     /// Full names with tags for the result.
     pub names: Vec<String>,
@@ -23,7 +25,7 @@ pub struct Options {
     pub labels: BTreeMap<String, String>,
     /// Stage to build; empty for the last one.
     pub target: String,
-    /// `os/architecture/variant`; empty for this node's.
+    /// `os/architecture/variant`, or several with commas; empty for this node's.
     pub platform: String,
     pub no_cache: bool,
     /// Stages that are built without the cache.
@@ -42,7 +44,7 @@ pub struct Options {
 }
 
 /// Value of `--build-context`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NamedContext {
     Directory(PathBuf),
     /// Name or ID.

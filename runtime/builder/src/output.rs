@@ -1,16 +1,7 @@
-//! Results of a build.
+//! The result of a build that makes no image.
 
 use crate::{cache, host};
 use std::os::fd::OwnedFd;
-
-/// Image that a build made.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct BuiltImage {
-    /// Digest of its manifest, which is its id.
-    pub image: String,
-    pub config: String,
-    pub names: Vec<String>,
-}
 
 /// Files of a finished build that is not stored as an image. They are mounted as long as this exists.
 pub struct BuiltFiles {

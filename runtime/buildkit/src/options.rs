@@ -98,7 +98,8 @@ fn set_member(request: &mut Request, group: &str, name: &str, value: &str) -> Re
                 request.contexts.insert(name, remote_context(value)?);
             }
         }
-        "attest" if value.contains("disabled=true") => {}
+        // Clients ask for the latter by themselves, where it costs nothing.
+        "attest" if value.contains("disabled=true") || value.contains("inline-only=true") => {}
         "attest" => {
             let why = "images have no attestations; leave out --sbom and --provenance";
             return Err(unsupported(&format!("attestation {name:?}"), why));
@@ -122,10 +123,6 @@ fn set(request: &mut Request, key: &str, value: &str) -> Result<bool, Status> {
         "contextkey" => request.context = Context::Directory(value.to_owned()),
         "context" => request.context = remote_context(value)?,
         "target" => options.target = value.to_owned(),
-        "platform" if value.contains(',') => {
-            let why = "build them one after the other";
-            return Err(unsupported("an image for several platforms", why));
-        }
         "platform" => options.platform = value.to_owned(),
         "no-cache" if value.is_empty() => options.no_cache = true,
         "no-cache" => options.no_cache_stages = list(value).map(str::to_owned).collect(),
@@ -156,11 +153,8 @@ fn set(request: &mut Request, key: &str, value: &str) -> Result<bool, Status> {
             let limits = list(value).map(ulimit).collect::<Option<_>>();
             options.ulimits = limits.ok_or_else(|| invalid(key, value))?;
         }
-        "multi-platform" if matches!(value, "" | "0" | "false") => {}
-        "multi-platform" => {
-            let why = "an image has one platform";
-            return Err(unsupported("build option \"multi-platform\"", why));
-        }
+        // The number of platforms decides whether an image has an index.
+        "multi-platform" => {}
         // `check` of the first request warns about them.
         "cache-imports" | "cache-from" => {}
         "requestid" => {
@@ -292,9 +286,7 @@ mod tests {
             ("cgroup-parent", "x", "cgroup-parent"),
             ("context", "https://example.com/a.tar", "example.com"),
             ("context:base", "oci-layout://alpine", "oci-layout://alpine"),
-            ("multi-platform", "true", "multi-platform"),
             ("new:option", "", "new:option"),
-            ("platform", "linux/amd64,linux/arm64", "several platforms"),
             ("requestid", "frontend.lint", "frontend.lint"),
         ] {
             let error = read(&[(key, value)]).unwrap_err();

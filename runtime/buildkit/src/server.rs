@@ -45,6 +45,8 @@ const FRONTEND: [&str; 8] = [
     "returnmap",
     "proto.refarray",
 ];
+/// Label without which clients refuse to build for several platforms.
+const SNAPSHOTTER: &str = "org.mobyproject.buildkit.worker.snapshotter";
 /// Clients refuse a daemon without these, although they send no steps of their own.
 const LLB: [&str; 2] = ["source.image", "source.local"];
 
@@ -135,7 +137,10 @@ impl State {
         let platforms = self.builder.platforms();
         let worker = WorkerRecord {
             id: "wsw".into(),
-            labels: gateway.into_iter().collect(),
+            labels: gateway
+                .into_iter()
+                .chain([(SNAPSHOTTER.to_owned(), "overlayfs".to_owned())])
+                .collect(),
             platforms: platforms.iter().map(|text| Platform::parse(text)).collect(),
             version: Some(version()),
         };

@@ -82,11 +82,19 @@ fn normal(architecture: &str) -> String {
 }
 
 /// Platform of this binary. A 32-bit binary on a 64-bit kernel is of the 32-bit platform.
-pub(crate) fn native() -> Platform {
+pub fn native() -> Platform {
+    let pretended = pretended_architecture();
     Platform {
         os: std::env::consts::OS.into(),
-        architecture: normal(std::env::consts::ARCH),
+        architecture: normal(pretended.as_deref().unwrap_or(std::env::consts::ARCH)),
     }
+}
+
+/// In debug builds tests can name another architecture, to have a mixed swarm on one machine.
+pub fn pretended_architecture() -> Option<String> {
+    std::env::var("WSW_ARCHITECTURE")
+        .ok()
+        .filter(|_| cfg!(debug_assertions))
 }
 
 /// Platforms of Linux images that run on this machine, the preferred one first.

@@ -46,7 +46,7 @@ mod tests;
 mod variant;
 
 pub use blobs::copy_hashed;
-pub use choose::{fits, parse_platform, runnable};
+pub use choose::{fits, native, parse_platform, pretended_architecture, runnable};
 pub use compiler::{Compile, MAX_ARTIFACT};
 pub use index::ImageUser;
 pub use layers::export::export;

@@ -19,6 +19,7 @@ pub mod liveness;
 pub mod log;
 pub mod reactor;
 pub mod search_path;
+pub mod send_queue;
 pub mod seqpacket;
 pub mod shim_process;
 pub mod users;

@@ -23,12 +23,13 @@ use oci_spec::runtime::{Mount, Spec};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use wsw_api::generic::GenericResource;
 use wsw_api::health::HealthConfig;
 use wsw_api::image::Image;
 use wsw_api::labels;
 use wsw_api::overlay::shim::OwnDns;
 use wsw_api::runtime::{Error, Result};
-use wsw_api::standalone::{NetworkMode, Standalone};
+use wsw_api::standalone::{DeviceRequest, NetworkMode, Standalone};
 use wsw_archive::files;
 use wsw_container_net::overlay::Attachments;
 
@@ -321,13 +322,32 @@ fn write_spec(
         service_options: none.clone(),
     };
     let mut spec = spec::runtime_spec(request, image, found)?;
-    if !host.device_requests.is_empty() {
+    let reserved = reserved_gpus(request);
+    if !host.device_requests.is_empty() || reserved.is_some() {
         let directories = oci.defaults.node.cdi_directories.iter();
         let registry = Registry::read(&directories.map(PathBuf::from).collect::<Vec<_>>());
-        registry.apply(&host.device_requests, &mut spec)?;
+        // Without a description of the devices, the task only learns their names, as in Swarm.
+        let reserved = reserved.filter(|gpus| registry.has(gpus));
+        let requests = host.device_requests.iter().cloned().chain(reserved);
+        registry.apply(&requests.collect::<Vec<_>>(), &mut spec)?;
     }
     config_file::write(&oci.payloads, request, parts.bundle, &spec)?;
     Ok(spec)
+}
+
+/// Returns the request for the named resources of the kind `gpu` that are assigned to a task.
+fn reserved_gpus(request: &TaskRequest) -> Option<DeviceRequest> {
+    let ids = request
+        .generic
+        .iter()
+        .filter_map(|resource| match resource {
+            GenericResource::Named { kind, name } if kind.eq_ignore_ascii_case("gpu") => {
+                Some(name.clone())
+            }
+            _ => None,
+        });
+    let ids: Vec<String> = ids.collect();
+    (!ids.is_empty()).then(|| wsw_api::host_labels::gpu_request(0, ids))
 }
 
 /// Returns the name of the tasks that share shims with this one, and the binary of the shim.

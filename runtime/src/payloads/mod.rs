@@ -69,6 +69,18 @@ pub(crate) fn paths(container: &ContainerSpec, kind: PayloadKind) -> Result<Vec<
         .collect())
 }
 
+/// Returns the path in the task of the secret that is the value of each variable.
+pub(crate) fn variables(container: &ContainerSpec) -> Result<BTreeMap<&str, PathBuf>> {
+    let targets = targets::resolve(container)?;
+    let all = wsw_api::host_labels::secret_env(container)
+        .map_err(|error| Error::Invalid(error.message))?;
+    let paths = all.into_iter().filter_map(|(variable, secret)| {
+        let (path, _) = targets.iter().find(|(_, it)| it.reference == secret)?;
+        Some((variable, path.clone()))
+    });
+    Ok(paths.collect())
+}
+
 /// Secrets and configs of this node's tasks.
 #[derive(Debug, Clone)]
 pub(crate) struct Payloads {
@@ -205,7 +217,10 @@ fn write_all(
 }
 
 /// Content of a task's file.
-fn content<'a>(request: &'a TaskRequest, reference: &PayloadRef) -> Result<Cow<'a, [u8]>> {
+pub(crate) fn content<'a>(
+    request: &'a TaskRequest,
+    reference: &PayloadRef,
+) -> Result<Cow<'a, [u8]>> {
     let name = || targets::name(reference);
     let payload = request
         .payloads

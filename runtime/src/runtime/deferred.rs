@@ -47,8 +47,12 @@ impl DeferredController {
             .upgrade()
             .ok_or_else(|| Error::Temporary("the runtime is closed".into()))?;
         let image = task_image::find_or_pull(&runtime.images, &self.request).await?;
-        let request = crate::process_spec::expanded(&self.request)?;
-        let chosen = runtime.choose(&request, image)?;
+        let mut request = crate::process_spec::expanded(&self.request)?;
+        Box::pin(runtime.add_labelled(&mut request, &image)).await?;
+        let chosen = runtime.choose(&request, image.clone())?;
+        if let Some(shipper) = runtime.shipper.get() {
+            shipper.add(&request, &image).await?;
+        }
         Ok(self.inner.get_or_init(|| chosen))
     }
 }

@@ -103,6 +103,7 @@ mod tests {
             auth: None,
             payloads: Vec::new(),
             secret_env: Vec::new(),
+            labelled: None,
             networks: Vec::new(),
             standalone: None,
         }

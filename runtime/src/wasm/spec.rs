@@ -230,6 +230,10 @@ fn annotations(
     if kind != shim::Kind::Module {
         all.extend(interfaces(request)?);
     }
+    let variables = payloads::variables(&request.spec.container)?;
+    if !variables.is_empty() {
+        all.insert(shim::SECRET_ENV.to_owned(), json(&variables)?);
+    }
     if let Some(manifest) = image.application.clone() {
         let bundle = ApplicationBundle {
             manifest,

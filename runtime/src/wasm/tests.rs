@@ -111,6 +111,7 @@ fn request(task: TaskId, container: ContainerSpec) -> TaskRequest {
         auth: None,
         payloads: Vec::new(),
         secret_env: Vec::new(),
+        labelled: None,
         networks: Vec::new(),
         standalone: None,
     }

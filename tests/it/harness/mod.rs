@@ -31,6 +31,7 @@ mod node;
 pub mod overlay;
 mod ports;
 pub mod programs;
+pub mod project;
 mod proxy;
 pub mod raft_log;
 mod recorder;

@@ -30,6 +30,8 @@ mod net;
 mod operator;
 mod pki;
 mod promises;
+#[cfg(test)]
+mod releases;
 mod runtime;
 mod scenarios;
 mod seeds;

@@ -51,6 +51,7 @@ pub(crate) fn endpoint(service: u8, published: u16) -> ServiceEndpoint {
         nodes: vec![(node_id(1), 1)],
         is_asleep: false,
         is_measured: false,
+        restricted: Vec::new(),
     }
 }
 

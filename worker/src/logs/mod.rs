@@ -14,7 +14,7 @@
 pub mod files;
 pub mod paths;
 mod reader;
-mod record;
+pub mod record;
 pub mod source;
 mod tail;
 

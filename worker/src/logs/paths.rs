@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! <data root>/logs/<shim>/<task id>.log      and older parts: <task id>.log.1, <task id>.log.2, …
+//!                  unsent/                   logs of removed tasks that a receiver has not got yet
 //! ```
 //! Owns: finding a log by the task's id alone, because the number of its shim is forgotten before
 //! the log is. Files directly in the directory take precedence.
@@ -18,6 +19,14 @@ use std::path::{Path, PathBuf};
 use wsw_api::TaskId;
 use wsw_api::log::MAX_LOG_FILES;
 
+/// Name of the directory of the logs in the data root.
+pub const LOGS: &str = "logs";
+/// Subdirectory with a file `<task id>.json` for each log that is sent to a receiver. Such a log moves
+/// there instead of being deleted, and then `<task id>.removed` is created.
+pub const UNSENT: &str = "unsent";
+pub const SHIPMENT: &str = "json";
+pub const REMOVED: &str = "removed";
+
 /// Returns the path of a task's log as if it were directly in the directory.
 pub fn log_path(directory: &Path, task: TaskId) -> PathBuf {
     directory.join(format!("{task}.log"))
@@ -30,6 +39,7 @@ pub fn directories(directory: &Path) -> Vec<PathBuf> {
     all.extend(
         entries
             .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
+            .filter(|entry| entry.file_name() != UNSENT)
             .map(|entry| entry.path()),
     );
     all
@@ -69,19 +79,31 @@ pub fn remove(logs: &[PathBuf]) {
                 .filter(|path| path.parent() == Some(parent))
                 .filter_map(|path| path.file_name())
         };
-        directories(parent)
-            .iter()
-            .flat_map(|directory| names().map(|name| directory.join(name)))
-            .for_each(|path| remove_one(&path));
+        let directories = directories(parent);
+        for name in names() {
+            let unsent = parent.join(UNSENT).join(name);
+            let is_shipped = unsent.with_extension(SHIPMENT).exists();
+            for directory in &directories {
+                remove_one(&directory.join(name), is_shipped.then_some(&unsent));
+            }
+            if is_shipped && let Err(error) = File::create(unsent.with_extension(REMOVED)) {
+                tracing::warn!(path = %unsent.display(), %error, "cannot mark a log as complete");
+            }
+        }
     }
 }
 
-/// Deletes a log until its names end. One name may be missing if the writer was killed during a
-/// rotation.
-fn remove_one(current: &Path) {
+/// Deletes or moves a log until its names end, the newest file first: a reader never skips to a newer
+/// one. One name may be missing if the writer was killed during a rotation.
+pub fn remove_one(current: &Path, target: Option<&Path>) {
     let mut missing = 0;
-    for path in (0..=MAX_LOG_FILES).map(|number| files::path(current, number)) {
-        match std::fs::remove_file(&path) {
+    for number in 0..=MAX_LOG_FILES {
+        let path = files::path(current, number);
+        let done = match target {
+            Some(target) => std::fs::rename(&path, files::path(target, number)),
+            None => std::fs::remove_file(&path),
+        };
+        match done {
             Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::NotFound => missing += 1,
             Err(error) => tracing::warn!(path = %path.display(), %error, "cannot remove log"),
@@ -95,6 +117,18 @@ fn remove_one(current: &Path) {
 /// Deletes all logs but those that `is_kept` names. The directories stay, because running shims are
 /// confined to them by inode.
 pub fn remove_all(directory: &Path, is_kept: impl Fn(&OsStr) -> bool) -> io::Result<()> {
+    let shipments = std::fs::read_dir(directory.join(UNSENT))
+        .into_iter()
+        .flatten()
+        .flatten();
+    let shipped = shipments.map(|entry| directory.join(entry.file_name()));
+    let shipped = shipped.filter(|path| path.extension() == Some(SHIPMENT.as_ref()));
+    let shipped = shipped.map(|path| path.with_extension("log"));
+    remove(
+        &shipped
+            .filter(|path| !path.file_name().is_some_and(&is_kept))
+            .collect::<Vec<_>>(),
+    );
     for directory in directories(directory) {
         let entries = match std::fs::read_dir(&directory) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,

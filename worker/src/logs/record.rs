@@ -107,6 +107,15 @@ impl LineAssembler {
         None
     }
 
+    /// Returns the time of the oldest line that has begun and not ended.
+    pub fn open_since(&self) -> Option<Time> {
+        self.stdout
+            .iter()
+            .chain(&self.stderr)
+            .map(|line| line.time)
+            .min()
+    }
+
     /// Returns the lines without an end, left by a writer that was killed.
     pub fn rest(&mut self) -> Vec<LogLine> {
         let mut lines: Vec<LogLine> = [self.stdout.take(), self.stderr.take()]

@@ -215,6 +215,11 @@ impl Source {
         chunk
     }
 
+    /// See [`LineAssembler::open_since`].
+    pub fn open_since(&self) -> Option<wsw_api::Time> {
+        self.assembler.open_since()
+    }
+
     /// Returns the lines without an end, after the last read.
     pub fn rest(&mut self) -> Vec<LogLine> {
         let mut lines = self.assembler.rest();

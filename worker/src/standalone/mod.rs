@@ -236,6 +236,7 @@ impl Shared {
             auth: None,
             payloads: Vec::new(),
             secret_env: Vec::new(),
+            labelled: None,
             networks: Vec::new(),
             standalone: Some(Arc::clone(record)),
         }

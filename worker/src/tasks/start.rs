@@ -132,6 +132,7 @@ impl Tasks {
                 .filter_map(|reference| self.set.payloads.get(&reference.id).cloned())
                 .collect(),
             secret_env: Vec::new(),
+            labelled: None,
             networks: self.context.networks.attachments(&task.addresses),
             standalone: None,
         }

@@ -95,6 +95,7 @@ pub fn networks(
             options: field(&network["driver_opts"])?,
             internal: field(&network["internal"])?,
             attachable: field(&network["attachable"])?,
+            ipv6: field(&network["enable_ipv6"])?,
             ipam: ipam(&network["ipam"]),
             ..Default::default()
         };
@@ -110,6 +111,8 @@ fn ipam(ipam: &Value) -> Option<Ipam> {
     let pools = ipam["config"].as_array().into_iter().flatten();
     let pools = pools.map(|pool| Pool {
         subnet: pool["subnet"].as_str().map(str::to_owned),
+        range: pool["ip_range"].as_str().map(str::to_owned),
+        gateway: pool["gateway"].as_str().map(str::to_owned),
         ..Default::default()
     });
     Some(Ipam {

@@ -58,14 +58,19 @@ fn mount(volume: &Value, stack: &Value, namespace: Namespace<'_>) -> Result<Moun
     match kind {
         "volume" if !source.is_empty() => named(&mut mount, volume, source, stack, namespace)?,
         "bind" | "npipe" if volume["bind"].is_object() => {
+            let recursive = &volume["bind"]["recursive"];
             mount.bind = Some(BindOptions {
                 propagation: field(&volume["bind"]["propagation"])?,
-                ..Default::default()
+                create_mountpoint: field(&volume["bind"]["create_host_path"])?,
+                non_recursive: set(recursive == "disabled"),
+                read_only_non_recursive: set(recursive == "writable"),
+                read_only_force_recursive: set(recursive == "readonly"),
             });
         }
         "tmpfs" if volume["tmpfs"].is_object() => {
             mount.tmpfs = Some(TmpfsOptions {
                 size: field(&volume["tmpfs"]["size"])?,
+                mode: field(&volume["tmpfs"]["mode"])?,
                 ..Default::default()
             });
         }

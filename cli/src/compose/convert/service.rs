@@ -83,7 +83,7 @@ fn container(
     let dns = Dns {
         nameservers: field(&service["dns"])?,
         search: field(&service["dns_search"])?,
-        options: None,
+        options: field(&service["dns_opt"])?,
     };
     let cap_add: Option<Vec<String>> = field(&service["cap_add"])?;
     let cap_drop: Option<Vec<String>> = field(&service["cap_drop"])?;
@@ -97,6 +97,8 @@ fn container(
         hostname: field(&service["hostname"])?,
         dir: field(&service["working_dir"])?,
         user: field(&service["user"])?,
+        groups: field(&service["group_add"])?,
+        oom_score_adj: field(&service["oom_score_adj"])?,
         stop_signal: field(&service["stop_signal"])?,
         tty: field(&service["tty"])?,
         open_stdin: field(&service["stdin_open"])?,
@@ -394,7 +396,7 @@ fn endpoint(service: &Value) -> Result<EndpointSpec, String> {
     let ports = service["ports"].as_array().into_iter().flatten();
     let ports = ports.map(|port| {
         Ok(Port {
-            name: None,
+            name: field(&port["name"])?,
             protocol: field(&port["protocol"])?,
             target: field(&port["target"])?,
             published: field(&port["published"])?,

@@ -34,54 +34,52 @@ pub struct Context {
 impl Context {
     /// Opens the directory. `dockerfile` is the value of `--file`; `-` reads standard input.
     pub fn open(directory: &str, dockerfile: &str) -> Result<Self, String> {
-        let missing = |_| format!("unable to prepare context: path {directory:?} not found");
-        let directory = fs::canonicalize(directory).map_err(missing)?;
-        if !directory.is_dir() {
-            return Err(format!(
-                "unable to prepare context: context must be a directory: {}",
-                directory.display()
-            ));
-        }
-        let random = || format!(".dockerfile.{:020x}", rand::random::<u64>());
-        let (name, outside) = match dockerfile {
+        let root = root(directory)?;
+        let path = match dockerfile {
             "-" => {
                 let mut content = Vec::new();
                 let read = io::stdin().lock().read_to_end(&mut content);
                 read.map_err(|error| format!("unable to prepare context: {error}"))?;
-                (random(), Some(content))
+                return Self::with_dockerfile(directory, &content);
             }
-            given => {
-                let path = match given {
-                    "" => directory.join(DOCKERFILE),
-                    given => std::path::absolute(given).unwrap_or_else(|_| given.into()),
-                };
-                let path = fs::canonicalize(&path).map_err(|error| {
-                    format!(
-                        "unable to prepare context: unable to evaluate symlinks in Dockerfile path: lstat {}: {}",
-                        path.display(),
-                        os_text(&error)
-                    )
-                })?;
-                match path.strip_prefix(&directory) {
-                    Ok(inside) => (slashed(inside), None),
-                    Err(_) => {
-                        let content = fs::read(&path).map_err(|error| {
-                            format!("unable to prepare context: {}", os_text(&error))
-                        })?;
-                        (random(), Some(content))
-                    }
-                }
-            }
+            "" => root.join(DOCKERFILE),
+            given => std::path::absolute(given).unwrap_or_else(|_| given.into()),
         };
-        let mut ignored = ignored(&directory, &name)?;
+        let path = fs::canonicalize(&path).map_err(|error| {
+            format!(
+                "unable to prepare context: unable to evaluate symlinks in Dockerfile path: lstat {}: {}",
+                path.display(),
+                os_text(&error)
+            )
+        })?;
+        if let Ok(inside) = path.strip_prefix(&root) {
+            return Self::new(slashed(inside), root, None);
+        }
+        let content = fs::read(&path)
+            .map_err(|error| format!("unable to prepare context: {}", os_text(&error)))?;
+        Self::with_dockerfile(directory, &content)
+    }
+
+    /// Opens the directory for a Dockerfile that is not in it.
+    pub fn with_dockerfile(directory: &str, content: &[u8]) -> Result<Self, String> {
+        let name = format!(".dockerfile.{:020x}", rand::random::<u64>());
+        Self::new(name, root(directory)?, Some(content.to_vec()))
+    }
+
+    fn new(
+        dockerfile: String,
+        directory: PathBuf,
+        outside: Option<Vec<u8>>,
+    ) -> Result<Self, String> {
+        let mut ignored = ignored(&directory, &dockerfile)?;
         if outside.is_none() {
-            ignored.except(&name);
+            ignored.except(&dockerfile);
         }
         ignored.except(IGNORE_FILE);
         Ok(Self {
             directory,
             ignored,
-            dockerfile: name,
+            dockerfile,
             outside,
         })
     }
@@ -144,6 +142,18 @@ impl Context {
             Ok(())
         }
     }
+}
+
+fn root(directory: &str) -> Result<PathBuf, String> {
+    let missing = |_| format!("unable to prepare context: path {directory:?} not found");
+    let root = fs::canonicalize(directory).map_err(missing)?;
+    if !root.is_dir() {
+        return Err(format!(
+            "unable to prepare context: context must be a directory: {}",
+            root.display()
+        ));
+    }
+    Ok(root)
 }
 
 /// Appends a file that is no file of the directory.

@@ -1,6 +1,6 @@
 //! `build`: sends the context to the daemon and shows its steps.
 
-mod context;
+pub mod context;
 mod flags;
 
 use std::{collections::BTreeMap, io::Read};
@@ -35,6 +35,10 @@ const REMOTE: [&str; 6] = [
 const USTAR: &[u8] = b"ustar";
 const USTAR_AT: usize = 257;
 
+pub fn is_remote(context: &str) -> bool {
+    REMOTE.iter().any(|prefix| context.starts_with(prefix))
+}
+
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let given = matches.args.first().map(String::as_str).unwrap_or_default();
     let file = matches.text_or("file", "");
@@ -44,7 +48,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         ));
     }
     let mut query = query(&matches)?;
-    let (packing, body) = if REMOTE.iter().any(|prefix| given.starts_with(prefix)) {
+    let (packing, body) = if is_remote(given) {
         query.push(("remote", given.to_owned()));
         query.push(("dockerfile", file.to_owned()));
         (None, upload::read(tokio::io::empty()))

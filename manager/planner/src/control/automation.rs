@@ -7,15 +7,15 @@ use crate::Store;
 use crate::refusal::invalid;
 use std::collections::{BTreeMap, VecDeque};
 use wsw_api::automation::{
-    AFTER, Automation, CRON, LABELS, REBALANCE, SCALE_MAX, SCALE_MIN, SCALE_TARGET, ScaleRule,
+    AFTER, Automation, CRON, REBALANCE, SCALE_MAX, SCALE_MIN, SCALE_TARGET, ScaleRule,
 };
 use wsw_api::error::Result;
 use wsw_api::feature::Feature;
+use wsw_api::labels::is_of_service;
 use wsw_api::object::Service;
 use wsw_api::offline::{self, OFFLINE, OFFLINE_SECRETS, Offline};
 use wsw_api::payload::PayloadKind;
 use wsw_api::spec::{EndpointMode, PublishMode, ServiceMode, ServiceSpec};
-use wsw_api::volume::settings;
 
 /// Prefix of wsw's own labels.
 const PREFIX: &str = "wsw.";
@@ -40,13 +40,7 @@ pub(super) fn check(
             "label {OFFLINE}: a job needs a manager to count its completions; remove the label"
         )));
     }
-    let is_known = |name: &str| {
-        LABELS.contains(&name)
-            || [OFFLINE, OFFLINE_SECRETS].contains(&name)
-            || name.starts_with(settings::PREFIX)
-            || name.starts_with(wsw_api::gateway::labels::PREFIX)
-    };
-    let unknown = (labels.keys()).filter(|name| name.starts_with(PREFIX) && !is_known(name));
+    let unknown = (labels.keys()).filter(|name| name.starts_with(PREFIX) && !is_of_service(name));
     let mut warnings: Vec<String> = unknown
         .map(|name| {
             format!(

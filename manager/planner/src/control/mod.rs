@@ -12,9 +12,11 @@ mod keyvalue;
 mod mounts;
 mod network;
 mod node;
+mod options;
 mod payload;
 mod references;
 mod registry;
+pub(crate) mod release;
 mod scale;
 mod service;
 mod validate;
@@ -131,5 +133,17 @@ pub fn handle(view: &Store, write: &Write, now: Time, mint: &mut Mint<'_>) -> Re
         Write::SetIssuer { issuer, old, new } => {
             gateway::set_issuer(view, issuer, old.as_ref(), new.as_ref())
         }
+        Write::StageRelease {
+            release,
+            parts,
+            is_first,
+        } => release::stage(view, release, parts, *is_first, now),
+        Write::BeginRelease {
+            stack,
+            id,
+            versions,
+        } => release::begin(view, stack, *id, versions, now),
+        Write::CancelRelease { stack } => release::cancel(view, stack, now),
+        Write::PruneReleases { stack } => release::prune(view, stack),
     }
 }

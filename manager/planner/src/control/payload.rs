@@ -113,6 +113,7 @@ pub(super) fn remove(view: &Store, id: &PayloadId) -> Result<Decision> {
     if let Some(reason) = view.payload_in_use(id) {
         return Err(invalid(reason));
     }
+    super::release::check_unused(view, find(view, id)?)?;
     Ok(Decision {
         guards: vec![Guard::PayloadExists(*id), Guard::PayloadUnused(*id)],
         changes: vec![Change::RemovePayload(*id)],

@@ -2,7 +2,7 @@
 //!
 //! Owns: the checks of these writes, and the previous spec.
 
-use super::{Decision, gateway, keyvalue, scale, validate, volume};
+use super::{Decision, gateway, keyvalue, options, scale, validate, volume};
 use crate::plan::write_job;
 use crate::refusal::{Code, invalid, out_of_sequence, refuse};
 use crate::revision::{self, next_version, ports, rollback_status, template};
@@ -30,6 +30,7 @@ pub(super) fn create(
     warnings.extend(volume::check_service(view, None, spec)?);
     warnings.extend(keyvalue::check_service(view, spec)?);
     warnings.extend(gateway::check_service(view, None, spec)?);
+    warnings.extend(options::check(view, None, spec)?);
     check_host_network(view, spec)?;
     check_propagation(view, spec)?;
     ports::check(view, &spec.endpoint, None)?;
@@ -142,6 +143,7 @@ pub(super) fn update(
         warnings.extend(volume::check_service(view, Some(&old.spec), spec)?);
         warnings.extend(keyvalue::check_service(view, spec)?);
         warnings.extend(gateway::check_service(view, Some(old), spec)?);
+        warnings.extend(options::check(view, Some(old), spec)?);
         if discriminant(&old.spec.mode) != discriminant(&spec.mode) {
             return Err(refuse(
                 Code::Unimplemented,

@@ -107,6 +107,7 @@ fn task(task: &TaskSpec, service: &Annotations) -> Result<()> {
     wsw_api::confine::check_name("ContainerSpec.Hostname", &expanded.hostname)?;
     mounts::check(&expanded.mounts)?;
     references::check(&container.payloads)?;
+    wsw_api::host_labels::check(container)?;
     labels::parse(&container.labels).map(|_| ())
 }
 

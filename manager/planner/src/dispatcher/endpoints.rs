@@ -18,9 +18,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use wsw_api::id::{NodeId, ServiceId};
 use wsw_api::object::Node;
+use wsw_api::service_labels;
 use wsw_api::session::tables::{EncodedRows, TableRows};
 use wsw_api::session::{PeerNode, ServiceEndpoint};
-use wsw_api::spec::{NodeRole, PortConfig, PublishMode};
+use wsw_api::spec::{NodeRole, PublishMode};
 
 /// Current rows of all tables.
 #[derive(Debug, Default)]
@@ -143,14 +144,15 @@ impl Tables {
 
 fn service_row(view: &Store, id: &ServiceId) -> Option<ServiceEndpoint> {
     let service = view.service(id).filter(|service| !service.pending_delete)?;
-    let ports: Vec<PortConfig> = service
-        .ports
-        .iter()
-        .filter(|port| port.mode == PublishMode::Ingress)
-        .cloned()
-        .collect();
+    let (mut ports, mut restricted) = (Vec::new(), Vec::new());
+    for port in (service.ports.iter()).filter(|port| port.mode == PublishMode::Ingress) {
+        match service_labels::addresses(&service.spec, port) {
+            Some(ranges) => restricted.push((port.clone(), ranges)),
+            None => ports.push(port.clone()),
+        }
+    }
     let is_measured = view.scale_rule(&service.spec).is_some();
-    if ports.is_empty() && !is_measured {
+    if ports.is_empty() && restricted.is_empty() && !is_measured {
         return None;
     }
     // Other tasks leave a node that is down.
@@ -173,6 +175,7 @@ fn service_row(view: &Store, id: &ServiceId) -> Option<ServiceEndpoint> {
         nodes,
         is_asleep: is_waking || view.is_asleep(service),
         is_measured,
+        restricted,
     })
 }
 

@@ -64,7 +64,8 @@ impl NodeChanges {
 
 /// Nodes that differ between two states of a row; none if something else differs, too.
 pub(super) fn changed_nodes(old: &ServiceEndpoint, new: &ServiceEndpoint) -> Option<Vec<NodeId>> {
-    let is_same = (&old.name, &old.ports) == (&new.name, &new.ports)
+    let is_same = (&old.name, &old.ports, &old.restricted)
+        == (&new.name, &new.ports, &new.restricted)
         && (old.is_asleep, old.is_measured) == (new.is_asleep, new.is_measured);
     is_same.then(|| differing_nodes(&old.nodes, &new.nodes))
 }
@@ -102,6 +103,7 @@ mod tests {
                 .collect(),
             is_asleep: false,
             is_measured: false,
+            restricted: Vec::new(),
         }
     }
 

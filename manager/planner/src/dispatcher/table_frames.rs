@@ -35,7 +35,8 @@ impl TableFrames {
     }
 
     pub(super) fn endpoint(&mut self, row: &ServiceEndpoint) {
-        let lists = row.nodes.len() * ID_BYTES + row.ports.len() * PORT_BYTES;
+        let lists =
+            row.nodes.len() * ID_BYTES + (row.ports.len() + row.restricted.len()) * PORT_BYTES;
         let open = self.room(SERVICE_BYTES + lists);
         open.endpoints.push(row.clone());
     }
@@ -86,6 +87,7 @@ mod tests {
             nodes: (0..10_000).map(|number| (node_id(number), 9)).collect(),
             is_asleep: true,
             is_measured: true,
+            restricted: Vec::new(),
         };
         let mut frames = TableFrames::default();
         for _ in 0..40 {

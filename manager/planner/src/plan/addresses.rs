@@ -16,6 +16,7 @@ use wsw_api::entry::Change;
 use wsw_api::feature::Feature;
 use wsw_api::id::NetworkId;
 use wsw_api::network::{Network, NetworkAddress, NetworkAttachment};
+use wsw_api::service_labels;
 
 /// Free addresses, by network.
 pub(super) struct Addresses<'a> {
@@ -49,8 +50,11 @@ impl<'a> Addresses<'a> {
         }
         let mut vips = Vec::new();
         for network in vip_networks(service) {
+            let asked = service_labels::vips(&service.spec.annotations.labels);
+            let mut asked = asked.map(|address| NetworkAddress { network, address });
+            let asked = asked.find(|vip| self.view.is_free_in(&network, vip.address));
             let kept = service.vips.iter().find(|vip| vip.network == network);
-            vips.extend(kept.copied().or_else(|| self.next(network)));
+            vips.extend(asked.or(kept.copied()).or_else(|| self.next(network)));
         }
         if vips != service.vips {
             work.vips = Some(Change::SetVips {

@@ -91,7 +91,7 @@ fn is_met(view: &Store, service: &Service, condition: Condition) -> bool {
 }
 
 /// True if the task's process has been started, even if its health check has not succeeded yet.
-fn has_started(view: &Store, task: &Task) -> bool {
+pub(super) fn has_started(view: &Store, task: &Task) -> bool {
     match task.status.state {
         TaskState::Running | TaskState::Complete => true,
         // Without a health check the task runs as soon as it has started.
@@ -105,7 +105,10 @@ fn has_started(view: &Store, task: &Task) -> bool {
 
 /// True if each slot (for global modes: each node) has a task that completed: of the current
 /// iteration, or for a service of the current template.
-fn is_complete(view: &Store, service: &Service) -> bool {
+pub(super) fn is_complete(view: &Store, service: &Service) -> bool {
+    if super::job::is_skipped(service) {
+        return true;
+    }
     let mode = &service.spec.mode;
     let iteration = service.job.unwrap_or_default().iteration;
     let mut slots: BTreeMap<(u32, Option<NodeId>), bool> = BTreeMap::new();

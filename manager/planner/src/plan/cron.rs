@@ -165,6 +165,10 @@ fn schedule(spec: &ServiceSpec) -> Option<Schedule> {
     Automation::parse(&spec.annotations.labels).ok()?.schedule
 }
 
+pub(super) fn has_schedule(spec: &ServiceSpec) -> bool {
+    schedule(spec).is_some()
+}
+
 /// Number of iterations with tasks that run, are to run, or are still to be created.
 fn runs_in_progress(view: &Store, service: &Arc<Service>, now: Time) -> usize {
     let tasks = view.tasks_of_service(&service.id);

@@ -29,9 +29,10 @@ pub(super) enum Filter {
     HostNetwork,
     Propagation,
     NodeNetworks,
+    Options,
 }
 
-const ALL: [Filter; 11] = [
+const ALL: [Filter; 12] = [
     Filter::Ready,
     Filter::Resources,
     Filter::Plugin,
@@ -43,6 +44,7 @@ const ALL: [Filter; 11] = [
     Filter::HostNetwork,
     Filter::Propagation,
     Filter::NodeNetworks,
+    Filter::Options,
 ];
 
 /// Number of nodes that each filter refuses.
@@ -74,6 +76,9 @@ impl Filter {
             }
             Self::NodeNetworks => {
                 format!("version of wsw too old for macvlan networks on {counted}")
+            }
+            Self::Options => {
+                format!("version of wsw too old for the labels or the log driver on {counted}")
             }
             Self::HostNetwork => {
                 format!("version of wsw too old for the network host on {counted}")
@@ -118,6 +123,7 @@ pub(super) struct Pipeline<'t> {
     host_network: bool,
     propagates: bool,
     has_node_networks: bool,
+    has_options: bool,
 }
 
 impl<'t> Pipeline<'t> {
@@ -143,6 +149,7 @@ impl<'t> Pipeline<'t> {
             host_network: template.spec.host_network,
             propagates: mounts.iter().any(|mount| !mount.propagation().is_private()),
             has_node_networks: networks.iter().any(|network| network.on_node.is_some()),
+            has_options: template.spec.has_service_options(),
         }
     }
 
@@ -199,6 +206,7 @@ impl<'t> Pipeline<'t> {
             Filter::HostNetwork => !self.host_network || knows(Feature::Networks),
             Filter::Propagation => !self.propagates || knows(Feature::BindPropagation),
             Filter::NodeNetworks => !self.has_node_networks || knows(Feature::NodeNetworks),
+            Filter::Options => !self.has_options || knows(Feature::ServiceOptions),
         }
     }
 }
@@ -262,15 +270,15 @@ mod tests {
     fn explanations_match_swarm() {
         assert_eq!(explain(&[0; ALL.len()], ""), "no suitable node");
         assert_eq!(
-            explain(&[1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0], ""),
+            explain(&[1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0], ""),
             "no suitable node (1 node not available for new tasks)"
         );
         assert_eq!(
-            explain(&[1, 2, 0, 3, 0, 0, 0, 0, 0, 0, 0], ""),
+            explain(&[1, 2, 0, 3, 0, 0, 0, 0, 0, 0, 0, 0], ""),
             "no suitable node (scheduling constraints not satisfied on 3 nodes; insufficient resources on 2 nodes; 1 node not available for new tasks)"
         );
         assert_eq!(
-            explain(&[0, 0, 0, 0, 1, 1, 4, 0, 0, 0, 0], ""),
+            explain(&[0, 0, 0, 0, 1, 1, 4, 0, 0, 0, 0, 0], ""),
             "no suitable node (max replicas per node limit exceed; unsupported platform on 1 node; host-mode port already in use on 1 node)"
         );
     }

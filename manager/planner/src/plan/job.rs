@@ -14,12 +14,50 @@ use super::work::Work;
 use super::{cron, history};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use wsw_api::task::Task;
+use wsw_api::object::Service;
+use wsw_api::task::{DesiredState, Task};
+use wsw_api::time::Time;
 
 struct Slot<'a> {
     number: u32,
     past: Vec<&'a Arc<Task>>,
     current: Vec<&'a Arc<Task>>,
+}
+
+/// Turns the iteration that a write has begun into one without tasks: a rollback repeats no job.
+pub(crate) fn skip(service: &mut Service) {
+    if let Some(job) = service
+        .job
+        .as_mut()
+        .filter(|_| !cron::has_schedule(&service.spec))
+    {
+        job.iteration = job.iteration.max(1);
+        job.last_execution = Time::default();
+    }
+}
+
+/// True for a job whose current iteration has no tasks, and counts as complete.
+pub(super) fn is_skipped(service: &Service) -> bool {
+    let job = service.job.unwrap_or_default();
+    job.iteration > 0 && job.last_execution == Time::default()
+}
+
+/// Removes the tasks of a global service that is stopped, or of a job whose iteration is skipped. Those
+/// of a job that have terminated stay, for their logs.
+pub(super) fn stop_all(work: &mut Work<'_>) {
+    let is_job = work.job.is_some();
+    let stays = |task: &Task| {
+        is_job && !task.status.state.is_live() && task.desired != DesiredState::Remove
+    };
+    let tasks = work
+        .view
+        .tasks_of_service(&work.service.id)
+        .filter(|task| !stays(task));
+    for (group, task) in (0..).zip(tasks) {
+        work.group = group;
+        work.desire(task, DesiredState::Remove);
+    }
+    Rollout::begin(work, &[]).conclude(work);
 }
 
 pub(super) fn reconcile(work: &mut Work<'_>, max_concurrent: u64, total: u64) {

@@ -34,6 +34,7 @@ mod schedule;
 mod slot;
 mod spread;
 mod stale;
+pub(crate) mod standing;
 mod update;
 mod work;
 
@@ -79,6 +80,7 @@ pub use converged::has_converged_by_load;
 pub use cron::next_run_by_wall_clock;
 pub(crate) use cron::write as write_job;
 pub use emit::Piece;
+pub(crate) use job::skip as skip_job;
 pub use stale::is_current;
 
 use crate::{Mint, Store};
@@ -88,6 +90,7 @@ use work::Work;
 use wsw_api::entry::{Change, Guard};
 use wsw_api::feature::Feature;
 use wsw_api::id::{NodeId, ServiceId};
+use wsw_api::service_labels::is_stopped;
 use wsw_api::spec::ServiceMode;
 use wsw_api::time::Time;
 
@@ -300,6 +303,10 @@ fn orchestrate<'a>(
         // Without its template a service cannot be planned; the log always contains the template
         // first.
         _ if work.template.is_none() => {}
+        _ if job::is_skipped(service) => job::stop_all(&mut work),
+        ServiceMode::Global if is_stopped(&service.spec.annotations.labels) => {
+            job::stop_all(&mut work)
+        }
         ServiceMode::Replicated { .. } => {
             replicated::reconcile(&mut work, view.replicas(service));
         }

@@ -124,6 +124,17 @@ impl<'a> Row<'a> {
             && wants.memory_bytes <= self.free.memory_bytes
     }
 
+    /// Millionths of its CPUs and of its memory that are not reserved, added up.
+    pub(super) fn room(&self) -> u32 {
+        let has = &self.node.description.resources;
+        let share = |free: u64, all: u64| (u128::from(free) * 1_000_000).checked_div(all.into());
+        let shares = [
+            share(self.free.nano_cpus, has.nano_cpus),
+            share(self.free.memory_bytes, has.memory_bytes),
+        ];
+        u32::try_from(shares.into_iter().flatten().sum::<u128>()).unwrap_or(u32::MAX)
+    }
+
     fn holds_one_more(&self, container: bool) -> bool {
         let taken = u64::from(self.active) + u64::from(self.containers) * (CONTAINER - 1);
         let wants = if container { CONTAINER } else { 1 };

@@ -23,6 +23,7 @@ use std::sync::Arc;
 use wsw_api::id::NodeId;
 use wsw_api::network::NetworkAddress;
 use wsw_api::object::{Node, Template};
+use wsw_api::service_labels::is_binpack;
 use wsw_api::task::Task;
 
 /// Finds nodes for all tasks without one; those that cannot be placed get the reason.
@@ -168,6 +169,7 @@ pub(super) struct Batch<'t> {
     /// Active tasks and recent failures of the service, by index in the table.
     copies: Vec<u32>,
     failed: Vec<u32>,
+    packs: bool,
 }
 
 impl<'t> Batch<'t> {
@@ -200,6 +202,7 @@ impl<'t> Batch<'t> {
             pipeline: Pipeline::new(template),
             copies,
             failed,
+            packs: is_binpack(&work.service.spec.annotations.labels),
         }
     }
 
@@ -369,7 +372,7 @@ impl<'t> Batch<'t> {
             root.add(
                 &values,
                 copies,
-                fits.then(|| Key::new(failed, copies, row.active, at)),
+                fits.then(|| Key::new(self.packs, failed, copies, row, at)),
             );
         }
         root.finish();
@@ -392,6 +395,7 @@ impl<'t> Batch<'t> {
             pipeline,
             copies,
             failed,
+            packs,
             ..
         } = self;
         let mut claim = None;
@@ -407,7 +411,7 @@ impl<'t> Batch<'t> {
             let failed = failed.get(at).copied().unwrap_or(0);
             pipeline
                 .still_fits(view, row, *copies)
-                .then(|| Key::new(failed, *copies, row.active, at))
+                .then(|| Key::new(*packs, failed, *copies, row, at))
         });
         let row = table.rows.get(taken?)?;
         Some(Spot {

@@ -1,9 +1,10 @@
 //! Spread: chooses the node for the next task among those that fit.
 //!
 //! Owns: Swarm's order (`nodeLess`: fewest tasks of the service, then fewest tasks; nodes with
-//! failures of the service come last) and the tree of placement preferences, whose branches get
+//! failures of the service come last), the order of bin packing, and the tree of placement preferences, whose branches get
 //! equal shares. With a heap per leaf, one placement costs O(log nodes).
 
+use super::nodes::Row;
 use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -16,17 +17,20 @@ const MAX_FAILURES: u32 = 5;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
     failures: u32,
-    copies: u32,
-    active: u32,
+    rank: (u32, u32),
     pub(super) at: usize,
 }
 
 impl Key {
-    pub(super) fn new(failures: u32, copies: u32, active: u32, at: usize) -> Self {
+    /// With `packs` the node with the least room comes first, then that with the most tasks.
+    pub(super) fn new(packs: bool, failures: u32, copies: u32, row: &Row<'_>, at: usize) -> Self {
         Self {
             failures: if failures < MAX_FAILURES { 0 } else { failures },
-            copies,
-            active,
+            rank: if packs {
+                (row.room(), u32::MAX - row.active)
+            } else {
+                (copies, row.active)
+            },
             at,
         }
     }

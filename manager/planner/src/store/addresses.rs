@@ -14,6 +14,7 @@ use std::sync::Arc;
 use wsw_api::id::{NetworkId, ServiceId, TaskId};
 use wsw_api::network::{AllocatedPool, Allocation, Network, NetworkAddress};
 use wsw_api::object::Service;
+use wsw_api::service_labels;
 use wsw_api::spec::EndpointMode;
 
 /// Owner of an address.
@@ -38,7 +39,9 @@ pub(crate) fn vip_networks(service: &Service) -> impl Iterator<Item = NetworkId>
 /// True if the service has a VIP in each network that needs one, and no others.
 pub(crate) fn has_its_vips(service: &Service) -> bool {
     let owned = service.vips.iter().map(|vip| vip.network);
+    let mut asked = service_labels::vips(&service.spec.annotations.labels);
     owned.eq(vip_networks(service))
+        && asked.all(|address| service.vips.iter().any(|vip| vip.address == address))
 }
 
 impl Store {
@@ -108,10 +111,22 @@ impl Store {
         allocation: &'a Allocation,
     ) -> impl Iterator<Item = Ipv4Addr> + 'a {
         let cursor = u32::from(allocation.cursor);
-        let pools = allocation.pools.iter();
+        let (pools, asked) = (allocation.pools.iter(), self.asked_vips());
         pools
             .flat_map(move |pool| self.free_in(pool, cursor))
             .map(Ipv4Addr::from)
+            .filter(move |address| !asked.contains(address))
+    }
+
+    /// Virtual IPs that services ask for and do not have yet, those of releases in progress among them.
+    fn asked_vips(&self) -> BTreeSet<Ipv4Addr> {
+        let seekers = self.address_seekers.iter();
+        let seekers = seekers.filter_map(|id| Some(&self.service(id)?.spec));
+        let releases = self.releases().filter(|it| it.head.state.is_in_progress());
+        let specs = seekers.chain(releases.flat_map(|release| release.specs()));
+        specs
+            .flat_map(|spec| service_labels::vips(&spec.annotations.labels))
+            .collect()
     }
 
     /// Free addresses of a pool: those behind the cursor, then those before it.
@@ -145,7 +160,7 @@ impl Store {
     }
 
     /// True if the address is one of the network's and has no owner.
-    pub(super) fn is_free_in(&self, network: &NetworkId, address: Ipv4Addr) -> bool {
+    pub(crate) fn is_free_in(&self, network: &NetworkId, address: Ipv4Addr) -> bool {
         self.is_in(network, address) && !self.address_owners.contains_key(&address)
     }
 

@@ -167,6 +167,16 @@ impl Store {
                 self.set_certificate(host, new.as_deref(), touched)
             }
             Change::SetIssuer(name, credentials) => self.set_issuer(name, credentials.as_ref()),
+            Change::PutRelease(head, parts) => self.put_release(head, parts),
+            Change::ReleaseStep {
+                stack,
+                number,
+                service,
+                step,
+            } => self.set_release_step((stack.clone(), *number), service, *step),
+            Change::RemoveRelease { stack, number } => {
+                self.releases.remove(&(stack.clone(), *number));
+            }
         }
     }
 

@@ -22,6 +22,7 @@ mod keyvalue;
 mod network;
 mod nodes;
 mod payload;
+mod releases;
 mod scale;
 mod snapshot;
 mod template;
@@ -44,6 +45,7 @@ pub use index::{Load, TaskCounts};
 pub use keyvalue::{StoreSize, Values};
 pub(crate) use network::mtu;
 pub use network::network_row;
+pub use releases::StoredRelease;
 pub(crate) use scale::{NOT_READY, clamp};
 pub use snapshot::{SNAPSHOT_VERSION, Snapshot};
 
@@ -122,6 +124,7 @@ pub struct Store {
     receipts: OrdMap<NodeId, Arc<Receipt>>,
     certificates: OrdMap<String, Arc<Certificate>>,
     issuers: OrdMap<String, PayloadData>,
+    releases: OrdMap<(String, u64), StoredRelease>,
     /// Nanoseconds that the leader's wall clock is ahead of cluster time. Set by the manager for
     /// readers and drafts: no part of the replicated state.
     wall_ahead: i64,

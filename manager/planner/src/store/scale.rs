@@ -11,6 +11,7 @@ use wsw_api::automation::{Automation, Scale, ScaleRule};
 use wsw_api::feature::Feature;
 use wsw_api::id::ServiceId;
 use wsw_api::object::Service;
+use wsw_api::service_labels::is_stopped;
 use wsw_api::spec::{PublishMode, ServiceMode, ServiceSpec};
 
 /// Beginning of the reason of a service that sleeps again because none of its tasks became ready.
@@ -27,6 +28,9 @@ impl Store {
         let ServiceMode::Replicated { replicas } = service.spec.mode else {
             return 0;
         };
+        if is_stopped(&service.spec.annotations.labels) {
+            return 0;
+        }
         let Some(rule) = self.scale_rule(&service.spec) else {
             return replicas;
         };
@@ -71,7 +75,7 @@ impl Store {
     /// Scaling rule of a replicated service; none before every manager knows such rules.
     pub fn scale_rule(&self, spec: &ServiceSpec) -> Option<ScaleRule> {
         let is_replicated = matches!(spec.mode, ServiceMode::Replicated { .. });
-        if !is_replicated || !self.knows(Feature::Scaling) {
+        if !is_replicated || !self.knows(Feature::Scaling) || is_stopped(&spec.annotations.labels) {
             return None;
         }
         // Earlier versions accepted any value of these labels.

@@ -16,6 +16,7 @@ use wsw_api::object::{Cluster, Node, Service, Template};
 use wsw_api::overlay::ContainerAttachment;
 use wsw_api::payload::{Payload, PayloadData};
 use wsw_api::registry::ServiceAuth;
+use wsw_api::release::{Part, Release};
 use wsw_api::task::Task;
 use wsw_api::time::Time;
 use wsw_api::volume::VolumeClaim;
@@ -74,6 +75,9 @@ pub struct Snapshot {
     pub certificates: Vec<Arc<Certificate>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub issuers: Vec<(String, PayloadData)>,
+    /// Releases of stacks, from the tenth feature level on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub releases: Vec<(Arc<Release>, Vec<Arc<Part>>)>,
 }
 
 impl Store {
@@ -133,6 +137,9 @@ impl Store {
             receipts: self.receipts.values().cloned().collect(),
             certificates: self.certificates().cloned().collect(),
             issuers: self.issuers.clone().into_iter().collect(),
+            releases: (self.releases())
+                .map(|it| (it.head.clone(), it.parts.values().cloned().collect()))
+                .collect(),
         }
     }
 
@@ -198,6 +205,9 @@ impl Store {
         let certificates = snapshot.certificates.into_iter();
         store.certificates = certificates.map(|own| (own.host.clone(), own)).collect();
         store.issuers = snapshot.issuers.into_iter().collect();
+        for (head, parts) in &snapshot.releases {
+            store.put_release(head, parts);
+        }
         for (id, outcome) in snapshot.requests {
             store.request_order.push_back(id);
             store.outcomes.insert(id, outcome);

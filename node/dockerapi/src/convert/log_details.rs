@@ -11,10 +11,10 @@ use super::log_tag::{self, Tagged};
 use crate::{filters, resolve};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use wsw_api::log::{self, Line};
+use wsw_api::log::{self, Driver, Line};
 use wsw_api::spec::{LogDriver, TaskSpec};
 use wsw_api::standalone::Standalone;
-use wsw_api::{Error, Result, Task, TaskId};
+use wsw_api::{Error, NodeId, Result, ServiceId, Task, TaskId};
 use wsw_planner::Store;
 
 /// Checks a log driver and its options.
@@ -31,68 +31,100 @@ pub fn check(given: &LogDriver) -> Result<()> {
     log_tag::check(&driver.tag).map_err(|why| wrong("tag", why))
 }
 
+/// A task or standalone container, as its log options see it.
+pub struct LogSubject<'a> {
+    id: TaskId,
+    pub name: String,
+    /// Digest of its image; empty if unknown.
+    image: &'a str,
+    spec: &'a TaskSpec,
+    labels: BTreeMap<String, String>,
+}
+
+impl<'a> LogSubject<'a> {
+    pub fn standalone(own: &'a Standalone) -> Self {
+        let spec = &own.settings.spec;
+        Self {
+            id: own.id,
+            name: own.name.clone(),
+            image: &own.image,
+            spec,
+            labels: spec.container.labels.clone(),
+        }
+    }
+
+    pub fn task(
+        (id, service, node): (TaskId, ServiceId, Option<NodeId>),
+        service_name: &str,
+        name: String,
+        image: &'a str,
+        spec: &'a TaskSpec,
+    ) -> Self {
+        let mut labels = spec.container.labels.clone();
+        labels.extend(swarm_labels(id, service, node, service_name, &name));
+        Self {
+            id,
+            name,
+            image,
+            spec,
+            labels,
+        }
+    }
+
+    /// Evaluates a template such as that of the option `tag`.
+    pub fn expand(&self, template: &str) -> String {
+        let tagged = Tagged {
+            id: self.id,
+            name: &self.name,
+            image: self.image,
+            spec: &self.spec.container,
+            labels: &self.labels,
+        };
+        tagged.tag(template).unwrap_or_else(|error| error.text)
+    }
+
+    /// Returns the labels and variables that the options select.
+    pub fn attributes(&self, driver: &Driver) -> BTreeMap<String, String> {
+        let labels = self
+            .labels
+            .iter()
+            .map(|(key, value)| (key.as_str(), value.as_str()));
+        let mut found = select(labels, &driver.labels, &driver.labels_regex);
+        let variables = self
+            .spec
+            .container
+            .env
+            .iter()
+            .filter_map(|line| line.split_once('='));
+        found.extend(select(variables, &driver.env, &driver.env_regex));
+        found
+    }
+
+    fn details(&self) -> BTreeMap<String, String> {
+        // The options were checked when the service or container was created.
+        let driver = log::driver(self.spec.log_driver.as_ref()).unwrap_or_default();
+        let mut found = self.attributes(&driver);
+        if !driver.tag.is_empty() {
+            found.insert("tag".into(), self.expand(&driver.tag));
+        }
+        found
+    }
+}
+
 /// Returns the task's labels and variables that its log options select.
 pub fn of_task(store: &Store, task: &Task) -> BTreeMap<String, String> {
     let Some(template) = store.template(&task.service, task.template) else {
         return BTreeMap::new();
     };
     let service = resolve::service_name(store, task);
-    let swarm: BTreeMap<_, _> = swarm_labels(
-        task.id,
-        task.service,
-        task.node,
-        service,
-        &task.name(service),
-    )
-    .into_iter()
-    .collect();
-    let spec = &template.spec;
-    let (_, digest) = name_and_digest(&spec.container.image);
-    of_spec(task.id, &task.name(service), digest, spec, swarm)
+    let (_, digest) = name_and_digest(&template.spec.container.image);
+    let ids = (task.id, task.service, task.node);
+    LogSubject::task(ids, service, task.name(service), digest, &template.spec).details()
 }
 
 /// Returns the details that the log options of a standalone container select.
 pub fn of_standalone(own: &Standalone) -> BTreeMap<String, String> {
-    of_spec(
-        own.id,
-        &own.name,
-        &own.image,
-        &own.settings.spec,
-        BTreeMap::new(),
-    )
-}
-
-/// `swarm` has the labels besides those of the container's settings.
-fn of_spec(
-    id: TaskId,
-    name: &str,
-    image: &str,
-    spec: &TaskSpec,
-    swarm: BTreeMap<String, String>,
-) -> BTreeMap<String, String> {
-    // The options were checked when the service or container was created.
-    let named = log::driver(spec.log_driver.as_ref()).unwrap_or_default();
-    let spec = &spec.container;
-    let mut labels = spec.labels.clone();
-    labels.extend(swarm);
-    let pairs = labels
-        .iter()
-        .map(|(key, value)| (key.as_str(), value.as_str()));
-    let mut found = select(pairs, &named.labels, &named.labels_regex);
-    let variables = spec.env.iter().filter_map(|line| line.split_once('='));
-    found.extend(select(variables, &named.env, &named.env_regex));
-    if !named.tag.is_empty() {
-        let tagged = Tagged {
-            id,
-            name,
-            image,
-            spec,
-            labels: &labels,
-        };
-        let tag = tagged.tag(&named.tag).unwrap_or_else(|error| error.text);
-        found.insert("tag".into(), tag);
-    }
-    found
+    LogSubject::standalone(own).details()
 }
 
 /// Returns the pairs whose key is one of the names or matches the regular expression.

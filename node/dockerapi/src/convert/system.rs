@@ -144,7 +144,16 @@ fn plugins(node: &NodeDescription) -> api::Plugins {
             .collect(),
         network: reported.into_iter().collect(),
         authorization: None,
-        log: names(&["json-file", "local", "none"]),
+        log: names(&[
+            "fluentd",
+            "gelf",
+            "journald",
+            "json-file",
+            "local",
+            "loki",
+            "none",
+            "syslog",
+        ]),
     }
 }
 

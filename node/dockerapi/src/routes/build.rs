@@ -13,6 +13,7 @@ use async_trait::async_trait;
 use axum::body::Body;
 use axum::response::IntoResponse;
 use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use http::{HeaderMap, StatusCode, header};
@@ -28,10 +29,14 @@ use tokio_util::sync::CancellationToken;
 use wsw_api::registry::{MAX_REGISTRY_AUTH, RegistryAuth};
 use wsw_builder::files::context;
 use wsw_builder::git::Repository;
-use wsw_builder::{Build, BuildDirectory, Builder, BuiltImage, Client, Error, Progress, Prune};
+use wsw_builder::{
+    Build, BuildDirectory, Builder, BuiltImage, Client, Contexts, Error, Progress, Prune,
+};
 use wsw_engine_types::image::{CachePruneReport, CacheRecord};
 
 const LOGINS_HEADER: &str = "x-registry-config";
+/// Base64 of a JSON object, which has each secret in base64 by its id.
+const SECRETS_HEADER: &str = "x-wsw-build-secrets";
 /// Events that wait for a slow client. A full queue slows the build down.
 const MAX_EVENTS: usize = 64;
 /// Contexts that are received at the same time; others wait. Each one holds a thread until its
@@ -115,15 +120,36 @@ fn registry_of(address: &str) -> &str {
     }
 }
 
+/// What a client without a session has sent in headers.
+struct Sent {
+    logins: Logins,
+    secrets: BTreeMap<String, String>,
+}
+
+impl Sent {
+    fn read(headers: &HeaderMap) -> Result<Self, ApiError> {
+        let parse = |value| serde_json::from_slice(&STANDARD.decode(value).ok()?).ok();
+        let secrets = headers
+            .get(SECRETS_HEADER)
+            .map_or_else(|| Some(BTreeMap::new()), parse);
+        Ok(Self {
+            logins: Logins::read(headers)?,
+            secrets: secrets
+                .ok_or_else(|| ApiError::invalid("invalid X-Wsw-Build-Secrets header"))?,
+        })
+    }
+}
+
 #[async_trait]
-impl Client for Logins {
-    async fn secret(&self, _id: &str) -> Option<Bytes> {
-        None
+impl Client for Sent {
+    async fn secret(&self, id: &str) -> Option<Bytes> {
+        STANDARD.decode(self.secrets.get(id)?).ok().map(Bytes::from)
     }
 
     async fn credentials(&self, registry: &str) -> Option<RegistryAuth> {
         let wanted = registry_of(registry);
         let (address, login) = self
+            .logins
             .0
             .iter()
             .find(|(address, _)| registry_of(address) == wanted)?;
@@ -167,17 +193,39 @@ fn without_stalls(
 }
 
 /// Unpacks the body of a request into the directory.
-async fn receive(call: &mut Call, directory: BuildDirectory) -> Result<BuildDirectory, ApiError> {
+async fn receive(
+    call: &mut Call,
+    contexts: Contexts,
+    directory: BuildDirectory,
+) -> Result<BuildDirectory, ApiError> {
     let slot = CONTEXTS.acquire().await;
     let slot = slot.map_err(|error| wsw_api::Error::internal(error.to_string()))?;
     let body = without_stalls(call.stream().boxed(), UPLOAD_IDLE_TIMEOUT);
     let body = SyncIoBridge::new(StreamReader::new(body));
-    blocking(move || {
+    let key = call.query.get("wswcontext").map(str::to_owned);
+    let received = blocking(move || {
         let _slot = slot;
-        context::unpack(body, directory.path())?;
-        Ok(directory)
-    })
-    .await
+        let is_whole = match key {
+            Some(key) => contexts.receive(&key, body, directory.path())?,
+            None => context::unpack(body, directory.path()).map(|()| true)?,
+        };
+        Ok(is_whole.then_some(directory))
+    });
+    let stale =
+        || wsw_api::Error::conflict("another build has replaced the kept context; send all of it");
+    Ok(received.await?.ok_or_else(stale)?)
+}
+
+/// `GET /wsw/contexts/{key}`: the signature of a kept context, against which `POST /build` takes a
+/// delta.
+pub async fn signature(call: Call) -> Answer {
+    let (contexts, key) = (call.backend.builder().await?.contexts(), call.name.clone());
+    let signature = blocking(move || Ok(contexts.signature(&key))).await?;
+    Ok((
+        [(header::CONTENT_TYPE, "application/octet-stream")],
+        signature,
+    )
+        .into_response())
 }
 
 /// Runs work on the files of a context. Its thread owns their directory, so that the directory is removed
@@ -220,7 +268,7 @@ pub async fn start(mut call: Call) -> Answer {
     }
     let cancel = Cancel::register(&text("buildid"));
     let options = build::options(&call.query)?;
-    let client: Arc<dyn Client> = Arc::new(Logins::read(&call.headers)?);
+    let client: Arc<dyn Client> = Arc::new(Sent::read(&call.headers)?);
     let builder = call.backend.builder().await?;
     let directory = builder.new_directory().map_err(refused)?;
     let (directory, context) = match repository {
@@ -236,7 +284,7 @@ pub async fn start(mut call: Call) -> Answer {
             (directory, context)
         }
         None => {
-            let directory = receive(&mut call, directory).await?;
+            let directory = receive(&mut call, builder.contexts(), directory).await?;
             let context = directory.path().to_owned();
             (directory, context)
         }

@@ -26,6 +26,7 @@ pub mod nodes;
 pub mod payloads;
 pub mod picture;
 pub mod plugins;
+pub mod releases;
 pub mod remove;
 mod service_networks;
 pub mod services;

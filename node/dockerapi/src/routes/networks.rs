@@ -263,7 +263,7 @@ async fn known(call: &Call) -> Option<api::Network> {
 }
 
 /// Refuses reserved names and those of other networks, like moby.
-async fn check_new(call: &Call, spec: &NetworkSpec) -> Result<(), ApiError> {
+pub(super) async fn check_new(call: &Call, spec: &NetworkSpec) -> Result<(), ApiError> {
     let name = spec.annotations.name.as_str();
     if RESERVED.contains(&name) {
         return Err(Error::forbidden(format!(

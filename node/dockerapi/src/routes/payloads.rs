@@ -119,7 +119,7 @@ fn explain(error: ApiError, kind: PayloadKind) -> ApiError {
 }
 
 /// Removes the value from serde's `invalid type: VALUE, expected TYPE`: it may be the secret.
-fn without_value(message: String) -> String {
+pub fn without_value(message: String) -> String {
     let parts = message
         .split_once("invalid type: ")
         .and_then(|(prefix, rest)| Some((prefix, rest.rsplit_once("expected ")?.1)));

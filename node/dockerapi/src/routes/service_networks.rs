@@ -11,15 +11,21 @@ use wsw_planner::Store;
 
 /// Adds the specs of the networks that each node sets up on its own, after [`resolve_targets`].
 pub async fn add_specs(call: &Call, task: &mut TaskSpec) -> Result<(), ApiError> {
+    if !task.networks.is_empty() {
+        add_known_specs(&call.backend.known().await?, task);
+    }
+    Ok(())
+}
+
+/// Does the same with a given state.
+pub fn add_known_specs(store: &Store, task: &mut TaskSpec) {
     for attachment in &mut task.networks {
-        let store = call.backend.known().await?;
         let spec = store.network(&attachment.network).map(|found| &found.spec);
         attachment.on_node = spec
             .filter(|spec| !spec.is_overlay())
             .cloned()
             .map(Box::new);
     }
-    Ok(())
 }
 
 /// Replaces the names of networks in a service's spec by ids (stack files contain names). Old

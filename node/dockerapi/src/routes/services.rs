@@ -14,7 +14,7 @@ use wsw_api::control::{Rollback, Write};
 use wsw_api::entry::Outcome;
 use wsw_api::feature::Feature;
 use wsw_api::registry::{AuthFrom, RegistryAuth};
-use wsw_api::spec::{ServiceMode, TaskSpec};
+use wsw_api::spec::{ServiceMode, ServiceSpec, TaskSpec};
 use wsw_api::{Error, Service};
 use wsw_engine_types::{self as model, service as api};
 use wsw_planner::plan::has_converged_by_load;
@@ -85,7 +85,7 @@ pub async fn create(mut call: Call) -> Answer {
             names::choose(rand::random(), |name| store.service_by_name(name).is_some());
     }
     changed_settings::check(&spec.task, None)?;
-    check_propagation(&call, &spec.task).await?;
+    check_features(&call, &spec).await?;
     let auth = transfers::auth(&call.headers)?;
     check_image(&call, &spec.task, auth.as_ref()).await?;
     let mut advice = review_image(&call, &spec.task).await?;
@@ -119,11 +119,14 @@ pub async fn create(mut call: Call) -> Answer {
     }
 }
 
-/// Refuses a propagation of mounts that a leader of an earlier version would drop.
-async fn check_propagation(call: &Call, task: &TaskSpec) -> Result<(), ApiError> {
-    let mounts = &task.container.mounts;
+/// Refuses settings that a leader of an earlier version would drop or ignore.
+async fn check_features(call: &Call, spec: &ServiceSpec) -> Result<(), ApiError> {
+    let mounts = &spec.task.container.mounts;
     if mounts.iter().any(|mount| !mount.propagation().is_default()) {
         call.view().await?.require(Feature::BindPropagation)?;
+    }
+    if spec.has_service_options() {
+        call.view().await?.require(Feature::ServiceOptions)?;
     }
     Ok(())
 }
@@ -147,7 +150,7 @@ pub async fn update(mut call: Call) -> Answer {
     service_networks::add_specs(&call, &mut spec.task).await?;
     let current = resolve::service(&call.view().await?, &call.name)?;
     changed_settings::check(&spec.task, Some(&current.spec.task))?;
-    check_propagation(&call, &spec.task).await?;
+    check_features(&call, &spec).await?;
     let auth = transfers::auth(&call.headers)?;
     let from = match call.query.get("registryAuthFrom").unwrap_or_default() {
         "" | "spec" => AuthFrom::Spec,
@@ -192,7 +195,7 @@ pub async fn update(mut call: Call) -> Answer {
 /// Refuses a Wasm image at a registry that cannot run here, before anything is made of it. An image
 /// without a digest is not checked: its tag may change until a task pulls it, and a client that did
 /// not resolve it could not reach the registry, or was not allowed to ask it.
-async fn check_image(
+pub(super) async fn check_image(
     call: &Call,
     task: &TaskSpec,
     auth: Option<&RegistryAuth>,
@@ -205,7 +208,7 @@ async fn check_image(
 }
 
 /// Compares a Wasm image with the service's settings, if this node has it. Returns warnings.
-async fn review_image(call: &Call, task: &TaskSpec) -> Result<Vec<String>, Error> {
+pub(super) async fn review_image(call: &Call, task: &TaskSpec) -> Result<Vec<String>, Error> {
     match call.backend.image(&task.container.image).await {
         Ok(image) => image.review(&task.container),
         Err(_) => Ok(Vec::new()),

@@ -160,7 +160,7 @@ async fn refuses_unsupported_task_fields_by_name() {
     let fixture = Fixture::swarm();
     let mut answers = String::new();
     for (field, value) in [
-        ("LogDriver", r#"{"Name":"syslog"}"#),
+        ("LogDriver", r#"{"Name":"splunk"}"#),
         ("PluginSpec", r#"{"Name":"p"}"#),
         ("Runtime", r#""plugin""#),
     ] {
@@ -188,7 +188,7 @@ async fn refuses_unsupported_task_fields_by_name() {
         answers.push_str(&text(&fixture, "POST /services/create", body).await);
     }
     expect![[r#"
-        501 {"message":"TaskTemplate.LogDriver.Name: log driver \"syslog\" is not supported; use json-file, local or none"}
+        501 {"message":"TaskTemplate.LogDriver.Name: log driver \"splunk\" is not supported; use json-file, local, none, journald, syslog, fluentd, gelf or loki"}
         501 {"message":"TaskTemplate.PluginSpec: not supported by this version of wsw; leave it out"}
         501 {"message":"TaskTemplate.Runtime: not supported by this version of wsw; leave it out"}
         400 {"message":"Resources.Reservations.GenericResources: invalid argument for resource gpu: services reserve a number of it, not one by name"}

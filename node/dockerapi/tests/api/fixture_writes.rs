@@ -97,6 +97,10 @@ impl Fixture {
             | Write::CancelVolume { .. }
             | Write::WriteValues { .. }
             | Write::SetValue { .. }
+            | Write::StageRelease { .. }
+            | Write::BeginRelease { .. }
+            | Write::CancelRelease { .. }
+            | Write::PruneReleases { .. }
             | Write::RemoveKeyValueStore { .. }
             | Write::PutCertificate(_)
             | Write::RemoveCertificate { .. }

@@ -332,6 +332,7 @@ fn request(id: TaskId, hostname: &str, image: &str, process: Process) -> TaskReq
         auth: None,
         payloads,
         secret_env: process.secrets,
+        labelled: None,
         networks: Vec::new(),
         standalone: Some(Arc::new(standalone)),
     }

@@ -38,6 +38,10 @@ pub(crate) async fn warnings(node: &Node, probe: bool) -> Vec<String> {
     let mut all = local.await.unwrap_or_default();
     all.extend(membership(node));
     all.extend(node.probes.warnings());
+    let receivers = node.shipper.problems().into_iter();
+    all.extend(
+        receivers.map(|it| warning(it, "start the receiver; lines wait in the local files")),
+    );
     all
 }
 

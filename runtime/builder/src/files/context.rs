@@ -129,7 +129,8 @@ pub fn remove_excluded(directory: &Path, dockerfile: &str) -> Result<(), Error> 
     let dockerfile = path::clean(&format!("/{dockerfile}"));
     for name in [dockerfile.trim_start_matches('/'), ".dockerignore"] {
         let is_plain = !name.contains('/');
-        if is_plain && ignore.excludes(name) {
+        // Clients give this name to a Dockerfile from outside of the context.
+        if is_plain && (ignore.excludes(name) || name.starts_with(".dockerfile.")) {
             match std::fs::remove_file(directory.join(name)) {
                 Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}

@@ -290,6 +290,10 @@ impl Host for FakeHost {
         Ok((digest.clone(), digest))
     }
 
+    async fn join(&self, images: &[String], _names: &[String]) -> Result<String, Error> {
+        Ok(images.join(" "))
+    }
+
     async fn download(&self, url: &str, file: &Path) -> Result<DownloadedFile, Error> {
         fs::write(file, url.rsplit('/').next().unwrap_or_default()).unwrap();
         Ok(DownloadedFile { modified: None })

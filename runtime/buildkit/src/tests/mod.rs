@@ -197,9 +197,9 @@ async fn describes_itself_like_an_old_daemon() {
         .map(|platform| (platform.os.as_str(), platform.architecture.as_str()))
         .collect();
     assert_eq!(platforms, [("linux", "amd64"), ("wasi", "wasm")]);
-    // With this label clients would ask for attestations and several platforms.
+    // Without this label clients would refuse to build for several platforms.
     let label = "org.mobyproject.buildkit.worker.snapshotter";
-    assert!(!worker.labels.contains_key(label));
+    assert!(worker.labels.contains_key(label));
     let gateway = "org.mobyproject.buildkit.worker.moby.host-gateway-ip";
     assert_eq!(worker.labels[gateway], "172.17.0.1");
     let usage = user.ask::<DiskUsageResponse>("/moby.buildkit.v1.Control/DiskUsage");

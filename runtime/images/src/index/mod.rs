@@ -6,6 +6,7 @@
 
 pub(crate) mod held;
 mod journal;
+mod lists;
 mod origins;
 mod removal;
 
@@ -59,6 +60,9 @@ pub(crate) struct Index {
     images: OrdMap<String, Arc<Record>>,
     #[serde(default, skip_serializing_if = "HeldLayers::is_empty")]
     pub(crate) held: HeldLayers,
+    /// By the digest of their platform index.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    lists: OrdMap<String, lists::List>,
 }
 
 impl Default for Index {
@@ -68,6 +72,7 @@ impl Default for Index {
             names: OrdMap::new(),
             images: OrdMap::new(),
             held: HeldLayers::default(),
+            lists: OrdMap::new(),
         }
     }
 }
@@ -136,6 +141,9 @@ impl Index {
             record.origin.clone_from(&known.origin);
             names.iter().for_each(|name| record.confirm(name));
         }
+        names
+            .iter()
+            .for_each(|name| self.name_list(&name.tagged(), None));
         record.image.repo_digests.sort();
         record.image.repo_digests.dedup();
         self.names
@@ -169,7 +177,10 @@ impl Index {
         let digest = self.names.get(&name.tagged())?;
         let tagged = self.images.get(digest)?.image.tagged_at;
         let tagged = tagged.filter(|_| !self.is_named_by_worker(name));
-        Some((digest.clone(), tagged.unwrap_or_default()))
+        let digest = self
+            .list_of(&name.tagged())
+            .unwrap_or_else(|| digest.clone());
+        Some((digest, tagged.unwrap_or_default()))
     }
 
     fn tags(&self, digest: &str) -> Vec<String> {
@@ -206,7 +217,10 @@ impl Index {
     /// digest: a pinned service keeps running after its repository has moved to a newer image.
     pub(crate) fn content(&self, text: &str) -> Result<String> {
         let missing = || Error::NoSuchImage(text.to_owned());
-        if let Some(digest) = self.by_id(text)? {
+        let of_list = self
+            .list_of(text)
+            .and_then(|list| self.images_of_list(&list).first().cloned());
+        if let Some(digest) = of_list.or(self.by_id(text)?) {
             return Ok(digest);
         }
         let reference = Reference::parse(text).map_err(|error| {
@@ -275,6 +289,7 @@ impl Index {
     /// Adds a name to an image.
     pub(crate) fn tag(&mut self, text: &str, name: &Reference, now: Time) -> Result<String> {
         let digest = self.resolve(text)?;
+        self.name_list(&name.tagged(), self.list_of(text).as_ref());
         self.names.insert(name.tagged(), digest.clone());
         if let Some(record) = self.record_mut(&digest) {
             record.confirm(name);
@@ -319,6 +334,7 @@ impl Index {
             .values()
             .flat_map(|record| &record.blobs)
             .chain(self.held.digests())
+            .chain(self.lists.keys())
             .map(|digest| digest.trim_start_matches("sha256:"))
             .collect()
     }
@@ -326,6 +342,7 @@ impl Index {
     /// True if an image needs this blob, or if it is an image's manifest.
     pub(crate) fn has_blob(&self, digest: &str) -> bool {
         self.images.contains_key(digest)
+            || self.lists.contains_key(digest)
             || self
                 .images
                 .values()

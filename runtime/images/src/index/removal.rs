@@ -160,6 +160,7 @@ impl Index {
     pub(crate) fn delete(&mut self, digest: &str) -> Vec<ImageRemoval> {
         let mut done = self.untag(digest);
         if self.images.remove(digest).is_some() {
+            self.drop_lists_with(&digest.to_owned());
             done.push(ImageRemoval::Deleted(digest.to_owned()));
         }
         done

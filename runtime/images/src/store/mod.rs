@@ -8,7 +8,7 @@
 //! Each operation of [`Images`] has a module:
 //!
 //! ```text
-//! archives, builds   load  save  assemble  temporary  sources
+//! archives, builds   load  save  assemble  lists  temporary  sources
 //! registries         pull  locate  fetch  push  login  admission
 //! other nodes        peers  origins
 //! Wasm               code  arrivals  offers  compilations  guest_files
@@ -24,6 +24,7 @@ mod compilations;
 mod fetch;
 mod guest_files;
 mod history;
+mod lists;
 mod load;
 mod locate;
 mod login;

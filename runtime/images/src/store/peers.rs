@@ -96,7 +96,7 @@ impl Images {
         let reference = Reference::parse(&request.reference).ok()?;
         let top = reference.digest.clone()?;
         match self
-            .complete_from(&*peers, request, &reference, &top, None)
+            .complete_from(&*peers, request, Some(&reference), &top, None)
             .await
         {
             Ok(pulled) => pulled,
@@ -105,6 +105,20 @@ impl Images {
                 None
             }
         }
+    }
+
+    /// Copies an image that was built in the swarm from peers, of which this node is asked first. It
+    /// gets no name. Returns the digest of the image, which for an index is that for this node.
+    pub async fn copy_from(&self, node: NodeId, digest: &str) -> wsw_api::Result<String> {
+        if let Ok(image) = self.of_task(digest) {
+            return Ok(image.digest);
+        }
+        let missing = || Error::NoSuchImage(digest.to_owned());
+        let peers = self.peers().ok_or_else(missing)?;
+        let peers = peers.preferring(node).unwrap_or(peers);
+        let request = PullRequest::default();
+        let copied = self.complete_from(&*peers, &request, None, digest, None);
+        Ok(copied.await?.ok_or_else(missing)?.image)
     }
 
     /// Copies an image that only other nodes have, by its name. The image gets the name on this
@@ -121,7 +135,13 @@ impl Images {
         let named = peers.named(&reference.tagged()).await;
         let named = named.filter(|named| named.is_of_manager || fallback == Fallback::AnyNode)?;
         let pulled = self
-            .complete_from(&*peers, request, &reference, &named.digest, Some(&named))
+            .complete_from(
+                &*peers,
+                request,
+                Some(&reference),
+                &named.digest,
+                Some(&named),
+            )
             .await;
         pulled.unwrap_or_else(|error| {
             tracing::warn!(image = request.reference, %error, "image transfer from other nodes failed");
@@ -137,6 +157,9 @@ impl Images {
             .filter(|reference| reference.digest.is_none())?;
         let digest = peers.named(&reference.tagged()).await?.digest;
         let (bytes, _) = document(&*peers, &digest).await.ok()??;
+        if let Some(list) = super::lists::describe(digest.clone(), &bytes) {
+            return Some(list);
+        }
         let manifest: ImageManifest = parse(&bytes, "manifest").ok()?;
         let (config, _) = document(&*peers, manifest.config().digest().as_ref())
             .await
@@ -202,7 +225,7 @@ impl Images {
         &self,
         peers: &dyn Peers,
         request: &PullRequest,
-        reference: &Reference,
+        reference: Option<&Reference>,
         top: &str,
         named: Option<&PeerName>,
     ) -> Result<Option<PullResult>> {
@@ -224,7 +247,9 @@ impl Images {
             area.adopt(path, want.digest.clone(), want.size);
         }
         let manifest = area.stage_bytes(&bytes)?;
-        let alias = named.is_none().then(|| format!("{}@{top}", reference.name));
+        let alias = reference
+            .filter(|_| named.is_none())
+            .map(|it| format!("{}@{top}", it.name));
         let image = ArchiveImage {
             manifest,
             names: Vec::new(),
@@ -232,16 +257,25 @@ impl Images {
         };
         self.publish(area, vec![image]).await?;
         let from = named.map_or(sender, |named| named.from.clone());
-        let name = named.map(|named| (reference.tagged(), named.is_of_manager));
+        let name = reference
+            .zip(named)
+            .map(|(it, named)| (it.tagged(), named.is_of_manager));
+        let names = name.iter().map(|(name, _)| name.clone()).collect();
         let id = digest.clone();
         self.keep(move |index| index.set_origin(&id, from, name))
             .await?;
+        if digest != top
+            && let Some((list, _)) = document(peers, top).await?
+        {
+            // Further nodes find their images by it, also when the node that has built them is gone.
+            self.keep_list(list, vec![digest.clone()], names).await?;
+        }
         self.downloads.forget(wants.iter().map(|want| &want.digest));
         tracing::info!(image = request.reference, "image copied from another node");
         Ok(Some(PullResult {
             image: digest,
             digest: top.to_owned(),
-            name: shown(reference),
+            name: reference.map(shown).unwrap_or_default(),
             newer: true,
         }))
     }

@@ -124,6 +124,10 @@ impl Images {
             .filter_map(|name| index.content(name).ok())
             .chain(running())
             .collect::<BTreeSet<_>>();
+        let is_kept = |digest: &String| {
+            in_use.contains(digest) || index.image(digest).is_some_and(|it| !it.tags.is_empty())
+        };
+        let in_use = &in_use | &index.companions(is_kept);
         let unused = self.last_uses.unused(&index.list(), &in_use, now);
         if unused.is_empty() {
             return Ok(0);
@@ -150,7 +154,8 @@ impl Images {
 /// Removes the selected images from the index.
 fn delete(index: &mut Index, unwanted: impl Fn(&Image) -> bool) -> Vec<ImageRemoval> {
     let images = index.list().into_iter().filter(unwanted);
-    let digests: Vec<String> = images.map(|image| image.digest).collect();
+    let digests: BTreeSet<String> = images.map(|image| image.digest).collect();
+    let digests = &digests - &index.companions(|image| !digests.contains(image));
     let steps = digests.iter().flat_map(|digest| index.delete(digest));
     steps.collect()
 }

@@ -63,6 +63,25 @@ pub(crate) fn shown(reference: &Reference) -> String {
     }
 }
 
+/// Platforms of the entries of an index.
+pub(super) fn platforms_of(index: &ImageIndex) -> Vec<Platform> {
+    let platform = |entry: &Descriptor| {
+        entry.platform().as_ref().map(|p| Platform {
+            os: p.os().to_string(),
+            architecture: choose::with_variant(
+                &p.architecture().to_string(),
+                p.variant().as_deref().unwrap_or_default(),
+            ),
+        })
+    };
+    index
+        .manifests()
+        .iter()
+        .take(choose::MAX_ENTRIES)
+        .filter_map(platform)
+        .collect()
+}
+
 impl Images {
     /// Opens a session that may pull the image.
     pub(super) async fn session(
@@ -97,22 +116,7 @@ impl Images {
             .map_err(named)?;
         let media_type = media_type(&fetched);
         let platforms = if choose::is_index(&media_type) {
-            let index: ImageIndex = read(&fetched)?;
-            let platform = |entry: &Descriptor| {
-                entry.platform().as_ref().map(|p| Platform {
-                    os: p.os().to_string(),
-                    architecture: choose::with_variant(
-                        &p.architecture().to_string(),
-                        p.variant().as_deref().unwrap_or_default(),
-                    ),
-                })
-            };
-            index
-                .manifests()
-                .iter()
-                .take(choose::MAX_ENTRIES)
-                .filter_map(platform)
-                .collect()
+            platforms_of(&read(&fetched)?)
         } else {
             let manifest: ImageManifest = read(&fetched)?;
             vec![self.platform(&session, &manifest).await.map_err(named)?]

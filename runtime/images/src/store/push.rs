@@ -4,7 +4,7 @@
 //! deletes the uploaded blobs.
 
 use super::Images;
-use super::pull::shown;
+use super::pull::{shown, tag_or_digest};
 use crate::progress::{Sink, short};
 use crate::registry::request::Body;
 use crate::registry::upload::Upload;
@@ -49,6 +49,16 @@ impl Images {
         .await;
         for (name, digest) in named {
             let reference = Reference::parse(&name)?;
+            let list = self.snapshot().list_of(&name);
+            let images = list
+                .iter()
+                .flat_map(|it| self.snapshot().images_of_list(it).to_vec());
+            for image in images.collect::<Vec<_>>() {
+                let by_digest = Reference::parse(&format!("{}@{image}", reference.name))?;
+                self.send(&by_digest, auth, &self.blob(&image).await?, sink)
+                    .await?;
+            }
+            let digest = list.unwrap_or(digest);
             let bytes = self.blob(&digest).await?;
             self.send(&reference, auth, &bytes, sink).await?;
             let tag = reference.tag.as_deref().unwrap_or(DEFAULT_TAG);
@@ -85,13 +95,12 @@ impl Images {
         )
         .await
         .map_err(named)?;
-        let manifest: ImageManifest = crate::layout::parse(bytes, "manifest")?;
-        let mut wanted = manifest
-            .layers()
-            .iter()
-            .chain([manifest.config()])
-            .map(|blob| (blob.digest().to_string(), blob.size()))
-            .collect::<Vec<_>>();
+        // A platform index has no blobs: its images were sent before.
+        let list = super::lists::describe(String::new(), bytes);
+        let (media, mut wanted) = match list {
+            Some(list) => (list.media_type, Vec::new()),
+            None => blobs(&crate::layout::parse(bytes, "manifest")?),
+        };
         wanted.sort();
         wanted.dedup();
         for (digest, _) in &wanted {
@@ -109,17 +118,10 @@ impl Images {
         while let Some((digest, word)) = done.try_next().await.map_err(named)? {
             sink.layer(&short(digest), word).await;
         }
-        let media = manifest
-            .media_type()
-            .as_ref()
-            .map_or(crate::layout::OCI_MANIFEST, |media| media.as_ref());
-        let media = HeaderValue::from_str(media)
+        let media = HeaderValue::from_str(&media)
             .map_err(|_| Error::Invalid(format!("manifest type {media:?} is no media type")))?;
         let url = session
-            .url(&format!(
-                "manifests/{}",
-                reference.tag.as_deref().unwrap_or(DEFAULT_TAG)
-            ))
+            .url(&format!("manifests/{}", tag_or_digest(reference)))
             .map_err(named)?;
         let sent = session
             .send_body(
@@ -152,4 +154,13 @@ impl Images {
         .await?;
         Ok((digest, word))
     }
+}
+
+/// Returns the media type of a manifest, and the digests and sizes of its blobs.
+fn blobs(manifest: &ImageManifest) -> (String, Vec<(String, u64)>) {
+    let media = manifest.media_type().as_ref();
+    let media = media.map_or(crate::layout::OCI_MANIFEST, |media| media.as_ref());
+    let blobs = manifest.layers().iter().chain([manifest.config()]);
+    let blobs = blobs.map(|blob| (blob.digest().to_string(), blob.size()));
+    (media.to_owned(), blobs.collect())
 }

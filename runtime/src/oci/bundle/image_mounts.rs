@@ -11,12 +11,12 @@ use crate::mounts::source;
 use crate::oci::bundle::entries;
 use crate::oci::bundle::rootfs;
 use oci_spec::runtime::Mount;
+use rustix::fs::FileType;
 use std::io;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::ImageMount;
-use wsw_archive::files;
 use wsw_images::Images;
 
 /// Directory in a bundle, and in the directory of a container's own files.
@@ -51,7 +51,6 @@ pub(crate) fn find(
             root
         } else {
             let part = bundle.join(DIRECTORY).join(format!("{name}-part"));
-            files::directory(&part, 0o755)?;
             show_part(&root, &mount.subpath, &part).map_err(|error| {
                 let path = &mount.subpath;
                 source::invalid("image", format!("cannot access path {path}: {error}"))
@@ -68,10 +67,14 @@ pub(crate) fn find(
     mounts.iter().zip(layers).enumerate().map(one).collect()
 }
 
-/// Mounts a directory of an image. Links cannot lead out of the image.
+/// Mounts a directory or file of an image. Links cannot lead out of the image.
 fn show_part(root: &Path, subpath: &str, mount_point: &Path) -> io::Result<()> {
     let root = kernel::open_source(root)?;
-    let part = kernel::open_in_root(root.as_fd(), Path::new(subpath))?;
+    let part = kernel::open_path(root.as_fd(), Path::new(subpath))?;
+    match FileType::from_raw_mode(rustix::fs::fstat(&part)?.st_mode) {
+        FileType::Directory => std::fs::create_dir_all(mount_point)?,
+        _ => drop(std::fs::File::create(mount_point)?),
+    }
     let tree = kernel::clone_tree(part.as_fd(), false)?;
     kernel::isolate(tree.as_fd())?;
     kernel::attach(tree.as_fd(), mount_point)

@@ -153,6 +153,12 @@ impl Registry {
         edits.into_iter().try_for_each(|edits| edits.apply(spec))
     }
 
+    /// True if all devices of a request by capabilities are described.
+    pub(crate) fn has(&self, request: &DeviceRequest) -> bool {
+        let names = self.of_capabilities(request);
+        names.is_ok_and(|names| names.iter().all(|name| self.find(name).is_some()))
+    }
+
     /// Finds a device by its full name. The last directory that has it counts.
     fn find(&self, name: &str) -> Option<Choice<'_>> {
         let (kind, name) = name.split_once('=')?;

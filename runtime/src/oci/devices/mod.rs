@@ -1,4 +1,4 @@
-//! Devices of the node in a standalone container: `--device`, `--device-cgroup-rule`, `--privileged`,
+//! Devices of the node in a container: `--device`, `--device-cgroup-rule`, `--privileged`,
 //! and those that files of the Container Device Interface describe (`--gpus`, [`cdi`]).
 //!
 //! Owns: finding them, their form in the runtime spec, Docker's error texts.

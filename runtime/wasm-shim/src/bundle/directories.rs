@@ -5,7 +5,7 @@ use super::{Error, KeyValueStore, TaskSpec};
 use crate::{bundle::ConfigFile, preopens::Directory};
 use oci_spec::runtime::{Mount, Spec};
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     path::{Path, PathBuf},
 };
 use wsw_api::shim;
@@ -77,6 +77,17 @@ pub(super) fn assign(
                 .map(|path| config(path, &directories))
                 .collect();
             *files = found.ok_or_else(|| invalid(name, text))?;
+        }
+    }
+    if let Some(text) = annotations.get(shim::SECRET_ENV) {
+        let refused = || invalid(shim::SECRET_ENV, text);
+        let paths: BTreeMap<String, PathBuf> = serde_json::from_str(text).map_err(|_| refused())?;
+        for (variable, path) in paths {
+            let file = config(&path, &directories).ok_or_else(refused)?;
+            let content = std::fs::read(file.path).map_err(|_| refused())?;
+            let value = wsw_api::host_labels::secret_value(&content).map_err(|_| refused())?;
+            task.identity.env.retain(|(name, _)| *name != variable);
+            task.identity.env.push((variable, value.to_owned()));
         }
     }
     let mut store = |name| {

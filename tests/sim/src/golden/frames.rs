@@ -119,6 +119,7 @@ pub(super) fn assignments() -> Assignments {
             nodes: vec![(node_id(), 3)],
             is_asleep: false,
             is_measured: false,
+            restricted: Vec::new(),
         }],
         removed_endpoints: vec![ServiceId::from_bytes([6; 16])],
         peers: vec![PeerNode {

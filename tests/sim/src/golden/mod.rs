@@ -18,6 +18,7 @@ mod keyvalue;
 mod managers;
 mod networks;
 mod objects;
+mod releases;
 mod scale;
 mod stored;
 mod tables;
@@ -91,6 +92,7 @@ pub fn all() -> Vec<Form> {
     all.chain(volumes::all())
         .chain(keyvalue::all())
         .chain(gateway::all())
+        .chain(releases::all())
         .collect()
 }
 

@@ -255,6 +255,9 @@ fn name(change: &Change) -> &'static str {
         Change::SetScale { .. } => "set-scale",
         Change::SetValues(_) | Change::RemoveKeyValueStore(_) => "values",
         Change::SetCertificate(..) | Change::SetIssuer(..) => "certificates",
+        Change::PutRelease(..) | Change::ReleaseStep { .. } | Change::RemoveRelease { .. } => {
+            "releases"
+        }
         Change::PutVolumeClaim(_) | Change::RemoveVolumeClaim(_) | Change::VolumeReports { .. } => {
             "volumes"
         }

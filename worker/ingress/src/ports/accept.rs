@@ -474,6 +474,7 @@ mod tests {
             let socket = listener::bind(Some(Ipv4Addr::LOCALHOST.into()), 0).unwrap();
             addresses.push(socket.local_addr().unwrap().as_socket().unwrap());
             let port = PublishedPort {
+                within: None,
                 service: ServiceId::default(),
                 name: String::new(),
                 target,

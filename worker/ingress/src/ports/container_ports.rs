@@ -107,6 +107,7 @@ impl ContainerPorts {
         handover.set_ports(PortOwner::Container(id), open.collect());
         let listeners = bound.into_iter().flat_map(|port| {
             let target = PublishedPort {
+                within: None,
                 service,
                 name: container.name.clone(),
                 target: port.binding.container.port,

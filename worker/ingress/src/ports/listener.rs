@@ -5,8 +5,10 @@
 //! connections of a previous daemon process in TIME_WAIT is not.
 
 use socket2::{Domain, Protocol, Socket, Type};
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use wsw_api::subnet::Subnet;
 
 /// Connections that the kernel completes while we are busy; it limits this to `net.core.somaxconn`.
 const BACKLOG: i32 = 4_096;
@@ -33,6 +35,36 @@ pub fn other_loopback(address: Option<IpAddr>) -> Option<IpAddr> {
         IpAddr::V6(Ipv6Addr::LOCALHOST) => Some(Ipv4Addr::LOCALHOST.into()),
         _ => None,
     }
+}
+
+/// Returns the addresses of this machine within the ranges. A single address on loopback counts
+/// although no interface lists it, and an unspecified one stands for its family.
+pub fn own_addresses(ranges: &[Subnet]) -> Vec<IpAddr> {
+    let listed = nix::ifaddrs::getifaddrs()
+        .into_iter()
+        .flatten()
+        .filter_map(|entry| {
+            let address = entry.address?;
+            let v4 = address.as_sockaddr_in().map(|it| IpAddr::V4(it.ip()));
+            // A link-local address needs its interface.
+            let v6 = address.as_sockaddr_in6().map(|it| it.ip());
+            v4.or(v6.filter(|it| !it.is_unicast_link_local()).map(IpAddr::V6))
+        });
+    let single = ranges.iter().filter(|range| {
+        matches!(
+            (range.base(), range.prefix()),
+            (IpAddr::V4(_), 32) | (_, 128)
+        )
+    });
+    let unlisted = single
+        .map(Subnet::base)
+        .filter(|it| it.is_unspecified() || it.is_ipv4() && it.is_loopback());
+    let within = listed.filter(|address| ranges.iter().any(|range| range.contains(*address)));
+    within
+        .chain(unlisted)
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .collect()
 }
 
 pub(crate) fn no_ipv6(error: &io::Error) -> bool {

@@ -40,6 +40,9 @@ use wsw_runtime::{OpenPort, PortOwner};
 /// Interval between attempts to bind a port that is in use.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
+/// Interval at which a port with ranges follows the addresses of the machine.
+const ADDRESS_INTERVAL: Duration = Duration::from_secs(5);
+
 /// Running ingress; dropping it closes the ports.
 #[derive(Debug)]
 pub struct Ingress {
@@ -97,6 +100,8 @@ type PortKey = (Protocol, u16);
 
 struct Listener {
     target: PublishedPort,
+    /// None stands for all.
+    addresses: Vec<Option<IpAddr>>,
     task: JoinHandle<()>,
 }
 
@@ -116,10 +121,12 @@ impl IngressLoop {
             let has_problem = self.reconcile(&table).await;
             self.report();
             let rerouted = OptionFuture::from(routes.as_mut().map(watch::Receiver::changed));
+            let has_ranges = table.ports.values().any(|port| port.within.is_some());
             let is_over = tokio::select! {
                 changed = tables.changed() => changed.is_err(),
                 Some(Ok(())) = rerouted => false,
                 () = tokio::time::sleep(RETRY_DELAY), if has_problem => false,
+                () = tokio::time::sleep(ADDRESS_INTERVAL), if has_ranges => false,
             };
             if is_over {
                 self.close(|_, _| true).await;
@@ -131,18 +138,30 @@ impl IngressLoop {
     /// Closes the ports that are not in the table and opens missing ones. Returns true when a port
     /// could not be opened.
     async fn reconcile(&mut self, table: &Table) -> bool {
-        self.close(|key, open| table.ports.get(key) != Some(&open.target))
-            .await;
+        let default = self.address;
+        let addresses = |port: &PublishedPort| match &port.within {
+            Some(ranges) => listener::own_addresses(ranges)
+                .into_iter()
+                .map(Some)
+                .collect(),
+            None => vec![default],
+        };
+        self.close(|key, open| {
+            table.ports.get(key) != Some(&open.target) || addresses(&open.target) != open.addresses
+        })
+        .await;
         let mut problems = table.problems.clone();
         for (key, target) in &table.ports {
             if self.listeners.contains_key(key) {
                 continue;
             }
-            match self.open(*key, target.clone()) {
+            let addresses = addresses(target);
+            match self.open(*key, target.clone(), &addresses) {
                 Ok(task) => drop(self.listeners.insert(
                     *key,
                     Listener {
                         target: target.clone(),
+                        addresses,
                         task,
                     },
                 )),
@@ -168,7 +187,7 @@ impl IngressLoop {
         let relay = self.shared.relay.as_ref();
         let measured = relay.map(|relay| relay.routes().measured());
         let measured = measured.unwrap_or_default();
-        let open = |(&(protocol, port), Listener { target, .. }): (&PortKey, &Listener)| {
+        let open = |(protocol, port): PortKey, target: &PublishedPort, address| {
             let remote_tasks = relay.filter(|_| !target.is_host).map_or(0, |relay| {
                 let nodes = relay.routes().nodes(target.service);
                 let others = nodes.iter().filter(|(node, _)| *node != relay.node());
@@ -176,7 +195,7 @@ impl IngressLoop {
             });
             OpenPort {
                 protocol,
-                address: self.address,
+                address,
                 port,
                 service: target.service,
                 target: target.target,
@@ -184,7 +203,10 @@ impl IngressLoop {
                 may_sleep: measured.contains(&target.service),
             }
         };
-        let ports = self.listeners.iter().map(open).collect();
+        let mut ports = Vec::new();
+        for (key, own) in &self.listeners {
+            ports.extend((own.addresses.iter()).map(|address| open(*key, &own.target, *address)));
+        }
         self.shared.handover.set_ports(PortOwner::Swarm, ports);
     }
 
@@ -192,14 +214,18 @@ impl IngressLoop {
         &self,
         (protocol, port): PortKey,
         target: PublishedPort,
+        addresses: &[Option<IpAddr>],
     ) -> std::io::Result<JoinHandle<()>> {
         let bind = if protocol == Protocol::Udp {
             udp::bind
         } else {
             listener::bind
         };
-        let mut sockets = vec![bind(self.address, port)?];
-        if let Some(other) = listener::other_loopback(self.address) {
+        let sockets = addresses.iter().map(|address| bind(*address, port));
+        let mut sockets = sockets.collect::<std::io::Result<Vec<_>>>()?;
+        if let Some(other) =
+            listener::other_loopback(self.address).filter(|_| target.within.is_none())
+        {
             match bind(Some(other), port) {
                 Err(error) if listener::no_ipv6(&error) => {}
                 socket => sockets.push(socket?),

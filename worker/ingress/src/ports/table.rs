@@ -11,6 +11,7 @@ use std::fmt;
 use std::sync::Arc;
 use wsw_api::session::ServiceEndpoint;
 use wsw_api::spec::{PortConfig, Protocol, PublishMode};
+use wsw_api::subnet::Subnet;
 use wsw_api::{ServiceId, Template};
 
 /// Target of a published port.
@@ -22,6 +23,8 @@ pub struct PublishedPort {
     pub target: u16,
     /// Host mode: served by the tasks of this node only.
     pub is_host: bool,
+    /// Ranges with the addresses to listen on; none for the node's default.
+    pub within: Option<Vec<Subnet>>,
 }
 
 /// Ports that this node serves.
@@ -109,7 +112,16 @@ pub fn table<'a>(
             .iter()
             .filter(|port| port.mode == PublishMode::Ingress)
         {
-            publish(&mut table, row.service, &row.name, port);
+            publish(&mut table, row.service, &row.name, port, None);
+        }
+        for (port, ranges) in &row.restricted {
+            publish(
+                &mut table,
+                row.service,
+                &row.name,
+                port,
+                Some(ranges.clone()),
+            );
         }
     }
     for template in running {
@@ -119,6 +131,7 @@ pub fn table<'a>(
                 template.service,
                 &template.annotations.name,
                 port,
+                None,
             );
         }
     }
@@ -137,7 +150,13 @@ pub fn host_ports(template: &Template) -> impl Iterator<Item = &PortConfig> {
         .filter(move |port| !(shares_network && port.published == port.target))
 }
 
-fn publish(table: &mut Table, service: ServiceId, name: &str, port: &PortConfig) {
+fn publish(
+    table: &mut Table,
+    service: ServiceId,
+    name: &str,
+    port: &PortConfig,
+    within: Option<Vec<Subnet>>,
+) {
     let mut refuse = |reason: String| {
         let (name, protocol) = (name.to_owned(), port.protocol);
         table.problems.push(Problem {
@@ -169,6 +188,7 @@ fn publish(table: &mut Table, service: ServiceId, name: &str, port: &PortConfig)
                 name: name.to_owned(),
                 target: port.target,
                 is_host: port.mode == PublishMode::Host,
+                within,
             },
         )),
     }

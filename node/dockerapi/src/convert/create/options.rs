@@ -5,7 +5,7 @@
 use super::{Context, bytes};
 use crate::convert::{non_negative, task::container_id};
 use wsw_api::exec::Size;
-use wsw_api::standalone::{Device, DeviceRequest, HostOptions, Namespace};
+use wsw_api::standalone::{Device, DeviceRequest, HostOptions, Namespace, device_rules};
 use wsw_api::{Error, Result};
 use wsw_engine_types::create as api;
 
@@ -143,31 +143,6 @@ fn device_request(asked: &api::DeviceRequest) -> DeviceRequest {
         capabilities: asked.capabilities.clone().unwrap_or_default(),
         options: asked.options.clone().unwrap_or_default(),
     }
-}
-
-/// Checks rules such as `c 13:* rwm`.
-fn device_rules(rules: &[String]) -> Result<Vec<String>> {
-    let is_number = |text: &str| text == "*" || text.parse::<u32>().is_ok();
-    for rule in rules {
-        let words: Vec<&str> = rule.split(' ').collect();
-        let is_valid = match words.as_slice() {
-            [kind, numbers, permissions] => {
-                ["a", "b", "c"].contains(kind)
-                    && numbers
-                        .split_once(':')
-                        .is_some_and(|(major, minor)| is_number(major) && is_number(minor))
-                    && !permissions.is_empty()
-                    && permissions.chars().all(|letter| ALL.contains(letter))
-            }
-            _ => false,
-        };
-        if !is_valid {
-            return Err(Error::invalid(format!(
-                "invalid device cgroup rule format: '{rule}'"
-            )));
-        }
-    }
-    Ok(rules.to_vec())
 }
 
 fn annotations(host: &api::HostConfig) -> Result<wsw_engine_types::Map> {

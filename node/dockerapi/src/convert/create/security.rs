@@ -1,18 +1,15 @@
 //! Privileges, DNS servers, hosts, kernel parameters and limits of a container's processes.
 //!
-//! Owns: Docker's text forms of them (`--security-opt`, `--add-host`). [`wsw_api::confine`] checks
+//! Owns: Docker's text forms of them (`--add-host`). [`wsw_api::confine`] checks
 //! the values.
 
 use wsw_api::confine::{Confinement, Dns, FieldPaths, Seccomp, Ulimit, capability};
-use wsw_api::standalone::{HostOptions, Namespace};
+use wsw_api::standalone::{HostOptions, Namespace, security_option};
 use wsw_api::{Error, Result};
 use wsw_engine_types::create::{HostConfig, Words};
 use wsw_engine_types::{Map, task as api};
 
 const DOMAIN: &str = "kernel.domainname";
-/// Booleans as Go parses them. An option without a value is true.
-const TRUE: [&str; 7] = ["", "1", "t", "T", "true", "True", "TRUE"];
-const FALSE: [&str; 6] = ["0", "f", "F", "false", "False", "FALSE"];
 
 /// Converts all of these settings. Those that services do not have go into `options`.
 pub fn read(host: &HostConfig, options: &mut HostOptions) -> Result<Confinement> {
@@ -39,6 +36,9 @@ pub fn read(host: &HostConfig, options: &mut HostOptions) -> Result<Confinement>
         security_option(text, &mut out, options)?.ok_or_else(|| {
             Error::invalid(format!("invalid --security-opt {}: {text:?}", index + 1))
         })?;
+        if let Seccomp::Custom(profile) = &out.seccomp {
+            check_profile(profile)?;
+        }
     }
     out.check(&FieldPaths::CONTAINER)?;
     Ok(out)
@@ -83,54 +83,12 @@ fn hosts(list: &[String]) -> Result<Vec<String>> {
     list.iter().map(one).collect()
 }
 
-/// Applies one entry of `SecurityOpt`; none if its form is wrong.
-fn security_option(
-    text: &str,
-    out: &mut Confinement,
-    options: &mut HostOptions,
-) -> Result<Option<()>> {
-    // Old clients write a colon.
-    let (key, value) = text.split_once(['=', ':']).unwrap_or((text, ""));
-    match (key, value) {
-        ("no-new-privileges", _) if TRUE.contains(&value) => out.no_new_privileges = true,
-        ("no-new-privileges", _) if FALSE.contains(&value) => out.no_new_privileges = false,
-        ("writable-cgroups", _) if TRUE.contains(&value) => {
-            return Err(crate::convert::unsupported(
-                "HostConfig.SecurityOpt: writable-cgroups",
-            ));
-        }
-        ("writable-cgroups", _) if FALSE.contains(&value) => {}
-        ("seccomp", "unconfined") => out.seccomp = Seccomp::Unconfined,
-        ("seccomp", "builtin") => out.seccomp = Seccomp::Default,
-        ("seccomp", profile) if !profile.is_empty() => {
-            out.seccomp = Seccomp::Custom(checked_profile(profile)?);
-        }
-        ("apparmor", "unconfined") => out.apparmor_disabled = true,
-        ("apparmor", "docker-default") => out.apparmor_disabled = false,
-        ("apparmor", profile) if !profile.is_empty() => {
-            return Err(Error::unimplemented(format!(
-                "HostConfig.SecurityOpt: the AppArmor profile {profile:?} is not supported by this version of wsw; use docker-default or unconfined"
-            )));
-        }
-        // Labels are for SELinux, which this node does not use.
-        ("label", value) if !value.is_empty() => {}
-        ("disable", "") => {}
-        // Docker's client sends empty lists of paths instead; other clients send the word.
-        ("systempaths", "unconfined") => {
-            options.masked_paths = Some(Vec::new());
-            options.read_only_paths = Some(Vec::new());
-        }
-        _ => return Ok(None),
-    }
-    Ok(Some(()))
-}
-
-fn checked_profile(text: &str) -> Result<String> {
+fn check_profile(text: &str) -> Result<()> {
     let wrong = |why: &str| Error::invalid(format!("opening seccomp profile failed: {why}"));
     let json: serde_json::Value =
         wsw_gojson::from_str(text).map_err(|error| wrong(&error.to_string()))?;
     if wsw_gojson::field(&json, "defaultAction").is_string() {
-        Ok(text.to_owned())
+        Ok(())
     } else {
         Err(wrong("it has no defaultAction"))
     }

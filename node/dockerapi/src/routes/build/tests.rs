@@ -24,6 +24,9 @@ impl Host for SmallHost {
     fn now(&self) -> Time {
         Time(0)
     }
+    async fn join(&self, images: &[String], _names: &[String]) -> Result<String, Error> {
+        Ok(images.concat())
+    }
     async fn base(
         &self,
         name: &str,
@@ -102,7 +105,7 @@ async fn built(dockerfile: &str, is_quiet: bool) -> Result<String, ApiError> {
         options: Default::default(),
     };
     let lines = build::Lines::new(&call::Query(vec![("q".into(), is_quiet.to_string())]));
-    let client = Arc::new(Logins(Map::new()));
+    let client = Arc::new(Sent::read(&HeaderMap::new())?);
     let items = run(builder, build, client, Cancel::register(""), directory);
     let body = answer(items, lines).await?.into_body();
     let bytes = body.collect().await.unwrap().to_bytes();
@@ -143,11 +146,11 @@ async fn errors_are_answers_or_last_lines() {
     assert_eq!(last, expected);
 }
 
-fn logins(json: &str) -> Result<Logins, ApiError> {
+fn logins(json: &str) -> Result<Sent, ApiError> {
     let text = base64::engine::general_purpose::URL_SAFE.encode(json);
     let mut headers = HeaderMap::new();
     headers.insert(LOGINS_HEADER, text.parse().unwrap());
-    Logins::read(&headers)
+    Sent::read(&headers)
 }
 
 #[tokio::test]

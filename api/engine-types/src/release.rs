@@ -1,0 +1,67 @@
+//! Releases of stacks.
+
+use super::network::NetworkCreate;
+use super::payload::SecretSpec;
+use super::service::ServiceSpec;
+use super::{model, whole};
+
+model! {
+    /// Body of `POST /wsw/stacks/{name}/releases`: a whole stack, or the number of a release to restore.
+    ReleaseRequest {
+        services: Vec<ReleasedService> = "Services",
+        kept: Vec<String> = "Kept",
+        networks: Vec<NetworkCreate> = "Networks",
+        secrets: Vec<SecretSpec> = "Secrets",
+        configs: Vec<SecretSpec> = "Configs",
+        restores: u64 = "Restores",
+        user: String = "User",
+        commit: String = "Commit",
+        timeout: u64 = "Timeout",
+        token: String = "Token",
+    }
+    /// A service that names its networks, secrets and configs. With `Pull` its image is looked up even
+    /// if the name is the same. `Unbuilt` is for a dry run: the image does not exist yet.
+    ReleasedService {
+        spec: ServiceSpec = "Spec",
+        pull: bool = "Pull",
+        unbuilt: bool = "Unbuilt",
+        auth: String = "RegistryAuth",
+    }
+}
+
+whole! {
+    /// Response: what the release changes. Its number is 0 if that is nothing.
+    ReleasePlan {
+        number: u64 = "Number",
+        token: String = "Token",
+        changes: Vec<PlannedChange> = "Changes",
+        warnings: Vec<String> = "Warnings",
+    }
+    /// `Action` is `create`, `update`, `remove` or `none`.
+    PlannedChange {
+        kind: String = "Kind",
+        name: String = "Name",
+        action: String = "Action",
+        details: Vec<String> = "Details",
+    }
+    /// Item of `GET /wsw/stacks/{name}/releases`.
+    ReleaseSummary {
+        number: u64 = "Number",
+        state: String = "State",
+        created_at: String = "CreatedAt",
+        user: String = "User",
+        commit: String = "Commit",
+        restores: u64 = "Restores",
+        error: String = "Error",
+        failed_service: String = "FailedService",
+        failed_task: String = "FailedTask",
+        services: Vec<ServiceProgress> = "Services",
+    }
+    /// `Job` is true for a job that the release has run.
+    ServiceProgress {
+        name: String = "Name",
+        state: String = "State",
+        detail: String = "Detail",
+        job: bool = "Job",
+    }
+}

@@ -1,0 +1,107 @@
+//! Releases: changes of a whole stack, which the planner carries out or takes back.
+//!
+//! ```text
+//! staged ──> deploying ──> complete
+//!               ├─ a service fails, or time runs out ──> rolling back ──> rolled back
+//!               └─ a user changes one of its services ──> paused <──┘ (the old version fails, too)
+//! ```
+//! Owns: the stored shapes. A release may be larger than an entry of the log, so its parts are
+//! stored first, and one small entry begins it.
+
+use crate::id::TaskId;
+use crate::registry::RegistryAuth;
+use crate::spec::ServiceSpec;
+use crate::time::{Nanos, SECOND, Time};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// Releases that a stack keeps.
+pub const KEPT_RELEASES: usize = 10;
+/// Services of one release: each decision about it looks at all of them.
+pub const MAX_RELEASE_SERVICES: usize = 1_000;
+/// Time without progress after which a release fails, unless its user sets another one.
+pub const DEFAULT_TIMEOUT: Nanos = 600 * SECOND;
+
+/// One release of a stack, without its services.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Release {
+    pub stack: String,
+    /// Counts up from 1 within the stack.
+    pub number: u64,
+    /// Random: tells two clients apart that stage the same number.
+    pub id: u64,
+    pub state: State,
+    pub created_at: Time,
+    /// Beginning of the state.
+    pub since: Time,
+    /// Author and git commit, as the client names them.
+    pub user: String,
+    pub commit: String,
+    pub timeout: Nanos,
+    /// Earlier release whose services this one brings back. It runs no job.
+    pub restores: Option<u64>,
+    pub failure: Option<Failure>,
+}
+
+/// State of a release.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum State {
+    /// Its parts are being stored. Users do not see it.
+    #[default]
+    Staged,
+    Deploying,
+    Complete,
+    RollingBack,
+    RolledBack,
+    /// Neither wholly new nor wholly old. The next release starts from the services as they are.
+    Paused,
+}
+
+impl State {
+    pub const fn is_in_progress(self) -> bool {
+        matches!(self, Self::Deploying | Self::RollingBack)
+    }
+
+    /// The word in the API.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Staged => "staged",
+            Self::Deploying => "deploying",
+            Self::Complete => "complete",
+            Self::RollingBack => "rolling back",
+            Self::RolledBack => "rolled back",
+            Self::Paused => "paused",
+        }
+    }
+}
+
+/// Reason why a release did not complete.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failure {
+    /// Empty if no service is the cause.
+    pub service: String,
+    pub task: Option<TaskId>,
+    pub message: String,
+}
+
+/// One service of a release.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Part {
+    pub name: String,
+    /// None for a service that the release removes.
+    pub spec: Option<Arc<ServiceSpec>>,
+    pub auth: Option<RegistryAuth>,
+    pub step: Step,
+    /// The spec that the release has replaced; none if it has created the service. `apply` sets it.
+    pub before: Option<Arc<ServiceSpec>>,
+}
+
+/// Progress of a release with one service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Step {
+    /// The service has this spec already.
+    Unchanged,
+    Waiting,
+    Applied(Time),
+    Reverted(Time),
+}

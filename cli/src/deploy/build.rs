@@ -1,0 +1,335 @@
+//! Builds of a project on the cluster, for the architectures of its nodes. A context is sent as its
+//! difference to the one that the daemon has kept.
+
+use std::{
+    cell::RefCell,
+    collections::{BTreeSet, VecDeque},
+    io::{self, Write},
+    path::Path,
+    sync::Arc,
+    time::Instant,
+};
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use flate2::{Compression, write::GzEncoder};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use http::{Method, Response};
+use hyper::body::Incoming;
+use serde_json::json;
+use wsw_api::{architecture::Architecture, host_labels::IMAGE_MOUNT, object::CONTAINERS_LABEL};
+use wsw_archive::delta::Encoder;
+use wsw_engine_types::{image::Distribution, node::Node};
+
+use super::{
+    release::plain,
+    translate::{Build, MOUNTED, Source, Stack},
+};
+use crate::{
+    Session,
+    args::Matches,
+    client::escape,
+    credentials,
+    errors::Error,
+    format::units,
+    image::{
+        build::context::{self, Context},
+        progress::{self, Destination},
+    },
+    output, registry,
+    service::progress::{Display, Line},
+    stream::Reader,
+    upload::{self, TAR},
+};
+
+/// Builds at a time.
+const PARALLEL: usize = 4;
+/// Lines of a failed build's output that are shown.
+const LAST_LINES: usize = 40;
+
+/// Builds all images, and names those of mounts by their digests. A dry run builds nothing.
+pub(super) async fn all(
+    session: &Session,
+    matches: &Matches,
+    stack: &mut Stack,
+) -> Result<(), Error> {
+    if stack.builds.is_empty() {
+        return Ok(());
+    }
+    let is_dry = matches.on("dry-run");
+    let builder = Builder {
+        session,
+        matches,
+        platforms: platforms(&session.client.get::<Vec<Node>>("/nodes", &[]).await?),
+        display: RefCell::new(Display::new(false)),
+    };
+    if is_dry {
+        let names: Vec<&str> = stack
+            .builds
+            .iter()
+            .map(|build| build.name.as_str())
+            .collect();
+        output::line(&format!(
+            "Not built in a dry run, so changes of their files are not shown: {}",
+            names.join(", ")
+        ))?;
+    } else {
+        let builds = stream::iter(&stack.builds).map(|build| builder.build(build));
+        builds
+            .buffer_unordered(PARALLEL)
+            .try_collect::<()>()
+            .await?;
+    }
+    let built: BTreeSet<&String> = stack
+        .builds
+        .iter()
+        .flat_map(|build| &build.images)
+        .collect();
+    for service in stack.request.services.iter_mut().flatten() {
+        let task = service
+            .spec
+            .get_or_insert_default()
+            .task
+            .get_or_insert_default();
+        let container = task.container.get_or_insert_default();
+        let is_built = container
+            .image
+            .as_ref()
+            .is_some_and(|it| built.contains(it));
+        let mounts = container
+            .labels
+            .iter_mut()
+            .flatten()
+            .filter(|it| it.0.starts_with(IMAGE_MOUNT));
+        for (_, value) in mounts {
+            if let Some((image, path)) = value
+                .split_once(' ')
+                .filter(|it| built.contains(&it.0.to_owned()))
+            {
+                *value = match digest(session, image).await {
+                    Ok(digest) => format!("{image}@{digest} {path}"),
+                    Err(_) if is_dry => continue,
+                    Err(error) => return Err(error),
+                };
+            }
+        }
+        service.unbuilt = Some(is_built && is_dry);
+        if is_built && !is_dry {
+            let image = container.image().to_owned();
+            container.image = Some(format!("{image}@{}", digest(session, &image).await?));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the digest of an image that the daemon has.
+async fn digest(session: &Session, image: &str) -> Result<String, Error> {
+    let name = registry::escape_path(image);
+    // Without the image, the next request would go to a registry.
+    session
+        .client
+        .get_text(&format!("/images/{name}/json"), &[])
+        .await?;
+    let found: Distribution = session
+        .client
+        .get(&format!("/distribution/{name}/json"), &[])
+        .await?;
+    Ok(found.descriptor().digest().to_owned())
+}
+
+/// Returns the platforms of the nodes that can get containers.
+fn platforms(nodes: &[Node]) -> Vec<String> {
+    let is_used = |node: &&Node| {
+        let runtime = node.description().engine().labels().get(CONTAINERS_LABEL);
+        let has_runtime = runtime.is_none_or(|it| !it.starts_with("none"));
+        has_runtime && node.status().state() == "ready" && node.spec().availability() != "drain"
+    };
+    let all = nodes.iter().filter(is_used).map(|node| {
+        let Architecture {
+            architecture,
+            variant,
+        } = Architecture::parse(node.description().platform().architecture());
+        format!("linux/{architecture}/{variant}")
+            .trim_end_matches('/')
+            .to_owned()
+    });
+    all.collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+struct Builder<'a> {
+    session: &'a Session,
+    matches: &'a Matches,
+    platforms: Vec<String>,
+    display: RefCell<Display>,
+}
+
+impl Builder<'_> {
+    fn show(&self, build: &Build, action: &str) -> Result<(), Error> {
+        self.display
+            .borrow_mut()
+            .show(Line::action(&build.name, plain(action)))
+    }
+
+    async fn build(&self, build: &Build) -> Result<(), Error> {
+        let began = Instant::now();
+        let mut last = VecDeque::new();
+        let built = async {
+            let (answer, sent) = self.start(build).await?;
+            let shown = progress::show_at(answer, true, Destination::Output, |message| {
+                for line in message
+                    .stream()
+                    .lines()
+                    .filter(|line| !line.trim().is_empty())
+                {
+                    if line.starts_with("Step ") && output::stdout_is_terminal() {
+                        let _ = self.show(build, line);
+                    }
+                    last.push_back(format!(
+                        "  | {}\n",
+                        plain(&line.replace("\x1b[91m", "").replace("\x1b[0m", ""))
+                    ));
+                    last.drain(..last.len().saturating_sub(LAST_LINES));
+                }
+            });
+            shown.await.map(|()| sent)
+        };
+        match built.await {
+            Ok(sent) => {
+                let (seconds, size) = (
+                    began.elapsed().as_secs_f64(),
+                    units::human_size(sent as f64),
+                );
+                self.show(build, &format!("built in {seconds:.1} s, {size} sent"))
+            }
+            Err(error) => {
+                let (name, output) = (&build.name, last.into_iter().collect::<String>());
+                Err(Error::Plain(format!(
+                    "{output}The build of {name} failed: {error}\nNothing was deployed."
+                )))
+            }
+        }
+    }
+
+    /// Sends the context. Returns the build's output, and the bytes sent.
+    async fn start(&self, build: &Build) -> Result<(Response<Incoming>, u64), Error> {
+        let mut query = build.query.clone();
+        query.extend(build.images.iter().map(|image| ("t", image.clone())));
+        let platforms = Some(&build.platforms).filter(|it| !it.is_empty());
+        query.push(("platform", platforms.unwrap_or(&self.platforms).join(",")));
+        for (name, flag) in [("pull", "pull"), ("nocache", "no-cache")] {
+            query.extend(self.matches.on(flag).then(|| (name, "1".to_owned())));
+        }
+        let secrets = STANDARD.encode(json!(build.secrets).to_string());
+        let headers = [credentials::all(), ("x-wsw-build-secrets", secrets)];
+        let client = &self.session.client;
+        let pack: Arc<Pack> = match &build.source {
+            Source::Repository {
+                address,
+                dockerfile,
+            } => {
+                query.extend([
+                    ("remote", address.clone()),
+                    ("dockerfile", dockerfile.clone()),
+                ]);
+                return Ok((
+                    client
+                        .stream_with(Method::POST, "/build", &query, &headers, None)
+                        .await?,
+                    0,
+                ));
+            }
+            Source::Directory {
+                path,
+                dockerfile,
+                is_inline,
+            } => {
+                let opened = match is_inline {
+                    true => Context::with_dockerfile(path, dockerfile.as_bytes()),
+                    false => {
+                        Context::open(path, &Path::new(path).join(dockerfile).to_string_lossy())
+                    }
+                };
+                let context = opened.map_err(Error::Plain)?;
+                query.push(("dockerfile", context.dockerfile.clone()));
+                Arc::new(move |out| context.pack(out))
+            }
+            Source::Files(path) => {
+                let path = path.clone();
+                Arc::new(move |out| pack_files(&path, out))
+            }
+        };
+        let key = build
+            .images
+            .first()
+            .cloned()
+            .unwrap_or_default()
+            .replace('/', "_");
+        let kept = client
+            .stream(
+                Method::GET,
+                &format!("/wsw/contexts/{}", escape(&key)),
+                &[],
+                None,
+            )
+            .await?;
+        let (mut reader, mut signature) = (Reader::new(kept.into_body()), Vec::new());
+        while let Some(chunk) = reader.chunk().await? {
+            signature.extend(chunk);
+        }
+        query.push(("wswcontext", key));
+        loop {
+            let (base, pack) = (std::mem::take(&mut signature), pack.clone());
+            let is_whole = base.is_empty();
+            let (packing, body) = upload::written(move |out| {
+                let mut encoder =
+                    Encoder::new(&base, GzEncoder::new(Counted(out, 0), Compression::fast()));
+                pack(&mut encoder)?;
+                Ok(encoder.finish()?.finish()?.1)
+            });
+            let answer = client
+                .upload_with(Method::POST, "/build", &query, &headers, TAR, body)
+                .await;
+            match (answer, packing.await) {
+                (_, Ok(Err(error))) if error.kind() != io::ErrorKind::BrokenPipe => {
+                    return Err(context::failed(&error));
+                }
+                // Another build has replaced the kept context.
+                (Err(Error::Daemon { status: 409, .. }), _) if !is_whole => {}
+                (answer, sent) => {
+                    return Ok((answer?, sent.ok().and_then(Result::ok).unwrap_or(0)));
+                }
+            }
+        }
+    }
+}
+
+/// Writes a context.
+type Pack = dyn Fn(&mut dyn Write) -> io::Result<()> + Send + Sync;
+
+/// Packs the context of an image that has nothing but a file or directory, at [`MOUNTED`].
+fn pack_files(path: &Path, out: &mut dyn Write) -> io::Result<()> {
+    let (mut archive, path) = (tar::Builder::new(out), path.canonicalize()?);
+    archive.follow_symlinks(false);
+    archive.sparse(false);
+    match path.is_dir() {
+        true => archive.append_dir_all(MOUNTED, &path)?,
+        false => archive.append_path_with_name(&path, MOUNTED)?,
+    }
+    let dockerfile = format!("FROM scratch\nCOPY {MOUNTED} /{MOUNTED}\n");
+    context::append(&mut archive, context::DOCKERFILE, dockerfile.as_bytes())?;
+    archive.finish()
+}
+
+/// Counts the bytes that pass.
+struct Counted<W>(W, u64);
+
+impl<W: Write> Write for Counted<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.0.write(bytes)?;
+        self.1 += written as u64;
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}

@@ -1,0 +1,181 @@
+//! `stack history` and `stack rollback`.
+
+use http::Method;
+use wsw_engine_types::release::{ReleaseRequest, ReleaseSummary};
+
+use super::release;
+use crate::{
+    Session,
+    args::{
+        Arity, Command, Flag, Matches,
+        common::{FORMAT, go},
+        values,
+    },
+    client::escape,
+    compose::convert::Namespace,
+    errors::Error,
+    format::{table, time, units},
+    output,
+    template::Val,
+};
+
+const PRUNE: Flag = Flag::boolean(
+    "prune",
+    "First remove all releases but the last one, which frees their images and secrets",
+);
+
+pub const HISTORY: Command = Command::leaf(
+    "history",
+    "[OPTIONS] STACK",
+    "List the releases of a stack",
+    Arity::Exact(1),
+    go!(history),
+)
+.flags(&[&[FORMAT, PRUNE]]);
+
+pub const ROLLBACK: Command = Command::leaf(
+    "rollback",
+    "[OPTIONS] STACK [RELEASE]",
+    "Return a stack to an earlier release, or cancel the one in progress",
+    Arity::Between(1, 2),
+    go!(rollback),
+)
+.flags(&[&[super::DRY_RUN, super::TIMEOUT]]);
+
+const COLUMNS: table::Columns = table::Columns {
+    default: "{{.Number}}\t{{.State}}\t{{.CreatedSince}}\t{{.User}}\t{{.Commit}}\t{{.Changed}}\t{{.Note}}",
+    titles: &[
+        ("Number", "RELEASE"),
+        ("State", "STATE"),
+        ("CreatedAt", "CREATED AT"),
+        ("CreatedSince", "CREATED"),
+        ("User", "USER"),
+        ("Commit", "COMMIT"),
+        ("Changed", "CHANGED"),
+        ("Note", "NOTE"),
+    ],
+    raw: "release: {{.Number}}\nstate: {{.State}}\n",
+};
+/// More changed services are counted, not named.
+const MOST_NAMES: usize = 6;
+
+async fn releases(session: &Session, stack: &str) -> Result<Vec<ReleaseSummary>, Error> {
+    let all: Vec<ReleaseSummary> = session.client.get(&release::path(stack), &[]).await?;
+    if all.is_empty() {
+        return Err(Error::Plain(format!(
+            "stack {stack} has no releases; wsw deploy makes them"
+        )));
+    }
+    Ok(all)
+}
+
+fn row(stack: &str, release: &ReleaseSummary) -> Val {
+    let name = |service| Namespace(stack).descope(service);
+    let changed = release.services.iter().filter(|it| it.state != "unchanged");
+    let changed = match changed.map(|it| name(&it.name)).collect::<Vec<_>>() {
+        names if names.len() > MOST_NAMES => format!("{} services", names.len()),
+        names => names.join(", "),
+    };
+    let note = match (name(&release.failed_service), release.restores) {
+        ("", 1..) if release.error.is_empty() => format!("restores release {}", release.restores),
+        ("", _) => release.error.clone(),
+        (service, _) => format!("{service}: {}", release.error),
+    };
+    let age = units::human_duration(time::since(&release.created_at));
+    let fields = [
+        ("Changed", changed),
+        ("Commit", release.commit.clone()),
+        ("CreatedAt", release.created_at.clone()),
+        ("CreatedSince", format!("{age} ago")),
+        ("Note", note),
+        ("Number", release.number.to_string()),
+        ("State", release.state.clone()),
+        ("User", release.user.clone()),
+    ];
+    Val::row(
+        "release",
+        fields.map(|(name, text)| (name, Val::from(release::plain(&text)))),
+    )
+}
+
+async fn history(session: Session, matches: Matches) -> Result<(), Error> {
+    let stack = &matches.args[0];
+    if matches.on("prune") {
+        session.client.delete(&release::path(stack), &[]).await?;
+    }
+    let rows: Vec<Val> = releases(&session, stack)
+        .await?
+        .iter()
+        .map(|it| row(stack, it))
+        .collect();
+    let format = table::choose(matches.text("format"), false, &COLUMNS);
+    output::print(&table::render(&format, &COLUMNS, &rows)?)
+}
+
+async fn rollback(session: Session, matches: Matches) -> Result<(), Error> {
+    let stack = &matches.args[0];
+    let all = releases(&session, stack).await?;
+    let number = match (matches.args.get(1), all.last()) {
+        (Some(given), _) => values::parse_decimal(given)
+            .map_err(|_| Error::Plain(format!("{given:?} is not the number of a release")))?,
+        (None, Some(last)) if last.state == "deploying" => {
+            return cancel(&session, stack, last.number, &matches).await;
+        }
+        (None, _) => previous(&all).ok_or_else(|| {
+            Error::Plain(format!(
+                "stack {stack} has no earlier release that completed"
+            ))
+        })?,
+    };
+    let later = all
+        .iter()
+        .filter(|it| it.number > number)
+        .flat_map(|it| &it.services);
+    let jobs: std::collections::BTreeSet<_> = later
+        .filter(|it| it.job)
+        .map(|it| Namespace(stack).descope(&it.name))
+        .collect();
+    release::warn(&jobs.into_iter().map(release::job_stays).collect::<Vec<_>>());
+    let request = ReleaseRequest {
+        restores: Some(number),
+        ..ReleaseRequest::default()
+    };
+    release::run(&session, stack, request, &matches, false).await
+}
+
+/// Returns the release before the one that runs; after a pause, the last that completed.
+fn previous(all: &[ReleaseSummary]) -> Option<u64> {
+    let mut effective = all
+        .iter()
+        .rev()
+        .filter(|it| matches!(it.state.as_str(), "complete" | "paused"));
+    let current = effective.next()?;
+    // A second rollback goes further back, and does not undo the first.
+    let origin = Some(current.restores).filter(|it| *it > 0 && current.state == "complete");
+    let is_earlier = |it: &&ReleaseSummary| {
+        it.state == "complete" && it.number < origin.unwrap_or(current.number)
+    };
+    effective.find(is_earlier).map(|it| it.number)
+}
+
+async fn cancel(
+    session: &Session,
+    stack: &str,
+    number: u64,
+    matches: &Matches,
+) -> Result<(), Error> {
+    if matches.on("dry-run") {
+        return output::line(&format!("Release {number} of {stack} would be cancelled."));
+    }
+    let path = format!("/wsw/stacks/{}/cancel", escape(stack));
+    session
+        .client
+        .stream(Method::POST, &path, &[], None)
+        .await?;
+    let (release, logs) = release::follow(session, stack, number).await?;
+    let outcome = release::failure(stack, &release, &logs);
+    match release.state.as_str() {
+        "rolled back" => output::line(&outcome),
+        _ => Err(Error::Plain(outcome)),
+    }
+}

@@ -1,0 +1,142 @@
+//! `wsw deploy`: from a Compose project to a release of a stack.
+//!
+//! Steps: `compose::project` reads the files, `translate` turns them into services, `build` makes their
+//! images on the cluster, and `release` shows the plan, asks, and follows the managers' work.
+//! Invariant: every key of the project is checked before the first build.
+
+mod build;
+pub mod history;
+mod release;
+mod translate;
+
+use std::{path::Path, process::Stdio};
+
+use wsw_engine_types::release::ReleaseRequest;
+
+use crate::{
+    Session,
+    args::{Arity, Command, Flag, Matches, common::go},
+    client::Host,
+    compose::{self, project},
+    credentials,
+    errors::Error,
+    output,
+};
+
+const DRY_RUN: Flag = Flag::boolean("dry-run", "Show the plan, and change nothing");
+const TIMEOUT: Flag = Flag::duration(
+    "timeout",
+    "Roll back when a service makes no progress for this long (default 10m)",
+);
+const FLAGS: &[Flag] = &[
+    DRY_RUN,
+    Flag::list("env-file", "Read variables from this file instead of .env"),
+    Flag::list(
+        "file",
+        "Compose file (default: compose.yaml, here or in a directory above)",
+    )
+    .short('f'),
+    Flag::boolean("no-cache", "Build without the cache"),
+    Flag::boolean(
+        "print",
+        "Print the resolved project as JSON, with the values of its variables, and exit",
+    ),
+    Flag::list("profile", "Also deploy the services of this profile"),
+    Flag::string(
+        "project-name",
+        "Name of the stack (default: that of the project's directory)",
+    )
+    .short('p'),
+    Flag::boolean("pull", "Look for newer images under the same names"),
+    TIMEOUT,
+    Flag::boolean(
+        "with-registry-auth",
+        "Send registry authentication details to Swarm agents",
+    ),
+    Flag::boolean("yes", "Do not ask for confirmation").short('y'),
+];
+
+pub const DEPLOY: Command = Command::leaf(
+    "deploy",
+    "[OPTIONS] [SERVICE...]",
+    "Build a Compose project on the swarm, and release it",
+    Arity::AtLeast(0),
+    go!(run),
+)
+.flags(&[FLAGS])
+.needs(wsw_api::worker_only::Part::Manager);
+
+async fn run(session: Session, matches: Matches) -> Result<(), Error> {
+    let project = project::load(project::Options {
+        directory: std::env::current_dir()?,
+        environment: compose::environment(),
+        files: matches.list("file"),
+        env_files: matches.list("env-file"),
+        name: matches.text_or("project-name", ""),
+        profiles: matches.list("profile"),
+        services: &matches.args,
+    });
+    let project = project.map_err(Error::Plain)?;
+    release::warn(&project.warnings);
+    if matches.on("print") {
+        return output::line(&format!("{:#}", project.model).replace('$', "$$"));
+    }
+    let info = session.manager().await?;
+    let is_local = cfg!(target_os = "linux") && matches!(session.client.host(), Host::Unix(_));
+    let node = is_local.then(|| info.swarm().node_id());
+    let mut stack = translate::stack(&project, &matches.args, node).map_err(Error::Plain)?;
+    let files: Vec<String> = project
+        .files
+        .iter()
+        .map(|it| shown(it, &project.directory))
+        .collect();
+    output::line(&format!("Project {} ({})", project.name, files.join(", ")))?;
+    release::warn(&stack.warnings);
+    build::all(&session, &matches, &mut stack).await?;
+    for service in stack.request.services.iter_mut().flatten() {
+        service.pull = Some(service.pull() || matches.on("pull"));
+        let image = service.spec().task().container().image();
+        service.auth = matches
+            .on("with-registry-auth")
+            .then(|| credentials::header(image).1);
+    }
+    let request = ReleaseRequest {
+        commit: commit(&project.directory),
+        ..stack.request
+    };
+    release::run(
+        &session,
+        &project.name,
+        request,
+        &matches,
+        !matches.on("yes"),
+    )
+    .await
+}
+
+/// Shortens a path within the project.
+fn shown(path: &Path, directory: &Path) -> String {
+    match path.strip_prefix(directory) {
+        Ok(inside) if inside.as_os_str().is_empty() => ".".into(),
+        inside => inside.unwrap_or(path).display().to_string(),
+    }
+}
+
+/// Returns the commit of the project's Git repository, with `-dirty` if files were changed since.
+fn commit(directory: &Path) -> Option<String> {
+    let mut git = std::process::Command::new("git");
+    git.args([
+        "--no-optional-locks",
+        "describe",
+        "--always",
+        "--dirty",
+        "--exclude=*",
+    ]);
+    let done = git
+        .current_dir(directory)
+        .stdin(Stdio::null())
+        .output()
+        .ok()?;
+    let text = String::from_utf8(done.stdout).ok()?;
+    done.status.success().then(|| text.trim().to_owned())
+}

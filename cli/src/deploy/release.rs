@@ -1,0 +1,255 @@
+//! A release from the client's side: its plan, the question, its progress and its outcome.
+//!
+//! Invariant: the managers carry a release out, so this command may end at any time.
+
+use std::time::{Duration, Instant};
+
+use http::Method;
+use wsw_engine_types::{
+    release::{ReleasePlan, ReleaseRequest, ReleaseSummary},
+    task::Task,
+};
+
+use crate::{
+    Session,
+    args::Matches,
+    client::escape,
+    compose::convert::Namespace,
+    confirm,
+    errors::Error,
+    format::table,
+    output,
+    request::part,
+    service::progress::{Display, Line},
+    stream::Reader,
+};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Time for which the daemon may be unreachable or without a leader.
+const OUTAGE: Duration = Duration::from_secs(120);
+/// More changed services are shown as one line: a terminal cannot redraw lines that have scrolled away.
+const MOST_LINES: usize = 20;
+const LOG_LINES: usize = 20;
+const LOG_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(super) fn path(stack: &str) -> String {
+    format!("/wsw/stacks/{}/releases", escape(stack))
+}
+
+/// Keeps the text of tasks and files from controlling the terminal.
+pub(super) fn plain(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}
+
+pub(super) fn warn(warnings: &[String]) {
+    for warning in warnings {
+        output::warn(&format!("WARNING: {}", plain(warning)));
+    }
+}
+
+/// Shows the plan, and carries it out unless this is a dry run.
+pub(super) async fn run(
+    session: &Session,
+    stack: &str,
+    mut request: ReleaseRequest,
+    matches: &Matches,
+    asks: bool,
+) -> Result<(), Error> {
+    request.user = ["USER", "USERNAME", "LOGNAME"]
+        .into_iter()
+        .find_map(|it| std::env::var(it).ok());
+    request.timeout = matches.nanos("timeout").and_then(|it| it.try_into().ok());
+    let is_dry = matches.on("dry-run");
+    let mut plan = send(session, stack, &request, is_dry || asks).await?;
+    output::print(&describe(stack, &plan))?;
+    warn(&plan.warnings);
+    if plan.number == 0 {
+        return output::line("Nothing to change.");
+    }
+    if is_dry {
+        return Ok(());
+    }
+    if asks {
+        let answer = confirm::ask(&format!("Deploy {stack} as release {}?", plan.number));
+        answer.map_err(|_| {
+            Error::plain("Nothing was deployed. To deploy without the question, use --yes.")
+        })?;
+        request.token = Some(plan.token);
+        let shown = plan.warnings;
+        plan = send(session, stack, &request, false).await?;
+        plan.warnings.retain(|it| !shown.contains(it));
+        warn(&plan.warnings);
+    }
+    let (release, logs) = follow(session, stack, plan.number).await?;
+    match release.state.as_str() {
+        "complete" => output::line(&format!(
+            "Release {} of {stack} is complete.",
+            release.number
+        )),
+        _ => Err(Error::Plain(failure(stack, &release, &logs))),
+    }
+}
+
+async fn send(
+    session: &Session,
+    stack: &str,
+    request: &ReleaseRequest,
+    is_dry: bool,
+) -> Result<ReleasePlan, Error> {
+    let query = [("dryRun", is_dry.to_string())];
+    match session
+        .client
+        .post_with(&path(stack), &query, &part(request), &[])
+        .await
+    {
+        Err(Error::Daemon {
+            status: 404,
+            message,
+        }) if message == "page not found" => Err(Error::plain(
+            "the daemon has no releases; upgrade it, or use wsw stack deploy",
+        )),
+        other => other,
+    }
+}
+
+/// Lists the changes, one a line.
+fn describe(stack: &str, plan: &ReleasePlan) -> String {
+    let lines = plan.changes.iter().map(|change| {
+        let (sign, word) = match change.action.as_str() {
+            "create" => ('+', "new"),
+            "update" => ('~', "changed"),
+            "remove" => ('-', "removed"),
+            _ => (' ', "unchanged"),
+        };
+        let kind = Some(&change.kind)
+            .filter(|it| *it != "service")
+            .map(|it| format!("{it} "));
+        let details = Some(change.details.join(", ")).filter(|it| !it.is_empty());
+        let name = Namespace(stack).descope(&change.name);
+        format!(
+            "{sign} {}{name}\t{}\n",
+            kind.unwrap_or_default(),
+            plain(details.as_deref().unwrap_or(word))
+        )
+    });
+    table::align(&lines.collect::<String>(), 0, 3)
+}
+
+/// Shows the progress of a release until it ends. Returns it, with the last lines of a failed task.
+pub(super) async fn follow(
+    session: &Session,
+    stack: &str,
+    number: u64,
+) -> Result<(ReleaseSummary, Vec<String>), Error> {
+    let (mut display, mut logs) = (Display::new(false), None);
+    let mut answered = Instant::now();
+    loop {
+        let asked = Instant::now();
+        let query = [("number", number.to_string())];
+        let release = match session
+            .client
+            .get::<Vec<ReleaseSummary>>(&path(stack), &query)
+            .await
+        {
+            Ok(mut found) => found
+                .pop()
+                .ok_or_else(|| Error::Plain(format!("stack {stack} was removed")))?,
+            Err(error) if answered.elapsed() > OUTAGE => {
+                return Err(Error::Plain(format!(
+                    "{error}\nThe release continues; see wsw stack history {stack}"
+                )));
+            }
+            Err(_) => {
+                tokio::time::sleep(5 * POLL_INTERVAL).await;
+                continue;
+            }
+        };
+        answered = Instant::now();
+        let pause = POLL_INTERVAL
+            .max(4 * asked.elapsed())
+            .min(10 * POLL_INTERVAL);
+        if logs.is_none() && !release.failed_task.is_empty() {
+            // At once, since they are removed with a new service.
+            let lines =
+                tokio::time::timeout(LOG_TIMEOUT, last_lines(session, &release.failed_task)).await;
+            logs = Some(lines.ok().and_then(Result::ok).unwrap_or_default());
+        }
+        progress(stack, &release)
+            .into_iter()
+            .try_for_each(|line| display.show(line))?;
+        if !matches!(release.state.as_str(), "deploying" | "rolling back") {
+            return Ok((release, logs.unwrap_or_default()));
+        }
+        tokio::time::sleep(pause).await;
+    }
+}
+
+fn progress(stack: &str, release: &ReleaseSummary) -> Vec<Line> {
+    let changed: Vec<_> = release
+        .services
+        .iter()
+        .filter(|it| it.state != "unchanged")
+        .collect();
+    if changed.len() > MOST_LINES {
+        let done = changed
+            .iter()
+            .filter(|it| matches!(it.state.as_str(), "up" | "done" | "removed" | "restored"));
+        return vec![Line::action(
+            &release.state,
+            format!("{} of {} services", done.count(), changed.len()),
+        )];
+    }
+    let lines = changed.into_iter().map(|service| {
+        let action = match service.detail.as_str() {
+            "" => service.state.clone(),
+            detail => format!("{} ({})", service.state, plain(detail)),
+        };
+        Line::action(Namespace(stack).descope(&service.name), action)
+    });
+    lines.collect()
+}
+
+async fn last_lines(session: &Session, task: &str) -> Result<Vec<String>, Error> {
+    let found: Task = session.client.get(&format!("/tasks/{task}"), &[]).await?;
+    let query = [
+        ("stdout", "1".into()),
+        ("stderr", "1".into()),
+        ("tail", LOG_LINES.to_string()),
+    ];
+    let answer = session
+        .client
+        .stream(Method::GET, &format!("/tasks/{task}/logs"), &query, None)
+        .await?;
+    let (mut reader, mut bytes) = (Reader::new(answer.into_body()), Vec::new());
+    while let Some(piece) = match found.spec().container().tty() {
+        true => reader.chunk().await?,
+        false => reader.frame().await?.map(|(_, frame)| frame),
+    } {
+        bytes.extend(piece);
+    }
+    Ok(String::from_utf8_lossy(&bytes).lines().map(plain).collect())
+}
+
+/// Says why a release did not complete, and how it has left the stack.
+pub(super) fn failure(stack: &str, release: &ReleaseSummary, logs: &[String]) -> String {
+    let name = |service| Namespace(stack).descope(service);
+    let mut lines = vec![match name(&release.failed_service) {
+        "" => plain(&release.error),
+        service => format!("{service} failed: {}", plain(&release.error)),
+    }];
+    lines.extend(logs.iter().map(|line| format!("  | {line}")));
+    lines.push(match release.state.as_str() {
+        "paused" => format!(
+            "Release {} of {stack} is paused; some services may be new and others old. Deploy again, or run wsw stack rollback {stack}",
+            release.number
+        ),
+        _ => format!("Release {} of {stack} was rolled back.", release.number),
+    });
+    let jobs = release.services.iter().filter(|it| it.job);
+    lines.extend(jobs.map(|it| job_stays(name(&it.name))));
+    lines.join("\n")
+}
+
+pub(super) fn job_stays(job: &str) -> String {
+    format!("The job {job} has run. A rollback does not undo what it did to data.")
+}

@@ -1,0 +1,170 @@
+//! The `build` of a service as parameters of `POST /build`.
+
+use std::{collections::BTreeMap, path::PathBuf};
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use serde_json::{Value, json};
+use wsw_api::payload::PayloadKind;
+
+use super::{Moved, Translation};
+use crate::{
+    compose::project::{entries, items, take, texts},
+    image::build::is_remote,
+    payload::content,
+};
+
+#[derive(Debug, PartialEq)]
+pub(in crate::deploy) struct Build {
+    /// Service or path, for messages.
+    pub name: String,
+    pub images: Vec<String>,
+    pub source: Source,
+    /// Empty for those of the cluster's nodes.
+    pub platforms: Vec<String>,
+    pub query: Vec<(&'static str, String)>,
+    /// Base64, by id.
+    pub secrets: BTreeMap<String, String>,
+}
+
+#[derive(Debug, PartialEq)]
+pub(in crate::deploy) enum Source {
+    Directory {
+        path: String,
+        /// Its path, or its content.
+        dockerfile: String,
+        is_inline: bool,
+    },
+    Repository {
+        address: String,
+        dockerfile: String,
+    },
+    /// File or directory that tasks mount.
+    Files(PathBuf),
+}
+
+impl Build {
+    pub(super) fn new(name: &str, image: String, source: Source) -> Self {
+        Self {
+            name: name.to_owned(),
+            images: vec![image],
+            source,
+            platforms: Vec::new(),
+            query: Vec::new(),
+            secrets: BTreeMap::new(),
+        }
+    }
+}
+
+impl Translation<'_> {
+    pub(super) fn build(
+        &mut self,
+        key: &str,
+        image: String,
+        mut given: Moved,
+        platform: Option<&str>,
+    ) -> Result<(), String> {
+        let path = given.take_text("context").unwrap_or_default();
+        let inline = given.take_text("dockerfile_inline");
+        let source = match (given.take_text("dockerfile"), inline) {
+            (Some(dockerfile), None) if is_remote(&path) => Source::Repository {
+                address: path,
+                dockerfile,
+            },
+            (Some(dockerfile), None) => Source::Directory {
+                path,
+                dockerfile,
+                is_inline: false,
+            },
+            (None, Some(dockerfile)) if !is_remote(&path) => Source::Directory {
+                path,
+                dockerfile,
+                is_inline: true,
+            },
+            _ => {
+                return Err(given.refused(
+                    "dockerfile_inline",
+                    "it needs a local context, and no key dockerfile",
+                ));
+            }
+        };
+        let mut build = Build::new(key, image, source);
+        let mut list = |key: &str| {
+            texts(&take(&mut given.from, key))
+                .map(str::to_owned)
+                .collect::<Vec<_>>()
+        };
+        build.images.extend(list("tags"));
+        build.platforms = list("platforms");
+        build.query.extend(
+            list("extra_hosts")
+                .iter()
+                .map(|it| ("extrahosts", it.replacen('=', ":", 1))),
+        );
+        if build.platforms.is_empty() {
+            build.platforms.extend(platform.map(str::to_owned));
+        }
+        for (key, name) in [
+            ("args", "buildargs"),
+            ("labels", "labels"),
+            ("network", "networkmode"),
+            ("no_cache", "nocache"),
+            ("pull", "pull"),
+            ("shm_size", "shmsize"),
+            ("target", "target"),
+        ] {
+            let text = |it: Value| it.as_str().map_or_else(|| it.to_string(), str::to_owned);
+            build
+                .query
+                .extend(given.take(key).map(|it| (name, text(it))));
+        }
+        if let Some(limits) = given.take("ulimits") {
+            let all = entries(&limits).map(|(name, it)| {
+                json!({"Name": name, "Soft": it.get("soft").unwrap_or(it), "Hard": it.get("hard").unwrap_or(it)})
+            });
+            build
+                .query
+                .push(("ulimits", all.collect::<Value>().to_string()));
+        }
+        for secret in items(&take(&mut given.from, "secrets")) {
+            let source = secret["source"].as_str().unwrap_or_default();
+            let content = self
+                .build_secret(source)
+                .map_err(|why| given.refused("secrets", &why))?;
+            let id = secret["target"].as_str().unwrap_or(source);
+            build
+                .secrets
+                .insert(id.to_owned(), STANDARD.encode(content));
+        }
+        self.without_effect(
+            &mut given,
+            &["cache_from", "cache_to", "provenance", "sbom"],
+        );
+        given.finish()?;
+        self.add_build(build);
+        Ok(())
+    }
+
+    fn build_secret(&self, key: &str) -> Result<Vec<u8>, String> {
+        let secret = &self.config["secrets"][key];
+        match (secret["content"].as_str(), secret["file"].as_str()) {
+            (Some(content), _) => Ok(content.into()),
+            (_, Some(path)) => content::of_file(PayloadKind::Secret, path),
+            _ => Err(format!("{key} needs a file or a variable")),
+        }
+    }
+
+    /// Adds a build, or its names to an equal one.
+    pub(super) fn add_build(&mut self, new: Build) {
+        let is_equal = |it: &&mut Build| {
+            (&it.source, &it.platforms, &it.query, &it.secrets)
+                == (&new.source, &new.platforms, &new.query, &new.secrets)
+        };
+        match self.builds.iter_mut().find(is_equal) {
+            Some(build) => {
+                build.images.extend(new.images);
+                build.images.dedup();
+            }
+            None => self.builds.push(new),
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Options of `docker run` that Docker's services lack, as labels of the containers.
+
+use std::path::Path;
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use serde_json::Value;
+use wsw_api::host_labels as label;
+use wsw_engine_types::task::SeccompOptions;
+
+use super::Moved;
+use crate::{
+    compose::project::{absolute, items, take, texts},
+    text_file,
+};
+
+/// Keys whose value is that of their label.
+const SCALARS: [(&str, &str); 10] = [
+    ("cgroup", label::CGROUPNS),
+    ("cpu_shares", label::CPU_SHARES),
+    ("cpuset", label::CPUSET),
+    ("domainname", label::DOMAINNAME),
+    ("ipc", label::IPC),
+    ("memswap_limit", label::MEMORY_SWAP),
+    ("pid", label::PID),
+    ("privileged", label::PRIVILEGED),
+    ("shm_size", label::SHM_SIZE),
+    ("uts", label::UTS),
+];
+
+/// Moves the options. Returns the seccomp profile, which is too large for a label.
+pub(super) fn options(
+    service: &mut Moved,
+    directory: &Path,
+) -> Result<Option<SeccompOptions>, String> {
+    for (key, label) in SCALARS {
+        let Some(value) = service.take(key).filter(|it| it != "0") else {
+            continue;
+        };
+        let text = value
+            .as_str()
+            .map_or_else(|| value.to_string(), str::to_owned);
+        if text.starts_with("service:") || text.starts_with("container:") {
+            return Err(service.refused(
+                key,
+                "tasks cannot share a namespace, since they may run on different nodes",
+            ));
+        }
+        service.to["labels"][label] = text.into();
+    }
+    let rules = take(&mut service.from, "device_cgroup_rules");
+    let (devices, gpus) = devices(service)?;
+    let (options, seccomp) = security(service, directory)?;
+    for (label, list) in [
+        (
+            label::DEVICE_RULES,
+            texts(&rules).map(str::to_owned).collect(),
+        ),
+        (label::DEVICES, devices),
+        (label::GPUS, Vec::from_iter(gpus)),
+        (label::SECURITY_OPT, options),
+    ] {
+        if !list.is_empty() {
+            service.to["labels"][label] = list.join(",").into();
+        }
+    }
+    Ok(seccomp)
+}
+
+/// Returns the devices, and the request for GPUs.
+fn devices(service: &mut Moved) -> Result<(Vec<String>, Option<String>), String> {
+    let (mut devices, mut gpus) = (Vec::new(), None);
+    for device in items(&take(&mut service.from, "devices")) {
+        let source = device["source"].as_str().unwrap_or_default();
+        let parts = [
+            Some(source),
+            device["target"].as_str(),
+            device["permissions"].as_str(),
+        ];
+        devices.push(match source.starts_with('/') {
+            true => parts.into_iter().flatten().collect::<Vec<_>>().join(":"),
+            false => source.to_owned(),
+        });
+    }
+    for path in ["gpus", "deploy/resources/reservations/devices"] {
+        let key = path.replace('/', ".");
+        for request in items(&take(&mut service.from, path)) {
+            let ids: Vec<&str> = texts(&request["device_ids"]).collect();
+            if request["driver"] == "cdi" {
+                devices.extend(ids.into_iter().map(str::to_owned));
+                continue;
+            }
+            let is_gpu = path == "gpus"
+                || request["driver"] == "nvidia"
+                || texts(&request["capabilities"]).any(|it| it == "gpu");
+            if !is_gpu
+                || gpus.is_some()
+                || request["options"]
+                    .as_object()
+                    .is_some_and(|it| !it.is_empty())
+            {
+                return Err(service.refused(
+                    &key,
+                    "a service can have CDI devices, and one request for GPUs without options",
+                ));
+            }
+            gpus = Some(match request["count"].as_u64() {
+                _ if !ids.is_empty() => format!("device={}", ids.join(",")),
+                Some(count) => count.to_string(),
+                None => "all".into(),
+            });
+        }
+    }
+    Ok((devices, gpus))
+}
+
+fn security(
+    service: &mut Moved,
+    directory: &Path,
+) -> Result<(Vec<String>, Option<SeccompOptions>), String> {
+    let (given, mut options, mut seccomp): (Value, _, _) =
+        (take(&mut service.from, "security_opt"), Vec::new(), None);
+    for option in texts(&given) {
+        match option.split_once(['=', ':']) {
+            Some(("seccomp", file)) if !["unconfined", "builtin"].contains(&file) => {
+                let profile = text_file::read(absolute(directory, file));
+                let profile = profile
+                    .map_err(|why| service.refused("security_opt", &format!("{file}: {why}")))?;
+                seccomp = Some(SeccompOptions {
+                    mode: Some("custom".into()),
+                    profile: Some(STANDARD.encode(profile)),
+                });
+            }
+            Some((name, value)) => options.push(format!("{name}={value}")),
+            None => options.push(option.to_owned()),
+        }
+    }
+    Ok((options, seccomp))
+}

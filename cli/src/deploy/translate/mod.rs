@@ -1,0 +1,266 @@
+//! Translates a Compose project to the services, networks, secrets and configs of a stack, and to the
+//! builds of their images.
+//!
+//! Keys are moved from the project to the canonical form of a stack file, which `compose::convert` turns
+//! into specs; what Docker's services lack becomes a label.
+//! Invariant: a key that nothing has moved is refused by name.
+//! Never: connects to a daemon.
+
+mod builds;
+mod host;
+mod mounts;
+mod networks;
+mod service;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use wsw_api::payload::PayloadKind;
+use wsw_engine_types::release::ReleaseRequest;
+
+pub(super) use builds::{Build, Source};
+pub(super) use mounts::MOUNTED;
+
+use crate::compose::{
+    convert::{self, Namespace},
+    fields::is_zero,
+    project::{Project, entries, take},
+};
+
+/// A project as the daemon takes it.
+#[derive(Default)]
+pub(super) struct Stack {
+    pub request: ReleaseRequest,
+    pub builds: Vec<Build>,
+    pub warnings: Vec<String>,
+}
+
+/// State of one translation.
+struct Translation<'a> {
+    project: &'a Project,
+    /// The daemon's node, if the project's files are on it.
+    node: Option<&'a str>,
+    /// Canonical form of a stack file.
+    config: Value,
+    builds: Vec<Build>,
+    warnings: Vec<String>,
+}
+
+/// A mapping of the project, and what it has become so far.
+struct Moved {
+    /// Path in the project, for messages.
+    field: String,
+    from: Value,
+    to: Value,
+}
+
+impl Moved {
+    fn new(field: String, from: &Value) -> Self {
+        Self {
+            field,
+            from: from.clone(),
+            to: json!({}),
+        }
+    }
+
+    /// Removes the value at a path such as `deploy/mode`; none if it is missing or empty.
+    fn take(&mut self, path: &str) -> Option<Value> {
+        Some(take(&mut self.from, path)).filter(|it| !is_zero(it))
+    }
+
+    fn take_text(&mut self, path: &str) -> Option<String> {
+        self.take(path)?.as_str().map(str::to_owned)
+    }
+
+    /// Returns the place of a value in the result.
+    fn at(&mut self, path: &str) -> &mut Value {
+        path.split('/')
+            .fold(&mut self.to, |value, key| &mut value[key])
+    }
+
+    /// Sets a value of the result, unless it has one.
+    fn default(&mut self, path: &str, value: impl Into<Value>) {
+        let (place, value) = (self.at(path), value.into());
+        if place.is_null() {
+            *place = value;
+        }
+    }
+
+    /// Moves the values that mean the same in a stack file.
+    fn keep(&mut self, paths: &[&str]) {
+        for path in paths {
+            let value = take(&mut self.from, path);
+            if !value.is_null() {
+                *self.at(path) = value;
+            }
+        }
+    }
+
+    fn refused(&self, key: &str, why: &str) -> String {
+        format!("{}.{key}: {why}", self.field)
+    }
+
+    /// Returns the result, unless a key is left.
+    fn finish(self) -> Result<Value, String> {
+        match first_key(&self.from) {
+            Some(key) => Err(self.refused(&key, "this key is not supported in a swarm")),
+            None => Ok(self.to),
+        }
+    }
+}
+
+/// Returns the path of the first value that is not empty. Extensions do not count.
+fn first_key(value: &Value) -> Option<String> {
+    let mut own = entries(value).filter(|(key, _)| !key.starts_with("x-"));
+    own.find_map(|(key, value)| match value {
+        Value::Object(_) => first_key(value).map(|inner| format!("{key}.{inner}")),
+        _ => (!is_zero(value)).then(|| key.clone()),
+    })
+}
+
+/// Translates the named services and those that they depend on; without names, all.
+pub(super) fn stack(
+    project: &Project,
+    named: &[String],
+    node: Option<&str>,
+) -> Result<Stack, String> {
+    let namespace = Namespace(&project.name);
+    let mut work = Translation {
+        project,
+        node,
+        config: json!({"services": {}}),
+        builds: Vec::new(),
+        warnings: Vec::new(),
+    };
+    let mut top = Moved::new(String::new(), &project.model);
+    top.keep(&[
+        "name", "services", "networks", "volumes", "secrets", "configs",
+    ]);
+    top.finish()
+        .map_err(|why| why.trim_start_matches('.').to_owned())?;
+    let services = &project.model["services"];
+    let chosen = with_dependencies(services, named);
+    if chosen.is_empty() {
+        return Err("the project has no service in an active profile".into());
+    }
+    work.objects()?;
+    let mut released = Vec::new();
+    for key in &chosen {
+        released.push(work.service(key, &services[key])?);
+    }
+    work.leave_out_unused();
+    let others = entries(services)
+        .map(|it| it.0)
+        .filter(|key| !chosen.contains(key.as_str()));
+    let mut kept: Vec<String> = others
+        .chain(&project.disabled)
+        .map(|key| namespace.scope(key))
+        .collect();
+    kept.sort();
+    let payloads =
+        |kind| convert::payloads(namespace, &work.config, kind).map_err(|it| it.to_string());
+    let request = ReleaseRequest {
+        services: Some(released),
+        kept: Some(kept),
+        networks: Some(networks::requests(namespace, &work.config)?),
+        secrets: Some(payloads(PayloadKind::Secret)?),
+        configs: Some(payloads(PayloadKind::Config)?),
+        ..ReleaseRequest::default()
+    };
+    Ok(Stack {
+        request,
+        builds: work.builds,
+        warnings: work.warnings,
+    })
+}
+
+fn with_dependencies<'a>(services: &'a Value, named: &'a [String]) -> BTreeSet<&'a str> {
+    let mut next: Vec<&String> = match named {
+        [] => entries(services).map(|it| it.0).collect(),
+        named => named.iter().collect(),
+    };
+    let mut all = BTreeSet::new();
+    while let Some(key) = next.pop() {
+        if services.get(key).is_some() && all.insert(key.as_str()) {
+            next.extend(entries(&services[key]["depends_on"]).map(|it| it.0));
+        }
+    }
+    all
+}
+
+impl Translation<'_> {
+    fn without_effect(&mut self, moved: &mut Moved, paths: &[&str]) {
+        for path in paths {
+            if moved.take(path).is_some() {
+                let key = path.replace('/', ".");
+                self.warnings
+                    .push(moved.refused(&key, "this key has no effect in a swarm"));
+            }
+        }
+    }
+
+    /// Translates the top-level networks, volumes, secrets and configs.
+    fn objects(&mut self) -> Result<(), String> {
+        for section in ["networks", "volumes", "secrets", "configs"] {
+            for (key, object) in entries(&self.project.model[section]) {
+                let mut moved = Moved::new(format!("{section}.{key}"), object);
+                moved.keep(&["name", "external", "labels"]);
+                match section {
+                    "networks" => networks::definition(&mut moved)?,
+                    "volumes" => moved.keep(&["driver", "driver_opts"]),
+                    _ => self.payload(&mut moved)?,
+                }
+                self.config[section][key] = moved.finish()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn payload(&self, moved: &mut Moved) -> Result<(), String> {
+        moved.keep(&[
+            "file",
+            "content",
+            "driver",
+            "driver_opts",
+            "template_driver",
+        ]);
+        if let Some(name) = moved.take_text("environment") {
+            let unset = || moved.refused("environment", &format!("the variable {name} is not set"));
+            moved.to["content"] = self
+                .project
+                .variables
+                .get(&name)
+                .ok_or_else(unset)?
+                .as_str()
+                .into();
+        }
+        let sources = ["file", "content", "driver", "external"].into_iter();
+        match sources
+            .filter(|key| moved.to.get(key).is_some_and(|it| *it != false))
+            .count()
+        {
+            1 => Ok(()),
+            _ => Err(format!(
+                "{}: it needs one of file, environment, content and external",
+                moved.field
+            )),
+        }
+    }
+
+    /// Removes the secrets and configs that only builds, or services that are not deployed, use.
+    fn leave_out_unused(&mut self) {
+        for section in ["secrets", "configs"] {
+            let services = entries(&self.config["services"]);
+            let references =
+                services.flat_map(|(_, it)| crate::compose::project::items(&it[section]));
+            let used: BTreeSet<String> = references
+                .filter_map(|it| Some(it["source"].as_str()?.to_owned()))
+                .collect();
+            if let Some(all) = self.config[section].as_object_mut() {
+                all.retain(|key, _| used.contains(key));
+            }
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Checks of the labels that give a service addresses, a placement, or options of `docker run`.
+
+use crate::Store;
+use crate::refusal::invalid;
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use wsw_api::error::Result;
+use wsw_api::feature::Feature;
+use wsw_api::network::Network;
+use wsw_api::object::Service;
+use wsw_api::service_labels::{self, PLACEMENT, VIP};
+use wsw_api::spec::{Resources, ServiceSpec};
+
+/// Checks a new or updated service and returns a warning. Labels that an earlier version has stored
+/// are not checked until they or the ports change.
+pub(super) fn check(
+    view: &Store,
+    old: Option<&Service>,
+    spec: &ServiceSpec,
+) -> Result<Option<String>> {
+    if !spec.has_service_options() || old.is_some_and(|old| has_same_options(&old.spec, spec)) {
+        return Ok(None);
+    }
+    view.require(Feature::ServiceOptions)?;
+    service_labels::check(spec)?;
+    check_vips(view, old, spec)?;
+    let is_unbounded = service_labels::is_binpack(&spec.annotations.labels)
+        && spec.task.resources.reservations == Resources::default()
+        && spec.task.placement.max_replicas == 0;
+    Ok(is_unbounded.then(|| {
+        format!(
+            "label {PLACEMENT}: without a reservation of CPUs or memory, all tasks run on one node"
+        )
+    }))
+}
+
+fn has_same_options(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    (&old.annotations, &old.endpoint, &old.task) == (&new.annotations, &new.endpoint, &new.task)
+}
+
+fn check_vips(view: &Store, old: Option<&Service>, spec: &ServiceSpec) -> Result<()> {
+    let mut taken = BTreeSet::new();
+    for address in service_labels::vips(&spec.annotations.labels) {
+        let refused = |why: &str| Err(invalid(format!("label {VIP}: {address} {why}")));
+        let attached = spec.task.networks.iter();
+        let mut networks = attached.filter_map(|own| view.network(&own.network));
+        let Some(network) = networks.find(|network| can_have(network, address)) else {
+            return refused("is no host address in an overlay network of the service");
+        };
+        if !taken.insert(network.id) {
+            return refused("is the second address in one network");
+        }
+        let is_own = old.is_some_and(|old| old.vips.iter().any(|vip| vip.address == address));
+        let is_asked = view.services().any(|other| {
+            other.name() != spec.annotations.name
+                && service_labels::vips(&other.spec.annotations.labels).any(|it| it == address)
+        });
+        if !is_own && (is_asked || view.address_owner(address).is_some()) {
+            return refused("is in use");
+        }
+    }
+    Ok(())
+}
+
+fn can_have(network: &Network, address: Ipv4Addr) -> bool {
+    let mut pools = network.allocation.iter().flat_map(|it| &it.pools);
+    pools.any(|pool| {
+        let (first, last) = pool.subnet.bounds_v4().unwrap_or_default();
+        (first.saturating_add(1)..last).contains(&u32::from(address))
+            && address != pool.gateway
+            && !pool.reserved.contains(&address)
+    })
+}

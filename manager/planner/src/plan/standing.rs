@@ -1,0 +1,168 @@
+//! Standing of a service after a write: whether its tasks have come up, are still to come, or fail.
+//!
+//! Owns: what a release waits for. Updates judge by their own settings (`update.rs`); a new service
+//! has no update, so its failures are counted here.
+
+use super::restart::Cause;
+use super::{after, cron, is_current, job};
+use crate::Store;
+use std::collections::BTreeSet;
+use wsw_api::id::TaskId;
+use wsw_api::object::{Service, UpdateState};
+use wsw_api::service_labels::is_stopped;
+use wsw_api::spec::{RestartCondition, UpdateConfig};
+use wsw_api::task::{DesiredState, Task, TaskState};
+use wsw_api::time::Time;
+
+/// Restarts that a slot gets: programs often exit while their database is starting.
+const RESTARTS: u64 = 2;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Standing {
+    Waits {
+        why: String,
+        /// Time of the last progress; none while a task is at work on its start, or a job runs.
+        since: Option<Time>,
+        has_started: bool,
+    },
+    /// All tasks run or have completed. They are monitored until then; none while the update has not
+    /// ended.
+    Up(Option<Time>),
+    Failed(Option<TaskId>, String),
+}
+
+/// Judges a service by the tasks that it has got since a write.
+pub(crate) fn standing(view: &Store, service: &Service, written: Time) -> Standing {
+    let spec = &service.spec;
+    if is_stopped(&spec.annotations.labels) || job::is_skipped(service) || cron::has_schedule(spec)
+    {
+        return Standing::Up(Some(written));
+    }
+    let is_new = |task: &Task| match service.job {
+        Some(job) => task.job_iteration == job.iteration,
+        None => is_current(view, service, task),
+    };
+    let state = service.update_status.as_ref().map(|status| status.state);
+    let is_paused = matches!(
+        state,
+        Some(UpdateState::Paused | UpdateState::RollbackPaused)
+    );
+    let mut failed = failures(view, service, written).filter(|task| is_new(task));
+    if is_paused || failed.any(|task| is_final(service, task)) {
+        let (task, why) = last_failure(view, service, written);
+        return Standing::Failed(task, why);
+    }
+    if let Some(why) = view.wake_failure(service) {
+        return Standing::Failed(None, why.to_owned());
+    }
+    let tasks = || view.tasks_of_service(&service.id).map(|task| &**task);
+    let is_reached = |task: &&Task| task.node.is_none_or(|node| !view.is_down(&node));
+    let wanted = || tasks().filter(|task| task.is_runnable()).filter(is_reached);
+    let is_up = |task: &&Task| match task.status.state {
+        _ if task.is_runnable() && view.is_kept_offline(task) => true,
+        TaskState::Running => {
+            !spec.mode.is_job() && task.is_runnable() && is_new(task) && is_reached(task)
+        }
+        TaskState::Complete => {
+            task.desired != DesiredState::Remove && is_new(task) && may_end(service)
+        }
+        _ => false,
+    };
+    let slot = |task: &Task| (task.slot, task.node.filter(|_| spec.mode.is_global()));
+    let up: BTreeSet<_> = tasks().filter(is_up).map(slot).collect();
+    let progress = tasks()
+        .filter(is_up)
+        .filter_map(|task| task.running_at)
+        .max();
+    let mut missing = wanted().filter(|task| !is_up(task));
+    let is_up = if spec.mode.is_job() {
+        after::is_complete(view, service)
+    } else {
+        let least = if spec.mode.is_global() {
+            1
+        } else {
+            view.replicas(service)
+        };
+        u64::try_from(up.len()).unwrap_or(u64::MAX) >= least && missing.next().is_none()
+    };
+    let config = spec.update.unwrap_or_default();
+    if is_up {
+        let monitor = Some(config.monitor).filter(|it| *it > 0);
+        let monitor = monitor.unwrap_or(UpdateConfig::default().monitor);
+        let running = wanted().filter_map(|task| task.running_at).max();
+        let until = running.map_or(written, |at| at.after(monitor));
+        return Standing::Up(
+            Some(until).filter(|_| !state.is_some_and(UpdateState::is_in_progress)),
+        );
+    }
+    let is_at_work = |task: &Task| match task.status.state {
+        TaskState::Preparing => task.status.err.is_empty(),
+        TaskState::Starting => true,
+        TaskState::Running => spec.mode.is_job(),
+        _ => false,
+    };
+    let new = || wanted().filter(|task| is_new(task));
+    let why = match new().find(|task| task.status.state != TaskState::Running) {
+        Some(task) if !task.status.err.is_empty() => task.status.err.to_string(),
+        Some(task) => format!("{} up, 1 {}", up.len(), task.status.state.as_str()),
+        None if spec.mode.is_job() => "running".to_owned(),
+        None if spec.mode.is_global() && wanted().next().is_none() => "no suitable node".to_owned(),
+        None => (service.update_status.as_ref())
+            .filter(|status| status.state.is_in_progress())
+            .map_or_else(
+                || format!("{} up", up.len()),
+                |status| status.message.clone(),
+            ),
+    };
+    let since = progress.unwrap_or(written).max(written).after(config.delay);
+    Standing::Waits {
+        why,
+        since: Some(since).filter(|_| !new().any(is_at_work)),
+        has_started: tasks().any(|task| is_new(task) && after::has_started(view, task)),
+    }
+}
+
+/// True if a task that exits with 0 is not replaced.
+fn may_end(service: &Service) -> bool {
+    service.spec.mode.is_job() || service.spec.task.restart.condition != RestartCondition::Any
+}
+
+/// Tasks since a write that have exited by themselves, and should not have.
+fn failures<'a>(
+    view: &'a Store,
+    service: &'a Service,
+    written: Time,
+) -> impl Iterator<Item = &'a Task> {
+    let tasks = view.tasks_of_service(&service.id).map(|task| &**task);
+    tasks.filter(move |task| {
+        let is_done = task.status.state == TaskState::Complete && may_end(service);
+        task.meta.created_at >= written && Cause::of(task) == Cause::Task && !is_done
+    })
+}
+
+fn is_final(service: &Service, task: &Task) -> bool {
+    let policy = &service.spec.task.restart;
+    let restarts = match (policy.condition, policy.max_attempts) {
+        (RestartCondition::None, _) => 0,
+        (_, 0) => RESTARTS,
+        (_, most) => most,
+    };
+    u64::from(task.attempts) >= restarts
+}
+
+/// Returns the task that has failed last since a write, and why.
+pub(crate) fn last_failure(
+    view: &Store,
+    service: &Service,
+    written: Time,
+) -> (Option<TaskId>, String) {
+    let last = failures(view, service, written).max_by_key(|task| task.ended_at);
+    let why = match last {
+        Some(task) if task.status.state == TaskState::Complete => {
+            "a task exited with 0; a service that runs once needs restart: \"no\"".to_owned()
+        }
+        Some(task) => task.status.err.to_string(),
+        None => (service.update_status.as_ref()).map_or_else(String::new, |it| it.message.clone()),
+    };
+    (last.map(|task| task.id), why)
+}

@@ -1,0 +1,259 @@
+//! Releases in progress: which service is written next, and when a release ends.
+//!
+//! Owns: the order of services, the decision to roll back, and the length of a stack's history.
+//! Invariants: everything follows from the stored release and its services, so a new leader continues
+//! where the old one stopped. Each action moves a step or a state forward. A service is written after
+//! those that it depends on are up, and goes back before them. Services are removed only after all
+//! others have been monitored.
+
+mod difference;
+mod history;
+mod preview;
+mod writes;
+
+pub use difference::difference;
+pub use preview::{begin, next_number, review, try_out};
+pub(crate) use writes::{Action, carry_out};
+
+use crate::Store;
+use crate::control::release::changed;
+use crate::plan::standing::{Standing, last_failure, standing};
+use crate::store::StoredRelease;
+use std::collections::{BTreeMap, BTreeSet};
+use wsw_api::automation::{Automation, Condition};
+use wsw_api::object::UpdateState;
+use wsw_api::release::{Failure, Part, Release, State, Step};
+use wsw_api::time::{Nanos, SECOND, Time};
+
+/// Time for which a new service stays after its failure: its logs go with it, and the client shows them.
+const LOG_GRACE_PERIOD: Nanos = 3 * SECOND;
+/// Length of the reason that a release stores.
+const LONGEST_REASON: usize = 1_000;
+
+/// Decisions about all releases.
+#[derive(Debug, Default)]
+pub(crate) struct Due {
+    pub actions: Vec<Action>,
+    pub wake: Option<Time>,
+}
+
+impl Due {
+    /// True if the time has come; otherwise it is waited for.
+    fn has_come(&mut self, at: Time, now: Time) -> bool {
+        if at > now {
+            self.wake = Some(self.wake.map_or(at, |wake| wake.min(at)));
+        }
+        at <= now
+    }
+
+    fn end(&mut self, head: &Release, state: State, failure: Option<Failure>, now: Time) {
+        self.actions
+            .push(Action::Put(changed(head, state, failure, now)));
+    }
+}
+
+/// Returns what has to be done now.
+pub(crate) fn due(view: &Store, now: Time) -> Due {
+    let mut due = Due::default();
+    for release in view.releases() {
+        match release.head.state {
+            State::Deploying => deploy(view, release, now, &mut due),
+            State::RollingBack => roll_back(view, release, now, &mut due),
+            _ => {}
+        }
+    }
+    history::trim(view, now, &mut due);
+    due
+}
+
+/// State of one service that the release has written.
+enum Verdict {
+    /// With true if one of its new tasks has started.
+    Coming(bool),
+    Monitored,
+    Done,
+    Failed(Failure),
+    /// Somebody else has changed it.
+    Taken(Failure),
+}
+
+fn failure(part: &Part, task: Option<wsw_api::TaskId>, mut message: String) -> Failure {
+    message.truncate(message.floor_char_boundary(LONGEST_REASON));
+    Failure {
+        service: part.name.clone(),
+        task,
+        message,
+    }
+}
+
+/// Judges a service; none before the release has written it.
+fn verdict(view: &Store, head: &Release, part: &Part, now: Time, due: &mut Due) -> Option<Verdict> {
+    let (wanted, at) = match part.step {
+        Step::Applied(at) => (&part.spec, at),
+        Step::Reverted(at) => (&part.before, at),
+        Step::Unchanged | Step::Waiting => return None,
+    };
+    let taken =
+        |how: &str| Verdict::Taken(failure(part, None, format!("{how} during the release")));
+    let (service, wanted) = match (view.service_by_name(&part.name), wanted) {
+        (_, None) => return Some(Verdict::Done),
+        (None, Some(_)) => return Some(taken("removed")),
+        (Some(service), Some(wanted)) => (service, wanted),
+    };
+    if service.spec.task != wanted.task {
+        let state = service.update_status.as_ref().map(|status| status.state);
+        let (task, why) = last_failure(view, service, at);
+        let has_gone_back = matches!(
+            state,
+            Some(
+                UpdateState::RollbackStarted
+                    | UpdateState::RollbackCompleted
+                    | UpdateState::RollbackPaused
+            )
+        );
+        return Some(match has_gone_back {
+            true => Verdict::Failed(failure(part, task, why)),
+            false => taken("changed"),
+        });
+    }
+    Some(match standing(view, service, at) {
+        Standing::Up(Some(until)) if due.has_come(until, now) => Verdict::Done,
+        Standing::Up(_) => Verdict::Monitored,
+        Standing::Failed(task, why) => Verdict::Failed(failure(part, task, why)),
+        Standing::Waits {
+            why,
+            since: Some(since),
+            ..
+        } if due.has_come(since.after(head.timeout), now) => {
+            let seconds = head.timeout / SECOND;
+            Verdict::Failed(failure(
+                part,
+                None,
+                format!("no progress for {seconds} s: {why}"),
+            ))
+        }
+        Standing::Waits { has_started, .. } => Verdict::Coming(has_started),
+    })
+}
+
+/// The services of a release that one of them depends on.
+fn dependencies<'a>(
+    part: &Part,
+    find: impl Fn(&str) -> Option<&'a Part>,
+) -> Vec<(&'a Part, Condition)> {
+    let Some(labels) = part.spec.as_ref().map(|spec| &spec.annotations.labels) else {
+        return Vec::new();
+    };
+    let after = Automation::parse(labels).unwrap_or_default().after;
+    let found = after.iter().filter_map(|dependency| {
+        let other = dependency
+            .names(labels)
+            .iter()
+            .find_map(|name| find(name))?;
+        Some((other, dependency.condition))
+    });
+    found.filter(|(other, _)| other.spec.is_some()).collect()
+}
+
+fn deploy(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
+    let StoredRelease { head, parts } = release;
+    let mut verdicts = BTreeMap::new();
+    for part in parts.values() {
+        match verdict(view, head, part, now, due) {
+            Some(Verdict::Failed(why)) => return due.end(head, State::RollingBack, Some(why), now),
+            Some(Verdict::Taken(why)) => return due.end(head, State::Paused, Some(why), now),
+            Some(verdict) => drop(verdicts.insert(&part.name, verdict)),
+            None => {}
+        }
+    }
+    let is_met = |(other, condition): &(&Part, Condition)| match verdicts.get(&other.name) {
+        Some(Verdict::Coming(has_started)) => *has_started && *condition == Condition::Started,
+        Some(_) => true,
+        None => other.step == Step::Unchanged,
+    };
+    let waiting = || parts.values().filter(|part| part.step == Step::Waiting);
+    let is_settled = verdicts.values().all(|it| matches!(it, Verdict::Done));
+    let find = |name: &str| parts.get(name).map(|part| &**part);
+    let mut next: Vec<_> = waiting().filter(|part| part.spec.is_some()).collect();
+    if is_settled && next.is_empty() {
+        next = waiting().collect();
+    }
+    if is_settled && next.is_empty() {
+        return due.end(head, State::Complete, None, now);
+    }
+    next.retain(|part| dependencies(part, find).iter().all(is_met));
+    let actions = next
+        .into_iter()
+        .map(|part| Action::Apply(head.clone(), part.clone()));
+    due.actions.extend(actions);
+}
+
+fn roll_back(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
+    let StoredRelease { head, parts } = release;
+    let cause = head.failure.clone().unwrap_or_default();
+    let find = |name: &str| parts.get(name).map(|part| &**part);
+    // Services that others still need in their new version.
+    let mut needed = BTreeSet::new();
+    let (mut is_settled, mut stuck) = (true, None);
+    for part in parts.values() {
+        let is_back = match part.step {
+            Step::Applied(_) => false,
+            _ => match verdict(view, head, part, now, due) {
+                Some(Verdict::Coming(_)) => false,
+                Some(Verdict::Failed(why) | Verdict::Taken(why)) => {
+                    stuck = Some(why);
+                    true
+                }
+                other => {
+                    is_settled &= !matches!(other, Some(Verdict::Monitored));
+                    true
+                }
+            },
+        };
+        if !is_back {
+            is_settled = false;
+            needed.extend(
+                dependencies(part, find)
+                    .into_iter()
+                    .map(|(other, _)| &other.name),
+            );
+        }
+    }
+    for part in parts
+        .values()
+        .filter(|part| matches!(part.step, Step::Applied(_)))
+    {
+        let has_logs = part.name == cause.service && cause.task.is_some() && part.before.is_none();
+        let waits = has_logs && !due.has_come(head.since.after(LOG_GRACE_PERIOD), now);
+        if !waits && !needed.contains(&part.name) {
+            due.actions.push(Action::Revert(head.clone(), part.clone()));
+        }
+    }
+    match stuck {
+        _ if !is_settled => {}
+        None => due.end(head, State::RolledBack, Some(cause), now),
+        Some(why) => due.end(head, State::Paused, Some(writes::stuck(cause, &why)), now),
+    }
+}
+
+/// Progress of one service of a release, for people: a state, and what it waits for.
+pub fn progress(view: &Store, head: &Release, part: &Part) -> (&'static str, String) {
+    let service = view.service_by_name(&part.name);
+    let (at, done) = match part.step {
+        Step::Unchanged => return ("unchanged", String::new()),
+        Step::Waiting if head.state == State::Deploying => return ("waiting", String::new()),
+        Step::Waiting => return ("not changed", String::new()),
+        Step::Applied(_) if part.spec.is_none() => return ("removed", String::new()),
+        Step::Reverted(_) if part.before.is_none() => return ("removed", String::new()),
+        Step::Applied(at) if part.spec.as_ref().is_some_and(|it| it.mode.is_job()) => (at, "done"),
+        Step::Applied(at) => (at, "up"),
+        Step::Reverted(at) => (at, "restored"),
+    };
+    let service = service.filter(|_| head.state.is_in_progress());
+    match service.map(|service| standing(view, service, at)) {
+        Some(Standing::Waits { why, .. }) if done == "restored" => ("restoring", why),
+        Some(Standing::Waits { why, .. }) => ("starting", why),
+        Some(Standing::Failed(_, why)) => ("failed", why),
+        Some(Standing::Up(_)) | None => (done, String::new()),
+    }
+}

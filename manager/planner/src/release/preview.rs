@@ -1,0 +1,116 @@
+//! A release before it begins: its trial on a copy of the state, and the writes that store it.
+
+use super::{dependencies, writes};
+use crate::control::{self, release};
+use crate::{Mint, Store};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use wsw_api::control::Write;
+use wsw_api::entry::{Entry, Outcome};
+use wsw_api::error::{Error, Result};
+use wsw_api::registry::AuthFrom;
+use wsw_api::release::{MAX_RELEASE_SERVICES, Part, Release, Step};
+use wsw_api::time::Time;
+
+/// Returns the number of a stack's next release, unless one is in progress.
+pub fn next_number(view: &Store, stack: &str) -> Result<u64> {
+    release::next_number(view, stack)
+}
+
+/// Carries out a write on a copy of the state.
+pub fn try_out(copy: &mut Store, write: &Write, now: Time, mint: &mut Mint<'_>) -> Result<Outcome> {
+    let decision = control::handle(copy, write, now, mint)?;
+    let entry = Entry {
+        time: now,
+        changes: decision.changes,
+        ..Entry::default()
+    };
+    copy.apply(copy.index() + 1, &entry);
+    Ok(decision.outcome)
+}
+
+/// Writes the services of a release to a copy of the state, each after those that it depends on.
+/// Returns their warnings, or the first refusal.
+pub fn review(
+    mut copy: Store,
+    parts: &[Arc<Part>],
+    now: Time,
+    mint: &mut Mint<'_>,
+) -> Result<Vec<String>> {
+    if parts.len() > MAX_RELEASE_SERVICES {
+        return Err(Error::invalid(format!(
+            "Services: a release has at most {MAX_RELEASE_SERVICES}"
+        )));
+    }
+    let changed = parts
+        .iter()
+        .filter(|part| part.step == Step::Waiting && part.spec.is_some());
+    let mut left: BTreeMap<&str, &Part> =
+        changed.map(|part| (part.name.as_str(), &**part)).collect();
+    let mut all = Vec::new();
+    while !left.is_empty() {
+        let is_free = |part: &&Part| dependencies(part, |name| left.get(name).copied()).is_empty();
+        let mut next: Vec<&Part> = left.values().copied().filter(is_free).collect();
+        if next.is_empty() {
+            // A cycle, which the write of one of them refuses.
+            next = left.values().copied().collect();
+        }
+        for Part {
+            name, spec, auth, ..
+        } in next
+        {
+            left.remove(name.as_str());
+            let Some(write) =
+                writes::write(&copy, name, spec.as_deref(), auth.clone(), AuthFrom::Spec)
+            else {
+                continue;
+            };
+            let named = |text: &str| format!("service {name}: {text}");
+            let outcome = try_out(&mut copy, &write, now, mint).map_err(|error| Error {
+                message: named(crate::refusal::description(&error.message)),
+                ..error
+            })?;
+            if let Outcome::ServiceCreated { warnings, .. } | Outcome::Warnings(warnings) = outcome
+            {
+                all.extend(warnings.iter().map(|text| named(text)));
+            }
+        }
+    }
+    Ok(all)
+}
+
+/// Returns the writes that store a release and begin it, if its services stay as they are in `view`.
+pub fn begin(view: &Store, release: &Release, parts: &[Arc<Part>]) -> Vec<Write> {
+    let mut groups: Vec<Vec<Arc<Part>>> = vec![Vec::new()];
+    let mut bytes = 0;
+    for part in parts {
+        let size = crate::encoding::size(part);
+        if bytes + size > release::STAGED_BYTES / 2 {
+            groups.push(Vec::new());
+            bytes = 0;
+        }
+        bytes += size;
+        groups
+            .last_mut()
+            .into_iter()
+            .for_each(|group| group.push(part.clone()));
+    }
+    let staged = groups
+        .into_iter()
+        .enumerate()
+        .map(|(at, parts)| Write::StageRelease {
+            release: Box::new(release.clone()),
+            parts,
+            is_first: at == 0,
+        });
+    let changed = parts.iter().filter(|part| part.step == Step::Waiting);
+    let version = |name: &str| view.service_by_name(name).map(|it| it.meta.version);
+    let begin = Write::BeginRelease {
+        stack: release.stack.clone(),
+        id: release.id,
+        versions: changed
+            .map(|it| (it.name.clone(), version(&it.name)))
+            .collect(),
+    };
+    staged.chain([begin]).collect()
+}

@@ -1,0 +1,170 @@
+//! Steps of a release as writes to services. They pass the same checks as those of a user.
+
+use crate::control::release::{changed, put};
+use crate::control::{self, Decision};
+use crate::plan::{Piece, skip_job};
+use crate::revision::rollback_status;
+use crate::{Mint, Store};
+use std::sync::Arc;
+use wsw_api::control::{Rollback, Write};
+use wsw_api::entry::Change;
+use wsw_api::error::Result;
+use wsw_api::registry::{AuthFrom, RegistryAuth};
+use wsw_api::release::{Failure, Part, Release, State, Step};
+use wsw_api::spec::ServiceSpec;
+use wsw_api::time::Time;
+
+/// One step.
+#[derive(Debug)]
+pub(crate) enum Action {
+    Apply(Arc<Release>, Arc<Part>),
+    Revert(Arc<Release>, Arc<Part>),
+    Put(Release),
+    Forget(Vec<Change>),
+}
+
+/// Returns the changes of a step. One that is refused ends the release, or its rollback.
+pub(crate) fn carry_out(view: &Store, action: Action, now: Time, mint: &mut Mint<'_>) -> Piece {
+    let unguarded = |changes| Piece {
+        guards: Vec::new(),
+        changes,
+    };
+    let (head, part, step) = match action {
+        Action::Put(head) => return unguarded(vec![put(head)]),
+        Action::Forget(changes) => return unguarded(changes),
+        Action::Apply(head, part) => (head, part, Step::Applied(now)),
+        Action::Revert(head, part) => (head, part, Step::Reverted(now)),
+    };
+    // An earlier step of the same round may have been refused.
+    if (view.release(&head.stack, head.number)).is_none_or(|it| it.head != head) {
+        return unguarded(Vec::new());
+    }
+    let mut piece = unguarded(vec![Change::ReleaseStep {
+        stack: head.stack.clone(),
+        number: head.number,
+        service: part.name.clone(),
+        step,
+    }]);
+    let written = match step {
+        Step::Applied(_) => apply(view, &head, &part, now, mint),
+        _ => revert(view, &head, &part, now, mint),
+    };
+    match written {
+        Ok(None) => {}
+        Ok(Some(decision)) => {
+            piece.guards = decision.guards;
+            piece.changes.extend(decision.changes);
+        }
+        Err(error) => {
+            let why = super::failure(&part, None, error.message);
+            let head = match head.failure.clone() {
+                None => changed(&head, State::RollingBack, Some(why), now),
+                Some(cause) => changed(&head, State::Paused, Some(stuck(cause, &why)), now),
+            };
+            piece.changes = vec![put(head)];
+        }
+    }
+    piece
+}
+
+/// Adds to the cause of a rollback why it could not complete.
+pub(super) fn stuck(cause: Failure, why: &Failure) -> Failure {
+    let Failure {
+        service, message, ..
+    } = why;
+    Failure {
+        message: format!(
+            "{}; the rollback failed at {service}: {message}",
+            cause.message
+        ),
+        ..cause
+    }
+}
+
+fn apply(
+    view: &Store,
+    head: &Release,
+    part: &Part,
+    now: Time,
+    mint: &mut Mint<'_>,
+) -> Result<Option<Decision>> {
+    let Some(write) = write(
+        view,
+        &part.name,
+        part.spec.as_deref(),
+        part.auth.clone(),
+        AuthFrom::Spec,
+    ) else {
+        return Ok(None);
+    };
+    let mut decision = control::handle(view, &write, now, mint)?;
+    for change in decision
+        .changes
+        .iter_mut()
+        .filter(|_| head.restores.is_some())
+    {
+        if let Change::PutService(service) = change {
+            skip_job(service);
+        }
+    }
+    Ok(Some(decision))
+}
+
+fn revert(
+    view: &Store,
+    head: &Release,
+    part: &Part,
+    now: Time,
+    mint: &mut Mint<'_>,
+) -> Result<Option<Decision>> {
+    // A service that a user has removed stays so, and one may have gone back by its own settings.
+    let is_back = match view.service_by_name(&part.name) {
+        None => part.spec.is_some(),
+        Some(service) => Some(&service.spec) == part.before.as_ref(),
+    };
+    let write = write(
+        view,
+        &part.name,
+        part.before.as_deref(),
+        None,
+        AuthFrom::PreviousSpec,
+    );
+    let Some(write) = write.filter(|_| !is_back) else {
+        return Ok(None);
+    };
+    let mut decision = control::handle(view, &write, now, mint)?;
+    for change in &mut decision.changes {
+        match change {
+            Change::PutService(service) if service.spec.mode.is_job() => skip_job(service),
+            Change::PutService(service) if service.previous_spec.is_some() => {
+                let message = format!("release {} is rolled back", head.number);
+                service.update_status = Some(rollback_status(now, &message));
+            }
+            _ => {}
+        }
+    }
+    Ok(Some(decision))
+}
+
+/// Returns the write that gives a service this spec, or removes it; none if it is gone already.
+pub(super) fn write(
+    view: &Store,
+    name: &str,
+    spec: Option<&ServiceSpec>,
+    auth: Option<RegistryAuth>,
+    from: AuthFrom,
+) -> Option<Write> {
+    let write = match (view.service_by_name(name), spec.cloned().map(Box::new)) {
+        (current, None) => return current.map(|it| Write::RemoveService { id: it.id }),
+        (None, Some(spec)) => Write::CreateService { spec },
+        (Some(current), Some(spec)) => Write::UpdateService {
+            id: current.id,
+            version: current.meta.version,
+            spec,
+            rollback: Rollback::No,
+            is_scaling: false,
+        },
+    };
+    let write = Box::new(write);
+    Some(Write::WithRegistryAuth { write, auth, from })
+}

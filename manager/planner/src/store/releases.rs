@@ -1,0 +1,87 @@
+//! Releases of stacks in the store.
+
+use super::Store;
+use imbl::OrdMap;
+use std::sync::Arc;
+use wsw_api::id::PayloadId;
+use wsw_api::release::{Part, Release, State, Step};
+use wsw_api::spec::ServiceSpec;
+
+/// A release with its services.
+#[derive(Debug, Clone)]
+pub struct StoredRelease {
+    pub head: Arc<Release>,
+    pub parts: OrdMap<String, Arc<Part>>,
+}
+
+impl StoredRelease {
+    /// The specs that it sets, and while it may go back, those that it has replaced.
+    pub fn specs(&self) -> impl Iterator<Item = &Arc<ServiceSpec>> {
+        let may_go_back = self.head.state.is_in_progress();
+        self.parts.values().flat_map(move |part| {
+            let replaced = part.before.iter().filter(move |_| may_go_back);
+            part.spec.iter().chain(replaced)
+        })
+    }
+
+    /// True if one of its specs refers to the secret or config.
+    pub fn uses(&self, payload: &PayloadId) -> bool {
+        let mut references = self.specs().flat_map(|spec| &spec.task.container.payloads);
+        references.any(|reference| reference.id == *payload)
+    }
+}
+
+impl Store {
+    /// All releases, ordered by stack and number.
+    pub fn releases(&self) -> impl Iterator<Item = &StoredRelease> {
+        self.releases.values()
+    }
+
+    /// The releases of a stack, the oldest first. A staged one is the last.
+    pub fn releases_of(
+        &self,
+        stack: &str,
+    ) -> impl DoubleEndedIterator<Item = &StoredRelease> + use<'_> {
+        let all = (stack.to_owned(), 0)..=(stack.to_owned(), u64::MAX);
+        self.releases.range(all).map(|(_, release)| release)
+    }
+
+    pub fn release(&self, stack: &str, number: u64) -> Option<&StoredRelease> {
+        self.releases.get(&(stack.to_owned(), number))
+    }
+
+    /// The last release of a stack that has begun.
+    pub fn last_release(&self, stack: &str) -> Option<&StoredRelease> {
+        self.releases_of(stack)
+            .rfind(|it| it.head.state != State::Staged)
+    }
+
+    /// True unless all services that the releases of a stack name are gone.
+    pub(crate) fn has_released_services(&self, stack: &str) -> bool {
+        let mut names = self.releases_of(stack).rev().flat_map(|it| it.parts.keys());
+        names.any(|name| self.service_by_name(name).is_some())
+    }
+
+    pub(super) fn put_release(&mut self, head: &Arc<Release>, parts: &[Arc<Part>]) {
+        let key = (head.stack.clone(), head.number);
+        let known = self.releases.get(&key).filter(|it| it.head.id == head.id);
+        let mut all = known.map(|it| it.parts.clone()).unwrap_or_default();
+        all.extend(parts.iter().map(|part| (part.name.clone(), part.clone())));
+        let head = head.clone();
+        self.releases
+            .insert(key, StoredRelease { head, parts: all });
+    }
+
+    pub(super) fn set_release_step(&mut self, key: (String, u64), service: &str, step: Step) {
+        let current = self.service_by_name(service).map(|it| it.spec.clone());
+        let release = self.releases.get_mut(&key);
+        let Some(part) = release.and_then(|it| it.parts.get_mut(service)) else {
+            return;
+        };
+        let part = Arc::make_mut(part);
+        part.step = step;
+        if matches!(step, Step::Applied(_)) {
+            part.before = current;
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! Images of a release: their digests and platforms.
+//!
+//! Invariant: as with Compose, a name that a service has already is not looked up at its registry
+//! again unless the user asks for it.
+
+use crate::call::Call;
+use crate::convert::image::name_and_digest;
+use crate::error::ApiError;
+use crate::routes::services;
+use futures_util::{StreamExt, stream};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use wsw_api::image::ImageDescriptor;
+use wsw_api::registry::RegistryAuth;
+use wsw_api::release::Part;
+use wsw_api::spec::{Platform, TaskSpec};
+use wsw_engine_types::release::{ReleaseRequest, ReleasedService};
+use wsw_planner::Store;
+
+/// Images that are looked up at a time.
+const LOOKUPS: usize = 8;
+
+pub(super) fn auth(service: &ReleasedService) -> Option<RegistryAuth> {
+    service
+        .auth
+        .as_deref()
+        .filter(|it| !it.is_empty())
+        .map(RegistryAuth::new)
+}
+
+fn image(service: &ReleasedService) -> &str {
+    service.spec().task().container().image()
+}
+
+/// Returns the running spec if its image is the one that is meant.
+async fn unchanged<'a>(
+    call: &Call,
+    view: &'a Store,
+    service: &ReleasedService,
+) -> Option<&'a TaskSpec> {
+    let current = &view.service_by_name(service.spec().name())?.spec.task;
+    let (running, image) = (&current.container.image, image(service));
+    if running == image && image.contains('@') {
+        return Some(current);
+    }
+    let here = call.backend.image(image).await;
+    let is_local = here.is_ok_and(|it| it.repo_digests.is_empty());
+    let is_same = name_and_digest(running).0 == image;
+    (is_same && (service.unbuilt() || !(service.pull() || is_local))).then_some(current)
+}
+
+/// Adds digests and platforms to the services. Returns warnings.
+pub(super) async fn pin(call: &Call, view: &Store, request: &mut ReleaseRequest) -> Vec<String> {
+    let (mut wanted, mut looked_up) = (BTreeMap::new(), Vec::new());
+    for service in request.services.iter_mut().flatten() {
+        match unchanged(call, view, service).await {
+            Some(current) => set(
+                service,
+                current.container.image.clone(),
+                &current.placement.platforms,
+            ),
+            None if service.unbuilt() => {}
+            None => {
+                wanted.insert(image(service).to_owned(), auth(service));
+                looked_up.push(service);
+            }
+        }
+    }
+    let looks = wanted.into_iter().map(|(image, auth)| async move {
+        let found = call.backend.image_look(&image, auth).await;
+        (image, found)
+    });
+    let found: BTreeMap<String, wsw_api::Result<ImageDescriptor>> =
+        stream::iter(looks.collect::<Vec<_>>())
+            .buffer_unordered(LOOKUPS)
+            .collect()
+            .await;
+    for service in looked_up {
+        let image = image(service).to_owned();
+        if let Some(Ok(found)) = found.get(&image) {
+            let name = name_and_digest(&image).0;
+            set(
+                service,
+                format!("{name}@{}", found.digest),
+                &found.platforms,
+            );
+        }
+    }
+    let missing = found.values().filter_map(|found| found.as_ref().err());
+    missing
+        .map(|error| format!("each node has to find an image by its name: {error}"))
+        .collect()
+}
+
+/// Sets the image, and the platforms unless the service names its own.
+fn set(service: &mut ReleasedService, image: String, platforms: &[Platform]) {
+    let task = service
+        .spec
+        .get_or_insert_default()
+        .task
+        .get_or_insert_default();
+    task.container.get_or_insert_default().image = Some(image);
+    let known = platforms.iter().filter(|it| it.os != "unknown");
+    let known = known.map(|it| wsw_engine_types::Platform {
+        os: Some(it.os.clone()),
+        // Nodes do not tell variants apart.
+        architecture: it.architecture.split('/').next().map(str::to_owned),
+    });
+    let placement = task.placement.get_or_insert_default();
+    placement.platforms.get_or_insert_with(|| known.collect());
+}
+
+/// Checks new WebAssembly images as `service create` does. Returns warnings.
+pub(super) async fn review(
+    call: &Call,
+    view: &Store,
+    parts: &[Arc<Part>],
+) -> Result<Vec<String>, ApiError> {
+    let mut warnings = Vec::new();
+    for part in parts {
+        let current = view
+            .service_by_name(&part.name)
+            .map(|it| &it.spec.task.container);
+        let Some(spec) = part
+            .spec
+            .as_ref()
+            .filter(|it| Some(&it.task.container) != current)
+        else {
+            continue;
+        };
+        let named = |error| super::trial::of("service", &part.name, error);
+        if current.is_none_or(|it| it.image != spec.task.container.image) {
+            services::check_image(call, &spec.task, part.auth.as_ref())
+                .await
+                .map_err(named)?;
+        }
+        let advice = services::review_image(call, &spec.task).await;
+        warnings.extend(advice.map_err(|error| named(error.into()))?);
+    }
+    Ok(warnings)
+}

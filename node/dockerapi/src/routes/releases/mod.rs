@@ -1,0 +1,184 @@
+//! `/wsw/stacks/{name}/releases`: plans a release, begins it, and shows its progress.
+//!
+//! Invariants: a request is tried on a copy of the state first, so a refused one changes nothing. No
+//! answer has the value of a variable or a secret.
+//! Never: waits for a release. The planner carries it out.
+
+mod images;
+mod trial;
+
+use super::payloads::without_value;
+use crate::call::{self, Call};
+use crate::error::{Answer, ApiError};
+use crate::time::rfc3339;
+use futures_util::future::join_all;
+use std::collections::BTreeMap;
+use trial::Trial;
+use wsw_api::control::Write;
+use wsw_api::feature::Feature;
+use wsw_api::release::{DEFAULT_TIMEOUT, Release, State, Step};
+use wsw_api::{Error, host_labels};
+use wsw_engine_types::release::{ReleaseRequest, ReleaseSummary, ServiceProgress};
+use wsw_planner::store::StoredRelease;
+use wsw_planner::{Store, release};
+
+/// Size of a stack with its secrets and configs.
+const MAX_RELEASE_BYTES: usize = 64 << 20;
+
+/// `GET /wsw/stacks/{name}/releases[?number=N]`, the oldest first.
+pub async fn list(call: Call) -> Answer {
+    let view = call.view().await?;
+    let number = call.query.get("number");
+    let is_asked = |it: &&StoredRelease| {
+        it.head.state != State::Staged
+            && number.is_none_or(|asked| asked == it.head.number.to_string())
+    };
+    let all = view.releases_of(&call.name).filter(is_asked);
+    call::ok(&all.map(|it| summary(&view, it)).collect::<Vec<_>>())
+}
+
+fn summary(view: &Store, StoredRelease { head, parts }: &StoredRelease) -> ReleaseSummary {
+    let failure = head.failure.clone().unwrap_or_default();
+    let services = parts.values().map(|part| {
+        let (state, detail) = release::progress(view, head, part);
+        let is_written = matches!(part.step, Step::Applied(_) | Step::Reverted(_));
+        let is_job = part.spec.as_ref().is_some_and(|spec| spec.mode.is_job());
+        ServiceProgress {
+            name: part.name.clone(),
+            state: state.to_owned(),
+            detail,
+            job: is_job && is_written && head.restores.is_none(),
+        }
+    });
+    ReleaseSummary {
+        number: head.number,
+        state: head.state.as_str().to_owned(),
+        created_at: rfc3339(head.created_at),
+        user: head.user.clone(),
+        commit: head.commit.clone(),
+        restores: head.restores.unwrap_or(0),
+        error: failure.message,
+        failed_service: failure.service,
+        failed_task: failure.task.map(|id| id.to_string()).unwrap_or_default(),
+        services: services.collect(),
+    }
+}
+
+/// `POST /wsw/stacks/{name}/releases[?dryRun=1]`.
+pub async fn create(mut call: Call) -> Answer {
+    let request = call.json_within::<ReleaseRequest>(MAX_RELEASE_BYTES).await;
+    let mut request = request.map_err(|error| ApiError {
+        message: without_value(error.message),
+        ..error
+    })?;
+    let view = call.view().await?;
+    let number = release::next_number(&view, &call.name)?;
+    let mut warnings = images::pin(&call, &view, &mut request).await;
+    let trial = Trial::run(&call, &view, &request).await?;
+    let mut plan = trial.plan(&view, number);
+    warnings.extend(images::review(&call, &view, &trial.parts).await?);
+    plan.warnings.extend(warnings);
+    if request
+        .token
+        .as_ref()
+        .is_some_and(|token| *token != plan.token)
+    {
+        return Err(changed(&call.name));
+    }
+    if plan.number == 0 || call.query.flag("dryRun") {
+        return call::ok(&plan);
+    }
+    if request.services().iter().any(|service| service.unbuilt()) {
+        return Err(ApiError::invalid("Services.Unbuilt: it is for a dry run"));
+    }
+    let (view, trial) = store_objects(&call, view, trial, &request).await?;
+    plan.warnings.extend(spread(&call, &view, &trial).await);
+    let restored = request.restores.and_then(|it| view.release(&call.name, it));
+    let head = Release {
+        stack: call.name.clone(),
+        number,
+        id: rand::random(),
+        user: request.user().to_owned(),
+        commit: restored
+            .map_or(request.commit(), |it| &it.head.commit)
+            .to_owned(),
+        timeout: request
+            .timeout
+            .filter(|it| *it > 0)
+            .unwrap_or(DEFAULT_TIMEOUT),
+        restores: request.restores,
+        ..Release::default()
+    };
+    for write in release::begin(&view, &head, &trial.parts) {
+        call.backend.write(write).await?;
+    }
+    call::ok(&plan)
+}
+
+fn changed(stack: &str) -> ApiError {
+    Error::conflict(format!(
+        "stack {stack} was changed after the plan was made; deploy again"
+    ))
+    .into()
+}
+
+/// Stores the new networks, secrets and configs, which no service uses yet. Returns the state with them,
+/// and the services with their real ids.
+async fn store_objects(
+    call: &Call,
+    view: Store,
+    trial: Trial,
+    request: &ReleaseRequest,
+) -> Result<(Store, Trial), ApiError> {
+    if trial.objects.is_empty() {
+        return Ok((view, trial));
+    }
+    for write in &trial.objects {
+        call.backend.write(write.clone()).await?;
+    }
+    let after = call.view().await?;
+    let again = Trial::run(call, &after, request).await?;
+    if !again.objects.is_empty() || again.seen(&after) != trial.seen(&view) {
+        return Err(changed(&call.name));
+    }
+    Ok((after, again))
+}
+
+/// Gives a second node the new images that only this one has. Returns warnings.
+async fn spread(call: &Call, view: &Store, trial: &Trial) -> Vec<String> {
+    let mut new = BTreeMap::new();
+    for spec in trial.parts.iter().filter_map(|part| part.spec.as_ref()) {
+        let current = view.service_by_name(&spec.annotations.name);
+        let known = current.map(|it| host_labels::images(&it.spec.task.container));
+        let mut images = host_labels::images(&spec.task.container);
+        images.retain(|image| !known.iter().flatten().any(|known| known == image));
+        new.extend(
+            images
+                .into_iter()
+                .map(|image| (image, &spec.task.placement.platforms)),
+        );
+    }
+    let copies = new
+        .iter()
+        .map(|(image, platforms)| call.backend.image_spread(image, platforms));
+    join_all(copies).await.into_iter().flatten().collect()
+}
+
+/// `POST /wsw/stacks/{name}/cancel`.
+pub async fn cancel(call: Call) -> Answer {
+    let stack = call.name.clone();
+    write(&call, Write::CancelRelease { stack }).await
+}
+
+/// `DELETE /wsw/stacks/{name}/releases`.
+pub async fn prune(call: Call) -> Answer {
+    let stack = call.name.clone();
+    write(&call, Write::PruneReleases { stack }).await
+}
+
+async fn write(call: &Call, write: Write) -> Answer {
+    // A leader of an earlier version could not read it.
+    call.view().await?.require(Feature::Releases)?;
+    call.backend.write(write).await?;
+    call::empty()
+}

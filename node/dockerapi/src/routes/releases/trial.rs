@@ -1,0 +1,327 @@
+//! A release tried on a copy of the state, by the code that will decide about it: its objects, its
+//! services, and their differences to what runs.
+
+use super::images;
+use crate::call::Call;
+use crate::convert::{changed_settings, network, payload, service};
+use crate::error::ApiError;
+use crate::routes::{networks, service_networks};
+use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use wsw_api::automation::STACK;
+use wsw_api::control::Write;
+use wsw_api::network::NetworkScope;
+use wsw_api::payload::{Payload, PayloadKind, PayloadSpec};
+use wsw_api::registry::RegistryAuth;
+use wsw_api::release::{Part, State, Step};
+use wsw_api::spec::ServiceSpec;
+use wsw_api::{Error, PayloadId};
+use wsw_engine_types::network::NetworkCreate;
+use wsw_engine_types::release::{PlannedChange, ReleasePlan, ReleaseRequest, ReleasedService};
+use wsw_planner::{Store, release};
+
+/// Outcome of the trial.
+#[derive(Default)]
+pub(super) struct Trial {
+    /// Writes of networks, secrets and configs.
+    pub objects: Vec<Write>,
+    pub parts: Vec<Arc<Part>>,
+    changes: Vec<PlannedChange>,
+    warnings: Vec<String>,
+    /// Versions of the stack's own secrets and configs, by name.
+    payloads: BTreeMap<(PayloadKind, String), PayloadId>,
+}
+
+/// Names the object in an error.
+pub(super) fn of(kind: &str, name: &str, error: ApiError) -> ApiError {
+    ApiError {
+        message: format!("{kind} {name}: {}", error.message),
+        ..error
+    }
+}
+
+impl Trial {
+    pub(super) async fn run(
+        call: &Call,
+        view: &Store,
+        request: &ReleaseRequest,
+    ) -> Result<Self, ApiError> {
+        let (mut trial, mut copy) = (Self::default(), view.clone());
+        for body in request.networks() {
+            let added = trial.add_network(call, &mut copy, body.clone()).await;
+            added.map_err(|error| of("network", body.name(), error))?;
+        }
+        for (kind, all) in [
+            (PayloadKind::Secret, request.secrets()),
+            (PayloadKind::Config, request.configs()),
+        ] {
+            for body in all {
+                let spec = payload::read(body.clone()).map_err(ApiError::from);
+                let added = spec.and_then(|spec| trial.add_payload(call, &mut copy, kind, spec));
+                added.map_err(|error| of(kind.as_str(), body.name(), error))?;
+            }
+        }
+        let mut wanted = restored(view, &call.name, request.restores)?;
+        for service in request.services() {
+            let name = service.spec().name();
+            let spec = trial
+                .read(call, &copy, service)
+                .map_err(|error| of("service", name, error))?;
+            if wanted
+                .insert(name.to_owned(), (Some(spec), images::auth(service)))
+                .is_some()
+            {
+                return Err(ApiError::invalid(format!(
+                    "Services: {name} is named twice"
+                )));
+            }
+        }
+        for service in view.services().filter(|it| is_of(&it.spec, &call.name)) {
+            let is_kept = request.kept().iter().any(|name| name == service.name());
+            let spec = is_kept.then(|| ServiceSpec::clone(&service.spec));
+            wanted
+                .entry(service.name().to_owned())
+                .or_insert((spec, None));
+        }
+        for (name, (spec, auth)) in wanted {
+            let added = trial.add_service(view, &call.name, name.clone(), spec, auth);
+            added.map_err(|error| of("service", &name, error))?;
+        }
+        let warnings = release::review(copy, &trial.parts, call.backend.now(), &mut rand::random)?;
+        trial.warnings.extend(warnings);
+        Ok(trial)
+    }
+
+    fn note(&mut self, kind: &str, name: &str, action: &str, details: Vec<String>) {
+        self.changes.push(PlannedChange {
+            kind: kind.to_owned(),
+            name: name.to_owned(),
+            action: action.to_owned(),
+            details,
+        });
+    }
+
+    fn write(&mut self, call: &Call, copy: &mut Store, write: Write) -> Result<(), ApiError> {
+        release::try_out(copy, &write, call.backend.now(), &mut rand::random)?;
+        self.objects.push(write);
+        Ok(())
+    }
+
+    async fn add_network(
+        &mut self,
+        call: &Call,
+        copy: &mut Store,
+        mut body: NetworkCreate,
+    ) -> Result<(), ApiError> {
+        let mut options = call.backend.network_options(body.driver());
+        options.extend(body.options.take().unwrap_or_default());
+        body.options = Some(options);
+        let spec = network::read(body)?;
+        let name = spec.annotations.name.clone();
+        if let Some(known) = copy.network_by_name(&name).map(|it| &it.spec) {
+            if (known.internal, &known.ipam.pools, &known.driver)
+                != (spec.internal, &spec.ipam.pools, &spec.driver)
+            {
+                self.warnings.push(format!(
+                    "network {name} exists with other settings, which it keeps"
+                ));
+            }
+            return Ok(());
+        }
+        if spec.scope == NetworkScope::Local {
+            return Err(ApiError::invalid(
+                "Scope: services need a network of the swarm",
+            ));
+        }
+        networks::check_new(call, &spec).await?;
+        self.note("network", &name, "create", Vec::new());
+        self.write(
+            call,
+            copy,
+            Write::CreateNetwork {
+                spec: Box::new(spec),
+            },
+        )
+    }
+
+    /// Chooses the version of a secret or config. An earlier one with the same content serves again,
+    /// so that the release after a rollback replaces no task without need.
+    fn add_payload(
+        &mut self,
+        call: &Call,
+        copy: &mut Store,
+        kind: PayloadKind,
+        spec: PayloadSpec,
+    ) -> Result<(), ApiError> {
+        let name = spec.annotations.name.clone();
+        let same = |store: &Store| {
+            let is_same = |it: &&Arc<Payload>| {
+                let version = it.name().strip_prefix(&name);
+                (it.kind, &it.family)
+                    == (
+                        kind,
+                        &store.payload_by_name(kind, &name).unwrap_or(it).family,
+                    )
+                    && version.is_some_and(|it| it.is_empty() || it.starts_with(".v"))
+                    && (&it.spec.data, it.spec.templated) == (&spec.data, spec.templated)
+                    && it.spec.annotations.labels == spec.annotations.labels
+            };
+            let versions = store.payloads().filter(is_same);
+            let best =
+                versions.max_by_key(|it| (!store.payload_users(&it.id).is_empty(), it.version));
+            best.map(|it| it.id)
+        };
+        if same(copy).is_none() {
+            let spec = Box::new(spec.clone());
+            let (action, write) = match copy.payload_by_name(kind, &name) {
+                None => ("create", Write::CreatePayload { kind, spec }),
+                Some(_) if spec.data.reveal().is_empty() => {
+                    return Err(ApiError::invalid("it is empty"));
+                }
+                Some(old) => (
+                    "update",
+                    Write::UpdatePayload {
+                        id: old.id,
+                        version: old.meta.version,
+                        spec,
+                    },
+                ),
+            };
+            self.note(kind.as_str(), &name, action, Vec::new());
+            self.write(call, copy, write)?;
+        }
+        self.payloads
+            .extend(same(copy).map(|id| ((kind, name.clone()), id)));
+        Ok(())
+    }
+
+    /// Converts a service as `service create` does.
+    fn read(
+        &self,
+        call: &Call,
+        copy: &Store,
+        given: &ReleasedService,
+    ) -> Result<ServiceSpec, ApiError> {
+        let mut body = given.spec().clone();
+        let has_host = service_networks::resolve_targets(&call.backend.local(), copy, &mut body)?;
+        if let Some(container) = body.task.as_mut().and_then(|it| it.container.as_mut()) {
+            let id = |kind, name: &str| {
+                let own = self.payloads.get(&(kind, name.to_owned())).copied();
+                let found = own.or_else(|| Some(copy.payload_by_name(kind, name)?.id));
+                let missing = || {
+                    Error::not_found(format!(
+                        "{} {name} is external, and does not exist",
+                        kind.as_str()
+                    ))
+                };
+                found.map(|id| id.to_string()).ok_or_else(missing)
+            };
+            for secret in container.secrets.iter_mut().flatten() {
+                secret.id = Some(id(PayloadKind::Secret, secret.name())?);
+            }
+            for config in container.configs.iter_mut().flatten() {
+                config.id = Some(id(PayloadKind::Config, config.name())?);
+            }
+        }
+        let mut spec = service::read(body)?;
+        spec.task.host_network = has_host;
+        service_networks::add_known_specs(copy, &mut spec.task);
+        Ok(spec)
+    }
+
+    fn add_service(
+        &mut self,
+        view: &Store,
+        stack: &str,
+        name: String,
+        mut spec: Option<ServiceSpec>,
+        auth: Option<RegistryAuth>,
+    ) -> Result<(), ApiError> {
+        let current = view.service_by_name(&name).map(|it| &it.spec);
+        if current.is_some_and(|it| !is_of(it, stack))
+            || spec.as_ref().is_some_and(|it| !is_of(it, stack))
+        {
+            return Err(Error::conflict(format!("it is not of the stack {stack}")).into());
+        }
+        if let Some(spec) = &mut spec {
+            // A restart by hand is no difference.
+            spec.task.force_update = current.map_or(0, |it| it.task.force_update);
+            changed_settings::check(&spec.task, current.map(|it| &it.task))?;
+        }
+        let (action, details) = match (current, &spec) {
+            (_, None) => ("remove", Vec::new()),
+            (None, Some(_)) => ("create", Vec::new()),
+            (Some(old), Some(new)) => match release::difference(old, new) {
+                details if details.is_empty() => ("none", details),
+                details => ("update", details),
+            },
+        };
+        self.note("service", &name, action, details);
+        self.parts.push(Arc::new(Part {
+            name,
+            spec: spec.map(Arc::new),
+            auth,
+            step: if action == "none" {
+                Step::Unchanged
+            } else {
+                Step::Waiting
+            },
+            before: None,
+        }));
+        Ok(())
+    }
+
+    /// Digest of the specs that the release would replace.
+    pub(super) fn seen(&self, view: &Store) -> [u8; 32] {
+        let mut digest = Sha256::new();
+        for part in &self.parts {
+            let current = view.service_by_name(&part.name).map(|it| &it.spec);
+            digest.update(format!("{current:?}"));
+        }
+        digest.finalize().into()
+    }
+
+    /// Describes the release. Its token changes with the stack, and with what the plan says.
+    pub(super) fn plan(&self, view: &Store, number: u64) -> ReleasePlan {
+        let said = format!("{number} {:?} {:?}", self.changes, self.seen(view));
+        let has_changes = self.changes.iter().any(|it| it.action != "none");
+        ReleasePlan {
+            number: if has_changes { number } else { 0 },
+            token: hex::encode(Sha256::digest(said)),
+            changes: self.changes.clone(),
+            warnings: self.warnings.clone(),
+        }
+    }
+}
+
+type Wanted = BTreeMap<String, (Option<ServiceSpec>, Option<RegistryAuth>)>;
+
+fn is_of(spec: &ServiceSpec, stack: &str) -> bool {
+    spec.annotations
+        .labels
+        .get(STACK)
+        .is_some_and(|own| own == stack)
+}
+
+/// Returns the services of the release that is to be restored.
+fn restored(view: &Store, stack: &str, number: Option<u64>) -> Result<Wanted, Error> {
+    let Some(number) = number else {
+        return Ok(Wanted::new());
+    };
+    let found = view
+        .release(stack, number)
+        .filter(|it| it.head.state != State::Staged);
+    let found =
+        found.ok_or_else(|| Error::not_found(format!("stack {stack} has no release {number}")))?;
+    if found.head.state != State::Complete {
+        return Err(Error::conflict(format!(
+            "release {number} of stack {stack} did not complete"
+        )));
+    }
+    let parts = found.parts.values().filter_map(|part| {
+        let spec = ServiceSpec::clone(part.spec.as_ref()?);
+        Some((part.name.clone(), (Some(spec), part.auth.clone())))
+    });
+    Ok(parts.collect())
+}

@@ -1,0 +1,223 @@
+//! `wsw deploy` when something goes wrong: builds fail, users get in each other's way, processes die.
+
+use crate::deploy::{mixed_swarm, write_system};
+use crate::harness::project::Project;
+use crate::harness::{
+    self, Follow, Managers, Node, Root, Setup, guest, kill, require, run, until_value,
+};
+use rustix::process::Signal;
+use std::io::{BufRead, BufReader, Write};
+use std::process::Stdio;
+
+/// A node without root.
+fn ticking() -> Node {
+    let node = Node::swarm_with(Setup {
+        ordinary_user: true,
+        ..Setup::default()
+    });
+    harness::load_everywhere([&node], "tick", &guest("tick"));
+    node
+}
+
+/// A service of this version, with more keys.
+fn service(version: u8, keys: &str) -> String {
+    format!("{{image: tick, environment: [V={version}], {keys}}}")
+}
+
+fn version(node: &Node, service: &str) -> String {
+    let spec = node.json(&format!("/services/app_{service}"));
+    spec["Spec"]["TaskTemplate"]["ContainerSpec"]["Env"][0]
+        .as_str()
+        .unwrap()
+        .to_owned()
+}
+
+const NOWHERE: &str =
+    "deploy: {placement: {constraints: [node.labels.none==1]}, rollback_config: {monitor: 200ms}}";
+
+#[test]
+fn failed_build_changes_nothing() {
+    require!(Root);
+    let node = Node::swarm();
+    let project = Project::new("services: {web: {build: .}}");
+    write_system(&project, "echo the compiler says no; exit 7");
+    let failed = project.deploy(&node);
+    assert_eq!(failed.code, 1);
+    for part in [
+        "| the compiler says no",
+        "The build of web failed",
+        "Nothing was deployed",
+    ] {
+        assert!(failed.err.contains(part), "{failed}");
+    }
+    assert_eq!(node.line("stack ls --format {{.Name}}").ok(), "");
+    assert!(!node.line("network ls").ok().contains("app_"));
+}
+
+#[test]
+fn refused_service_changes_nothing() {
+    let node = ticking();
+    let project = Project::new(&format!(
+        "services: {{a: {}, b: {}}}\nsecrets: {{key: {{file: compose.yaml}}}}",
+        service(1, "secrets: [key]"),
+        service(1, "labels: {wsw.scale.max: many}")
+    ));
+    let refused = project.deploy(&node).failed();
+    assert!(
+        refused.contains("service app_b") && refused.contains("wsw.scale.max"),
+        "{refused}"
+    );
+    assert_eq!(
+        node.line("service ls -q").ok() + &node.line("secret ls -q").ok(),
+        ""
+    );
+}
+
+#[test]
+fn service_without_a_node_is_rolled_back_or_cancelled() {
+    let node = ticking();
+    let project = Project::new(&format!("services: {{a: {}}}", service(1, "deploy: *fast")));
+    // Nobody answers the question.
+    assert!(
+        run(&mut project.command(&node, ""))
+            .failed()
+            .contains("--yes")
+    );
+    project.deploy(&node).ok();
+    let tasks = node.running("app_a");
+    project.compose(&format!(
+        "services: {{a: {}, b: {}}}",
+        service(1, "deploy: *fast"),
+        service(2, NOWHERE)
+    ));
+    let failed = run(&mut project.command(&node, "-y --timeout 1s")).failed();
+    assert!(
+        failed.contains("b failed: no progress for 1 s: no suitable node"),
+        "{failed}"
+    );
+
+    let waiting = Follow::start(&mut project.command(&node, "-y"));
+    waiting.line("the reason", |line| line.contains("no suitable node"));
+    let second = project.deploy(&node).failed();
+    assert!(
+        second.contains("release 3") && second.contains("app"),
+        "{second}"
+    );
+    node.line("stack rollback app").ok();
+    assert_eq!(waiting.end(), 1);
+    assert_eq!(node.releases(), "1 complete, 2 rolled back, 3 rolled back");
+    assert_eq!(node.running("app_a"), tasks);
+    assert_eq!(node.line("service ls -q").ok().lines().count(), 1);
+}
+
+#[test]
+fn change_after_the_plan_refuses_the_release() {
+    let node = ticking();
+    let file = |version| format!("services: {{a: {}}}", service(version, "deploy: *fast"));
+    let project = Project::new(&file(1));
+    project.deploy(&node).ok();
+    project.compose(&file(2));
+    let mut command = project.command(&node, "");
+    let mut asking = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut plan = BufReader::new(asking.stdout.take().unwrap());
+    plan.read_until(b'?', &mut Vec::new()).unwrap();
+    node.line("service update -d --env-add V=9 app_a").ok();
+    asking.stdin.take().unwrap().write_all(b"y\n").unwrap();
+    let error = String::from_utf8(asking.wait_with_output().unwrap().stderr).unwrap();
+    assert!(error.contains("was changed after the plan"), "{error}");
+    assert_eq!(
+        (version(&node, "a"), node.releases()),
+        ("V=9".into(), "1 complete".into())
+    );
+    // The change by hand is a difference like any other.
+    project.compose(&file(1));
+    assert!(project.deploy(&node).ok().contains("environment V"));
+}
+
+#[test]
+fn release_outlives_the_client_and_the_leader_at_each_step() {
+    let mut managers = Managers::of(3);
+    harness::load_everywhere(&managers.nodes, "tick", &guest("tick"));
+    let file = |version| {
+        let after = |name| format!("depends_on: [{name}], deploy: *fast");
+        format!(
+            "services: {{a: {}, b: {}, c: {}}}",
+            service(version, "deploy: *fast"),
+            service(version, &after("a")),
+            service(version, &after("b"))
+        )
+    };
+    let project = Project::new(&file(1));
+    project.deploy(&managers.nodes[0]).ok();
+    for (number, step) in (2..)
+        .zip(["a: ", "b: up", "c: up"])
+        .take(harness::sized(2, 3))
+    {
+        project.compose(&file(number));
+        let leader = managers.leader(0);
+        let other = managers.others(leader)[0];
+        let client = Follow::start(&mut project.command(&managers.nodes[other], "-y"));
+        client.line(step, |line| line.starts_with(step));
+        let has_client = number % 2 == 1;
+        if !has_client {
+            kill(client.pid(), Signal::KILL);
+        }
+        managers.nodes[leader].kill();
+        let node = &managers.nodes[other];
+        node.wait_release(&format!("{number} complete"));
+        assert_eq!(
+            ["a", "b", "c"].map(|name| version(node, name)),
+            [(); 3].map(|()| format!("V={number}"))
+        );
+        if has_client {
+            assert_eq!(client.end(), 0);
+        }
+        managers.nodes[leader].restart();
+        managers.wait_settled(0, 3);
+    }
+}
+
+#[test]
+fn death_during_a_build_changes_nothing() {
+    require!(Root);
+    let (mut cluster, other) = mixed_swarm();
+    let project = Project::new("services: {web: {build: ., deploy: *fast}}");
+    write_system(
+        &project,
+        &format!("[ $TARGETARCH != {other} ] || sleep 1000"),
+    );
+    let steps = |node: &Node| !harness::containers::contained(node.data_root()).is_empty();
+    let client = Follow::start(&mut project.command(&cluster.manager, "-y"));
+    until_value(
+        "the step on the worker",
+        || steps(&cluster.workers[0]),
+        |runs| *runs,
+    );
+    kill(client.pid(), Signal::KILL);
+    until_value(
+        "the end of the step",
+        || steps(&cluster.workers[0]),
+        |runs| !runs,
+    );
+
+    let client = Follow::start(&mut project.command(&cluster.manager, "-y"));
+    until_value(
+        "the step on the worker",
+        || steps(&cluster.workers[0]),
+        |runs| *runs,
+    );
+    cluster.workers[0].kill();
+    client.line("the error", |line| line.contains("The build of web failed"));
+    assert_eq!(client.end(), 1);
+    assert_eq!(cluster.manager.line("service ls -q").ok(), "");
+
+    cluster.workers[0].restart();
+    cluster.wait_states(&["ready"], 2);
+    write_system(&project, "true");
+    project.deploy(&cluster.manager).ok();
+}

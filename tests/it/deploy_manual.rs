@@ -1,0 +1,82 @@
+//! `docs/deploying.md`, run as it is written.
+
+use crate::harness::programs::{program_images, programs};
+use crate::harness::{
+    Cluster, Net, Prerequisite::Program, Root, WSW, require, run, run_with_input, until,
+};
+use crate::manual::search_path;
+use std::path::Path;
+use wsw_tidy::pages::shown_files;
+
+pub(crate) const PAGE: &str = "docs/deploying.md";
+
+/// What the page needs of the image `postgres`, on top of Debian's PostgreSQL.
+const POSTGRES: &[u8] = br##"FROM shop/postgres
+USER root
+RUN busybox ln -s /usr/lib/postgresql/*/bin/* /bin/; echo 'PGPASSWORD=$(cat $POSTGRES_PASSWORD_FILE) psql -U postgres -c "select 1" "$@"' | busybox sed '1i#!/bin/sh' > /bin/pg_isready; busybox chmod +x /bin/pg_isready
+RUN busybox mkdir -p /var/lib/postgresql/data && busybox chown web /var/lib/postgresql/data
+USER web
+ENV PGDATA=/var/lib/postgresql/data/db
+CMD ["sh", "-c", "[ -d $PGDATA ] || { /usr/lib/postgresql/*/bin/initdb -U postgres --no-locale --no-sync --wal-segsize=1 -A md5 --pwfile=$POSTGRES_PASSWORD_FILE && echo host all all all md5 >> $PGDATA/pg_hba.conf; }; exec /usr/lib/postgresql/*/bin/postgres -k /tmp -h '*' -c shared_buffers=16MB"]
+"##;
+
+#[test]
+fn application_is_deployed_backed_up_updated_and_rolled_back() {
+    require!(Root, programs(), Program("restic"));
+    let net = Net::of(1);
+    let cluster = Cluster::on(&net);
+    net.hosts[0].enter_thread();
+    let node = &cluster.manager;
+    let [.., postgres] = program_images(node.directory());
+    node.line(&format!("load -q -i {}", postgres.display()))
+        .ok();
+    assert_eq!(
+        run_with_input(
+            &mut node.client(WSW.as_ref(), &["build", "-t", "postgres:17", "-"]),
+            POSTGRES
+        )
+        .1,
+        0
+    );
+    node.line("tag eon01/infinite busybox").ok();
+    let directory = tempfile::tempdir().unwrap();
+    let backups = node.directory().join("backups").display().to_string();
+    let text = std::fs::read_to_string(wsw_tidy::root().join(PAGE))
+        .unwrap()
+        .replace("/srv/backups", &backups);
+    for (name, content) in shown_files(&text) {
+        std::fs::write(directory.path().join(name), content).unwrap();
+    }
+    let prose = text.split("```").step_by(2);
+    let mut compared = 0;
+    for line in prose
+        .flat_map(str::lines)
+        .filter_map(|line| line.strip_prefix("    "))
+    {
+        let shell = || {
+            let mut shell = node.client(Path::new("bash"), &["-c", &format!("{line}\n")]);
+            run(shell
+                .current_dir(&directory)
+                .env("PATH", search_path(&[Path::new(*WSW)]))
+                .env("no_proxy", "*"))
+        };
+        match line.split_once("# ").map(|it| it.1) {
+            Some("exits with 1") => assert_eq!(shell().code, 1),
+            Some(shown) => until(line, || {
+                Some(shell())
+                    .filter(|it| it.code != 0 || !it.out.contains(shown))
+                    .map_or(Ok(()), |it| Err(it.to_string()))
+            }),
+            None => drop(shell().ok()),
+        }
+        compared += usize::from(line.contains("# "));
+    }
+    assert!(compared >= 5, "only {compared} results are shown");
+    assert_eq!(
+        node.line("volume snapshots -q shop_rows")
+            .ok()
+            .lines()
+            .count(),
+        1
+    );
+}

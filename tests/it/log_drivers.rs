@@ -1,0 +1,271 @@
+//! Log drivers with a receiver, and receivers that are away.
+
+use crate::harness::gateway::{Kind, for_each_kind};
+use crate::harness::{
+    Cluster, Node, Root, Setup, free_tcp_port, guest, require, sized, until_value,
+};
+use parking_lot::Mutex;
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream, UdpSocket};
+use std::os::unix::net::UnixDatagram;
+use std::sync::Arc;
+
+for_each_kind!(
+    all_drivers_deliver_and_keep_the_local_log,
+    lines_wait_for_the_receiver_across_a_crash
+);
+
+/// Everything that has arrived at one address. Its threads end with the test's process.
+#[derive(Clone, Default)]
+struct Received(Arc<Mutex<Vec<u8>>>);
+
+impl Received {
+    /// With `is_http`, each request is answered.
+    fn tcp(port: u16, is_http: bool) -> Self {
+        let (this, listener) = (
+            Self::default(),
+            TcpListener::bind(("127.0.0.1", port)).unwrap(),
+        );
+        let all = this.clone();
+        std::thread::spawn(move || {
+            for stream in listener.incoming().flatten() {
+                let all = all.clone();
+                std::thread::spawn(move || all.read(stream, is_http));
+            }
+        });
+        this
+    }
+
+    fn read(&self, mut stream: TcpStream, is_http: bool) {
+        let mut buffer = vec![0; 1 << 16];
+        while let Ok(length @ 1..) = stream.read(&mut buffer) {
+            self.0.lock().extend(&buffer[..length]);
+            if is_http && buffer[..length].ends_with(b"]}]}") {
+                let _ = stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n");
+            }
+        }
+    }
+
+    fn datagrams(receive: impl Fn(&mut [u8]) -> std::io::Result<usize> + Send + 'static) -> Self {
+        let this = Self::default();
+        let (all, mut buffer) = (this.clone(), vec![0; 1 << 16]);
+        std::thread::spawn(move || {
+            while let Ok(length) = receive(&mut buffer) {
+                let mut plain = Vec::new();
+                if flate2::read::GzDecoder::new(&buffer[..length])
+                    .read_to_end(&mut plain)
+                    .is_err()
+                {
+                    plain = buffer[..length].to_vec();
+                }
+                all.0.lock().extend(plain);
+            }
+        });
+        this
+    }
+
+    #[track_caller]
+    fn wait(&self, parts: &[&str]) -> String {
+        let text = || String::from_utf8_lossy(&self.0.lock()).into_owned();
+        until_value(&format!("{parts:?}"), text, |text| {
+            parts.iter().all(|part| text.contains(part))
+        })
+    }
+}
+
+/// Creates a service that prints `sleep:0` and so on, one line for each number, and exits.
+fn print(node: &Node, kind: Kind, name: &str, flags: &str, lines: usize) {
+    let steps: Vec<String> = (0..lines).map(|at| format!("read:{at}")).collect();
+    let program = match kind {
+        Kind::Container => vec![
+            "eon01/infinite",
+            "sh",
+            "-c",
+            "for it; do echo $it !; done",
+            "sh",
+        ],
+        Kind::Wasm => vec!["files"],
+    };
+    let create = format!("service create -d --name {name} --restart-condition none {flags}");
+    node.line_with(
+        &create,
+        &[
+            &program,
+            &steps.iter().map(String::as_str).collect::<Vec<_>>(),
+        ],
+    )
+    .ok();
+}
+
+/// A node with a `/run` of its own, so that the journal's socket is the test's.
+fn node(kind: Kind) -> (Node, tempfile::TempDir) {
+    let run = tempfile::tempdir().unwrap();
+    let script = format!(
+        "mkdir -p /run/systemd && mount --bind {} /run/systemd && exec \"$@\"",
+        run.path().display()
+    );
+    let node = Node::swarm_with(Setup {
+        prefix: [
+            "unshare",
+            "--mount",
+            "--propagation",
+            "slave",
+            "sh",
+            "-c",
+            &script,
+            "sh",
+        ]
+        .map(String::from)
+        .into(),
+        ..Setup::default()
+    });
+    match kind {
+        Kind::Container => drop(
+            node.line(&format!(
+                "load -i {}",
+                crate::harness::containers::infinite(node.directory()).display()
+            ))
+            .ok(),
+        ),
+        Kind::Wasm => crate::harness::load_everywhere([&node], "files", &guest("files")),
+    }
+    (node, run)
+}
+
+fn all_drivers_deliver_and_keep_the_local_log(kind: Kind) {
+    let (node, run) = node(kind);
+    std::fs::create_dir(run.path().join("journal")).unwrap();
+    let journal = UnixDatagram::bind(run.path().join("journal/socket")).unwrap();
+    let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let [syslog, fluentd, loki] = [(); 3].map(|()| free_tcp_port());
+    let options = [
+        "journald".to_owned(),
+        format!(
+            "gelf --log-opt gelf-address=udp://{}",
+            udp.local_addr().unwrap()
+        ),
+        format!(
+            "syslog --log-opt syslog-address=tcp://127.0.0.1:{syslog} --log-opt syslog-format=rfc5424 --log-opt syslog-facility=local1"
+        ),
+        format!("fluentd --log-opt fluentd-address=127.0.0.1:{fluentd}"),
+        format!(
+            "loki --log-opt loki-url=http://127.0.0.1:{loki}/loki/api/v1/push --log-opt loki-tenant-id=team"
+        ),
+    ];
+    let receivers: [(Received, &[&str]); 5] = [
+        (
+            Received::datagrams(move |it| journal.recv(it)),
+            &[
+                "PRIORITY=6\n",
+                "MESSAGE=read:1 !",
+                "CONTAINER_TAG=mine\n",
+                "CONTAINER_NAME=s0.1.",
+            ],
+        ),
+        (
+            Received::datagrams(move |it| udp.recv(it)),
+            &[
+                r#""short_message":"read:1 !"#,
+                r#""_tag":"mine""#,
+                r#""version":"1.1""#,
+            ],
+        ),
+        (
+            Received::tcp(syslog, false),
+            &["<142>1 ", " mine - read:1 !"],
+        ),
+        (
+            Received::tcp(fluentd, false),
+            &["mine", "container_name", "stdout", "read:1 !"],
+        ),
+        (
+            Received::tcp(loki, true),
+            &[
+                "POST /loki/api/v1/push",
+                "team\r\n",
+                r#""swarm_service":"s4""#,
+                "read:1 !",
+            ],
+        ),
+    ];
+    for (at, options) in options.iter().enumerate() {
+        print(
+            &node,
+            kind,
+            &format!("s{at}"),
+            &format!("--log-driver {options} --log-opt tag=mine"),
+            2,
+        );
+    }
+    for (at, (receiver, parts)) in receivers.iter().enumerate() {
+        receiver.wait(parts);
+        assert!(
+            node.line(&format!("service logs --raw s{at}"))
+                .ok()
+                .contains("read:1 !")
+        );
+    }
+    let refused = node
+        .line("service create -d --log-driver gelf --log-opt gelf-address=nowhere files")
+        .failed();
+    assert!(refused.contains("gelf-address"), "{refused}");
+}
+
+fn lines_wait_for_the_receiver_across_a_crash(kind: Kind) {
+    let mut cluster = Cluster::of(0);
+    kind.load(&cluster);
+    let (node, port, lines) = (&mut cluster.manager, free_tcp_port(), 3_000);
+    let flags = format!(
+        "--log-driver syslog --log-opt syslog-address=tcp://127.0.0.1:{port} --log-opt tag={{{{.Name}}}}"
+    );
+    for name in ["kept", "removed"] {
+        print(node, kind, name, &flags, lines);
+        node.wait_task(name, "complete");
+    }
+    node.line("service rm removed").ok();
+    until_value(
+        "a warning",
+        || node.line("info").to_string(),
+        |info| info.contains(&format!("127.0.0.1:{port}")),
+    );
+    node.kill();
+    node.restart();
+    crate::harness::stays(
+        "the receiver to be away",
+        std::time::Duration::from_secs(sized(0, 60)),
+        || {
+            node.running("kept")
+                .is_empty()
+                .then_some(())
+                .ok_or_else(String::new)
+        },
+    );
+    let receiver = Received::tcp(port, false);
+    for name in ["kept", "removed"] {
+        let numbers = || {
+            let text = receiver.wait(&[]);
+            let own = text
+                .lines()
+                .filter(|line| line.contains(&format!(" {name}.1.")));
+            own.filter_map(|line| line.split_once("read:")?.1.split_once(" !")?.0.parse().ok())
+                .collect::<Vec<usize>>()
+        };
+        until_value("all lines", || numbers().len(), |count| *count >= lines);
+        assert_eq!(numbers(), Vec::from_iter(0..lines));
+    }
+}
+
+#[test]
+fn receiver_that_reads_nothing_holds_up_no_container() {
+    require!(Root);
+    let node = crate::harness::containers::node_with_image();
+    let stuck = TcpListener::bind("127.0.0.1:0").unwrap();
+    let run = format!(
+        "run --name loud --log-driver fluentd --log-opt fluentd-address={} eon01/infinite sh -c",
+        stuck.local_addr().unwrap()
+    );
+    node.line_with(&run, &[&["busybox seq 200000; echo end"]])
+        .ok();
+    assert_eq!(node.line("logs --tail 1 loud").ok(), "end\n");
+    node.line("rm loud").ok();
+}
