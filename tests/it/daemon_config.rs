@@ -107,7 +107,11 @@ fn validation_names_the_wrong_setting() {
         (json!({"labels": ["a"]}), "--label: \"a\" is not KEY=VALUE"),
         (json!({"labels": ["a=1", "a=2"]}), "two values"),
         (json!({"labels": ["WSW.feature-level=9"]}), "reserved"),
-        (json!({"log-driver": "gelf"}), "\"gelf\" is not supported"),
+        (
+            json!({"log-driver": "splunk"}),
+            "\"splunk\" is not supported",
+        ),
+        (json!({"log-driver": "gelf"}), "gelf-address"),
         (json!({"log-opts": {"max-size": "x"}}), "max-size"),
         (json!({"cdi-spec-dirs": ["x"]}), "--cdi-spec-dir"),
     ] {

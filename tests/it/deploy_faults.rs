@@ -221,3 +221,85 @@ fn death_during_a_build_changes_nothing() {
     write_system(&project, "true");
     project.deploy(&cluster.manager).ok();
 }
+
+#[test]
+fn change_during_a_release_pauses_it() {
+    let node = ticking();
+    let project = Project::new(&format!("services: {{a: {}}}", service(1, "deploy: *fast")));
+    project.deploy(&node).ok();
+    project.compose(&format!("services: {{a: {}}}", service(2, NOWHERE)));
+    let waiting = Follow::start(&mut project.command(&node, "-y"));
+    waiting.line("the reason", |line| line.contains("no suitable node"));
+    node.line("service update -d --env-add V=9 app_a").ok();
+    waiting.line("the end", |line| {
+        line.contains("Release 2 of app is paused")
+    });
+    assert_eq!((waiting.end(), version(&node, "a")), (1, "V=9".into()));
+    assert!(
+        node.line("stack history app")
+            .ok()
+            .contains("a: changed during the release")
+    );
+    node.line("stack rollback app").ok();
+    assert_eq!(
+        (version(&node, "a"), node.releases()),
+        ("V=1".into(), "1 complete, 2 paused, 3 complete".into())
+    );
+}
+
+#[test]
+fn sleeping_service_is_woken_to_try_its_new_version() {
+    let node = ticking();
+    harness::load_everywhere([&node], "hello", &guest("hello_http"));
+    harness::load_everywhere([&node], "files", &guest("files"));
+    let port = harness::free_tcp_port();
+    let file = |keys: &str| {
+        format!(
+            "services: {{a: {{{keys}, ports: ['{port}:80'], labels: {{wsw.scale.min: 0, wsw.scale.max: 2}}, deploy: *fast}}}}"
+        )
+    };
+    let project = Project::new(&file("image: hello"));
+    project.deploy(&node).ok();
+    node.line("service scale -d app_a=0").ok();
+    node.wait_running("app_a", 0);
+    project.compose(&file("image: files, command: 'hold:/missing:1'").replace(
+        "*fast",
+        "{update_config: {monitor: 1m}, restart_policy: {delay: 100ms}}",
+    ));
+    assert!(project.deploy(&node).failed().contains("was rolled back"));
+}
+
+#[test]
+fn earlier_versions_get_no_release_and_no_options() {
+    let old = || {
+        harness::Cluster::apart_of(Setup {
+            env: vec![("WSW_FEATURE_LEVEL".into(), "9".into())],
+            ..Setup::default()
+        })
+    };
+    let (manager, tick) = (old(), harness::guest_path("tick"));
+    manager.line("swarm init").ok();
+    let project = Project::new(&format!("services: {{a: {}}}", service(1, "deploy: *fast")));
+    let create = |node: &Node, flags: &str| {
+        node.line(&format!("service create -d --name one {flags} {tick}"))
+    };
+    for refused in [
+        project.deploy(&manager),
+        create(&manager, "--label wsw.placement=binpack"),
+        create(&manager, "--log-driver journald"),
+    ] {
+        assert!(refused.failed().to_lowercase().contains("upgrade"));
+    }
+
+    let (cluster, worker) = (harness::Cluster::of(0), old());
+    cluster.join(&worker);
+    cluster.wait_states(&["ready"], 2);
+    create(
+        &cluster.manager,
+        "--log-driver journald --constraint node.role==worker",
+    )
+    .ok();
+    cluster
+        .manager
+        .wait_reason("one", "too old for the labels or the log driver");
+}

@@ -6,9 +6,11 @@ use crate::harness::{
 };
 use parking_lot::Mutex;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream, UdpSocket};
+use std::net::{TcpListener, UdpSocket};
 use std::os::unix::net::UnixDatagram;
 use std::sync::Arc;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
+use tokio_rustls::rustls::{ServerConfig, ServerConnection, StreamOwned, crypto::ring};
 
 for_each_kind!(
     all_drivers_deliver_and_keep_the_local_log,
@@ -36,7 +38,7 @@ impl Received {
         this
     }
 
-    fn read(&self, mut stream: TcpStream, is_http: bool) {
+    fn read(&self, mut stream: impl Read + Write, is_http: bool) {
         let mut buffer = vec![0; 1 << 16];
         while let Ok(length @ 1..) = stream.read(&mut buffer) {
             self.0.lock().extend(&buffer[..length]);
@@ -268,4 +270,92 @@ fn receiver_that_reads_nothing_holds_up_no_container() {
         .ok();
     assert_eq!(node.line("logs --tail 1 loud").ok(), "end\n");
     node.line("rm loud").ok();
+}
+
+#[test]
+fn syslog_over_tls_checks_the_certificate() {
+    let (node, authority) = (Node::swarm(), Authority::new());
+    crate::harness::load_everywhere([&node], "files", &guest("files"));
+    let (certificate, key) = authority.vouch("localhost");
+    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        .with_safe_default_protocol_versions();
+    let chain = vec![CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap()];
+    let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
+    let config = Arc::new(
+        config
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(chain, key)
+            .unwrap(),
+    );
+    let (listener, received) = (
+        TcpListener::bind("127.0.0.1:0").unwrap(),
+        Received::default(),
+    );
+    let (port, all) = (listener.local_addr().unwrap().port(), received.clone());
+    std::thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let (all, tls) = (all.clone(), ServerConnection::new(config.clone()).unwrap());
+            std::thread::spawn(move || all.read(StreamOwned::new(tls, stream), false));
+        }
+    });
+    let flags = format!(
+        "--log-driver syslog --log-opt syslog-address=tcp+tls://localhost:{port} --log-opt tag={{{{.Name}}}}"
+    );
+    print(&node, Kind::Wasm, "doubting", &flags, 1);
+    until_value(
+        "a warning",
+        || node.line("info").to_string(),
+        |info| info.contains("certificate"),
+    );
+    let file = node.directory().join("ca.pem");
+    std::fs::write(&file, &authority.pem).unwrap();
+    print(
+        &node,
+        Kind::Wasm,
+        "trusting",
+        &format!("{flags} --log-opt syslog-tls-ca-cert={}", file.display()),
+        1,
+    );
+    assert!(
+        !received
+            .wait(&["trusting.1.", "read:0 !"])
+            .contains("doubting")
+    );
+}
+
+#[test]
+fn fluentd_gets_a_line_again_until_it_acknowledges() {
+    type Fields = std::collections::BTreeMap<String, String>;
+    let node = Node::swarm();
+    crate::harness::load_everywhere([&node], "files", &guest("files"));
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let flags = format!(
+        "--log-driver fluentd --log-opt fluentd-address={} --log-opt fluentd-request-ack=true",
+        listener.local_addr().unwrap()
+    );
+    print(&node, Kind::Wasm, "one", &flags, 1);
+    for acknowledges in [false, true] {
+        let (mut stream, _) = listener.accept().unwrap();
+        let (_tag, _time, record, options): (String, u64, Fields, Fields) =
+            rmp_serde::from_read(&stream).unwrap();
+        assert!(
+            record["log"].starts_with("read:0 !") && record["source"] == "stdout",
+            "{record:?}"
+        );
+        if acknowledges {
+            rmp_serde::encode::write(
+                &mut stream,
+                &Fields::from([("ack".into(), options["chunk"].clone())]),
+            )
+            .unwrap();
+            node.line("service rm one").ok();
+            let unsent = || {
+                std::fs::read_dir(node.data_root().join("logs/unsent"))
+                    .unwrap()
+                    .count()
+            };
+            until_value("the end of the shipment", unsent, |files| *files == 0);
+        }
+    }
 }

@@ -1,14 +1,15 @@
 //! Options that Docker's services lack, as keys of a project and as labels; `service restart`, `stop`
 //! and `start`.
 
-use crate::harness::containers::container_of;
+use crate::harness::containers::{container_of, infinite};
 use crate::harness::gateway::{Kind, for_each_kind};
 use crate::harness::overlay::Container;
 use crate::harness::project::Project;
 use crate::harness::{
-    Cluster, Net, Node, Root, free_tcp_port, get_from, guest_path, newest_docker, require, run,
-    until, until_value, wait_body,
+    Cluster, Net, Node, Root, Setup, free_tcp_port, get_from, guest_path, newest_docker, require,
+    run, until, until_value, wait_body,
 };
+use serde_json::json;
 use std::net::SocketAddr;
 
 for_each_kind!(
@@ -225,4 +226,44 @@ fn packs_stops_starts_and_restarts(kind: Kind) {
     assert_eq!(node.running("app_web").len(), 3);
     wait_body((node.addr(), port).into(), "/file/page", "one");
     assert!(node.line("service stop none").failed().contains("none"));
+}
+
+#[test]
+fn containers_get_gpus_by_label_and_by_reservation() {
+    require!(Root);
+    let cdi = tempfile::tempdir().unwrap();
+    let devices = ["0", "1"].map(
+        |name| json!({"name": name, "containerEdits": {"env": [format!("CARD_{name}=here")]}}),
+    );
+    let spec = json!({"cdiVersion": "0.6.0", "kind": "nvidia.com/gpu", "devices": devices});
+    std::fs::write(cdi.path().join("gpu.json"), spec.to_string()).unwrap();
+    let flags = format!(
+        "--cdi-spec-dir {} --node-generic-resource gpu=1",
+        cdi.path().display()
+    );
+    let node = Node::swarm_with(Setup {
+        flags: flags.split(' ').map(str::to_owned).collect(),
+        ..Setup::default()
+    });
+    node.line(&format!("load -i {}", infinite(node.directory()).display()))
+        .ok();
+    for (name, flag, own, other) in [
+        (
+            "named",
+            "--container-label wsw.gpus=device=0",
+            "CARD_0",
+            "CARD_1",
+        ),
+        ("reserved", "--generic-resource gpu=1", "CARD_1", "CARD_0"),
+    ] {
+        node.line(&format!(
+            "service create --name {name} {flag} eon01/infinite"
+        ))
+        .ok();
+        let variables = node.wsw(&["exec", &container_of(&node, name), "env"]).ok();
+        assert!(
+            variables.contains(own) && !variables.contains(other),
+            "{variables}"
+        );
+    }
 }
