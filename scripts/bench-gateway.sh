@@ -59,7 +59,7 @@ is_routed() { [ "$(visit 1 -k -w '%{http_code}' "https://$1.example.com/")" = 50
 
 # shellcheck disable=SC2046
 measure_gateway() {
-  local flag peer port n few=() many=()
+  local flag peer port n small=() large=()
   start_proxies
   for flag in --h1 -m1; do
     local -A costs=()
@@ -72,16 +72,16 @@ measure_gateway() {
     done
   done
   stop_peers
-  add_routes few 9 secret:tls
+  add_routes small 9 secret:tls
   for _ in $(seq "$runs"); do
-    few+=("$(request_cost 443 --h1 $(of_node))")
-    for n in {0..9}; do add_routes "many$n" 999 secret:tls; done
-    many+=("$(request_cost 443 --h1 $(of_node))")
-    at 1 service rm many{0..9} >/dev/null
+    small+=("$(request_cost 443 --h1 $(of_node))")
+    for n in {0..9}; do add_routes "large$n" 999 secret:tls; done
+    large+=("$(request_cost 443 --h1 $(of_node))")
+    at 1 service rm large{0..9} >/dev/null
     sleep 1 # lets the daemon become idle
   done
-  row "the same with 10,000 routes : with 10" "$(ratio_of "${many[*]}" "${few[*]}")"
-  at 1 service rm few >/dev/null
+  row "the same with 10,000 routes : with 10" "$(ratio_of "${large[*]}" "${small[*]}")"
+  at 1 service rm small >/dev/null
   kill -9 "$(gateway_pid)" # a new process has not had 10,000
   add_routes own 999 internal
   for n in $(seq 999); do await 0.1 is_routed "own-$n"; done

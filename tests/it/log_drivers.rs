@@ -2,7 +2,7 @@
 
 use crate::harness::gateway::{Kind, for_each_kind};
 use crate::harness::{
-    Cluster, Node, Root, Setup, free_tcp_port, guest, require, sized, until_value,
+    Authority, Cluster, Node, Root, Setup, free_tcp_port, guest, require, sized, until_value,
 };
 use parking_lot::Mutex;
 use std::io::{Read, Write};
