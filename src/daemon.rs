@@ -151,12 +151,14 @@ async fn serve(paths: Paths, sockets: Sockets, flags: Flags) -> Result<()> {
     let signals = Signals::install()?;
     let BoundSockets {
         api: mut listeners,
+        discovery,
         metrics,
         dashboard,
     } = sockets.bind(&paths.exec_root).await?;
     let _pidfile = PidFile::write(&paths)?;
     let node = Node::start(paths.clone(), flags).await?;
     let backend = Arc::new(DaemonBackend::new(node.clone()));
+    backend.serve_peers();
     backend.start_sweeping();
     let backend: Arc<dyn wsw_dockerapi::backend::Backend> = backend;
     systemd::notify("READY=1");
@@ -169,9 +171,15 @@ async fn serve(paths: Paths, sockets: Sockets, flags: Flags) -> Result<()> {
             wsw_dockerapi::serve_metrics(listener, monitored, until_stopped(stops)).await;
         }
     };
+    let tools =
+        discovery.map(|listener| (listener, wsw_dockerapi::discovery_router(backend.clone())));
     let router = wsw_dockerapi::router(backend);
-    let served = listeners.take().into_iter().map(|listener| {
-        wsw_dockerapi::serve(listener, router.clone(), until_stopped(stopped.clone()))
+    let operators = listeners
+        .take()
+        .into_iter()
+        .map(|listener| (listener, router.clone()));
+    let served = operators.chain(tools).map(|(listener, router)| {
+        wsw_dockerapi::serve(listener, router, until_stopped(stopped.clone()))
     });
     let signalled = async {
         if signals.wait().await == Exit::WithMachine {

@@ -59,6 +59,22 @@ pub struct Status {
     pub code: Option<u32>,
 }
 
+/// Returns the id of a command: 64 hexadecimal digits, like Docker's. The second half names the task,
+/// so that every manager can find the command.
+pub fn id(random: u128, task: crate::TaskId) -> String {
+    format!(
+        "{random:032x}{:032x}",
+        u128::from_be_bytes(*task.as_bytes())
+    )
+}
+
+/// Returns the task that the id of a command names.
+pub fn task_of(id: &str) -> Option<crate::TaskId> {
+    let digits = id.get(32..).filter(|digits| digits.len() == 32)?;
+    let number = u128::from_str_radix(digits, 16).ok()?;
+    Some(crate::TaskId::from_bytes(number.to_be_bytes()))
+}
+
 /// Docker's: ctrl-p, ctrl-q.
 pub const DETACH: [u8; 2] = [16, 17];
 /// Longest sequence of detach keys that is accepted.

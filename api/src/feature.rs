@@ -90,6 +90,8 @@ pub enum Feature {
     /// The labels of [`crate::host_labels`] and [`crate::service_labels`], and log drivers with a
     /// receiver.
     ServiceOptions,
+    /// Requests of the Engine API between nodes.
+    PeerApi,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -110,7 +112,7 @@ impl Feature {
             Self::VolumeClaims | Self::Shutdown => 7,
             Self::KeyValues => 8,
             Self::Gateway => 9,
-            Self::Releases | Self::ServiceOptions => 10,
+            Self::Releases | Self::ServiceOptions | Self::PeerApi => 10,
             Self::Test => 1_000,
         }
     }

@@ -3,6 +3,7 @@
 //!
 //! Owns: their names and values. They become the [`HostOptions`] that standalone containers have.
 
+use crate::api_socket;
 use crate::confine::{Confinement, Seccomp};
 use crate::error::{Error, Result};
 use crate::payload::{PayloadKind, PayloadRef};
@@ -32,7 +33,8 @@ pub const IMAGE_MOUNT: &str = "wsw.image-mount.";
 /// Beginning of `wsw.secret-env.VARIABLE=SECRET`.
 pub const SECRET_ENV: &str = "wsw.secret-env.";
 
-const OPTIONS: [&str; 14] = [
+const OPTIONS: [&str; 15] = [
+    api_socket::LABEL,
     PRIVILEGED,
     DEVICES,
     DEVICE_RULES,
@@ -96,6 +98,8 @@ fn set(
         _ => Err("host or private"),
     };
     match name {
+        api_socket::LABEL if value == api_socket::DISCOVERY => {}
+        api_socket::LABEL => return Err(api_socket::DISCOVERY),
         PRIVILEGED => host.privileged = value.parse().map_err(|_| "true or false")?,
         DEVICES => items()
             .try_for_each(|item| add_device(item, host))
@@ -305,6 +309,7 @@ mod tests {
     #[test]
     fn bad_values_are_refused_by_name() {
         for (name, value) in [
+            (api_socket::LABEL, "full"),
             (PRIVILEGED, "yes"),
             (DEVICES, "dev/a"),
             (DEVICES, "/dev/a:x"),

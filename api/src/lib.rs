@@ -8,6 +8,7 @@
 //! Never: decides anything (crate `planner`), knows a Docker spelling (crate `dockerapi`) or a file
 //! path on disk.
 
+pub mod api_socket;
 pub mod application;
 pub mod architecture;
 pub mod automation;
@@ -46,6 +47,7 @@ pub mod outbound;
 pub mod overlay;
 mod owner;
 pub mod payload;
+pub mod peer_api;
 pub mod placeholders;
 pub mod plugin;
 pub mod ranges;

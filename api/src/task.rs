@@ -111,6 +111,11 @@ impl DesiredState {
     }
 }
 
+/// Causes in [`TaskStatus::err`]: the kernel has killed a process for lack of memory, or the health
+/// check has failed.
+pub const OUT_OF_MEMORY: &str = "out of memory";
+pub const UNHEALTHY: &str = "unhealthy container";
+
 /// Status that a worker reports.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskStatus {

@@ -3,8 +3,9 @@
 //! Owns: the shape, on its way from a shim to `docker stats` and to the reports of a service's load;
 //! the arithmetic of requests in flight. Never: reads a clock.
 
-use crate::time::Nanos;
+use crate::time::{Nanos, SECOND};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// One measurement.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -115,6 +116,58 @@ pub struct Counts {
     pub packets: u64,
     pub errors: u64,
     pub dropped: u64,
+}
+
+/// Period that one point of a history stands for, and the number of points: an hour.
+pub const HISTORY_STEP: Nanos = 20 * SECOND;
+pub const HISTORY_POINTS: usize = 180;
+
+/// Average usage in a period.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Rates {
+    /// Number of busy CPUs.
+    pub cpu: f32,
+    /// In bytes.
+    pub memory: f32,
+    /// Requests or connections per second.
+    pub requests: f32,
+    /// Responses of the gateway with a status of 500 and above, per second.
+    pub errors: f32,
+}
+
+impl Rates {
+    /// Adds a multiple of other rates.
+    pub fn add(&mut self, other: Self, factor: f32) {
+        self.cpu += other.cpu * factor;
+        self.memory += other.memory * factor;
+        self.requests += other.requests * factor;
+        self.errors += other.errors * factor;
+    }
+}
+
+/// What one node uses now.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeUsage {
+    pub machine: MachineUsage,
+    /// By the names of services.
+    pub services: BTreeMap<String, Rates>,
+    /// The tasks of the service that was asked for, by their ids.
+    pub tasks: BTreeMap<String, Rates>,
+    /// [`HISTORY_POINTS`] of that service, the oldest first; none where nothing was measured.
+    pub history: Vec<Option<Rates>>,
+}
+
+/// Used and total amounts of a machine.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MachineUsage {
+    /// Share of all CPUs, from 0 to 1.
+    pub cpu: f32,
+    pub memory: [u64; 2],
+    /// The file system of the data root.
+    pub disk: [u64; 2],
 }
 
 #[cfg(test)]

@@ -9,8 +9,8 @@ use super::{
     container::commands as container,
     dashboard, deploy,
     example::EXAMPLE,
-    image, kv, login, network, node, payload, plugin, route, service, stack, swarm, system, top,
-    up, volume,
+    image, kv, login, network, node, payload, plugin, port_forward, route, service, stack, swarm,
+    system, top, up, volume,
 };
 use wsw_api::worker_only::Part;
 
@@ -176,6 +176,7 @@ const TREE: Command = Command::group(
         container::LOGS,
         container::PAUSE,
         container::PORT,
+        port_forward::PORT_FORWARD,
         Command::leaf(
             "login",
             "[OPTIONS] [SERVER]",

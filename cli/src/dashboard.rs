@@ -31,8 +31,9 @@ pub const FLAGS: &[Flag] = &[Flag::string(
 
 /// Help text below the options.
 pub const DETAILS: &str = "\
-Prints a link that logs a browser in, and serves the page until Ctrl-C. The page shows nodes, tasks
-and updates as they change, events and logs, and scales services. Who has the link can do the same.
+Prints a link that logs a browser in, and serves the page until Ctrl-C. The page shows problems,
+services, nodes, usage and logs. It scales, restarts and rolls back services, and drains nodes. Who has
+the link can do the same; a second link is for looking only.
 \"wsw daemon --dashboard-addr\" serves the page as long as the daemon runs.";
 
 /// Connection to the daemon, or the reason why there is none.
@@ -54,6 +55,8 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let _server = tokio::spawn(wsw_dashboard::serve(listener, access, dialer(requests)));
     output::line(&wsw_dashboard::link(address, &token))?;
     output::warn("Open this link in a browser. Ctrl-C ends the dashboard.");
+    let read_only = wsw_dashboard::link(address, &wsw_dashboard::read_only_token(&token));
+    output::warn(&format!("For others, who may only look: {read_only}"));
     while let Some(reply) = waiting.recv().await {
         let dialed = match session.client.dial().await {
             Ok(stream) => Ok(Box::new(stream) as Box<dyn Connection>),

@@ -264,6 +264,7 @@ impl Gate for Members {
             | Protocol::Blob
             | Protocol::Snapshots
             | Protocol::Build
+            | Protocol::Api
             | Protocol::Volume => match routes.peer(peer.node) {
                 Some(node) if protocol == Protocol::Snapshots && node.role != NodeRole::Manager => {
                     Err(Error::Refused(
@@ -272,6 +273,9 @@ impl Gate for Members {
                 }
                 Some(node) if protocol == Protocol::Build && node.role != NodeRole::Manager => {
                     Err(Error::Refused("only managers build on other nodes".into()))
+                }
+                Some(node) if protocol == Protocol::Api && node.role != NodeRole::Manager => {
+                    Err(Error::Refused(crate::node::peer_api::ONLY_MANAGERS.into()))
                 }
                 Some(node) if protocol == Protocol::Logs && node.role != NodeRole::Manager => Err(
                     Error::Refused("only managers read the logs of other nodes".into()),

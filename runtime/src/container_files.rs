@@ -57,29 +57,35 @@ impl Drop for RootMount {
     }
 }
 
+/// Opens a file below `/proc/<pid>` of a process that has to be in the cgroup of this name. Blocking.
+pub(crate) fn open_of_process(pid: u32, group: &str, file: &str, flags: OFlags) -> Result<OwnedFd> {
+    let not_running = || Error::Conflict("the container is not running".into());
+    // This descriptor stays bound to the process: if the pid is reused, opening anything through
+    // it fails.
+    let directory = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
+    let process = rustix::fs::open(format!("/proc/{pid}"), directory, Mode::empty())
+        .map_err(|_| not_running())?;
+    let open = |file, flags| {
+        rustix::fs::openat(&process, file, flags | OFlags::CLOEXEC, Mode::empty())
+            .map_err(|_| not_running())
+    };
+    let mut text = String::new();
+    std::fs::File::from(open("cgroup", OFlags::RDONLY)?)
+        .take(MAX_CGROUP_FILE)
+        .read_to_string(&mut text)
+        .map_err(|_| not_running())?;
+    let is_in_group = |line: &str| line.split('/').any(|part| part == group);
+    if !text.lines().any(is_in_group) {
+        return Err(not_running());
+    }
+    open(file, flags)
+}
+
 impl ContainerFiles {
     /// Opens the root of a process that has to be in the cgroup of this name. Blocking.
     pub(crate) fn of_running(pid: u32, group: &str, user: Option<(u32, u32)>) -> Result<Self> {
-        let not_running = || Error::Conflict("the container is not running".into());
-        let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        // This descriptor stays bound to the process: if the pid is reused, opening anything through
-        // it fails.
-        let process = rustix::fs::open(format!("/proc/{pid}"), flags, Mode::empty())
-            .map_err(|_| not_running())?;
-        let read_only = OFlags::RDONLY | OFlags::CLOEXEC;
-        let groups = rustix::fs::openat(&process, "cgroup", read_only, Mode::empty())
-            .map_err(|_| not_running())?;
-        let mut text = String::new();
-        std::fs::File::from(groups)
-            .take(MAX_CGROUP_FILE)
-            .read_to_string(&mut text)
-            .map_err(|_| not_running())?;
-        let is_in_group = |line: &str| line.split('/').any(|part| part == group);
-        if !text.lines().any(is_in_group) {
-            return Err(not_running());
-        }
-        let root = rustix::fs::openat(&process, "root", flags, Mode::empty())
-            .map_err(|_| not_running())?;
+        let flags = OFlags::PATH | OFlags::DIRECTORY;
+        let root = open_of_process(pid, group, "root", flags)?;
         Ok(Self {
             root: Root::untrusted(root),
             user,

@@ -252,6 +252,10 @@ pub trait Interactive: Send + Sync {
     async fn resize(&self, size: Size) -> Result<()>;
     /// File system of the running container.
     async fn files(&self) -> Result<Arc<ContainerFiles>>;
+    /// Connects to a TCP port of the container, also to one on its loopback address only.
+    async fn connect(&self, _port: u16) -> Result<std::net::TcpStream> {
+        Err(Error::Unsupported("this container has no network".into()))
+    }
     /// Endpoint in the node's network while the container runs.
     fn sandbox(&self) -> Option<Sandbox>;
     /// Applies the changed limits of a standalone container's record while it runs.

@@ -62,10 +62,9 @@ fn answer(visitor: &Visitor, line: &str) -> Value {
 #[test]
 fn a_stack_drops_traefik_and_nothing_else() {
     require!(Root, programs());
-    let (site, mode) = (
-        Site::of(1, Kind::Container),
-        std::env::var("WSW_TRAEFIK").unwrap_or_default(),
-    );
+    let mode = std::env::var("WSW_TRAEFIK").unwrap_or_default();
+    // The real one runs on a worker, with the socket for tools.
+    let site = Site::of(if mode.is_empty() { 1 } else { 2 }, Kind::Container);
     site.line(
         "stack deploy --detach=false --resolve-image never -c tests/it/traefik/stack.yml app",
     )
@@ -74,25 +73,20 @@ fn a_stack_drops_traefik_and_nothing_else() {
         store(&site, "config", "wsw-gateway", "traefik-labels: true");
     } else {
         let traefik = cache().unwrap().join("traefik/bin");
-        let binds = [
-            Path::new("/lib"),
-            Path::new("/lib64"),
-            &traefik,
-            &site.socket(),
-        ];
+        let binds = [Path::new("/lib"), Path::new("/lib64"), &traefik];
         let binds = binds
             .map(|it| format!("--mount=type=bind,src={0},dst={0}", it.display()))
             .join(" ");
         let flags = "--providers.swarm.exposedbydefault=false --providers.swarm.refreshseconds=1 --entrypoints.web.address=:80 --entrypoints.websecure.address=:443 --entrypoints.websecure.http.tls=true";
         let program = format!(
-            "--no-resolve-image eon01/infinite {}/traefik {flags} --providers.swarm.endpoint={}",
+            "--no-resolve-image eon01/infinite {}/traefik {flags}",
             traefik.display(),
-            site.host()
         );
+        let tool = "--container-label=wsw.api=discovery --constraint=node.role==worker";
         create(
             &site,
             "traefik",
-            &format!("{binds} --publish=80:80 --publish=443:443 --network=app_default"),
+            &format!("{binds} --publish=80:80 --publish=443:443 --network=app_default {tool}"),
             &program,
         )
         .ok();

@@ -135,6 +135,12 @@ fn everything_reaches_both_sites(router: (&str, &str), path: Option<&str>) {
         }
     }
     path.into_iter().for_each(|path| sites.wait_path(path));
+    for name in ["a", "b"] {
+        assert_eq!(
+            manager.line(&format!("exec {name}.1 hostname")).ok().trim(),
+            name
+        );
+    }
 
     Workload::Wasm.load([first, second]);
     sites.cluster.set_availability(manager, "pause");

@@ -1,8 +1,8 @@
 //! `docker attach` with input, with every client: services with open standard input, terminals with
 //! size and detach keys, signals, and a restart of the daemon.
 
-use crate::harness::containers::{container_of, node_with_image};
-use crate::harness::{self, Follow, Node, Root, WSW, clients, on_a_terminal, require, until};
+use crate::harness::place::{Place, Swarm, for_each_place};
+use crate::harness::{self, Follow, Node, WSW, clients, on_a_terminal, until};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
@@ -11,7 +11,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
 /// Creates a service with one container that runs this script, with additional fields in its
 /// specification.
-fn serve(node: &Node, name: &str, script: &str, more: &Value) -> String {
+fn serve(node: &Swarm, name: &str, script: &str, more: &Value) -> String {
     let mut container =
         json!({"Image": "eon01/infinite", "Command": ["busybox", "sh", "-c", script]});
     for (key, value) in more.as_object().into_iter().flatten() {
@@ -26,7 +26,7 @@ fn serve(node: &Node, name: &str, script: &str, more: &Value) -> String {
     )
     .expect("the daemon answers");
     assert_eq!(answer.status, 201, "{answer:?}");
-    container_of(node, name)
+    node.container_of(name)
 }
 
 /// Client whose input and output the test controls. Killed on drop.
@@ -186,12 +186,10 @@ fn follow_events(node: &Node) -> Follow {
 
 const ECHO: &str = "while read -r line; do echo \"got $line\"; done; echo over";
 
-#[test]
-fn input_reaches_the_container() {
-    require!(Root);
-    let mut node = node_with_image();
+fn input_reaches_the_container(place: Place) {
+    let mut node = place.swarm();
     let id = serve(&node, "echo", ECHO, &json!({"OpenStdin": true}));
-    let events = follow_events(&node);
+    let events = follow_events(node.runner());
     for (number, client) in clients().iter().enumerate() {
         let mut first = attach(&events, || AttachClient::start(&node, client, &[&id]));
         first.types(format!("one {number}\n").as_bytes());
@@ -219,8 +217,7 @@ fn input_reaches_the_container() {
         node.wsw(&["logs", &id]).ok().contains("got four"),
         "the log has it, too"
     );
-    node.kill();
-    node.restart();
+    node.restart_runner();
     until("the container to be known", || {
         let found = harness::over_unix(
             &node.socket(),
@@ -234,19 +231,17 @@ fn input_reaches_the_container() {
             .map(drop)
             .ok_or_else(|| "not yet".to_owned())
     });
-    let events = follow_events(&node);
+    let events = follow_events(node.runner());
     for client in &clients() {
         let mut later = attach(&events, || AttachClient::start(&node, client, &[&id]));
         later.types(b"after all\n");
         later.shows("got after all\n");
     }
-    assert_eq!(container_of(&node, "echo"), id, "it never read an end");
+    assert_eq!(node.container_of("echo"), id, "it never read an end");
 }
 
-#[test]
-fn terminals_support_sizes_and_detach_keys() {
-    require!(Root);
-    let node = node_with_image();
+fn terminals_support_sizes_and_detach_keys(place: Place) {
+    let node = place.swarm();
     for (number, client) in clients().iter().enumerate() {
         let name = format!("term{number}");
         let id = serve(
@@ -288,10 +283,8 @@ fn post(node: &Node, path: &str) -> (u16, String) {
     (answer.status, answer.body)
 }
 
-#[test]
-fn signals_are_forwarded_to_the_container() {
-    require!(Root);
-    let node = node_with_image();
+fn signals_are_forwarded_to_the_container(place: Place) {
+    let node = place.swarm();
     let id = serve(
         &node,
         "box",
@@ -305,7 +298,7 @@ fn signals_are_forwarded_to_the_container() {
             .map(drop)
             .ok_or_else(|| "not yet".to_owned())
     });
-    let events = follow_events(&node);
+    let events = follow_events(node.runner());
     for (number, client) in clients().iter().enumerate() {
         let mut attached = attach(&events, || AttachClient::start(&node, client, &[&id]));
         let pid = attached.child.id() as i32;
@@ -381,3 +374,9 @@ fn signals_are_forwarded_to_the_container() {
         );
     }
 }
+
+for_each_place!(
+    input_reaches_the_container,
+    terminals_support_sizes_and_detach_keys,
+    signals_are_forwarded_to_the_container
+);

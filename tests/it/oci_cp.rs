@@ -1,8 +1,8 @@
 //! `docker cp` with every client: docker's rules for source and destination, owners, and archives
 //! through pipes.
 
-use crate::harness::containers::node_with_container;
-use crate::harness::{self, Follow, Node, Root, Run, WSW, clients, require, run, run_with_input};
+use crate::harness::place::{Place, for_each_place};
+use crate::harness::{self, Follow, Node, Run, WSW, clients, run, run_with_input};
 use std::collections::BTreeMap;
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
@@ -167,10 +167,8 @@ fn out_with(
     (alike(&result, at), tree(at))
 }
 
-#[test]
-fn copies_out_of_containers_as_docker_does() {
-    require!(Root);
-    let (node, id) = node_with_container(&[]);
+fn copies_out_of_containers_as_docker_does(place: Place) {
+    let (node, id) = place.with_container(&[]);
     sh(&node, &id, FILES);
     let newest = harness::newest_docker();
     let mut wrong = Vec::new();
@@ -306,10 +304,8 @@ fn in_with(
     )
 }
 
-#[test]
-fn copies_into_containers_as_docker_does() {
-    require!(Root);
-    let (node, id) = node_with_container(&[]);
+fn copies_into_containers_as_docker_does(place: Place) {
+    let (node, id) = place.with_container(&[]);
     let local = node.directory().join("from");
     std::fs::create_dir_all(local.join("d/e")).expect("the directory is writable");
     std::fs::write(local.join("f"), "file").expect("the directory is writable");
@@ -372,13 +368,11 @@ fn copies_into_containers_as_docker_does() {
     );
 }
 
-#[test]
-fn copies_archives_through_pipes() {
-    require!(Root);
-    let (node, id) = node_with_container(&["--user", "web"]);
+fn copies_archives_through_pipes(place: Place) {
+    let (node, id) = place.with_container(&["--user", "web"]);
     sh(&node, &id, FILES);
     let newest = harness::newest_docker();
-    let events = Follow::start(&mut node.client(
+    let events = Follow::start(&mut node.runner().client(
         &ours(),
         &[
             "events",
@@ -492,3 +486,9 @@ fn copies_archives_through_pipes() {
         assert_eq!(with(&newest), with(&ours()), "{words:?}");
     }
 }
+
+for_each_place!(
+    copies_out_of_containers_as_docker_does,
+    copies_into_containers_as_docker_does,
+    copies_archives_through_pipes
+);

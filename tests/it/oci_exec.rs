@@ -1,10 +1,9 @@
 //! `docker exec` and `docker top` with every client: exit codes, streams, users, terminals, and
 //! concurrent commands.
 
-use crate::harness::containers::{contained, node_with_container};
-use crate::harness::{
-    Node, Root, Run, clients, on_a_terminal, require, run, run_with_input, until, until_value,
-};
+use crate::harness::containers::contained;
+use crate::harness::place::{Place, for_each_place};
+use crate::harness::{Node, Run, clients, on_a_terminal, run, run_with_input, until, until_value};
 use std::io::{Read, Write};
 use std::path::Path;
 
@@ -20,12 +19,11 @@ fn exec_with_input(node: &Node, client: &Path, words: &[&str], input: Vec<u8>) -
     )
 }
 
-#[test]
-fn exec_supports_streams_users_and_directories() {
-    require!(Root);
+fn exec_supports_streams_users_and_directories(place: Place) {
     let (node, id) =
-        node_with_container(&["--env", "WHO=service", "--user", "web", "--workdir", "/www"]);
+        place.with_container(&["--env", "WHO=service", "--user", "web", "--workdir", "/www"]);
     let name = node
+        .runner()
         .wsw(&["ps", "--format", "{{.Names}}"])
         .ok()
         .trim()
@@ -191,10 +189,8 @@ fn type_on_a_terminal(
     )
 }
 
-#[test]
-fn terminals_support_sizes_and_detach_keys() {
-    require!(Root);
-    let (node, id) = node_with_container(&[]);
+fn terminals_support_sizes_and_detach_keys(place: Place) {
+    let (node, id) = place.with_container(&[]);
     for client in &clients() {
         let script = "tty; read a; until test \"$(busybox stty size)\" = \"33 99\"; do sleep 1; done; echo sized $TERM; exit 5";
         let (shown, code) = type_on_a_terminal(
@@ -234,11 +230,9 @@ fn terminals_support_sizes_and_detach_keys() {
     }
 }
 
-#[test]
-fn many_commands_run_concurrently() {
-    require!(Root);
-    let (node, id) = node_with_container(&[]);
-    let node = &node;
+fn many_commands_run_concurrently(place: Place) {
+    let (node, id) = place.with_container(&[]);
+    let (runner, node) = (node.runner(), &*node);
     for client in &clients() {
         std::thread::scope(|scope| {
             let runs: Vec<_> = (0..12)
@@ -285,17 +279,15 @@ fn many_commands_run_concurrently() {
     });
     until(
         "nothing but the container to be left",
-        || match contained(node.data_root()).len() {
+        || match contained(runner.data_root()).len() {
             1 => Ok(()),
             other => Err(format!("{other} processes")),
         },
     );
 }
 
-#[test]
-fn top_shows_the_processes_of_a_container() {
-    require!(Root);
-    let (node, id) = node_with_container(&[]);
+fn top_shows_the_processes_of_a_container(place: Place) {
+    let (node, id) = place.with_container(&[]);
     node.wsw(&["exec", "-d", &id, "sleep", "7777"]).ok();
     for client in &clients() {
         let top = |words: &[&str]| run(&mut node.client(client, &[&["top", &id], words].concat()));
@@ -327,3 +319,10 @@ fn top_shows_the_processes_of_a_container() {
         );
     }
 }
+
+for_each_place!(
+    exec_supports_streams_users_and_directories,
+    terminals_support_sizes_and_detach_keys,
+    many_commands_run_concurrently,
+    top_shows_the_processes_of_a_container
+);

@@ -1,8 +1,8 @@
 //! Commands in containers over the Engine API: events and refused requests, and exit codes after
 //! the end of the client, the container or the daemon.
 
-use crate::harness::containers::node_with_container;
-use crate::harness::{self, Follow, Node, Root, WSW, require, until};
+use crate::harness::place::{Place, for_each_place};
+use crate::harness::{self, Follow, Node, WSW, until};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
@@ -84,11 +84,9 @@ fn refuses(node: &Node, id: &str) {
     }
 }
 
-#[test]
-fn exit_codes_survive_clients_and_daemon() {
-    require!(Root);
-    let (mut node, id) = node_with_container(&["--container-label", "team=a"]);
-    let events = Follow::start(&mut node.client(
+fn exit_codes_survive_clients_and_daemon(place: Place) {
+    let (mut node, id) = place.with_container(&["--container-label", "team=a"]);
+    let events = Follow::start(&mut node.runner().client(
         Path::new(*WSW),
         &[
             "events",
@@ -185,8 +183,7 @@ fn exit_codes_survive_clients_and_daemon() {
             other => Err(other.to_owned()),
         }
     });
-    node.kill();
-    node.restart();
+    node.restart_runner();
     until("the command to be known", || {
         match harness::over_unix(&node.socket(), "GET", &format!("/exec/{kept}/json"), b"") {
             Ok(answer) if answer.status == 200 && answer.json()["Running"] == true => Ok(()),
@@ -202,7 +199,7 @@ fn exit_codes_survive_clients_and_daemon() {
     let mut rest = Vec::new();
     stream.read_to_end(&mut rest).expect("it ends");
     until("the replacement", || {
-        if container(&node) != id && !container(&node).is_empty() {
+        if container(node.runner()) != id && !container(node.runner()).is_empty() {
             Ok(())
         } else {
             Err("none yet".into())
@@ -213,5 +210,7 @@ fn exit_codes_survive_clients_and_daemon() {
         message.contains("is not running") || message.contains("No such container"),
         "{message}"
     );
-    refuses(&node, &container(&node));
+    refuses(&node, &node.container_of("box"));
 }
+
+for_each_place!(exit_codes_survive_clients_and_daemon);

@@ -392,6 +392,20 @@ impl Board {
             .collect()
     }
 
+    /// Returns the names of the services that have running tasks here.
+    pub fn running_services(&self) -> BTreeMap<ServiceId, String> {
+        let (inner, mut names) = (self.lock(), BTreeMap::new());
+        let records = inner.rows.values().map(|row| &row.record);
+        for record in records.filter(|record| record.status.state == TaskState::Running) {
+            if let Some(template) = &record.template {
+                names
+                    .entry(record.service)
+                    .or_insert_with(|| template.annotations.name.clone());
+            }
+        }
+        names
+    }
+
     /// Sets the template that the task runs.
     pub fn set_template(&self, id: TaskId, template: &Arc<Template>) {
         if let Some(row) = self.lock().rows.get_mut(&id) {
@@ -438,6 +452,7 @@ impl Board {
 
     /// Deletes the row of a task that this node forgets.
     pub fn forget(&self, id: TaskId) {
+        self.health_results.forget(id);
         let gone = self.lock().rows.remove(&id);
         if let Some(row) = gone.filter(|row| row.announced) {
             self.events.send(row.event(What::Destroyed, self.node));

@@ -22,6 +22,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::health::State;
+use wsw_api::task::UNHEALTHY;
 use wsw_api::{DesiredState, TaskId, TaskState, TaskStatus};
 use wsw_runtime::{Controller, Error, Exit};
 
@@ -54,9 +55,6 @@ pub struct Driver {
     pub board: Arc<Board>,
     pub limits: Arc<CallLimits>,
 }
-
-/// Exit reason of an unhealthy task, in moby's wording.
-const UNHEALTHY: &str = "unhealthy container";
 
 type Call<T> = BoxFuture<'static, Result<T, Error>>;
 

@@ -15,8 +15,6 @@ use wsw_api::exec::{Command, NO_SHELL, Size};
 use wsw_api::{Error, Result, TaskId};
 use wsw_runtime::{Controller, Error as Failure, Exec, Interactive, Streams};
 
-/// Bytes of an id, shown as 64 hexadecimal digits like Docker's.
-const ID_BYTES: usize = 32;
 /// Exit code of a command that could not be started for a reason outside the command.
 const NOT_STARTED: u32 = 126;
 
@@ -53,10 +51,7 @@ pub fn create(board: &Board, task: TaskId, command: Command) -> Result<String> {
     container(&*controller, NO_SHELL)
         .and_then(Interactive::check_running)
         .map_err(refused)?;
-    let id: String = rand::random::<[u8; ID_BYTES]>()
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect();
+    let id = wsw_api::exec::id(rand::random(), task);
     emit(board, &id, task, &command, ExecStep::Created);
     board.execs.add(id.clone(), task, command)?;
     Ok(id)

@@ -45,6 +45,7 @@ mod store;
 mod tasks;
 #[cfg(test)]
 mod tests;
+mod usage;
 mod worker;
 
 pub use containers::{Container, Containers};

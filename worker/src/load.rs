@@ -48,9 +48,9 @@ const QUIET_PACKETS: u64 = 4;
 
 /// Counters of a service at one moment, or their growth since an earlier one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Totals {
-    served: ServedCount,
-    cpu: Nanos,
+pub(crate) struct Totals {
+    pub served: ServedCount,
+    pub cpu: Nanos,
     /// Containers receive packets. The kernel forwards calls of other containers to them, which are
     /// counted nowhere.
     has_traffic: bool,
@@ -69,6 +69,7 @@ impl Totals {
 }
 
 /// Measures the load until the future of [`Meter::run`] is dropped.
+#[derive(Clone)]
 pub struct Meter {
     pub board: Arc<Board>,
     pub relay: Arc<Relay>,
@@ -78,10 +79,10 @@ pub struct Meter {
 
 /// Measurements of one moment.
 #[derive(Debug, Default)]
-struct Sample {
+pub(crate) struct Sample {
     /// Tasks that ran, including those whose measurement has failed.
     running: BTreeSet<TaskId>,
-    tasks: BTreeMap<TaskId, (ServiceId, Usage)>,
+    pub tasks: BTreeMap<TaskId, (ServiceId, Usage)>,
     /// Connections to containers.
     served: BTreeMap<ServiceId, ServedCount>,
     /// Requests through the gateway.
@@ -91,7 +92,7 @@ struct Sample {
 impl Sample {
     /// Growth of each service's counters since an earlier sample. A service without a task that is in
     /// both has none, unless the gateway had requests for it.
-    fn since(&self, earlier: &Self) -> BTreeMap<ServiceId, Totals> {
+    pub(crate) fn since(&self, earlier: &Self) -> BTreeMap<ServiceId, Totals> {
         let mut grown = BTreeMap::<ServiceId, Totals>::new();
         for (task, (service, usage)) in &self.tasks {
             let Some((_, before)) = earlier.tasks.get(task) else {
@@ -155,14 +156,18 @@ impl Meter {
     }
 
     async fn measure(&self, services: &BTreeSet<ServiceId>) -> Sample {
-        let running = self.board.running_of(services);
         let routed = self.gateway.served(services.iter().copied().collect());
-        let routed = routed.await.into_iter().collect();
+        Sample {
+            routed: routed.await.into_iter().collect(),
+            ..self.measure_tasks(services).await
+        }
+    }
+
+    /// Measures the tasks of these services on this node, without the requests through the gateway.
+    pub(crate) async fn measure_tasks(&self, services: &BTreeSet<ServiceId>) -> Sample {
+        let running = self.board.running_of(services);
         if running.is_empty() {
-            return Sample {
-                routed,
-                ..Sample::default()
-            };
+            return Sample::default();
         }
         let here: BTreeSet<ServiceId> = running.iter().map(|(service, _)| *service).collect();
         let here: Vec<ServiceId> = here.into_iter().collect();
@@ -179,7 +184,7 @@ impl Meter {
         let tasks = usages.take_until(tokio::time::sleep(MEASUREMENT_TIMEOUT));
         Sample {
             running: ids,
-            routed,
+            routed: BTreeMap::new(),
             tasks: tasks.filter_map(std::future::ready).collect().await,
             served: self.handover.served(&here).await.into_iter().collect(),
         }

@@ -360,7 +360,6 @@ impl Tasks {
         self.targets.remove(&id);
         self.board.controllers.take(id);
         self.board.execs.forget(id);
-        self.board.health_results.forget(id);
         while self.reapers.try_join_next().is_some() {}
         if let Some(removals) = self.removals.remove(&id) {
             self.remove_container_now(id, removals);

@@ -18,6 +18,8 @@ use crate::pending_session::PendingSession;
 use crate::row::TaskRecord;
 use crate::store::{self, Store};
 use crate::tasks::{NodeContext, Removal, Tasks};
+use crate::usage::Recorder;
+use futures_util::FutureExt;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -81,6 +83,7 @@ pub struct Worker {
     relay: Arc<Relay>,
     networks: Arc<Networks>,
     gateway: Arc<Gateway>,
+    usage: Arc<Recorder>,
     description: watch::Receiver<Arc<NodeDescription>>,
     connected: watch::Receiver<bool>,
     adopted: watch::Receiver<bool>,
@@ -154,6 +157,8 @@ impl Worker {
             relay: Arc::clone(&config.relay),
             handover: Arc::clone(&handover),
         };
+        let usage = Arc::new(Recorder::new(meter.clone(), config.data_root.clone()));
+        let measuring = futures_util::future::join(meter.run(), Arc::clone(&usage).run()).map(drop);
         let budget = crate::memory::budget();
         let relay = Arc::clone(&config.relay);
         let shared = Arc::new(ports::Shared::new(
@@ -189,7 +194,7 @@ impl Worker {
             adopted,
             next_session: Arc::clone(&next_session),
             commands: received,
-            _meter: AbortOnDropHandle::new(tokio::spawn(meter.run())),
+            _meter: AbortOnDropHandle::new(tokio::spawn(measuring)),
             volume_reports,
             _survey: survey.map(AbortOnDropHandle::new),
         };
@@ -204,6 +209,7 @@ impl Worker {
             relay,
             networks,
             gateway,
+            usage,
             description: descriptions,
             connected: is_connected,
             adopted: is_adopted,
@@ -234,6 +240,11 @@ impl Worker {
             ));
         }
         Ok(())
+    }
+
+    /// Measures what this node uses, with the tasks and the last hour of one service.
+    pub async fn usage(&self, service: Option<&str>) -> wsw_api::usage::NodeUsage {
+        self.usage.report(service).await
     }
 
     /// Returns the tasks of this node, ordered by id, except removed containers.

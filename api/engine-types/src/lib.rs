@@ -13,6 +13,7 @@ pub mod client;
 pub mod container;
 pub mod create;
 mod decode;
+pub mod diagnosis;
 pub mod exec;
 mod human_duration;
 pub mod human_size;

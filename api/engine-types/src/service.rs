@@ -99,7 +99,10 @@ answers! {
         job_status: JobStatus = "JobStatus",
         scale_status: ScaleStatus = "ScaleStatus",
         next_run: String = "NextRun" [pointer] as Time,
+        problem: Problem = "Problem" [unknown],
     }
+    /// What keeps a service from running, in lists with `status`. Docker's API has no such field.
+    Problem as "swarm.Problem" { kind: String = "Kind", reason: String = "Reason" }
     /// Endpoint as allocated by the managers.
     Endpoint as "swarm.Endpoint" {
         spec: EndpointSpec = "Spec" [always],

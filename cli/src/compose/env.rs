@@ -7,7 +7,7 @@ use super::{
     Context,
     fields::{self, given},
 };
-use crate::service::environment;
+use crate::spec::environment;
 
 pub fn environment(service: &Value, context: &Context) -> Result<Value, String> {
     let mut all = Map::new();

@@ -77,7 +77,7 @@ pub const STATS: Command = Command::leaf(
     Arity::AtLeast(0),
     go!(super::stats),
 )
-.flags(&[flags::STATS])
+.flags(&[flags::STATS, flags::STATS_OUTPUT])
 .aliases(&[], &["container stats", "stats"]);
 pub const STOP: Command = Command::leaf(
     "stop",

@@ -1,5 +1,6 @@
 //! `exec`: runs a command in a running container and exits with its code.
 
+use hyper::upgrade::Upgraded;
 use wsw_engine_types::{
     Decode,
     exec::{ExecConfig, ExecCreated, ExecInspect, ExecStart},
@@ -12,21 +13,35 @@ use crate::{
     errors::Error,
     platform::RawMode,
     request::{part, set},
-    service::environment,
+    spec::environment,
     terminal::{self, End, StdioCopy},
 };
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
-    let (tty, stdin, detach) = (
+    run_in(&session, &matches, &matches.args[0]).await
+}
+
+/// Returns whether the command has a terminal, and whether it gets the input.
+fn streams(matches: &Matches) -> (bool, bool) {
+    (
         matches.on("tty"),
         matches.on("interactive") && !matches.on("detach"),
-        matches.on("detach"),
-    );
-    let env = environment::given(&matches)?;
+    )
+}
+
+/// Creates the command that follows the first argument, and starts it. Returns its id, and its
+/// connection unless it is detached.
+pub async fn start(
+    session: &Session,
+    matches: &Matches,
+    container: &str,
+) -> Result<(String, Option<Upgraded>), Error> {
+    let ((tty, stdin), detach) = (streams(matches), matches.on("detach"));
+    let env = environment::given(matches)?;
     if tty && stdin && !terminal::stdin_is_terminal() {
         return Err(Error::plain("the input device is not a TTY"));
     }
-    let name = escape(&matches.args[0]);
+    let name = escape(container);
     // Look the container up first: docker reports a wrong name like this.
     session
         .client
@@ -43,7 +58,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         stdin: Some(stdin),
         stderr: Some(!detach),
         stdout: Some(!detach),
-        detach_keys: set(keys.clone()),
+        detach_keys: set(keys),
         env: Some(env),
         dir: text_of("workdir"),
         cmd: Some(matches.args[1..].to_vec()),
@@ -64,17 +79,26 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         tty: Some(tty),
         console,
     });
+    let path = format!("/exec/{id}/start");
     if detach {
-        return session
-            .client
-            .post(&format!("/exec/{id}/start"), &[], Some(&start))
-            .await
-            .map(drop);
+        session.client.post(&path, &[], Some(&start)).await?;
+        return Ok((id, None));
     }
-    let connection = session
-        .client
-        .hijack(&format!("/exec/{id}/start"), &[], Some(&start))
-        .await?;
+    Ok((
+        id,
+        Some(session.client.hijack(&path, &[], Some(&start)).await?),
+    ))
+}
+
+/// Runs the command in a container, with the streams of this process.
+pub async fn run_in(session: &Session, matches: &Matches, container: &str) -> Result<(), Error> {
+    let (id, Some(connection)) = start(session, matches, container).await? else {
+        return Ok(());
+    };
+    let ((tty, stdin), keys) = (
+        streams(matches),
+        terminal::keys(matches.text("detach-keys")),
+    );
     let raw = if tty && stdin { RawMode::set() } else { None };
     let copy = StdioCopy {
         stdin,
@@ -90,6 +114,11 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     if end? == End::Detached {
         return Err(Error::plain("read escape sequence"));
     }
+    exit_of(session, &id).await
+}
+
+/// Fails with the exit code of a command whose output has ended.
+pub async fn exit_of(session: &Session, id: &str) -> Result<(), Error> {
     let exited: ExecInspect = session.client.get(&format!("/exec/{id}/json"), &[]).await?;
     match exited.code() {
         0 => Ok(()),

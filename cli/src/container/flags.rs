@@ -11,8 +11,9 @@ pub const STOP: &[Flag] = &[
         ..Flag::int("time", "")
     },
 ];
-pub const STATS: &[Flag] = &[
-    Flag::boolean("all", "Show all containers (default shows just running)").short('a'),
+pub const STATS: &[Flag] =
+    &[Flag::boolean("all", "Show all containers (default shows just running)").short('a')];
+pub const STATS_OUTPUT: &[Flag] = &[
     Flag::string("format", crate::args::common::FORMAT_HELP),
     Flag::boolean(
         "no-stream",

@@ -5,6 +5,7 @@ pub mod natural;
 pub mod reference;
 pub mod shape;
 pub mod table;
+pub mod text;
 pub mod time;
 pub mod units;
 

@@ -5,7 +5,13 @@ use crate::args::{
     Arity, Command, Flag,
     common::{INSPECT, LIST, TASKS, go},
 };
+use crate::container;
 
+const ALL: Flag = Flag::boolean(
+    "all",
+    "Run it in all running tasks, and mark each line with its task",
+)
+.short('a');
 const DETACH: Flag = Flag::boolean(
     "detach",
     "Exit immediately instead of waiting for the service to converge",
@@ -38,6 +44,15 @@ pub const SERVICE: &[Command] = &[
         go!(super::create::run),
     )
     .flags(&[flags::COMMON, flags::CREATE])
+    .rest_is_command(),
+    Command::leaf(
+        "exec",
+        "[OPTIONS] SERVICE COMMAND [ARG...]",
+        "Execute a command in a task of a service, on any node",
+        Arity::AtLeast(2),
+        go!(super::exec::run),
+    )
+    .flags(&[&[ALL], container::flags::EXEC])
     .rest_is_command(),
     Command::leaf(
         "inspect",
@@ -113,6 +128,14 @@ pub const SERVICE: &[Command] = &[
     )
     .flags(&[&[DETACH, QUIET_PROGRESS]]),
     Command::leaf(
+        "stats",
+        "[OPTIONS] SERVICE [SERVICE...]",
+        "Display the resource usage of the tasks of services, on all nodes",
+        Arity::AtLeast(1),
+        go!(super::stats::run),
+    )
+    .flags(&[container::flags::STATS_OUTPUT]),
+    Command::leaf(
         "stop",
         "[OPTIONS] SERVICE [SERVICE...]",
         "Stop the tasks of one or more services, and keep their settings",
@@ -128,4 +151,12 @@ pub const SERVICE: &[Command] = &[
         go!(super::update::run),
     )
     .flags(&[flags::COMMON, flags::UPDATE]),
+    Command::leaf(
+        "why",
+        "[OPTIONS] SERVICE",
+        "Explain why a service is not running",
+        Arity::Exact(1),
+        go!(super::why::run),
+    )
+    .flags(&[&[Flag::boolean("json", "Print the answer as JSON")]]),
 ];

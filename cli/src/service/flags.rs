@@ -1,9 +1,9 @@
 //! Flags of `service create` and `service update`, with docker's names, types, texts and defaults.
 
-use super::{mounts, ports};
 use crate::{
     args::{Flag, check, ulimit},
     payload::reference,
+    spec::{mounts, ports},
 };
 
 /// Flags of both commands.

@@ -21,6 +21,7 @@ const COLUMNS: table::Columns = table::Columns {
         ("Replicas", "REPLICAS"),
         ("Image", "IMAGE"),
         ("Ports", "PORTS"),
+        ("Problem", "PROBLEM"),
     ],
     raw: "id: {{.ID}}\nname: {{.Name}}\nmode: {{.Mode}}\nreplicas: {{.Replicas}}\nimage: {{.Image}}\nports: {{.Ports}}\n",
 };
@@ -39,16 +40,33 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
 pub fn print(services: &[Service], matches: &Matches) -> Result<(), Error> {
     let mut services: Vec<&Service> = services.iter().collect();
     services.sort_by(|a, b| natural::compare(a.spec().name(), b.spec().name()));
-    let rows: Vec<Val> = services.into_iter().map(row).collect();
-    let format = table::choose(
+    let mut format = table::choose(
         settings::list_format(matches, "servicesFormat").as_deref(),
         matches.on("quiet"),
         &COLUMNS,
     );
-    output::print(&table::render(&format, &COLUMNS, &rows)?)
+    // Without problems the output is docker's.
+    let first = services.iter().find(|service| service.problem.is_some());
+    let first = first.filter(|_| format.ends_with(COLUMNS.default));
+    if first.is_some() {
+        format += "\t{{.Problem}}";
+    }
+    let has_problem = format.contains(".Problem");
+    let rows: Vec<Val> = services
+        .iter()
+        .map(|service| row(service, has_problem))
+        .collect();
+    output::print(&table::render(&format, &COLUMNS, &rows)?)?;
+    if let Some(service) = first.filter(|_| output::stdout_is_terminal()) {
+        output::warn(&format!(
+            "\nFor the reason: wsw service why {}",
+            service.spec().name()
+        ));
+    }
+    Ok(())
 }
 
-fn row(service: &Service) -> Val {
+fn row(service: &Service, has_problem: bool) -> Val {
     let mode = service.spec().mode();
     let word = [
         (mode.global.is_some(), "global"),
@@ -74,7 +92,9 @@ fn row(service: &Service) -> Val {
                 )),
             ),
             ("Ports", Val::from(ports(service.endpoint().ports()))),
-        ],
+        ]
+        .into_iter()
+        .chain(has_problem.then(|| ("Problem", Val::from(service.problem().kind())))),
     )
 }
 

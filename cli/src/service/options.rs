@@ -16,7 +16,6 @@ use wsw_engine_types::{
     },
 };
 
-use super::{capabilities, environment, mounts, ports};
 use crate::{
     args::{
         Matches, ulimit,
@@ -24,6 +23,7 @@ use crate::{
     },
     errors::Error,
     request::{part, set},
+    spec::{capabilities, environment, mounts, ports},
 };
 
 pub const UPDATE_FLAGS: [&str; 6] = [

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use wsw_api::payload::PayloadKind;
 use wsw_engine_types::{Decode, service::Service, task::TaskSpec};
 
-use super::{create, mounts, options, progress, scale, update_spec};
+use super::{create, options, progress, scale, update_spec};
 use crate::{
     Session,
     args::Matches,
@@ -16,6 +16,7 @@ use crate::{
     payload::reference::{self, Reference},
     registry,
     request::{body, part},
+    spec::mounts,
 };
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {

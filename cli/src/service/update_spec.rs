@@ -12,12 +12,13 @@ use wsw_engine_types::{
     task::{GenericResource, Preference, Ulimit},
 };
 
-use super::{capabilities, environment, mounts, options};
+use super::options;
 use crate::{
     args::{Matches, ulimit, values},
     errors::Error,
     json::text,
     request::{part, read},
+    spec::{capabilities, environment, mounts},
 };
 
 /// Applies all flags except those whose names must be resolved (networks, secrets, configs, image).

@@ -3,6 +3,7 @@
 //! Owns: the sizes of the parts. The work depends on the size of the screen, not on that of the
 //! cluster. Never: changes the view or writes to the terminal.
 
+use crate::format::text;
 use std::{collections::BTreeMap, ops::Range};
 
 use wsw_api::exec::Size;
@@ -10,7 +11,6 @@ use wsw_api::exec::Size;
 use super::{
     line::{Line, Style},
     model::{Node, Phase, Service, Task},
-    text,
     view::{Log, Pane, View},
 };
 
@@ -241,7 +241,7 @@ fn services(view: &View, height: usize, width: usize) -> Vec<Line> {
         let mut title = Line::new(width);
         title.push_column("  SERVICE", MARK_WIDTH + LETTER_WIDTH + name + 1, style);
         title.push_column("TASKS", COUNT_WIDTH, style);
-        title.push("UPDATE", style);
+        title.push("STATUS", style);
         lines.push(title);
     }
     let indexed = services.iter().enumerate().skip(shown.start);
@@ -255,7 +255,10 @@ fn services(view: &View, height: usize, width: usize) -> Vec<Line> {
         let is_short = service.running < service.desired && !service.is_settled;
         let style = if is_short { YELLOW } else { Style::PLAIN };
         line.push_column(&count, COUNT_WIDTH, style);
-        line.push(&service.update, YELLOW);
+        match service.problem.as_str() {
+            "" => line.push(&service.update, YELLOW),
+            problem => line.push(problem, RED),
+        };
         lines.push(line);
     }
     lines

@@ -3,7 +3,7 @@
 //! Invariant: all text passes through [`text::fit`], so nothing that users wrote reaches the terminal
 //! as a control sequence.
 
-use super::text;
+use crate::format::text;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Style {

@@ -12,7 +12,6 @@ mod refresh;
 mod screen;
 #[cfg(test)]
 mod tests;
-mod text;
 mod view;
 
 use crate::{

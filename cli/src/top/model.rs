@@ -31,6 +31,8 @@ pub struct Service {
     pub has_tty: bool,
     /// State and message of an update that is not complete.
     pub update: String,
+    /// What keeps it from running, with the reason.
+    pub problem: String,
     /// Start of this update: tasks that are created later have the new version.
     pub updating_since: Option<OffsetDateTime>,
     /// All wanted tasks run, and no update is under way.
@@ -150,8 +152,10 @@ fn service(service: &api::service::Service) -> Service {
         } else {
             String::new()
         },
+        problem: (service.problem.as_ref())
+            .map_or_else(String::new, |it| progress(it.kind(), it.reason())),
         updating_since: time::parse(update.started_at()).filter(|_| is_updating),
-        is_settled: is_complete && !is_updating,
+        is_settled: is_complete && !is_updating && service.problem.is_none(),
         is_asleep: service.scale_status().is_asleep(),
     }
 }

@@ -4,6 +4,7 @@
 //! does not grow with the number of tasks. Events of services, nodes and the daemon's own containers
 //! start a refresh; tasks of other nodes have no events, so the lists are also read periodically.
 
+use crate::format::text::without_colours;
 use std::{cell::Cell, rc::Rc, time::Duration};
 
 use ::time::OffsetDateTime;
@@ -15,10 +16,7 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 use wsw_engine_types::system::Event;
 
-use super::{
-    model::{self, Node, Service, Task, event_line},
-    text::without_colours,
-};
+use super::model::{self, Node, Service, Task, event_line};
 use crate::{
     client::{Client, filters},
     errors::Error,

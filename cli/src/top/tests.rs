@@ -1,5 +1,6 @@
 //! Drawn text of whole screens.
 
+use crate::format::text;
 use serde_json::{Value, json};
 use wsw_api::exec::Size;
 use wsw_engine_types::Decode;
@@ -7,7 +8,7 @@ use wsw_engine_types::Decode;
 use super::{
     keys::Key,
     layout::{draw, shown_nodes},
-    model, text,
+    model,
     view::{Pane, View},
 };
 
@@ -65,7 +66,7 @@ fn draws_services_above_nodes_with_tasks() {
         drawn(&view, size(12, 80)),
         [
             "2 nodes (1 not ready)  2 services  5/6 tasks  unix:///w.sock",
-            "  SERVICE    TASKS       UPDATE",
+            "  SERVICE    TASKS       STATUS",
             "> a api      2/2",
             "  b web      3/4         updating",
             "  NODE  a-z running  A-Z updated  + starting  - stopping  ! failed",

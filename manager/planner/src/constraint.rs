@@ -72,6 +72,13 @@ pub struct Constraint {
     value: String,
 }
 
+impl std::fmt::Display for Constraint {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let operator = if self.equal { "==" } else { "!=" };
+        write!(f, "{}{operator}{}", self.key, self.value)
+    }
+}
+
 impl Constraint {
     /// Parses one expression; the error is for the user.
     pub fn parse(text: &str) -> Result<Self, String> {

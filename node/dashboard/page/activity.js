@@ -1,6 +1,9 @@
 //! List of what happened: events of the cluster, and failures of tasks, which have no event of their
 //! own on other nodes.
 
+import { h, patch } from "./dom.js";
+import { harmless } from "./format.js";
+
 /**
  * @typedef {object} Entry
  * @property {number} time in milliseconds
@@ -22,7 +25,7 @@
 /** Entries that the list keeps. */
 const KEPT = 60;
 /** Time within which entries of one kind are combined: a thousand nodes may join at once. */
-const TOGETHER = 5000;
+const TOGETHER = 10_000;
 
 const ACTIONS = /** @type {Record<string, string>} */ ({
   create: "created",
@@ -73,19 +76,13 @@ export class Activity {
   }
 
   show() {
-    const rows = this.entries.map((entry) => {
-      const row = document.createElement("li");
-      const time = document.createElement("time");
-      const moment = new Date(entry.time);
-      time.dateTime = moment.toISOString();
-      time.textContent = moment.toLocaleTimeString([], { hour: "2-digit", minute: "2-digit" });
-      const text = document.createElement("span");
-      text.textContent = entry.count > 1 ? `${entry.text}, and ${entry.count - 1} more` : entry.text;
-      row.classList.toggle("bad", entry.isBad);
-      row.append(time, text);
-      return row;
+    const rows = this.entries.map(({ time, text, count, isBad }) => {
+      const moment = new Date(time);
+      const clock = moment.toLocaleTimeString("en-GB", { hour: "2-digit", minute: "2-digit" });
+      const words = harmless(count > 1 ? `${text}, and ${count - 1} more` : text);
+      return h(isBad ? "li.bad" : "li", {}, h("time", { datetime: moment.toISOString() }, clock), h("span", {}, words));
     });
-    this.list.replaceChildren(...rows);
+    patch(this.list, rows.length > 0 ? rows : h("li.faint", {}, "Nothing in the last 15 minutes."));
   }
 }
 

@@ -1,16 +1,33 @@
-//! The page: connects the stream of the picture with the canvas, the lists and the controls.
+//! The page: connects the stream of the picture with the view that the address names.
 //!
-//! Everything that users named is written with `textContent`, never as markup.
+//! Everything that users named is written as text, never as markup (`dom.js`).
 
 import { Activity } from "./activity.js";
+import { RUNNING, ofService } from "./colors.js";
+import { h, patch } from "./dom.js";
+import { address, harmless, number, placeOf } from "./format.js";
 import { DONE, FrameReader, NAMES, RESET, TASKS } from "./frames.js";
-import { Keys } from "./keys.js";
-import { Model, TaskReference } from "./model.js";
-import { Painter } from "./painter.js";
-import { Services } from "./panels.js";
-import { RequestError, request, stream } from "./requests.js";
-import { element, followTheme, logIn, sleep, visible } from "./surroundings.js";
-import { TaskPanel } from "./task.js";
+import { Log } from "./logs.js";
+import { TaskMap } from "./map.js";
+import { Model } from "./model.js";
+import { nodeView } from "./node.js";
+import { showOverview } from "./overview.js";
+import { problemsOf } from "./problems.js";
+import { Answers, RequestError, request, stream } from "./requests.js";
+import { serviceView } from "./service.js";
+import { element, logIn, sleep, visible } from "./surroundings.js";
+
+/**
+ * What views are made from.
+ * @typedef {object} Page
+ * @property {Model} model
+ * @property {import("./format.js").Place} place
+ * @property {Answers} answers
+ * @property {Log} log
+ * @property {(service: import("./model.js").Service) => string} colorOf
+ * @property {() => boolean} mayChange
+ * @property {() => void} refresh shows the view again at once
+ */
 
 /** Time before a new attempt after a lost connection, in milliseconds. */
 const RETRY = 1500;
@@ -25,37 +42,25 @@ const EVENTS_QUIET = 10_000;
 /** Age of the oldest event that a new page shows, in seconds. */
 const EVENTS_SINCE = 900;
 
-const canvas = /** @type {HTMLCanvasElement} */ (element("canvas"));
-const space = element("space");
-const painter = new Painter(canvas);
+/** Time after which the view is shown again without a change, for ages and usage. */
+const TICK = 1000;
+const SESSION_EVERY = 10_000;
+
 const activity = new Activity(element("activity"));
-const task = new TaskPanel(() => {
-  painter.task = undefined;
-  redraw();
-});
-const services = new Services(
-  {
-    list: element("services"),
-    search: /** @type {HTMLInputElement} */ (element("search")),
-    form: /** @type {HTMLFormElement} */ (element("scale")),
-    more: element("more"),
-  },
-  (service) => {
-    painter.service = service;
-    redraw();
-  },
-);
+const answers = new Answers(requestFrame);
+const log = new Log(requestFrame);
 
 let model = new Model();
 /** Differs from `model` only while a whole picture arrives. */
 let incoming = model;
 let isFrameRequested = false;
-let isWhole = true;
-let listsShown = 0;
+let hasPicture = false;
+let listsShown = -Infinity;
 let areListsDue = false;
 /** Nodes or services have changed since the last request for events. */
 let areNamesNew = false;
 const decoder = new TextDecoder();
+const map = new TaskMap(() => model, open, requestFrame);
 
 /**
  * @param {number} kind
@@ -75,18 +80,15 @@ function receive(kind, content) {
       break;
     case DONE:
       if (model !== incoming) {
-        model = incoming;
-        isWhole = true;
+        [model, hasPicture, listsShown] = [incoming, true, -Infinity];
       }
       requestFrame();
       break;
   }
 }
 
-/** Draws everything again, for a change of colours, size or selection. */
-function redraw() {
-  isWhole = true;
-  listsShown = 0;
+function refresh() {
+  listsShown = -Infinity;
   requestFrame();
 }
 
@@ -108,20 +110,10 @@ function frame(now) {
     const end = failure.state === "failed" ? "failed" : `was ${failure.state}`;
     const key = `${failure.service} ${failure.state}`;
     activity.add(Date.now(), key, `${service}: a task${place} ${end}`, true);
-    painter.mark(failure.node, now);
-    changes.nodes.add(failure.node);
   }
-  for (const node of painter.unmark(now)) {
-    changes.nodes.add(node);
-  }
-  const isResized = painter.fit(model, space.clientWidth, space.clientHeight);
-  const all = isWhole || isResized || changes.isReordered;
-  isWhole = false;
-  painter.draw(model, all ? undefined : changes.nodes);
-  canvas.dataset.tasks = String(model.used);
   if (now - listsShown >= LISTS_EVERY) {
     listsShown = now;
-    showLists();
+    showView();
   } else if (!areListsDue) {
     areListsDue = true;
     setTimeout(() => {
@@ -129,28 +121,61 @@ function frame(now) {
       requestFrame();
     }, LISTS_EVERY);
   }
+  map.draw(model, changes, now);
 }
 
-function showLists() {
-  services.show(model, painter);
-  activity.show();
-  task.show(model);
-  const nodes = [...model.nodes.values()];
-  const ready = nodes.filter((node) => node.state === "ready").length;
-  let running = 0;
-  let others = 0;
-  for (const counts of model.counts.values()) {
-    running += counts.running;
-    others += counts.starting + counts.waiting;
+function showView() {
+  if (!hasPicture) {
+    return;
   }
-  const isComplete = ready === nodes.length;
-  element("nodes").textContent = isComplete
-    ? ready.toLocaleString()
-    : `${ready.toLocaleString()} of ${nodes.length.toLocaleString()}`;
-  element("nodes").classList.toggle("bad", !isComplete);
-  element("running").textContent = running.toLocaleString();
-  element("starting").textContent = others.toLocaleString();
-  element("empty").hidden = model.used > 0 || nodes.length === 0;
+  const place = placeOf(location.hash);
+  const isReadOnly = answers.get("/api/session", SESSION_EVERY)?.readOnly;
+  /** @type {Page} */
+  const page = {
+    model,
+    place,
+    answers,
+    log,
+    refresh,
+    colorOf: (service) => ofService(service.number, map.painter.isDark)[RUNNING] ?? "",
+    mayChange: () => isReadOnly === false,
+  };
+  const problems = problemsOf(model);
+  const serious = problems.filter((problem) => !problem.isMild).length;
+  document.title = [serious > 0 && `(${serious})`, place.kind !== "nodes" && harmless(place.name), "wsw"].filter(Boolean).join(" ");
+  element("read-only").hidden = !isReadOnly;
+  showTotals();
+  const isOverview = place.kind === "" || place.kind === "stacks";
+  const service = place.kind === "services" ? [...model.services.values()].find((it) => it.name === place.name && !it.removed) : undefined;
+  const node = place.kind === "nodes" ? [...model.nodes.values()].find((it) => it.id === place.name) : undefined;
+  element("overview").hidden = !isOverview;
+  element("details").hidden = isOverview;
+  element("logs").hidden = !service;
+  if (!service) {
+    log.follow("");
+  }
+  if (isOverview) {
+    showOverview(page, problems);
+    activity.show();
+  } else {
+    const missing = h("p.more", {}, `The swarm has no ${harmless(place.name)}. `, h("a", { href: "#/" }, "To the overview"));
+    patch(element("view"), service ? serviceView(page, service) : node ? nodeView(page, node) : missing);
+  }
+}
+
+function showTotals() {
+  const nodes = [...model.nodes.values()];
+  const services = [...model.services.values()].filter((service) => !service.removed);
+  const counts = [...model.counts.values()];
+  const running = counts.reduce((sum, it) => sum + it.running, 0);
+  const totals = /** @type {const} */ ([
+    ["Nodes", nodes.filter((node) => node.state === "ready").length, nodes.length],
+    ["Services", services.filter((service) => !service.problem).length, services.length],
+    ["Tasks", running, counts.reduce((sum, it) => sum + it.starting + it.waiting, running)],
+  ]);
+  const total = (/** @type {typeof totals[number]} */ [title, good, all]) =>
+    h("div", {}, h("dt", {}, title), h("dd", {}, good === all ? number(all) : `${number(good)} of ${number(all)}`));
+  patch(element("totals"), totals.map(total));
 }
 
 /** Follows the picture while the page is visible. */
@@ -159,7 +184,13 @@ async function follow() {
   for (;;) {
     await visible();
     const abort = new AbortController();
-    const hide = () => document.hidden && abort.abort();
+    const hide = () => {
+      if (document.hidden) {
+        // A browser has six connections to a server for all of its tabs.
+        abort.abort();
+        log.follow("");
+      }
+    };
     document.addEventListener("visibilitychange", hide);
     let silence = setTimeout(() => abort.abort(), SILENCE);
     try {
@@ -176,6 +207,7 @@ async function follow() {
     } catch (error) {
       if (error instanceof RequestError && error.status === 401) {
         await logIn();
+        answers.forget(() => true);
         continue;
       }
       if (!document.hidden) {
@@ -221,51 +253,67 @@ async function followEvents() {
 }
 
 /**
- * Opens the panel of a task.
- * @param {number} number
+ * Shows a task's service with the log of that task.
+ * @param {number} task
  */
-function open(number) {
-  painter.task = new TaskReference(model, number);
-  task.open(model, number);
-  redraw();
+function open(task) {
+  const service = model.services.get(model.service[task] ?? 0);
+  location.hash = address("services", service?.name ?? "", { task: model.idOf(task) });
 }
 
-/** Connects the controls with what they change. */
-function addControls() {
-  const keys = new Keys(canvas, painter, () => model, { open, close: () => task.close(), redraw });
-  keys.listen();
-  new ResizeObserver(redraw).observe(space);
-  element("search").addEventListener("input", redraw);
-  const modes = [element("by-service"), element("by-state")];
-  for (const mode of modes) {
-    mode.addEventListener("click", () => {
-      painter.byState = mode.id === "by-state";
-      for (const other of modes) {
-        other.setAttribute("aria-pressed", String(other === mode));
-      }
-      element("legend").hidden = !painter.byState;
-      redraw();
-    });
+/** @param {string} id */
+function input(id) {
+  return /** @type {HTMLInputElement} */ (element(id));
+}
+
+/** Shows the place in the address. A token there logs in, and leaves it: it would be part of bookmarks. */
+async function navigate() {
+  const token = /^#(\w+)$/.exec(location.hash)?.[1];
+  if (token) {
+    history.replaceState(null, "", location.pathname);
+    await request("/login", { method: "POST", body: token }).catch(() => undefined);
+    answers.forget(() => true);
+    /** @type {HTMLDialogElement} */ (element("login")).close();
   }
-  followTheme((isDark) => {
-    painter.setTheme(isDark);
-    painter.states.forEach((color, look) => {
-      const swatch = /** @type {HTMLElement | null} */ (document.querySelector(`#legend [data-look="${look}"]`));
-      swatch?.style.setProperty("background-color", color);
-    });
-    redraw();
-  });
-  // Marks of failures end without a change of the cluster.
-  setInterval(() => painter.marks.size > 0 && requestFrame(), 1000);
+  const { kind, query } = placeOf(location.hash);
+  input("search").value = kind === "services" ? "" : (query.get("q") ?? "");
+  input("log-search").value = kind === "services" ? (query.get("q") ?? "") : "";
+  element("tip").hidden = true;
+  refresh();
 }
 
-addControls();
-const token = location.hash.slice(1);
-// The token must not stay in the address: it would be part of bookmarks and screenshots.
-history.replaceState(null, "", location.pathname);
-// A new link in the same tab changes only this part.
-addEventListener("hashchange", () => location.reload());
-if (token) {
-  await request("/login", { method: "POST", body: token }).catch(() => undefined);
+/** @param {KeyboardEvent} event */
+function press(event) {
+  const { target } = event;
+  if (event.ctrlKey || event.altKey || event.metaKey || document.querySelector("dialog[open]")) {
+    return;
+  }
+  const isTyping = target instanceof HTMLInputElement;
+  const links = [...document.querySelectorAll("main a.name, main a.problem")].filter((link) => link.getClientRects().length > 0);
+  const step = { j: 1, k: -1 }[event.key];
+  if (event.key === "Escape" && !(isTyping && target.value)) {
+    location.hash = "#/";
+  } else if (event.key === "Enter" && target === element("search")) {
+    /** @type {HTMLElement | undefined} */ (links.find((link) => link.matches(".name")))?.click();
+  } else if (event.key === "/" && !isTyping) {
+    event.preventDefault();
+    element(element("logs").hidden ? "search" : "log-search").focus();
+  } else if (step && !isTyping) {
+    /** @type {HTMLElement | undefined} */ (links[Math.max(0, links.findIndex((link) => link === target) + step)])?.focus();
+  }
 }
+
+for (const id of ["search", "log-search"]) {
+  element(id).addEventListener("input", () => {
+    const { kind, name, query } = placeOf(location.hash);
+    const stays = id === "log-search" || kind === "stacks";
+    const parameters = { task: (stays && query.get("task")) || "", q: input(id).value };
+    history.replaceState(null, "", address(stays ? kind : "", name, parameters));
+    refresh();
+  });
+}
+document.addEventListener("keydown", press);
+addEventListener("hashchange", navigate);
+setInterval(requestFrame, TICK);
+await navigate();
 await Promise.all([follow(), followEvents()]);

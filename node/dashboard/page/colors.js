@@ -1,5 +1,4 @@
-//! Colours of the picture. Services differ in hue with equal lightness, so that none stands out; red is
-//! for failures alone.
+//! Colours of services and states. Red is for failures alone.
 
 /** Looks of a task, in the order of its lifecycle. */
 export const WAITING = 0;
@@ -11,10 +10,26 @@ export const STOPPING = 4;
 /** Share of a cell's side that a look fills: states differ in shape too, not in colour alone. */
 export const FILL = [0.3, 0.5, 1, 1, 0.5];
 
-/** Hues in degrees: from amber to magenta, without the reds. */
-const FIRST_HUE = 62;
-const HUES = 278;
-const GOLDEN_RATIO = 0.618034;
+/**
+ * Hue, added lightness and factor of the chroma. Hues alone are too few to tell a dozen services apart.
+ * @type {[number, number, number][]}
+ */
+const PALETTE = [
+  [258, -0.05, 1.3],
+  [62, 0.08, 1.2],
+  [150, 0, 1.2],
+  [318, -0.04, 1.5],
+  [205, 0.12, 0.9],
+  [102, 0.18, 1.25],
+  [352, 0.13, 0.9],
+  [288, -0.2, 1.2],
+  [60, -0.15, 0.7],
+  [195, -0.15, 0.65],
+  [288, 0.1, 0.8],
+  [125, -0.2, 0.85],
+];
+/** Turn of all hues for each further dozen, in degrees. */
+const TURN = 9;
 /** Hues of the states: amber, blue, green, green, grey. */
 const STATE_HUES = [80, 250, 155, 155, 0];
 
@@ -32,8 +47,8 @@ const TONES = {
   ],
   dark: [
     [0.6, 0.08],
-    [0.74, 0.13],
-    [0.74, 0.13],
+    [0.7, 0.13],
+    [0.7, 0.13],
     [0.43, 0.05],
     [0.45, 0.02],
   ],
@@ -73,8 +88,11 @@ export function rgb(lightness, chroma, hue) {
  * @returns {string[]}
  */
 export function ofService(service, isDark) {
-  const hue = FIRST_HUE + ((service * GOLDEN_RATIO) % 1) * HUES;
-  return tones(isDark).map(([lightness, chroma]) => rgb(lightness, chroma, hue));
+  const [hue, lighter, vivid] = PALETTE[service % PALETTE.length] ?? [0, 0, 1];
+  const turn = (Math.floor(service / PALETTE.length) % 3) * TURN;
+  // Pale looks keep their lightness.
+  const shift = (/** @type {number} */ look) => (look === RUNNING || look === STARTING ? lighter : 0);
+  return tones(isDark).map(([lightness, chroma], look) => rgb(lightness + shift(look), chroma * vivid, hue + turn));
 }
 
 /**

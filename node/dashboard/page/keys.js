@@ -1,6 +1,7 @@
 //! Pointer and keyboard on the canvas. What it shows is also spoken: names and states are written to a
 //! live region.
 
+import { harmless } from "./format.js";
 import { cellAt } from "./layout.js";
 import { TaskReference } from "./model.js";
 import { element } from "./surroundings.js";
@@ -15,7 +16,6 @@ const AWAY = 14;
  * Effects of the keys.
  * @typedef {object} Actions
  * @property {(task: number) => void} open
- * @property {() => void} close
  * @property {() => void} redraw
  */
 
@@ -48,11 +48,6 @@ export class Keys {
       }
     });
     canvas.addEventListener("keydown", (event) => this.press(event));
-    document.addEventListener("keydown", (event) => {
-      if (event.key === "Escape") {
-        this.actions.close();
-      }
-    });
   }
 
   /** @param {PointerEvent} event */
@@ -176,7 +171,7 @@ function bounded(value, last) {
  */
 export function describe(model, node, task) {
   const found = model.nodes.get(node);
-  const name = found?.name ?? "";
+  const name = harmless(found?.name ?? "");
   if (task !== undefined) {
     return `${model.nameOf(task)} on ${name}: ${model.stateOf(task)}`;
   }

@@ -16,7 +16,7 @@
  * @property {number} total height of all bands
  */
 
-export const LARGEST_CELL = 36;
+export const LARGEST_CELL = 28;
 export const SMALLEST_CELL = 3;
 /** Space between columns, by the size of their cells. */
 const GAPS = { wide: 14, narrow: 3 };
@@ -24,7 +24,7 @@ const GAPS = { wide: 14, narrow: 3 };
 const NAMED_HEADER = 26;
 const PLAIN_HEADER = 4;
 /** Width that a name needs. */
-const NAME_WIDTH = 76;
+const NAME_WIDTH = 50;
 /** Cells from this size on have wide gaps. */
 const WIDE_FROM = 9;
 
@@ -53,12 +53,12 @@ export function arrange(nodes, tasks, width, height) {
   const share = Math.floor((width + GAPS.wide) / count) - GAPS.wide;
   const isNamed = share >= NAME_WIDTH;
   const shape = (/** @type {number} */ cell, /** @type {number} */ across) =>
-    isNamed ? named(count, room, cell, across) : plain(count, room, width, cell, across);
+    isNamed ? named(count, room, share, cell, across) : plain(count, room, width, cell, across);
   let lowest = shape(SMALLEST_CELL, 1);
   for (let cell = LARGEST_CELL; cell >= SMALLEST_CELL; cell -= 1) {
     const widest = Math.max(1, Math.min(room, Math.floor((isNamed ? share : width) / cell)));
-    // Columns with names are about square. The others are as narrow as the height allows.
-    const first = isNamed ? Math.min(widest, Math.ceil(Math.sqrt(room))) : 1;
+    // Columns with names share the width. The others are as narrow as the height allows.
+    const first = isNamed ? widest : 1;
     for (let across = first; across <= widest; across += 1) {
       const grid = shape(cell, across);
       if (grid.total <= height) {
@@ -76,14 +76,15 @@ export function arrange(nodes, tasks, width, height) {
  * Grid of few nodes: one band, whose columns have names.
  * @param {number} count
  * @param {number} room
+ * @param {number} share width of a column
  * @param {number} cell
  * @param {number} across
  * @returns {Grid}
  */
-function named(count, room, cell, across) {
+function named(count, room, share, cell, across) {
   const rows = Math.ceil(room / across);
-  const width = Math.max(across * cell, NAME_WIDTH) + GAPS.wide;
-  const height = NAMED_HEADER + rows * cell + GAPS.wide;
+  const width = share + GAPS.wide;
+  const height = NAMED_HEADER + rows * cell;
   const header = NAMED_HEADER;
   return { cell, across, rows, columns: count, width, height, header, isNamed: true, total: height };
 }

@@ -13,6 +13,12 @@ import { OUTDATED, RUNNING, STARTING, STOPPING, WAITING } from "./colors.js";
  * @property {string} state
  * @property {string} availability
  * @property {boolean} manager
+ * @property {string} architecture
+ * @property {number} cpus
+ * @property {string} address
+ * @property {string} version
+ * @property {string | null} path
+ * @property {string[]} problems
  */
 
 /**
@@ -26,6 +32,11 @@ import { OUTDATED, RUNNING, STARTING, STOPPING, WAITING } from "./colors.js";
  * @property {boolean} asleep
  * @property {string | null} update
  * @property {boolean} removed
+ * @property {string | null} stack
+ * @property {boolean} stopped
+ * @property {string[]} ports
+ * @property {string[]} routes
+ * @property {[string, string] | null} problem its kind, and the reason
  */
 
 /**

@@ -4,6 +4,7 @@
 //! cluster as in a small one.
 
 import { FILL, OUTDATED, RUNNING, ofService, ofStates } from "./colors.js";
+import { harmless } from "./format.js";
 import { arrange, cellAt, columnAt, hit } from "./layout.js";
 import { Strip } from "./strip.js";
 
@@ -16,8 +17,6 @@ const CELL_GAP = 0.16;
 const NAME_GAP = 16;
 /** Cells from this size on have round corners; smaller ones are written as pixels. */
 const ROUND_FROM = 10;
-/** Opacity of the tasks of other services while one is selected. */
-const FADED = 0.14;
 /** Time for which a failed task marks its node, in milliseconds. */
 const MARKED = 6000;
 /** Largest height of a canvas that all browsers draw, in their own pixels. */
@@ -43,11 +42,6 @@ export class Painter {
     this.byState = false;
     this.isDark = false;
     this.space = { width: 0, height: 0 };
-    /**
-     * Service whose tasks stand out.
-     * @type {number | undefined}
-     */
-    this.service = undefined;
     /**
      * Task with a frame.
      * @type {TaskReference | undefined}
@@ -128,7 +122,7 @@ export class Painter {
     }
     this.grid = grid;
     this.space = { width, height };
-    const total = Math.max(height, grid.total);
+    const { total } = grid;
     const largest = Math.min(LARGEST_SIDE / total, Math.sqrt(LARGEST_AREA / (total * width)));
     const scale = Math.min(window.devicePixelRatio || 1, largest);
     this.canvas.width = Math.round(width * scale);
@@ -147,7 +141,7 @@ export class Painter {
   draw(model, nodes) {
     this.framed = this.task?.numberIn(model);
     if (!nodes) {
-      this.context.clearRect(0, 0, this.space.width, Math.max(this.space.height, this.grid.total));
+      this.context.clearRect(0, 0, this.space.width, this.grid.total);
     }
     if (this.grid.cell < ROUND_FROM) {
       for (let first = 0; first < model.order.length; first += this.grid.columns) {
@@ -191,7 +185,7 @@ export class Painter {
         const side = size * (FILL[look] ?? 1);
         const margin = (size - side) / 2;
         const color = this.colorsOf(service)[look] ?? "";
-        strip.fill(cell.x + margin, cell.y + margin, side, color, this.opacityOf(service));
+        strip.fill(cell.x + margin, cell.y + margin, side, color);
         if (task === this.framed) {
           framed = cell;
         }
@@ -223,7 +217,6 @@ export class Painter {
       const cell = cellAt(grid, index, place);
       const side = size * (FILL[look] ?? 1);
       const margin = (size - side) / 2;
-      context.globalAlpha = this.opacityOf(service);
       context.fillStyle = this.colorsOf(service)[look] ?? "";
       context.beginPath();
       context.roundRect(cell.x + margin, cell.y + margin, side, side, side / 6);
@@ -237,7 +230,6 @@ export class Painter {
         this.drawFrame(cell, size);
       }
     }
-    context.globalAlpha = 1;
   }
 
   /**
@@ -246,15 +238,9 @@ export class Painter {
    * @param {number} size
    */
   drawFrame(cell, size) {
-    this.context.globalAlpha = 1;
     this.context.strokeStyle = this.colors["--text"] ?? "";
     this.context.lineWidth = this.grid.cell >= ROUND_FROM ? 2 : 1;
     this.context.strokeRect(cell.x - 0.5, cell.y - 0.5, size + 1, size + 1);
-  }
-
-  /** @param {number} service */
-  opacityOf(service) {
-    return this.service === undefined || this.service === service ? 1 : FADED;
   }
 
   /** @param {number} service */
@@ -293,7 +279,7 @@ export class Painter {
     context.font = "500 12px system-ui, sans-serif";
     context.textBaseline = "alphabetic";
     context.fillStyle = (isBad ? colors["--bad"] : colors["--text"]) ?? "";
-    context.fillText(shortened(found.name, width, (text) => context.measureText(text).width), x, y + 13);
+    context.fillText(shortened(harmless(found.name), width, (text) => context.measureText(text).width), x, y + 13);
   }
 
   /**

@@ -3,7 +3,7 @@
 //!
 //! Coordinates are those of the page; the strip converts them to the canvas's own pixels.
 
-const ALL = 255;
+const OPAQUE = 255;
 
 export class Strip {
   /** @param {CanvasRenderingContext2D} context */
@@ -50,11 +50,10 @@ export class Strip {
    * @param {number} y
    * @param {number} side
    * @param {string} color as `rgb(R G B)`
-   * @param {number} alpha
    */
-  fill(x, y, side, color, alpha) {
+  fill(x, y, side, color) {
     const stride = this.image?.width ?? 0;
-    const ink = this.ink(color, alpha);
+    const ink = this.ink(color);
     const left = Math.round(x * this.scale) - this.left;
     const top = Math.round(y * this.scale) - this.top;
     const right = Math.min(this.width, Math.max(left + 1, Math.floor((x + side) * this.scale) - this.left));
@@ -73,17 +72,13 @@ export class Strip {
     }
   }
 
-  /**
-   * @param {string} color
-   * @param {number} alpha
-   */
-  ink(color, alpha) {
-    const key = alpha === 1 ? color : `${color} ${alpha}`;
-    let ink = this.inks.get(key);
+  /** @param {string} color */
+  ink(color) {
+    let ink = this.inks.get(color);
     if (ink === undefined) {
       const parts = (color.match(/\d+/g) ?? []).slice(0, 3).map(Number);
-      ink = new Uint32Array(Uint8Array.of(...parts, Math.round(alpha * ALL)).buffer)[0] ?? 0;
-      this.inks.set(key, ink);
+      ink = new Uint32Array(Uint8Array.of(...parts, OPAQUE).buffer)[0] ?? 0;
+      this.inks.set(color, ink);
     }
     return ink;
   }

@@ -21,6 +21,7 @@ const TOKEN_BYTES: usize = 16;
 const OWN_HEADER: &str = "wsw-dashboard";
 /// Prefix of the digested text that makes the session differ from the token's own digest.
 const SESSION_PREFIX: &str = "wsw dashboard session ";
+const READ_ONLY_PREFIX: &str = "wsw dashboard read-only ";
 
 /// Refused request: status and reason.
 pub type Refusal = (StatusCode, &'static str);
@@ -30,12 +31,30 @@ pub fn new_token() -> String {
     hex::encode(rand::random::<[u8; TOKEN_BYTES]>())
 }
 
-/// Secrets of one dashboard.
-pub struct Access {
+/// Derives the token for looking only. It does not reveal the token that it comes from.
+pub fn read_only_token(token: &str) -> String {
+    hex::encode(&digest(&format!("{READ_ONLY_PREFIX}{token}"))[..TOKEN_BYTES])
+}
+
+/// What a session may do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    Viewer,
+    Operator,
+}
+
+/// Secrets of one role.
+struct Login {
+    role: Role,
     token: [u8; 32],
     session: [u8; 32],
-    /// `name=value` of the session cookie.
+    /// Value of the session cookie.
     cookie: String,
+}
+
+/// Secrets of one dashboard.
+pub struct Access {
+    logins: [Login; 2],
     /// Name of the cookie. It contains the port, because cookies belong to a host and not to a port.
     name: String,
 }
@@ -43,28 +62,41 @@ pub struct Access {
 impl Access {
     /// Creates the access for a dashboard on this port.
     pub fn new(token: &str, port: u16) -> Self {
-        let value = hex::encode(digest(&format!("{SESSION_PREFIX}{token}")));
-        let name = format!("wsw-dashboard-{port}");
+        let login = |role, token: &str| {
+            let cookie = hex::encode(digest(&format!("{SESSION_PREFIX}{token}")));
+            Login {
+                role,
+                token: digest(token),
+                session: digest(&cookie),
+                cookie,
+            }
+        };
         Self {
-            token: digest(token),
-            session: digest(&value),
-            cookie: format!("{name}={value}"),
-            name,
+            logins: [
+                login(Role::Operator, token),
+                login(Role::Viewer, &read_only_token(token)),
+            ],
+            name: format!("wsw-dashboard-{port}"),
         }
     }
 
     /// Checks a token and returns the value of `Set-Cookie`.
     pub fn login(&self, token: &str) -> Result<HeaderValue, Refusal> {
-        if digest(token.trim()) != self.token {
-            return Err((StatusCode::UNAUTHORIZED, "This token is not valid."));
-        }
-        let cookie = format!("{}; Path=/; HttpOnly; SameSite=Strict", self.cookie);
+        let login = self
+            .logins
+            .iter()
+            .find(|login| login.token == digest(token.trim()));
+        let login = login.ok_or((StatusCode::UNAUTHORIZED, "This token is not valid."))?;
+        let cookie = format!(
+            "{}={}; Path=/; HttpOnly; SameSite=Strict",
+            self.name, login.cookie
+        );
         HeaderValue::try_from(cookie)
             .map_err(|_| (StatusCode::INTERNAL_SERVER_ERROR, "The login failed."))
     }
 
-    /// Checks the session of a request.
-    pub fn check_session(&self, headers: &HeaderMap) -> Result<(), Refusal> {
+    /// Checks the session of a request, and returns its role.
+    pub fn check_session(&self, headers: &HeaderMap) -> Result<Role, Refusal> {
         let cookies = headers
             .get_all(header::COOKIE)
             .into_iter()
@@ -72,14 +104,13 @@ impl Access {
             .flat_map(|value| value.split(';'))
             .filter_map(|cookie| cookie.trim().split_once('='));
         let mut own = cookies.filter(|(name, _)| *name == self.name);
-        if own.any(|(_, value)| digest(value) == self.session) {
-            Ok(())
-        } else {
-            Err((
-                StatusCode::UNAUTHORIZED,
-                "Log in with the dashboard's token.",
-            ))
-        }
+        let login =
+            own.find_map(|(_, value)| self.logins.iter().find(|it| it.session == digest(value)));
+        let refusal = (
+            StatusCode::UNAUTHORIZED,
+            "Log in with the dashboard's token.",
+        );
+        login.map(|login| login.role).ok_or(refusal)
     }
 }
 
@@ -161,13 +192,13 @@ mod tests {
         let (session, rest) = cookie.split_once("; ").unwrap();
         assert_eq!(rest, "Path=/; HttpOnly; SameSite=Strict");
         let check = |cookie: &str| access.check_session(&headers(&[("cookie", cookie)]));
-        assert_eq!(check(&format!("other=1; {session}")), Ok(()));
+        assert_eq!(check(&format!("other=1; {session}")), Ok(Role::Operator));
         for wrong in ["", "wsw-dashboard-8377=", "wsw-dashboard-8377=1", &token] {
             assert_eq!(check(wrong).unwrap_err().0, StatusCode::UNAUTHORIZED);
         }
         assert_eq!(
             Access::new(&token, 8377).check_session(&headers(&[("cookie", session)])),
-            Ok(())
+            Ok(Role::Operator)
         );
         assert!(access.login("").is_err() && access.login(&new_token()).is_err());
     }

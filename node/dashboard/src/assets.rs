@@ -40,20 +40,29 @@ macro_rules! assets {
 }
 
 static ASSETS: &[Asset] = assets! {
+    "actions.js"
     "activity.js"
     "app.js"
     "colors.js"
+    "dom.js"
+    "format.js"
     "frames.js"
     "keys.js"
     "layout.js"
     "logs.js"
+    "map.js"
     "model.js"
+    "node.js"
+    "nodes.js"
+    "overview.js"
     "painter.js"
-    "panels.js"
+    "plots.js"
+    "problems.js"
     "requests.js"
+    "service.js"
+    "services.js"
     "strip.js"
     "surroundings.js"
-    "task.js"
     "theme.js"
 };
 

@@ -10,12 +10,12 @@ mod access;
 mod address;
 mod answer;
 mod assets;
+mod change;
 mod engine;
 mod routes;
-mod scale;
 mod server;
 
-pub use access::{Access, new_token};
+pub use access::{Access, new_token, read_only_token};
 pub use address::{link, parse as parse_address};
 pub use engine::{Connection, Dial};
 pub use server::serve;

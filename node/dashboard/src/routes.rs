@@ -6,13 +6,16 @@
 //! |---|---|
 //! | `GET /api/picture` | `GET /wsw/picture` |
 //! | `GET /api/events?since=TIME` | `GET /events` up to now, for objects of the cluster |
-//! | `GET /api/tasks/ID` | `GET /tasks/ID` |
-//! | `GET /api/tasks/ID/logs` | `GET /tasks/ID/logs`, followed |
-//! | `POST /api/services/ID/replicas/NUMBER` | reads and updates the service |
+//! | `GET /api/usage?service=ID`, `?nodes=ID,ID` | `GET /wsw/usage` |
+//! | `GET /api/services/ID/why`, `/overview` | `GET /wsw/services/ID/…` |
+//! | `GET /api/stacks/NAME/releases` | `GET /wsw/stacks/NAME/releases` |
+//! | `GET /api/services/ID/logs?tail=NUMBER`, `/api/tasks/ID/logs` | the log, followed |
+//! | `POST /api/services/ID/replicas/NUMBER`, `/restart`, `/rollback` | reads and updates the service |
+//! | `POST /api/nodes/ID/drain`, `/activate` | reads and updates the node |
 
 use crate::answer::{Body, Failure, forward, full, read};
+use crate::change::{self, Change};
 use crate::engine::{Dial, send};
-use crate::scale::scale;
 use bytes::Bytes;
 use http::{Method, Response, StatusCode};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -26,7 +29,9 @@ const LOG_LINES: u32 = 500;
 /// Filter for events of the cluster. Those of containers belong to one node only.
 const CLUSTER_EVENTS: &str = "%7B%22type%22%3A%5B%22service%22%2C%22node%22%2C%22network%22%2C%22secret%22%2C%22config%22%5D%7D";
 
-/// Answers a request of a page that is logged in.
+const NOT_FOUND: (StatusCode, &str) = (StatusCode::NOT_FOUND, "The dashboard has no such page.");
+
+/// Answers a request of a page that is logged in, and may make it.
 pub async fn answer(
     dial: &Dial,
     method: &Method,
@@ -38,35 +43,72 @@ pub async fn answer(
         .unwrap_or_default()
         .split('/')
         .collect();
-    let route = match (method, words.as_slice()) {
-        (&Method::GET, ["picture"]) => "/wsw/picture".to_owned(),
-        (&Method::GET, ["events"]) => events(query)?,
-        (&Method::GET, ["tasks", id]) if is_id(id) => format!("/tasks/{id}"),
-        (&Method::GET, ["tasks", id, "logs"]) if is_id(id) => {
-            format!("/tasks/{id}/logs?stdout=1&stderr=1&follow=1&tail={LOG_LINES}")
+    if method == Method::POST {
+        let (object, change) = change(&words)?;
+        change::apply(dial, &object, change).await?;
+        let mut done = Response::new(full(Bytes::new()));
+        *done.status_mut() = StatusCode::NO_CONTENT;
+        return Ok(done);
+    }
+    let route = match words[..] {
+        _ if method != Method::GET => return Err(NOT_FOUND.into()),
+        ["picture"] => "/wsw/picture".to_owned(),
+        ["events"] => events(query)?,
+        ["usage"] if is_selection(query) => format!("/wsw/usage?{query}"),
+        ["services", id, part @ ("why" | "overview")] if is_id(id) => {
+            format!("/wsw/services/{id}/{part}")
         }
-        (&Method::POST, ["services", id, "replicas", number]) if is_id(id) => {
-            let replicas = number.parse().map_err(|_| Failure {
-                status: StatusCode::BAD_REQUEST,
-                message: format!("{number:?} is not a number of replicas."),
-            })?;
-            scale(dial, id, replicas).await?;
-            let mut done = Response::new(full(Bytes::new()));
-            *done.status_mut() = StatusCode::NO_CONTENT;
-            return Ok(done);
+        ["stacks", name, "releases"] if is_name(name) => format!("/wsw/stacks/{name}/releases"),
+        [kind @ ("services" | "tasks"), id, "logs"] if is_id(id) => {
+            let tail = query.strip_prefix("tail=").and_then(|it| it.parse().ok());
+            let tail = LOG_LINES.min(tail.unwrap_or(LOG_LINES));
+            format!(
+                "/{kind}/{id}/logs?stdout=1&stderr=1&follow=1&timestamps=1&details=1&tail={tail}"
+            )
         }
-        _ => {
-            return Err(Failure {
-                status: StatusCode::NOT_FOUND,
-                message: "The dashboard has no such page.".into(),
-            });
-        }
+        _ => return Err(NOT_FOUND.into()),
     };
     let answer = send(dial, Method::GET, &route, None).await?;
     if answer.status().is_success() {
         return Ok(forward(answer));
     }
     read(answer).await.map(|body| Response::new(full(body)))
+}
+
+/// Returns the path of the object that a request changes, and the change.
+fn change(words: &[&str]) -> Result<(String, Change), Failure> {
+    let [kind, id, action @ ..] = words else {
+        return Err(NOT_FOUND.into());
+    };
+    let change = match (*kind, action) {
+        _ if !is_id(id) => return Err(NOT_FOUND.into()),
+        ("services", ["replicas", number]) => {
+            Change::Scale(number.parse().map_err(|_| Failure {
+                status: StatusCode::BAD_REQUEST,
+                message: format!("{number:?} is not a number of replicas."),
+            })?)
+        }
+        ("services", ["restart"]) => Change::Restart,
+        ("services", ["rollback"]) => Change::Rollback,
+        ("nodes", ["drain"]) => Change::Availability("drain"),
+        ("nodes", ["activate"]) => Change::Availability("active"),
+        _ => return Err(NOT_FOUND.into()),
+    };
+    Ok((format!("/{kind}/{id}"), change))
+}
+
+fn is_selection(query: &str) -> bool {
+    match query.split_once('=') {
+        Some(("service" | "nodes", ids)) => ids.split(',').all(is_id),
+        _ => query.is_empty(),
+    }
+}
+
+fn is_name(text: &str) -> bool {
+    text.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && text
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte))
 }
 
 /// Returns the route for past events. They end now, so that no connection stays open: a browser opens
@@ -120,5 +162,11 @@ mod tests {
         ] {
             assert!(!is_id(wrong), "{wrong}");
         }
+        assert!(is_name("my_shop-2") && !["", "..", "a?b", "a%2F"].into_iter().any(is_name));
+        assert!(
+            !["nodes=", "service=web", "x=1"]
+                .into_iter()
+                .any(is_selection)
+        );
     }
 }

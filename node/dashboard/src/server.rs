@@ -4,7 +4,7 @@
 //! page in the browser.
 //! Invariant: the page may load and contact this server only, and runs no script but its own files.
 
-use crate::access::{Access, check_host, check_page};
+use crate::access::{Access, Role, check_host, check_page};
 use crate::answer::{Body, Failure, full};
 use crate::assets::{self, Asset};
 use crate::engine::Dial;
@@ -101,7 +101,14 @@ impl Dashboard {
         if parts.method == Method::POST && path == "/login" {
             return self.login(body).await;
         }
-        self.access.check_session(&parts.headers)?;
+        let is_viewer = self.access.check_session(&parts.headers)? == Role::Viewer;
+        if is_viewer && parts.method != Method::GET {
+            return Err((StatusCode::FORBIDDEN, "This token is for looking only.").into());
+        }
+        if path == "/api/session" {
+            let session = serde_json::json!({ "readOnly": is_viewer });
+            return Ok(Response::new(full(Bytes::from(session.to_string()))));
+        }
         let query = parts.uri.query().unwrap_or_default();
         routes::answer(&self.dial, &parts.method, path, query).await
     }

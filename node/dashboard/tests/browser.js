@@ -11,11 +11,13 @@ import { createRequire } from "node:module";
 import { delimiter, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { DONE, NAMES, TASKS } from "../page/frames.js";
-import { FAILED, frame, names, node, records, service, STARTING, whole } from "./cluster.js";
+import { answers, frame, names, node, records, service, STARTING, whole } from "./cluster.js";
 
 const [directory = "screenshots", link] = process.argv.slice(2);
 const TOKEN = "0123456789abcdef0123456789abcdef";
+const READ_ONLY = "fedcba9876543210fedcba9876543210";
 const MARKUP = "<img src=x onerror=alert(1)>";
+const PHONE = { viewport: { width: 390, height: 844 }, deviceScaleFactor: 3, isMobile: true, hasTouch: true };
 const KINDS = { css: "text/css", html: "text/html", js: "text/javascript", svg: "image/svg+xml" };
 const page = (name) => fileURLToPath(new URL(`../page/${name}`, import.meta.url));
 const { chromium } = createRequire(join(process.env.WSW_PAGE_TOOLS ?? ".", "package.json"))("playwright-core");
@@ -32,7 +34,7 @@ class Mock {
   constructor() {
     this.cluster = Buffer.alloc(0);
     this.viewers = new Set();
-    this.scaled = [];
+    this.changes = [];
     this.server = createServer((request, response) => this.answer(request, response));
   }
 
@@ -48,14 +50,14 @@ class Mock {
     response.setHeader("content-security-policy", policy());
     if (path === "/login") {
       const parts = await request.toArray();
-      const isRight = Buffer.concat(parts).toString() === TOKEN;
-      response.setHeader("set-cookie", isRight ? "session=1; HttpOnly; SameSite=Strict" : "session=0");
-      response.writeHead(isRight ? 204 : 401).end(isRight ? "" : '{"message":"This token is not valid."}');
+      const session = [TOKEN, READ_ONLY].indexOf(Buffer.concat(parts).toString()) + 1;
+      response.setHeader("set-cookie", `session=${session}; HttpOnly; SameSite=Strict`);
+      response.writeHead(session ? 204 : 401).end(session ? "" : '{"message":"This token is not valid."}');
     } else if (!path.startsWith("/api/")) {
       const name = path === "/" ? "index.html" : path.slice(1);
       response.setHeader("content-type", KINDS[name.split(".").pop()]);
       response.end(readFileSync(page(name)));
-    } else if (request.headers.cookie !== "session=1" || !request.headers["wsw-dashboard"]) {
+    } else if (!/session=[12]/.test(request.headers.cookie) || !request.headers["wsw-dashboard"]) {
       response.writeHead(401).end('{"message":"Log in."}');
     } else {
       this.answerPage(path, request, response);
@@ -78,16 +80,18 @@ class Mock {
       const text = JSON.stringify({ Type: "service", Action: "update", Actor: actor });
       response.end(`${text.slice(0, -1)},"timeNano":${nanos}}\n`);
     } else if (path.endsWith("/logs")) {
-      for (const [channel, text] of [[1, "listening on :80\n"], [2, `${MARKUP}\n`]]) {
-        const line = frame(channel, new TextEncoder().encode(text));
-        new DataView(line.buffer).setUint32(4, text.length);
+      for (const [channel, text] of [[1, "listening on :80\n"], [2, `\x1b[31m${MARKUP}\x1b[0m\n`]]) {
+        const content = new TextEncoder().encode(`${new Date().toISOString()} com.docker.swarm.task.id=t1 ${text}`);
+        const line = frame(channel, content);
+        new DataView(line.buffer).setUint32(4, content.length);
         response.write(line);
       }
     } else if (request.method === "POST") {
-      this.scaled.push(path);
+      this.changes.push(path);
       response.writeHead(204).end();
     } else {
-      response.end(JSON.stringify({ Spec: { ContainerSpec: { Image: "app:1" } }, Status: {} }));
+      const session = { readOnly: request.headers.cookie === "session=2" };
+      response.end(JSON.stringify({ session, ...answers(MARKUP) }[path.split("/").pop()]));
     }
   }
 
@@ -163,12 +167,12 @@ function shows(tab, tasks) {
 }
 
 function shoot(tab, name) {
-  return tab.screenshot({ path: join(directory, `${name}.png`) });
+  return tab.screenshot({ path: join(directory, `${name}.png`), fullPage: true });
 }
 
 const FEW = [
-  service(0, "web", 12),
-  service(1, "api", 12),
+  { ...service(0, "web", 12), stack: "shop", ports: ["8080:80"], routes: ["https://shop.example", "javascript:alert(1)"] },
+  { ...service(1, "api", 12), stack: MARKUP, image: MARKUP },
   service(2, MARKUP, 12),
   service(3, "worker", 12),
 ];
@@ -176,7 +180,20 @@ const FEW = [
 function fewNodes() {
   const nodes = Array.from({ length: 5 }, (_, number) => node(number));
   nodes[3].availability = "drain";
+  nodes[4].name = MARKUP;
   return whole({ nodes, services: FEW, tasks: 48 });
+}
+
+/** Checks that users' text has become no element, and that the page fits the window's width. */
+async function look(tab, name) {
+  assert.equal(await tab.locator('img, a[href^="javascript"]').count(), 0, "names stay text");
+  assert.ok(!(await tab.textContent("main")).includes("\x1b"), "no escape sequence is shown");
+  assert.ok(await tab.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${name} fits`);
+  await shoot(tab, name);
+}
+
+function button(tab, name) {
+  return tab.getByRole("button", { name, exact: true });
 }
 
 async function logIn(mock, address) {
@@ -200,9 +217,9 @@ async function useSmallCluster(mock, address) {
   const tab = await open(`${address}#${TOKEN}`);
   await shows(tab, 48);
   assert.equal(tab.url(), address, "the token leaves the address");
-  await tab.getByText(MARKUP, { exact: true }).waitFor();
-  assert.equal(await tab.locator("img").count(), 0, "names stay text");
-  await shoot(tab, "small");
+  await tab.getByText("No problems.").waitFor();
+  await tab.getByText("leader").waitFor();
+  await look(tab, "small");
 
   const updating = Array.from({ length: 12 }, (_, at) => {
     const number = at * 4;
@@ -210,34 +227,87 @@ async function useSmallCluster(mock, address) {
     return { ...place, isOutdated: at > 6, state: at === 6 ? STARTING : undefined };
   });
   mock.send(frame(NAMES, names({ services: [{ ...FEW[0], update: "updating" }] })), frame(TASKS, records(updating)));
-  await tab.getByText("Updating: 5 left").waitFor();
-  await shoot(tab, "update");
+  await tab.getByText("updating: 5 left").waitFor();
+  mock.send(frame(NAMES, names({ services: [{ ...FEW[0], update: "updating", problem: ["crashing", `exit 1 ${MARKUP}`] }] })));
+  await tab.locator("a.problem").getByText(`exit 1 ${MARKUP}`).waitFor();
+  assert.equal(await tab.title(), "(1) wsw");
+  await look(tab, "problem");
 
-  await tab.getByRole("button", { name: /^web/ }).click();
-  await tab.fill("input[name=replicas]", "20");
-  await tab.getByRole("button", { name: "Scale", exact: true }).click();
-  await tab.getByText("Scaled to 20.").waitFor();
-  assert.deepEqual(mock.scaled, [`/api/services/${FEW[0].id}/replicas/20`]);
-  await shoot(tab, "scale");
+  // With the keyboard alone: to the problem, through its log, and back.
+  await tab.keyboard.type("j");
+  await tab.keyboard.press("Enter");
+  await tab.getByText("Read its log.").waitFor();
+  await tab.getByText("listening on :80").waitFor();
+  await tab.getByText("wsw exec -it web.1 sh").waitFor();
+  await tab.getByText("Releases of the stack").waitFor();
+  await look(tab, "service");
+  await tab.keyboard.type("/ONERROR");
+  await tab.getByText("1 of 2 lines").waitFor();
+  const shared = tab.url();
+  assert.equal(shared, `${address}#/services/web?q=ONERROR`);
+  await tab.reload();
+  await tab.locator("#log mark").getByText("onerror").waitFor();
+  await tab.keyboard.press("Escape");
+  await tab.waitForSelector("#canvas");
+  await tab.keyboard.type("/work");
+  await tab.locator("#services").getByText("api").waitFor({ state: "hidden" });
+  await tab.keyboard.press("Enter");
+  await tab.waitForURL("**/services/worker");
 
+  await tab.goto(`${address}#/`);
+  await tab.waitForSelector("#canvas");
   await tab.focus("#canvas");
   await tab.keyboard.press("ArrowRight");
   await tab.keyboard.press("ArrowRight");
-  assert.match(await tab.textContent("#spoken"), /on node-1: running/);
+  assert.match(await tab.textContent("#spoken"), /^web.* on .*: running/);
   await tab.keyboard.press("Enter");
+  await tab.waitForURL(/services\/web\?task=\w{25}$/);
+  await tab.context().close();
+}
+
+async function changeThings(mock, address) {
+  mock.cluster = fewNodes();
+  const tab = await open(`${address}#${TOKEN}`, { permissions: ["clipboard-read", "clipboard-write"] });
+  await tab.getByRole("link", { name: "web" }).click();
+  await button(tab, "wsw exec -it web.1 sh").click();
+  await tab.getByText("Copied").waitFor();
+  assert.equal(await tab.evaluate(() => navigator.clipboard.readText()), "wsw exec -it web.1 sh");
+  await button(tab, "Restart").click();
+  await button(tab, "Cancel").click();
+  for (const verb of ["Scale", "Restart", "Roll back", "Drain"]) {
+    if (verb === "Drain") {
+      await tab.getByRole("link", { name: "node-1" }).first().click();
+      await tab.getByText("Tasks here").waitFor();
+      await look(tab, "node");
+    }
+    await button(tab, verb).click();
+    if (verb === "Scale") {
+      await tab.fill("#replicas", "20");
+      await shoot(tab, "scale");
+    }
+    await tab.click("#confirmed");
+    await tab.getByText(new RegExp(`${verb} .*: accepted`)).waitFor();
+  }
+  const ofService = ["replicas/20", "restart", "rollback"].map((action) => `/api/services/${FEW[0].id}/${action}`);
+  assert.deepEqual(mock.changes, [...ofService, "/api/nodes/node0/drain"]);
+  await tab.context().close();
+}
+
+async function lookOnAPhone(mock, address) {
+  mock.cluster = fewNodes();
+  const tab = await open(`${address}#${READ_ONLY}`, PHONE);
+  await tab.waitForSelector("#read-only");
+  await look(tab, "phone");
+  await tab.getByRole("link", { name: "web" }).tap();
   await tab.getByText("listening on :80").waitFor();
-  await shoot(tab, "task");
-  const opened = { number: 20, service: 0, slot: 6 };
-  mock.send(frame(TASKS, records([{ ...opened, node: 0, state: FAILED }, { ...opened, node: 1, id: 99 }])));
-  await tab.getByText("on node-1 · ended · app:1").waitFor();
-  await tab.keyboard.press("Escape");
-  await tab.waitForSelector("#task", { state: "hidden" });
+  assert.equal(await tab.locator("main .actions button").count(), 0, "a viewer is offered no change");
+  await look(tab, "phone-service");
   await tab.context().close();
 }
 
 /** Colours of the page and of lines in its picture. */
 const COLORS = {
-  light: { background: "rgb(251, 251, 250)", line: [223, 225, 228] },
+  light: { background: "rgb(245, 246, 247)", line: [223, 225, 228] },
   dark: { background: "rgb(20, 22, 26)", line: [47, 52, 60] },
 };
 
@@ -317,14 +387,14 @@ async function useLargeCluster(mock, address) {
   const views = {
     "large-light": { colorScheme: "light" },
     "large-dark": { colorScheme: "dark" },
-    phone: { viewport: { width: 390, height: 844 }, deviceScaleFactor: 3, isMobile: true, hasTouch: true },
+    "large-phone": PHONE,
   };
   for (const [name, options] of Object.entries(views)) {
     const tab = await open(`${address}#${TOKEN}`, options);
     await shows(tab, 50_000);
-    const painted = await tab.evaluate(() => performance.getEntriesByName("first-contentful-paint")[0]?.startTime);
+    const painted = await tab.evaluate(() => performance.now());
     const redrawn = await redraw(mock, tab);
-    console.log(`${name}: first paint ${Math.round(painted)} ms, 10,000 changed tasks redrawn in ${redrawn} ms`);
+    console.log(`${name}: all tasks drawn after ${Math.round(painted)} ms, 10,000 changed tasks redrawn in ${redrawn} ms`);
     await shoot(tab, name);
     await tab.context().close();
   }
@@ -349,11 +419,17 @@ try {
     const tab = await open(link);
     await tab.waitForSelector('#canvas[data-tasks]:not([data-tasks="0"])');
     assert.ok(!tab.url().includes("#"), "the token leaves the address");
-    await shoot(tab, "daemon");
+    await tab.getByText("leader").waitFor();
+    await look(tab, "daemon");
+    await tab.locator("a.problem, #services a.name").first().click();
+    await tab.getByText("Runs as").waitFor();
+    await look(tab, "daemon-service");
   } else {
     const address = await mock.start();
     await logIn(mock, address);
     await useSmallCluster(mock, address);
+    await changeThings(mock, address);
+    await lookOnAPhone(mock, address);
     await chooseTheme(mock, address);
     await keepTheme(mock, address);
     await useLargeCluster(mock, address);

@@ -50,13 +50,14 @@ export function names(objects) {
 /** @param {number} number */
 export function node(number, name = `node-${number + 1}`) {
   const id = `node${number}`;
-  return { number, id, name, state: "ready", availability: "active", manager: number < 3 };
+  const about = { architecture: "x86_64", cpus: 4, address: "10.0.0.1:2377", version: "1", path: null, problems: [] };
+  return { number, id, name, state: "ready", availability: "active", manager: number < 3, ...about };
 }
 
 /** @param {number} number */
 export function service(number, name = `service-${number + 1}`, replicas = 10) {
   const id = String(number).padStart(25, "s");
-  const state = { asleep: false, update: null, removed: false };
+  const state = { asleep: false, update: null, removed: false, stopped: false, problem: null, stack: null, ports: [], routes: [] };
   return { number, id, name, image: "app:1", mode: "replicated", replicas, ...state };
 }
 
@@ -77,4 +78,29 @@ export function whole({ nodes, services, tasks }) {
     frame(TASKS, records(rows)),
     frame(DONE),
   ]);
+}
+
+/**
+ * Returns the answers to the page's other requests, by the last word of their paths.
+ * @param {string} text stands wherever users choose the words
+ */
+export function answers(text) {
+  const rates = (at) => ({ cpu: 0.4 + Math.sin(at / 9) / 4, memory: 9e7 + at * 1e5, requests: 40 + (at % 7), errors: at === 150 ? 3 : 0 });
+  const machine = { cpu: 0.3, memory: [3e9, 8e9], disk: [95e9, 100e9] };
+  const since = new Date().toISOString();
+  const task = { id: "t1", name: "web.1", node: "node0", state: "running", wanted: true, failed: false, since, error: "" };
+  const history = Array.from({ length: 180 }, (_, at) => rates(at));
+  const failed = { ID: "t0", Name: "web.1", Node: text, State: "failed", Since: since, ExitCode: 1, Health: text, Log: [text] };
+  return {
+    usage: { leader: "node0", nodes: { node0: machine }, missing: 0, services: { web: rates(0) }, tasks: { t1: rates(0) }, history, step: 20 },
+    overview: {
+      tasks: [task, { ...task, id: "t0", state: "failed", wanted: false, failed: true, error: text }],
+      more: 0,
+      mounts: [{ kind: "volume", source: text, target: "/data", node: text }],
+      wasm: false,
+      previous: "app:0",
+    },
+    why: { Advice: "Read its log.", Nodes: [{ Reason: text, Names: [text], Count: 3 }], Task: failed, Warnings: [] },
+    releases: [{ Number: 1, State: "complete", CreatedAt: since, User: text, Commit: "", Error: "" }],
+  };
 }

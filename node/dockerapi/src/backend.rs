@@ -21,9 +21,10 @@ use wsw_api::metrics::{Format, Page};
 use wsw_api::network::Bridge;
 use wsw_api::object::NodeDescription;
 use wsw_api::overlay::Attachment;
+use wsw_api::peer_api::Purpose;
 use wsw_api::sandbox::Sandbox;
 use wsw_api::spec::{Availability, ClusterSpec, Platform};
-use wsw_api::usage::Usage;
+use wsw_api::usage::{NodeUsage, Usage};
 use wsw_api::{ClusterId, Error, LocalTask, NodeId, Result, TaskId, Time, log};
 use wsw_planner::Store;
 
@@ -162,6 +163,10 @@ pub trait Backend:
     ImageStore + crate::plugin_store::PluginStore + VolumeStore + ExecStore + FileStore + ContainerStore
 {
     fn local(&self) -> LocalNode;
+    /// Returns the id of this node while it is part of a swarm.
+    fn node_id(&self) -> Option<NodeId> {
+        self.local().swarm.node_id()
+    }
     /// Returns the wall time.
     fn now(&self) -> Time;
     /// Returns the cluster's state, or moby's error for the reason why this node cannot provide it
@@ -278,6 +283,18 @@ pub trait Backend:
         Err(Error::unimplemented(
             "this node builds no images; load them with docker load",
         ))
+    }
+    /// Opens a connection to the API of another node; without one, to that of any manager.
+    async fn open_peer(&self, _node: Option<NodeId>, _purpose: Purpose) -> Result<RawStream> {
+        Err(Error::unavailable("this node reaches no others"))
+    }
+    /// Connects to a TCP port of a running task.
+    async fn task_connect(&self, _id: TaskId, _port: u16) -> Result<RawStream> {
+        Err(Error::unimplemented("this node forwards no ports"))
+    }
+    /// Measures what this node uses, with the tasks and the last hour of one service.
+    async fn usage(&self, _service: Option<&str>) -> Result<NodeUsage> {
+        Ok(NodeUsage::default())
     }
     /// Emits the event of a completed prune.
     fn pruned(&self, kind: Kind, reclaimed: u64);

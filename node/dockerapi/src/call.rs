@@ -3,6 +3,7 @@
 //! Owns: parsing of query parameters and bodies, with their limits and error messages. Never:
 //! routes.
 
+use crate::access::Client;
 use crate::backend::Backend;
 use crate::error::ApiError;
 use crate::filters::Filters;
@@ -17,7 +18,7 @@ use hyper::upgrade::OnUpgrade;
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 use std::sync::Arc;
-use wsw_api::Time;
+use wsw_api::{TaskId, Time};
 use wsw_planner::Store;
 
 /// Maximum size of a JSON body: the largest spec that fits into a Raft entry.
@@ -28,6 +29,9 @@ pub struct Call {
     pub backend: Arc<dyn Backend>,
     /// Picture of the cluster that live views share.
     pub picture: Arc<Feed>,
+    pub client: Client,
+    /// The task that the name stands for, if the router knows it: a container is not looked up then.
+    pub task: Option<TaskId>,
     pub version: ApiVersion,
     /// Variable part of the path, decoded; empty when the route has none.
     pub name: String,
@@ -51,6 +55,17 @@ impl Query {
             .iter()
             .find(|(key, _)| key == name)
             .map(|(_, value)| value.as_str())
+    }
+
+    /// Returns the parameters as a part of a path.
+    pub fn encode(&self) -> String {
+        let escape =
+            |text| percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC);
+        let pairs = self
+            .0
+            .iter()
+            .map(|(name, value)| format!("{}={}", escape(name), escape(value)));
+        pairs.collect::<Vec<_>>().join("&")
     }
 
     /// Parses a boolean like moby's `BoolValue`: everything except these words is true.

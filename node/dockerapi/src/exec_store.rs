@@ -31,6 +31,8 @@ pub trait ExecStore: Send + Sync + 'static {
     async fn exec_resize(&self, exec: &str, _size: Size) -> Result<()> {
         Err(no_such(exec))
     }
+    /// Kills a command, if it runs.
+    async fn exec_kill(&self, _exec: &str) {}
     fn exec_status(&self, exec: &str) -> Result<Status> {
         Err(no_such(exec))
     }

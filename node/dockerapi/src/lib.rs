@@ -12,6 +12,7 @@
 //!           negotiate      convert/* ── engine-types   (Docker's JSON)
 //! ```
 
+mod access;
 pub mod backend;
 mod buildkit;
 mod call;
@@ -22,6 +23,7 @@ mod error;
 mod exec_store;
 mod file_store;
 mod filters;
+mod forward;
 pub mod image_store;
 mod metrics_server;
 mod names;
@@ -29,6 +31,7 @@ mod negotiate;
 mod picture;
 pub mod plugin_store;
 mod poll_limit;
+mod redact;
 mod resolve;
 mod router;
 mod routes;
@@ -49,5 +52,5 @@ pub use convert::predefined::bridge_id as default_bridge_id;
 pub use convert::task::container_id;
 pub use metrics_server::serve_metrics;
 pub use negotiate::{ApiVersion, NEWEST, OLDEST};
-pub use router::router;
-pub use server::serve;
+pub use router::{discovery_router, router};
+pub use server::{PeerServer, serve};

@@ -4,13 +4,18 @@
 //! Never: returns a service that is being removed.
 
 use crate::backend::Backend;
+use crate::convert::task::{container_id, ids_from};
 use crate::error::ApiError;
 use std::sync::Arc;
 use wsw_api::network::Network;
 use wsw_api::payload::{Payload, PayloadKind};
 use wsw_api::standalone::LocalNetwork;
-use wsw_api::{Node, NodeId, Service, Task};
+use wsw_api::{Node, NodeId, Service, Task, TaskState};
 use wsw_planner::Store;
+use wsw_planner::volumes::node_name;
+
+/// Digits of a container's id in lists.
+const SHORT_ID: usize = 12;
 
 /// Returns the only match, or the error for none or several.
 fn pick<T>(
@@ -146,6 +151,54 @@ fn named_task(store: &Store, text: &str) -> Option<Arc<Task>> {
     let (_, id) = text.rsplit_once('.')?;
     let task = store.task(&id.parse().ok()?)?;
     (task.name(service_name(store, task)) == text).then(|| task.clone())
+}
+
+/// Finds the task of a container on any node: by the container's name, by `SERVICE.SLOT` or
+/// `SERVICE.NODE`, or by its id with at least the twelve digits that lists show. Shorter ids and the
+/// ids of tasks would hide other objects from `docker inspect`.
+pub fn container(store: &Store, text: &str) -> Option<Arc<Task>> {
+    let text = text.trim_start_matches('/');
+    let by_id = || {
+        let ids = ids_from(text).filter(|_| text.len() >= SHORT_ID)?;
+        let mut found = store
+            .tasks_within(ids)
+            .filter(|task| container_id(task.id).starts_with(text));
+        found.next().filter(|_| found.next().is_none()).cloned()
+    };
+    named_task(store, text)
+        .or_else(|| in_slot(store, text))
+        .or_else(by_id)
+}
+
+/// Finds the task that runs in a slot, or else the last one that has run there.
+fn in_slot(store: &Store, text: &str) -> Option<Arc<Task>> {
+    let (service, slot) = text.split_once('.')?;
+    let service = store.service_by_name(service)?;
+    let is_there = |task: &&Arc<Task>| match task.node.filter(|_| service.spec.mode.is_global()) {
+        Some(node) => node.to_string() == slot || node_name(store, &node) == slot,
+        None => task.slot.to_string() == slot,
+    };
+    let rank = |task: &&Arc<Task>| {
+        let state = task.status.state;
+        (
+            state == TaskState::Running,
+            state >= TaskState::Starting,
+            task.meta.created_at,
+        )
+    };
+    store
+        .tasks_of_service(&service.id)
+        .filter(is_there)
+        .max_by_key(rank)
+        .cloned()
+}
+
+/// Returns the name of a task that [`container`] finds as long as it is the newest in its slot.
+pub fn short_name(store: &Store, service: &Service, task: &Task) -> String {
+    match task.node.filter(|_| service.spec.mode.is_global()) {
+        Some(node) => format!("{}.{}", service.name(), node_name(store, &node)),
+        None => format!("{}.{}", service.name(), task.slot),
+    }
 }
 
 /// Returns the name of a task's service, even if the service is being removed.

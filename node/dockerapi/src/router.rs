@@ -6,19 +6,20 @@
 //! Invariant: the same order of checks as in moby: first an unknown path (404), then the version,
 //! then the route.
 
+use crate::access::{self, Client};
 use crate::backend::Backend;
 use crate::call::{Call, Query};
 use crate::drain;
 use crate::error::{Answer, ApiError};
-use crate::negotiate;
 use crate::picture::feed::Feed;
 use crate::routes::{
-    archive, attach, build, buildkit, cluster_volumes, connections, containers, control, create,
-    events, exec, gateway, images, keyvalue, layers, logs, monitoring, networks, nodes, payloads,
-    picture, plugins, releases, remove, services, stats, swarm, system, tasks, top, transfers,
-    volumes, wait,
+    archive, attach, build, buildkit, cluster_volumes, connect, connections, containers, control,
+    create, diagnosis, events, exec, gateway, images, keyvalue, layers, logs, monitoring, networks,
+    nodes, overview, payloads, picture, plugins, releases, remove, services, stats, swarm, system,
+    tasks, top, transfers, usage, volumes, wait,
 };
 use crate::stream_limit::StreamLimit;
+use crate::{forward, negotiate, redact, resolve};
 use axum::Router;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
@@ -28,9 +29,10 @@ use http::Method;
 use parking_lot::Mutex;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use wsw_api::Error;
 use wsw_api::payload::PayloadKind::{Config, Secret};
+use wsw_api::peer_api::Purpose;
 use wsw_api::worker_only::{IS_WORKER_ONLY, Part};
+use wsw_api::{Error, NodeId};
 
 type Handler = fn(Call) -> BoxFuture<'static, Answer>;
 
@@ -138,6 +140,8 @@ static ROUTES: &[Route] = table! {
     POST "/containers/{}/checkpoints" => ["tasks cannot be frozen to disk"];
     DELETE "/containers/{}/checkpoints/{}" => ["tasks cannot be frozen to disk"];
     DELETE "/containers/{*}" => remove::remove_link;
+    POST "/wsw/containers/{}/connect" => connect::connect;
+    GET "/wsw/usage/node" => usage::of_node;
 
     GET "/networks" => networks::list;
     GET "/networks/{}" => networks::inspect;
@@ -169,6 +173,9 @@ static ROUTES: &[Route] = table! {
 
 static MANAGER_ROUTES: &[Route] = table! { Manager:
     GET "/wsw/picture" => picture::stream;
+    GET "/wsw/usage" => usage::of_swarm;
+    GET "/wsw/services/{}/why" => diagnosis::why;
+    GET "/wsw/services/{}/overview" => overview::of_service;
     GET "/wsw/swarm/backup" => swarm::backup;
     POST "/wsw/swarm/restore" => swarm::restore;
     GET "/wsw/volumes" => cluster_volumes::list;
@@ -246,19 +253,30 @@ const MONITORING: [&str; 3] = ["/metrics", "/healthz", "/readyz"];
 
 /// Parts that all requests share.
 #[derive(Clone)]
-struct Shared {
+pub(crate) struct Shared {
     backend: Arc<dyn Backend>,
+    client: Client,
     streams: StreamLimit,
     picture: Arc<Feed>,
 }
 
 impl Shared {
-    fn new(backend: Arc<dyn Backend>) -> Self {
+    pub(crate) fn new(backend: Arc<dyn Backend>) -> Self {
         Self {
             backend,
+            client: Client::Operator,
             streams: StreamLimit::default(),
             picture: Arc::default(),
         }
+    }
+
+    /// Creates the routes that a client may use.
+    pub(crate) fn router(&self, client: Client) -> Router {
+        let shared = Self {
+            client,
+            ..self.clone()
+        };
+        Router::new().fallback(move |request: Request| answer(shared.clone(), request))
     }
 }
 
@@ -279,8 +297,12 @@ pub fn monitoring_router(backend: Arc<dyn Backend>) -> Router {
 
 /// Creates the API for a backend.
 pub fn router(backend: Arc<dyn Backend>) -> Router {
-    let shared = Shared::new(backend);
-    Router::new().fallback(move |request: Request| answer(shared.clone(), request))
+    Shared::new(backend).router(Client::Operator)
+}
+
+/// Creates the read-only API of the socket for tools.
+pub fn discovery_router(backend: Arc<dyn Backend>) -> Router {
+    Shared::new(backend).router(Client::Tool)
 }
 
 /// Processes a request. Every response has the common headers, a panic becomes an error, and the
@@ -308,6 +330,13 @@ async fn dispatch(shared: Shared, request: Request) -> Answer {
         return Err(ApiError::not_found("page not found"));
     };
     let version = negotiate::check(version)?;
+    if !shared.client.may(&parts.method, route.pattern) {
+        let text = format!(
+            "{} {path} is not allowed: this socket only reads services, tasks, networks, nodes and containers",
+            parts.method
+        );
+        return Err(Error::forbidden(text).into());
+    }
     match &route.action {
         Action::Missing(why) => Err(ApiError::missing(
             &format!("{} {}", parts.method, path),
@@ -319,20 +348,83 @@ async fn dispatch(shared: Shared, request: Request) -> Answer {
                 .map_err(|error| ApiError::invalid(format!("query could not be read: {error}")))?;
             let query = Query(query.0);
             let permit = shared.streams.acquire(route.pattern, &query)?;
-            let upgrade = parts.extensions.remove();
-            let call = Call {
+            let mut call = Call {
                 backend: shared.backend,
                 picture: shared.picture,
+                client: shared.client,
+                task: None,
                 version,
                 name,
                 query,
-                headers: parts.headers,
-                body: Mutex::new(body),
-                upgrade,
+                headers: Default::default(),
+                body: Mutex::default(),
+                upgrade: None,
             };
-            handler(call).await.map(|response| permit.hold(response))
+            if let Some((node, purpose)) = place(&mut call, route.pattern).await? {
+                let request = Request::from_parts(parts, body);
+                let answer = Box::pin(forward::send(&*call.backend, node, purpose, request));
+                return Ok(permit.hold(answer.await?));
+            }
+            (call.upgrade, call.headers) = (parts.extensions.remove(), parts.headers);
+            call.body = Mutex::new(body);
+            let is_redacted = call.client.is_tool() && route.pattern != access::EVENTS;
+            let response = handler(call).await?;
+            match is_redacted {
+                true => redact::response(response).await,
+                false => Ok(permit.hold(response)),
+            }
         }
     }
+}
+
+/// Returns the node that answers a request, if it is not this one; no node stands for any manager.
+/// Otherwise it sets the task of the call, unless a container of this node has the name.
+async fn place(
+    call: &mut Call,
+    pattern: &str,
+) -> Result<Option<(Option<NodeId>, Purpose)>, ApiError> {
+    let of_exec = pattern
+        .starts_with("/exec/")
+        .then(|| wsw_api::exec::task_of(&call.name));
+    match call.client {
+        Client::Tool => {
+            let is_remote = access::OF_SWARM.contains(&pattern) && call.backend.applied().is_err();
+            return Ok(is_remote.then_some((None, Purpose::Discovery)));
+        }
+        Client::Peer(Purpose::Task(id), _) => {
+            let is_standalone = call
+                .backend
+                .task(id)
+                .is_some_and(|it| it.standalone.is_some());
+            if is_standalone || of_exec.is_some_and(|task| task != Some(id)) {
+                return Err(
+                    Error::forbidden("a manager reaches the tasks of services only").into(),
+                );
+            }
+            call.task = Some(id);
+        }
+        Client::Operator if access::OF_TASKS.contains(&pattern) => {
+            let is_unknown = |error: ApiError| error.status == http::StatusCode::NOT_FOUND;
+            if of_exec.is_none() && !containers::find(call).await.is_err_and(is_unknown) {
+                return Ok(None);
+            }
+            let Ok(store) = call.backend.known().await else {
+                return Ok(None);
+            };
+            let task = match of_exec {
+                Some(task) => task.and_then(|id| store.task(&id).cloned()),
+                None => resolve::container(&store, &call.name),
+            };
+            if let Some(task) = task.filter(|task| task.is_placed()) {
+                if task.node != call.backend.node_id() {
+                    return Ok(Some((task.node, Purpose::Task(task.id))));
+                }
+                call.task = Some(task.id);
+            }
+        }
+        Client::Operator | Client::Peer(..) => {}
+    }
+    Ok(None)
 }
 
 /// Finds the route of a path and the variable part of the path. Fixed routes take precedence:
@@ -466,6 +558,26 @@ mod tests {
             .map(|route| format!("{} {}", route.method, route.pattern))
             .collect();
         assert!(left_out.is_empty(), "{left_out:#?}");
+    }
+
+    #[test]
+    fn clients_reach_only_their_routes() {
+        let peer = |purpose| Client::Peer(purpose, Default::default());
+        let count = |client: Client| {
+            let allowed = routes().filter(|route| client.may(&route.method, route.pattern));
+            let mut patterns: Vec<_> = allowed.map(|route| route.pattern).collect();
+            patterns.dedup();
+            patterns.len()
+        };
+        let (of_swarm, of_node) = (access::OF_SWARM.len() + 1, access::OF_NODE.len());
+        assert_eq!(count(Client::Tool), of_swarm + of_node);
+        assert_eq!(count(peer(Purpose::Discovery)), of_swarm);
+        assert_eq!(
+            count(peer(Purpose::Task(Default::default()))),
+            access::OF_TASKS.len()
+        );
+        assert_eq!(count(peer(Purpose::Usage)), 1);
+        assert!(!Client::Tool.may(&Method::DELETE, "/services/{}"));
     }
 
     #[test]

@@ -1,10 +1,13 @@
-//! HTTP/1.1 server on a Unix socket.
+//! HTTP/1.1 server on a Unix socket, and on streams of other nodes.
 //!
 //! Owns: the limits on connections and their shutdown. Streams that a client follows (`logs -f`,
 //! `events`) never end by themselves, so stopping only waits for short requests.
 
+use crate::access::Client;
+use crate::backend::{Backend, RawStream};
 use crate::drain;
 use crate::poll_limit::PollLimit;
+use crate::router::Shared;
 use crate::stream_limit::MAX_STREAMS;
 use axum::Router;
 use http::StatusCode;
@@ -19,6 +22,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::net::{UnixListener, UnixStream};
+use tokio_util::sync::CancellationToken;
+use wsw_api::peer_api::Purpose;
 
 /// Connections reserved for short requests; streams cannot use them. Further connections wait in
 /// the socket's backlog.
@@ -79,5 +84,34 @@ async fn connection(stream: UnixStream, router: Router, watcher: Watcher) {
         && let Ok(stream) = own.and_then(|own| UnixStream::from_std(own.into()))
     {
         drain::linger(stream).await;
+    }
+}
+
+/// Server for the streams of one connection of another node.
+#[derive(Clone)]
+pub struct PeerServer {
+    shared: Shared,
+    gone: CancellationToken,
+}
+
+impl PeerServer {
+    /// The caller cancels `gone` when the connection ends.
+    pub fn new(backend: Arc<dyn Backend>, gone: CancellationToken) -> Self {
+        Self {
+            shared: Shared::new(backend),
+            gone,
+        }
+    }
+
+    /// Serves the request of a stream. The caller has checked that the node may have this purpose.
+    pub async fn serve(&self, stream: RawStream, purpose: Purpose) {
+        let router = self.shared.router(Client::Peer(purpose, self.gone.clone()));
+        let serving = hyper::server::conn::http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(HEADER_TIMEOUT)
+            .serve_connection(TokioIo::new(stream), TowerToHyperService::new(router));
+        if let Err(error) = serving.with_upgrades().await {
+            tracing::debug!(%error, "API stream of a node closed");
+        }
     }
 }

@@ -35,6 +35,10 @@ pub struct Layout {
     pub timestamps: bool,
 }
 
+/// Content types of output with frames, and of output that may have none.
+pub const MULTIPLEXED: &str = "application/vnd.docker.multiplexed-stream";
+pub const RAW: &str = "application/vnd.docker.raw-stream";
+
 /// Encodes a frame.
 pub fn frame(channel: Channel, parts: &[&[u8]]) -> Bytes {
     let length: usize = parts.iter().map(|part| part.len()).sum();

@@ -317,6 +317,7 @@ impl AcceptRules {
             Protocol::Relay => "this node takes no connections from others".into(),
             Protocol::Snapshots => "this node lists no snapshots".into(),
             Protocol::Build => "this node builds no images".into(),
+            Protocol::Api => "this node serves no requests of others".into(),
             Protocol::Volume => "this node takes no volumes".into(),
             Protocol::Frames => "this node has no overlay networks".into(),
         }))

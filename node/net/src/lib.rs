@@ -43,4 +43,4 @@ pub use nat::{Members, Reach};
 pub use peer::Peer;
 pub use protocol::Protocol;
 pub use shared_port::ListenAddr;
-pub use stream::{RecvStream, SendStream};
+pub use stream::{Duplex, RecvStream, SendStream};

@@ -29,6 +29,8 @@ pub enum Protocol {
     KeyValue,
     /// Builds and copies of images, which a node makes for a manager.
     Build,
+    /// Requests of the Engine API, each for a stated purpose.
+    Api,
     /// Messages between managers: votes, entries, snapshots, and requests to the leader.
     Raft,
 }
@@ -48,7 +50,7 @@ pub(crate) struct Limits {
 
 impl Protocol {
     /// All protocols.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Join,
         Self::Session,
         Self::Blob,
@@ -60,6 +62,7 @@ impl Protocol {
         Self::Snapshots,
         Self::KeyValue,
         Self::Build,
+        Self::Api,
         Self::Raft,
     ];
 
@@ -77,6 +80,7 @@ impl Protocol {
             Self::Snapshots => "wsw-snapshots/1",
             Self::KeyValue => "wsw-keyvalue/1",
             Self::Build => "wsw-build/1",
+            Self::Api => "wsw-api/1",
             Self::Raft => "wsw-raft/1",
         }
     }
@@ -94,7 +98,7 @@ impl Protocol {
 
     /// Limits by protocol. A join and an attachment have one request and one answer, and a session one
     /// stream. Several
-    /// blobs are requested at once, with small requests. A relayed connection must not wait for
+    /// blobs are requested at once, with small requests. A relayed connection or a shell must not wait for
     /// another one that is not read, so the window covers all streams. Keys take one stream with
     /// three short messages. Managers use one stream per request; a burst of writes and reads above
     /// the limit waits.
@@ -132,7 +136,7 @@ impl Protocol {
                 streams: 64,
                 window: 1 << 20,
             },
-            Self::Relay => Limits {
+            Self::Relay | Self::Api => Limits {
                 streams: RELAYED,
                 window: RELAYED * STREAM_WINDOW,
             },

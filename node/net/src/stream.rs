@@ -9,7 +9,7 @@ use bytes::Bytes;
 use quinn::{ReadError, WriteError};
 use std::pin::Pin;
 use std::task::{Context, Poll};
-use tokio::io::{AsyncRead, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Sending half of a stream.
 #[derive(Debug)]
@@ -119,5 +119,78 @@ fn of_read(error: &ReadError) -> Error {
         ReadError::ConnectionLost(cause) => Error::of(cause),
         ReadError::Reset(_) => Error::Lost("the other side broke the stream off".into()),
         other => Error::Lost(other.to_string()),
+    }
+}
+
+/// Both halves of a stream, as a socket: `shutdown` is the clean end of its sending direction.
+#[derive(Debug)]
+pub struct Duplex {
+    send: SendStream,
+    /// None only while it is dropped.
+    receive: Option<RecvStream>,
+    lingers: bool,
+}
+
+impl Duplex {
+    pub fn new(send: SendStream, receive: RecvStream) -> Self {
+        Self {
+            send,
+            receive: Some(receive),
+            lingers: false,
+        }
+    }
+
+    /// Discards what still arrives after a clean end. Otherwise a client that is still sending would
+    /// fail before it has read the answer.
+    #[must_use]
+    pub fn lingering(mut self) -> Self {
+        self.lingers = true;
+        self
+    }
+}
+
+impl Drop for Duplex {
+    fn drop(&mut self) {
+        if let Some(mut receive) = self
+            .receive
+            .take()
+            .filter(|_| self.lingers && self.send.finished)
+        {
+            tokio::spawn(async move { while let Ok(Some(_)) = receive.read(usize::MAX).await {} });
+        }
+    }
+}
+
+impl AsyncRead for Duplex {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<std::io::Result<()>> {
+        match &mut self.receive {
+            Some(receive) => Pin::new(receive).poll_read(context, buffer),
+            None => Poll::Ready(Ok(())),
+        }
+    }
+}
+
+impl AsyncWrite for Duplex {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<std::io::Result<usize>> {
+        AsyncWrite::poll_write(Pin::new(&mut self.send.inner), context, bytes)
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<std::io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<std::io::Result<()>> {
+        self.send.finished = true;
+        // Fails if it is finished already.
+        let _ = self.send.inner.finish();
+        Poll::Ready(Ok(()))
     }
 }

@@ -58,8 +58,10 @@ pub(crate) fn accepting() -> TransportConfig {
 pub(crate) fn dialling(protocol: Protocol) -> TransportConfig {
     let (keep_alive, idle) = match protocol {
         Protocol::Session => (SESSION_KEEP_ALIVE_INTERVAL, SESSION_IDLE_TIMEOUT),
-        // A move or build that ends has to begin anew.
-        Protocol::Volume | Protocol::Build => (KEEP_ALIVE_INTERVAL, SESSION_IDLE_TIMEOUT),
+        // A move, build or shell that ends has to begin anew.
+        Protocol::Volume | Protocol::Build | Protocol::Api => {
+            (KEEP_ALIVE_INTERVAL, SESSION_IDLE_TIMEOUT)
+        }
         _ => (KEEP_ALIVE_INTERVAL, IDLE_TIMEOUT),
     };
     let mut config = common();
@@ -73,6 +75,9 @@ pub(crate) fn dialling(protocol: Protocol) -> TransportConfig {
         let mut at_once = AckFrequencyConfig::default();
         at_once.ack_eliciting_threshold(VarInt::from_u32(0));
         config.ack_frequency_config(Some(at_once));
+    }
+    if protocol == Protocol::Api {
+        config.receive_window(VarInt::from_u32(protocol.limits().window));
     }
     if protocol == Protocol::Blob {
         config.stream_receive_window(VarInt::from_u32(BLOB_WINDOW));

@@ -30,6 +30,10 @@ impl ExecStore for DaemonBackend {
         self.node.containers().exec_resize(exec, size).await
     }
 
+    async fn exec_kill(&self, exec: &str) {
+        self.node.containers().exec_kill(exec).await;
+    }
+
     fn exec_status(&self, exec: &str) -> Result<Status> {
         self.node.containers().exec_status(exec)
     }

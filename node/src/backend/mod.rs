@@ -24,9 +24,11 @@ use async_trait::async_trait;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::net::TcpStream;
 use tokio::sync::watch;
 use wsw_api::control::{Rotation, Write};
 use wsw_api::entry::Outcome;
@@ -35,16 +37,19 @@ use wsw_api::log_stream::LogSelector;
 use wsw_api::metrics::Format;
 use wsw_api::network::Bridge;
 use wsw_api::overlay::Attachment;
+use wsw_api::peer_api::Purpose;
+use wsw_api::relay::Opening;
 use wsw_api::sandbox::Sandbox;
 use wsw_api::spec::ClusterSpec;
 use wsw_api::standalone::state::WaitFor;
-use wsw_api::usage::Usage;
+use wsw_api::usage::{NodeUsage, Usage};
 use wsw_api::worker_only::IS_WORKER_ONLY;
 use wsw_api::{LocalTask, NodeId, Result, TaskId, Time, log};
 use wsw_dockerapi::backend::{
-    Backend, Buildkit, InitRequest, JoinSwarm, LocalNode, LogStream, RestoreRequest, SwarmState,
-    WaitCondition,
+    Backend, Buildkit, InitRequest, JoinSwarm, LocalNode, LogStream, RawStream, RestoreRequest,
+    SwarmState, WaitCondition,
 };
+use wsw_ingress::relay::{Backends, Shims};
 use wsw_planner::Store;
 
 /// Backend of the Engine API.
@@ -59,6 +64,13 @@ impl DaemonBackend {
             node,
             started: host::now(),
         }
+    }
+
+    /// Answers the requests of other nodes from now on.
+    pub fn serve_peers(self: &Arc<Self>) {
+        self.node
+            .backend
+            .send_replace(Some(Arc::<Self>::downgrade(self)));
     }
 
     /// Emits an event of a container, unless it is gone.
@@ -127,6 +139,10 @@ impl Backend for DaemonBackend {
             now: host::now(),
             defaults: node.defaults().clone(),
         }
+    }
+
+    fn node_id(&self) -> Option<NodeId> {
+        self.node.swarm_state().node_id()
     }
 
     fn now(&self) -> Time {
@@ -287,6 +303,44 @@ impl Backend for DaemonBackend {
 
     async fn task_remove(&self, id: TaskId, volumes: bool) -> Result<()> {
         self.node.container(id)?.remove(volumes).await
+    }
+
+    async fn open_peer(&self, node: Option<NodeId>, purpose: Purpose) -> Result<RawStream> {
+        match node {
+            Some(node) => self.node.open_api(node, purpose).await,
+            None => self.node.open_manager_api(purpose).await,
+        }
+    }
+
+    async fn task_connect(&self, id: TaskId, port: u16) -> Result<RawStream> {
+        let failed = |error: std::io::Error| wsw_api::Error::conflict(error.to_string());
+        if let Some(socket) = self.node.container(id)?.connect(port).await? {
+            socket
+                .set_nonblocking(true)
+                .and_then(|()| socket.set_nodelay(true))
+                .map_err(failed)?;
+            return Ok(Box::new(TcpStream::from_std(socket).map_err(failed)?));
+        }
+        let client = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+        let opening = Opening {
+            service: self.task(id).map(|task| task.service).unwrap_or_default(),
+            port,
+            protocol: Default::default(),
+            client,
+            hit: client,
+            task: Some(id),
+            may_bypass: false,
+        };
+        let connected = Shims(self.node.runtime.clone())
+            .connect(&opening)
+            .await
+            .map_err(failed)?;
+        let refused = |_| failed(std::io::ErrorKind::ConnectionRefused.into());
+        Ok(Box::new(connected.map_err(refused)?))
+    }
+
+    async fn usage(&self, service: Option<&str>) -> Result<NodeUsage> {
+        Ok(self.node.containers().worker()?.usage(service).await)
     }
 
     fn process(&self, pid: u32) -> Option<(u32, u32)> {

@@ -21,6 +21,7 @@ mod leave;
 pub(crate) mod local_networks;
 mod log_drivers;
 mod parts;
+pub(crate) mod peer_api;
 mod platform;
 mod plugins;
 mod resume;
@@ -129,6 +130,10 @@ pub struct Node {
     probes: checks::Probes,
     /// Seal of its keys on disk.
     seal: Seal,
+    /// Connections to the APIs of other nodes.
+    peer_links: peer_api::Links,
+    /// The backend that serves other nodes, once the daemon has one.
+    pub(crate) backend: watch::Sender<Option<Weak<dyn wsw_dockerapi::Backend>>>,
     /// Builder of images, once it was used.
     builder: tokio::sync::OnceCell<Arc<wsw_builder::Builder>>,
     /// Sends logs to the receivers of log drivers.
@@ -192,6 +197,8 @@ impl Node {
             transition: tokio::sync::Mutex::new(()),
             probes: Default::default(),
             seal: Seal::default(),
+            backend: watch::Sender::default(),
+            peer_links: Default::default(),
             builder: tokio::sync::OnceCell::new(),
         });
         let link = SwarmLink(Arc::downgrade(&node));

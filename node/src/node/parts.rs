@@ -146,6 +146,10 @@ impl Node {
             Protocol::Build,
             Arc::new(super::build::remote::Server(self.me.clone())),
         );
+        handlers.insert(
+            Protocol::Api,
+            Arc::new(super::peer_api::Server(self.me.clone())),
+        );
         handlers.insert(Protocol::Relay, Arc::new(relay::Server(relay.clone())));
         handlers.insert(
             Protocol::Frames,

@@ -23,6 +23,7 @@ use wsw_dashboard::{Access, Connection, Dial};
 const SOCKET: &str = "dashboard.sock";
 /// File with the login token, in the exec root.
 const TOKEN: &str = "dashboard-token";
+const READ_ONLY_TOKEN: &str = "dashboard-token-read-only";
 /// Characters that a token in the file has at least: a shorter one could be guessed.
 const SHORTEST_TOKEN: usize = 32;
 
@@ -52,6 +53,9 @@ impl Dashboard {
         let file = directory.join(TOKEN);
         let token =
             token(&file).with_context(|| format!("--dashboard-addr: {}", file.display()))?;
+        let read_only = directory.join(READ_ONLY_TOKEN);
+        write(&read_only, &wsw_dashboard::read_only_token(&token))
+            .with_context(|| format!("--dashboard-addr: {}", read_only.display()))?;
         info!(%address, token_file = %file.display(), "dashboard listens");
         if !address.ip().is_loopback() {
             warn!(%address, "the dashboard has no TLS: whoever reads its traffic can use it");
@@ -85,15 +89,18 @@ fn token(file: &Path) -> std::io::Result<String> {
     {
         return Ok(text.trim().to_owned());
     }
+    let token = wsw_dashboard::new_token();
+    write(file, &token).map(|()| token)
+}
+
+fn write(file: &Path, token: &str) -> std::io::Result<()> {
     // An existing file may have another mode, which `open` would keep.
     if file.exists() {
         std::fs::remove_file(file)?;
     }
-    let token = wsw_dashboard::new_token();
     let mut options = std::fs::OpenOptions::new();
     options.write(true).create_new(true).mode(0o600);
-    writeln!(options.open(file)?, "{token}")?;
-    Ok(token)
+    writeln!(options.open(file)?, "{token}")
 }
 
 #[cfg(test)]

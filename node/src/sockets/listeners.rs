@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use tokio::net::{TcpListener, UnixListener};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{info, warn};
+use wsw_api::api_socket;
 
 /// Group whose members may use the daemon of root; dockerd uses `docker`.
 const SOCKET_GROUP: &str = "wsw";
@@ -78,6 +79,27 @@ impl Listeners {
     /// Adds a socket for another server of this process.
     pub fn add(&mut self, path: &Path) -> Result<()> {
         self.bind_unix(path)
+    }
+
+    /// Binds the [sockets that containers mount](api_socket). Returns the one for tools, which is not
+    /// served like the others.
+    pub fn add_for_containers(&mut self, exec_root: &Path) -> Result<UnixListener> {
+        let directory = exec_root.join(api_socket::DIRECTORY);
+        wsw_archive::files::directory(&directory, 0o700)?;
+        let mut bind = |name: &str| -> Result<(UnixListener, PathBuf)> {
+            let path = directory.join(name);
+            let _ = std::fs::remove_file(&path);
+            let listener = UnixListener::bind(&path)?;
+            self.files.push(path.clone());
+            Ok((listener, path))
+        };
+        let (discovery, path) = bind(api_socket::DISCOVERY_FILE)?;
+        // For every user of a container that has it.
+        chmod(path, Mode::from_raw_mode(0o666))?;
+        let (full, path) = bind(api_socket::FULL_FILE)?;
+        restrict_socket(&path)?;
+        self.unix.push(full);
+        Ok(discovery)
     }
 
     /// Returns the listeners to be served.

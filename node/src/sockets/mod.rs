@@ -20,7 +20,7 @@ use listenfd::ListenFd;
 use std::net::SocketAddr;
 use std::path::Path;
 use tcp::Transport;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, UnixListener};
 use wsw_api::worker_only::{IS_WORKER_ONLY, Part};
 use wsw_settings::{Args, default_socket};
 
@@ -80,8 +80,18 @@ impl Sockets {
             Some(address) => Some(Dashboard::bind(address, &mut api, exec_root).await?),
             None => None,
         };
+        // Only root runs containers.
+        let has_containers = cfg!(feature = "containers") && rustix::process::geteuid().is_root();
+        let discovery = has_containers
+            .then(|| api.add_for_containers(exec_root))
+            .transpose();
+        let discovery = discovery.unwrap_or_else(|error| {
+            tracing::warn!(%error, "containers get no API sockets");
+            None
+        });
         Ok(BoundSockets {
             api,
+            discovery,
             metrics,
             dashboard,
         })
@@ -92,6 +102,8 @@ impl Sockets {
 pub struct BoundSockets {
     /// Those of the Engine API. Their files are removed when it is dropped.
     pub api: Listeners,
+    /// The socket for tools.
+    pub discovery: Option<UnixListener>,
     pub metrics: Option<TcpListener>,
     pub dashboard: Option<Dashboard>,
 }

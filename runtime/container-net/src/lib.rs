@@ -28,7 +28,7 @@ pub use interface::{
     AdoptedTunnels, ConnectedContainer, JoinWatch, NetworkChange, OpenPort, Overlay, PortOwner,
     ServiceDialer,
 };
-pub use kernel::namespace::exists as is_namespace;
+pub use kernel::namespace::{enter as in_namespace, exists as is_namespace};
 pub use kernel::traffic::traffic_of;
 pub use local::{BridgeMember, ContainerRecord, DefaultBridge, LocalNetworks};
 pub use net_shim::NetShim;

@@ -13,7 +13,7 @@ use crate::oci::bundle::Record;
 use crate::oci::bundle::rootfs;
 use crate::oci::container::{Container, State, lost};
 use crate::oci::network::standalone;
-use crate::oci::{Containers, cgroup, exited_files, removal};
+use crate::oci::{Containers, api_sockets, cgroup, exited_files, removal};
 use crate::task_api::{Refusal, TaskState};
 use futures_util::StreamExt;
 use std::collections::BTreeSet;
@@ -170,6 +170,11 @@ async fn one(oci: &Arc<Containers>, record: Record, end: Option<Exit>) -> Option
     }
     if let AdoptedState::Running(started) = &found {
         state.started = Some(*started);
+        if !record.api_sockets.is_empty() {
+            let (record, pid) = (record.clone(), started.pid);
+            // An error means that the daemon is shutting down.
+            let _ = wsw_archive::files::blocking(move || api_sockets::repair(&record, pid)).await;
+        }
         let writable = oci.writable.join(record.task.to_string());
         if let Some(image) = exited_files::image_of(&writable) {
             oci.image_uses.begin(record.task, &image);

@@ -23,6 +23,8 @@ use crate::oci::shim::groups::is_gone;
 use crate::oci::{create, exited_files, removal};
 use crate::task_api::Refusal;
 use async_trait::async_trait;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -41,6 +43,8 @@ use wsw_container_net::overlay;
 const DRAIN_PART: u32 = 2;
 /// Longest drain, however long the grace period is: some clients never close their connections.
 const MAX_DRAIN_PERIOD: Duration = Duration::from_secs(30);
+/// Time limit of a connection within the container, which waits only while the backlog is full.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[async_trait]
 impl Controller for Container {
@@ -329,6 +333,35 @@ impl Interactive for Container {
             ContainerFiles::of_running(pid, &group, user).map(Arc::new)
         })
         .await?
+    }
+
+    async fn connect(&self, port: u16) -> Result<TcpStream> {
+        let (_, record) = self.running()?;
+        let namespace = self.oci()?.network.namespace(self.task);
+        let loopback = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+        let own = record.address.map(IpAddr::V4).into_iter();
+        let own = own.chain(record.overlay.addresses().map(IpAddr::V4));
+        let addresses: Vec<SocketAddr> = loopback
+            .into_iter()
+            .chain(own)
+            .map(|ip| (ip, port).into())
+            .collect();
+        let connect = move || {
+            let mut attempts = addresses
+                .iter()
+                .map(|it| TcpStream::connect_timeout(it, CONNECT_TIMEOUT));
+            attempts
+                .find(io::Result::is_ok)
+                .unwrap_or_else(|| Err(io::ErrorKind::ConnectionRefused.into()))
+        };
+        let is_on_node = record.address.is_some_and(|address| address.is_loopback());
+        let connected = files::blocking(move || match is_on_node {
+            true => connect(),
+            false => wsw_container_net::in_namespace(&namespace, connect),
+        });
+        connected
+            .await?
+            .map_err(|error| Error::Conflict(error.to_string()))
     }
 
     async fn update(&self, changed: &Standalone) -> Result<()> {

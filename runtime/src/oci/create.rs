@@ -166,11 +166,12 @@ fn make(
         None if is_temporary => rootfs::mount_unsynced(&layers.own, &writable, &root)?,
         None => rootfs::mount(&layers.own, &writable, &root)?,
     }
-    let listed = mounts::list(
+    let mut listed = mounts::list(
         request,
         &exited_files::inherited(request, &writable)?,
         &image.volumes,
     );
+    let api_sockets = oci.api_sockets.redirect(request, &mut listed);
     let mut mounts = mounts::find(
         &mounts::MountInputs {
             volumes: &oci.volumes,
@@ -241,6 +242,7 @@ fn make(
     let router_address = overlay.addresses().next().map(IpAddr::V4);
     let record = Record {
         address,
+        api_sockets,
         router_address,
         overlay,
         volumes: oci.volumes.used_by(request.task),
@@ -427,6 +429,7 @@ fn record(oci: &Containers, request: &TaskRequest, image: &Image) -> Result<Reco
             .standalone
             .as_ref()
             .is_some_and(|one| one.settings.stdin_once),
+        api_sockets: Vec::new(),
         cgroup_parent: request
             .host()
             .map(|host| host.cgroup_parent.clone())

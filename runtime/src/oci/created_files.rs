@@ -62,7 +62,8 @@ fn build(
 ) -> Result<()> {
     let container = &request.spec.container;
     let writable = oci.writable.join(request.task.to_string());
-    let listed = mounts::list(request, &[], &image.volumes);
+    let mut listed = mounts::list(request, &[], &image.volumes);
+    oci.api_sockets.redirect(request, &mut listed);
     let standalone = request.standalone.as_ref();
     let is_temporary = standalone.is_some_and(|one| one.settings.auto_remove);
     if has_plain_root(request, image, &listed) {

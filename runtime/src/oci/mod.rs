@@ -15,6 +15,7 @@
 //! Never: decides whether a task should run.
 
 mod adopt;
+mod api_sockets;
 pub(crate) mod bundle;
 mod cgroup;
 mod container;
@@ -88,6 +89,7 @@ pub(crate) struct Containers {
     volumes: Volumes,
     roots: Roots,
     payloads: Payloads,
+    api_sockets: api_sockets::ApiSockets,
     /// Directories of the Wasm shims' cgroups, which may be next to those of the containers.
     wasm_cgroups: Vec<PathBuf>,
     tools: Arc<Tools>,
@@ -188,6 +190,9 @@ impl Containers {
             volumes: stores.volumes.clone(),
             roots: stores.roots.clone(),
             payloads: stores.payloads.clone(),
+            api_sockets: api_sockets::ApiSockets(
+                config.exec_root.join(wsw_api::api_socket::DIRECTORY),
+            ),
             wasm_cgroups,
             bundles,
             tools,

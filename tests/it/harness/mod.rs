@@ -29,6 +29,7 @@ mod memory;
 mod net;
 mod node;
 pub mod overlay;
+pub mod place;
 mod ports;
 pub mod programs;
 pub mod project;

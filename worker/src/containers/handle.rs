@@ -113,6 +113,15 @@ impl Container {
         controller.interactive().ok()??.sandbox()
     }
 
+    /// Connects to a TCP port of a container; none for a Wasm task.
+    pub async fn connect(&self, port: u16) -> Result<Option<std::net::TcpStream>> {
+        let controller = self.controller().await?;
+        match controller.interactive()? {
+            Some(container) => Ok(Some(container.connect(port).await?)),
+            None => Ok(None),
+        }
+    }
+
     /// Creates a command and returns its id.
     pub async fn exec_create(&self, command: Command) -> Result<String> {
         self.ready().await?;

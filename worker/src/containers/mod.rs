@@ -110,6 +110,13 @@ impl Containers {
         execs::resize(self.exec_board(exec)?, exec, size).await
     }
 
+    /// Kills a command, if it runs.
+    pub async fn exec_kill(&self, exec: &str) {
+        if let Ok(board) = self.exec_board(exec) {
+            execs::kill(board, exec).await;
+        }
+    }
+
     /// Returns the state of a command. An unknown one is "not found", also outside of a swarm.
     pub fn exec_status(&self, exec: &str) -> Result<Status> {
         let board = self.exec_board(exec).unwrap_or(self.standalones.board());

@@ -10,13 +10,12 @@ use std::time::Duration;
 use tokio::time::Instant;
 use wsw_api::event::What;
 use wsw_api::health::State;
+use wsw_api::task::OUT_OF_MEMORY;
 use wsw_api::{DesiredState, TaskState, TaskStatus};
 use wsw_runtime::{Error, Exit};
 
 /// Signal sent after the grace period.
 const SIGKILL: u32 = 9;
-/// Prefix of the runtime's exit reason when the kernel killed a process for lack of memory.
-const OUT_OF_MEMORY: &str = "out of memory";
 
 impl Run {
     pub(super) async fn stop(&mut self, how: Stop, limit: Duration) -> Event {

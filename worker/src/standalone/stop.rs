@@ -239,7 +239,6 @@ impl Shared {
             .map_err(|error| failed(error.to_string()))?;
         self.registry().remove(id);
         container.clients.close();
-        self.board.health_results.forget(id);
         // Emits the event. The row stays for readers of the log.
         self.board.remove_container(id);
         self.delete_log(container).await;

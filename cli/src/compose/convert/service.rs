@@ -17,7 +17,8 @@ use crate::{
     args::values,
     payload::reference::Reference,
     request::{part, read, set},
-    service::{capabilities, options},
+    service::options,
+    spec::capabilities,
 };
 
 /// References of a service to secrets and configs, by name.

@@ -12,8 +12,8 @@ use crate::{
     args::{Matches, values::pairs},
     errors::Error,
     request::set,
-    service::environment,
     settings,
+    spec::environment,
     text_file::{self, Unreadable},
 };
 

@@ -3,7 +3,7 @@
 use super::checks;
 use crate::{
     args::{Flag, check, ulimit},
-    service::mounts,
+    spec::mounts,
 };
 
 const fn hidden(flag: Flag) -> Flag {

@@ -12,7 +12,7 @@ use crate::{
         values::{extra_host, pairs},
     },
     request::set,
-    service::{capabilities, mounts},
+    spec::{capabilities, mounts},
     terminal,
 };
 

@@ -8,7 +8,7 @@ use wsw_engine_types::create::{EndpointIpam, EndpointSettings, NetworkingConfig}
 use crate::{
     args::{Matches, values},
     request::set,
-    service::ports::is_long,
+    spec::ports::is_long,
 };
 
 /// Network of a container without `--network`.

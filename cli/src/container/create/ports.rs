@@ -7,7 +7,7 @@ use wsw_engine_types::create::{Binding, Keys};
 
 use crate::{
     args::{Matches, values},
-    service::ports,
+    spec::ports,
 };
 
 /// Published ports by container port (`80/tcp`), and exposed ones.

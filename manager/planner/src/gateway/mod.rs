@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::automation::STACK;
 use wsw_api::feature::Feature;
 use wsw_api::gateway::labels::{self, Owner};
-use wsw_api::gateway::route::{Matcher, Middleware, Route, Rule, Tls};
+use wsw_api::gateway::route::{Matcher, Middleware, Route, Rule, Schemes, Tls};
 use wsw_api::gateway::settings::{Serving, Settings};
 use wsw_api::gateway::traefik::{self, Translator};
 use wsw_api::gateway::{DEFAULT_PORT, host};
@@ -125,6 +125,21 @@ impl Routing {
                 ));
             }
         }
+    }
+
+    /// The address at which clients reach a route for one of its hosts.
+    pub fn url(&self, route: &Route, host: &str) -> String {
+        let serving = &self.settings.serving;
+        let (scheme, port, usual) = match route.tls.is_some() && route.schemes != Schemes::Http {
+            true => ("https", serving.https_port, 443),
+            false => ("http", serving.http_port, 80),
+        };
+        let port = port.filter(|it| *it != usual).map(|it| format!(":{it}"));
+        let path = match &route.rule {
+            Rule::Prefix { path, .. } => path,
+            Rule::Traefik { .. } => "",
+        };
+        format!("{scheme}://{host}{}{path}", port.unwrap_or_default())
     }
 
     /// All routes, each with the service whose labels describe it.

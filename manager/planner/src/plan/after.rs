@@ -20,6 +20,9 @@ use wsw_api::object::{Service, UpdateState};
 use wsw_api::spec::ServiceMode;
 use wsw_api::task::{DesiredState, Task, TaskState};
 
+/// Beginning of the text of a [`Hold`].
+pub(super) const WAITS: &str = "waits for service";
+
 /// Reason why no task of a service starts yet.
 #[derive(Debug, Clone)]
 pub(super) struct Hold {
@@ -57,7 +60,7 @@ fn unmet(work: &Work<'_>, dependency: &Dependency) -> Option<Hold> {
     let found = names
         .iter()
         .find_map(|name| work.view.service_by_name(name));
-    let text = format!("waits for service {service} to be {condition}");
+    let text = format!("{WAITS} {service} to be {condition}");
     match found {
         None => Some(Hold {
             text: format!("{text}; it does not exist").into(),

@@ -12,8 +12,8 @@ use wsw_api::feature::{Feature, announced};
 use wsw_api::generic::GenericReservation;
 use wsw_api::labels;
 use wsw_api::mount::{LOCAL_DRIVER, Mount};
-use wsw_api::object::{CONTAINERS_LABEL, Node, Template};
-use wsw_api::spec::{Platform, Protocol, PublishMode, Resources};
+use wsw_api::object::{CONTAINERS_LABEL, Node, NodeState, Template};
+use wsw_api::spec::{Availability, Platform, Protocol, PublishMode, Resources};
 
 /// Filters in the order in which they are checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -175,6 +175,68 @@ impl<'t> Pipeline<'t> {
         label
             .and_then(|text| text.strip_prefix("none: "))
             .unwrap_or_default()
+    }
+
+    /// Describes why a filter refuses one node, in more detail than [`Filter::explain`].
+    pub(super) fn describe(&self, filter: Filter, row: &Row<'_>) -> String {
+        let (node, wants, free) = (row.node, &self.wants, &row.free);
+        let cpus = |resources: &Resources| (resources.nano_cpus / 1_000_000) as f64 / 1e3;
+        let mib = |resources: &Resources| resources.memory_bytes >> 20;
+        let name = |it: &Platform| format!("{}/{}", it.os, it.architecture);
+        match filter {
+            Filter::Ready => match (node.status.state, node.spec.availability) {
+                (NodeState::Ready, Availability::Drain) => "is drained".into(),
+                (NodeState::Ready, _) => "is paused".into(),
+                (state, _) => format!("is {}", state.as_str()),
+            },
+            Filter::Resources if wants.memory_bytes > free.memory_bytes => {
+                format!(
+                    "has {} MiB of memory unreserved; a task reserves {} MiB",
+                    mib(free),
+                    mib(wants)
+                )
+            }
+            Filter::Resources if wants.nano_cpus > free.nano_cpus => {
+                format!(
+                    "has {} CPUs unreserved; a task reserves {}",
+                    cpus(free),
+                    cpus(wants)
+                )
+            }
+            Filter::Resources if !row.has_generic(self.generic) => {
+                "lacks the generic resources that a task reserves".into()
+            }
+            Filter::Resources => "runs as many tasks as it can".into(),
+            Filter::Plugin => {
+                let missing = self.plugins.iter().find(|wanted| !has_plugin(row, wanted));
+                let (kind, name) = missing.copied().unwrap_or_default();
+                format!("has no {} plugin {name}", kind.to_lowercase())
+            }
+            Filter::Constraints => match self
+                .constraints
+                .iter()
+                .flatten()
+                .find(|it| !it.matches(node))
+            {
+                Some(constraint) => format!("does not satisfy {constraint}"),
+                None => "cannot satisfy a constraint that is not valid".into(),
+            },
+            Filter::Platform if !self.cause(node).is_empty() => {
+                format!("runs no containers: {}", self.cause(node))
+            }
+            Filter::Platform => {
+                let wanted: Vec<String> = self.platforms.iter().map(name).collect();
+                let own = name(&node.description.platform);
+                format!("is {own}; the image is for {}", wanted.join(", "))
+            }
+            Filter::HostPort => "has a task with the same host-mode port".into(),
+            Filter::MaxReplicas => format!("has the maximum of {} replicas", self.max_replicas),
+            Filter::Payloads
+            | Filter::HostNetwork
+            | Filter::Propagation
+            | Filter::NodeNetworks
+            | Filter::Options => "runs a version of wsw that is too old for this service".into(),
+        }
     }
 
     /// True if a node that passed all filters still passes after it got a task.

@@ -15,6 +15,7 @@ pub(crate) mod backups;
 mod claims;
 mod converged;
 mod cron;
+pub mod diagnosis;
 mod emit;
 mod filter;
 mod generic;
@@ -48,6 +49,8 @@ mod backup_tests;
 mod claim_tests;
 #[cfg(test)]
 mod cron_tests;
+#[cfg(test)]
+mod diagnosis_tests;
 #[cfg(test)]
 mod fit_tests;
 #[cfg(test)]

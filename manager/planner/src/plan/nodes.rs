@@ -104,7 +104,7 @@ pub(super) struct Row<'a> {
     pub(super) active: u32,
     /// Containers among them.
     containers: u32,
-    free: Resources,
+    pub(super) free: Resources,
     /// Maximum number of tasks; none if the node does not report it.
     holds: Option<u64>,
     /// Host ports that tasks of this plan use.

@@ -123,7 +123,7 @@ pub(crate) fn standing(view: &Store, service: &Service, written: Time) -> Standi
 }
 
 /// True if a task that exits with 0 is not replaced.
-fn may_end(service: &Service) -> bool {
+pub(super) fn may_end(service: &Service) -> bool {
     service.spec.mode.is_job() || service.spec.task.restart.condition != RestartCondition::Any
 }
 

@@ -250,6 +250,14 @@ impl Store {
         self.tasks.values()
     }
 
+    /// Tasks whose ids are in a range.
+    pub fn tasks_within(
+        &self,
+        ids: std::ops::RangeInclusive<TaskId>,
+    ) -> impl Iterator<Item = &Arc<Task>> + '_ {
+        self.tasks.range(ids).map(|(_, task)| task)
+    }
+
     /// Number of tasks, including terminated ones.
     pub fn task_count(&self) -> usize {
         self.tasks.len()

@@ -8,4 +8,4 @@ mod tests;
 
 pub use creation::{of_image, of_network, of_prune, of_task, of_volume};
 pub use filter::{FILTERS, matches};
-pub use json::write;
+pub use json::{action, scope, write};

@@ -321,6 +321,7 @@ pub fn object(store: &Store, service: &Service, defaults: bool, status: bool) ->
         }),
         scale_status: scale_status(store, service),
         next_run: next_run_by_wall_clock(store, service).map(time::rfc3339),
+        problem: None,
     }
 }
 

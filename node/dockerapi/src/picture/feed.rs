@@ -61,7 +61,7 @@ impl Feed {
                 Some(shared) => shared,
                 None => {
                     let mut picture = Picture::default();
-                    picture.advance(&store);
+                    picture.advance(&store, backend.now());
                     let shared = Shared::follow(picture, backend.clone(), applied);
                     *current = Arc::downgrade(&shared);
                     shared
@@ -156,7 +156,7 @@ async fn follow(
         };
         {
             let mut state = shared.state.lock();
-            let difference = state.picture.advance(&store);
+            let difference = state.picture.advance(&store, backend.now());
             let frames =
                 difference.or_else(|| (sent.elapsed() >= KEEPALIVE_INTERVAL).then(unchanged));
             if let (Some(bytes), Some(viewers)) = (frames, &state.differences) {

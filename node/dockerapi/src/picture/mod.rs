@@ -20,12 +20,16 @@ mod numbers;
 use bytes::{BufMut, Bytes, BytesMut};
 use numbers::Numbers;
 use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use wsw_api::object::{Node, Service, UpdateState};
-use wsw_api::spec::{Availability, ServiceMode};
-use wsw_api::{NodeId, ServiceId, Task, TaskId};
+use wsw_api::automation::STACK;
+use wsw_api::object::{Node, PATH_LABEL, Service, UpdateState};
+use wsw_api::service_labels::is_stopped;
+use wsw_api::spec::{Availability, PortConfig, Protocol, ServiceMode};
+use wsw_api::{NodeId, ServiceId, Task, TaskId, Time};
 use wsw_planner::Store;
-use wsw_planner::plan::is_current;
+use wsw_planner::gateway::Routing;
+use wsw_planner::plan::{diagnosis, is_current};
 use wsw_planner::store::TaskChange;
 
 const RESET: u8 = 1;
@@ -67,6 +71,13 @@ struct NodeRow<'a> {
     state: &'static str,
     availability: &'static str,
     manager: bool,
+    architecture: &'a str,
+    cpus: u64,
+    address: &'a str,
+    version: &'a str,
+    /// `direct` or `relayed` behind NAT, otherwise none.
+    path: Option<&'a String>,
+    problems: &'a [String],
 }
 
 #[derive(Serialize)]
@@ -83,6 +94,19 @@ struct ServiceRow<'a> {
     /// State of the last update; none if there was no update.
     update: Option<&'static str>,
     removed: bool,
+    stack: Option<&'a String>,
+    stopped: bool,
+    ports: Vec<String>,
+    #[serde(flatten)]
+    notes: Notes,
+}
+
+/// What the row of a service shows of other objects.
+#[derive(Debug, Clone, Default, PartialEq, Serialize)]
+struct Notes {
+    /// Its kind, and the reason.
+    problem: Option<(&'static str, String)>,
+    routes: Vec<String>,
 }
 
 /// State that viewers have, and the numbers of its objects.
@@ -92,15 +116,17 @@ pub struct Picture {
     nodes: Numbers<NodeId>,
     services: Numbers<ServiceId>,
     tasks: Numbers<TaskId>,
+    notes: BTreeMap<ServiceId, Notes>,
 }
 
 impl Picture {
     /// Returns the frames that lead from the current state to `later`, which becomes the current one;
     /// none if viewers would see no difference.
-    pub fn advance(&mut self, later: &Store) -> Option<Bytes> {
+    pub fn advance(&mut self, later: &Store, now: Time) -> Option<Bytes> {
         let earlier = std::mem::replace(&mut self.store, later.clone());
         let mut out = BytesMut::new();
-        let names = self.changed_names(&earlier, later);
+        let noted = self.update_notes(&earlier, later, now);
+        let names = self.changed_names(&earlier, later, &noted);
         if !names.is_empty() {
             names.write(&mut out);
         }
@@ -139,14 +165,48 @@ impl Picture {
         }
         let mut out = BytesMut::with_capacity(records.len().saturating_add(1024));
         frame(RESET, &[], &mut out);
-        self.changed_names(&Store::default(), &store)
+        self.changed_names(&Store::default(), &store, &BTreeSet::new())
             .write(&mut out);
         frame(TASKS, &records, &mut out);
         frame(DONE, &[], &mut out);
         out.freeze()
     }
 
-    fn changed_names<'a>(&mut self, earlier: &Store, later: &'a Store) -> Names<'a> {
+    /// Returns the services whose notes have changed. Only those that may have are diagnosed.
+    fn update_notes(&mut self, earlier: &Store, later: &Store, now: Time) -> BTreeSet<ServiceId> {
+        let touched: BTreeSet<ServiceId> = (earlier.task_changes(later))
+            .map(|(TaskChange::Present(task) | TaskChange::Removed(task))| task.service)
+            .collect();
+        let mut routes = (!later.has_same_routes(earlier)).then(|| routes(later));
+        self.notes.retain(|id, _| later.service(id).is_some());
+        let mut changed = BTreeSet::new();
+        for service in later.all_services() {
+            let id = service.id;
+            let notes = self.notes.entry(id).or_default();
+            let is_same = earlier
+                .service(&id)
+                .is_some_and(|known| Arc::ptr_eq(known, service));
+            if !is_same || touched.contains(&id) || notes.problem.is_some() {
+                let found =
+                    diagnosis::problem(later, service, now).map(|it| (it.kind.as_str(), it.reason));
+                changed.extend((notes.problem != found).then_some(id));
+                notes.problem = found;
+            }
+            if let Some(routes) = &mut routes {
+                let found = routes.remove(&id).unwrap_or_default();
+                changed.extend((notes.routes != found).then_some(id));
+                notes.routes = found;
+            }
+        }
+        changed
+    }
+
+    fn changed_names<'a>(
+        &mut self,
+        earlier: &Store,
+        later: &'a Store,
+        noted: &BTreeSet<ServiceId>,
+    ) -> Names<'a> {
         let mut names = Names::default();
         let removed_nodes = earlier
             .nodes()
@@ -169,9 +229,15 @@ impl Picture {
         for service in later.all_services() {
             let known = earlier.service(&service.id);
             let is_known = known.is_some_and(|known| Arc::ptr_eq(known, service));
-            if !is_known || earlier.scale(&service.id) != later.scale(&service.id) {
+            if !is_known
+                || noted.contains(&service.id)
+                || earlier.scale(&service.id) != later.scale(&service.id)
+            {
                 let number = self.services.number(service.id);
-                names.services.push(service_row(number, service, later));
+                let notes = self.notes.get(&service.id).cloned().unwrap_or_default();
+                names
+                    .services
+                    .push(service_row(number, service, later, notes));
             }
         }
         names
@@ -247,6 +313,7 @@ fn small(state: u16) -> u8 {
 }
 
 fn node_row(number: u32, node: &Node) -> NodeRow<'_> {
+    let about = &node.description;
     NodeRow {
         number,
         id: node.id.to_string(),
@@ -258,10 +325,36 @@ fn node_row(number: u32, node: &Node) -> NodeRow<'_> {
             Availability::Drain => "drain",
         },
         manager: node.manager.is_some(),
+        architecture: &about.platform.architecture,
+        cpus: about.resources.nano_cpus / 1_000_000_000,
+        address: &about.addr,
+        version: &about.engine_version,
+        path: about.engine_labels.get(PATH_LABEL),
+        problems: &about.problems,
     }
 }
 
-fn service_row<'a>(number: u32, service: &'a Service, store: &Store) -> ServiceRow<'a> {
+/// Returns the addresses of the routes that lead to each service.
+fn routes(store: &Store) -> BTreeMap<ServiceId, Vec<String>> {
+    let (routing, mut all) = (Routing::of(store), BTreeMap::<_, Vec<_>>::new());
+    for (_, route) in routing.routes() {
+        if let Ok(target) = &route.target {
+            let urls = route
+                .hosts()
+                .into_iter()
+                .map(|host| routing.url(route, host));
+            all.entry(target.service).or_default().extend(urls);
+        }
+    }
+    all
+}
+
+fn service_row<'a>(
+    number: u32,
+    service: &'a Service,
+    store: &Store,
+    notes: Notes,
+) -> ServiceRow<'a> {
     let (mode, replicas) = match service.spec.mode {
         ServiceMode::Replicated { .. } => ("replicated", Some(store.replicas(service))),
         ServiceMode::Global => ("global", None),
@@ -269,6 +362,14 @@ fn service_row<'a>(number: u32, service: &'a Service, store: &Store) -> ServiceR
             total_completions, ..
         } => ("replicated-job", Some(total_completions)),
         ServiceMode::GlobalJob => ("global-job", None),
+    };
+    let port = |it: &PortConfig| {
+        let protocol = if it.protocol == Protocol::Udp {
+            "/udp"
+        } else {
+            ""
+        };
+        format!("{}:{}{protocol}", it.published, it.target)
     };
     ServiceRow {
         number,
@@ -283,6 +384,10 @@ fn service_row<'a>(number: u32, service: &'a Service, store: &Store) -> ServiceR
             .as_ref()
             .map(|status| update_name(status.state)),
         removed: service.pending_delete,
+        stack: service.spec.annotations.labels.get(STACK),
+        stopped: is_stopped(&service.spec.annotations.labels),
+        ports: service.ports.iter().map(port).collect(),
+        notes,
     }
 }
 

@@ -88,7 +88,7 @@ async fn open(call: &Call, [stdin, stdout, stderr]: [bool; 3]) -> Result<Attachm
             "{MAX_ATTACHED} clients are attached; end one and try again"
         ))
     })?;
-    let tty = logs::is_terminal(call, id).await;
+    let tty = logs::is_terminal(call, id);
     let (follows, has_past) = (call.query.flag("stream"), call.query.flag("logs"));
     let query = Query {
         follow: follows,

@@ -319,7 +319,11 @@ pub async fn stop_signal_of(call: &Call, task: TaskId) -> String {
 /// Finds the container of a request.
 pub async fn find(call: &Call) -> Result<TaskId, ApiError> {
     call.backend.containers_adopted().await;
-    find_named(call, &call.name)
+    match call.task {
+        Some(id) if call.backend.task(id).is_some() => Ok(id),
+        Some(_) => Err(no_such(&call.name)),
+        None => find_named(call, &call.name),
+    }
 }
 
 /// Finds a container by full id, name or unique id prefix. Only loads matching containers.

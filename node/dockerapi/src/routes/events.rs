@@ -1,15 +1,22 @@
 //! `GET /events`: one JSON object per line until `until` or until the client disconnects.
 
-use crate::call::Call;
+use crate::access::{Client, EVENTS};
+use crate::call::{Call, MAX_JSON_BYTES};
 use crate::convert::event;
 use crate::error::{Answer, ApiError};
+use crate::forward;
 use axum::body::Body;
 use axum::response::IntoResponse;
 use bytes::Bytes;
-use futures_util::{StreamExt, future::ready};
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt, TryStreamExt, future::ready};
 use http::header;
 use std::time::Duration;
+use tokio_util::codec::{FramedRead, LinesCodec};
+use tokio_util::io::StreamReader;
 use wsw_api::Time;
+use wsw_api::event::Event;
+use wsw_api::peer_api::Purpose;
 use wsw_api::time::SECOND;
 
 /// `GET /events`.
@@ -37,8 +44,21 @@ pub async fn stream(call: Call) -> Answer {
         .filter(|until| *until != Time(0))
         .unwrap_or(Time(u64::MAX));
     let events = call.backend.events(since).await;
+    let of_swarm = of_swarm(&call).await?;
+    // A manager that answers a worker's tool leaves out its own containers.
+    let (is_tool, is_peer) = (
+        call.client.is_tool(),
+        matches!(call.client, Client::Peer(..)),
+    );
+    let is_visible = move |found: &Event| {
+        // The events of commands have their arguments.
+        let is_hidden = is_tool && event::action(found.action).starts_with("exec_");
+        !is_hidden && (!is_peer || event::scope(found) == "swarm")
+    };
     let lines = events
-        .filter(move |found| ready(found.time <= last && event::matches(found, &filters)))
+        .filter(move |found| {
+            ready(found.time <= last && is_visible(found) && event::matches(found, &filters))
+        })
         .map(|found| {
             let mut line =
                 serde_json::to_vec(&event::write(&found)).map_err(std::io::Error::other)?;
@@ -47,9 +67,34 @@ pub async fn stream(call: Call) -> Answer {
         });
     Ok((
         [(header::CONTENT_TYPE, "application/json")],
-        Body::from_stream(until_end(lines, end)),
+        Body::from_stream(futures_util::stream::select(
+            until_end(lines, end),
+            of_swarm,
+        )),
     )
         .into_response())
+}
+
+/// Returns the events of the swarm for a tool on a worker, as a manager sends them; otherwise none.
+/// Without its manager the stream fails, so that the tool connects again.
+async fn of_swarm(call: &Call) -> Result<BoxStream<'static, std::io::Result<Bytes>>, ApiError> {
+    if !matches!(call.client, Client::Tool) || call.backend.applied().is_ok() {
+        return Ok(futures_util::stream::empty().boxed());
+    }
+    let path = format!("{EVENTS}?{}", call.query.encode());
+    let answer = forward::get(&*call.backend, None, Purpose::Discovery, &path).await?;
+    let chunks = answer
+        .into_body()
+        .into_data_stream()
+        .map_err(std::io::Error::other);
+    let lines = FramedRead::new(
+        StreamReader::new(chunks),
+        LinesCodec::new_with_max_length(MAX_JSON_BYTES),
+    );
+    Ok(lines
+        .map_ok(|line| Bytes::from(line + "\n"))
+        .map_err(std::io::Error::other)
+        .boxed())
 }
 
 /// Ends the stream at `end`, but first returns the events that are already available, even if `end`

@@ -3,19 +3,23 @@
 //! Owns: the requests.
 //! Invariants: as in moby, the connection is upgraded before the command starts, so a start error
 //! is written to the stream. A client that closes its sending direction only closes the command's
-//! input, and one that disconnects does not stop the command.
+//! input, and one that disconnects does not stop the command. The command is killed if the manager
+//! between the two disappears: its client cannot end it any more.
 //! Never: stores commands.
 
 use super::containers::find;
 use super::control::local_task;
 use super::hijack;
 use super::stdio::{End, Stdio, output};
+use crate::access::Client;
 use crate::call::{self, Call};
 use crate::convert::task::container_id;
 use crate::error::{Answer, ApiError};
 use base64::Engine;
 use http::StatusCode;
+use std::time::Duration;
 use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
 use wsw_api::Error;
 use wsw_api::exec::{Command, Escape, Size, Status, detach_keys};
 use wsw_engine_types::exec::{ExecConfig, ExecCreated, ExecInspect, ExecProcess, ExecStart};
@@ -23,6 +27,8 @@ use wsw_engine_types::exec::{ExecConfig, ExecCreated, ExecInspect, ExecProcess, 
 /// Maximum number of clients connected to commands; each holds a connection and some buffers.
 const MAX_CLIENTS: usize = 512;
 static PERMITS: Semaphore = Semaphore::const_new(MAX_CLIENTS);
+/// Time after a client has left in which the end of its manager's connection counts as the cause.
+const GONE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// `POST /containers/{id}/exec`.
 pub async fn create(mut call: Call) -> Answer {
@@ -126,6 +132,10 @@ pub async fn start(mut call: Call) -> Answer {
     let is_raw = config.tty.unwrap_or_default();
     let kind = super::logs::content_type(&call, is_raw);
     let backend = call.backend.clone();
+    let manager_is_gone = match &call.client {
+        Client::Peer(_, gone) => gone.clone(),
+        Client::Operator | Client::Tool => CancellationToken::new(),
+    };
     hijack::take(&mut call, kind, move |client| async move {
         let _permit = permit;
         let stdio = Stdio {
@@ -135,17 +145,20 @@ pub async fn start(mut call: Call) -> Answer {
             escape: command.tty.then(|| Escape::new(&command.detach_keys)),
             ends_with_input: false,
         };
-        match backend.exec_start(&id, size).await {
-            Ok(streams) => {
-                if stdio
-                    .run(client, streams.input, output(streams.output))
-                    .await
-                    == End::Detached
-                {
-                    backend.exec_detached(&id);
-                }
+        let streams = match backend.exec_start(&id, size).await {
+            Ok(streams) => streams,
+            Err(error) => return stdio.refuse(client, &error.message).await,
+        };
+        let copying = stdio.run(client, streams.input, output(streams.output));
+        let end = manager_is_gone.run_until_cancelled(copying).await;
+        if end == Some(End::Detached) {
+            backend.exec_detached(&id);
+        } else if backend.exec_status(&id).is_ok_and(|status| status.running) {
+            // A failed write may be noticed a moment before the end of the connection.
+            let gone = tokio::time::timeout(GONE_TIMEOUT, manager_is_gone.cancelled());
+            if gone.await.is_ok() {
+                backend.exec_kill(&id).await;
             }
-            Err(error) => stdio.refuse(client, &error.message).await,
         }
     })
 }

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use wsw_api::control::Write;
 use wsw_api::feature::Feature;
 use wsw_api::gateway::certificate::{INTERNAL, KEY_START};
-use wsw_api::gateway::route::{Route, Rule, Schemes, Tls};
+use wsw_api::gateway::route::{Route, Tls};
 use wsw_api::gateway::{NODE_LABEL, PROBLEM, host, labels};
 use wsw_api::payload::PayloadKind;
 use wsw_api::spec::ServiceSpec;
@@ -76,19 +76,9 @@ fn summary(
 ) -> RouteSummary {
     let target = route.target.as_ref().ok();
     let service = view.service(&target.map_or(owner, |it| it.service));
-    let serving = &routing.settings.serving;
-    let (scheme, port, usual) = match route.tls.is_some() && route.schemes != Schemes::Http {
-        true => ("https", serving.https_port, 443),
-        false => ("http", serving.http_port, 80),
-    };
-    let port = port.filter(|it| *it != usual).map(|it| format!(":{it}"));
-    let path = match &route.rule {
-        Rule::Prefix { path, .. } => path,
-        Rule::Traefik { .. } => "",
-    };
     RouteSummary {
         name: route.name.clone(),
-        url: format!("{scheme}://{host}{}{path}", port.unwrap_or_default()),
+        url: routing.url(route, host),
         service: service.map(|it| it.name().to_owned()).unwrap_or_default(),
         port: target.map_or(0, |it| it.port.into()),
         weight: route.weight.into(),

@@ -6,7 +6,7 @@ use crate::call::Call;
 use crate::convert::log_details;
 use crate::error::{Answer, ApiError};
 use crate::resolve;
-use crate::stdcopy::{self, Layout};
+use crate::stdcopy::{self, Layout, MULTIPLEXED, RAW};
 use axum::body::Body;
 use axum::response::IntoResponse;
 use bytes::Bytes;
@@ -18,11 +18,9 @@ use std::sync::Arc;
 use wsw_api::log::{self, Line, Query};
 use wsw_api::log_stream::LogSelector;
 use wsw_api::spec::TaskSpec;
-use wsw_api::{Error, ServiceId, Task, TaskId, Time};
+use wsw_api::{Error, ServiceId, TaskId, Time};
 use wsw_planner::Store;
 
-const MULTIPLEXED: &str = "application/vnd.docker.multiplexed-stream";
-const RAW: &str = "application/vnd.docker.raw-stream";
 /// Maximum number of tasks whose details a stream caches: the tasks of a restarting service never
 /// end.
 const MAX_KNOWN: usize = 1_024;
@@ -68,35 +66,24 @@ pub async fn access(call: Call) -> Answer {
 /// `GET /containers/{id}/logs`: logs of one container of this node.
 pub async fn container(call: Call) -> Answer {
     let id = super::containers::find(&call).await?;
-    if let Some(own) = call.backend.task(id).and_then(|task| task.standalone) {
-        let query = query(&call, container_tail(&call))?;
-        let spec = &own.settings.spec;
-        if is_without_log(spec) {
-            return Err(unreadable().into());
-        }
-        return stream(
-            &call,
-            LogSelector::Task(id),
-            query,
-            false,
-            spec.container.tty,
-        )
-        .await;
-    }
-    let store = call.backend.known().await?;
-    let task = resolve::task(&store, &id.to_string())?;
     let query = query(&call, container_tail(&call))?;
-    if keeps_nothing(&store, &task) {
+    let spec = spec_of(&call, id).unwrap_or_default();
+    if is_without_log(&spec) {
         return Err(unreadable().into());
     }
     stream(
         &call,
-        LogSelector::Task(task.id),
+        LogSelector::Task(id),
         query,
         false,
-        has_tty(&store, task.service, task.template),
+        spec.container.tty,
     )
     .await
+}
+
+/// Returns the spec of a container of this node, which knows it without a manager.
+fn spec_of(call: &Call, id: TaskId) -> Option<Arc<TaskSpec>> {
+    Some(call.backend.task(id)?.template?.spec.clone())
 }
 
 /// Returns moby's error for a log driver that keeps no lines.
@@ -105,16 +92,8 @@ fn unreadable() -> Error {
 }
 
 /// Returns true when a container writes to a terminal; false for an unknown one.
-pub async fn is_terminal(call: &Call, task: wsw_api::TaskId) -> bool {
-    if let Some(own) = call.backend.task(task).and_then(|task| task.standalone) {
-        return own.settings.spec.container.tty;
-    }
-    let Ok(store) = call.backend.known().await else {
-        return false;
-    };
-    store
-        .task(&task)
-        .is_some_and(|task| has_tty(&store, task.service, task.template))
+pub fn is_terminal(call: &Call, task: TaskId) -> bool {
+    spec_of(call, task).is_some_and(|spec| spec.container.tty)
 }
 
 /// Returns the content type. The format is the same, but clients before 1.42 only know one name.
@@ -131,11 +110,6 @@ fn has_tty(store: &Store, service: ServiceId, template: u64) -> bool {
     store
         .template(&service, template)
         .is_some_and(|template| template.spec.container.tty)
-}
-
-fn keeps_nothing(store: &Store, task: &Task) -> bool {
-    let template = store.template(&task.service, task.template);
-    template.is_some_and(|template| is_without_log(&template.spec))
 }
 
 fn is_without_log(spec: &TaskSpec) -> bool {

@@ -47,7 +47,7 @@ pub fn exists(path: &Path) -> bool {
 
 /// Runs `work` in a namespace, on a thread of its own. Sockets that it opens, `/proc/sys/net` and
 /// programs that it starts belong to the namespace.
-pub(crate) fn enter<T: Send + 'static>(
+pub fn enter<T: Send + 'static>(
     path: &Path,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {

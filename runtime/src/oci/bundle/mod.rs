@@ -96,6 +96,9 @@ pub(crate) struct Record {
     /// Parent of its cgroup; empty for that of all containers.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cgroup_parent: String,
+    /// Sources and targets of its mounts of the daemon's API sockets.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub api_sockets: Vec<(String, String)>,
 }
 
 impl Record {
@@ -341,6 +344,7 @@ mod tests {
             router_address: None,
             stdin_once: false,
             cgroup_parent: String::new(),
+            api_sockets: Vec::new(),
         };
         let today = Record {
             groups: vec!["4".into()],

@@ -19,7 +19,7 @@ pub(super) const fn kind(kind: Kind) -> &'static str {
     }
 }
 
-pub(super) const fn action(action: Action) -> &'static str {
+pub const fn action(action: Action) -> &'static str {
     match action {
         Action::Create => "create",
         Action::Update => "update",
@@ -76,7 +76,7 @@ const fn is_local(kind: Kind) -> bool {
 /// Drivers of networks that a single node has.
 const LOCAL_DRIVERS: [&str; 3] = ["bridge", "host", "null"];
 
-pub(super) fn scope(event: &Event) -> &'static str {
+pub fn scope(event: &Event) -> &'static str {
     let is_local_network = event.kind == Kind::Network
         && event
             .attributes

@@ -73,6 +73,11 @@ pub fn without_colours(text: &str) -> String {
     kept + rest
 }
 
+/// Returns a text of users as one line that cannot control a terminal.
+pub fn harmless(text: &str) -> String {
+    printable(&without_colours(text)).collect()
+}
+
 /// Replaces control characters, and leaves out characters that are invisible themselves but change
 /// the order or the form of others.
 fn printable(text: &str) -> impl Iterator<Item = char> {

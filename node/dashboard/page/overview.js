@@ -1,0 +1,45 @@
+//! The first view: problems, services and nodes, of the swarm or of one stack.
+
+import { h, patch } from "./dom.js";
+import { harmless } from "./format.js";
+import { nodeList, shownNodes } from "./nodes.js";
+import { problemList } from "./problems.js";
+import { releaseList, serviceTable } from "./services.js";
+import { element } from "./surroundings.js";
+
+/** @typedef {import("./app.js").Page} Page */
+/** @typedef {import("./plots.js").Usage} Usage */
+/** @typedef {import("./problems.js").Problem} Problem */
+
+export const USAGE_EVERY = 4000;
+/** Nodes up to which all are asked for their usage, so that the sums of services are known. */
+const ALL_ASKED = 128;
+/** Nodes from which the map comes before the services. */
+const MANY_NODES = 12;
+
+/**
+ * @param {Page} page
+ * @param {Problem[]} problems
+ */
+export function showOverview(page, problems) {
+  const { model, place } = page;
+  const words = (place.query.get("q") ?? "").trim().toLowerCase();
+  const has = (/** @type {(string | null | undefined)[]} */ texts) => texts.some((text) => text?.toLowerCase().includes(words));
+  const stack = place.kind === "stacks" ? place.name : undefined;
+  const services = [...model.services.values()].filter(
+    (it) => !it.removed && (!stack || it.stack === stack) && has([it.name, it.image, it.problem?.[0], ...it.routes]),
+  );
+  const all = model.order.flatMap((number) => model.nodes.get(number) ?? []);
+  const found = all.filter((node) => has([node.name, node.state, node.architecture]));
+  // A search for a service leaves the nodes as they are.
+  const nodes = found.length === 0 && services.length > 0 ? all : found;
+  const areAllAsked = all.length <= ALL_ASKED;
+  const ids = shownNodes(nodes).map((node) => node.id);
+  /** @type {Usage | undefined} */
+  const usage = ids.length > 0 ? page.answers.get(areAllAsked ? "/api/usage" : `/api/usage?nodes=${ids}`, USAGE_EVERY) : undefined;
+  const title = stack && h("div.heading", {}, h("a.faint", { href: "#/" }, "Overview /"), h("h2", {}, harmless(stack)));
+  element("overview").classList.toggle("large", all.length > MANY_NODES);
+  patch(element("problems"), title, problemList(problems));
+  patch(element("services"), serviceTable(page, services, areAllAsked ? usage : undefined), stack && releaseList(page, stack));
+  patch(element("nodes"), nodeList(model, nodes, usage));
+}

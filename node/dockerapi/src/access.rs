@@ -1,0 +1,87 @@
+//! Clients of the API, and the routes that each may use.
+//!
+//! Invariant: the decision is made on the route that will be served, never on the text of a path. A
+//! new route is for operators only until it is listed here.
+
+use http::Method;
+use tokio_util::sync::CancellationToken;
+use wsw_api::peer_api::Purpose;
+
+/// Origin of a request.
+#[derive(Debug, Clone)]
+pub enum Client {
+    /// A socket of the daemon: everything is allowed.
+    Operator,
+    /// The socket for tools.
+    Tool,
+    /// Another node. The token is cancelled when the connection to it ends.
+    Peer(Purpose, CancellationToken),
+}
+
+/// Routes for one container that a manager serves for the tasks of all nodes.
+pub const OF_TASKS: [&str; 21] = [
+    "/containers/{}/json",
+    "/containers/{}/logs",
+    "/containers/{}/stop",
+    "/containers/{}/restart",
+    "/containers/{}/kill",
+    "/containers/{}/pause",
+    "/containers/{}/unpause",
+    "/containers/{}/wait",
+    "/containers/{}/attach",
+    "/containers/{}/attach/ws",
+    "/containers/{}/resize",
+    "/containers/{}/exec",
+    "/containers/{}/top",
+    "/containers/{}/stats",
+    "/containers/{}/changes",
+    "/containers/{}/export",
+    "/containers/{}/archive",
+    "/wsw/containers/{}/connect",
+    "/exec/{}/start",
+    "/exec/{}/resize",
+    "/exec/{}/json",
+];
+
+/// What tools may read about the swarm. A worker asks a manager.
+pub const OF_SWARM: [&str; 8] = [
+    "/services",
+    "/services/{}",
+    "/tasks",
+    "/tasks/{}",
+    "/nodes",
+    "/nodes/{}",
+    "/networks",
+    "/networks/{}",
+];
+
+/// What tools may read about their own node.
+pub const OF_NODE: [&str; 5] = [
+    "/_ping",
+    "/version",
+    "/info",
+    "/containers/json",
+    "/containers/{}/json",
+];
+
+pub const EVENTS: &str = "/events";
+pub const USAGE: &str = "/wsw/usage/node";
+
+impl Client {
+    pub fn may(&self, method: &Method, pattern: &str) -> bool {
+        let reads = matches!(*method, Method::GET | Method::HEAD);
+        let reads_swarm = reads && (OF_SWARM.contains(&pattern) || pattern == EVENTS);
+        match self {
+            Self::Operator => true,
+            Self::Tool => reads_swarm || (reads && OF_NODE.contains(&pattern)),
+            Self::Peer(Purpose::Discovery, _) => reads_swarm,
+            Self::Peer(Purpose::Task(_), _) => OF_TASKS.contains(&pattern),
+            Self::Peer(Purpose::Usage, _) => pattern == USAGE,
+        }
+    }
+
+    /// True if the client must not see credentials.
+    pub const fn is_tool(&self) -> bool {
+        matches!(self, Self::Tool | Self::Peer(Purpose::Discovery, _))
+    }
+}

@@ -1,0 +1,178 @@
+//! Requests that another node answers: those of a manager for a task elsewhere, and those of a worker's
+//! tools about the swarm.
+//!
+//! Owns: the client's side of HTTP between nodes, and the copying of upgraded connections.
+//! Invariants: a request is sent once. A stream that breaks off never looks complete to the client.
+
+use crate::backend::{Backend, RawStream};
+use crate::error::{Answer, ApiError};
+use crate::stdcopy::{self, Channel, MULTIPLEXED, RAW};
+use axum::body::Body;
+use axum::extract::Request;
+use axum::response::Response;
+use http::{HeaderValue, StatusCode, Version, header};
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
+use serde::de::DeserializeOwned;
+use std::io;
+use tokio::io::{
+    AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader,
+};
+use wsw_api::peer_api::Purpose;
+use wsw_api::{Error, NodeId};
+
+/// Bytes that are copied at a time.
+const PIECE: usize = 64 << 10;
+/// Size of a frame of output, and of an answer that is read as a whole. Both are above what a node sends.
+const MAX_ANSWER: usize = 8 << 20;
+const LOST: &str = "the connection to the task's node is lost";
+
+/// Sends a request to a node, by default to a manager, and returns the response as it arrives.
+pub async fn send(
+    backend: &dyn Backend,
+    node: Option<NodeId>,
+    purpose: Purpose,
+    mut request: Request,
+) -> Answer {
+    let stream = backend.open_peer(node, purpose).await?;
+    let client: Option<OnUpgrade> = request.extensions_mut().remove();
+    // This daemon answers `Expect` when it reads the body.
+    request.headers_mut().remove(header::EXPECT);
+    *request.version_mut() = Version::HTTP_11;
+    let lost = |error: hyper::Error| {
+        Error::unavailable(format!("the other node has not answered: {error}"))
+    };
+    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream));
+    let (mut sender, connection) = handshake.await.map_err(lost)?;
+    // Its errors reach the response and its body.
+    tokio::spawn(connection.with_upgrades());
+    let mut response = sender.send_request(request).await.map_err(lost)?;
+    if let Some(client) = client.filter(|_| response.status() == StatusCode::SWITCHING_PROTOCOLS) {
+        let kind = response.headers().get(header::CONTENT_TYPE).cloned();
+        let node = hyper::upgrade::on(&mut response);
+        tokio::spawn(async move {
+            if let (Ok(client), Ok(node)) = tokio::join!(client, node) {
+                join(
+                    Box::new(TokioIo::new(client)),
+                    Box::new(TokioIo::new(node)),
+                    kind,
+                )
+                .await;
+            }
+        });
+    }
+    Ok(response.map(Body::new))
+}
+
+/// Sends a `GET` request for this daemon's own use; fails unless it succeeds.
+pub async fn get(
+    backend: &dyn Backend,
+    node: Option<NodeId>,
+    purpose: Purpose,
+    path: &str,
+) -> Result<Response, ApiError> {
+    let request = Request::get(path).body(Body::empty());
+    let request = request.map_err(|error| ApiError::invalid(error.to_string()))?;
+    let response = send(backend, node, purpose, request).await?;
+    let status = response.status();
+    if status.is_success() {
+        return Ok(response);
+    }
+    let error: serde_json::Value = json(response).await?;
+    let message = error["message"].as_str().unwrap_or_default().to_owned();
+    Err(ApiError { status, message })
+}
+
+/// Reads the body of another node's response.
+pub async fn json<T: DeserializeOwned>(response: Response) -> Result<T, ApiError> {
+    let unreadable = |error: &dyn std::fmt::Display| {
+        ApiError::from(Error::unavailable(format!(
+            "its answer cannot be read: {error}"
+        )))
+    };
+    let body = axum::body::to_bytes(response.into_body(), MAX_ANSWER).await;
+    serde_json::from_slice(&body.map_err(|error| unreadable(&error))?)
+        .map_err(|error| unreadable(&error))
+}
+
+/// Copies between a client and a node until the node's output ends. `kind` is the output's content type.
+async fn join(client: RawStream, node: RawStream, kind: Option<HeaderValue>) {
+    let (mut input, mut to_client) = tokio::io::split(client);
+    let (output, mut to_node) = tokio::io::split(node);
+    let is = |name: &str| kind.as_ref().is_some_and(|kind| kind == name);
+    let sending = async {
+        // An error of the node belongs to a process that has exited; its output still counts.
+        if tokio::io::copy(&mut input, &mut to_node).await.is_err() && !is(MULTIPLEXED) && !is(RAW)
+        {
+            return;
+        }
+        let _ = to_node.shutdown().await;
+        std::future::pending().await
+    };
+    let receiving = async {
+        let mut output = BufReader::with_capacity(PIECE, output);
+        let copied = match is(MULTIPLEXED) {
+            true => copy_frames(&mut output, &mut to_client).await,
+            false => tokio::io::copy_buf(&mut output, &mut to_client)
+                .await
+                .map(drop),
+        };
+        // These fail if the error is that of the client.
+        if copied.is_err() && is(MULTIPLEXED) {
+            let _ = to_client
+                .write_all(&stdcopy::frame(Channel::SystemError, &[LOST.as_bytes()]))
+                .await;
+        } else if copied.is_err() && is(RAW) {
+            let _ = to_client
+                .write_all(format!("\r\n{LOST}\r\n").as_bytes())
+                .await;
+        }
+        let _ = to_client.shutdown().await;
+    };
+    tokio::select! {
+        () = sending => {}
+        () = receiving => {}
+    }
+}
+
+/// Copies whole frames only, so that an error can follow the last one.
+async fn copy_frames(
+    from: &mut (impl AsyncBufRead + Unpin),
+    to: &mut (impl AsyncWrite + Unpin),
+) -> io::Result<()> {
+    let mut frame = Vec::new();
+    while !from.fill_buf().await?.is_empty() {
+        let mut header = [0; 8];
+        from.read_exact(&mut header).await?;
+        let [_, _, _, _, length @ ..] = header;
+        let length = Some(u32::from_be_bytes(length) as usize).filter(|it| *it <= MAX_ANSWER);
+        frame.clear();
+        frame.extend(header);
+        frame.resize(header.len() + length.ok_or(io::ErrorKind::InvalidData)?, 0);
+        from.read_exact(&mut frame[header.len()..]).await?;
+        to.write_all(&frame).await?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn error_follows_the_last_whole_frame() {
+        let (mut client, near) = tokio::io::duplex(PIECE);
+        let (far, mut node) = tokio::io::duplex(PIECE);
+        let whole = stdcopy::frame(Channel::Stdout, &[b"first"]);
+        node.write_all(&[&whole, &whole[..10]].concat())
+            .await
+            .unwrap();
+        drop(node);
+        let kind = HeaderValue::from_static(MULTIPLEXED);
+        join(Box::new(near), Box::new(far), Some(kind)).await;
+        let mut received = Vec::new();
+        client.read_to_end(&mut received).await.unwrap();
+        let error = stdcopy::frame(Channel::SystemError, &[LOST.as_bytes()]);
+        assert_eq!(received, [whole, error].concat());
+    }
+}

@@ -1,0 +1,99 @@
+//! Mounts of the daemon's [API sockets](wsw_api::api_socket) in containers.
+//!
+//! Owns: the test for Docker, and the repair of these mounts. A mount shows the socket of one daemon
+//! process, so the next one replaces it in each running container.
+
+use crate::container_files::open_of_process;
+use crate::executor::TaskRequest;
+use crate::kernel;
+use crate::oci::bundle::Record;
+use rustix::fs::{AtFlags, CWD, FileType, OFlags};
+use rustix::mount::UnmountFlags;
+use rustix::thread::{LinkNameSpaceType, UnshareFlags};
+use std::io;
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::fs::FileTypeExt;
+use std::path::{Path, PathBuf};
+use wsw_api::api_socket::{self, DOCKER_PATHS};
+use wsw_api::spec::{Mount, MountKind};
+
+/// Where packages, Docker's archives and snap put its daemon.
+const DOCKERD: [&str; 4] = [
+    "/usr/bin/dockerd",
+    "/usr/sbin/dockerd",
+    "/usr/local/bin/dockerd",
+    "/snap/docker",
+];
+
+/// Directory of the sockets.
+pub(super) struct ApiSockets(pub PathBuf);
+
+/// True if something listens at Docker's path, or will: its daemon may start after this one.
+fn has_docker() -> bool {
+    let is_socket = |path| std::fs::metadata(path).is_ok_and(|it| it.file_type().is_socket());
+    DOCKER_PATHS.into_iter().any(is_socket) || DOCKERD.iter().any(|it| Path::new(it).exists())
+}
+
+impl ApiSockets {
+    /// Points a container's mounts at the sockets. Returns the source and target of each such mount.
+    pub(super) fn redirect(
+        &self,
+        request: &TaskRequest,
+        mounts: &mut Vec<Mount>,
+    ) -> Vec<(String, String)> {
+        api_socket::redirect(&request.spec.container, mounts, &self.0, has_docker);
+        let is_ours = |it: &&Mount| {
+            it.kind == MountKind::Bind && Path::new(&it.source).parent() == Some(&self.0)
+        };
+        let ours = mounts.iter().filter(is_ours);
+        ours.map(|it| (it.source.clone(), it.target.clone()))
+            .collect()
+    }
+}
+
+/// Gives a running container the sockets of this process. Blocking.
+pub(super) fn repair(record: &Record, pid: u32) {
+    for (source, target) in &record.api_sockets {
+        let repaired = (|| {
+            let namespace =
+                open_of_process(pid, &record.task.to_string(), "ns/mnt", OFlags::RDONLY);
+            let namespace = namespace.map_err(io::Error::other)?;
+            let socket = kernel::clone_of(Path::new(source))?;
+            if kernel::has_recursive_read_only() {
+                kernel::make_read_only(socket.as_fd(), false)?;
+            }
+            let target = PathBuf::from(target);
+            let thread =
+                std::thread::Builder::new().spawn(move || replace(&namespace, &socket, &target))?;
+            thread
+                .join()
+                .map_err(|_| io::Error::other("its thread has ended"))?
+        })();
+        if let Err(error) = repaired {
+            tracing::warn!(task = %record.task, %error, "container has lost its API socket; restart it");
+        }
+    }
+}
+
+/// Moves the calling thread into a mount namespace for good, and replaces the mount at `target`.
+#[allow(
+    unsafe_code,
+    reason = "rustix marks unshare as unsafe for the sake of shared descriptors"
+)]
+fn replace(namespace: &OwnedFd, socket: &OwnedFd, target: &Path) -> io::Result<()> {
+    // SAFETY: this thread gets a root and a working directory of its own; descriptors stay shared.
+    unsafe { rustix::thread::unshare_unsafe(UnshareFlags::FS) }?;
+    rustix::thread::move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Mount))?;
+    let (directory, name) = target
+        .parent()
+        .zip(target.file_name())
+        .ok_or(io::ErrorKind::InvalidInput)?;
+    // The container can change where the path leads, but it cannot rename a mount point. So only a
+    // socket is ever unmounted, and never a mount that confines it.
+    rustix::process::chdir(directory)?;
+    let found = rustix::fs::statat(CWD, name, AtFlags::SYMLINK_NOFOLLOW)?;
+    if FileType::from_raw_mode(found.st_mode) == FileType::Socket {
+        rustix::mount::unmount(name, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW)?;
+    }
+    kernel::attach(socket.as_fd(), Path::new(name))
+}
