@@ -18,6 +18,8 @@ use wsw_manager::identity::Identity;
 use wsw_net::{Credentials, Endpoint, Error, Gate, Handlers, ListenAddr, Peer, Protocol};
 use wsw_runtime::Overlay;
 
+pub(crate) const ONLY_MANAGERS: &str = "only managers reach the tasks of other nodes";
+
 /// Pause between two attempts to bind the port.
 const REBIND_DELAY: Duration = Duration::from_secs(1);
 /// Shortest interval between two checks of open connections, however fast the state changes.
@@ -275,7 +277,7 @@ impl Gate for Members {
                     Err(Error::Refused("only managers build on other nodes".into()))
                 }
                 Some(node) if protocol == Protocol::Api && node.role != NodeRole::Manager => {
-                    Err(Error::Refused(crate::node::peer_api::ONLY_MANAGERS.into()))
+                    Err(Error::Refused(ONLY_MANAGERS.into()))
                 }
                 Some(node) if protocol == Protocol::Logs && node.role != NodeRole::Manager => Err(
                     Error::Refused("only managers read the logs of other nodes".into()),

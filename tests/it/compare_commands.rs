@@ -418,7 +418,7 @@ fn info_equals_docker() {
         " Swarm: active",
         "  Is Manager: true",
         "  Managers: 1",
-        "  Log: json-file local none",
+        "  Log: fluentd gelf journald json-file local loki none syslog",
     ] {
         assert!(
             theirs.iter().any(|line| line == part),

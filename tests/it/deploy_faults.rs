@@ -255,7 +255,7 @@ fn sleeping_service_is_woken_to_try_its_new_version() {
     let port = harness::free_tcp_port();
     let file = |keys: &str| {
         format!(
-            "services: {{a: {{{keys}, ports: ['{port}:80'], labels: {{wsw.scale.min: 0, wsw.scale.max: 2}}, deploy: *fast}}}}"
+            "services: {{a: {{{keys}, ports: ['{port}:80'], labels: {{wsw.scale.min: 0, wsw.scale.max: 2, wsw.scale.target: inflight=20}}, deploy: *fast}}}}"
         )
     };
     let project = Project::new(&file("image: hello"));

@@ -21,7 +21,7 @@ const PROGRAMS: [&str; 5] = ["wsw ", "docker ", "curl ", "printf ", "source <"];
 
 /// Parts of command lines that cannot run on this node, with the reason. `manual.rs` checks that
 /// the client accepts them.
-const PARSED_ONLY: [(&str, &str); 14] = [
+const PARSED_ONLY: [(&str, &str); 19] = [
     ("wsw daemon", "the node has its daemon"),
     ("wsw swarm init", "the node is in a swarm"),
     ("wsw swarm join ", "needs another machine"),
@@ -31,6 +31,11 @@ const PARSED_ONLY: [(&str, &str); 14] = [
     (" NODE", "needs another machine"),
     ("wsw events", "does not end"),
     ("wsw dashboard", "does not end"),
+    ("wsw service stats", "does not end"),
+    ("wsw port-forward", "does not end"),
+    ("docker cp db.1:", "needs the reader's database"),
+    (" nginx -s reload", "needs the real nginx"),
+    (" prom/prometheus", "needs the real Prometheus"),
     (" --watch ", "does not end"),
     (" -it ", "needs a terminal"),
     (" parent=", "would use the machine's own LAN"),

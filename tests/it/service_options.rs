@@ -232,13 +232,13 @@ fn packs_stops_starts_and_restarts(kind: Kind) {
 fn containers_get_gpus_by_label_and_by_reservation() {
     require!(Root);
     let cdi = tempfile::tempdir().unwrap();
-    let devices = ["0", "1"].map(
+    let devices = ["0", "second"].map(
         |name| json!({"name": name, "containerEdits": {"env": [format!("CARD_{name}=here")]}}),
     );
     let spec = json!({"cdiVersion": "0.6.0", "kind": "nvidia.com/gpu", "devices": devices});
     std::fs::write(cdi.path().join("gpu.json"), spec.to_string()).unwrap();
     let flags = format!(
-        "--cdi-spec-dir {} --node-generic-resource gpu=1",
+        "--cdi-spec-dir {} --node-generic-resource gpu=second",
         cdi.path().display()
     );
     let node = Node::swarm_with(Setup {
@@ -252,9 +252,14 @@ fn containers_get_gpus_by_label_and_by_reservation() {
             "named",
             "--container-label wsw.gpus=device=0",
             "CARD_0",
-            "CARD_1",
+            "CARD_second",
         ),
-        ("reserved", "--generic-resource gpu=1", "CARD_1", "CARD_0"),
+        (
+            "reserved",
+            "--generic-resource gpu=1",
+            "CARD_second",
+            "CARD_0",
+        ),
     ] {
         node.line(&format!(
             "service create --name {name} {flag} eon01/infinite"

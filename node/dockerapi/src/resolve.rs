@@ -4,13 +4,14 @@
 //! Never: returns a service that is being removed.
 
 use crate::backend::Backend;
-use crate::convert::task::{container_id, ids_from};
 use crate::error::ApiError;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use wsw_api::network::Network;
 use wsw_api::payload::{Payload, PayloadKind};
 use wsw_api::standalone::LocalNetwork;
-use wsw_api::{Node, NodeId, Service, Task, TaskState};
+use wsw_api::standalone::names::container_id;
+use wsw_api::{Node, NodeId, Service, Task, TaskId, TaskState};
 use wsw_planner::Store;
 use wsw_planner::volumes::node_name;
 
@@ -211,4 +212,51 @@ pub fn service_name<'a>(store: &'a Store, task: &Task) -> &'a str {
 /// Returns true for a non-empty prefix of the id.
 fn has_prefix(id: &impl ToString, text: &str) -> bool {
     !text.is_empty() && id.to_string().starts_with(text)
+}
+
+/// Length of a container id. The first half is the task's own id.
+const ID_DIGITS: usize = 64;
+
+/// Returns the range of tasks whose container ids may start with these digits; none if no id does.
+pub fn ids_from(prefix: &str) -> Option<RangeInclusive<TaskId>> {
+    let is_id = !prefix.is_empty()
+        && prefix.len() <= ID_DIGITS
+        && prefix
+            .bytes()
+            .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+    let own = prefix
+        .get(..prefix.len().min(ID_DIGITS / 2))
+        .filter(|_| is_id)?;
+    let bound = |fill: char| {
+        let digits: String = own
+            .chars()
+            .chain(std::iter::repeat(fill))
+            .take(ID_DIGITS / 2)
+            .collect();
+        u128::from_str_radix(&digits, 16)
+            .ok()
+            .map(|value| TaskId::from_bytes(value.to_be_bytes()))
+    };
+    Some(bound('0')?..=bound('f')?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn converts_id_prefixes_to_task_ranges() {
+        let task = TaskId::from_bytes([0xab; 16]);
+        let id = container_id(task);
+        for length in [1, 11, 12, 32, 33, 64] {
+            assert!(ids_from(&id[..length]).unwrap().contains(&task), "{length}");
+        }
+        assert!(
+            !ids_from("abac").unwrap().contains(&task) && !ids_from("aa").unwrap().contains(&task)
+        );
+        assert_eq!(ids_from(&id).unwrap(), task..=task);
+        for text in ["", "AB", "web.1", "é", &"a".repeat(65)] {
+            assert_eq!(ids_from(text), None, "{text}");
+        }
+    }
 }

@@ -5,6 +5,7 @@
 //! Never: reads a request (`wsw_dockerapi`).
 
 use super::Node;
+use crate::network::ONLY_MANAGERS;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -28,7 +29,6 @@ use wsw_net::{
     Connection, Duplex, FrameReceiver, FrameSender, Handler, Protocol, RecvStream, SendStream,
 };
 
-pub(crate) const ONLY_MANAGERS: &str = "only managers reach the tasks of other nodes";
 /// Time in which a node has to accept a stream, and its client to state the purpose.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The same for each manager, where another one can be asked.

@@ -6,7 +6,6 @@
 use super::{service::write_ports, some_text, task_spec};
 use crate::time;
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use wsw_api::object::Template;
 use wsw_api::spec::PublishMode;
@@ -15,35 +14,9 @@ use wsw_api::{ServiceId, Task, TaskId, TaskState, TaskStatus};
 use wsw_engine_types::{self as model, task as api};
 use wsw_planner::{Store, volumes};
 
-/// Length of a container id. The first half is the task's own id.
-const ID_DIGITS: usize = 64;
-
 /// Returns the container id of a task: its 16 bytes, then the same bytes inverted.
 pub fn container_id(task: TaskId) -> String {
     wsw_api::standalone::names::container_id(task)
-}
-
-/// Returns the range of tasks whose container ids may start with these digits; none if no id does.
-pub fn ids_from(prefix: &str) -> Option<RangeInclusive<TaskId>> {
-    let is_id = !prefix.is_empty()
-        && prefix.len() <= ID_DIGITS
-        && prefix
-            .bytes()
-            .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
-    let own = prefix
-        .get(..prefix.len().min(ID_DIGITS / 2))
-        .filter(|_| is_id)?;
-    let bound = |fill: char| {
-        let digits: String = own
-            .chars()
-            .chain(std::iter::repeat(fill))
-            .take(ID_DIGITS / 2)
-            .collect();
-        u128::from_str_radix(&digits, 16)
-            .ok()
-            .map(|value| TaskId::from_bytes(value.to_be_bytes()))
-    };
-    Some(bound('0')?..=bound('f')?)
 }
 
 /// Converter for the tasks of a store. Converts the spec of each template only once.
@@ -197,21 +170,5 @@ mod tests {
         let id = container_id(TaskId::from_bytes(bytes));
         assert_eq!(id.len(), 64);
         assert!(id.starts_with("ab00") && id[32..].starts_with("54ff"));
-    }
-
-    #[test]
-    fn converts_id_prefixes_to_task_ranges() {
-        let task = TaskId::from_bytes([0xab; 16]);
-        let id = container_id(task);
-        for length in [1, 11, 12, 32, 33, 64] {
-            assert!(ids_from(&id[..length]).unwrap().contains(&task), "{length}");
-        }
-        assert!(
-            !ids_from("abac").unwrap().contains(&task) && !ids_from("aa").unwrap().contains(&task)
-        );
-        assert_eq!(ids_from(&id).unwrap(), task..=task);
-        for text in ["", "AB", "web.1", "é", &"a".repeat(65)] {
-            assert_eq!(ids_from(text), None, "{text}");
-        }
     }
 }
