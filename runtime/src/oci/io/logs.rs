@@ -2,8 +2,8 @@
 //!
 //! Owns: the reader of each stream.
 //! Invariants: the FIFOs are held open for writing as well, so they report no end of file and lose
-//! nothing while no daemon runs (once they are full, the container blocks); everything read is
-//! written at once, an incomplete line as a partial record; the times of a log strictly increase.
+//! nothing while no daemon runs (once they are full, the container blocks); output leaves its
+//! FIFO once it is written, an incomplete line as a partial record; the times of a log strictly increase.
 //! When a task has exited, the readers take what is left and stop. They can also wait for the shim to
 //! close the FIFOs, which it does after the last output.
 //! Never: reads faster than the disk writes, unless the log is non-blocking.
@@ -12,6 +12,7 @@ use crate::oci::io::log_buffer::LogBuffer;
 use crate::oci::io::output_broadcast::OutputBroadcast;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use rustix::pipe::{PipeFlags, SpliceFlags, pipe_with, tee};
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -191,17 +192,33 @@ struct Sinks {
     broadcast: Arc<OutputBroadcast>,
 }
 
-async fn read(mut pipe: Receiver, path: PathBuf, sinks: Sinks, signals: Signals) {
-    let stream = sinks.stream;
+/// Copies the next bytes of a pipe without removing them.
+fn peek(pipe: &Receiver, chunk: &mut [u8]) -> io::Result<usize> {
+    let (reader, writer) = pipe_with(PipeFlags::CLOEXEC)?;
+    match tee(pipe, &writer, chunk.len(), SpliceFlags::NONBLOCK)? {
+        0 => Ok(0),
+        _ => Ok(rustix::io::read(&reader, chunk)?),
+    }
+}
+
+async fn read(pipe: Receiver, path: PathBuf, sinks: Sinks, signals: Signals) {
+    let (mut pipe, stream) = (Arc::new(pipe), sinks.stream);
     let mut chunk = vec![0_u8; CHUNK];
     let (mut is_ending, mut last) = (false, false);
     loop {
-        // At the end the pipe is read directly: tokio may not have noticed yet that it is readable.
-        let read = if last {
-            rustix::io::read(&pipe, &mut chunk).map_err(io::Error::from)
-        } else {
-            pipe.try_read(&mut chunk)
+        let mut is_copy = sinks.buffer.is_none();
+        let mut next = || {
+            if is_copy {
+                match peek(&pipe, &mut chunk) {
+                    // Without a free descriptor, the output is still read.
+                    Err(error) if error.kind() != io::ErrorKind::WouldBlock => is_copy = false,
+                    peeked => return peeked,
+                }
+            }
+            Ok(rustix::io::read(&pipe, &mut chunk)?)
         };
+        // At the end the pipe is read directly: tokio may not have noticed yet that it is readable.
+        let read = if last { next() } else { pipe.try_io(next) };
         let read = match read {
             // Nobody has it open for writing any more.
             Ok(0) => return,
@@ -218,7 +235,7 @@ async fn read(mut pipe: Receiver, path: PathBuf, sinks: Sinks, signals: Signals)
                         // The old descriptor is also one for writing. It is closed after the new one
                         // is open, so nothing is lost.
                         if let Ok(reader) = PipeOptions::new().open_receiver(&path) {
-                            pipe = reader;
+                            pipe = Arc::new(reader);
                         }
                     }
                 }
@@ -234,11 +251,15 @@ async fn read(mut pipe: Receiver, path: PathBuf, sinks: Sinks, signals: Signals)
             tokio::task::yield_now().await;
             continue;
         }
-        let whole = std::mem::take(&mut chunk);
-        let sink = sinks.log.clone();
+        let mut whole = std::mem::take(&mut chunk);
+        let (sink, source) = (sinks.log.clone(), pipe.clone());
         let written = tokio::task::spawn_blocking(move || {
-            sink.lock()
-                .take(stream, whole.get(..read).unwrap_or_default());
+            let bytes = whole.get_mut(..read).unwrap_or_default();
+            sink.lock().take(stream, bytes);
+            if is_copy {
+                // Cannot fail: these bytes are there, and nobody else reads them.
+                let _ = rustix::io::read(&source, bytes);
+            }
             whole
         });
         match written.await {
@@ -264,6 +285,24 @@ mod tests {
         text.lines()
             .map(|line| line.get(HEAD + 1..).unwrap().to_owned())
             .collect()
+    }
+
+    #[tokio::test]
+    async fn output_stays_in_its_pipe_while_it_is_written() {
+        let (sender, pipe) = tokio::net::unix::pipe::pipe().unwrap();
+        let mut chunk = [0; 8];
+        assert_eq!(
+            peek(&pipe, &mut chunk).unwrap_err().kind(),
+            io::ErrorKind::WouldBlock
+        );
+        rustix::io::write(&sender, b"one\n").unwrap();
+        drop(sender);
+        assert_eq!(
+            (peek(&pipe, &mut chunk).unwrap(), &chunk[..4]),
+            (4, &b"one\n"[..])
+        );
+        assert_eq!(rustix::io::read(&pipe, &mut chunk), Ok(4));
+        assert_eq!(peek(&pipe, &mut chunk).unwrap(), 0);
     }
 
     #[test]
