@@ -1,11 +1,12 @@
 //! The leader's agenda: objects to plan again, and times at which something is due without an
 //! event.
 //!
-//! Owns: dirty marks between two plans, and one wake-up time per service (delays, time-outs). It
-//! lasts as long as a leadership; a new one starts with everything dirty.
+//! Owns: dirty marks between two plans, one wake-up time per service (delays, time-outs), and the
+//! backlogs of updates. It lasts as long as a leadership; a new one starts with everything
+//! dirty.
 //! Invariant: a mark is removed only by the plan that handles it.
 
-use crate::plan::{Dirty, Plan};
+use crate::plan::{Backlog, Dirty, Plan};
 use crate::store::ChangeSet;
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::id::ServiceId;
@@ -19,6 +20,7 @@ pub struct Agenda {
     queue: BTreeSet<(Time, ServiceId)>,
     /// Services that wait for another one ([`Plan::held`]).
     held: BTreeMap<ServiceId, Option<ServiceId>>,
+    backlogs: BTreeMap<ServiceId, Backlog>,
     /// Time at which a release is due.
     pub(crate) release_at: Option<Time>,
 }
@@ -64,7 +66,8 @@ impl Agenda {
     /// Time at which something is due without an event.
     pub fn next_wake(&self) -> Option<Time> {
         let service = self.queue.first().map(|(at, _)| *at);
-        service.into_iter().chain(self.release_at).min()
+        let updates = self.backlogs.values().filter_map(|backlog| backlog.wake);
+        updates.chain(service).chain(self.release_at).min()
     }
 
     /// True when there is something to plan.
@@ -80,6 +83,15 @@ impl Agenda {
             self.at.remove(&service);
             dirty.services.insert(service);
         }
+        dirty.backlogs = self.backlogs.clone();
+        // The plan returns the backlogs that it is given, unless their services are gone.
+        self.backlogs.retain(|service, backlog| {
+            let is_due = backlog.wake.is_some_and(|at| at <= now);
+            if is_due {
+                dirty.slots.entry(*service).or_default();
+            }
+            !is_due && !dirty.services.contains(service)
+        });
         dirty
     }
 
@@ -87,6 +99,7 @@ impl Agenda {
     pub fn absorb(&mut self, plan: &Plan) {
         for (service, wake) in &plan.wakes {
             self.held.remove(service);
+            self.backlogs.remove(service);
             let old = self.at.remove(service);
             if let Some(old) = old {
                 self.queue.remove(&(old, *service));
@@ -99,6 +112,7 @@ impl Agenda {
             }
         }
         self.held.extend(&plan.held);
+        self.backlogs.extend(plan.backlogs.clone());
     }
 }
 

@@ -11,6 +11,7 @@
 
 mod addresses;
 mod after;
+mod backlog;
 pub(crate) mod backups;
 mod claims;
 mod converged;
@@ -43,6 +44,8 @@ mod work;
 mod address_tests;
 #[cfg(test)]
 mod after_tests;
+#[cfg(test)]
+mod backlog_tests;
 #[cfg(test)]
 mod backup_tests;
 #[cfg(test)]
@@ -79,6 +82,7 @@ mod update_change_tests;
 mod update_tests;
 
 pub(crate) use addresses::no_address;
+pub use backlog::Backlog;
 pub use converged::has_converged_by_load;
 pub use cron::next_run_by_wall_clock;
 pub(crate) use cron::write as write_job;
@@ -114,6 +118,8 @@ pub struct Dirty {
     pub volumes: bool,
     /// Everything, after a change of leader, for the periodic sweep, or after a refused entry.
     pub all: bool,
+    /// What the last plan has left of each update in progress. No mark.
+    pub backlogs: BTreeMap<ServiceId, Backlog>,
 }
 
 impl Dirty {
@@ -149,6 +155,8 @@ pub struct Plan {
     pub partial: BTreeSet<ServiceId>,
     /// Services whose tasks wait for another service, and that one; none if it does not exist.
     pub held: BTreeMap<ServiceId, Option<ServiceId>>,
+    /// What is left of each update in progress, of the services that were checked.
+    pub backlogs: BTreeMap<ServiceId, Backlog>,
 }
 
 impl Plan {
@@ -159,7 +167,8 @@ impl Plan {
 
     /// Earliest time at which something is due without an event.
     pub fn wake_at(&self) -> Option<Time> {
-        self.wakes.values().flatten().min().copied()
+        let updates = self.backlogs.values().map(|backlog| &backlog.wake);
+        self.wakes.values().chain(updates).flatten().min().copied()
     }
 
     /// All changes of all pieces, in order.
@@ -211,7 +220,7 @@ pub fn plan(view: &Store, dirty: &Dirty, now: Time, mint: &mut Mint<'_>) -> Plan
     }
     let mut works: Vec<Work<'_>> = scope
         .into_iter()
-        .filter_map(|(id, slots)| orchestrate(view, &id, slots, now))
+        .filter_map(|(id, slots)| orchestrate(view, &id, slots, dirty.backlogs.get(&id), now))
         .collect();
     let mut addresses = Addresses::new(view);
     works
@@ -231,11 +240,16 @@ pub fn plan(view: &Store, dirty: &Dirty, now: Time, mint: &mut Mint<'_>) -> Plan
         .iter()
         .filter_map(|work| Some((work.service.id, work.hold.as_ref()?.on)))
         .collect();
+    let backlogs = works
+        .iter_mut()
+        .filter_map(|work| Some((work.service.id, work.backlog.take()?)))
+        .collect();
     Plan {
         pieces: emit::pieces(works, mint),
         wakes,
         partial,
         held,
+        backlogs,
     }
 }
 
@@ -282,6 +296,7 @@ fn orchestrate<'a>(
     view: &'a Store,
     id: &ServiceId,
     slots: Option<&BTreeSet<u32>>,
+    backlog: Option<&Backlog>,
     now: Time,
 ) -> Option<Work<'a>> {
     let service = view.service(id)?;
@@ -291,7 +306,7 @@ fn orchestrate<'a>(
         let is_enough = match service.spec.mode {
             _ if service.pending_delete => removal::reconcile_slots(&mut work, slots),
             ServiceMode::Replicated { .. } if work.template.is_some() => {
-                replicated::reconcile_slots(&mut work, slots)
+                replicated::reconcile_slots(&mut work, slots, backlog)
             }
             _ => false,
         };

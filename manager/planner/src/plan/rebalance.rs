@@ -77,10 +77,8 @@ pub(super) fn successor(work: &mut Work<'_>, wanted: &mut [&Arc<Task>]) -> Optio
 
 /// Finds the tasks that may move. `slots` are the occupied ones; the steps of this plan are known.
 pub(super) fn prepare<'a>(work: &mut Work<'a>, slots: &[SlotTasks<'_, 'a>]) {
-    let status = work.service.update_status.as_ref();
-    let is_updating = status.is_some_and(|status| status.state.is_in_progress());
     let is_incomplete = !work.creates.is_empty() || !work.waiting.is_empty();
-    if !work.automation.rebalance || is_updating || is_incomplete {
+    if !work.automation.rebalance || work.is_updating() || is_incomplete {
         return;
     }
     let config = work.service.spec.update.unwrap_or_default();

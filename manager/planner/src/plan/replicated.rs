@@ -3,6 +3,7 @@
 //! Owns: the choice of slots to add and to remove (SwarmKit's order). `slot.rs` handles the tasks
 //! of a slot, the scheduler their nodes.
 
+use super::backlog::Backlog;
 use super::rebalance;
 use super::slot::{self, Kind};
 use super::update::{Rollout, SlotTasks};
@@ -54,13 +55,12 @@ pub(super) fn reconcile(work: &mut Work<'_>, replicas: u64) {
     let mut rollout = Rollout::begin(work, &occupied);
     for slot in &slots {
         work.group = slot.number;
-        let is_finished = slot.kind == Kind::Settled && rollout.allows(slot.number);
-        if missing.remove(&slot.number) || is_finished {
+        if missing.remove(&slot.number) {
             slot::refill(work, slot.tasks, slot.number, None);
-        } else if surplus.contains(&slot.number) || slot.kind == Kind::Empty {
+        } else if surplus.contains(&slot.number) {
             slot::drop_all(work, slot.tasks);
         } else {
-            slot::step(work, slot.tasks, None, &mut rollout);
+            step(work, slot, &mut rollout);
         }
     }
     for number in missing {
@@ -71,20 +71,21 @@ pub(super) fn reconcile(work: &mut Work<'_>, replicas: u64) {
     rebalance::prepare(work, &occupied);
 }
 
-/// Plans some slots, assuming that all others are as the last plan left them. Returns false without
-/// a decision if the number of occupied slots may change, or if an update is in progress or due, whose
-/// budget depends on all slots: then the whole service must be planned. The same holds for rebalancing.
-pub(super) fn reconcile_slots(work: &mut Work<'_>, numbers: &BTreeSet<u32>) -> bool {
-    let (view, service) = (work.view, work.service);
-    let status = service.update_status.as_ref();
-    let is_updating = status.is_some_and(|status| status.state.is_in_progress());
-    if is_updating || work.automation.rebalance {
+/// Plans some slots, assuming that all others are as the last plan left them. Returns false if the
+/// whole service must be planned instead: the number of occupied slots may change, an update begins
+/// or ends, or it is rebalanced.
+pub(super) fn reconcile_slots(
+    work: &mut Work<'_>,
+    numbers: &BTreeSet<u32>,
+    backlog: Option<&Backlog>,
+) -> bool {
+    if work.automation.rebalance {
         return false;
     }
-    let tasks: Vec<(u32, Vec<&Arc<Task>>)> = numbers
-        .iter()
-        .map(|number| (*number, view.tasks_of_slot(&service.id, *number).collect()))
-        .collect();
+    if work.is_updating() {
+        return backlog.is_some_and(|backlog| continue_update(work, numbers, backlog));
+    }
+    let tasks = tasks_of(work, numbers);
     let mut wanted = tasks
         .iter()
         .flat_map(|(_, tasks)| tasks)
@@ -92,36 +93,85 @@ pub(super) fn reconcile_slots(work: &mut Work<'_>, numbers: &BTreeSet<u32>) -> b
     if wanted.any(|task| work.is_stale(task)) {
         return false;
     }
-    let slots: Vec<Slot<'_, '_>> = tasks
-        .iter()
-        .map(|(number, tasks)| Slot {
-            number: *number,
-            tasks,
-            kind: slot::kind(work, tasks),
-        })
-        .collect();
-    // A slot that was scaled away was not occupied before either.
-    let is_gone = |slot: &Slot<'_, '_>| {
-        slot.tasks
-            .iter()
-            .all(|task| task.desired == DesiredState::Remove)
+    let Some(slots) = unchanged_slots(work, &tasks) else {
+        return false;
     };
-    if slots
-        .iter()
-        .any(|slot| slot.kind == Kind::Empty && !is_gone(slot))
-    {
+    let mut rollout = Rollout::begin(work, &[]);
+    step_all(work, &slots, &mut rollout);
+    true
+}
+
+/// Plans these slots, those that are due in the backlog, and the next ones that the budget allows.
+fn continue_update(work: &mut Work<'_>, numbers: &BTreeSet<u32>, backlog: &Backlog) -> bool {
+    let mut numbers = numbers.clone();
+    numbers.extend(backlog.due(work.now));
+    let tasks = tasks_of(work, &numbers);
+    let Some(mut slots) = unchanged_slots(work, &tasks) else {
+        return false;
+    };
+    let occupied = slots.iter().filter(|slot| slot.kind != Kind::Empty);
+    let occupied: Vec<SlotTasks<'_, '_>> = occupied.map(Slot::slot_tasks).collect();
+    let mut rollout = Rollout::resume(work, &occupied, backlog.clone());
+    if rollout.backlog.is_empty() || work.hold.is_some() {
         return false;
     }
-    let mut rollout = Rollout::begin(work, &[]);
-    for slot in &slots {
-        work.group = slot.number;
-        if slot.kind == Kind::Empty {
-            slot::drop_all(work, slot.tasks);
-        } else {
-            slot::step(work, slot.tasks, None, &mut rollout);
+    let further = tasks_of(work, &(&rollout.allowed - &numbers));
+    let Some(further) = unchanged_slots(work, &further) else {
+        return false;
+    };
+    slots.extend(further);
+    slots.sort_by_key(|slot| slot.number);
+    step_all(work, &slots, &mut rollout);
+    // Any other slot may be about to make room.
+    if rollout.room.obstacle.is_some() {
+        return false;
+    }
+    rollout.conclude(work);
+    true
+}
+
+fn tasks_of<'a>(work: &Work<'a>, numbers: &BTreeSet<u32>) -> Vec<(u32, Vec<&'a Arc<Task>>)> {
+    let (view, service) = (work.view, work.service);
+    let tasks = |number: &u32| (*number, view.tasks_of_slot(&service.id, *number).collect());
+    numbers.iter().map(tasks).collect()
+}
+
+/// Returns the slots of these tasks; none if one of them has become empty.
+fn unchanged_slots<'t, 'a>(
+    work: &mut Work<'_>,
+    tasks: &'t [(u32, Vec<&'a Arc<Task>>)],
+) -> Option<Vec<Slot<'t, 'a>>> {
+    let slots = tasks.iter().map(|(number, tasks)| {
+        let kind = slot::kind(work, tasks);
+        // A slot that was scaled away was not occupied before either.
+        let is_gone = || (tasks.iter()).all(|task| task.desired == DesiredState::Remove);
+        (kind != Kind::Empty || is_gone()).then_some(Slot {
+            number: *number,
+            tasks,
+            kind,
+        })
+    });
+    slots.collect()
+}
+
+fn step_all<'a>(work: &mut Work<'a>, slots: &[Slot<'_, 'a>], rollout: &mut Rollout) {
+    for slot in slots {
+        step(work, slot, rollout);
+    }
+}
+
+/// Plans a slot that is neither missing nor surplus.
+fn step<'a>(work: &mut Work<'a>, slot: &Slot<'_, 'a>, rollout: &mut Rollout) {
+    work.group = slot.number;
+    match slot.kind {
+        Kind::Empty => slot::drop_all(work, slot.tasks),
+        Kind::Settled if rollout.allows(slot.number) => {
+            slot::refill(work, slot.tasks, slot.number, None);
+        }
+        Kind::Settled | Kind::Wanted => {
+            slot::step(work, slot.tasks, None, rollout);
         }
     }
-    true
 }
 
 /// Lowest free slot numbers.

@@ -1,6 +1,6 @@
 //! Standing of a service after a write: whether its tasks have come up, are still to come, or fail.
 //!
-//! Owns: what a release waits for. Updates judge by their own settings (`update.rs`); a new service
+//! Owns: what a release waits for. Updates judge by their own settings (`update/`); a new service
 //! has no update, so its failures are counted here.
 
 use super::restart::Cause;

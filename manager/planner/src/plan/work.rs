@@ -5,6 +5,7 @@
 //! task that never had a node leaves no history).
 
 use super::after::{self, Hold};
+use super::backlog::Backlog;
 use super::generic::Claim;
 use super::nodes::{self, Verdict};
 use super::rebalance::Moves;
@@ -127,6 +128,8 @@ pub(super) struct Work<'a> {
     pub(super) tail: Vec<Change>,
     pub(super) guards: Vec<Guard>,
     pub(super) wake: Option<Time>,
+    /// Rest of an update in progress, which has a wake-up time of its own.
+    pub(super) backlog: Option<Backlog>,
     constraints: Option<Vec<Constraint>>,
     seen: BTreeMap<NodeId, NodeFacts>,
     differences: BTreeMap<u64, Difference>,
@@ -175,6 +178,7 @@ impl<'a> Work<'a> {
             tail: Vec::new(),
             guards: Vec::new(),
             wake: None,
+            backlog: None,
             constraints,
             seen: BTreeMap::new(),
             differences: BTreeMap::new(),
@@ -190,6 +194,12 @@ impl<'a> Work<'a> {
         } else {
             DesiredState::Running
         }
+    }
+
+    /// True while an update or a rollback is in progress.
+    pub(super) fn is_updating(&self) -> bool {
+        let status = self.service.update_status.as_ref();
+        status.is_some_and(|status| status.state.is_in_progress())
     }
 
     /// True for tasks of a job's earlier iterations.

@@ -1,35 +1,25 @@
-//! Rollout of a new template: the slots that may be replaced now, and the progress that users see
-//! (`UpdateStatus`).
+//! Rollout of a new template: the slots that may be replaced now.
 //!
-//! Owns: the budget (parallelism, delay), monitoring, the failure ratio and its action. The budget is
-//! worked out before the slots are visited; a slot asks it before it replaces a task.
+//! Owns: the budget (parallelism, delay) and monitoring. The budget is worked
+//! out before the slots are visited; a slot asks it before it replaces a task.
 //! Invariants: everything is derived from the tasks and the update status, so a new leader continues
 //! where the old one stopped; a newer spec starts a new update; at most `parallelism` slots are in
 //! progress; a paused update replaces no task that runs.
-//! ```text
-//!   (none) ──slots differ──> updating ──all replaced and monitored──> completed
-//!                               └─too many failures─> paused, or rollback_started ──> rollback_completed
-//!                                                                      └──> rollback_paused
-//! ```
 
+mod status;
+
+use super::backlog::Backlog;
 use super::nodes::{Verdict, takes_tasks};
 use super::overlap::Room;
 use super::restart::Cause;
 use super::work::Work;
-use crate::revision;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use wsw_api::entry::Change;
-use wsw_api::feature::Feature;
 use wsw_api::id::{NodeId, TaskId};
-use wsw_api::object::{UpdateProgress, UpdateState, UpdateStatus};
-use wsw_api::spec::{Availability, FailureAction, UpdateConfig, UpdateOrder};
+use wsw_api::object::UpdateState;
+use wsw_api::spec::{Availability, UpdateConfig, UpdateOrder};
 use wsw_api::task::{DesiredState, Task, TaskState};
 use wsw_api::time::{Nanos, Time};
-
-const PARTS_PER_MILLION: u128 = 1_000_000;
-/// Beginning of the message while tasks wait for a dependency.
-const HELD: &str = "update in progress; it ";
 
 /// Tasks of one slot; for a global service, of one node.
 pub(super) struct SlotTasks<'t, 'a> {
@@ -58,9 +48,8 @@ pub(super) struct Rollout {
     config: UpdateConfig,
     is_rollback: bool,
     /// Groups that this plan may replace.
-    allowed: BTreeSet<u32>,
-    /// Number of slots that differ from the spec.
-    outdated: u64,
+    pub(super) allowed: BTreeSet<u32>,
+    pub(super) backlog: Backlog,
     /// True if nothing of the update is left to do or to monitor.
     finished: bool,
     /// New tasks that exited by themselves, in this plan.
@@ -75,6 +64,15 @@ pub(super) struct Rollout {
 impl Rollout {
     /// Works out the budget from the slots that remain occupied.
     pub(super) fn begin(work: &mut Work<'_>, slots: &[SlotTasks<'_, '_>]) -> Self {
+        Self::resume(work, slots, Backlog::default())
+    }
+
+    /// Works out the budget from some slots, and from the backlog for all others.
+    pub(super) fn resume(
+        work: &mut Work<'_>,
+        slots: &[SlotTasks<'_, '_>],
+        mut backlog: Backlog,
+    ) -> Self {
         let state = work.service.update_status.as_ref();
         let state = state.map(|status| status.state);
         let is_rollback = matches!(
@@ -88,31 +86,27 @@ impl Rollout {
             spec.update
         };
         let mut rollout = Self::idle(config.unwrap_or_default(), is_rollback);
-        let mut busy = 0_u64;
-        let (mut monitored_until, mut room_at): (Option<Time>, Option<Time>) = (None, None);
-        let mut outdated: BTreeSet<(bool, u32)> = BTreeSet::new();
+        let mut monitored_until: Option<Time> = None;
         for slot in slots {
             rollout.room.add(work, slot.tasks);
+            backlog.remove(slot.group);
             match rollout.progress(work, slot) {
                 Progress::Done {
                     monitored_until: at,
                 } => monitored_until = monitored_until.max(at),
                 Progress::Outdated { runs } => {
-                    outdated.insert((runs, slot.group));
+                    backlog.outdated.insert((runs, slot.group));
                 }
                 Progress::Held => rollout.finished = false,
                 Progress::Busy { until } => {
-                    busy += 1;
-                    room_at = room_at.into_iter().chain(until).min();
+                    backlog.busy.insert(slot.group, until);
                 }
             }
         }
-        rollout.outdated = u64::try_from(outdated.len()).unwrap_or(u64::MAX);
-        rollout.finished &= busy == 0 && outdated.is_empty();
+        rollout.finished &= backlog.is_empty();
         let is_in_progress = state.is_some_and(UpdateState::is_in_progress);
-        if let Some(at) = room_at.filter(|_| is_in_progress || !outdated.is_empty()) {
-            work.wake_at(at);
-        }
+        let room_at = backlog.busy.values().flatten().min().copied();
+        backlog.wake = room_at.filter(|_| is_in_progress || !backlog.outdated.is_empty());
         if let Some(at) = monitored_until.filter(|_| rollout.finished && is_in_progress) {
             work.wake_at(at);
             rollout.finished = false;
@@ -123,16 +117,9 @@ impl Rollout {
         );
         rollout.hold = work.hold.as_ref().map(|hold| hold.text.clone());
         if !is_paused && rollout.hold.is_none() {
-            let free = match rollout.config.parallelism {
-                0 => u64::MAX,
-                parallelism => parallelism.saturating_sub(busy),
-            };
-            // Slots that do not serve come first: replacing them costs no capacity.
-            let chosen = outdated.iter().map(|(_, group)| *group);
-            rollout.allowed = chosen
-                .take(usize::try_from(free).unwrap_or(usize::MAX))
-                .collect();
+            rollout.allowed = backlog.next(rollout.config.parallelism);
         }
+        rollout.backlog = backlog;
         rollout
     }
 
@@ -147,7 +134,7 @@ impl Rollout {
             config,
             is_rollback,
             allowed: BTreeSet::new(),
-            outdated: 0,
+            backlog: Backlog::default(),
             finished: true,
             failures: 0,
             failed: None,
@@ -291,173 +278,17 @@ impl Rollout {
         }
     }
 
-    /// Adds the change of the update status, if there is one.
-    pub(super) fn conclude(&self, work: &mut Work<'_>) {
-        let Some(status) = work.service.update_status.clone() else {
-            self.start(work);
-            return;
-        };
-        match status.state {
-            UpdateState::Updating | UpdateState::RollbackStarted => self.proceed(work, &status),
-            UpdateState::Completed | UpdateState::RollbackCompleted if self.outdated > 0 => {
-                self.start(work);
-            }
-            UpdateState::Paused
-            | UpdateState::Completed
-            | UpdateState::RollbackPaused
-            | UpdateState::RollbackCompleted => {}
+    /// Adds the change of the update status, if there is one, and leaves the backlog to the next plan.
+    pub(super) fn conclude(mut self, work: &mut Work<'_>) {
+        self.change_status(work);
+        self.backlog.changed = work.ops.iter().map(|(group, _)| *group).collect();
+        // The groups of a global service change with the nodes.
+        if work.is_updating() && !work.service.spec.mode.is_global() && !self.backlog.is_empty() {
+            work.backlog = Some(self.backlog);
+        } else if let Some(at) = self.backlog.wake {
+            work.wake_at(at);
         }
     }
-
-    fn start(&self, work: &mut Work<'_>) {
-        if self.outdated == 0 {
-            return;
-        }
-        let status = UpdateStatus {
-            state: UpdateState::Updating,
-            started_at: work.now,
-            completed_at: None,
-            message: self.message("update in progress"),
-            progress: self.progress_since(work, None),
-        };
-        put(work, status);
-    }
-
-    /// Continues an update in progress: fails, completes or counts.
-    fn proceed(&self, work: &mut Work<'_>, status: &UpdateStatus) {
-        let progress = self.progress_since(work, status.progress);
-        let counted = progress.unwrap_or(UpdateProgress {
-            slots: self.outdated.max(1),
-            failures: self.failures,
-        });
-        let failed = self.failed.filter(|_| self.is_over_ratio(counted));
-        if let Some(task) = failed
-            && self.fail(work, status, progress, task)
-        {
-            return;
-        }
-        if !work.ops.is_empty() {
-            // The steps of this plan may have ended the update, or made room in its budget.
-            work.wake_at(work.now);
-        }
-        let next = if self.finished {
-            let (state, message) = if self.is_rollback {
-                (UpdateState::RollbackCompleted, "rollback completed")
-            } else {
-                (UpdateState::Completed, "update completed")
-            };
-            UpdateStatus {
-                state,
-                started_at: status.started_at,
-                completed_at: Some(work.now),
-                message: message.to_owned(),
-                progress,
-            }
-        } else {
-            let has_news = self.room.obstacle.is_some()
-                || self.hold.is_some()
-                || status.message.starts_with(HELD);
-            let message = if has_news && !self.is_rollback {
-                self.message("update in progress")
-            } else {
-                status.message.clone()
-            };
-            UpdateStatus {
-                message,
-                progress,
-                ..status.clone()
-            }
-        };
-        if next != *status {
-            put(work, next);
-        }
-    }
-
-    /// Counters including this plan; none while a manager could not read them.
-    fn progress_since(
-        &self,
-        work: &Work<'_>,
-        before: Option<UpdateProgress>,
-    ) -> Option<UpdateProgress> {
-        let before = before.unwrap_or(UpdateProgress {
-            slots: self.outdated,
-            failures: 0,
-        });
-        work.view
-            .knows(Feature::UpdateProgress)
-            .then(|| UpdateProgress {
-                slots: before.slots,
-                failures: before.failures.saturating_add(self.failures),
-            })
-    }
-
-    fn is_over_ratio(&self, progress: UpdateProgress) -> bool {
-        let ratio = u128::from(self.config.max_failure_ratio_ppm);
-        u128::from(progress.failures) * PARTS_PER_MILLION > ratio * u128::from(progress.slots)
-    }
-
-    /// Carries out the failure action. Returns false if the update continues.
-    fn fail(
-        &self,
-        work: &mut Work<'_>,
-        status: &UpdateStatus,
-        progress: Option<UpdateProgress>,
-        task: TaskId,
-    ) -> bool {
-        let cause = format!("due to failure or early termination of task {task}");
-        let action = self.config.failure_action;
-        if action == FailureAction::Continue {
-            return false;
-        }
-        let mut message = format!("update paused {cause}");
-        // A rollback that fails pauses: there is no older spec to go back to.
-        if action == FailureAction::Rollback && !self.is_rollback {
-            let reason = format!("update rolled back {cause}");
-            match revision::automatic_rollback(work.view, work.service, work.now, &reason) {
-                Ok(Some((guards, changes))) => {
-                    work.guards.extend(guards);
-                    work.tail.extend(changes);
-                    return true;
-                }
-                Ok(None) => {}
-                Err(error) => message = format!("{message}; no rollback: {error}"),
-            }
-        }
-        let state = if self.is_rollback {
-            UpdateState::RollbackPaused
-        } else {
-            UpdateState::Paused
-        };
-        put(
-            work,
-            UpdateStatus {
-                state,
-                message,
-                progress,
-                ..status.clone()
-            },
-        );
-        true
-    }
-
-    fn message(&self, text: &str) -> String {
-        if let Some(hold) = &self.hold {
-            return format!("{HELD}{hold}");
-        }
-        match self.room.obstacle {
-            Some(obstacle) => {
-                format!("{text}; tasks stop before their successors start: {obstacle}")
-            }
-            None => text.to_owned(),
-        }
-    }
-}
-
-fn put(work: &mut Work<'_>, status: UpdateStatus) {
-    work.tail.push(Change::ServiceUpdateStatus {
-        id: work.service.id,
-        status: Some(status),
-    });
 }
 
 /// True for a task that replaced another one, neither of which exited by itself.
