@@ -8,11 +8,6 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 const SHIM: &str = "/usr/bin/containerd-shim-runc-v2";
-/// crun rejects machines with cgroups of both versions, so it sees only the older ones here.
-/// All other mounts remain shared.
-const CRUN: &str = r#"exec unshare --mount --propagation unchanged sh -c '
-if [ -d /sys/fs/cgroup/unified ]; then mount --make-rprivate /sys/fs/cgroup && umount /sys/fs/cgroup/unified; fi
-exec /usr/bin/crun "$@"' sh "$@""#;
 
 fn program(directory: &Path, name: &str, text: &str) {
     let file = directory.join(name);
@@ -75,18 +70,23 @@ fn wait_reason(node: &Node, service: &str, reason: &str) {
 }
 
 #[test]
-fn crun_is_used_if_runc_fails() {
+fn crun_needs_no_runc() {
+    check_runtime("crun", "runc");
+}
+
+#[test]
+fn runc_is_used_if_crun_fails() {
+    check_runtime("runc", "crun");
+}
+
+fn check_runtime(working: &str, broken: &str) {
     require!(Root);
-    let (mut node, _programs) = node_with(
-        &[
-            ("crun", CRUN),
-            ("runc", "echo this one is broken >&2; exit 1"),
-        ],
-        &[],
-    );
+    let (mut node, _programs) = node_with(&[(broken, "echo this one is broken >&2; exit 1")], &[]);
     let shown = node.wsw(&["node", "inspect", "self", "--pretty"]).ok();
     assert!(
-        shown.contains("wsw.containers=io.containerd.runc.v2 with crun"),
+        shown.contains(&format!(
+            "wsw.containers=io.containerd.runc.v2 with {working}"
+        )),
         "{shown}"
     );
     node.line("service create --name box --replicas 5 --restart-delay 0s eon01/infinite")

@@ -34,6 +34,12 @@ pub(super) fn killed_for_memory(tools: &Tools, group: &str) -> bool {
     oom_kills(&fs::read_to_string(file).unwrap_or_default()) > 0
 }
 
+/// Removes the limit of processes, for which runtimes have no common value: crun 1.8 refuses -1.
+pub(super) fn lift_pids_limit(tools: &Tools, group: &str) -> std::io::Result<()> {
+    let controller = if tools.cgroup2 { "" } else { "/pids" };
+    fs::write(format!("{ROOT}{controller}{group}/pids.max"), "max")
+}
+
 pub(super) fn freezer(tools: &Tools, group: &str) -> Freezer {
     if tools.cgroup2 {
         Freezer::Unified(format!("{ROOT}{group}").into())

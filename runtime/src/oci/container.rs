@@ -391,14 +391,18 @@ impl Container {
     /// Applies changed limits, and keeps them for a restart in place.
     pub(super) async fn set_limits(&self, changed: &Standalone) -> Result<()> {
         let _step = self.stepping.lock().await;
-        let (shim, _) = self.running()?;
+        let (shim, record) = self.running()?;
         let oci = self.oci()?;
         let settings = &changed.settings;
         let kernel = cgroup::kernel_limits(&oci.tools);
-        let resources =
-            resources::changed(&settings.spec.resources.limits, &settings.host, kernel)?;
+        let resources = resources::limits(&settings.spec.resources.limits, &settings.host, kernel)?;
         let text = serde_json::to_vec(&resources).map_err(bundle::entries::invalid)?;
         shim.update(&self.task.to_string(), text).await?;
+        if resources.pids().is_none() && !kernel.missing.pids {
+            let group = cgroup::task_path(&oci.tools, &record.cgroup_parent, self.task);
+            cgroup::lift_pids_limit(&oci.tools, &group)
+                .map_err(|error| Error::io(format_args!("lift the limit of processes"), &error))?;
+        }
         let bundle = oci.bundles.path(self.task);
         files::blocking(move || bundle::config_file::update_resources(&bundle, &resources)).await?
     }

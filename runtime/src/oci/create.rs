@@ -333,6 +333,9 @@ fn write_spec(
         let requests = host.device_requests.iter().cloned().chain(reserved);
         registry.apply(&requests.collect::<Vec<_>>(), &mut spec)?;
     }
+    if let Some(process) = spec.process_mut() {
+        users::add_home(&parts.bundle.join(bundle::ROOT), process)?;
+    }
     config_file::write(&oci.payloads, request, parts.bundle, &spec)?;
     Ok(spec)
 }

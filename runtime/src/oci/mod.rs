@@ -471,10 +471,15 @@ async fn find_tools(config: &Config, directory: &Path, id: &str) -> Result<Tools
         path: path.clone(),
         cgroup: format!("{cgroups}/probe"),
     };
-    let oci_runtime = runtime_select::choose(directory, &path, async |program| {
-        runtime_probe::run_probe(&config.exe, &request(program)).await
-    })
-    .await?;
+    let data_root = config.data_root.clone();
+    let wrapper = files::blocking(move || runtime_select::crun_wrapper(&data_root))
+        .await
+        .map_err(|error| error.to_string())?;
+    let oci_runtime =
+        runtime_select::choose(directory, &path, wrapper.as_deref(), async |program| {
+            runtime_probe::run_probe(&config.exe, &request(program)).await
+        })
+        .await?;
     let search = path.clone();
     let apparmor = files::blocking(move || apparmor::load(Path::new("/sys"), &search))
         .await

@@ -200,15 +200,14 @@ impl MountInputs<'_> {
         flags: &[&str],
     ) -> Result<oci::Mount> {
         let read_only = mount.read_only || flags.contains(&"ro");
-        let mut words = vec![
-            if options.non_recursive {
-                "bind"
-            } else {
-                "rbind"
-            },
-            if read_only { "ro" } else { "rw" },
-            options.propagation.as_str(),
-        ];
+        let propagation = options.propagation.as_str();
+        let (kind, propagation) = if options.non_recursive {
+            // For crun a recursive propagation makes the mount recursive, too.
+            ("bind", propagation.trim_start_matches('r'))
+        } else {
+            ("rbind", propagation)
+        };
+        let mut words = vec![kind, if read_only { "ro" } else { "rw" }, propagation];
         words.extend(flags.iter().copied().filter(|flag| *flag != "ro"));
         let mut path = path.to_owned();
         let is_deep = !options.non_recursive && !options.read_only_non_recursive && path.is_dir();

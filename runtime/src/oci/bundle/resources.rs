@@ -19,9 +19,6 @@ use wsw_api::standalone::HostOptions;
 /// Docker's period of a CPU limit, in microseconds.
 const CPU_PERIOD: u64 = 100_000;
 const WHOLE_CPU: u128 = 1_000_000_000;
-/// Value of the runtime spec for "no limit".
-const UNLIMITED: i64 = -1;
-
 /// Limits that the node's kernel supports. The runtime fails on others, Docker ignores them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct KernelLimits {
@@ -57,7 +54,11 @@ pub(crate) fn build(
 }
 
 /// Limits of a container; those that are not set are left out.
-fn limits(limits: &Resources, host: &HostOptions, kernel: KernelLimits) -> Result<LinuxResources> {
+pub(crate) fn limits(
+    limits: &Resources,
+    host: &HostOptions,
+    kernel: KernelLimits,
+) -> Result<LinuxResources> {
     let (mut limits, host) = (*limits, &mut host.clone());
     // `info` has the warnings.
     kernel.missing.discard(&mut limits, host);
@@ -69,20 +70,6 @@ fn limits(limits: &Resources, host: &HostOptions, kernel: KernelLimits) -> Resul
         .set_cpu(non_empty(cpu(limits.nano_cpus, host)?))
         .set_block_io(non_empty(block_io))
         .set_pids(non_empty(pids(whole("pids", limits.pids.into())?)));
-    Ok(resources)
-}
-
-/// Limits for a change of a running container, whose settings have changed already.
-pub(crate) fn changed(
-    own: &Resources,
-    host: &HostOptions,
-    kernel: KernelLimits,
-) -> Result<LinuxResources> {
-    let mut resources = limits(own, host, kernel)?;
-    if own.pids == 0 && !kernel.missing.pids {
-        // Left out, it would stay as it is.
-        resources.set_pids(Some(pids(UNLIMITED)));
-    }
     Ok(resources)
 }
 
@@ -173,6 +160,10 @@ fn cpu(nano_cpus: u64, host: &HostOptions) -> Result<LinuxCpu> {
 
 /// Enters changed resources into those of a container's spec.
 pub(super) fn merge(current: &mut Value, changes: &LinuxResources) -> Result<()> {
+    if let Some(current) = current.as_object_mut() {
+        // The only limit that a change can lift.
+        current.remove("pids");
+    }
     let changes = serde_json::to_value(changes).map_err(invalid)?;
     for (name, group) in changes.as_object().into_iter().flatten() {
         for (key, value) in group.as_object().into_iter().flatten() {
@@ -264,15 +255,13 @@ mod tests {
             memory_bytes: 150,
             pids: 0,
         };
-        let changes = changed(&own, &HostOptions::default(), KernelLimits::default()).unwrap();
-        assert_eq!(json!(changes.pids()), json!({"limit": -1}));
+        let changes = limits(&own, &HostOptions::default(), KernelLimits::default()).unwrap();
         merge(&mut current, &changes).unwrap();
         assert_eq!(
             current,
             json!({
                 "memory": {"limit": 150, "swap": 300},
                 "cpu": {"quota": 50_000, "period": 100_000},
-                "pids": {"limit": -1},
             })
         );
     }

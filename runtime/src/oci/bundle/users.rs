@@ -4,6 +4,7 @@
 //! container's root and limited in size.
 //! Never: reads accounts of the machine.
 
+use oci_spec::runtime::Process;
 use rustix::fs::FileType;
 use rustix::io::Errno;
 use std::collections::BTreeSet;
@@ -17,6 +18,8 @@ const MAX_FILE: u64 = 4 << 20;
 const MAX_GROUPS: usize = 1_024;
 /// Docker's limit of user and group ids.
 const MAX_ID: u32 = i32::MAX as u32;
+/// Variable of a user without an account.
+const NO_HOME: &str = "HOME=/";
 
 /// Ids of a process.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -35,6 +38,25 @@ pub(crate) fn find(root: &Path, user: &str, groups: &[String]) -> Result<User> {
         user,
         groups,
     )
+}
+
+/// Gives a process whose user has no account the home directory that runc would; crun gives none.
+pub(crate) fn add_home(root: &Path, process: &mut Process) -> Result<()> {
+    let uid = Some(process.user().uid());
+    let env = process.env_mut().get_or_insert_default();
+    if !env.iter().any(|variable| variable.starts_with("HOME="))
+        && accounts::parse(&read(root, "etc/passwd")?).all(|account| account.id != uid)
+    {
+        env.push(NO_HOME.into());
+    }
+    Ok(())
+}
+
+/// Reverts [`add_home`], for a process that gets another user.
+pub(crate) fn remove_home(process: &mut Process) {
+    if let Some(env) = process.env_mut() {
+        env.pop_if(|variable| variable == NO_HOME);
+    }
 }
 
 /// Reads a file of the image, following links within its root; empty if it is missing.

@@ -249,16 +249,17 @@ fn make(
     command: &Command,
     size: Option<Size>,
 ) -> Result<Preparation> {
-    let first = bundle::config_file::read_process(bundle)?;
+    let mut first = bundle::config_file::read_process(bundle)?;
+    let root = bundle.join(bundle::ROOT);
     let user = match command.user.as_str() {
         "" => None,
-        user => Some(users::find(
-            &bundle.join(bundle::ROOT),
-            user,
-            &record.groups,
-        )?),
+        user => {
+            users::remove_home(&mut first);
+            Some(users::find(&root, user, &record.groups)?)
+        }
     };
-    let process = process::build_process(first, command, user, size, oci.tools.capabilities)?;
+    let mut process = process::build_process(first, command, user, size, oci.tools.capabilities)?;
+    users::add_home(&root, &mut process)?;
     let process = serde_json::to_vec(&process).map_err(bundle::entries::invalid)?;
     let parent = bundle.join(DIRECTORY);
     files::directory(&parent, 0o700)?;

@@ -1,31 +1,35 @@
-//! Selects the binary with which containerd's shim runs containers: crun or runc, whichever is
-//! faster on this node.
+//! Selects the binary with which containerd's shim runs containers: crun, which is several times
+//! faster, or else runc.
 //!
-//! Owns: the choice. Each installed binary creates and removes one empty container
-//! ([`super::runtime_probe`]), and the fastest is taken. A binary that fails (crun refuses
-//! machines with cgroups of both versions) is skipped, and its error is reported if none is
+//! Owns: the choice. A binary is taken once it has created and removed an empty container
+//! ([`super::runtime_probe`]). One that fails is skipped, and its error is reported if none is
 //! left. The result is stored next to the shims and stays valid while the binaries are the same
 //! files, unless a probe was too slow: then the next daemon process chooses again.
 //! Never: runs a container itself.
 
 use crate::oci::host::runtime_probe::ProbeError;
+use containerd_shim_protos::protobuf::CodedOutputStream;
 use serde::{Deserialize, Serialize};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 use std::time::Duration;
-use wsw_archive::files;
+use wsw_archive::{AtomicFile, Durability, files};
 use wsw_shim_common::search_path;
 
-/// Candidates. The shim's default comes last: of two equally fast ones the first is taken.
+/// Candidates, the best first.
 const PROGRAMS: [&str; 2] = ["crun", "runc"];
+/// Controllers of cgroups version 2 on a host that has version 1, too.
+const HYBRID_CONTROLLERS: &str = "/sys/fs/cgroup/unified/cgroup.controllers";
+/// A script, because shims call it for as long as their containers run, whatever replaces wsw's binary.
+const CRUN_WRAPPER: &str = include_str!("crun.sh");
 const MAX_CHOICE: u64 = 64 << 10;
 const CHOICE: &str = "runtime.json";
 /// containerd's type name of a shim's options.
 const OPTIONS: &str = "containerd.runc.v1.Options";
-/// Protobuf tag of the option `binary_name`: field 6, a string.
-const BINARY_NAME: u8 = 6 << 3 | 2;
+/// Protobuf field of the option `binary_name`.
+const BINARY_NAME: u32 = 6;
 
 /// Selected binary.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,14 +54,37 @@ impl OciRuntime {
         })
     }
 
-    /// Options for a shim for runc; none if the path is too long for the encoding used here.
+    /// Options for a shim for runc.
     pub(crate) fn options(&self) -> Option<(String, Vec<u8>)> {
+        let mut encoded = Vec::new();
+        let mut stream = CodedOutputStream::vec(&mut encoded);
         let path = self.program.as_os_str().as_encoded_bytes();
-        let length = u8::try_from(path.len())
-            .ok()
-            .filter(|length| *length < 128)?;
-        Some((OPTIONS.to_owned(), [&[BINARY_NAME, length], path].concat()))
+        stream.write_bytes(BINARY_NAME, path).ok()?;
+        stream.flush().ok()?;
+        drop(stream);
+        Some((OPTIONS.to_owned(), encoded))
     }
+}
+
+/// Writes the program that stands for crun on a host with hybrid cgroups; none on other hosts. It
+/// is in the data root, because `/run` is often mounted with `noexec`.
+pub(crate) fn crun_wrapper(data_root: &Path) -> Option<PathBuf> {
+    if std::fs::read_to_string(HYBRID_CONTROLLERS)
+        .ok()?
+        .trim()
+        .is_empty()
+    {
+        return None;
+    }
+    let path = data_root.join("crun");
+    if std::fs::read_to_string(&path).is_ok_and(|text| text == CRUN_WRAPPER) {
+        return Some(path);
+    }
+    AtomicFile::create(data_root.join("crun.new"), 0o700)
+        .and_then(|file| file.write_to(&path, CRUN_WRAPPER.as_bytes(), Durability::None))
+        .inspect_err(|error| tracing::warn!(%error, "cannot write the wrapper of crun"))
+        .ok()?;
+    Some(path)
 }
 
 /// Reads the output of `--version`, such as `runc version 1.1.5`.
@@ -68,11 +95,12 @@ fn knows_rro(version: &str) -> bool {
     parts.ge(if name == "crun" { [1_u32, 8] } else { [1, 1] })
 }
 
-/// Returns the fastest working binary, or why none works. `probe` tries a binary and returns the
+/// Returns the best working binary, or why none works. `probe` tries a binary and returns the
 /// time it took.
 pub(crate) async fn choose(
     directory: &Path,
     path: &str,
+    crun_wrapper: Option<&Path>,
     probe: impl AsyncFn(&Path) -> Result<Duration, ProbeError>,
 ) -> Result<OciRuntime, String> {
     let found = PROGRAMS
@@ -94,20 +122,20 @@ pub(crate) async fn choose(
     if let Some(known) = known.filter(|known| known.stamp == stamp) {
         return Ok(known);
     }
-    let (mut best, mut why): (Option<(Duration, &str, &PathBuf)>, Vec<String>) = (None, Vec::new());
+    let (mut best, mut why) = (None, Vec::new());
     // The last one, because runc works on more machines.
     let mut slow = None;
     for (name, program) in &found {
+        let program = crun_wrapper.filter(|_| *name == "crun").unwrap_or(program);
         match probe(program).await {
             Ok(took) => {
                 tracing::debug!(program = %program.display(), ?took, "container runtime probed");
-                if best.is_none_or(|(least, ..)| took < least) {
-                    best = Some((took, name, program));
-                }
+                best = Some((*name, program));
+                break;
             }
             Err(ProbeError::Slow) => {
                 tracing::warn!(program = %program.display(), "container runtime is too slow to be probed");
-                slow = Some((Duration::MAX, *name, program));
+                slow = Some((*name, program));
             }
             Err(ProbeError::Failed(error)) => {
                 tracing::info!(program = %program.display(), error, "container runtime rejected");
@@ -115,10 +143,10 @@ pub(crate) async fn choose(
             }
         }
     }
-    let (_, name, program) = best.or(slow).ok_or_else(|| why.join("; "))?;
+    let (name, program) = best.or(slow).ok_or_else(|| why.join("; "))?;
     let chosen = OciRuntime {
         name: name.to_owned(),
-        program: program.clone(),
+        program: program.to_owned(),
         stamp,
     };
     if slow.is_none()
@@ -156,7 +184,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn selects_and_stores_the_fastest_working_runtime() {
+    async fn selects_and_stores_the_best_working_runtime() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("bin");
         std::fs::create_dir(&path).unwrap();
@@ -169,7 +197,7 @@ mod tests {
             cgroup: "/wsw/x/probe".into(),
         };
         let choose = || {
-            choose(dir.path(), &search, async |program| {
+            choose(dir.path(), &search, None, async |program| {
                 probe(&request(program)).await
             })
         };
@@ -185,8 +213,7 @@ mod tests {
         );
         program(&path, "runc", "exit 0");
         assert_eq!(choose().await.unwrap().name, "runc");
-        program(&path, "crun", "exit 0");
-        program(&path, "runc", "sleep 1; exit 0");
+        program(&path, "crun", "true");
         let chosen = choose().await.unwrap();
         assert_eq!(
             (chosen.name.as_str(), &chosen.program),
@@ -207,9 +234,9 @@ mod tests {
             program(dir.path(), name, "");
         }
         let search = dir.path().to_str().unwrap();
-        let slow = choose(dir.path(), search, async |_| Err(ProbeError::Slow));
+        let slow = choose(dir.path(), search, None, async |_| Err(ProbeError::Slow));
         assert_eq!(slow.await.unwrap().name, "runc");
-        let fast = choose(dir.path(), search, async |_| Ok(Duration::ZERO));
+        let fast = choose(dir.path(), search, None, async |_| Ok(Duration::ZERO));
         assert_eq!(fast.await.unwrap().name, "crun");
     }
 
