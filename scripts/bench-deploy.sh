@@ -19,7 +19,8 @@ measure_deploy() {
   at 1 deploy -y -f "$project/compose.yaml" >/dev/null
   for round in $(seq "$runs"); do
     begin=$(now)
-    at 1 deploy -y -f "$project/compose.yaml" | grep -q 'Nothing to change' || die "an unchanged project was deployed"
+    output=$(at 1 deploy -y -f "$project/compose.yaml")
+    [[ $output == *'Nothing to change'* ]] || die "an unchanged project was deployed: $output"
     unchanged+=($(($(now) - begin)))
     sed -i "20i line $round" "$project/source/aaba"
     begin=$(now)

@@ -69,6 +69,7 @@ impl Session {
             .copy_key(state, job, &origin, &text)
             .await
             .map_err(explain)?;
+        let _permit = self.lock_step(&key).await;
         if let Some((created, layers)) = self.cached_layers(&key).await {
             state.set_files(key, &text, created, layers);
             return Ok(true);
@@ -281,6 +282,7 @@ impl Session {
         if directory == "/" || state.config.os == "wasi" {
             return self.settle(state, key, &text).await;
         }
+        let _permit = self.lock_step(&key).await;
         if self.uses_cache()
             && let Some((created, layers)) = self.uses.find(&key).await
         {

@@ -37,6 +37,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::sync::OwnedMutexGuard;
 use wsw_api::Time;
 use wsw_api::log::Stream;
 
@@ -366,8 +367,18 @@ impl Session {
         !options.no_cache && !options.no_cache_stages.iter().any(is_excluded)
     }
 
+    /// Waits for another build of the same step. With a result of its own, this build would give an
+    /// image that the next one, from the cache, does not.
+    async fn lock_step(&self, key: &str) -> Option<OwnedMutexGuard<()>> {
+        match self.uses_cache() {
+            true => Some(self.uses.lock_step(key).await),
+            false => None,
+        }
+    }
+
     /// Finishes a step that changed the configuration alone.
     async fn settle(&self, state: &mut State, key: String, text: &str) -> Result<bool, Error> {
+        let _permit = self.lock_step(&key).await;
         let known = match self.uses_cache() {
             true => self.uses.find(&key).await,
             false => None,

@@ -87,10 +87,7 @@ impl Session {
             .map(|flag| expand.mount(flag))
             .collect::<Result<_, _>>()?;
         let key = self.run_key(state, run, &line, &mounts).await?;
-        let _permit = match self.uses_cache() {
-            true => Some(self.uses.lock_step(&key).await),
-            false => None,
-        };
+        let _permit = self.lock_step(&key).await;
         if let Some((created, layers)) = self.cached_layers(&key).await {
             state.set_files(key, &text, created, layers);
             return Ok(true);

@@ -121,6 +121,18 @@ async fn entrypoint_in_shell_form_on_alpine() {
 }
 
 #[tokio::test]
+async fn concurrent_builds_make_a_common_step_once() {
+    wsw_test_support::require!(Prerequisite::Root);
+    let machine = Machine::start().await;
+    machine.write("app", "text");
+    let file = "FROM scratch\nCOPY app /\nENV A=1\n";
+    let (one, other) = tokio::join!(machine.cached(file), machine.cached(file));
+    for step in 1..=2 {
+        assert_ne!(one[step], other[step], "{one:?} {other:?}");
+    }
+}
+
+#[tokio::test]
 async fn wasm_program_on_scratch() {
     wsw_test_support::require!(Prerequisite::Root);
     let machine = Machine::start().await;
