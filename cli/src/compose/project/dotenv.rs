@@ -17,7 +17,8 @@ type Values = BTreeMap<String, String>;
 
 fn text(path: &Path) -> Result<String, String> {
     let text = text_file::read(path).map_err(|why| format!("{}: {why}", path.display()))?;
-    Ok(text.replace("\r\n", "\n"))
+    let line_end = if text.contains('\n') { "\r\n" } else { "\r" };
+    Ok(text.replace(line_end, "\n"))
 }
 
 /// Adds the variables of a file. Its values may use the project's variables, and earlier ones.

@@ -26,10 +26,11 @@ pub fn project(files: &[(&str, &[u8])]) -> (tempfile::TempDir, Result<Project, S
 fn reads_the_encodings_and_line_ends_of_all_editors() {
     let compose = "services:\n  web:\n    image: web\n    env_file: .env\n    user: $A\n    command: |\n      echo\n      é\n";
     let variables = "export A=\"1\"\nB='two\nlines' # why\nC=é\n";
-    let encodings: [fn(&str) -> Vec<u8>; 5] = [
+    let encodings: [fn(&str) -> Vec<u8>; 6] = [
         |it| it.trim_end().into(),
         |it| format!("\u{feff}{it}").into(),
         |it| it.replace('\n', "\r\n").into(),
+        |it| it.replace('\n', "\r").into(),
         |it| {
             format!("\u{feff}{it}")
                 .replace('\n', "\r\n")
