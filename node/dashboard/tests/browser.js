@@ -406,10 +406,20 @@ async function redraw(mock, tab) {
     return { number, node: number % 1000, service: number % 20, slot: 1, isOutdated: true };
   });
   changed.push({ number: 50_000, node: 0, service: 0, slot: 9999 });
-  const start = performance.now();
-  mock.send(frame(TASKS, records(changed)));
+  const difference = frame(TASKS, records(changed));
+  // The page notes the time: a wait from outside polls, and would add its interval.
+  await tab.evaluate(() => {
+    const canvas = document.getElementById("canvas");
+    const note = () => {
+      canvas.dataset.drawnAt ??= String(Date.now());
+    };
+    const observer = new MutationObserver(() => canvas.dataset.tasks === "50001" && note());
+    observer.observe(canvas, { attributeFilter: ["data-tasks"] });
+  });
+  const start = Date.now();
+  mock.send(difference);
   await shows(tab, 50_001);
-  return Math.round(performance.now() - start);
+  return Number(await tab.getAttribute("#canvas", "data-drawn-at")) - start;
 }
 
 mkdirSync(directory, { recursive: true });
