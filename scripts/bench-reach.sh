@@ -10,6 +10,13 @@ box_on_worker() { # REPLICAS
   at 1 service create -q --name box --replicas "$1" --constraint node.role==worker --no-resolve-image eon01/infinite >/dev/null
 }
 
+# Containers would outlive their daemons.
+end_boxes() {
+  at 1 service ls -q | while read -r id; do at 1 service rm "$id" >/dev/null; done
+  until [ -z "$(ls "$execs/2/oci/b")" ]; do sleep 0.1; done
+  end_swarm
+}
+
 exec_micros() { # NODE CONTAINER
   local begin
   begin=$(now)
@@ -40,13 +47,13 @@ measure_remote() {
     shown+=($(($(now) - ended)))
   done
   row "a worker's task is killed → the dashboard's stream has the problem and its reason" "$(spread "${shown[@]}")"
-  stop_spinners
-  end_swarm
+  end_boxes
 }
 
 # CPU time in µs of a node's daemon and shims, and the bytes through its interface.
 node_cost() { # NODE
-  grep -lsF "$execs/$1" /proc/[0-9]*/cmdline | sed 's|cmdline$|task/*/schedstat|' | xargs sh -c 'cat $@ 2>/dev/null' sh |
+  # Processes and threads may exit meanwhile.
+  { grep -lsF "$execs/$1" /proc/[0-9]*/cmdline | sed 's|cmdline$|task/*/schedstat|' | xargs sh -c 'cat $@ 2>/dev/null' sh || true; } |
     awk '{ sum += $1 } END { printf "%d ", sum / 1000 }'
   inside "$1" cat /proc/net/dev | awk '/eth0/ { print $2 + $10 }'
 }
@@ -61,7 +68,7 @@ measure_plots() {
     sleep "$period"
     read -r cpu_then bytes_then < <(node_cost 2)
     row "idle worker with 10 containers, $period s, $([ "$wsw" = "$own" ] && echo now || echo before)" "$(((cpu_then - cpu) / 1000)) ms of CPU, $((bytes_then - bytes)) bytes"
-    end_swarm
+    end_boxes
   done
   wsw=$own
 }
