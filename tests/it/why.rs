@@ -65,7 +65,7 @@ fn containers_have_their_reasons() {
     );
     create(&swarm, "typo", &[INFINITE, "nosuch"]);
     create(&swarm, "big --reserve-memory 4096g", &[INFINITE]);
-    create(&swarm, "later --label wsw.after=crash", &[INFINITE]);
+    create(&swarm, "later --label wsw.after=big", &[INFINITE]);
 
     says(
         &swarm,
@@ -124,7 +124,7 @@ fn containers_have_their_reasons() {
     says(
         &swarm,
         "later",
-        &["Problem: waiting: waits for service crash"],
+        &["Problem: waiting: waits for service big"],
     );
 
     swarm
