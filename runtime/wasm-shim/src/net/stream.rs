@@ -22,6 +22,7 @@ use wasmtime_wasi_tls::TlsTransport;
 pub struct ReadBudget(Arc<AtomicI64>);
 
 impl ReadBudget {
+    #[cfg(feature = "databases")]
     pub fn set(&self, bytes: i64) {
         self.0.store(bytes, Ordering::Relaxed);
     }
