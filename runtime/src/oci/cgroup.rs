@@ -2,7 +2,8 @@
 //!
 //! Owns: detecting a kill for lack of memory, removing groups that a crash left, and removing the
 //! parents of all groups with the last one.
-//! Never: sets a limit (runc does).
+//! It also lifts the limit of processes.
+//! Never: sets a limit (the runtime does).
 
 use crate::oci::bundle::resources::KernelLimits;
 use crate::oci::host::tools::Tools;

@@ -2,6 +2,7 @@
 //!
 //! Owns: Docker's rules and error texts. Pure except for reading the two files, restricted to the
 //! container's root and limited in size.
+//! It also gives a user without an account a `HOME`.
 //! Never: reads accounts of the machine.
 
 use oci_spec::runtime::Process;

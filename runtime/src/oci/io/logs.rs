@@ -2,8 +2,9 @@
 //!
 //! Owns: the reader of each stream.
 //! Invariants: the FIFOs are held open for writing as well, so they report no end of file and lose
-//! nothing while no daemon runs (once they are full, the container blocks); output leaves its
-//! FIFO once it is written, an incomplete line as a partial record; the times of a log strictly increase.
+//! nothing while no daemon runs (once they are full, the container blocks); output stays in
+//! its FIFO until it is in the log, unless the log is non-blocking; an incomplete line is written at once,
+//! as a partial record; the times of a log strictly increase.
 //! When a task has exited, the readers take what is left and stop. They can also wait for the shim to
 //! close the FIFOs, which it does after the last output.
 //! Never: reads faster than the disk writes, unless the log is non-blocking.
