@@ -10,7 +10,7 @@ const PAGE: &str = concat!(
     include_str!("../../docs/docker-compatibility.md"),
     include_str!("../../docs/engine-api.md")
 );
-const ROUTER: &str = include_str!("../../node/dockerapi/src/router.rs");
+const ROUTER: &str = include_str!("../../node/dockerapi/src/route_table.rs");
 
 /// Rows of the table below a heading: its cells.
 fn rows(heading: &str) -> Vec<Vec<&'static str>> {

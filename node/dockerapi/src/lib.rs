@@ -33,6 +33,7 @@ pub mod plugin_store;
 mod poll_limit;
 mod redact;
 mod resolve;
+mod route_table;
 mod router;
 mod routes;
 mod server;
