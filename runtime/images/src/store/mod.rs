@@ -10,7 +10,7 @@
 //! ```text
 //! archives, builds   load  save  assemble  lists  temporary  sources
 //! registries         pull  locate  fetch  push  login  admission
-//! other nodes        peers  origins
+//! other nodes        peers  peer_blobs  origins
 //! Wasm               code  arrivals  offers  compilations  guest_files
 //! names, removal     names  history  claims  prune
 //! ```
@@ -24,6 +24,7 @@ mod compilations;
 mod fetch;
 mod guest_files;
 mod history;
+mod inner;
 mod lists;
 mod load;
 mod locate;
@@ -31,6 +32,7 @@ mod login;
 mod names;
 mod offers;
 mod origins;
+mod peer_blobs;
 mod peers;
 mod plugins;
 mod prune;
@@ -65,6 +67,7 @@ use arrivals::Compilation;
 use claims::Claims;
 use code::Uses;
 use compilations::{Failures, Slots};
+use inner::Inner;
 use offers::Offers;
 use parking_lot::{Mutex, RwLock};
 use prune::LastUses;
@@ -78,7 +81,7 @@ use temporary::TemporaryImages;
 use tokio::sync::Semaphore;
 use wsw_api::Time;
 use wsw_api::image::Image;
-use wsw_api::reference::{self, Reference, familiar};
+use wsw_api::reference::{self, Reference};
 use wsw_api::runtime::{Error, Result};
 use wsw_archive::files;
 
@@ -115,149 +118,6 @@ pub struct Images {
     offers: Arc<Offers>,
     slots: Slots,
     failures: Failures,
-}
-
-/// State that a change needs. A change completes on a blocking thread even if its caller is gone.
-struct Inner {
-    root: PathBuf,
-    blobs: Blobs,
-    snapshots: Snapshots,
-    /// Replaced as a whole, so that readers never wait for the disk.
-    index: RwLock<Arc<Index>>,
-    /// Locked during each change of index and blobs.
-    writing: Mutex<IndexFiles>,
-    /// The index has kept layers, or times of names, that its file does not have yet.
-    is_ahead: AtomicBool,
-}
-
-impl Inner {
-    fn index(&self) -> Arc<Index> {
-        self.index.read().clone()
-    }
-
-    /// Makes a changed index visible.
-    fn show(&self, index: Index) -> Arc<Index> {
-        let index = Arc::new(index);
-        *self.index.write() = index.clone();
-        index
-    }
-
-    /// Keeps layers of a build's step without waiting for the disk. [`Self::catch_up`] has to follow.
-    /// After a crash in between, the step is not in the cache and its blobs are removed.
-    fn keep(&self, change: impl FnOnce(&mut Index) -> Result<()>) -> Result<()> {
-        let _writing = self.writing.lock();
-        let mut index = (*self.index()).clone();
-        change(&mut index)?;
-        self.go_ahead(index);
-        Ok(())
-    }
-
-    /// Makes a changed index visible before it is on disk.
-    fn go_ahead(&self, index: Index) {
-        self.is_ahead.store(true, Ordering::Relaxed);
-        self.show(index);
-    }
-
-    /// Writes the index if its file is older.
-    fn catch_up(&self) {
-        let mut disk = self.writing.lock();
-        if !self.is_ahead.load(Ordering::Relaxed) {
-            return;
-        }
-        match disk.write(&self.index()) {
-            Ok(()) => self.is_ahead.store(false, Ordering::Relaxed),
-            // The next change of the images writes them, or reports the error.
-            Err(error) => {
-                tracing::warn!(%error, "the build cache loses its latest steps when the daemon exits")
-            }
-        }
-    }
-
-    fn publish(
-        &self,
-        area: StagingArea,
-        images: Vec<(ArchiveImage, ClassifiedImage)>,
-    ) -> Result<Vec<String>> {
-        let mut disk = self.writing.lock();
-        let before = self.index();
-        let mut index = (*before).clone();
-        // A build whose steps were all in the cache makes the same image again.
-        let is_known = images.iter().all(|(found, classified)| {
-            let image = &classified.image;
-            image.module_digest.is_empty()
-                && before.knows(&image.digest, &found.names, &found.aliases)
-        });
-        let (mut staged, mut answer, mut new) = (Vec::new(), Vec::new(), Vec::new());
-        for (found, mut classified) in images {
-            // An artifact may omit its creation time to be reproducible. Use the current time then.
-            classified.image.created = classified.image.created.or(Some(now()));
-            let names = found
-                .names
-                .iter()
-                .map(|name| familiar(&name.tagged()).to_owned());
-            answer.extend(if found.names.is_empty() {
-                vec![classified.image.digest.clone()]
-            } else {
-                names.collect()
-            });
-            classified.image.tagged_at = Some(now());
-            let blobs = classified
-                .blobs
-                .iter()
-                .map(|blob| blob.digest.clone())
-                .collect();
-            staged.extend(
-                classified
-                    .blobs
-                    .into_iter()
-                    .map(|blob| (blob.digest, blob.path)),
-            );
-            let tags: Vec<String> = found.names.iter().map(Reference::tagged).collect();
-            new.push((classified.image.digest.clone(), tags));
-            index.add(classified.image, blobs, &found.names);
-        }
-        staged.sort();
-        staged.dedup_by(|a, b| a.0 == b.0);
-        // Blobs of the index were synced when they came.
-        let is_stored = |digest: &String| {
-            before.has_blob(digest) || before.held.digests().any(|held| held == digest)
-        };
-        staged.retain(|(digest, _)| !self.blobs.path(digest).exists() || !is_stored(digest));
-        if !staged.is_empty() {
-            let taken = self.blobs.take(&staged);
-            taken.map_err(|e| Error::io("keep the image", &e))?;
-        }
-        drop(area);
-        if is_known {
-            self.go_ahead(index);
-        } else {
-            disk.add(&index, new)?;
-            self.show(index);
-        }
-        Ok(answer)
-    }
-
-    /// Changes the index, then deletes the files that no image needs any more.
-    fn change<T>(
-        &self,
-        compiler: &dyn Compile,
-        change: impl FnOnce(&mut Index) -> Result<T>,
-    ) -> Result<T> {
-        let mut disk = self.writing.lock();
-        let mut index = (*self.index()).clone();
-        let modules = index.modules();
-        let done = change(&mut index)?;
-        disk.write(&index)?;
-        self.is_ahead.store(false, Ordering::Relaxed);
-        let index = self.show(index);
-        self.blobs.sweep(&index.blobs());
-        self.snapshots.sweep(&index);
-        modules
-            .iter()
-            .filter(|module| index.description_of(module).is_none())
-            .for_each(|module| compiler.forget(module));
-        Ok(done)
-    }
 }
 
 impl Images {
