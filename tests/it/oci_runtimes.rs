@@ -301,3 +301,30 @@ fn additional_shims_are_selected_by_name() {
         .ok();
     wait_gone(&node);
 }
+
+/// From its second container on, a profile's filter is not compiled again.
+#[test]
+fn each_container_gets_the_filter_of_its_profile() {
+    require!(Root);
+    let (node, directory) = node_with(&[], &[]);
+    let probe = "/bin/busybox mkdir d && echo mkdir; /bin/busybox ln -sf a b && echo symlink; /bin/busybox rm -rf d b";
+    let pairs = [("mkdir", "symlink\n"), ("symlink", "mkdir\n")];
+    for (number, (denied, allowed)) in pairs.iter().cycle().take(4).enumerate() {
+        let rule = serde_json::json!({"names": [denied, format!("{denied}at")], "action": "SCMP_ACT_ERRNO"});
+        let profile = serde_json::json!({"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [rule]});
+        let file = directory.path().join("profile.json");
+        std::fs::write(&file, profile.to_string()).unwrap();
+        let option = format!("--security-opt seccomp={}", file.display());
+        let script: &[&[&str]] = &[&["sh", "-c", probe]];
+        let run = format!("run --rm {option} {INFINITE}");
+        assert_eq!(node.line_with(&run, script).ok(), *allowed, "run {number}");
+        node.line(&format!("run -d --name box {option} {INFINITE}"))
+            .ok();
+        assert_eq!(
+            node.line_with("exec box", script).ok(),
+            *allowed,
+            "exec {number}"
+        );
+        node.line("rm -f box").ok();
+    }
+}

@@ -17,15 +17,12 @@ use crate::oci::{Containers, api_sockets, cgroup, exited_files, removal};
 use crate::task_api::{Refusal, TaskState};
 use futures_util::StreamExt;
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::process::Command;
 use wsw_api::TaskId;
 
-/// Directory in which shims for runc keep its state, by namespace.
-const STATES: &str = "/run/containerd/runc";
 /// Time limit of runc's `delete`: it takes some 20 ms, on a busy machine a second.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for a shim's first answer; later ones are asked again by `wait`.
@@ -123,7 +120,7 @@ async fn sweep(oci: &Arc<Containers>, kept: &BTreeSet<TaskId>, with_files: BTree
 
 /// Deletes containers that runc knows but that have no bundle: no shim will ever delete them.
 async fn forgotten(oci: &Arc<Containers>, kept: &BTreeSet<TaskId>) {
-    let root = Path::new(STATES).join(&oci.tools.namespace);
+    let root = oci.tools.states();
     for entry in std::fs::read_dir(&root).into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
         if kept.iter().any(|task| task.to_string() == name) {

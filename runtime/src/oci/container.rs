@@ -233,6 +233,7 @@ impl Container {
             {
                 Ok(pid) => {
                     create::score(pid, score);
+                    oci.filters.learn(&oci.tools.states(), self.task);
                     self.lock().created = true;
                 }
                 Err(refusal) => return Err(refused("create", &program, refusal)),

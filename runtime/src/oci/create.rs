@@ -336,6 +336,7 @@ fn write_spec(
     if let Some(process) = spec.process_mut() {
         users::add_home(&parts.bundle.join(bundle::ROOT), process)?;
     }
+    oci.filters.add_to(&mut spec, request.task);
     config_file::write(&oci.payloads, request, parts.bundle, &spec)?;
     Ok(spec)
 }

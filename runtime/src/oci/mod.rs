@@ -18,6 +18,7 @@ mod adopt;
 mod api_sockets;
 pub(crate) mod bundle;
 mod cgroup;
+mod compiled_filters;
 mod container;
 mod controller;
 mod copy;
@@ -47,8 +48,7 @@ use crate::wasm::bundle::boot_id;
 use bundle::{Bundles, Record};
 use container::Container;
 use exited_files::ExitedRoots;
-use host::tools::{self, Tools};
-use host::{apparmor, runtime_probe, runtime_select};
+use host::tools::Tools;
 use io::logs::Pump;
 use network::removals::Removals;
 use parking_lot::Mutex;
@@ -97,6 +97,7 @@ pub(crate) struct Containers {
     groups: Groups,
     network: Network,
     removals: Removals,
+    filters: compiled_filters::CompiledFilters,
     /// Networks that users created on this node.
     local: Arc<LocalNetworks>,
     router: Arc<Router>,
@@ -127,7 +128,7 @@ impl Containers {
         wasm_cgroups: Vec<PathBuf>,
     ) -> Result<Arc<Self>, String> {
         let directory = config.exec_root.join("oci");
-        let tools = find_tools(config, &directory, &stores.id).await?;
+        let tools = host::find_tools(config, &directory, &stores.id).await?;
         Self::with(config, stores, wasm_cgroups, &directory, tools)
             .await
             .map_err(|error| error.to_string())
@@ -199,6 +200,7 @@ impl Containers {
             groups,
             network,
             removals: Removals::default(),
+            filters: Default::default(),
             local,
             router,
             defaults: config.containers.clone(),
@@ -453,49 +455,4 @@ impl Containers {
             tracing::warn!(%task, %error, "cannot kill leftovers of dead shim");
         }
     }
-}
-
-/// Finds the binaries and kernel features that containers need; the error says what is missing.
-async fn find_tools(config: &Config, directory: &Path, id: &str) -> Result<Tools, String> {
-    let writable = config.data_root.join("containers");
-    let path = search_path::current();
-    let search = path.clone();
-    let shim = files::blocking(move || tools::probe(&writable, &search))
-        .await
-        .map_err(|error| error.to_string())??;
-    files::directory(directory, 0o700).map_err(|error| error.to_string())?;
-    let cgroups = format!("/wsw/{id}/oci");
-    let request = |program: &Path| runtime_probe::ProbeRequest {
-        directory: directory.join("probe"),
-        program: program.to_owned(),
-        path: path.clone(),
-        cgroup: format!("{cgroups}/probe"),
-    };
-    let data_root = config.data_root.clone();
-    let wrapper = files::blocking(move || runtime_select::crun_wrapper(&data_root))
-        .await
-        .map_err(|error| error.to_string())?;
-    let oci_runtime =
-        runtime_select::choose(directory, &path, wrapper.as_deref(), async |program| {
-            runtime_probe::run_probe(&config.exe, &request(program)).await
-        })
-        .await?;
-    let search = path.clone();
-    let apparmor = files::blocking(move || apparmor::load(Path::new("/sys"), &search))
-        .await
-        .map_err(|error| error.to_string())?;
-    Ok(Tools {
-        shim,
-        exe: config.exe.clone(),
-        events: directory.join("events.sock"),
-        namespace: format!("wsw-{id}"),
-        path,
-        oci_runtime,
-        added: config.runtimes.clone(),
-        cgroups,
-        cgroup2: tools::is_cgroup2(),
-        apparmor,
-        capabilities: tools::own_capabilities(),
-        masked: tools::thermal_counters(),
-    })
 }

@@ -1,5 +1,5 @@
-//! Selects the binary with which containerd's shim runs containers: crun, which is several times
-//! faster, or else runc.
+//! Selects the binary with which containerd's shim runs containers: crun, which is faster, or else
+//! runc.
 //!
 //! Owns: the choice. A binary is taken once it has created and removed an empty container
 //! ([`super::runtime_probe`]). One that fails is skipped, and its error is reported if none is

@@ -14,6 +14,9 @@ use wsw_shim_common::search_path::{find, is_program};
 /// Name of the runtime for Linux containers.
 pub(crate) use wsw_api::shim::CONTAINER_RUNTIME as RUNTIME;
 
+/// Directory in which shims for runc keep its state, by namespace.
+const STATES: &str = "/run/containerd/runc";
+
 /// Settings for starting shims.
 #[derive(Debug, Clone)]
 pub(crate) struct Tools {
@@ -53,6 +56,11 @@ impl Tools {
             None if asked == RUNTIME => Ok(self.shim.clone()),
             None => program(&self.path, asked),
         }
+    }
+
+    /// Directory in which runc or crun keeps the state of this daemon's containers.
+    pub(crate) fn states(&self) -> PathBuf {
+        Path::new(STATES).join(&self.namespace)
     }
 
     /// Options for a shim's `Create`; only shims for runc support them.
