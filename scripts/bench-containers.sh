@@ -1,10 +1,6 @@
-# shellcheck shell=bash
-# Figures of containers, compared with Debian's Docker in swarm mode on the same machine;
-# `scripts/bench` sources this file. Owns: the image, and the Docker daemon.
-# Needs root. Docker's binaries are unpacked in the cache directory and not installed; the daemon has
-# its own data root, exec root and socket.
-
-docker_directory='' docker_pid='' docker_gateway='' docker_programs=$cache/dockerd-debian
+# shellcheck shell=bash disable=SC2154
+# Figures of services of containers, on the two engines of `bench-docker.sh`; `scripts/bench` sources
+# this file. Needs root. Owns: the image, and the containers of the bare runtime.
 
 # make_image FILE [MB]: creates a small image in the format of `docker save`, with a layer of
 # incompressible data if MB is given.
@@ -25,147 +21,93 @@ make_image() {
   rm -rf "$work"
 }
 
-start_docker() {
-  if ! [ -x "$docker_programs/usr/sbin/dockerd" ]; then
-    unpack_deb bookworm docker.io "$docker_programs.part" && mv "$docker_programs.part" "$docker_programs"
-  fi
-  have iptables || install_packages iptables
-  docker_directory=$(mktemp -d "${TMPDIR:-/tmp}/dXXXXX")
-  # Docker's swarm mode creates this bridge and does not remove it.
-  docker_gateway=$(ip -o link show docker_gwbridge 2>/dev/null || true)
-  # Docker only creates its default bridge, which another daemon may use.
-  ip link add docker-wsw type bridge && ip addr add 172.31.77.1/24 dev docker-wsw && ip link set docker-wsw up
-  PATH=$docker_programs/usr/sbin:$docker_programs/usr/bin:$PATH "$docker_programs/usr/sbin/dockerd" -H "unix://$docker_directory/s" --data-root "$docker_directory/d" --exec-root "$docker_directory/e" \
-    --pidfile "$docker_directory/pid" --bridge docker-wsw >"$docker_directory/log" 2>&1 &
-  docker_pid=$!
-  other() { DOCKER_HOST=unix://$docker_directory/s "$docker_programs/usr/bin/docker" "$@"; }
-  until other version >/dev/null 2>&1; do
-    kill -0 "$docker_pid" 2>/dev/null || { tail -n 3 "$docker_directory/log" >&2; return 1; }
-    sleep 0.1
-  done
-  other swarm init --advertise-addr 127.0.0.1 --listen-addr 127.0.0.1:23799 >/dev/null
-}
-stop_docker() {
-  [ -n "$docker_pid" ] || return 0
-  other swarm leave --force >/dev/null 2>&1 || true
-  kill "$docker_pid" 2>/dev/null || true
-  wait "$docker_pid" 2>/dev/null || true
-  awk -v f="$docker_directory/" 'index($2, f) == 1 { print $2 }' /proc/mounts | sort -r | xargs -r umount -l 2>/dev/null || true
-  ip link delete docker-wsw 2>/dev/null || true
-  [ -n "$docker_gateway" ] || ip link delete docker_gwbridge 2>/dev/null || true
-  rm -rf --one-file-system "$docker_directory"
-  docker_pid=
-}
-
 # Seconds since the given time.
 since() { awk -v a="$1" -v b="$(now)" 'BEGIN { printf "%.3f\n", (b - a) / 1e9 }'; }
-# all_run CLIENT N: waits until N tasks are running; fails after two minutes. Each check starts a
-# client, so frequent checks would use a whole CPU.
+
+# all_run ENGINE N: waits until the manager counts N running tasks. The stock client would take a large
+# part of a CPU for these checks.
 all_run() {
-  local deadline=$((SECONDS + 120)) pause=0.02
-  [ "$2" = 1 ] || pause=0.1
-  until [ "$("$1" service ps t --filter desired-state=running --format '{{.CurrentState}}' | grep -c '^Running')" = "$2" ]; do
-    [ $SECONDS -lt $deadline ] || die "$1: not all of $2 tasks run after two minutes"
+  local deadline=$((SECONDS + 120)) pause=0.005
+  [ "$2" = 1 ] || pause=0.05
+  until [[ $(curl -sf --unix-socket "$engines/$1/s" 'http://localhost/v1.44/services?status=true') == *"\"RunningTasks\":$2,"* ]]; do
+    [ $SECONDS -lt $deadline ] || { say "$1: not all of $2 tasks run after two minutes" && return 1; }
     sleep "$pause"
   done
 }
-# Number of container processes, without those that existed before.
-others=0
-tails() { pgrep -xc -f 'tail -f /dev/null' || true; }
-processes() { echo $(($(tails) - others)); }
-ours() { "$wsw" "$@"; }
-ours_memory() { memory; }
-# Memory of dockerd, its containerd and their shims.
-other_memory() { pss "$docker_pid" $(pgrep -f "$docker_directory/" | grep -vx "$docker_pid"); }
+# Waits until so many containers of the service have a process.
+only_left() { until [ "$(pgrep -xc -f 'tail -f /dev/null /dev/null' || true)" = "$1" ]; do sleep 0.02; done; }
 
-# contained CLIENT: prints the times for creating a service, scaling 1 → 50 and 50 → 1, and starting
-# 32 at once, one per line.
-contained() {
-  local client=$1 begin
+# service_round ENGINE: prints the seconds for creating a service, for scaling 1 → 50, the KiB of the
+# engine for each new container, and the seconds for scaling 50 → 1.
+service_round() {
+  local begin created up before memory down
   begin=$(now)
-  "$client" service create -d --no-resolve-image --name t --stop-grace-period 0s eon01/infinite >/dev/null
-  all_run "$client" 1
-  echo "create $(since "$begin")"
+  on "$1" service create -d --no-resolve-image --name t --stop-signal KILL busybox tail -f /dev/null /dev/null >/dev/null && all_run "$1" 1 || return 1
+  created=$(since "$begin")
+  before=$(engine_memory "$1")
   begin=$(now)
-  "$client" service scale -d t=50 >/dev/null
-  all_run "$client" 50
-  echo "up $(since "$begin")"
-  # Memory beyond the containers' own processes: growth of the daemon, and the shims, with shared
-  # pages counted once.
-  echo "memory $(awk -v all="$("$client"_memory)" -v before="$memory_before" 'BEGIN { printf "%.0f\n", (all - before) / 50 }')"
+  on "$1" service scale -d t=50 >/dev/null && all_run "$1" 50 || return 1
+  up=$(since "$begin")
+  memory=$((($(engine_memory "$1") - before) / 49))
   begin=$(now)
-  "$client" service scale -d t=1 >/dev/null
-  until [ "$(processes)" = 1 ] && { [ "$client" != ours ] || [ "$(find "$exec_root/oci/b" -mindepth 1 -maxdepth 1 | wc -l)" = 1 ]; }; do sleep 0.02; done
-  echo "down $(since "$begin")"
-  "$client" service rm t >/dev/null
-  until [ "$(processes)" = 0 ]; do sleep 0.05; done
-  begin=$(now)
-  "$client" service create -d --no-resolve-image --name t --replicas 32 --stop-grace-period 0s eon01/infinite >/dev/null
-  all_run "$client" 32
-  echo "burst $(since "$begin")"
-  "$client" service rm t >/dev/null
-  until [ "$(processes)" = 0 ]; do sleep 0.05; done
+  on "$1" service scale -d t=1 >/dev/null && only_left 1 || return 1
+  down=$(since "$begin")
+  on "$1" service rm t >/dev/null && only_left 0 || return 1
+  until [ -z "$(on "$1" ps -aq)" ]; do sleep 0.1; done
+  echo "$created $up $memory $down"
 }
 
-# Median time of `exec true` in a running container, including the client. $1 is the client, $2 the
-# container.
-exec_times() {
+# bare_time RUNTIME: seconds for 49 containers, 8 at once, with the runtime's own example of a spec.
+# They have no shim, no overlay file system, no seccomp filter and no interface but loopback.
+bare_time() {
+  local bundle=$engines_exec/$1
+  if [ ! -d "$bundle" ]; then
+    # Concurrent starts would each try to create these.
+    mkdir -p "$bundle" "$engines"/busybox/{dev,proc,sys}
+    (cd "$bundle" && "$1" spec)
+    sed -i -e 's/"terminal": true/"terminal": false/; s/^\(\s*\)"sh"$/\1"sleep", "600"/' -e "s|\"rootfs\"|\"$engines/busybox\"|" "$bundle/config.json"
+  fi
+  # shellcheck disable=SC2016
+  unshare --mount --pid --fork --mount-proc bash -ec '
+    umount /sys/fs/cgroup/unified 2>/dev/null || true
+    each() { seq -f "$2-%g" 49 | xargs -P 8 -n 1 "$0" --root "$1/state" "${@:3}" >/dev/null; }
+    begin=$(date +%s%N)
+    each "$1" "$2" run -d -b "$1"
+    echo $(($(date +%s%N) - begin))
+    each "$1" "$2" delete -f' "$1" "$bundle" "${engines##*/}" | awk '{ printf "%.3f\n", $1 / 1e9 }'
+}
+
+exec_time() {
   local begin
-  "$1" exec "$2" true
-  for _ in $(seq "$runs"); do
-    begin=$(now)
-    "$1" exec "$2" true
-    echo $(($(now) - begin))
-  done | median | awk '{ printf "%.0f ms", $1 / 1e6 }'
+  begin=$(now)
+  on "$1" exec entered true || return 1
+  since "$begin"
 }
 
 measure_exec() {
-  [ "$(id -u)" = 0 ] || { say "containers need root"; return 0; }
-  local image mine theirs="no Docker beside it"
-  image=$(mktemp "${TMPDIR:-/tmp}/wXXXXX")
-  make_image "$image"
-  start_node
-  "$wsw" load -i "$image" >/dev/null
-  "$wsw" service create --name t eon01/infinite >/dev/null
-  mine=$(exec_times ours "$("$wsw" ps -q)")
-  stop_node
-  if [ -z "${NO_DOCKER:-}" ] && start_docker; then
-    other load -i "$image" >/dev/null
-    theirs="Docker 20.10: $(exec_times other "$(other run -d eon01/infinite)")"
-    other ps -q | while read -r id; do other rm -f "$id" >/dev/null; done
-  fi
-  stop_docker
-  rm -f "$image"
-  row "\`exec true\` in a running container" "$mine ($theirs)"
+  local engine
+  [ "$(id -u)" = 0 ] || { say "containers need root" && return 0; }
+  start_engines || { say "the engines do not run here" && stop_engines && return 0; }
+  for engine in "${!engine_pid[@]}"; do on "$engine" run -d --name entered busybox sleep 600 >/dev/null; done
+  compare "\`docker exec true\` in a running container" s "$runs" exec_time
+  stop_engines
 }
 
 measure_containers() {
-  [ "$(id -u)" = 0 ] || { say "containers need root"; return 0; }
-  local image mine theirs memory_before
-  others=$(tails)
-  image=$(mktemp "${TMPDIR:-/tmp}/wXXXXX")
-  make_image "$image"
-  start_node
-  "$wsw" load -i "$image" >/dev/null
-  "$wsw" service create --name warm eon01/infinite >/dev/null # unpacks the image and creates the network
-  "$wsw" service rm warm >/dev/null
-  until [ "$(processes)" = 0 ]; do sleep 0.05; done
-  memory_before=$(memory)
-  mine=$(for _ in 1 2 3; do contained ours; done)
-  stop_node
-  theirs=''
-  if [ -z "${NO_DOCKER:-}" ] && start_docker; then
-    other load -i "$image" >/dev/null
-    memory_before=$(other_memory)
-    theirs=$(for _ in 1 2 3; do contained other; done)
+  local engine values runtime rounds=$(((runs + 2) / 3))
+  [ "$(id -u)" = 0 ] || { say "containers need root" && return 0; }
+  start_engines || { say "the engines do not run here" && stop_engines && return 0; }
+  for engine in "${!engine_pid[@]}"; do on "$engine" swarm init --advertise-addr 127.0.0.1 >/dev/null; done
+  if values=$(alternately "$rounds" service_round); then
+    compare_column "\`service create\` → 1/1 container running" s "$values" 1
+    compare_column "scale 1 → 50 containers with network, all running" s "$values" 2
+    compare_column "scale 50 → 1 containers, all processes gone" s "$values" 4
+    compare_column "memory of a task's container beyond its own processes" KiB "$values" 3
   fi
-  stop_docker
-  rm -f "$image"
-  figure() { awk -v w="$1" '$1 == w { print $2 }' <<<"$2" | median; }
-  beside() { if [ -n "$theirs" ]; then echo "Docker 20.10: $(figure "$1" "$theirs") s"; else echo "no Docker beside it"; fi; }
-  row "service create → 1/1 container running" "$(figure create "$mine") s ($(beside create))"
-  row "scale 1 → 50 containers with network, all running" "$(figure up "$mine") s ($(beside up))"
-  row "32 containers at once, the slowest running" "$(figure burst "$mine") s ($(beside burst))"
-  row "scale 50 → 1 containers, all gone and cleaned up" "$(figure down "$mine") s ($(beside down), processes gone)"
-  row "memory of a container beyond its own processes" "$(figure memory "$mine") KiB (daemon's growth and shims, of 50; ${theirs:+Docker 20.10: $(figure memory "$theirs") KiB})"
+  for runtime in crun runc; do
+    [ -z "${NO_DOCKER:-}" ] && have "$runtime" || continue
+    row "as many containers with bare \`$runtime run\`" "$(for _ in $(seq "$rounds"); do bare_time "$runtime"; done | median) s"
+  done
+  for engine in "${!engine_pid[@]}"; do on "$engine" swarm leave --force >/dev/null; done
+  stop_engines
 }

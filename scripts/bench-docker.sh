@@ -3,7 +3,7 @@
 # Debian's development suite; `scripts/bench` sources this file. Needs root.
 # Both engines run at the same time, and the same stock clients measure them in turn. Each has
 # network, mount and process namespaces of its own, so that its processes end with the first of them.
-# Owns: both engines with their data.
+# With NO_DOCKER=1 wsw runs alone. Owns: both engines with their data.
 
 engines='' engines_exec='' # directories of both engines
 declare -A engine_pid=()   # of `unshare`
@@ -60,7 +60,7 @@ prepare_engine() {
 
 start_engines() { # [FLAG OF DOCKERD…]
   local base tree
-  fetch_dockerd || return 1
+  [ -n "${NO_DOCKER:-}" ] || fetch_dockerd || return 1
   base=$(overlay_directory) || { say "no directory can hold an overlay file system" && return 1; }
   engines=$(mktemp -d "$base/bXXXXX")
   engines_exec=$(mktemp -d "$memory_directory/bXXXXX")
@@ -75,11 +75,13 @@ start_engines() { # [FLAG OF DOCKERD…]
   tar -C "$tree" -cf "$engines/busybox.tar" .
 
   start_engine wsw "$(realpath "$wsw")" daemon -H "unix://$engines/wsw/s" --data-root "$engines/wsw/d" --exec-root "$engines_exec/wsw" --pidfile "$engines/wsw/pid" || return 1
+  prepare_engine wsw || return 1
+  [ -z "${NO_DOCKER:-}" ] || return 0
   # Docker's rules of the firewall are for traffic from and to other machines.
   PATH=$engine_programs/usr/sbin:$PATH XTABLES_LIBDIR=$(echo "$engine_programs"/usr/lib/*/xtables) \
     start_engine docker dockerd -H "unix://$engines/docker/s" --data-root "$engines/docker/d" --exec-root "$engines_exec/docker" --pidfile "$engines/docker/pid" \
     --iptables=false --ip6tables=false --cgroup-parent "/${engines##*/}" "$@" || return 1
-  prepare_engine wsw && prepare_engine docker
+  prepare_engine docker
 }
 
 stop_engines() {
@@ -110,6 +112,7 @@ alternately() {
   for round in $(seq 0 "$rounds"); do
     order='wsw docker'
     [ $((round % 2)) = 0 ] || order='docker wsw'
+    [ -z "${NO_DOCKER:-}" ] || order=wsw
     for engine in $order; do
       value=$("$command" "$engine" "$@") || { say "$command $engine $* failed" && return 1; }
       [ "$round" = 0 ] || echo "$engine $value"
@@ -118,11 +121,18 @@ alternately() {
 }
 # compare WHAT UNIT ROUNDS COMMAND [ARGUMENT…]: adds a row with the medians and their ratio.
 compare() {
-  local what=$1 unit=$2 values
-  shift 2
-  values=$(alternately "$@") || return 0
-  median_of() { awk -v e="$1" '$1 == e { print $2 }' <<<"$values" | median; }
-  row "$what" "$(awk -v o="$(median_of wsw)" -v t="$(median_of docker)" -v u="$unit" 'BEGIN { printf "%s %s, %.2f of Docker'\''s (%s %s)", o, u, o / t, t, u }')"
+  local values
+  values=$(alternately "${@:3}") || return 0
+  compare_column "$1" "$2" "$values" 1
+}
+# compare_column WHAT UNIT VALUES COLUMN: the same for one of several values of each round.
+compare_column() {
+  local values=$3 column=$4
+  median_of() { awk -v e="$1" -v c="$column" '$1 == e { print $(c + 1) }' <<<"$values" | median; }
+  row "$1" "$(awk -v o="$(median_of wsw)" -v t="$(median_of docker)" -v u="$2" 'BEGIN {
+    printf "%s %s", o, u
+    if (t > 0) printf ", %.2f of Docker'\''s (%s %s)", o / t, t, u
+  }')"
 }
 
 run_time() {
