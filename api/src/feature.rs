@@ -46,7 +46,7 @@ use crate::object::NodeDescription;
 /// Level of the first release.
 pub const FIRST_LEVEL: u32 = 1;
 /// Highest level that this version reads and writes.
-pub const LATEST_LEVEL: u32 = 10;
+pub const LATEST_LEVEL: u32 = 11;
 
 /// Engine label that announces a node's level.
 const LABEL: &str = "wsw.feature-level";
@@ -92,6 +92,8 @@ pub enum Feature {
     ServiceOptions,
     /// Requests of the Engine API between nodes.
     PeerApi,
+    /// Rows of nodes and of tasks in networks as records of a fixed size, for workers.
+    PackedRows,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -113,6 +115,7 @@ impl Feature {
             Self::KeyValues => 8,
             Self::Gateway => 9,
             Self::Releases | Self::ServiceOptions | Self::PeerApi => 10,
+            Self::PackedRows => 11,
             Self::Test => 1_000,
         }
     }

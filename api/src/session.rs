@@ -6,6 +6,7 @@
 //! Invariants: a session is fenced by (boot nonce, number), the newer wins; a worker keeps a status
 //! until it is committed; the complete set comes first, then differences, in order.
 
+pub mod packed;
 pub mod tables;
 
 use self::tables::{EncodedRows, EndpointChange};
@@ -15,7 +16,7 @@ use crate::id::{NodeId, ServiceId, SessionId, TaskId};
 use crate::network::NetworkAddress;
 use crate::object::{NodeDescription, Template};
 use crate::offline::Offline;
-use crate::overlay::TableChange;
+use crate::overlay::{ServingChange, TableChange};
 use crate::payload::AssignedPayload;
 use crate::registry::RegistryAuth;
 use crate::spec::{NodeRole, PortConfig};
@@ -41,6 +42,8 @@ pub const MAX_WORKER_FRAME: usize = 8 << 20;
 pub const MAX_MANAGER_FRAME: usize = 32 << 20;
 /// Maximum frames in flight in either direction before the sender waits.
 pub const MAX_FRAMES: usize = 64;
+/// Nodes that find a new leader with the usual pauses and time-outs.
+const NODES_OF_STRETCH: usize = 2_000;
 
 /// Frame of a worker.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -139,6 +142,17 @@ pub struct Managers {
     /// Set by the leader only.
     #[serde(default)]
     pub trust: Option<Trust>,
+    /// Factor of a worker's pauses and time-outs when it has to find a leader; none in a swarm of the
+    /// usual size. See [`stretch`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stretch: Option<u32>,
+}
+
+/// Returns [`Managers::stretch`] for a swarm of this size. All its nodes lose a leader at the same moment,
+/// and would keep each other from completing their handshakes with the next one.
+pub fn stretch(nodes: usize) -> Option<u32> {
+    let factor = u32::try_from(nodes.div_ceil(NODES_OF_STRETCH)).ok();
+    factor.filter(|factor| *factor > 1)
 }
 
 /// One manager.
@@ -171,7 +185,7 @@ pub struct Assignments {
     /// Published services that changed, as whole rows.
     pub endpoints: Vec<ServiceEndpoint>,
     pub removed_endpoints: Vec<ServiceId>,
-    /// Nodes of the cluster that changed, as whole rows.
+    /// Nodes that changed, as whole rows. In a large swarm a worker gets only those that it needs.
     pub peers: Vec<PeerNode>,
     /// Nodes that are not in the cluster any more.
     pub removed_peers: Vec<NodeId>,
@@ -187,6 +201,9 @@ pub struct Assignments {
     /// Changes of endpoints that the worker has. Sent within `tables` only.
     #[serde(skip)]
     pub endpoint_changes: Vec<EndpointChange>,
+    /// Tasks in the worker's networks that have begun or ceased to serve. Sent within `tables` only.
+    #[serde(skip)]
+    pub serving: Vec<ServingChange>,
     /// Changes of the gateway's table. Sent within `tables` only.
     #[serde(skip)]
     pub gateway: crate::gateway::table::Changes,

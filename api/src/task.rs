@@ -202,10 +202,15 @@ impl Task {
     /// `<service>.<slot>.<id>`, or `<service>.<node>.<id>` for global services (SwarmKit's
     /// `api/naming`).
     pub fn name(&self, service_name: &str) -> String {
-        match (self.slot, self.node) {
-            (0, Some(node)) => format!("{service_name}.{node}.{}", self.id),
-            (slot, _) => format!("{service_name}.{slot}.{}", self.id),
-        }
+        container_name(service_name, self.slot, self.node, self.id)
+    }
+}
+
+/// See [`Task::name`].
+pub(crate) fn container_name(service: &str, slot: u32, node: Option<NodeId>, id: TaskId) -> String {
+    match (slot, node) {
+        (0, Some(node)) => format!("{service}.{node}.{id}"),
+        (slot, _) => format!("{service}.{slot}.{id}"),
     }
 }
 

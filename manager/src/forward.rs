@@ -139,6 +139,7 @@ impl<RT: AsyncRuntime> Manager<RT> {
             role: role(&store, node),
             incarnation: self.incarnation().unwrap_or_default(),
             trust: None,
+            stretch: wsw_api::session::stretch(store.node_count()),
         }
     }
 

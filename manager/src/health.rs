@@ -2,7 +2,7 @@
 //! leader's.
 //!
 //! Owns: the task that adapts Raft's time-outs, and the warnings for `info` and the log.
-//! Invariant: heartbeats keep their configured interval, because the other managers may not have
+//! Invariant: delays do not change the interval of heartbeats, because the other managers may not have
 //! stretched their time-outs.
 
 use crate::forward::Leadership;
@@ -21,6 +21,9 @@ use wsw_api::trust::clock_difference;
 
 /// Interval of measurements on a sole manager, which has no elections.
 const SOLE_MANAGER_INTERVAL: Duration = Duration::from_millis(500);
+/// Factor of the interval of heartbeats in a large swarm. A manager of an earlier version starts no
+/// election at that interval.
+const MAX_HEARTBEAT_FACTOR: u32 = 2;
 /// Interval and time-out of the comparison with the leader's clock.
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// Largest difference between managers' clocks without a warning: schedules of jobs have minutes.
@@ -78,16 +81,18 @@ pub async fn watch_clock(manager: Weak<Inner<AdaptiveRuntime>>) {
 pub async fn adapt(manager: Weak<Inner<AdaptiveRuntime>>, links: Links) {
     let mut logged = Duration::ZERO;
     while let Some(manager) = manager.upgrade().map(Manager) {
-        let interval = manager.0.raft_config.timing.heartbeat();
-        timing::adapt(interval, links.round_trip());
-        let slack = timing::slack();
+        let (configured, store) = (manager.0.raft_config.timing.heartbeat(), manager.store());
+        let least = timing::least_factor(configured, store.node_count());
+        timing::adapt(configured, links.round_trip(), least);
+        let interval = configured * least.min(MAX_HEARTBEAT_FACTOR);
+        let slack = timing::lateness();
         if slack > 2 * logged {
             info!(by = ?slack, "CPU, disk or network are slow; time-outs extended");
             logged = slack;
         } else if slack.is_zero() && !std::mem::take(&mut logged).is_zero() {
             info!("time-outs are back to normal");
         }
-        let is_alone = manager.store().managers().count() == 1;
+        let is_alone = store.managers().count() == 1;
         let due = Instant::now()
             + if is_alone {
                 SOLE_MANAGER_INTERVAL
@@ -95,8 +100,9 @@ pub async fn adapt(manager: Weak<Inner<AdaptiveRuntime>>, links: Links) {
                 interval
             };
         let raft = manager.raft();
-        drop(manager);
-        if let Some(raft) = raft.filter(|raft| !slack.is_zero() && raft.is_leader()) {
+        drop((manager, store));
+        let is_slower = timing::real(configured) > interval;
+        if let Some(raft) = raft.filter(|raft| is_slower && raft.is_leader()) {
             let _stopped = raft.trigger().heartbeat().await;
         }
         sleep_until(due).await;

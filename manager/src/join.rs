@@ -64,7 +64,14 @@ impl<RT: AsyncRuntime> Manager<RT> {
             .sign(cluster, &key, node, role, self.store().time())
             .map_err(internal)?;
         tracing::info!(%node, hostname = request.hostname, ?role, "node joined");
-        Ok(joined(node, cluster.id, role, certificate, &store))
+        Ok(joined(
+            node,
+            cluster.id,
+            role,
+            certificate,
+            &store,
+            self.leader(),
+        ))
     }
 
     /// Renews the certificate of a node that has authenticated with its old one.
@@ -100,7 +107,14 @@ impl<RT: AsyncRuntime> Manager<RT> {
             ?role,
             "node certificate renewed"
         );
-        Ok(joined(node, cluster.id, role, certificate, &store))
+        Ok(joined(
+            node,
+            cluster.id,
+            role,
+            certificate,
+            &store,
+            self.leader(),
+        ))
     }
 
     fn sign(
@@ -138,11 +152,12 @@ fn joined(
     role: NodeRole,
     certificate: String,
     store: &Store,
+    leader: Option<NodeId>,
 ) -> MemberCertificate {
-    let (manager_nodes, managers) = managers::peers(store)
-        .into_iter()
-        .map(|peer| (peer.node, peer.addr))
-        .unzip();
+    let mut peers = managers::peers(store);
+    // The node dials them in this order.
+    peers.sort_by_key(|peer| Some(peer.node) != leader);
+    let (manager_nodes, managers) = peers.into_iter().map(|peer| (peer.node, peer.addr)).unzip();
     MemberCertificate {
         node,
         cluster,

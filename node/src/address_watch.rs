@@ -20,6 +20,10 @@ pub async fn watch<RT: AsyncRuntime>(
     manager: Option<&Manager<RT>>,
     record: &Record,
 ) {
+    // An address that somebody has named stays so.
+    if !record.get().chosen {
+        std::future::pending::<()>().await;
+    }
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let membership = record.get();

@@ -6,7 +6,7 @@
 //! less than a second. Nodes that lose the leader at the same moment do not dial it at the same
 //! moments: a pause depends on the node's id. A pause and an attempt together are shorter than the time
 //! for which a new leader waits for its nodes, so a cluster whose managers return replaces no tasks.
-//! Never: sleeps or reads a clock.
+//! Never: sleeps or reads a clock; knows the size of the swarm, by which [`crate::link`] stretches both.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;

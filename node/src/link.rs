@@ -67,6 +67,11 @@ impl<RT: AsyncRuntime> Link<RT> {
         self.worker.connected().has_changed().is_err()
     }
 
+    /// Waits before the next attempt, longer in a large swarm.
+    async fn pause(&self, usual: Duration) {
+        tokio::time::sleep(usual * self.record.stretch()).await;
+    }
+
     /// Sessions of a manager's node: the manager knows the leader.
     async fn beside(&self, manager: &Manager<RT>) {
         // Time of the last session.
@@ -110,7 +115,7 @@ impl<RT: AsyncRuntime> Link<RT> {
                 }
                 Leadership::Nobody | Leadership::Closed => {}
             }
-            tokio::time::sleep(pause).await;
+            self.pause(pause).await;
         }
     }
 
@@ -151,7 +156,7 @@ impl<RT: AsyncRuntime> Link<RT> {
                 return;
             }
             if !round.welcomed {
-                tokio::time::sleep(backoff.after_failure(round.refused)).await;
+                self.pause(backoff.after_failure(round.refused)).await;
             }
         }
     }
@@ -170,7 +175,7 @@ impl<RT: AsyncRuntime> Link<RT> {
             all.welcomed = welcomed;
             if welcomed && !self.is_over() {
                 *logged = None;
-                tokio::time::sleep(backoff.after_session()).await;
+                self.pause(backoff.after_session()).await;
             }
             if self.is_over() {
                 return all;
@@ -208,9 +213,11 @@ impl<RT: AsyncRuntime> Link<RT> {
             manager: self.manager.as_ref().and_then(Manager::incarnation),
             heard: self.record.get().incarnation,
         };
-        let opened = tokio::time::timeout(dial_limit, dialer.open_session(manager, first))
-            .await
-            .unwrap_or_else(|_| Err(Error::Unreachable(manager, "nobody answers".into())));
+        let stretch = || self.record.stretch();
+        let opened =
+            tokio::time::timeout(dial_limit * stretch(), dialer.open_session(manager, first))
+                .await
+                .unwrap_or_else(|_| Err(Error::Unreachable(manager, "nobody answers".into())));
         let stream = match opened {
             Ok(stream) => stream,
             Err(error) => return (false, error),
@@ -221,7 +228,7 @@ impl<RT: AsyncRuntime> Link<RT> {
         let mut connected = self.worker.connected();
         connected.borrow_and_update();
         self.worker.connect(to_manager, from_manager);
-        let mut carried = stream.carry(from_worker, into);
+        let mut carried = stream.carry(from_worker, into, &stretch);
         let sorted = async {
             let mut welcomed = false;
             while let Some(frame) = incoming.recv().await {

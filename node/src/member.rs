@@ -13,6 +13,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::session::{ManagerPeer, Managers};
@@ -92,6 +93,8 @@ impl Membership {
 /// Largest number of manager addresses in the record: more than a cluster has managers, so that a
 /// manager with a new address is still found.
 const MAX_MANAGERS: usize = 16;
+/// Largest [`Managers::stretch`] that is followed: more than the largest swarm has.
+const MAX_STRETCH: u32 = 8;
 
 /// Storage of the membership record.
 pub trait RecordStore: Send + Sync {
@@ -110,6 +113,8 @@ pub struct Record {
     store: Box<dyn RecordStore>,
     membership: Mutex<Membership>,
     leader: Mutex<Option<SocketAddr>>,
+    /// [`Managers::stretch`] as a manager gave it last.
+    stretch: AtomicU32,
 }
 
 impl Record {
@@ -118,6 +123,7 @@ impl Record {
             store: Box::new(store),
             membership: Mutex::new(membership),
             leader: Mutex::default(),
+            stretch: AtomicU32::new(1),
         }
     }
 
@@ -203,6 +209,8 @@ impl Record {
 
     /// Records the managers' addresses.
     pub fn learn(&self, managers: &Managers) {
+        let stretch = managers.stretch.unwrap_or(1).clamp(1, MAX_STRETCH);
+        self.stretch.store(stretch, Ordering::Relaxed);
         let leads = |peer: &&ManagerPeer| Some(peer.node) == managers.leader;
         let (first, others): (Vec<&ManagerPeer>, Vec<&ManagerPeer>) =
             managers.peers.iter().partition(leads);
@@ -225,6 +233,11 @@ impl Record {
             return;
         }
         self.change(|membership| membership.managers = known);
+    }
+
+    /// Factor of the pauses and time-outs in the search for a leader.
+    pub fn stretch(&self) -> u32 {
+        self.stretch.load(Ordering::Relaxed)
     }
 
     /// Address of the leader that a manager named last.
@@ -408,6 +421,7 @@ mod tests {
             role: NodeRole::Worker,
             incarnation: 3,
             trust: None,
+            stretch: None,
         };
         // A worker repeats this with each session.
         for _ in 0..3 {

@@ -8,7 +8,7 @@
 use parking_lot::Mutex;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::spec::NodeRole;
@@ -24,6 +24,9 @@ pub(crate) const ONLY_MANAGERS: &str = "only managers reach the tasks of other n
 const REBIND_DELAY: Duration = Duration::from_secs(1);
 /// Shortest interval between two checks of open connections, however fast the state changes.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Ratio of that interval to the time of a check, which grows with the swarm, and the longest one.
+const RECHECK_REST: u32 = 100;
+const MAX_RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Endpoints of one node.
 pub struct Network {
@@ -185,12 +188,14 @@ async fn recheck<T>(
     control: watch::Receiver<Option<Endpoint>>,
 ) {
     while state.changed().await.is_ok() {
+        let begun = Instant::now();
         if is_due()
             && let Some(endpoint) = &*control.borrow()
         {
             endpoint.recheck();
         }
-        tokio::time::sleep(RECHECK_INTERVAL).await;
+        let rest = begun.elapsed() * RECHECK_REST;
+        tokio::time::sleep(rest.clamp(RECHECK_INTERVAL, MAX_RECHECK_INTERVAL)).await;
     }
 }
 

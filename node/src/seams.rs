@@ -57,11 +57,13 @@ pub trait Dialer: Send + Sync {
 /// An open session.
 #[async_trait]
 pub trait SessionStream: Send {
-    /// Carries frames both ways until one side closes the session; returns the reason.
+    /// Carries frames both ways until one side closes the session; returns the reason. `stretch`
+    /// returns the current factor of the wait for a silent manager.
     async fn carry(
         self: Box<Self>,
         from_worker: mpsc::Receiver<WorkerFrame>,
         to_worker: mpsc::Sender<ManagerFrame>,
+        stretch: &(dyn Fn() -> u32 + Sync),
     ) -> Error;
 }
 

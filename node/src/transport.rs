@@ -102,6 +102,7 @@ impl SessionStream for QuicSession {
         self: Box<Self>,
         from_worker: mpsc::Receiver<WorkerFrame>,
         to_worker: mpsc::Sender<ManagerFrame>,
+        stretch: &(dyn Fn() -> u32 + Sync),
     ) -> Error {
         let receive = FrameReceiver::new(self.receive, MAX_MANAGER_FRAME);
         // The end of the connection is reported by the frames, after the last of them.
@@ -112,7 +113,7 @@ impl SessionStream for QuicSession {
         let end = tokio::select! {
             end = paths => end,
             end = carry(self.send, receive, from_worker, to_worker) => end,
-            error = self.connection.unanswered() => return error,
+            error = self.connection.unanswered(stretch) => return error,
         };
         match end {
             TransferEnd::Local => Error::Lost("the worker ended it".into()),

@@ -98,6 +98,7 @@ mod ingress_logs;
 mod jobs;
 mod kernel_ports;
 mod labels;
+mod large_swarm;
 mod limits;
 mod local_networks;
 mod local_users;

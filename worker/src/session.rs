@@ -279,6 +279,7 @@ impl Session {
                 set.volumes.extend(part.volumes);
                 set.removed_volumes.extend(part.removed_volumes);
                 set.volume_secrets.extend(part.volume_secrets);
+                set.serving.extend(part.serving);
                 set.gateway.extend(part.gateway);
                 set.networks.extend(*part.networks);
                 set

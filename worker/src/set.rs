@@ -42,7 +42,7 @@ pub struct Set {
     pub tasks: BTreeMap<TaskId, TaskEntry>,
     pub templates: BTreeMap<(ServiceId, u64), Arc<Template>>,
     pub endpoints: BTreeMap<ServiceId, ServiceEndpoint>,
-    /// Nodes of the cluster.
+    /// Nodes that this one may have connections with.
     pub peers: BTreeMap<NodeId, PeerNode>,
     /// Registry credentials of the services. Like the payloads they are not in the file of
     /// assignments, so after a start both are missing until the leader sends them.

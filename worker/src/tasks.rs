@@ -195,7 +195,11 @@ impl Tasks {
             );
         }
         self.limits.admission.open();
-        let networks = std::mem::take(&mut frame.networks);
+        let mut networks = std::mem::take(&mut frame.networks);
+        let table = self.context.networks.table();
+        let serving = frame.serving.iter();
+        (networks.tasks).extend(serving.filter_map(|change| table.changed_row(change)));
+        drop(table);
         let is_complete = networks.complete;
         self.context.networks.apply(*networks);
         if is_complete {

@@ -128,6 +128,13 @@ pub struct TaskRow {
     pub ipv6: Option<Ipv6Addr>,
 }
 
+/// New value of [`TaskRow::serving`] for the task with this address, whose row is otherwise the same.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ServingChange {
+    pub address: Ipv4Addr,
+    pub serving: bool,
+}
+
 /// Changes of the table, as whole rows.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -3,7 +3,7 @@
 //! Invariants: an index contains nothing that the rows do not imply; a removed network takes its
 //! rows along.
 
-use super::{NetworkRow, ServiceRow, TableChange, TaskRow};
+use super::{NetworkRow, ServiceRow, ServingChange, TableChange, TaskRow};
 use crate::id::{NetworkId, NodeId, ServiceId, TaskId};
 use crate::network::ipv6_of;
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,6 +62,17 @@ impl Table {
         }
         for row in &change.tasks {
             self.put_task(row.clone());
+        }
+    }
+
+    /// Returns the whole row that a change leads to; none if no task has its address.
+    pub fn changed_row(&self, change: &ServingChange) -> Option<TaskRow> {
+        match self.owner(change.address.into())? {
+            Owner::Task(row) => Some(TaskRow {
+                serving: change.serving,
+                ..row.clone()
+            }),
+            Owner::Vip(_) => None,
         }
     }
 

@@ -8,10 +8,11 @@
 //! Invariant: a service is in one list only: its whole row, a change of the row, or its removal.
 //! Never: decides which changes a worker lacks (`planner::dispatcher`).
 
+use super::packed::PackedRows;
 use super::{Assignments, PeerNode, ServiceEndpoint};
 use crate::error::{Error, Result};
 use crate::id::{NodeId, ServiceId};
-use crate::overlay::TableChange;
+use crate::overlay::{ServingChange, TableChange};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use std::sync::Arc;
@@ -32,6 +33,12 @@ pub struct TableRows {
     pub networks: TableChange,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub gateway: crate::gateway::table::Changes,
+    /// Sent in `packed` only.
+    #[serde(skip)]
+    pub serving: Vec<ServingChange>,
+    /// Part of the other lists, after [`Self::pack`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub packed: Option<PackedRows>,
 }
 
 /// Change of the nodes in the row of a published service.
@@ -78,9 +85,10 @@ impl Assignments {
     /// Decodes the shared rows and adds them to the lists. Without them nothing changes.
     pub fn unpack(&mut self) -> Result<()> {
         for encoded in std::mem::take(&mut self.tables) {
-            let rows: TableRows = rmp_serde::from_slice(encoded.as_bytes()).map_err(|error| {
-                Error::invalid(format!("the field tables cannot be read: {error}"))
-            })?;
+            let rows = rmp_serde::from_slice(encoded.as_bytes()).map_err(|error| error.to_string());
+            let rows = rows
+                .and_then(TableRows::unpack)
+                .map_err(|why| Error::invalid(format!("the field tables cannot be read: {why}")))?;
             self.add_rows(rows);
         }
         Ok(())
@@ -94,16 +102,20 @@ impl Assignments {
         self.peers.extend(rows.peers);
         self.removed_peers.extend(rows.removed_peers);
         self.networks.extend(rows.networks);
+        self.serving.extend(rows.serving);
         self.gateway.extend(rows.gateway);
     }
 
-    /// True if the lists contain changes of endpoints or peers.
-    pub fn has_rows(&self) -> bool {
+    /// True if the lists contain changes of endpoints.
+    pub fn has_endpoints(&self) -> bool {
         !(self.endpoints.is_empty()
             && self.endpoint_changes.is_empty()
-            && self.removed_endpoints.is_empty()
-            && self.peers.is_empty()
-            && self.removed_peers.is_empty())
+            && self.removed_endpoints.is_empty())
+    }
+
+    /// True if the lists contain changes of peers.
+    pub fn has_peers(&self) -> bool {
+        !(self.peers.is_empty() && self.removed_peers.is_empty())
     }
 }
 
@@ -165,6 +177,6 @@ mod tests {
         };
         let error = frame.unpack().unwrap_err();
         assert!(error.message.contains("the field tables"), "{error}");
-        assert!(!frame.has_rows());
+        assert!(!frame.has_endpoints() && !frame.has_peers());
     }
 }

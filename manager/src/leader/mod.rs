@@ -14,6 +14,7 @@
 //! Never: decides (`planner`), writes the log (`raft`).
 
 pub mod clock;
+mod connection;
 mod decisions;
 pub mod inbox;
 pub mod members;

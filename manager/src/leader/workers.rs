@@ -9,19 +9,19 @@
 //! Never: decides what a worker is sent (`planner::dispatcher`) or how many replicas a service needs
 //! (`planner::autoscale`).
 
-use super::inbox::{Arrival, ConnectionId, WorkerLink};
+use super::connection::Connection;
+use super::inbox::{Arrival, ConnectionId};
 use super::pace::FrameRate;
 use crate::managers;
 use crate::own_addr::OwnAddr;
 use crate::raft::timing;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use tokio::sync::mpsc::error::TrySendError;
+use std::collections::{BTreeMap, BTreeSet};
 use tracing::{debug, info};
 use wsw_api::entry::Change;
 use wsw_api::id::{NodeId, SessionId};
-use wsw_api::session::{Assignments, ManagerFrame, Managers, WorkerFrame};
+use wsw_api::session::{ManagerFrame, Managers, WorkerFrame, stretch};
 use wsw_api::spec::NodeRole;
-use wsw_api::time::{Nanos, SECOND, Time};
+use wsw_api::time::Time;
 use wsw_planner::Mint;
 use wsw_planner::autoscale::Autoscale;
 use wsw_planner::dispatcher::{Heartbeat, REPLACED, Sessions};
@@ -30,21 +30,6 @@ use wsw_planner::{ChangeSet, Store};
 /// Complete sets that their connections have not taken yet. With many published services one takes
 /// megabytes, and all workers of a cluster may return at the same moment.
 pub const MAX_COMPLETE_SETS: usize = 32;
-/// Time after which such a set does not count any more: slow links do not delay other workers.
-const COMPLETE_SET_TIMEOUT: Nanos = SECOND;
-
-struct Connection {
-    link: WorkerLink,
-    session: Option<(NodeId, SessionId)>,
-    /// Number of the last list of managers that was sent to it, and the role in it.
-    sent_managers: Option<(u64, NodeRole)>,
-    /// Frames that the worker has not read yet.
-    waiting: VecDeque<ManagerFrame>,
-    /// Time at which its complete set was created.
-    complete_at: Option<Time>,
-    /// Number of the last frame of assignments.
-    last_assignments: u64,
-}
 
 /// All workers' connections of a leader.
 pub struct Workers {
@@ -61,6 +46,8 @@ pub struct Workers {
     is_full: bool,
     /// Connections that may have frames that wait. Only these are looked at after a change.
     waiting: BTreeSet<ConnectionId>,
+    /// Connections that may not have taken their complete sets yet.
+    taking_sets: BTreeSet<ConnectionId>,
     /// Managers of the cluster with this node as the leader. The role differs by receiver.
     managers: Managers,
     /// Counts the changes of this list.
@@ -88,12 +75,14 @@ impl Workers {
             rate: FrameRate::default(),
             is_full: false,
             waiting: BTreeSet::new(),
+            taking_sets: BTreeSet::new(),
             managers: Managers {
                 peers: Vec::new(),
                 leader: Some(own),
                 role: NodeRole::Worker,
                 incarnation: 0,
                 trust: None,
+                stretch: None,
             },
             managers_number: 0,
             last_served: NodeId::default(),
@@ -119,17 +108,7 @@ impl Workers {
     ) -> Vec<Change> {
         match arrival {
             Arrival::Opened(id, link) => {
-                self.connections.insert(
-                    id,
-                    Connection {
-                        link,
-                        session: None,
-                        sent_managers: None,
-                        waiting: VecDeque::new(),
-                        complete_at: None,
-                        last_assignments: 0,
-                    },
-                );
+                self.connections.insert(id, Connection::new(link));
                 Vec::new()
             }
             Arrival::Closed(id) => {
@@ -171,7 +150,7 @@ impl Workers {
                     description,
                 },
             ) => {
-                let addr = seen_at(connection, &self.addr);
+                let addr = connection.seen_at(&self.addr);
                 self.sessions
                     .hello(view, node, boot, &description, &addr, now, mint)
                     .map(|welcome| {
@@ -198,7 +177,7 @@ impl Workers {
             )),
             (Some((node, session)), frame) => {
                 let moved = matches!(frame, WorkerFrame::Describe(_))
-                    .then(|| seen_at(connection, &self.addr));
+                    .then(|| connection.seen_at(&self.addr));
                 self.sessions
                     .receive(view, node, session, frame, now)
                     .map(|mut received| {
@@ -243,7 +222,7 @@ impl Workers {
 
     /// Checks sessions for timeouts. Must run after the queued frames were handled.
     pub fn expire(&mut self, view: &Store, now: Time) -> Vec<Change> {
-        self.sessions.set_slack(timing::nanos(timing::slack()));
+        self.sessions.set_slack(timing::nanos(timing::lateness()));
         // The leader's own worker is in this process: its silence means a busy machine.
         if let Some(own) = self.managers.leader
             && self.by_node.contains_key(&own)
@@ -288,7 +267,10 @@ impl Workers {
             let mut known = self.managers.peers.iter();
             node.is_some_and(|node| node.manager.is_some()) || known.any(|peer| peer.node == *id)
         };
-        if (touched.cluster || touched.nodes.iter().any(is_manager)) && self.read_managers(view) {
+        let may_differ = touched.cluster
+            || touched.nodes.iter().any(is_manager)
+            || self.managers.stretch != stretch(view.node_count());
+        if may_differ && self.read_managers(view) {
             let all: Vec<ConnectionId> = self.connections.keys().copied().collect();
             all.into_iter().for_each(|id| self.send_managers(id, view));
         } else {
@@ -309,6 +291,7 @@ impl Workers {
             role: NodeRole::Worker,
             incarnation: view.cluster().map_or(0, |cluster| cluster.incarnation),
             trust: wsw_planner::trust::wanted(view),
+            stretch: stretch(view.node_count()),
         };
         let has_changed = current != self.managers;
         if has_changed {
@@ -352,12 +335,8 @@ impl Workers {
         if pending.is_empty() && self.waiting.is_empty() {
             return;
         }
-        let mut free = 0;
-        let mut nodes = pending.iter();
-        if nodes.any(|node| self.sessions.needs_complete_set(node)) {
-            let large = self.connections.values().filter(|it| it.takes_set(now));
-            free = MAX_COMPLETE_SETS.saturating_sub(large.count());
-        }
+        let connections = &self.connections;
+        (self.taking_sets).retain(|id| connections.get(id).is_some_and(|it| it.takes_set(now)));
         let next = pending.partition_point(|node| *node <= self.last_served);
         pending.rotate_left(next);
         for node in pending {
@@ -366,7 +345,7 @@ impl Workers {
                 break;
             }
             let is_complete = self.sessions.needs_complete_set(&node);
-            if is_complete && free == 0 {
+            if is_complete && self.taking_sets.len() >= MAX_COMPLETE_SETS {
                 self.is_full = true;
                 continue;
             }
@@ -379,7 +358,7 @@ impl Workers {
             connection.flush();
             if connection.waiting.is_empty() {
                 if is_complete {
-                    free -= 1;
+                    self.taking_sets.insert(id);
                     connection.complete_at = Some(now);
                 }
                 // Differences do not pass the turn of those that wait for their complete sets.
@@ -457,53 +436,6 @@ impl Workers {
             && self.by_node.get(&node) == Some(&id)
         {
             self.by_node.remove(&node);
-        }
-    }
-}
-
-/// Returns the current source address of a worker's packets: a connection survives a change of the
-/// machine's address.
-fn seen_at(connection: &Connection, own: &OwnAddr) -> String {
-    connection
-        .link
-        .from
-        .as_ref()
-        .map_or_else(|| own.get().ip(), |from| (from.addr)())
-        .to_string()
-}
-
-impl Connection {
-    /// Queues a frame of assignments.
-    fn assign(&mut self, frame: Assignments) {
-        self.last_assignments += 1;
-        let number = Some(self.last_assignments);
-        let frame = Assignments { number, ..frame };
-        self.waiting.push_back(ManagerFrame::Assignments(frame));
-    }
-
-    /// True while a complete set that was created a short time ago is not taken.
-    fn takes_set(&self, now: Time) -> bool {
-        let frames = &self.link.frames;
-        let is_taken = self.waiting.is_empty() && frames.capacity() == frames.max_capacity();
-        !is_taken
-            && self
-                .complete_at
-                .is_some_and(|at| now.since(at) < COMPLETE_SET_TIMEOUT)
-    }
-
-    /// Sends as many frames as the channel accepts, and discards those for a worker that has
-    /// disconnected. Its connection stays until [`Arrival::Closed`], because its last frames, such as
-    /// a goodbye, may still be in the queue.
-    fn flush(&mut self) {
-        while let Some(frame) = self.waiting.pop_front() {
-            match self.link.frames.try_send(frame) {
-                Ok(()) => {}
-                Err(TrySendError::Full(frame)) => {
-                    self.waiting.push_front(frame);
-                    return;
-                }
-                Err(TrySendError::Closed(_)) => self.waiting.clear(),
-            }
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Raft's clock, which runs slower while machine, disk or network are slow.
+//! Raft's clock, which runs slower while machine, disk or network are slow, and in a large swarm.
 //!
 //! openraft's time-outs are fixed when it starts. It reads the time from this clock (`runtime`), so
 //! one factor stretches all of them: elections, the leader's lease, the wait for an answer.
@@ -19,6 +19,9 @@ const ELECTION_INTERVALS: u32 = 12;
 const MAX_ELECTION_TIMEOUT: Duration = Duration::from_secs(12);
 /// Round trips that fit into a heartbeat interval, within which openraft expects the answer.
 const ROUND_TRIPS: u32 = 4;
+/// Nodes for each step of the factor. After an election all of them need a new session, which takes much
+/// longer than the election.
+const NODES_OF_STEP: usize = 1_000;
 
 static CLOCK: LazyLock<Mutex<Clock>> = LazyLock::new(|| Mutex::new(Clock::new(Instant::now())));
 
@@ -38,6 +41,8 @@ struct Clock {
     /// Real time of the last change of the factor, and what this clock showed then.
     changed: (Instant, Instant),
     factor: u32,
+    /// Factor without any delays.
+    least: u32,
     /// Heartbeat interval of the configured timing.
     interval: Duration,
     delays: [Delay; 3],
@@ -51,6 +56,7 @@ impl Clock {
             start,
             changed: (start, start),
             factor: 1,
+            least: 1,
             interval: Duration::ZERO,
             delays: Default::default(),
             contact: None,
@@ -90,7 +96,7 @@ impl Clock {
         let factor =
             delay.min(nanos(MAX_ELECTION_TIMEOUT / ELECTION_INTERVALS)) / nanos(interval).max(1);
         self.changed = (real, self.shows(real));
-        self.factor = u32::try_from(factor).unwrap_or(1).max(1);
+        self.factor = u32::try_from(factor).unwrap_or(1).max(self.least);
         self.interval = interval;
     }
 }
@@ -120,6 +126,19 @@ pub fn slack() -> Duration {
     clock.election() - clock.interval * ELECTION_INTERVALS
 }
 
+/// Returns the part of [`slack`] that delays have caused.
+pub fn lateness() -> Duration {
+    let clock = clock();
+    clock.interval * ELECTION_INTERVALS * clock.factor.saturating_sub(clock.least)
+}
+
+/// Returns the least factor for a swarm of this size.
+pub fn least_factor(interval: Duration, nodes: usize) -> u32 {
+    let most = nanos(MAX_ELECTION_TIMEOUT / ELECTION_INTERVALS) / nanos(interval).max(1);
+    let steps = u64::try_from(nodes.div_ceil(NODES_OF_STEP)).unwrap_or(most);
+    u32::try_from(steps.min(most)).unwrap_or(1).max(1)
+}
+
 /// Adds a measured delay.
 pub fn record(source: Source, delay: Duration) {
     clock().record(source, delay, Instant::now());
@@ -135,9 +154,12 @@ pub fn reconnected() {
     clock().contact = None;
 }
 
-/// Sets the clock's speed from the recent delays and the longest round trip to another manager.
-pub fn adapt(interval: Duration, round_trip: Duration) {
-    clock().adapt(interval, round_trip, Instant::now());
+/// Sets the clock's speed from the recent delays, the longest round trip to another manager, and the
+/// [`least_factor`].
+pub fn adapt(interval: Duration, round_trip: Duration, least: u32) {
+    let mut clock = clock();
+    clock.least = least;
+    clock.adapt(interval, round_trip, Instant::now());
 }
 
 #[cfg(test)]
@@ -165,6 +187,23 @@ mod tests {
             clock.adapt(ms(40), ms(round_trip), real);
             assert_eq!(clock.shows(real), start + ms(shown), "at {at} ms");
             assert_eq!(clock.election(), ms(election), "at {at} ms");
+        }
+    }
+
+    #[test]
+    fn large_swarms_have_longer_elections() {
+        for (interval, nodes, election) in [
+            (40, 0, 480),
+            (40, 1_000, 480),
+            (40, 1_003, 960),
+            (40, 10_003, 5_280),
+            (250, 10_003, 12_000),
+        ] {
+            let start = Instant::now();
+            let mut clock = Clock::new(start);
+            clock.least = least_factor(ms(interval), nodes);
+            clock.adapt(ms(interval), Duration::ZERO, start);
+            assert_eq!(clock.election(), ms(election), "{nodes} nodes");
         }
     }
 

@@ -30,13 +30,13 @@ const RETRY_ABOVE: usize = 16;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Concurrent joins. Further nodes are asked to retry.
 const MAX_JOINS: usize = 64;
-/// Concurrent connections: ten for each of 1,000 nodes, with room.
-const MAX_CONNECTIONS: usize = 16_384;
+/// Concurrent connections: a session and one other for each node of the largest cluster, with room.
+const MAX_CONNECTIONS: usize = 32_768;
 /// Concurrent connections of one node: a few of each protocol, and as many that are dead but not
 /// detected yet.
 const MAX_OF_NODE: usize = 64;
 /// Nodes whose latest certificate expiry is remembered: as many as a cluster has.
-const MAX_SHOWN: usize = 10_000;
+const MAX_SHOWN: usize = 12_000;
 /// Longest timer. Certificates are checked again at least this often, because a timer of years
 /// would overflow.
 const MAX_EXPIRY_DELAY: Duration = Duration::from_secs(24 * 3_600);

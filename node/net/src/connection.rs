@@ -139,9 +139,9 @@ impl Connection {
         Error::of(&self.inner.closed().await)
     }
 
-    /// Waits until the peer has left something unacknowledged for two seconds, and closes the
-    /// connection.
-    pub async fn unanswered(&self) -> Error {
+    /// Waits until the peer has left something unacknowledged for two seconds, or `stretch` times as
+    /// long, and closes the connection.
+    pub async fn unanswered(&self, stretch: impl Fn() -> u32) -> Error {
         let mut silence = Silence::default();
         loop {
             let stats = self.inner.stats();
@@ -153,7 +153,7 @@ impl Connection {
                 self.close(Close::Done, "");
                 return Error::of(&quinn::ConnectionError::TimedOut);
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL * stretch()).await;
         }
     }
 

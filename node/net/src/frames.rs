@@ -6,9 +6,8 @@
 
 use crate::error::Error;
 use crate::stream::{RecvStream, SendStream};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::io::Cursor;
+use serde::{Deserialize, Serialize};
 use std::marker::PhantomData;
 
 /// Size of the pieces in which a frame is read.
@@ -139,14 +138,13 @@ impl<T: DeserializeOwned> FrameReceiver<T> {
 
 /// Decodes exactly one value.
 pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
-    let mut reader = rmp_serde::Deserializer::new(Cursor::new(body));
+    let mut reader = rmp_serde::Deserializer::from_read_ref(body);
     let value = T::deserialize(&mut reader)
         .map_err(|error| Error::Frame(format!("a frame cannot be read: {error}")))?;
-    let left = body.len() as u64 - reader.position();
-    if left == 0 {
-        Ok(value)
-    } else {
-        Err(Error::Frame(format!("{left} bytes follow a frame's value")))
+    // This reader does not tell its position.
+    match u8::deserialize(&mut reader) {
+        Err(rmp_serde::decode::Error::InvalidMarkerRead(_)) => Ok(value),
+        _ => Err(Error::Frame("bytes follow a frame's value".into())),
     }
 }
 

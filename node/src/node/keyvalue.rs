@@ -93,7 +93,7 @@ impl ManagerLink for Link {
         let connection = self.connection(&node).await.map_err(Error::unavailable)?;
         let answer = tokio::select! {
             answer = exchange(&connection, request) => answer,
-            error = connection.unanswered() => Err(error),
+            error = connection.unanswered(|| 1) => Err(error),
         };
         let answer = answer.map_err(|error| Error::unavailable(format!("manager: {error}")))?;
         // This manager may be cut off from the others.

@@ -9,8 +9,8 @@ use serde::Serialize;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-/// Largest number of nodes: a swarm has at most 10,000, managers included.
-const MAX_NODES: i64 = 9_990;
+/// Largest number of nodes: a swarm has at most 12,000, managers included.
+const MAX_NODES: i64 = 11_990;
 /// Open files of a process of nodes, without and with each node: sockets, assignments, published port.
 const DESCRIPTORS: u64 = 512;
 const DESCRIPTORS_OF_NODE: u64 = 8;
@@ -85,6 +85,9 @@ pub struct Options {
     /// Length of the period in which the idle swarm's processor time is measured; 0 leaves it out
     #[arg(long, value_name = "SECONDS", default_value_t = 5)]
     pub idle_seconds: u64,
+    /// Largest number of tasks behind the published port, one on each node
+    #[arg(long, value_name = "NUMBER", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    pub port_tasks: u32,
     /// Largest number of tasks in the network with names, one on each node; 0 leaves it out
     #[arg(long, value_name = "NUMBER", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(0..=1_000))]
     pub network_tasks: u32,
@@ -187,7 +190,7 @@ mod tests {
         for (words, flag) in [
             ("--managers 8", "--managers"),
             ("--nodes 1", "--nodes"),
-            ("--nodes 10000", "--nodes"),
+            ("--nodes 12000", "--nodes"),
             ("--tasks 0", "--tasks"),
             ("--executor docker", "--executor"),
             ("--nodes-per-process 0", "--nodes-per-process"),

@@ -25,6 +25,8 @@ pub struct Bench {
     /// Connection to a manager that runs.
     pub api: Client,
     pub lost_nodes: LostNodes,
+    /// Tasks that were lost with a node, or replaced otherwise.
+    pub lost_tasks: u64,
     /// Image of all tasks.
     pub image: String,
     /// The last process has a single node, which is killed in the course of the run.
@@ -108,19 +110,24 @@ impl Bench {
         }
     }
 
-    /// Stops all tasks of a service and removes it. Waits until their nodes have reported their exits,
-    /// which would be part of the next measurement otherwise.
-    pub async fn remove(&mut self, name: &str) -> Result<()> {
-        self.scale(name, 0).await?;
+    /// Scales a service down. Waits until the nodes have reported the exits of its other tasks, which
+    /// would be part of the next measurement otherwise. `lost` tasks may stay in its history.
+    pub async fn shrink(&mut self, name: &str, replicas: u64, lost: u64) -> Result<()> {
+        self.scale(name, replicas).await?;
         let mut progress = Progress::new(format!("tasks of {name} left"));
         loop {
-            let left = self.tasks(name).await?.len() as u64;
-            if left == 0 {
-                break;
+            let left: Vec<IgnoredAny> = self.api.get(&filtered("/tasks", "service", name)).await?;
+            if left.len() as u64 <= replicas + lost {
+                return Ok(());
             }
-            progress.note(left, 0)?;
+            progress.note(left.len() as u64, replicas)?;
             progress.pause().await;
         }
+    }
+
+    /// Stops all tasks of a service and removes it.
+    pub async fn remove(&mut self, name: &str) -> Result<()> {
+        self.shrink(name, 0, 0).await?;
         self.api.delete(&format!("/services/{name}")).await
     }
 

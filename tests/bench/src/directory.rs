@@ -17,8 +17,9 @@ use std::time::Duration;
 /// Directory in memory on most machines. A thousand nodes have a thousand disks; one disk for all of their
 /// stores would be the only thing that is measured.
 const MEMORY: &str = "/dev/shm";
-/// Room that a node needs in it: the addresses of all nodes, assignments, and files of 50 tasks.
-const ROOM_OF_NODE: u64 = 4 << 20;
+/// Room that a node needs in it for its identity and assignments, and a task for its files.
+const ROOM_OF_NODE: u64 = 512 << 10;
+const ROOM_OF_TASK: u64 = 64 << 10;
 /// Name with which daemons start their helper processes, and the commands of those that a swarm without
 /// containers has.
 const HELPER: &str = "wsw";
@@ -44,11 +45,11 @@ impl Directory {
 
     /// Creates a directory for so many nodes: in memory if the machine has such a file system, with room
     /// for them.
-    pub fn in_memory(nodes: u32) -> Result<Self> {
+    pub fn in_memory(nodes: u32, tasks: u32) -> Result<Self> {
         let mounts = fs::read_to_string("/proc/mounts").unwrap_or_default();
         let free = rustix::fs::statvfs(MEMORY)
             .map_or(0, |about| about.f_bavail.saturating_mul(about.f_frsize));
-        let has_room = free >= u64::from(nodes) * ROOM_OF_NODE;
+        let has_room = free >= u64::from(nodes) * ROOM_OF_NODE + u64::from(tasks) * ROOM_OF_TASK;
         let parent = if has_room && is_in_memory(&mounts) {
             PathBuf::from(MEMORY)
         } else {

@@ -22,14 +22,17 @@ pub struct Comparison {
 }
 
 /// Names of the figures, which of their values counts, and its largest permitted size.
-fn limits(executor: Executor) -> [(&'static str, &'static str, f64); 14] {
+fn limits(executor: Executor) -> [(&'static str, &'static str, f64); 17] {
     let scale = match executor {
-        Executor::Wasm => 30.0,
+        Executor::Wasm => 15.0,
         Executor::Noop => 12.0,
     };
     [
         ("join.time", SINGLE, 20.0),
         ("scale.time", SINGLE, scale),
+        ("update.time", SINGLE, 15.0),
+        ("network.time", SINGLE, 5.0),
+        ("network.traffic", SINGLE, 40.0),
         ("run.elections", SINGLE, 0.0),
         ("run.lost_nodes", SINGLE, 0.0),
         ("one.running", "p50", 100.0),
@@ -40,8 +43,8 @@ fn limits(executor: Executor) -> [(&'static str, &'static str, f64); 14] {
         ("leader_killed.time", SINGLE, 2_000.0),
         ("leader_killed.replaced", SINGLE, 0.0),
         ("leader.memory", SINGLE, 500.0),
-        ("idle.leader", SINGLE, 10.0),
-        ("idle.loaded.leader", SINGLE, 10.0),
+        ("idle.leader", SINGLE, 5.0),
+        ("idle.loaded.leader", SINGLE, 5.0),
     ]
 }
 
@@ -109,6 +112,6 @@ one more, p99        500 ms (limit 400 ms, missed)
 ";
         assert_eq!(table(&compare(&figures, Executor::Noop)), expected);
         let wasm = table(&compare(&figures, Executor::Wasm));
-        assert!(wasm.contains("13.5 s (limit 30 s)\n"), "{wasm}");
+        assert!(wasm.contains("13.5 s (limit 15 s)\n"), "{wasm}");
     }
 }

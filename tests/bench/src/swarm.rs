@@ -29,7 +29,7 @@ pub async fn run(options: Options) -> Result<()> {
     options.check()?;
     let mut signals = Signals::listen()?;
     let managers = Directory::create(options.directory.as_deref())?;
-    let nodes = Directory::in_memory(options.nodes)?;
+    let nodes = Directory::in_memory(options.nodes, options.tasks)?;
     let figures = Figures::default();
     let measured = Box::pin(measure(
         options.clone(),
@@ -101,6 +101,7 @@ async fn measure(options: Options, managers: &Path, nodes: &Path, figures: Figur
     let mut bench = Bench {
         api: Client::new(&first.socket()),
         lost_nodes: LostNodes::follow(started.all.iter().map(Manager::socket)).await?,
+        lost_tasks: 0,
         figures,
         image,
         nodes: Vec::new(),

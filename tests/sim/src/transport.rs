@@ -173,6 +173,7 @@ impl SessionStream for Referral {
         self: Box<Self>,
         _from_worker: mpsc::Receiver<WorkerFrame>,
         to_worker: mpsc::Sender<ManagerFrame>,
+        _stretch: &(dyn Fn() -> u32 + Sync),
     ) -> Error {
         // An error means that the host has closed the session.
         let _ = to_worker.send(ManagerFrame::Managers(self.0)).await;
@@ -195,6 +196,7 @@ impl SessionStream for Session {
         self: Box<Self>,
         mut from_worker: mpsc::Receiver<WorkerFrame>,
         to_worker: mpsc::Sender<ManagerFrame>,
+        _stretch: &(dyn Fn() -> u32 + Sync),
     ) -> Error {
         let Self {
             common,

@@ -118,6 +118,19 @@ async fn executor_gets_each_change_in_order() {
     let is_wanted = |nodes: &BTreeSet<NodeId>| *nodes == wanted;
     peers.wait_for(is_wanted).await.unwrap();
     assert_eq!(worker.networks().table().tasks().count(), 3);
+
+    let stopping = TaskRow {
+        serving: false,
+        ..row(3)
+    };
+    let (address, serving) = (stopping.address, stopping.serving);
+    leader
+        .assign(Assignments {
+            serving: vec![wsw_api::overlay::ServingChange { address, serving }],
+            ..Assignments::default()
+        })
+        .await;
+    assert_eq!(script.overlay.wait_for(3).await[2].tasks, [stopping]);
 }
 
 #[tokio::test]

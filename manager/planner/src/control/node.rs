@@ -26,7 +26,7 @@ const ORPHANED: &str = "Task belonged to a node that has been deleted";
 
 /// Maximum nodes of a cluster: each has a session, a deadline and its tasks in every manager's
 /// memory.
-const MAX_NODES: usize = 10_000;
+const MAX_NODES: usize = 12_000;
 /// Maximum length of a host name (Linux's limit) and of an address with its port.
 const MAX_TEXT: usize = 255;
 

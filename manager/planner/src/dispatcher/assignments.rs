@@ -9,8 +9,10 @@
 
 use super::attached::AttachedNetworks;
 use super::dependencies::Dependencies;
-use super::endpoints::{Progress, Tables};
+use super::encoded::Form;
+use super::endpoints::Tables;
 use super::frames::Frames;
+use super::peers::KnownPeers;
 use crate::store::{Store, has_gateway};
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::feature::Feature;
@@ -59,7 +61,9 @@ pub(super) struct AssignmentSet {
     dirty: BTreeSet<TaskId>,
     /// Volumes whose claims have changed.
     dirty_volumes: BTreeSet<String>,
-    seen: Progress,
+    /// Last change of the endpoints that the worker has.
+    endpoints_seen: u64,
+    peers: KnownPeers,
     /// Last change of the gateways' table that the worker has; none on a node without a gateway.
     gateway_seen: Option<u64>,
     /// Earliest times for the next differences of the routes and of the networks. When one is sent,
@@ -89,7 +93,8 @@ impl AssignmentSet {
             networks: AttachedNetworks::default(),
             dirty: BTreeSet::new(),
             dirty_volumes: BTreeSet::new(),
-            seen: Progress::default(),
+            endpoints_seen: 0,
+            peers: KnownPeers::default(),
             gateway_seen: None,
             routes_at: Time(0),
             networks_at: Time(0),
@@ -148,7 +153,9 @@ impl AssignmentSet {
 
     /// Time at which the next difference of the tables may be sent, if there is one.
     pub(super) fn flush_at(&self, tables: &Tables) -> Option<Time> {
-        let routes = (self.seen != tables.last()).then_some(self.routes_at);
+        let is_current =
+            self.endpoints_seen == tables.endpoints.last() && self.peers.is_current(&tables.peers);
+        let routes = (!is_current).then_some(self.routes_at);
         let lacks_rows = (self.gateway_seen).is_some_and(|it| it != tables.gateway.rows.last());
         let networks = (lacks_rows || !self.networks.is_current()).then_some(self.networks_at);
         routes.into_iter().chain(networks).min()
@@ -174,14 +181,15 @@ impl AssignmentSet {
         tables: &mut Tables,
         now: Time,
     ) -> Vec<Assignments> {
-        if tables.are_too_new(self.seen)
+        if tables.endpoints.is_too_old(self.endpoints_seen)
+            || self.peers.is_too_old(&tables.peers)
             || self.networks.is_too_old(&tables.networks, &node)
             || (self.gateway_seen).is_some_and(|it| tables.gateway.rows.is_too_old(it))
         {
             *self = Self::new(self.boot, self.level);
         }
         let complete = std::mem::take(&mut self.fresh);
-        let mut frames = Frames::new(complete, self.level >= Feature::SharedTables.level());
+        let mut frames = Frames::new(complete, Form::of(self.level));
         if complete {
             self.gateway_seen = self.wants_gateway(view, &node).then_some(0);
             let claims = view.volume_claims_on(&node);
@@ -206,7 +214,7 @@ impl AssignmentSet {
             }
         }
         if complete || self.flush_at(tables).is_some_and(|at| at <= now) {
-            self.tables(tables, &mut frames);
+            self.tables(tables, &node, &mut frames);
             self.networks
                 .send_all(&mut tables.networks, &node, &mut frames);
             self.routes_at = ROUTES.next_moment(now, view.node_count());
@@ -235,18 +243,10 @@ impl AssignmentSet {
         }
     }
 
-    fn tables(&mut self, tables: &mut Tables, frames: &mut Frames) {
-        let shared = frames.reads_shared.then(|| tables.encoded_since(self.seen));
-        match shared.flatten() {
-            Some(shared) => shared.iter().for_each(|rows| frames.share(rows)),
-            None => {
-                for rows in tables.since(self.seen, false) {
-                    frames.room(|open| !open.has_rows());
-                    frames.open.add_rows(rows);
-                }
-            }
-        }
-        self.seen = tables.last();
+    fn tables(&mut self, tables: &mut Tables, node: &NodeId, frames: &mut Frames) {
+        self.peers.send(&mut tables.peers, node, frames);
+        tables.send_endpoints(self.endpoints_seen, frames);
+        self.endpoints_seen = tables.endpoints.last();
         if let Some(seen) = &mut self.gateway_seen {
             let changes = tables.gateway.since(*seen);
             changes.iter().for_each(|rows| frames.share(rows));

@@ -4,13 +4,14 @@
 //! Invariant: a worker gets a network with all its rows, then differences, and its removal once none
 //! of the node's tasks needs it.
 
+use super::encoded::Form;
 use super::frames::Frames;
 use super::networks::{Key, NetworkTable, NetworkTables, Row};
+use super::rows::Rows;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use wsw_api::id::{NetworkId, NodeId};
-use wsw_api::overlay::TableChange;
-use wsw_api::session::tables::{EncodedRows, TableRows};
+use wsw_api::id::{NetworkId, NodeId, TaskId};
+use wsw_api::overlay::ServingChange;
+use wsw_api::session::tables::TableRows;
 
 /// Maximum network rows in one frame: about 1 MiB.
 pub(super) const MAX_NETWORK_ROWS: usize = 4_000;
@@ -79,71 +80,67 @@ impl AttachedNetworks {
 }
 
 fn send_rows(network: NetworkId, table: &mut NetworkTable, seen: u64, frames: &mut Frames) {
-    if frames.reads_shared
-        && let Some(shared) = encoded_since(network, table, seen)
-    {
-        shared.iter().for_each(|rows| frames.share(rows));
-        return;
+    let is_packed = frames.form == Form::Packed;
+    let is_known = |task: &TaskId| table.described.get(task).is_some_and(|at| *at <= seen);
+    let shared = table
+        .encoded
+        .get((seen, table.rows.last()), frames.form, || {
+            let parts = parts(network, &table.rows, seen, |task| {
+                is_packed && is_known(task)
+            });
+            parts.into_iter().map(|part| part.rows).collect()
+        });
+    if let Some(shared) = shared {
+        return shared.iter().for_each(|rows| frames.share(rows));
     }
-    for part in parts(network, table, seen) {
-        frames.room(|open| open.networks.rows() + part.rows.rows() <= MAX_NETWORK_ROWS);
-        let open = frames.for_dependency(part.text_bytes);
-        open.networks.extend(part.rows);
+    for part in parts(network, &table.rows, seen, |_| false) {
+        frames.room(|open| open.networks.rows() + part.rows.networks.rows() <= MAX_NETWORK_ROWS);
+        frames.for_dependency(part.text_bytes).add_rows(part.rows);
     }
-}
-
-/// Encoded changes after number `seen`, made once for all nodes of the network. None if the rows
-/// cannot be encoded.
-fn encoded_since(
-    network: NetworkId,
-    table: &mut NetworkTable,
-    seen: u64,
-) -> Option<Arc<[EncodedRows]>> {
-    let last = table.rows.last();
-    if let Some(known) = table.encoded.get(seen, last) {
-        return Some(known);
-    }
-    let parts = parts(network, table, seen).into_iter();
-    let rows: Vec<TableRows> = parts
-        .map(|part| TableRows {
-            networks: part.rows,
-            ..TableRows::default()
-        })
-        .collect();
-    table.encoded.add(seen, last, &rows)
 }
 
 /// Changes of a network that fit in one frame.
 #[derive(Default)]
 struct Part {
-    rows: TableChange,
+    rows: TableRows,
     /// Size of the texts in the rows. A service may have many aliases.
     text_bytes: usize,
 }
 
-/// Changes after number `seen`.
-fn parts(network: NetworkId, table: &NetworkTable, seen: u64) -> Vec<Part> {
+/// Changes after number `seen`. Of a task that `is_known` they only say whether it serves.
+fn parts(
+    network: NetworkId,
+    rows: &Rows<Key, Row>,
+    seen: u64,
+    is_known: impl Fn(&TaskId) -> bool,
+) -> Vec<Part> {
     let mut parts = Vec::new();
     let mut open = Part::default();
-    for (key, row) in table.rows.since(seen) {
+    for (key, row) in rows.since(seen) {
         let text_bytes = row.map_or(0, text_bytes);
-        let count = open.rows.rows();
+        let count = open.rows.networks.rows() + open.rows.serving.len();
         let is_full = count >= MAX_NETWORK_ROWS || open.text_bytes + text_bytes > MAX_TEXT_BYTES;
         if count > 0 && is_full {
             parts.push(std::mem::take(&mut open));
         }
         open.text_bytes += text_bytes;
+        let change = &mut open.rows.networks;
         match (key, row) {
-            (_, Some(Row::Network(row))) => open.rows.networks.push(row.clone()),
-            (_, Some(Row::Service(row))) => open.rows.services.push(row.clone()),
-            (_, Some(Row::Task(row))) => open.rows.tasks.push(row.clone()),
-            (Key::Service(service), None) => open.rows.removed_services.push((network, service)),
-            (Key::Task(task), None) => open.rows.removed_tasks.push((network, task)),
-            // `is_needed` returns false without this row.
-            (Key::Network, None) => {}
+            (_, Some(Row::Network(row))) => change.networks.push(row.clone()),
+            (_, Some(Row::Service(row))) => change.services.push(row.clone()),
+            (_, Some(Row::Task(row))) if is_known(&row.task) => {
+                let (address, serving) = (row.address, row.serving);
+                open.rows.serving.push(ServingChange { address, serving });
+            }
+            (_, Some(Row::Task(row))) => change.tasks.push(row.clone()),
+            (_, Some(Row::Node(row))) => open.rows.peers.push(row.clone()),
+            (Key::Service(service), None) => change.removed_services.push((network, service)),
+            (Key::Task(task), None) => change.removed_tasks.push((network, task)),
+            // `is_needed` returns false without the first, and `peers` sends the second.
+            (Key::Network | Key::Node(_), None) => {}
         }
     }
-    if !open.rows.is_empty() {
+    if open.rows != TableRows::default() {
         parts.push(open);
     }
     parts
@@ -154,5 +151,6 @@ fn text_bytes(row: &Row) -> usize {
         Row::Network(row) => row.name.len(),
         Row::Service(row) => row.names.iter().map(String::len).sum(),
         Row::Task(row) => row.name.len() + row.hostname.len(),
+        Row::Node(_) => 0,
     }
 }

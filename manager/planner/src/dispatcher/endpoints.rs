@@ -1,55 +1,43 @@
 //! Shared tables of the workers: the nodes with tasks of each service that is published or has a
-//! scaling rule, the address of each node, and the overlay networks (`networks`).
+//! scaling rule, and those of `peers`, `networks` and `gateway`.
 //!
-//! Owns: the derivation of the rows from the store, and the changes that a session lacks.
-//! Invariants: a node in the state has a row as soon as its address is known, whatever its status:
-//! traffic between two nodes continues even if the managers cannot reach one of them. Sessions that
-//! lack the same changes share their encoded form.
+//! Owns: the derivation of the services' rows from the store, and the changes that a session lacks.
+//! Invariant: sessions that lack the same changes share their encoded form.
 
 use super::encoded::EncodedDifferences;
+use super::frames::Frames;
 use super::gateway::GatewayTable;
 use super::networks::NetworkTables;
 use super::node_changes::{NodeChanges, changed_nodes};
+use super::peers::PeerTables;
 use super::rows::Rows;
 use super::table_frames::TableFrames;
 use crate::Store;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
-use std::sync::Arc;
 use wsw_api::id::{NodeId, ServiceId};
-use wsw_api::object::Node;
 use wsw_api::service_labels;
-use wsw_api::session::tables::{EncodedRows, TableRows};
-use wsw_api::session::{PeerNode, ServiceEndpoint};
-use wsw_api::spec::{NodeRole, PublishMode};
+use wsw_api::session::ServiceEndpoint;
+use wsw_api::session::tables::TableRows;
+use wsw_api::spec::PublishMode;
 
 /// Current rows of all tables.
 #[derive(Debug, Default)]
 pub(super) struct Tables {
     pub(super) endpoints: Rows<ServiceId, ServiceEndpoint>,
-    pub(super) peers: Rows<NodeId, PeerNode>,
+    pub(super) peers: PeerTables,
     pub(super) networks: NetworkTables,
     pub(super) gateway: GatewayTable,
     /// Nodes whose clients wait for the first running task of a service.
     awaited: BTreeMap<ServiceId, BTreeSet<NodeId>>,
     /// Last changes within the row of each service.
     node_changes: BTreeMap<ServiceId, NodeChanges>,
-    encoded: EncodedDifferences<Progress>,
-}
-
-/// Numbers of the last changes of endpoints and peers that a session has received.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Progress {
-    pub(super) endpoints: u64,
-    pub(super) peers: u64,
+    encoded: EncodedDifferences,
 }
 
 impl Tables {
-    pub(super) fn last(&self) -> Progress {
-        Progress {
-            endpoints: self.endpoints.last(),
-            peers: self.peers.last(),
-        }
+    /// Number of changes of endpoints and peers.
+    pub(super) fn changes(&self) -> u64 {
+        self.endpoints.last() + self.peers.changes()
     }
 
     /// Updates the service's row.
@@ -76,39 +64,28 @@ impl Tables {
         }
     }
 
-    /// Changes after `seen`, one value for each frame. Without `has_node_changes`, for earlier
-    /// versions, they contain whole rows only.
-    pub(super) fn since(&self, seen: Progress, has_node_changes: bool) -> Vec<TableRows> {
-        let mut frames = TableFrames::default();
-        for (id, row) in self.peers.since(seen.peers) {
-            match row {
-                Some(row) => frames.peer(row),
-                None => frames.removed_peer(id),
+    /// Sends the changes of endpoints after number `seen`.
+    pub(super) fn send_endpoints(&mut self, seen: u64, frames: &mut Frames) {
+        let span = (seen, self.endpoints.last());
+        let rows = || since(&self.endpoints, &self.node_changes, seen);
+        match self.encoded.get(span, frames.form, rows) {
+            Some(shared) => shared.iter().for_each(|rows| frames.share(rows)),
+            // Earlier versions read whole rows only.
+            None => {
+                for rows in since(&self.endpoints, &BTreeMap::new(), seen) {
+                    frames.room(|open| !open.has_endpoints());
+                    frames.open.add_rows(rows);
+                }
             }
         }
-        for (id, row) in self.endpoints.since(seen.endpoints) {
-            let Some(row) = row else {
-                frames.removed_endpoint(id);
-                continue;
-            };
-            let changes = self.node_changes.get(&id).filter(|_| has_node_changes);
-            match changes.and_then(|changes| changes.since(seen.endpoints, row)) {
-                Some(change) => frames.endpoint_change(change),
-                None => frames.endpoint(row),
-            }
-        }
-        frames.finish()
     }
 
-    /// The same changes in their encoded form, which is made once for all sessions. None if the rows
-    /// cannot be encoded.
-    pub(super) fn encoded_since(&mut self, seen: Progress) -> Option<Arc<[EncodedRows]>> {
-        let last = self.last();
-        if let Some(known) = self.encoded.get(seen, last) {
-            return Some(known);
+    /// Updates the hubs for services whose tasks or specs may have changed.
+    pub(super) fn follow_hubs(&mut self, view: &Store, ids: impl IntoIterator<Item = ServiceId>) {
+        for id in ids {
+            let is_public = self.endpoints.get(&id).is_some() || self.gateway.targets.contains(&id);
+            self.peers.service(view, id, is_public);
         }
-        let rows = self.since(seen, true);
-        self.encoded.add(seen, last, &rows)
     }
 
     /// Notes that clients of a node wait for a task of the service.
@@ -129,17 +106,29 @@ impl Tables {
         let awaiting = is_over.then(|| self.awaited.remove(service)).flatten();
         awaiting.unwrap_or_default()
     }
+}
 
-    /// Updates the node's row.
-    pub(super) fn node(&mut self, view: &Store, id: &NodeId) {
-        self.peers
-            .put(*id, view.node(id).and_then(|node| peer_row(node)));
+/// Changes after `seen`, one value for each frame.
+fn since(
+    rows: &Rows<ServiceId, ServiceEndpoint>,
+    node_changes: &BTreeMap<ServiceId, NodeChanges>,
+    seen: u64,
+) -> Vec<TableRows> {
+    let mut frames = TableFrames::default();
+    for (id, row) in rows.since(seen) {
+        let Some(row) = row else {
+            frames.removed_endpoint(id);
+            continue;
+        };
+        match node_changes
+            .get(&id)
+            .and_then(|known| known.since(seen, row))
+        {
+            Some(change) => frames.endpoint_change(change),
+            None => frames.endpoint(row),
+        }
     }
-
-    /// True if the tables no longer have all changes that a session lacks.
-    pub(super) fn are_too_new(&self, seen: Progress) -> bool {
-        self.endpoints.is_too_old(seen.endpoints) || self.peers.is_too_old(seen.peers)
-    }
+    frames.finish()
 }
 
 fn service_row(view: &Store, id: &ServiceId) -> Option<ServiceEndpoint> {
@@ -176,26 +165,5 @@ fn service_row(view: &Store, id: &ServiceId) -> Option<ServiceEndpoint> {
         is_asleep: is_waking || view.is_asleep(service),
         is_measured,
         restricted,
-    })
-}
-
-/// Address and role of a node. If it announces an unspecified address, the one that it connected
-/// from is used.
-fn peer_row(node: &Node) -> Option<PeerNode> {
-    let announced: SocketAddr = node.description.addr.parse().ok()?;
-    let seen = announced
-        .ip()
-        .is_unspecified()
-        .then(|| node.status.addr.parse().ok())
-        .flatten();
-    let addr = SocketAddr::new(seen.unwrap_or(announced.ip()), announced.port());
-    (!addr.ip().is_unspecified()).then_some(PeerNode {
-        node: node.id,
-        addr,
-        role: if node.manager.is_some() {
-            NodeRole::Manager
-        } else {
-            NodeRole::Worker
-        },
     })
 }

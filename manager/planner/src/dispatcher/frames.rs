@@ -2,6 +2,7 @@
 //!
 //! Owns: the split of a set into frames. A new frame begins before a limit would be exceeded.
 
+use super::encoded::Form;
 use wsw_api::session::Assignments;
 use wsw_api::session::tables::EncodedRows;
 
@@ -17,18 +18,17 @@ pub(super) struct Frames {
     complete: bool,
     done: Vec<Assignments>,
     pub(super) open: Assignments,
-    /// The worker reads rows in their shared encoded form.
-    pub(super) reads_shared: bool,
+    pub(super) form: Form,
     dependency_bytes: usize,
     shared_bytes: usize,
 }
 
 impl Frames {
     /// Begins the complete set, or a difference.
-    pub(super) fn new(complete: bool, reads_shared: bool) -> Self {
+    pub(super) fn new(complete: bool, form: Form) -> Self {
         Self {
             complete,
-            reads_shared,
+            form,
             ..Self::default()
         }
     }

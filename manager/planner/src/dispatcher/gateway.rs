@@ -3,7 +3,7 @@
 //! Owns: the derivation of the rows from the store, and which nodes have confirmed the challenges.
 //! Invariant: routes are derived again only when a spec, a secret or a config has changed.
 
-use super::encoded::EncodedDifferences;
+use super::encoded::{EncodedDifferences, Form};
 use super::rows::Rows;
 use crate::gateway::{Routing, has_labels};
 use crate::store::{ChangeSet, Store, has_gateway};
@@ -23,12 +23,13 @@ const MAX_BYTES: usize = 512 * 1024;
 #[derive(Debug, Default)]
 pub(super) struct GatewayTable {
     pub(super) rows: Rows<Key, Row>,
-    encoded: EncodedDifferences<u64>,
+    encoded: EncodedDifferences,
     /// Specs of all services, as they were last seen.
     specs: BTreeMap<ServiceId, Arc<ServiceSpec>>,
     /// Some service has labels for the gateway.
     is_used: bool,
-    targets: BTreeSet<ServiceId>,
+    /// Services that routes lead to.
+    pub(super) targets: BTreeSet<ServiceId>,
     hosts: BTreeMap<String, Tls>,
     /// Raft index of the latest challenge, and the nodes that may lack it.
     challenged: u64,
@@ -41,7 +42,8 @@ impl GatewayTable {
         self.derive(view);
     }
 
-    pub(super) fn touched(&mut self, view: &Store, touched: &ChangeSet) {
+    /// Updates the rows. Returns the services that have become targets, or have ceased to be.
+    pub(super) fn touched(&mut self, view: &Store, touched: &ChangeSet) -> BTreeSet<ServiceId> {
         let mut is_outdated = self.is_used && (touched.cluster || !touched.payloads.is_empty());
         for id in &touched.services {
             let new = view.service(id).filter(|it| !it.pending_delete);
@@ -52,11 +54,12 @@ impl GatewayTable {
             let is_same = old.as_ref().map(Arc::as_ptr) == new.map(|it| Arc::as_ptr(&it.spec));
             is_outdated |= !is_same && (self.is_used || new.is_some_and(|it| has_labels(&it.spec)));
         }
-        if is_outdated {
-            self.derive(view);
-        }
+        let retargeted = match is_outdated {
+            true => self.derive(view),
+            false => BTreeSet::new(),
+        };
         if self.targets.is_empty() {
-            return;
+            return retargeted;
         }
         let mut services = &touched.services | &touched.endpoints;
         for node in &touched.nodes {
@@ -71,9 +74,10 @@ impl GatewayTable {
         for host in &touched.certificates {
             self.host(view, host);
         }
+        retargeted
     }
 
-    fn derive(&mut self, view: &Store) {
+    fn derive(&mut self, view: &Store) -> BTreeSet<ServiceId> {
         let routing = Routing::of(view);
         self.is_used = self.specs.values().any(|spec| has_labels(spec));
         let targets = std::mem::replace(&mut self.targets, routing.targets());
@@ -85,8 +89,9 @@ impl GatewayTable {
             let row = routes.map(|routes| Row::Routes(routes.into_iter().map(Arc::new).collect()));
             self.rows.put(Key::Routes(id), row);
         }
-        for id in &targets ^ &self.targets {
-            self.service(view, id);
+        let retargeted = &targets ^ &self.targets;
+        for id in &retargeted {
+            self.service(view, *id);
         }
         for host in hosts.into_keys().chain(self.hosts.clone().into_keys()) {
             self.host(view, &host);
@@ -98,6 +103,7 @@ impl GatewayTable {
             self.rows.put(Key::Confirm, None);
             self.unconfirmed.clear();
         }
+        retargeted
     }
 
     /// Updates the rows of a service and its tasks.
@@ -171,29 +177,30 @@ impl GatewayTable {
 
     /// Changes after `seen`, one value for each frame. They are encoded once for all sessions.
     pub(super) fn since(&mut self, seen: u64) -> Arc<[EncodedRows]> {
-        let last = self.rows.last();
-        if let Some(known) = self.encoded.get(seen, last) {
-            return known;
-        }
-        let (mut parts, mut bytes) = (Vec::<Changes>::new(), 0);
-        for (key, row) in self.rows.since(seen) {
-            let size = crate::encoding::size(&(&key, row));
-            bytes += size;
-            match parts.last_mut().filter(|_| bytes <= MAX_BYTES) {
-                Some(open) => open.push((key, row.cloned())),
-                None => {
-                    parts.push(vec![(key, row.cloned())]);
-                    bytes = size;
-                }
+        let (span, rows) = ((seen, self.rows.last()), || frames(&self.rows, seen));
+        let encoded = self.encoded.get(span, Form::Shared, rows);
+        encoded.unwrap_or_default()
+    }
+}
+
+fn frames(rows: &Rows<Key, Row>, seen: u64) -> Vec<TableRows> {
+    let (mut parts, mut bytes) = (Vec::<Changes>::new(), 0);
+    for (key, row) in rows.since(seen) {
+        let size = crate::encoding::size(&(&key, row));
+        bytes += size;
+        match parts.last_mut().filter(|_| bytes <= MAX_BYTES) {
+            Some(open) => open.push((key, row.cloned())),
+            None => {
+                parts.push(vec![(key, row.cloned())]);
+                bytes = size;
             }
         }
-        let frame = |gateway| TableRows {
-            gateway,
-            ..TableRows::default()
-        };
-        let frames: Vec<TableRows> = parts.into_iter().map(frame).collect();
-        self.encoded.add(seen, last, &frames).unwrap_or_default()
     }
+    let frame = |gateway| TableRows {
+        gateway,
+        ..TableRows::default()
+    };
+    parts.into_iter().map(frame).collect()
 }
 
 fn task_row(view: &Store, task: &Task) -> Option<(Key, TaskRow)> {

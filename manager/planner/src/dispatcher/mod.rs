@@ -22,6 +22,7 @@ mod gateway;
 mod heartbeat;
 mod networks;
 mod node_changes;
+mod peers;
 mod rows;
 mod sending;
 mod table_frames;
@@ -162,10 +163,12 @@ impl Sessions {
             self.follow_offline(view, &service.id);
         }
         for node in view.nodes() {
-            self.tables.node(view, &node.id);
+            self.tables.peers.node(view, &node.id);
         }
         self.tables.networks.fill(view);
         self.tables.gateway.fill(view);
+        let services = view.services().map(|service| service.id);
+        self.tables.follow_hubs(view, services);
         let patience = self.patience(view);
         let mut changes = Vec::new();
         for node in view

@@ -1,5 +1,5 @@
 //! Tables of overlay networks, one for each: its services, tasks and standalone containers, and the
-//! nodes that need them.
+//! addresses of the nodes that need them.
 //!
 //! Owns: the derivation of the rows from the store, and their changes in encoded form.
 //! Invariants: a task has a row while it is placed and has not terminated, and a node needs a network's
@@ -8,6 +8,7 @@
 //! on the networks that it touches and on their nodes.
 
 use super::encoded::EncodedDifferences;
+use super::peers::peer_row;
 use super::rows::Rows;
 use crate::Store;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,7 @@ use wsw_api::object::{Node, NodeState, Service};
 use wsw_api::overlay::shim::{MAX_ALIAS_BYTES, alias_bytes};
 use wsw_api::overlay::{NetworkRow, ServiceRow, TaskRow};
 use wsw_api::placeholders::{Fields, check_hostname};
+use wsw_api::session::PeerNode;
 use wsw_api::standalone::service_of;
 use wsw_api::task::{Task, TaskState};
 
@@ -31,6 +33,7 @@ pub(super) enum Key {
     Network,
     Service(ServiceId),
     Task(TaskId),
+    Node(NodeId),
 }
 
 /// Row of a network's table.
@@ -39,13 +42,14 @@ pub(super) enum Row {
     Network(Arc<NetworkRow>),
     Service(ServiceRow),
     Task(TaskRow),
+    Node(PeerNode),
 }
 
 impl Row {
     fn node(&self) -> Option<NodeId> {
         match self {
             Self::Task(row) => Some(row.node),
-            Self::Network(_) | Self::Service(_) => None,
+            Self::Network(_) | Self::Service(_) | Self::Node(_) => None,
         }
     }
 }
@@ -58,7 +62,9 @@ pub(super) struct NetworkTable {
     nodes: BTreeMap<NodeId, u32>,
     /// The network was removed; its stopping tasks keep it.
     is_removed: bool,
-    pub(super) encoded: EncodedDifferences<u64>,
+    /// Number of the last change of each task's row, apart from [`TaskRow::serving`].
+    pub(super) described: BTreeMap<TaskId, u64>,
+    pub(super) encoded: EncodedDifferences,
 }
 
 impl NetworkTable {
@@ -138,7 +144,11 @@ impl NetworkTables {
             self.put(network, key, names.map(Row::Service));
         }
         let row = task_row(view, network, id).or_else(|| container_row(view, network, id));
+        let node = row.as_ref().and_then(|row| view.node(&row.node));
         self.put(network, Key::Task(*id), row.map(Row::Task));
+        if let Some(node) = node {
+            self.put(network, Key::Node(node.id), peer_row(node).map(Row::Node));
+        }
     }
 
     /// Updates the rows of a node's tasks, which depend on its description.
@@ -163,10 +173,28 @@ impl NetworkTables {
         };
         let before = table.rows.get(&key).and_then(Row::node);
         let after = row.as_ref().and_then(Row::node);
+        let is_described = match (table.rows.get(&key), &row) {
+            (Some(Row::Task(old)), Some(Row::Task(new))) => {
+                let serving = new.serving;
+                TaskRow {
+                    serving,
+                    ..old.clone()
+                } == *new
+            }
+            _ => false,
+        };
         if !table.rows.put(key, row) {
             return;
         }
         self.changed.insert(network);
+        if let Key::Task(task) = key
+            && !is_described
+        {
+            match after {
+                Some(_) => table.described.insert(task, table.rows.last()),
+                None => table.described.remove(&task),
+            };
+        }
         if let Some(node) = after {
             *table.nodes.entry(node).or_default() += 1;
         }
@@ -184,6 +212,9 @@ impl NetworkTables {
             };
             table.nodes.retain(|node, tasks| {
                 notify(node, id);
+                if *tasks == 0 {
+                    table.rows.withdraw(&Key::Node(*node));
+                }
                 *tasks > 0
             });
             if table.is_removed && table.nodes.is_empty() {

@@ -71,6 +71,15 @@ impl<K: Ord + Clone, V: PartialEq> Rows<K, V> {
         true
     }
 
+    /// Removes a row without a tombstone: sessions that have it keep it.
+    pub(super) fn withdraw(&mut self, id: &K) {
+        if self.get(id).is_some()
+            && let Some((number, _)) = self.rows.remove(id)
+        {
+            self.by_number.remove(&number);
+        }
+    }
+
     fn forget_oldest(&mut self) {
         let Some(number) = self.graves.pop_first() else {
             return;

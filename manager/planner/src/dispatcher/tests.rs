@@ -3,6 +3,7 @@
 mod dependencies;
 mod gateway;
 mod networks;
+mod peers;
 mod scaling;
 mod tables;
 

@@ -15,7 +15,7 @@ impl Sessions {
     /// Records the changes of an applied entry.
     pub fn touched(&mut self, view: &Store, touched: &ChangeSet) {
         self.quiet_until = Time(0);
-        let before = self.tables.last();
+        let before = self.tables.changes();
         for (node, tasks) in &touched.tasks_by_node {
             if let Some(session) = self.live.get_mut(node) {
                 session.sent.mark(tasks);
@@ -27,6 +27,7 @@ impl Sessions {
                 session.sent.mark_volumes(names);
                 self.unsent.insert(*node);
             }
+            self.tables.peers.follow(view, node);
         }
         for service in touched.services.union(&touched.endpoints) {
             self.tables.service(view, service);
@@ -49,7 +50,7 @@ impl Sessions {
             }
         }
         for node in &touched.nodes {
-            self.tables.node(view, node);
+            self.tables.peers.node(view, node);
             self.look_at(view, node);
             // These tasks stay when their node goes down, and when it returns.
             if view.volume_claims_on(node).next().is_some() || !self.kept.is_empty() {
@@ -60,11 +61,27 @@ impl Sessions {
                 }
             }
         }
-        if self.tables.last() != before {
-            self.tables_quiet_until = Time(0);
-        }
         self.networks_touched(view, touched);
         self.gateway_touched(view, touched);
+        self.hubs_touched(view, touched);
+        if self.tables.changes() != before {
+            self.tables_quiet_until = Time(0);
+        }
+    }
+
+    fn hubs_touched(&mut self, view: &Store, touched: &ChangeSet) {
+        let services = touched.services.union(&touched.endpoints);
+        self.tables.follow_hubs(view, services.copied());
+        if touched.cluster {
+            let services = view.services().map(|service| service.id);
+            self.tables.follow_hubs(view, services);
+        }
+        // They have to know the others before these dial them.
+        for node in self.tables.peers.take_new_hubs() {
+            if let Some(session) = self.live.get_mut(&node) {
+                session.sent.send_tables_now();
+            }
+        }
     }
 
     /// Marks the tasks of a service whose setting for offline nodes has changed.
@@ -89,7 +106,8 @@ impl Sessions {
 
     fn gateway_touched(&mut self, view: &Store, touched: &ChangeSet) {
         let before = self.tables.gateway.rows.last();
-        self.tables.gateway.touched(view, touched);
+        let retargeted = self.tables.gateway.touched(view, touched);
+        self.tables.follow_hubs(view, retargeted);
         if self.tables.gateway.rows.last() != before {
             self.tables_quiet_until = Time(0);
         }

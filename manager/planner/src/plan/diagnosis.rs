@@ -158,7 +158,7 @@ pub fn problem(view: &Store, service: &Service, now: Time) -> Option<Problem> {
 fn slots<'a>(view: &'a Store, service: &Service) -> BTreeMap<(u32, Option<NodeId>), Slot<'a>> {
     let tasks = || view.tasks_of_service(&service.id).map(|task| &**task);
     let mut slots = BTreeMap::<_, Slot<'_>>::new();
-    if !tasks().any(|task| !task.status.err.is_empty() || task.attempts > 0) {
+    if !view.has_troubled_tasks(&service.id) {
         return slots;
     }
     let is_global = service.spec.mode.is_global();

@@ -45,6 +45,8 @@ struct Share {
     holds: bool,
     /// Wanted, and waiting for a node.
     unplaced: bool,
+    /// It has an error, or its slot has needed a restart.
+    troubled: bool,
 }
 
 impl Share {
@@ -56,11 +58,17 @@ impl Share {
             running: placed && task.status.state == TaskState::Running && task.desired.wants_run(),
             holds: placed && task.status.state.is_live(),
             unplaced: !placed && task.is_runnable(),
+            troubled: !task.status.err.is_empty() || task.attempts > 0,
         }
     }
 }
 
 impl Store {
+    /// True if a task of the service has an error, or follows a restart.
+    pub(crate) fn has_troubled_tasks(&self, service: &ServiceId) -> bool {
+        self.troubled.contains_key(service)
+    }
+
     /// Adds a new task to the table.
     pub(super) fn insert_task(&mut self, task: Task, touched: &mut ChangeSet) {
         self.by_service
@@ -230,6 +238,9 @@ impl Store {
         tasks: u32,
         touched: &mut ChangeSet,
     ) {
+        if before.troubled != after.troubled {
+            count(&mut self.troubled, task.service, after.troubled, tasks);
+        }
         if before.node == after.node {
             if let Some(node) = after.node {
                 self.shift_on(node, task, before, after, tasks, touched);

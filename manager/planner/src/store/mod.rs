@@ -91,6 +91,8 @@ pub struct Store {
     placed: OrdMap<ServiceId, OrdMap<NodeId, TaskCounts>>,
     loads: OrdMap<NodeId, Load>,
     host_ports: OrdMap<(NodeId, Protocol, u16), u32>,
+    /// Number of tasks with a sign of a problem, by service.
+    troubled: OrdMap<ServiceId, u32>,
     /// Tasks that wait for a node, with their services and slots.
     unplaced: OrdSet<(ServiceId, u32, TaskId)>,
     globals: OrdSet<ServiceId>,

@@ -211,7 +211,7 @@ async fn invalid_frames_end_their_session() {
         ),
         (
             framed(body.len() as u32 + 2, &[&body[..], b"\xc0\xc0"].concat()),
-            "2 bytes follow a frame's value",
+            "bytes follow a frame's value",
         ),
     ];
     for (bytes, expected) in cases {

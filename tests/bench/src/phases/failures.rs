@@ -48,6 +48,7 @@ pub async fn node(bench: &mut Bench) -> Result<String> {
         .wait_running(LOAD, u64::from(bench.options.tasks))
         .await?;
     let seconds = begun.elapsed().as_secs_f64();
+    bench.lost_tasks += ran;
     let what = format!("node killed → its {ran} tasks run elsewhere");
     bench.figures.add("node_killed.time", what, "s", seconds);
     Ok(name)
@@ -85,7 +86,8 @@ pub async fn leader(bench: &mut Bench) -> Result<()> {
         .wait_running(LOAD, u64::from(bench.options.tasks))
         .await?;
     let after = running(&bench.tasks(LOAD).await?);
-    let replaced = before.difference(&after).count() as f64;
+    let replaced = before.difference(&after).count() as u64;
+    bench.lost_tasks += replaced;
     let figures = &mut bench.figures;
     figures.add(
         "leader_killed.time",
@@ -103,7 +105,7 @@ pub async fn leader(bench: &mut Bench) -> Result<()> {
         "leader_killed.replaced",
         "tasks replaced meanwhile",
         "",
-        replaced,
+        replaced as f64,
     );
     Ok(())
 }

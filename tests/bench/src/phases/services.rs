@@ -11,9 +11,9 @@ use std::time::Instant;
 
 /// Number of small services: enough for a 99th percentile. A small run has no more than it has tasks.
 const SMALL_SERVICES: u32 = 100;
-/// Largest number of tasks with a port, one on each node. Nodes hold tables of all these tasks, so the
-/// memory of the whole swarm grows with the square.
-const TABLE_ROWS: u32 = 1_000;
+/// Most rows that all nodes together hold of the tasks with a port: each has one for every task, and
+/// all share the memory of one machine.
+const MAX_TABLE_ROWS: u32 = 1_000_000;
 /// Port that all nodes publish, each on its own address.
 const PUBLISHED: u16 = 23_791;
 /// Name of the network, and a range with an address for each task. No node has interfaces in it.
@@ -61,7 +61,12 @@ pub async fn small(bench: &mut Bench) -> Result<()> {
 /// Publishes a port on all nodes: each of them gets the table of the service's tasks, and its changes
 /// while the service is updated.
 pub async fn port(bench: &mut Bench) -> Result<()> {
-    let tasks = u64::from(bench.options.nodes.min(TABLE_ROWS));
+    let nodes = bench.options.nodes;
+    let tasks = u64::from(
+        nodes
+            .min(MAX_TABLE_ROWS / nodes)
+            .min(bench.options.port_tasks),
+    );
     step(&format!("a published port, with {tasks} tasks"));
     let mut spec = bench.spec("port", tasks);
     let ports = json!([{"Protocol": "tcp", "TargetPort": 80, "PublishedPort": PUBLISHED}]);

@@ -17,7 +17,8 @@ const MONITOR: u64 = 1_000_000;
 /// Replaces all tasks of the service that loads the swarm.
 pub async fn run(bench: &mut Bench) -> Result<()> {
     let tasks = u64::from(bench.options.tasks.min(MOST));
-    bench.scale(LOAD, tasks).await?;
+    let lost = bench.lost_tasks;
+    bench.shrink(LOAD, tasks, lost).await?;
     bench.wait_running(LOAD, tasks).await?;
     step(&format!("{tasks} tasks are updated"));
     let cost = roll(bench, LOAD, tasks).await?;

@@ -131,6 +131,7 @@ pub(super) fn assignments() -> Assignments {
         networks: Box::default(),
         tables: Vec::new(),
         endpoint_changes: Vec::new(),
+        serving: Vec::new(),
         number: None,
         volumes: Vec::new(),
         removed_volumes: Vec::new(),

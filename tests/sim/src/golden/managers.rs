@@ -32,6 +32,7 @@ pub(super) fn managers() -> Vec<Form> {
         leader: Some(node_id()),
         role: NodeRole::Worker,
         incarnation: 2,
+        stretch: None,
         trust: Some(Trust {
             root: "PEM".into(),
             issuer: issuer(),

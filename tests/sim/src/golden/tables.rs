@@ -3,14 +3,12 @@
 use super::frames;
 use super::objects::{node_id, service_id};
 use wsw_api::id::NodeId;
-use wsw_api::overlay::TableChange;
 use wsw_api::session::Assignments;
 use wsw_api::session::tables::{EncodedRows, EndpointChange, TableRows};
 
 pub(super) fn rows() -> TableRows {
     let whole = frames::assignments();
     TableRows {
-        gateway: Vec::new(),
         endpoints: whole.endpoints,
         endpoint_changes: vec![EndpointChange {
             service: service_id(),
@@ -19,7 +17,7 @@ pub(super) fn rows() -> TableRows {
         removed_endpoints: whole.removed_endpoints,
         peers: whole.peers,
         removed_peers: whole.removed_peers,
-        networks: TableChange::default(),
+        ..TableRows::default()
     }
 }
 

@@ -8,11 +8,13 @@ use crate::fixture::{bytes, network_spec, node_id, service_id, spec, task_id};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use wsw_api::entry::{Change, NewTask, NewTasks};
+use wsw_api::feature::{Feature, announce};
 use wsw_api::id::NetworkId;
 use wsw_api::network::{AllocatedPool, Allocation, Network, NetworkAddress, NetworkAttachment};
 use wsw_api::object::{Meta, Service, Template};
 use wsw_api::overlay::shim::{MAX_ALIAS_BYTES, alias_bytes};
 use wsw_api::overlay::{Table, TableChange, TaskRow};
+use wsw_api::session::tables::TableRows;
 use wsw_api::session::{Assignments, MAX_MANAGER_FRAME};
 use wsw_api::task::{DesiredState, TaskState, TaskStatus};
 use wsw_api::time::MILLISECOND;
@@ -27,7 +29,7 @@ fn address(number: u64, host: u64) -> Ipv4Addr {
     Ipv4Addr::from(u32::from(Ipv4Addr::new(10, 0, 0, 0)) + number)
 }
 
-fn network(number: u64) -> Change {
+pub(super) fn network(number: u64) -> Change {
     let subnet = format!("10.{number}.0.0/16").parse().unwrap();
     let pool = AllocatedPool {
         subnet,
@@ -51,7 +53,7 @@ fn network(number: u64) -> Change {
 
 /// Service `number` without tasks. It has the alias `web` in each of the networks, and a VIP in the
 /// first.
-fn service(number: u64, networks: &[u64], hostname: &str) -> Vec<Change> {
+pub(super) fn service(number: u64, networks: &[u64], hostname: &str) -> Vec<Change> {
     let mut spec = spec(&format!("shop{number}_web"), 0);
     spec.task.container.hostname = hostname.into();
     let attachment = |number: &u64| NetworkAttachment {
@@ -94,7 +96,7 @@ fn service(number: u64, networks: &[u64], hostname: &str) -> Vec<Change> {
 }
 
 /// New tasks of a service on a node. Task `n` has the address `n` of the network.
-fn tasks(
+pub(super) fn tasks(
     service: u64,
     net: u64,
     node: u64,
@@ -206,10 +208,33 @@ fn only_nodes_of_the_network_get_differences() {
     let next = desk.world.now.after(100 * MILLISECOND);
     assert_eq!(desk.sessions.next_wake(), Some(next));
     assert_eq!(desk.sessions.pending(next), [node_id(1), node_id(2)]);
-    let change = difference(&mut desk, 1);
-    assert_eq!(change.rows(), 1);
-    assert!(row(&change, 12).serving);
+    assert_eq!(serving(&mut desk, 1), [(address(1, 12), true)]);
     assert!(difference(&mut desk, 1).is_empty());
+}
+
+/// Returns the tasks that have begun or ceased to serve, which must be all that the node receives.
+fn serving(desk: &mut Desk, node: u64) -> Vec<(Ipv4Addr, bool)> {
+    desk.world.now = desk.world.now.after(100 * MILLISECOND);
+    let frames = desk.frames(node);
+    assert!(frames.iter().all(|frame| frame.networks.is_empty()));
+    let changes = frames.iter().flat_map(|frame| &frame.serving);
+    changes.map(|it| (it.address, it.serving)).collect()
+}
+
+#[test]
+fn earlier_versions_get_whole_rows_of_tasks() {
+    let mut desk = desk();
+    desk.world.set_node(1, |node| {
+        let level = Feature::PackedRows.level() - 1;
+        announce(Arc::make_mut(&mut node.description), level);
+    });
+    desk.hello(1);
+    desk.frames(1);
+    say(&mut desk, 12, TaskState::Running);
+    desk.world.now = desk.world.now.after(100 * MILLISECOND);
+    let frames = desk.sent(1);
+    let rows: TableRows = rmp_serde::from_slice(frames[0].tables[0].as_bytes()).unwrap();
+    assert!(rows.packed.is_none() && row(&rows.networks, 12).serving);
 }
 
 #[test]
@@ -221,12 +246,7 @@ fn stopping_task_keeps_its_address() {
         desired: DesiredState::Shutdown,
         tasks: vec![task_id(12)],
     }]);
-    let change = difference(&mut desk, 1);
-    let stopping = row(&change, 12);
-    assert_eq!(
-        (stopping.serving, stopping.address),
-        (false, address(1, 12))
-    );
+    assert_eq!(serving(&mut desk, 1), [(address(1, 12), false)]);
     say(&mut desk, 12, TaskState::Shutdown);
     let change = difference(&mut desk, 1);
     assert_eq!(change.removed_tasks, [(network_id(1), task_id(12))]);
@@ -381,7 +401,7 @@ fn large_networks_are_split_over_frames() {
     let last = 1_000 + 2 * u64::try_from(MAX_NETWORK_ROWS).unwrap();
     desk.commit(tasks(1, 1, 2, 1_000..=last));
     let frames = desk.sent(1);
-    assert_eq!(frames.len(), 2);
+    assert_eq!(frames.iter().flat_map(|frame| &frame.tables).count(), 3);
     for frame in &frames {
         assert!(crate::encoding::size(frame) < MAX_MANAGER_FRAME / 16);
     }

@@ -1,0 +1,108 @@
+//! Workers of a swarm so large that they do not get each other's addresses until they need them.
+
+use crate::harness::overlay::{Container, create_server, tun};
+use crate::harness::{Cluster, Node, Root, free_tcp_port, get_from, guest_path, require, until};
+use std::net::SocketAddr;
+use wsw_api::NodeId;
+use wsw_api::join::JoinRequest;
+use wsw_node::join::Target;
+use wsw_node::transport::UnknownCluster;
+
+/// Nodes that fill the first worker's group.
+const FILLERS: usize = 128;
+
+/// Starts a manager and two workers of different groups. The nodes between them never begin a session.
+fn two_groups() -> Cluster {
+    let mut cluster = Cluster::of(1);
+    let (token, manager) = (cluster.token("worker"), cluster.manager.remote());
+    let manager: SocketAddr = manager.parse().expect("it is an address");
+    let runtime = tokio::runtime::Runtime::new().expect("threads can be started");
+    for number in 0..FILLERS {
+        let (csr, key) = wsw_manager::identity::ca::request().expect("there is randomness");
+        let request = JoinRequest {
+            token: token.clone(),
+            csr,
+            hostname: format!("filler-{number}"),
+            // Nobody dials them.
+            addr: "0.0.0.0:2377".into(),
+            availability: wsw_api::spec::Availability::Drain,
+            feature_level: wsw_api::feature::LATEST_LEVEL,
+            clock: None,
+            worker_only: false,
+        };
+        let target = Target::at(&token, vec![manager]).expect("the token is valid");
+        let joined = runtime.block_on(target.join(&UnknownCluster, &request, key));
+        joined.expect("the manager admits the node");
+    }
+    let last = Cluster::apart();
+    cluster.join(&last);
+    until("the last worker to know the manager", || {
+        let is_known = knows(&last, &cluster.manager);
+        is_known.then_some(()).ok_or_else(|| last.log())
+    });
+    assert!(!knows(&last, &cluster.workers[0]));
+    cluster.workers.push(last);
+    cluster
+}
+
+/// True if a node's assignments on disk name another one.
+fn knows(node: &Node, other: &Node) -> bool {
+    let id: NodeId = other.id().parse().expect("it is an id");
+    let files = std::fs::read_dir(node.data_root().join("tasks"));
+    let mut files = files.into_iter().flatten().flatten();
+    files.any(|file| {
+        let bytes = std::fs::read(file.path()).unwrap_or_default();
+        bytes.windows(16).any(|window| window == id.as_bytes())
+    })
+}
+
+fn on(node: &Node) -> String {
+    format!("--constraint node.id=={}", node.id())
+}
+
+fn wait_page(node: &Node, port: u16, path: &str) {
+    until(&format!("{path} through {}", node.addr()), || {
+        let answer = get_from(SocketAddr::from((node.addr(), port)), path)?;
+        (answer.status == 200).then_some(()).ok_or(answer.body)
+    });
+}
+
+#[test]
+fn wasm_tasks_of_other_groups_are_reached() {
+    let cluster = two_groups();
+    let (manager, [first, last]) = (&cluster.manager, [0, 1].map(|at| &cluster.workers[at]));
+    let (lab, own, published) = (guest_path("lab_http"), free_tcp_port(), free_tcp_port());
+    manager.line("network create -d overlay front").ok();
+    for flags in [
+        format!("--name far --network front {}", on(last)),
+        format!(
+            "--name near --network front {} -p mode=host,target=80,published={own}",
+            on(first)
+        ),
+    ] {
+        let create = format!("service create -q {flags}");
+        manager.line_with(&create, &[&[&lab]]).ok();
+    }
+    wait_page(first, own, "/fetch/far/request");
+    assert!(knows(last, first));
+    let publish = format!("service update -q --network-rm front --publish-add {published}:80 far");
+    manager.line(&publish).ok();
+    wait_page(first, published, "/request");
+}
+
+#[test]
+fn containers_of_other_groups_are_reached() {
+    require!(Root, tun());
+    let cluster = two_groups();
+    cluster.load_infinite();
+    let (manager, [first, last]) = (&cluster.manager, [0, 1].map(|at| &cluster.workers[at]));
+    let port = free_tcp_port();
+    create_server(manager, "public", &format!("{} -p {port}:80", on(last)));
+    wait_page(first, port, "/");
+    manager.line("network create -d overlay front").ok();
+    for (name, node) in [("near", first), ("far", last)] {
+        create_server(manager, name, &format!("{} --network front", on(node)));
+    }
+    let near = Container::only(manager, "near");
+    until("an answer in the network", || near.load("http://far/"));
+}
