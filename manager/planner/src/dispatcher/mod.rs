@@ -61,9 +61,10 @@ pub const REMOVED: &str = "the node was removed from the cluster";
 /// its tasks should run elsewhere within ten.
 const RESTART_GRACE_PERIOD: Nanos = 8 * SECOND;
 /// Number of nodes that return to a new leader within the usual time, and the time that each further
-/// one adds: a manager needs about a millisecond for a handshake, and some nodes have to repeat it.
+/// one adds. A manager needs about a millisecond for a handshake, but thousands of nodes that compete
+/// for it repeat theirs many times.
 const FEW_NODES: usize = 500;
-const NODE_RETURN_DELAY: Nanos = 4 * MILLISECOND;
+const NODE_RETURN_DELAY: Nanos = 16 * MILLISECOND;
 /// Maximum length of a status text; longer ones are cut. Statuses are stored in the log and in
 /// every manager's memory.
 const MAX_STATUS_TEXT: usize = 1_024;
