@@ -447,7 +447,7 @@ fn a_new_leader_waits_longer_for_many_nodes() {
     let mut sessions = Sessions::new(Heartbeat::default());
     let now = Time(100 * SECOND);
     sessions.lead(&store, now);
-    assert_eq!(sessions.next_wake(), Some(now.after(12 * SECOND)));
+    assert_eq!(sessions.next_wake(), Some(now.after(24 * SECOND)));
 }
 
 #[test]
