@@ -9,7 +9,29 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::sync::Arc;
 
-for_each_kind!(ambiguous_requests_reach_no_task);
+for_each_kind!(
+    ambiguous_requests_reach_no_task,
+    uploads_can_end_after_their_response
+);
+
+/// Most clients read no response before they have sent their request.
+fn uploads_can_end_after_their_response(kind: Kind) {
+    let site = Site::of(1, kind);
+    site.serve("web", "route=a.org tls=off --publish=8080:80");
+    Visitor::at(&site).wait("http://a.org/", 200);
+    let body = vec![0; 16 << 20];
+    for (port, host, status) in [(80, "a.org", 200), (80, "b.org", 404), (8080, "c", 200)] {
+        let connected = || TcpStream::connect((site.addr(), port)).ok();
+        let stream = until_value("the port", connected, Option::is_some).unwrap();
+        let (mut client, length) = (Client::of(stream), body.len());
+        client.send(&format!(
+            "POST / HTTP/1.1\r\nHost: {host}\r\nContent-Length: {length}\r\n\r\nbegun"
+        ));
+        assert_eq!(client.answer().0, status, "{host}");
+        let sent = client.stream().write_all(&body[5..]);
+        assert!(sent.is_ok(), "{host}: {sent:?}");
+    }
+}
 
 fn ambiguous_requests_reach_no_task(kind: Kind) {
     let site = Site::of(1, kind);

@@ -6,6 +6,7 @@
 //!                 handovers                 offer connections to it
 //! in a shim       listener                  accepts the daemon's connections
 //!                 confine                   drops the rights of the net shim and the gateway
+//!                 linger                    closes a connection whose client still sends
 //! in both         seqpacket, reactor        messages with file descriptors
 //!                 log                       writes the logs of tasks
 //! ```
@@ -14,6 +15,7 @@
 pub mod binary;
 pub mod confine;
 pub mod handovers;
+pub mod linger;
 pub mod listener;
 pub mod liveness;
 pub mod log;

@@ -16,6 +16,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
+use wsw_shim_common::linger::Lingering;
 
 /// Size of a request's head, and of the buffers for bodies.
 const MAX_HEAD: u32 = 64 << 10;
@@ -54,6 +55,8 @@ pub async fn serve(stream: TcpStream, tls: Option<TlsAcceptor>, peer: Arc<Peer>)
 }
 
 async fn serve_http(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, peer: Arc<Peer>) {
+    let own = peer.clone();
+    let stream = Lingering::new(stream, move || own.has_body.load(Relaxed));
     let own = peer.clone();
     let service = service_fn(move |request| proxy::handle(own.clone(), request));
     let mut connection = pin!(HTTP.serve_connection_with_upgrades(TokioIo::new(stream), service));

@@ -19,6 +19,8 @@ pub struct Peer {
     pub address_text: HeaderValue,
     pub port_text: HeaderValue,
     pub is_http2: AtomicBool,
+    /// The latest request is one of HTTP/1 with a body.
+    pub has_body: AtomicBool,
     /// The next response is the last one.
     pub is_closing: AtomicBool,
     /// Notified when it has cancelled too many requests.
@@ -44,6 +46,7 @@ impl Peer {
             address_text: crate::headers::value(address.to_string()),
             port_text: port.into(),
             is_http2: AtomicBool::new(false),
+            has_body: AtomicBool::new(false),
             is_closing: AtomicBool::new(false),
             misbehaved: Notify::new(),
             begun: AtomicU64::new(0),

@@ -14,7 +14,7 @@ use crate::table::{Entry, Found, Table};
 use crate::visit::{Reply, Visit};
 use http::header::{self, HeaderValue};
 use http::{Request, Response, StatusCode, Version};
-use hyper::body::Incoming;
+use hyper::body::{Body, Incoming};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use std::convert::Infallible;
@@ -44,6 +44,8 @@ pub async fn handle(
 ) -> Result<Response<Reply>, Infallible> {
     let is_http2 = request.version() == Version::HTTP_2;
     peer.is_http2.store(is_http2, Relaxed);
+    let has_body = !is_http2 && !request.body().is_end_stream();
+    peer.has_body.store(has_body, Relaxed);
     let mut visit = Visit::begin(peer.clone(), &request);
     let (mut head, body) = request.into_parts();
     let upgrade: Option<OnUpgrade> = head.extensions.remove();

@@ -20,7 +20,10 @@ use super::{
 };
 use crate::net::transport::Transport;
 use http::{HeaderValue, Request, Response, Version, header};
-use hyper::{body::Incoming, service::service_fn};
+use hyper::{
+    body::{Body, Incoming},
+    service::service_fn,
+};
 use hyper_util::{
     rt::{TokioExecutor, TokioIo},
     server::conn::auto,
@@ -33,6 +36,7 @@ use std::{
 };
 use tokio::net::{TcpStream, UnixStream};
 use wsw_api::id::ServiceId;
+use wsw_shim_common::linger::Lingering;
 
 /// Buffer for a request's head, and for body data to be read or sent.
 const MAX_BUFFER: usize = 64 << 10;
@@ -128,10 +132,9 @@ where
     let closing = context.connection.service().closing.child_token();
     let (context, own) = (Arc::new(context), watch.clone());
     let handler = service_fn(move |request| handle(context.clone(), own.clone(), request));
-    let mut connection = pin!(HTTP.serve_connection(
-        TokioIo::new(WatchedStream::new(stream, watch.clone())),
-        handler
-    ));
+    let (stream, own) = (WatchedStream::new(stream, watch.clone()), watch.clone());
+    let stream = Lingering::new(stream, move || own.expects_body());
+    let mut connection = pin!(HTTP.serve_connection(TokioIo::new(stream), handler));
     tokio::select! {
         biased;
         done = connection.as_mut() => return done,
@@ -188,6 +191,7 @@ async fn respond(
     mut request: Request<Incoming>,
 ) -> Result<Response<ResponseBody>, TaskKilled> {
     let busy = watch.begin(request.version() >= Version::HTTP_2);
+    watch.set_has_body(!request.body().is_end_stream());
     if let Err(rejection) = request_checks::check(&request) {
         return Ok(request::closing(rejection.status, rejection.text, busy));
     }

@@ -37,6 +37,8 @@ pub struct Watch {
     sent_request: AtomicBool,
     /// HTTP/2: data also arrives outside of requests.
     is_http2: AtomicBool,
+    /// The latest request has a body.
+    has_body: AtomicBool,
     /// The current response is the last one.
     is_last: AtomicBool,
     /// Ticks; zero means that the state does not apply.
@@ -63,6 +65,7 @@ impl Watch {
             requests: AtomicUsize::new(0),
             sent_request: AtomicBool::new(false),
             is_http2: AtomicBool::new(false),
+            has_body: AtomicBool::new(false),
             is_last: AtomicBool::new(false),
             idle_since: AtomicU64::new(now),
             head_since: AtomicU64::new(now),
@@ -88,6 +91,16 @@ impl Watch {
     /// Returns true once a request has arrived over HTTP/2.
     pub fn is_http2(&self) -> bool {
         self.is_http2.load(Ordering::Relaxed)
+    }
+
+    /// Records whether the latest request has a body.
+    pub fn set_has_body(&self, has_body: bool) {
+        self.has_body.store(has_body, Ordering::Relaxed);
+    }
+
+    /// Returns true when a client of HTTP/1 may still be sending a body.
+    pub fn expects_body(&self) -> bool {
+        self.has_body.load(Ordering::Relaxed) && !self.is_http2()
     }
 
     /// Makes the next response announce that the connection closes after it.
