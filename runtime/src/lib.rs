@@ -12,7 +12,7 @@
 //!   adopted from their bundles.
 //! - A file that another process may read is complete: written under a temporary name, then
 //!   renamed.
-//! - Guests and the compiler run as other users if the daemon is root, with an empty environment.
+//! - Guests and the compiler run as other users if the daemon is root, without its environment.
 //! - Only code that our own compiler produced is passed to a shim.
 //!
 //! Never: decides whether a task should run (the worker), reads cluster state, speaks HTTP.

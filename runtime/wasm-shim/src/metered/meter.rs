@@ -1,10 +1,11 @@
 //! Single polls of a guest: interrupts them, and measures and limits their CPU time.
 //!
+//! The thread's CPU clock takes a system call, so short polls are measured with the wall clock.
 //! Invariant: the CPU time of each poll is charged to the task, also when the guest panics.
 
 use crate::{
     background::thread_time,
-    cpu::{TaskCpu, since_start},
+    cpu::{TaskCpu, nanos, since_start},
     ticker::Ticker,
 };
 use std::{
@@ -20,8 +21,13 @@ use wasmtime::{Store, UpdateDeadline};
 /// Time that each poll may compute before an epoch ends it. An instance that has waited for its next
 /// request finds its epoch over at once, and would wait for a whole round of the queue.
 const MIN_SLICE_PERIOD: Duration = Duration::from_micros(200);
+/// Longest poll that counts as CPU time in full, and the age up to which a reading of the CPU clock
+/// stands for the beginning of a poll. A poll that the kernel preempts is overcharged by at most this.
+const CPU_CLOCK_PERIOD: Duration = Duration::from_micros(500);
 
 thread_local! {
+    /// Time and result of the last reading of this thread's CPU clock.
+    static READING: Cell<Option<(Instant, u64)>> = const { Cell::new(None) };
     /// Beginning of the current poll on this thread.
     static BEGUN: Cell<Option<Instant>> = const { Cell::new(None) };
     /// The current poll on this thread was interrupted by an epoch.
@@ -74,12 +80,14 @@ impl Meter {
         cx: &mut Context<'_>,
     ) -> Slice<F::Output> {
         INTERRUPTED.set(false);
-        BEGUN.set(Some(Instant::now()));
+        let begun = Instant::now();
+        BEGUN.set(Some(begun));
         let polled = self.ticker.enter_guest();
         let mut spent = 0;
         let charge = Charge {
             cpu: &self.cpu,
-            begin: thread_time(),
+            begun,
+            clock: recent_thread_time(begun),
             spent: &mut spent,
         };
         let poll = guest.future.as_mut().poll(cx);
@@ -92,17 +100,35 @@ impl Meter {
     }
 }
 
+/// Returns the CPU time of this thread, as it was at most [`CPU_CLOCK_PERIOD`] ago.
+fn recent_thread_time(now: Instant) -> u64 {
+    let recent = READING
+        .get()
+        .filter(|(at, _)| now - *at <= CPU_CLOCK_PERIOD);
+    let reading = recent.unwrap_or_else(|| (now, thread_time()));
+    READING.set(Some(reading));
+    reading.1
+}
+
 /// Charges a poll, also when the guest's future panics.
 struct Charge<'a> {
     cpu: &'a TaskCpu,
-    begin: u64,
+    begun: Instant,
+    /// CPU time of the thread before the poll.
+    clock: u64,
     spent: &'a mut u64,
 }
 
 impl Drop for Charge<'_> {
     fn drop(&mut self) {
-        *self.spent = thread_time().saturating_sub(self.begin);
-        self.cpu.charge(*self.spent, since_start(Instant::now()));
+        let now = Instant::now();
+        let took = now - self.begun;
+        *self.spent = if took <= CPU_CLOCK_PERIOD {
+            nanos(took)
+        } else {
+            nanos(took).min(recent_thread_time(now).saturating_sub(self.clock))
+        };
+        self.cpu.charge(*self.spent, since_start(now));
     }
 }
 
@@ -150,5 +176,36 @@ impl Pause {
                 None => return Poll::Ready(()),
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::task::Waker;
+
+    /// Returns the time that polls are charged, each of which calls `work`.
+    fn charged(polls: usize, work: impl Fn()) -> Duration {
+        let (ticker, cpu) = (Ticker::new(), Arc::new(TaskCpu::default()));
+        let guest = std::future::poll_fn(|_| {
+            work();
+            Poll::<()>::Pending
+        });
+        let (mut guest, meter) = (GuestFuture::new(guest, &cpu), Meter { ticker, cpu });
+        for _ in 0..polls {
+            meter.slice(&mut guest, &mut Context::from_waker(Waker::noop()));
+        }
+        Duration::from_nanos(meter.cpu.spent())
+    }
+
+    #[test]
+    fn short_polls_count_and_waiting_does_not() {
+        let computes = || {
+            let until = thread_time() + 100_000;
+            while thread_time() < until {}
+        };
+        assert!(charged(100, computes) >= Duration::from_millis(9));
+        let preempted = || std::thread::sleep(Duration::from_millis(200));
+        assert!(charged(1, preempted) < Duration::from_millis(100));
     }
 }
