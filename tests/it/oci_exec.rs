@@ -83,6 +83,8 @@ fn exec_supports_streams_users_and_directories(place: Place) {
         ])
         .ok();
         assert_eq!(other, "0\n50\n/tmp me 1\n");
+        let stranger = exec(&["-u", "4711", &id, "sh", "-c", "echo $HOME"]).ok();
+        assert_eq!(stranger, "/\n", "a user without an account");
         let file = node.directory().join("env");
         std::fs::write(&file, "# no\nFROM=file\nWHO=file\n").expect("the directory is writable");
         assert_eq!(

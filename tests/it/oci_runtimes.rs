@@ -305,7 +305,7 @@ fn additional_shims_are_selected_by_name() {
 /// From its second container on, a profile's filter is not compiled again.
 #[test]
 fn each_container_gets_the_filter_of_its_profile() {
-    require!(Root);
+    require!(Root, Prerequisite::Program("crun"));
     let (node, directory) = node_with(&[], &[]);
     let probe = "/bin/busybox mkdir d && echo mkdir; /bin/busybox ln -sf a b && echo symlink; /bin/busybox rm -rf d b";
     let pairs = [("mkdir", "symlink\n"), ("symlink", "mkdir\n")];
@@ -325,6 +325,10 @@ fn each_container_gets_the_filter_of_its_profile() {
             *allowed,
             "exec {number}"
         );
+        let bundles = std::fs::read_dir(node.directory().join("e/oci/b")).unwrap();
+        let mut specs = bundles
+            .filter_map(|it| std::fs::read_to_string(it.ok()?.path().join("config.json")).ok());
+        assert!(specs.any(|spec| spec.contains("run.oci.seccomp_bpf_data")));
         node.line("rm -f box").ok();
     }
 }
