@@ -31,6 +31,9 @@ const EXTRA_DIAL_TIMEOUT: Duration = Duration::from_millis(750);
 /// Largest limit. With a round trip of 300 ms and 128 kbit/s an attempt takes more than a second, and
 /// a lost packet about another one.
 const MAX_DIAL_TIMEOUT: Duration = Duration::from_millis(2_500);
+/// Every so many rounds a node dials all managers, although its last leader is crowded: that one may
+/// lead no longer.
+const CROWDED_ROUNDS: u32 = 8;
 
 /// Failed rounds of a node's attempts, each over all managers.
 #[derive(Debug)]
@@ -52,6 +55,11 @@ impl Backoff {
         FIRST_DIAL_TIMEOUT
             .saturating_add(EXTRA_DIAL_TIMEOUT.saturating_mul(failed))
             .min(MAX_DIAL_TIMEOUT)
+    }
+
+    /// Reports whether a crowded leader ends the current round.
+    pub fn waits_for_leader(&self) -> bool {
+        self.rounds % CROWDED_ROUNDS != CROWDED_ROUNDS - 1
     }
 
     /// Returns the pause after a session that the leader had welcomed. It does not count as a failed

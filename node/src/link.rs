@@ -192,6 +192,13 @@ impl<RT: AsyncRuntime> Link<RT> {
                 tracing::info!(%manager, reason, "no session with this manager; retrying, tasks keep running");
                 *logged = Some(reason);
             }
+            // Other managers would only name it again, after a handshake with each of the crowd.
+            if cause == Error::crowded()
+                && backoff.waits_for_leader()
+                && self.record.managers().first() == Some(&manager)
+            {
+                break;
+            }
             if let Error::Refused(reason) = cause {
                 all.refused = true;
                 self.trouble.set(reason);
@@ -344,22 +351,4 @@ fn leader_addr(managers: &Managers) -> Option<SocketAddr> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn addr(host: u8) -> SocketAddr {
-        SocketAddr::from(([10, 0, 0, host], 2377))
-    }
-
-    #[test]
-    fn dials_the_leader_next_and_nobody_twice() {
-        let mut round = Round::new(vec![addr(1), addr(2), addr(3), addr(2)]);
-        assert_eq!(round.next(), Some(addr(1)));
-        assert!(round.prefer(addr(3)));
-        assert_eq!(round.next(), Some(addr(3)));
-        assert!(!round.prefer(addr(1)), "it was dialled in this round");
-        assert!(round.prefer(addr(9)), "it was not known before");
-        let rest: Vec<_> = std::iter::from_fn(|| round.next()).collect();
-        assert_eq!(rest, [addr(9), addr(2)]);
-    }
-}
+mod tests;

@@ -7,6 +7,8 @@ use std::net::SocketAddr;
 
 /// Longest reason of a peer that is kept.
 const MAX_REASON: usize = 512;
+/// Reason of a peer that has reached its limit of simultaneous handshakes.
+const CROWDED: &str = "many nodes connect to it at this moment; try again";
 
 /// Reason for closing a connection, sent as its error code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,6 +69,11 @@ pub enum Error {
 }
 
 impl Error {
+    /// Returns the error for a peer that takes no further handshake now. It has shown no certificate.
+    pub fn crowded() -> Self {
+        Self::Busy(CROWDED.into())
+    }
+
     /// Converts the cause of a connection's end.
     pub(crate) fn of(error: &ConnectionError) -> Self {
         let ConnectionError::ApplicationClosed(close) = error else {
@@ -101,11 +108,10 @@ impl Error {
                     .unwrap_or_default()
                     .to_owned(),
             ),
-            // The peer's limit of simultaneous handshakes; its certificate was not shown.
             ConnectionError::ConnectionClosed(close)
                 if close.error_code == TransportErrorCode::CONNECTION_REFUSED =>
             {
-                Self::Busy("many nodes connect to it at this moment; try again".into())
+                Self::crowded()
             }
             ConnectionError::ConnectionClosed(close) => Self::Untrusted(
                 addr,
