@@ -159,12 +159,17 @@ impl<RT: AsyncRuntime> Manager<RT> {
         let (to_worker, answers) = mpsc::channel(MAX_FRAMES);
         let id = self.0.connections.fetch_add(1, Ordering::Relaxed);
         let closed = CancellationToken::new();
+        // A remote worker's frames stay on the threads that read them until the leader loop takes them.
+        let runtime = match from {
+            Some(_) => &tokio::runtime::Handle::current(),
+            None => &self.0.runtime,
+        };
         let link = WorkerLink {
             frames: to_worker,
             from,
             _open: closed.clone().drop_guard(),
         };
-        self.0.runtime.spawn(carry(
+        runtime.spawn(carry(
             id,
             frames,
             link,

@@ -6,7 +6,7 @@
 //!   timers ──┘      ^───────────────────────────────────────────────────────────────────────────────────────────────────────────┘
 //! ```
 //! Everything that arrives while an entry is in flight, or in the rest after it (`pace`), forms the
-//! next one (group commit).
+//! next one (group commit). An idle leader rests between heartbeats, too.
 //!
 //! Owns: the order of these steps.
 //! Invariants: every decision is based on applied state; nothing is answered before it is applied;
@@ -43,6 +43,7 @@ use wsw_api::Error;
 use wsw_api::entry::Change;
 use wsw_api::id::NodeId;
 use wsw_api::object::ManagerStatus;
+use wsw_api::session::WorkerFrame;
 use wsw_planner::dispatcher::Heartbeat;
 use wsw_planner::{Agenda, Store};
 
@@ -96,6 +97,8 @@ pub struct Leader<'a, RT: AsyncRuntime> {
     swept: Instant,
     /// Time before which only a write begins the next round.
     rests_until: Instant,
+    /// Whether all arrivals of this iteration were heartbeats; none without arrivals.
+    only_heartbeats: Option<bool>,
 }
 
 impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
@@ -135,6 +138,7 @@ impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
             trust_checked: None,
             swept: Instant::now(),
             rests_until: Instant::now(),
+            only_heartbeats: None,
         }
     }
 
@@ -177,6 +181,7 @@ impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
                 self.node.space.is_low(),
             );
             self.changes.extend(changes);
+            self.gather_heartbeats();
         };
         self.view.collect(false);
         self.count_sessions(0);
@@ -259,12 +264,24 @@ impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
     }
 
     fn arrive(&mut self, arrival: inbox::Arrival) {
+        let is_heartbeat = matches!(arrival, inbox::Arrival::Frame(_, WorkerFrame::Heartbeat));
+        *self.only_heartbeats.get_or_insert(true) &= is_heartbeat;
         let changes =
             self.workers
                 .arrive(arrival, &self.view.store(), self.clock.now(), &mut || {
                     self.ids.mint()
                 });
         self.changes.extend(changes);
+    }
+
+    /// Begins a rest if nothing but heartbeats arrives, so that the loop wakes once for many of them.
+    fn gather_heartbeats(&mut self) {
+        if self.only_heartbeats.take() == Some(true)
+            && !self.is_due()
+            && let Some(rest) = pace::rest(self.workers.sessions(), Duration::ZERO)
+        {
+            self.rests_until = self.rests_until.max(Instant::now() + rest);
+        }
     }
 
     /// Reports whether the next round waits for more changes.

@@ -21,10 +21,13 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(500);
 /// waiting for probes, whose interval grows.
 const IDLE_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// Keep-alive interval of a session. The leader has one with each node, so heartbeats set their pace,
-/// and [`crate::Connection::unanswered`] finds a dead one.
-const SESSION_KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(6);
+/// and [`crate::Connection::unanswered`] finds a dead one. It is longer than their interval in the
+/// largest swarm, and shorter than the 20 s after which earlier managers close a session.
+const SESSION_KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// [`IDLE_TIMEOUT`] of a session, and the longest time that a dialling side can choose.
-const SESSION_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
+const SESSION_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// [`IDLE_TIMEOUT`] of a move, build or shell, which would have to begin anew.
+const PATIENT_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Initial estimate of the round-trip time, above any LAN's. A lost first packet is resent after
 /// three times this value instead of a second.
 const INITIAL_RTT: Duration = Duration::from_millis(50);
@@ -58,9 +61,8 @@ pub(crate) fn accepting() -> TransportConfig {
 pub(crate) fn dialling(protocol: Protocol) -> TransportConfig {
     let (keep_alive, idle) = match protocol {
         Protocol::Session => (SESSION_KEEP_ALIVE_INTERVAL, SESSION_IDLE_TIMEOUT),
-        // A move, build or shell that ends has to begin anew.
         Protocol::Volume | Protocol::Build | Protocol::Api => {
-            (KEEP_ALIVE_INTERVAL, SESSION_IDLE_TIMEOUT)
+            (KEEP_ALIVE_INTERVAL, PATIENT_IDLE_TIMEOUT)
         }
         _ => (KEEP_ALIVE_INTERVAL, IDLE_TIMEOUT),
     };

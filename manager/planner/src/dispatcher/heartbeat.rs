@@ -1,7 +1,7 @@
 //! Timing of heartbeats: the cluster's setting, stretched in a large swarm.
 //!
-//! Invariant: up to 3,500 nodes the leader gets at most 700 heartbeats a second. Beyond that the period
-//! stays, so that a failed node is still noticed within 15 s.
+//! Invariant: the leader gets at most 600 heartbeats a second up to 8,400 nodes, and 860 in the largest
+//! swarm.
 
 use wsw_api::time::{MILLISECOND, Nanos, SECOND};
 
@@ -9,14 +9,15 @@ use wsw_api::time::{MILLISECOND, Nanos, SECOND};
 const DEFAULT_PERIOD: Nanos = SECOND;
 /// Periods of the setting after which a silent node is down.
 const SILENT_PERIODS: u64 = 3;
-/// Nodes for each second of the period. Each heartbeat takes the leader about 0.1 ms.
-const NODES_PER_SECOND: usize = 350;
-/// Longest period that the size of a swarm causes.
-const MAX_STRETCHED_PERIOD: Nanos = 10 * SECOND;
-/// Heartbeats that a node misses before it is down, however far the period is stretched.
-const MISSED: u64 = 3;
-/// Time that a daemon has to return after a crash, however far the period is stretched.
-const RETURN_TIMEOUT: Nanos = 2_500 * MILLISECOND;
+/// Nodes for each second of the period.
+const NODES_PER_SECOND: usize = 300;
+/// Longest period that the size of a swarm causes. With a longer one, sessions would send keep-alive
+/// packets in between, which cost the leader almost as much.
+const MAX_STRETCHED_PERIOD: Nanos = 28 * SECOND;
+/// Range of the time by which a heartbeat of a stretched period may be late. A daemon can return from a
+/// crash within the shortest. QUIC repeats lost packets, so none has to cover several heartbeats.
+const MIN_LATE_TIMEOUT: Nanos = 2_500 * MILLISECOND;
+const MAX_LATE_TIMEOUT: Nanos = 10 * SECOND;
 
 /// See the module's documentation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,7 +55,7 @@ impl Heartbeat {
             return usual;
         }
         let interval = period / 2;
-        let least = (interval * MISSED).max(interval + RETURN_TIMEOUT);
+        let least = interval + interval.clamp(MIN_LATE_TIMEOUT, MAX_LATE_TIMEOUT);
         Self {
             period,
             overdue: interval + setting / 4,
@@ -71,13 +72,13 @@ mod tests {
     fn large_swarms_have_a_longer_period() {
         for (setting, nodes, period, overdue, timeout) in [
             (0, 1, 1_000, 1_000, 3_000),
-            (100, 350, 100, 100, 300),
-            (0, 351, 2_000, 1_250, 3_500),
-            (0, 1_003, 3_000, 1_750, 4_500),
-            (2_000, 1_003, 3_000, 2_000, 6_000),
+            (100, 300, 100, 100, 300),
+            (0, 301, 2_000, 1_250, 3_500),
+            (0, 1_003, 4_000, 2_250, 4_500),
+            (2_000, 1_003, 4_000, 2_500, 6_000),
             (5_000, 1_003, 5_000, 5_000, 15_000),
-            (0, 5_000, 10_000, 5_250, 15_000),
-            (0, usize::MAX, 10_000, 5_250, 15_000),
+            (0, 5_000, 17_000, 8_750, 17_000),
+            (0, usize::MAX, 28_000, 14_250, 24_000),
         ] {
             let expected = Heartbeat {
                 period: period * MILLISECOND,
