@@ -40,6 +40,7 @@ impl Agenda {
         for (service, slots) in &touched.decide {
             self.dirty.slots.entry(*service).or_default().extend(slots);
         }
+        self.dirty.homes.extend(&touched.homes);
         self.dirty.nodes.extend(&touched.nodes);
         self.dirty.capacity |= touched.capacity;
         self.dirty.payloads |= !touched.payloads.is_empty();

@@ -6,6 +6,8 @@
 
 use imbl::{OrdMap, OrdSet};
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use wsw_api::id::NodeId;
 use wsw_api::time::Time;
 
 /// See the module's documentation. A clone shares the memory of the original.
@@ -18,6 +20,8 @@ pub struct Backlog {
     pub(super) busy: OrdMap<u32, Option<Time>>,
     /// Slots for which the last plan had steps.
     pub(super) changed: BTreeSet<u32>,
+    /// Nodes that the slots of a global service stand for, in ascending order.
+    pub(super) homes: Arc<[NodeId]>,
     /// Time at which the update proceeds without an event.
     pub(crate) wake: Option<Time>,
 }

@@ -5,11 +5,11 @@ use crate::fixture::{World, counter};
 use crate::{Dirty, plan};
 use std::sync::Arc;
 use wsw_api::object::{NodeState, UpdateState};
-use wsw_api::spec::{FailureAction, UpdateConfig, UpdateOrder};
+use wsw_api::spec::{FailureAction, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder};
 use wsw_api::task::{DesiredState, Task, TaskState};
 use wsw_api::time::SECOND;
 
-const REPLICAS: usize = 40;
+const REPLICAS: u64 = 40;
 
 /// Reports the next state of one task, chosen by `round`; every seventh start fails. False if no
 /// task has anything to report.
@@ -39,6 +39,33 @@ fn report(world: &mut World, round: usize) -> bool {
 
 #[test]
 fn parts_have_the_steps_of_the_whole() {
+    compare_updates(4, ServiceMode::Replicated { replicas: REPLICAS });
+}
+
+#[test]
+fn parts_of_a_global_service_have_the_steps_of_the_whole() {
+    compare_updates(REPLICAS, ServiceMode::Global);
+}
+
+#[test]
+fn a_changed_node_is_planned_alone_in_a_global_service() {
+    let mut world = World::latest(4);
+    let web = world.create(ServiceSpec {
+        mode: ServiceMode::Global,
+        ..service(1, UpdateConfig::default())
+    });
+    world.settle();
+    for (state, tasks) in [(NodeState::Down, 3), (NodeState::Ready, 4)] {
+        world.node_status(2, state);
+        let dirty = world.agenda.clone().take(world.now);
+        let part = plan(&world.store, &dirty, world.now, &mut counter(4));
+        assert!(part.partial.contains(&web) && !part.is_empty());
+        world.settle();
+        assert_eq!(running(&world, web), (tasks, 0));
+    }
+}
+
+fn compare_updates(nodes: u64, mode: ServiceMode) {
     for (order, parallelism, delay) in [
         (UpdateOrder::StopFirst, 1, 0),
         (UpdateOrder::StopFirst, 5, SECOND),
@@ -52,8 +79,11 @@ fn parts_have_the_steps_of_the_whole() {
             failure_action: FailureAction::Continue,
             ..UpdateConfig::default()
         };
-        let mut world = World::latest(4);
-        let web = world.create(service(REPLICAS as u64, update));
+        let mut world = World::latest(nodes);
+        let web = world.create(ServiceSpec {
+            mode,
+            ..service(1, update)
+        });
         world.settle();
         set_image(&mut world, web, "app:next");
         let (mut parts, mut wholes) = (0, 0);
@@ -79,8 +109,10 @@ fn parts_have_the_steps_of_the_whole() {
             world.plan();
         }
         assert_eq!(status(&world, web).state, UpdateState::Completed);
+        // An old task runs until the restart of a new one that has failed.
+        world.now = world.now.after(60 * SECOND);
         world.settle();
-        assert_eq!(running(&world, web).1, 0);
+        assert_eq!(running(&world, web).1, 0, "{update:?}");
         assert!(parts > wholes, "{parts} parts, {wholes} wholes: {update:?}");
     }
 }

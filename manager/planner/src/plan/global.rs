@@ -5,18 +5,21 @@
 //! with a schedule they are its history. Paused nodes keep their task and get no new one; a node
 //! that is down, drained or no longer fits loses it.
 
+use super::backlog::Backlog;
 use super::nodes::{Verdict, takes_tasks};
 use super::slot::{self, Kind};
 use super::update::{Rollout, SlotTasks};
 use super::work::Work;
-use super::{cron, job};
-use std::collections::BTreeMap;
+use super::{Dirty, cron, job};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::id::NodeId;
 use wsw_api::task::{DesiredState, Task};
 
 /// Slot number of global tasks.
-const SLOT: u32 = 0;
+pub(super) const SLOT: u32 = 0;
+/// Most nodes that are planned without the others. Finding a node's task looks at all tasks there.
+const MAX_SINGLE_NODES: usize = 512;
 
 pub(super) fn reconcile(work: &mut Work<'_>) {
     let view = work.view;
@@ -34,19 +37,92 @@ pub(super) fn reconcile(work: &mut Work<'_>) {
         .zip(by_node)
         .filter_map(|(group, (home, tasks))| Some(Home::new(work, group, home?, tasks)))
         .collect();
-    let occupied = nodes.iter().filter(|node| node.kind != Kind::Empty);
-    let slots: Vec<SlotTasks<'_, '_>> = occupied.map(Home::slot_tasks).collect();
     let mut rollout = if cron::is_scheduled(work) {
         // An update applies from the next run on.
         Rollout::of_job()
     } else {
-        Rollout::begin(work, &slots)
+        Rollout::begin(work, &occupied(&nodes))
     };
-    for node in &nodes {
-        work.group = node.group;
-        step(work, node, &mut rollout);
-    }
+    rollout.backlog.homes = nodes.iter().map(|home| home.node).collect();
+    step_all(work, &nodes, &mut rollout);
     rollout.conclude(work);
+}
+
+/// Plans the nodes that have changed, whose task has, or whose task waits for room. Returns false if the
+/// whole service must be planned instead, because an update begins or ends.
+pub(super) fn reconcile_nodes(
+    work: &mut Work<'_>,
+    dirty: &Dirty,
+    backlog: Option<&Backlog>,
+) -> bool {
+    let waiting = work.view.waiting_tasks(work.service.id);
+    let changed = dirty.homes.iter().chain(&dirty.nodes).copied().map(Some);
+    let nodes = changed.chain(waiting.map(|task| task.node));
+    let Some(nodes) = nodes.collect::<Option<BTreeSet<NodeId>>>() else {
+        return false;
+    };
+    if work.is_updating() {
+        return backlog.is_some_and(|backlog| continue_update(work, &nodes, backlog).is_some());
+    }
+    let Some(homes) = single_homes(work, (0..).zip(nodes).collect()) else {
+        return false;
+    };
+    let mut rollout = Rollout::begin(work, &occupied(&homes));
+    if !rollout.backlog.outdated.is_empty() {
+        return false;
+    }
+    step_all(work, &homes, &mut rollout);
+    true
+}
+
+/// Plans these nodes, those that are due in the backlog, and the next ones that the budget allows.
+fn continue_update<'a>(
+    work: &mut Work<'a>,
+    nodes: &BTreeSet<NodeId>,
+    backlog: &Backlog,
+) -> Option<()> {
+    let mut groups: BTreeSet<u32> = backlog.due(work.now).collect();
+    for node in nodes {
+        groups.insert(u32::try_from(backlog.homes.binary_search(node).ok()?).ok()?);
+    }
+    let homes_of = |work: &mut Work<'a>, groups: &BTreeSet<u32>| {
+        let node = |group: &u32| Some((*group, *backlog.homes.get(usize::try_from(*group).ok()?)?));
+        single_homes(work, groups.iter().map(node).collect::<Option<_>>()?)
+    };
+    let mut homes = homes_of(work, &groups)?;
+    let mut rest = backlog.clone();
+    groups.iter().for_each(|group| rest.remove(*group));
+    let mut rollout = Rollout::resume(work, &occupied(&homes), rest);
+    if rollout.backlog.is_empty() || work.hold.is_some() {
+        return None;
+    }
+    homes.extend(homes_of(work, &(&rollout.allowed - &groups))?);
+    homes.sort_by_key(|home| home.group);
+    step_all(work, &homes, &mut rollout);
+    (rollout.room.obstacle.is_none()).then(|| rollout.conclude(work))
+}
+
+/// Finds the tasks on these nodes, each with its group; none if the nodes are too many.
+fn single_homes<'a>(work: &mut Work<'a>, nodes: Vec<(u32, NodeId)>) -> Option<Vec<Home<'a>>> {
+    let (view, service, is_few) = (work.view, work.service.id, nodes.len() <= MAX_SINGLE_NODES);
+    let home = |(group, node)| {
+        let tasks = view.tasks_on_node(&node);
+        let own = tasks.filter(|task| task.service == service).collect();
+        Home::new(work, group, node, own)
+    };
+    is_few.then(|| nodes.into_iter().map(home).collect())
+}
+
+fn occupied<'t, 'a>(homes: &'t [Home<'a>]) -> Vec<SlotTasks<'t, 'a>> {
+    let occupied = homes.iter().filter(|home| home.kind != Kind::Empty);
+    occupied.map(Home::slot_tasks).collect()
+}
+
+fn step_all<'a>(work: &mut Work<'a>, homes: &[Home<'a>], rollout: &mut Rollout) {
+    for home in homes {
+        work.group = home.group;
+        step(work, home, rollout);
+    }
 }
 
 /// Tasks of the service on one node.

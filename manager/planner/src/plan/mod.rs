@@ -108,6 +108,8 @@ pub struct Dirty {
     pub services: BTreeSet<ServiceId>,
     /// Slots whose tasks changed, while the rest of their services did not.
     pub slots: BTreeMap<ServiceId, BTreeSet<u32>>,
+    /// Nodes on which tasks of global services changed. `slots` has these services, with slot 0.
+    pub homes: BTreeSet<NodeId>,
     /// Nodes whose record changed: state, availability, labels, description.
     pub nodes: BTreeSet<NodeId>,
     /// Some node has more free resources than before.
@@ -220,7 +222,7 @@ pub fn plan(view: &Store, dirty: &Dirty, now: Time, mint: &mut Mint<'_>) -> Plan
     }
     let mut works: Vec<Work<'_>> = scope
         .into_iter()
-        .filter_map(|(id, slots)| orchestrate(view, &id, slots, dirty.backlogs.get(&id), now))
+        .filter_map(|(id, slots)| orchestrate(view, &id, slots, dirty, now))
         .collect();
     let mut addresses = Addresses::new(view);
     works
@@ -262,6 +264,11 @@ fn single_slots(view: &Store, dirty: &Dirty) -> BTreeMap<ServiceId, BTreeSet<u32
     for task in nodes.flat_map(|node| view.tasks_on_node(node)) {
         slots.entry(task.service).or_default().insert(task.slot);
     }
+    if !dirty.nodes.is_empty() {
+        for service in view.global_services() {
+            slots.entry(service).or_default().insert(global::SLOT);
+        }
+    }
     if dirty.capacity || !dirty.nodes.is_empty() {
         for (service, slot) in view.waiting_slots() {
             slots.entry(service).or_default().insert(slot);
@@ -270,8 +277,7 @@ fn single_slots(view: &Store, dirty: &Dirty) -> BTreeMap<ServiceId, BTreeSet<u32
     slots
 }
 
-/// Services that a dirty mark may concern as a whole. Freed resources concern a global service only
-/// while one of its tasks waits, and then [`single_slots`] finds it.
+/// Services that a dirty mark may concern as a whole.
 fn whole(view: &Store, dirty: &Dirty) -> BTreeSet<ServiceId> {
     if dirty.all {
         return view.all_services().map(|service| service.id).collect();
@@ -279,7 +285,6 @@ fn whole(view: &Store, dirty: &Dirty) -> BTreeSet<ServiceId> {
     let mut services = dirty.services.clone();
     if !dirty.nodes.is_empty() {
         services.extend(rebalance::services(view));
-        services.extend(view.global_services());
     }
     if dirty.volumes {
         services.extend(claims::services(view));
@@ -296,17 +301,23 @@ fn orchestrate<'a>(
     view: &'a Store,
     id: &ServiceId,
     slots: Option<&BTreeSet<u32>>,
-    backlog: Option<&Backlog>,
+    dirty: &Dirty,
     now: Time,
 ) -> Option<Work<'a>> {
     let service = view.service(id)?;
     if let Some(slots) = slots {
         let mut work = Work::new(view, service, now);
         work.partial = true;
+        let backlog = dirty.backlogs.get(id);
         let is_enough = match service.spec.mode {
             _ if service.pending_delete => removal::reconcile_slots(&mut work, slots),
             ServiceMode::Replicated { .. } if work.template.is_some() => {
                 replicated::reconcile_slots(&mut work, slots, backlog)
+            }
+            ServiceMode::Global
+                if work.template.is_some() && !is_stopped(&service.spec.annotations.labels) =>
+            {
+                global::reconcile_nodes(&mut work, dirty, backlog)
             }
             _ => false,
         };

@@ -192,11 +192,11 @@ impl Store {
                     task.running_at = Some(time);
                 }
                 task.status = status;
-                slot = moved.then_some((task.service, task.slot));
+                slot = moved.then_some((task.service, task.slot, task.node));
             }
             forward
         });
-        let Some((service, slot)) = slot.filter(|_| changed) else {
+        let Some((service, slot, node)) = slot.filter(|_| changed) else {
             return;
         };
         if state == TaskState::Starting {
@@ -204,6 +204,7 @@ impl Store {
         }
         if !state.is_live() || (state == TaskState::Running && self.awaits_start(&service)) {
             touched.decide.entry(service).or_default().insert(slot);
+            touched.homes.extend(node.filter(|_| slot == 0));
         }
     }
 }

@@ -26,6 +26,8 @@ pub struct ChangeSet {
     /// Slots that need a decision because a task terminated, or started during a rollout. Tasks of
     /// global services have slot 0.
     pub decide: BTreeMap<ServiceId, BTreeSet<u32>>,
+    /// Nodes of those tasks of global services.
+    pub homes: BTreeSet<NodeId>,
     /// Services whose number of running or wanted tasks changed on some node.
     pub endpoints: BTreeSet<ServiceId>,
     /// Services with a task that begins to start: others may wait for that.
@@ -58,6 +60,7 @@ impl ChangeSet {
         for (service, slots) in other.decide {
             self.decide.entry(service).or_default().extend(slots);
         }
+        self.homes.extend(other.homes);
         self.endpoints.extend(other.endpoints);
         self.starts.extend(other.starts);
         self.certificates.extend(other.certificates);

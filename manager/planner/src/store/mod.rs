@@ -370,4 +370,11 @@ impl Store {
         let waiting = self.unplaced.iter();
         waiting.map(|(service, slot, _)| (*service, *slot))
     }
+
+    /// Tasks of the service that wait for a node, or for room on theirs.
+    pub fn waiting_tasks(&self, service: ServiceId) -> impl Iterator<Item = &Arc<Task>> + '_ {
+        let later = self.unplaced.range((service, 0, TaskId::default())..);
+        let own = later.take_while(move |(of, ..)| *of == service);
+        own.filter_map(|(.., id)| self.tasks.get(id))
+    }
 }

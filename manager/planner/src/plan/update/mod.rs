@@ -282,8 +282,7 @@ impl Rollout {
     pub(super) fn conclude(mut self, work: &mut Work<'_>) {
         self.change_status(work);
         self.backlog.changed = work.ops.iter().map(|(group, _)| *group).collect();
-        // The groups of a global service change with the nodes.
-        if work.is_updating() && !work.service.spec.mode.is_global() && !self.backlog.is_empty() {
+        if work.is_updating() && !self.backlog.is_empty() {
             work.backlog = Some(self.backlog);
         } else if let Some(at) = self.backlog.wake {
             work.wake_at(at);
