@@ -11,9 +11,12 @@ use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 
-/// UDP port of managers and nodes: below the range from which the kernel chooses ports, and not the
+/// UDP port of nodes: below the range from which the kernel chooses ports, and not the
 /// port of a daemon that runs on this machine.
 const PORT: u16 = 23_790;
+/// UDP port of managers. If a killed one had that of the nodes, the kernel would compare each datagram
+/// for it with the sockets of all nodes.
+const MANAGER_PORT: u16 = 23_789;
 /// Second byte of the runs' networks.
 const RUNS: std::ops::RangeInclusive<u8> = 200..=254;
 /// Third byte of the managers' addresses.
@@ -41,7 +44,7 @@ impl Addresses {
             }
         }
         bail!(
-            "no free network on loopback: port {PORT} of 127.200.255.1 to 127.254.255.1 is in use"
+            "no free network on loopback: port {MANAGER_PORT} of 127.200.255.1 to 127.254.255.1 is in use"
         )
     }
 
@@ -49,7 +52,7 @@ impl Addresses {
     pub fn manager(self, number: u8) -> SocketAddr {
         SocketAddr::from((
             Ipv4Addr::new(127, self.0, MANAGERS, number.saturating_add(1)),
-            PORT,
+            MANAGER_PORT,
         ))
     }
 
