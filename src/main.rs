@@ -20,7 +20,7 @@ fn main() -> ExitCode {
         Some("wasm-shim") => {
             set_name(c"wsw-wasm-shim");
             reset_oom_score();
-            wsw_runtime::heap::one_arena();
+            wsw_runtime::heap::arena_per_thread();
             wsw_wasm_shim::shim_main(words[1..].to_vec())
         }
         Some("wasm-compile") => {

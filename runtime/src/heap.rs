@@ -2,24 +2,35 @@
 //!
 //! glibc gives each thread an arena, and every arena except the first grows by single pages, with a
 //! system call for each: ten thousand tasks that start at once cost seven of them each, and these
-//! block the page faults of the process's other threads. A single arena grows by 128 KiB, keeps
-//! freed memory in one place, and has little contention, because each thread has a cache of its
-//! own.
+//! block the page faults of the process's other threads. A single arena grows by 128 KiB and keeps
+//! freed memory in one place. Its lock is contended only if threads keep allocating more than their
+//! own caches hold, as those that instantiate a guest for each request do.
 //! Never: replaces the allocator.
 
 #![allow(unsafe_code)]
 
-/// Environment of a Wasm shim. A request allocates more blocks of one size than the seven that glibc
-/// caches for a thread, and all others take the arena's lock. A full cache has 1 MiB.
-pub const LARGER_CACHES: (&str, &str) = ("GLIBC_TUNABLES", "glibc.malloc.tcache_count=32");
+/// Arenas of a Wasm shim for each CPU: its threads for guests, those in the background, and the few others.
+const ARENAS_PER_CPU: usize = 4;
 
 /// Limits the heap to one arena. Call it before the first thread starts.
 pub fn one_arena() {
-    #[cfg(target_env = "gnu")]
+    limit_arenas(1);
+}
+
+/// Gives busy threads arenas of their own. Without a limit, glibc would count the CPUs later, from
+/// inside the sandbox.
+pub fn arena_per_thread() {
+    let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+    limit_arenas(i32::try_from(cpus * ARENAS_PER_CPU).unwrap_or(i32::MAX));
+}
+
+#[cfg(target_env = "gnu")]
+fn limit_arenas(count: i32) {
     // SAFETY: the call takes two numbers, and no other thread runs yet.
-    let set = unsafe { libc::mallopt(libc::M_ARENA_MAX, 1) };
-    #[cfg(target_env = "gnu")]
-    if set == 0 {
+    if unsafe { libc::mallopt(libc::M_ARENA_MAX, count) } == 0 {
         tracing::debug!("heap keeps an arena per thread");
     }
 }
+
+#[cfg(not(target_env = "gnu"))]
+fn limit_arenas(_: i32) {}

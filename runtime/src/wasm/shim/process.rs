@@ -109,7 +109,6 @@ pub(crate) fn start(
         .map_err(|e| Error::io("duplicate a descriptor", &e))?;
     let mut command = binary.command("wasm-shim", user, None);
     command
-        .envs([crate::heap::LARGER_CACHES])
         .arg("--socket")
         .arg(&paths.socket)
         .arg("--tasks")
