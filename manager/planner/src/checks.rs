@@ -27,8 +27,15 @@ pub fn check_slots(store: &Store) {
     for task in store.tasks().filter(|task| task.is_runnable()) {
         let service = store.service(&task.service);
         let global = service.is_some_and(|service| service.spec.mode.is_global());
-        let is_overlapping = service
-            .is_some_and(|service| starts_first(service) && !is_current(store, service, task));
+        // A new label of its node can make the old task current again before the next plan.
+        let is_old = |service: &Service| {
+            let mut slot = store.tasks_of_slot(&task.service, task.slot);
+            !is_current(store, service, task)
+                || (task.template != service.template
+                    && slot.any(|other| other.replaces == Some(task.id)))
+        };
+        let is_overlapping =
+            service.is_some_and(|service| starts_first(service) && is_old(service));
         if is_overlapping {
             continue;
         }

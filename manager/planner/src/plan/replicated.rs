@@ -105,6 +105,9 @@ pub(super) fn reconcile_slots(
 fn continue_update(work: &mut Work<'_>, numbers: &BTreeSet<u32>, backlog: &Backlog) -> bool {
     let mut numbers = numbers.clone();
     numbers.extend(backlog.due(work.now));
+    // An old task that this plan stops may make room for them.
+    let waiting = work.view.waiting_tasks(work.service.id);
+    numbers.extend(waiting.map(|task| task.slot));
     let tasks = tasks_of(work, &numbers);
     let Some(mut slots) = unchanged_slots(work, &tasks) else {
         return false;

@@ -178,3 +178,47 @@ fn another_plan_follows_one_that_fills_a_network() {
         Step::Attach(0, 3, false),
     ]);
 }
+
+/// The old task of a `start-first` update fits the new constraints after all.
+#[test]
+fn new_label_ends_an_overlap() {
+    plays(&[
+        Step::RemoveNode(0),
+        Step::Create(Sketch {
+            replicas: 2,
+            update: UpdateConfig {
+                parallelism: 2,
+                order: UpdateOrder::StartFirst,
+                ..UpdateConfig::default()
+            },
+            ..sketch_of(Kind::Replicated)
+        }),
+        Step::Work,
+        Step::Constrain(0, Some(true)),
+        Step::Zone(0, true),
+    ]);
+}
+
+/// A step of an update stopped an old task, and overlooked the new task that waited for its room.
+#[test]
+fn stopped_task_makes_room_for_another_slot() {
+    plays(&[
+        Step::Create(Sketch {
+            replicas: 2,
+            max_per_node: 2,
+            update: UpdateConfig {
+                parallelism: 2,
+                monitor: 0,
+                order: UpdateOrder::StartFirst,
+                ..UpdateConfig::default()
+            },
+            ..sketch_of(Kind::Replicated)
+        }),
+        Step::Work,
+        Step::End(126, TaskState::Failed),
+        Step::RemoveNode(113),
+        Step::Update(0, 1),
+        Step::RemoveNode(110),
+        Step::Work,
+    ]);
+}
