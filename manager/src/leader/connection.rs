@@ -7,10 +7,12 @@ use tokio::sync::mpsc::error::TrySendError;
 use wsw_api::id::{NodeId, SessionId};
 use wsw_api::session::{Assignments, ManagerFrame};
 use wsw_api::spec::NodeRole;
-use wsw_api::time::{Nanos, SECOND, Time};
+use wsw_api::time::{MILLISECOND, Nanos, SECOND, Time};
 
 /// Time after which a complete set counts as taken: slow links do not delay other workers.
 const COMPLETE_SET_TIMEOUT: Nanos = SECOND;
+/// The same for a difference.
+const DIFFERENCE_TIMEOUT: Nanos = 100 * MILLISECOND;
 
 /// See the module's documentation.
 pub struct Connection {
@@ -20,8 +22,9 @@ pub struct Connection {
     pub sent_managers: Option<(u64, NodeRole)>,
     /// Frames that the worker has not read yet.
     pub waiting: VecDeque<ManagerFrame>,
-    /// Time at which its complete set was created.
+    /// Times at which its complete set and its last difference were created.
     pub complete_at: Option<Time>,
+    pub difference_at: Option<Time>,
     /// Number of the last frame of assignments.
     last_assignments: u64,
 }
@@ -34,6 +37,7 @@ impl Connection {
             sent_managers: None,
             waiting: VecDeque::new(),
             complete_at: None,
+            difference_at: None,
             last_assignments: 0,
         }
     }
@@ -56,12 +60,19 @@ impl Connection {
 
     /// True while a complete set that was created a short time ago is not taken.
     pub fn takes_set(&self, now: Time) -> bool {
+        let is_recent = |at| now.since(at) < COMPLETE_SET_TIMEOUT;
+        self.has_untaken() && self.complete_at.is_some_and(is_recent)
+    }
+
+    /// The same for a difference.
+    pub fn takes_difference(&self, now: Time) -> bool {
+        let is_recent = |at| now.since(at) < DIFFERENCE_TIMEOUT;
+        self.has_untaken() && self.difference_at.is_some_and(is_recent)
+    }
+
+    fn has_untaken(&self) -> bool {
         let frames = &self.link.frames;
-        let is_taken = self.waiting.is_empty() && frames.capacity() == frames.max_capacity();
-        !is_taken
-            && self
-                .complete_at
-                .is_some_and(|at| now.since(at) < COMPLETE_SET_TIMEOUT)
+        !self.waiting.is_empty() || frames.capacity() < frames.max_capacity()
     }
 
     /// Sends as many frames as the channel accepts, and discards those for a worker that has

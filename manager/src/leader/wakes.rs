@@ -21,7 +21,7 @@ use wsw_api::spec::{
     Annotations, Availability, EndpointSpec, NodeRole, NodeSpec, PortConfig, ServiceMode,
     ServiceSpec, TaskSpec,
 };
-use wsw_api::time::{SECOND, Time};
+use wsw_api::time::{MILLISECOND, SECOND, Time};
 use wsw_planner::dispatcher::Heartbeat;
 use wsw_planner::{ChangeSet, Store};
 
@@ -296,6 +296,32 @@ fn few_complete_sets_are_created_at_once() {
     desk.workers.send(&desk.store, desk.now);
     assert_eq!(sets(&mut workers), 100 - 2 * MAX_COMPLETE_SETS);
     assert!(!desk.workers.is_behind());
+}
+
+#[test]
+fn next_burst_waits_until_the_last_one_is_taken() {
+    let mut desk = Desk::empty();
+    let mut workers: Vec<_> = (1..=200)
+        .map(|number| desk.open(NodeId::from_bytes([number; 16]), number.into(), MAX_FRAMES))
+        .collect();
+    let send_after = |desk: &mut Desk, milliseconds: u64| {
+        desk.now = desk.now.after(milliseconds * MILLISECOND);
+        desk.workers.send(&desk.store, desk.now);
+    };
+    for _ in 0..10 {
+        send_after(&mut desk, 1_000);
+        sets(&mut workers);
+    }
+    // Workers that read nothing delay the others only for a moment.
+    for (number, wait, is_limited) in [(1, 50, true), (2, 100, false)] {
+        desk.publish(number);
+        send_after(&mut desk, 1_000);
+        send_after(&mut desk, wait);
+        let first = sets(&mut workers);
+        assert_eq!(first < 200, is_limited, "{first}");
+        send_after(&mut desk, 10);
+        assert_eq!(first + sets(&mut workers), 200);
+    }
 }
 
 #[test]

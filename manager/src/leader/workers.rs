@@ -4,8 +4,8 @@
 //! Owns: the mapping of connections to sessions, the frames queued for slow workers, and the
 //! measurements of this leadership.
 //! Invariants: a status is acknowledged after its entry is applied, never before; new assignments
-//! are created only for a worker that has taken the previous ones, at a limited rate, and complete
-//! sets only for a few workers at a time.
+//! are created only for a worker that has taken the previous ones, no faster than they are sent, and
+//! complete sets only for a few workers at a time.
 //! Never: decides what a worker is sent (`planner::dispatcher`) or how many replicas a service needs
 //! (`planner::autoscale`).
 
@@ -30,6 +30,9 @@ use wsw_planner::{ChangeSet, Store};
 /// Complete sets that their connections have not taken yet. With many published services one takes
 /// megabytes, and all workers of a cluster may return at the same moment.
 pub const MAX_COMPLETE_SETS: usize = 32;
+/// Untaken differences at which the next burst waits. The threads that send them also read the node's
+/// port: if they fell behind, the kernel would drop packets, among them Raft's.
+pub const MAX_UNTAKEN_DIFFERENCES: usize = 32;
 
 /// All workers' connections of a leader.
 pub struct Workers {
@@ -48,6 +51,8 @@ pub struct Workers {
     waiting: BTreeSet<ConnectionId>,
     /// Connections that may not have taken their complete sets yet.
     taking_sets: BTreeSet<ConnectionId>,
+    /// The same for differences.
+    taking_differences: BTreeSet<ConnectionId>,
     /// Managers of the cluster with this node as the leader. The role differs by receiver.
     managers: Managers,
     /// Counts the changes of this list.
@@ -76,6 +81,7 @@ impl Workers {
             is_full: false,
             waiting: BTreeSet::new(),
             taking_sets: BTreeSet::new(),
+            taking_differences: BTreeSet::new(),
             managers: Managers {
                 peers: Vec::new(),
                 leader: Some(own),
@@ -337,10 +343,13 @@ impl Workers {
         }
         let connections = &self.connections;
         (self.taking_sets).retain(|id| connections.get(id).is_some_and(|it| it.takes_set(now)));
+        (self.taking_differences)
+            .retain(|id| (connections.get(id)).is_some_and(|it| it.takes_difference(now)));
+        let is_congested = self.taking_differences.len() >= MAX_UNTAKEN_DIFFERENCES;
         let next = pending.partition_point(|node| *node <= self.last_served);
         pending.rotate_left(next);
         for node in pending {
-            if !self.rate.has_room(now) {
+            if is_congested || !self.rate.has_room(now) {
                 self.is_full = true;
                 break;
             }
@@ -360,6 +369,9 @@ impl Workers {
                 if is_complete {
                     self.taking_sets.insert(id);
                     connection.complete_at = Some(now);
+                } else {
+                    self.taking_differences.insert(id);
+                    connection.difference_at = Some(now);
                 }
                 // Differences do not pass the turn of those that wait for their complete sets.
                 if !self.is_full {

@@ -5,6 +5,7 @@
 use crate::credentials::Credentials;
 use crate::error::Error;
 use crate::protocol::{Protocol, STREAM_WINDOW};
+use nix::sys::socket::{setsockopt, sockopt::RcvBufForce};
 use quinn::{
     AckFrequencyConfig, ConnectionId, ConnectionIdGenerator, EndpointConfig, IdleTimeout,
     MtuDiscoveryConfig, TransportConfig, VarInt,
@@ -150,8 +151,10 @@ pub(crate) fn socket_with(
             // For all addresses: sockets that share a port need the same setting.
             socket.set_only_v6(false)?;
         }
-        // Requests a larger buffer. The kernel may grant less, which is only slower.
-        let _ = socket.set_recv_buffer_size(SOCKET_BUFFER);
+        // Requests larger buffers. Only root gets more than the kernel's limit; less is only slower.
+        if setsockopt(&socket, RcvBufForce, &SOCKET_BUFFER).is_err() {
+            let _ = socket.set_recv_buffer_size(SOCKET_BUFFER);
+        }
         let _ = socket.set_send_buffer_size(SOCKET_BUFFER);
         set(&socket)?;
         socket.bind(&addr.into())?;
