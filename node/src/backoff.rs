@@ -31,8 +31,8 @@ const EXTRA_DIAL_TIMEOUT: Duration = Duration::from_millis(750);
 /// Largest limit. With a round trip of 300 ms and 128 kbit/s an attempt takes more than a second, and
 /// a lost packet about another one.
 const MAX_DIAL_TIMEOUT: Duration = Duration::from_millis(2_500);
-/// Every so many rounds a node dials all managers, although its last leader is crowded: that one may
-/// lead no longer.
+/// One in this many rounds dials all managers even if the last known leader is at its limit of
+/// handshakes, because it may have lost the leadership.
 const CROWDED_ROUNDS: u32 = 8;
 
 /// Failed rounds of a node's attempts, each over all managers.

@@ -192,7 +192,7 @@ impl<RT: AsyncRuntime> Link<RT> {
                 tracing::info!(%manager, reason, "no session with this manager; retrying, tasks keep running");
                 *logged = Some(reason);
             }
-            // Other managers would only name it again, after a handshake with each of the crowd.
+            // Dialling the other managers would cost a handshake each, only to name this leader again.
             if cause == Error::crowded()
                 && backoff.waits_for_leader()
                 && self.record.managers().first() == Some(&manager)

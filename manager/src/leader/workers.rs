@@ -30,8 +30,8 @@ use wsw_planner::{ChangeSet, Store};
 /// Complete sets that their connections have not taken yet. With many published services one takes
 /// megabytes, and all workers of a cluster may return at the same moment.
 pub const MAX_COMPLETE_SETS: usize = 32;
-/// Untaken differences at which the next burst waits. The threads that send them also read the node's
-/// port: if they fell behind, the kernel would drop packets, among them Raft's.
+/// Unsent differences at which the leader creates no more. The threads that send them also read the
+/// node's port: if they fell behind, the kernel would drop packets, among them Raft's.
 pub const MAX_UNTAKEN_DIFFERENCES: usize = 32;
 
 /// All workers' connections of a leader.

@@ -22,8 +22,8 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(500);
 /// waiting for probes, whose interval grows.
 const IDLE_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// Keep-alive interval of a session. The leader has one with each node, so heartbeats set their pace,
-/// and [`crate::Connection::unanswered`] finds a dead one. It is longer than their interval in the
-/// largest swarm, and shorter than the 20 s after which earlier managers close a session.
+/// and [`crate::Connection::unanswered`] finds a dead one. It is longer than the heartbeats' interval in
+/// the largest swarm, and shorter than the 20 s after which managers of 0.2.0 close a session.
 const SESSION_KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// [`IDLE_TIMEOUT`] of a session, and the longest time that a dialling side can choose.
 const SESSION_IDLE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,7 +1,7 @@
 //! CPU time of a task, for all its instances together, and the limit on it.
 //!
-//! Owns: the token bucket. CPU time is measured with the thread clock around each poll of a
-//! guest, so waiting costs nothing. The bucket holds the quota of one period. A poll may overdraw
+//! Owns: the token bucket. CPU time is measured around each poll of a
+//! guest (`metered`), so waiting costs nothing. The bucket holds the quota of one period. A poll may overdraw
 //! it by at most one epoch per thread; the task then waits until the deficit is refilled.
 //! Never: reads a clock; the caller passes the time.
 

@@ -14,8 +14,8 @@ const NODES_PER_SECOND: usize = 300;
 /// Longest period that the size of a swarm causes. With a longer one, sessions would send keep-alive
 /// packets in between, which cost the leader almost as much.
 const MAX_STRETCHED_PERIOD: Nanos = 28 * SECOND;
-/// Range of the time by which a heartbeat of a stretched period may be late. A daemon can return from a
-/// crash within the shortest. QUIC repeats lost packets, so none has to cover several heartbeats.
+/// In a large swarm a heartbeat may be late by one interval, within these limits; QUIC repeats lost
+/// packets sooner. The lower limit lets a daemon return from a crash.
 const MIN_LATE_TIMEOUT: Nanos = 2_500 * MILLISECOND;
 const MAX_LATE_TIMEOUT: Nanos = 10 * SECOND;
 

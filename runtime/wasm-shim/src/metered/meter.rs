@@ -21,8 +21,8 @@ use wasmtime::{Store, UpdateDeadline};
 /// Time that each poll may compute before an epoch ends it. An instance that has waited for its next
 /// request finds its epoch over at once, and would wait for a whole round of the queue.
 const MIN_SLICE_PERIOD: Duration = Duration::from_micros(200);
-/// Longest poll that counts as CPU time in full, and the age up to which a reading of the CPU clock
-/// stands for the beginning of a poll. A poll that the kernel preempts is overcharged by at most this.
+/// Time for which a reading of the CPU clock is reused. Shorter polls are charged their wall time, so
+/// one that the kernel preempts is overcharged by at most this.
 const CPU_CLOCK_PERIOD: Duration = Duration::from_micros(500);
 
 thread_local! {
