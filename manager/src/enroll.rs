@@ -1,9 +1,9 @@
 //! Enrolment of this manager: reports its Raft id and address to the leader until the state
 //! contains them.
 //!
-//! Used by new and promoted managers, after the loss of the `raft/` directory, and after a change of
-//! address. Also keeps connections to the managers that do not lead, because an election has no
-//! time for a handshake.
+//! Used by new and promoted managers, after the loss of the `raft/` directory, after a change of
+//! address, and by a manager that was demoted and promoted again while it was away. Also keeps
+//! connections to the managers that do not lead, because an election has no time for a handshake.
 //!
 //! Never: adds the manager to Raft (the leader does).
 
@@ -20,6 +20,7 @@ use std::time::Duration;
 use wsw_api::control::{Request, Write};
 use wsw_api::id::RequestId;
 use wsw_api::object::ManagerStatus;
+use wsw_api::session::{ManagerPeer, Managers};
 use wsw_api::spec::NodeRole;
 
 /// Pause between attempts and checks: initial and longest.
@@ -34,12 +35,8 @@ pub async fn keep<RT: AsyncRuntime>(manager: Weak<Inner<RT>>, remotes: Vec<Socke
         let Some(inner) = manager.upgrade() else {
             return;
         };
-        let (own, stop) = (Manager(inner), {
-            let Some(inner) = manager.upgrade() else {
-                return;
-            };
-            inner.stop.clone()
-        });
+        let stop = inner.stop.clone();
+        let own = Manager(inner);
         if own.is_enrolled() {
             own.connect_others().await;
             pause = RETRY_BACKOFF.1;
@@ -53,6 +50,14 @@ pub async fn keep<RT: AsyncRuntime>(manager: Weak<Inner<RT>>, remotes: Vec<Socke
 }
 
 impl<RT: AsyncRuntime> Manager<RT> {
+    /// Compares the managers that the leader announces to this node with this one. A manager that
+    /// was removed from Raft receives no log any more, so its own state does not show the removal.
+    pub fn check_listed(&self, announced: &Managers) {
+        let is_listed = (announced.peers.iter()).any(|peer| peer.node == self.node_id());
+        let is_missing = announced.role == NodeRole::Manager && !is_listed;
+        *self.0.unlisted_among.lock() = is_missing.then(|| addresses(&announced.peers));
+    }
+
     fn record(&self) -> ManagerStatus {
         ManagerStatus {
             raft_id: self.raft_id(),
@@ -85,10 +90,16 @@ impl<RT: AsyncRuntime> Manager<RT> {
     fn is_enrolled(&self) -> bool {
         let store = self.store();
         let node = store.node(&self.node_id());
-        node.is_some_and(|node| {
+        let is_in_state = node.is_some_and(|node| {
             node.spec.role != NodeRole::Manager || node.manager == Some(self.record())
-        })
+        });
+        is_in_state && self.0.unlisted_among.lock().is_none()
     }
+}
+
+fn addresses(peers: &[ManagerPeer]) -> Vec<SocketAddr> {
+    let parsed = peers.iter().map(|peer| peer.addr.parse());
+    parsed.flatten().collect()
 }
 
 async fn enroll<RT: AsyncRuntime>(manager: &Manager<RT>, remotes: &[SocketAddr]) -> bool {
@@ -98,8 +109,9 @@ async fn enroll<RT: AsyncRuntime>(manager: &Manager<RT>, remotes: &[SocketAddr])
         raft_id,
         addr,
     };
+    let announced = manager.0.unlisted_among.lock().clone();
     // A member of Raft knows the leader.
-    if manager.leader().is_some() {
+    if announced.is_none() && manager.leader().is_some() {
         return manager.write(write).await.is_ok();
     }
     let Ok(id) = clock::id(&*manager.0.environment)
@@ -110,11 +122,9 @@ async fn enroll<RT: AsyncRuntime>(manager: &Manager<RT>, remotes: &[SocketAddr])
     };
     let request = PeerRequest::Write(Box::new(Request { id, write }));
     let own = manager.0.addr.get();
-    let mut known: Vec<SocketAddr> = peers(&manager.store())
-        .iter()
-        .filter_map(|peer| peer.addr.parse().ok())
-        .collect();
+    let mut known = addresses(&peers(&manager.store()));
     known.extend(remotes);
+    known.extend(announced.into_iter().flatten());
     for remote in known.into_iter().filter(|remote| *remote != own) {
         match manager
             .0

@@ -95,6 +95,7 @@ impl Parts {
             outbox,
             trusted: self.trusted,
             silent: Mutex::default(),
+            unlisted_among: Mutex::default(),
             guests: Default::default(),
             clock_warning: Mutex::default(),
             runtime,

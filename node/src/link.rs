@@ -277,6 +277,9 @@ impl<RT: AsyncRuntime> Link<RT> {
         if leads {
             self.record.learn_incarnation(managers.incarnation);
             (self.role)(managers.role);
+            if let Some(manager) = &self.manager {
+                manager.check_listed(managers);
+            }
             if managers.trust.is_some() {
                 self.trust.send_if_modified(|known| {
                     std::mem::replace(known, managers.trust.clone()) != managers.trust

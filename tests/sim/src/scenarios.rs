@@ -97,6 +97,25 @@ fn leader_that_was_demoted_while_cut_off_becomes_a_worker() {
     .unwrap();
 }
 
+/// It has left Raft meanwhile, while its own state still lists it as a member.
+#[test]
+fn manager_that_was_demoted_and_promoted_while_cut_off_rejoins() {
+    for away in [0, 2] {
+        play(async {
+            let mut small = SmallCluster::with_managers(3, None).await?;
+            small.isolate(away, true);
+            sleep(CHANGE_PERIOD).await;
+            set_role(&small, away, NodeRole::Worker).await?;
+            set_role(&small, away, NodeRole::Manager).await?;
+            small.isolate(away, false);
+            settle(&mut small.world).await?;
+            assert!(small.world.hosts[away].is_managing());
+            Ok(())
+        })
+        .unwrap();
+    }
+}
+
 /// Its session with its own node outlasts the loss of the quorum, and is replaced once.
 #[test]
 fn leader_that_regains_its_quorum_keeps_one_session() {
