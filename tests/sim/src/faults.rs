@@ -7,8 +7,10 @@
 use crate::bugs::Bug;
 use crate::chance;
 use crate::cluster::World;
+use crate::host::Host;
 use crate::operator;
 use crate::trace::event;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -16,6 +18,8 @@ use tokio::time::{Instant, sleep};
 const ON_THE_WAY: u64 = 2;
 /// Time in which a restored manager receives everything again.
 const CATCH_UP_PERIOD: Duration = Duration::from_secs(4);
+/// Time in which managers without faults elect a leader.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A fault.
 #[derive(Debug, Clone)]
@@ -79,6 +83,7 @@ pub async fn play(world: &mut World, length: Duration) {
             event!(world.common.trace, "fault: {fault:?}");
             world.begin_fault(&fault).await;
             let restored = matches!(fault, Fault::Restore(_));
+            let now = if restored { Instant::now() } else { now };
             let end = now + chance::millis(300, 5_000);
             open.push((end, fault));
             next = now + chance::millis(100, 2_500);
@@ -98,6 +103,20 @@ pub async fn play(world: &mut World, length: Duration) {
         if world.common.checks.offence().is_some() {
             return;
         }
+    }
+}
+
+/// Waits as the manual asks before the start of a restored manager: in an election it would vote for
+/// one that lacks entries.
+async fn wait_for_leader(world: &World) {
+    let deadline = Instant::now() + ELECTION_TIMEOUT;
+    let leads = |host: &Arc<Host>| {
+        let door = world.common.net.door(host.number);
+        door.is_some_and(|door| door.manager.leads())
+    };
+    while !world.hosts.iter().any(leads) {
+        assert!(Instant::now() < deadline, "the others elect no leader");
+        sleep(Duration::from_millis(50)).await;
     }
 }
 
@@ -202,7 +221,10 @@ impl World {
                 self.hosts[*voter].disk.set_vote_fuse(*calls);
                 self.hosts[*host].kill();
             }
-            Fault::Restore(host) => self.hosts[*host].restore(),
+            Fault::Restore(host) => {
+                self.hosts[*host].restore();
+                wait_for_leader(self).await;
+            }
             Fault::KillAll => self.hosts.iter().for_each(|host| host.kill()),
             Fault::Stop(host) => self.hosts[*host].stop().await,
             Fault::SlowDisk(host) => self.hosts[*host].disk.set_slow(true),
