@@ -81,8 +81,9 @@ fn is_network_full(store: &Store, service: &Service) -> bool {
         .any(|allocation| store.free_addresses(allocation).next().is_none())
 }
 
-/// Checks an update between two states: with tasks that it stopped, no more slots than its
-/// parallelism are in progress; with `start-first`, another task of the slot serves.
+/// Checks an update between two states: when it begins to replace a task that serves, no more slots
+/// than its parallelism are in progress; with `start-first`, it stops a task only while another one
+/// of the slot serves.
 pub fn check_updates(before: &Store, after: &Store) {
     for service in after.services() {
         let is_replicated = matches!(service.spec.mode, ServiceMode::Replicated { .. });
@@ -106,17 +107,20 @@ pub fn check_updates(before: &Store, after: &Store) {
                     && node.spec.availability != Availability::Drain
             })
         };
-        let stopped: Vec<&&Arc<Task>> = tasks
-            .iter()
-            .filter(|task| {
-                was_serving(task)
-                    && task.desired == DesiredState::Shutdown
-                    && task.status.state == TaskState::Running
-                    && !is_current(after, service, task)
-                    && has_healthy_node(task)
-                    && !crate::volumes::is_displaced(after, task)
-            })
-            .collect();
+        // Other tasks are replaced whatever the budget says.
+        let needs_budget = |task: &Task| {
+            was_serving(task)
+                && task.status.state == TaskState::Running
+                && !is_current(after, service, task)
+                && has_healthy_node(task)
+                && !crate::volumes::is_displaced(after, task)
+        };
+        let begins = (tasks.iter())
+            .filter(|task| before.task(&task.id).is_none())
+            .filter_map(|task| after.task(&task.replaces?))
+            .any(|old| needs_budget(old));
+        let stopped = (tasks.iter())
+            .filter(|task| task.desired == DesiredState::Shutdown && needs_budget(task));
         let config = update_config(service);
         let started = tasks.iter().filter(|task| {
             task.desired.wants_run()
@@ -128,7 +132,7 @@ pub fn check_updates(before: &Store, after: &Store) {
         });
         let started = u64::try_from(started.count()).unwrap();
         assert!(
-            stopped.is_empty() || config.parallelism == 0 || started <= config.parallelism,
+            !begins || config.parallelism == 0 || started <= config.parallelism,
             "{started} slots are in progress, the parallelism is {}",
             config.parallelism
         );
