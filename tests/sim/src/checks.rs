@@ -114,6 +114,7 @@ impl Checks {
                     "host {host}: applies {index}: {what}, {answer:?}, state {:x}",
                     state.unwrap_or(0)
                 );
+                tracing::info!(index, ?entry, "applied");
                 inner.seen.insert(
                     index,
                     FirstResult {

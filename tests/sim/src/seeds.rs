@@ -1,6 +1,7 @@
 //! Runs with random faults, one for each seed.
 //!
 //! `WSW_SIM_SEED=7 cargo test -p wsw-sim -- --nocapture replay` plays one and prints its events.
+//! `WSW_SIM_LOG=1` adds the nodes' logs and every entry.
 //! `WSW_SIM_SEEDS=1000 WSW_SIM_FIRST=1 cargo test -p wsw-sim -- many_seeds` plays a range.
 
 use crate::cluster::{Shape, run};
