@@ -1,7 +1,10 @@
 //! Workers of a swarm so large that they do not get each other's addresses until they need them.
 
 use crate::harness::overlay::{Container, create_server, tun};
-use crate::harness::{Cluster, Node, Root, free_tcp_port, get_from, guest_path, require, until};
+use crate::harness::{
+    Cluster, Node, Release, Root, Setup, Version, for_each_release, free_tcp_port, get_from,
+    guest_path, require, until,
+};
 use std::net::SocketAddr;
 use wsw_api::NodeId;
 use wsw_api::join::JoinRequest;
@@ -11,9 +14,11 @@ use wsw_node::transport::UnknownCluster;
 /// Nodes that fill the first worker's group.
 const FILLERS: usize = 128;
 
-/// Starts a manager and two workers of different groups. The nodes between them never begin a session.
-fn two_groups() -> Cluster {
-    let mut cluster = Cluster::of(1);
+for_each_release!(released_worker_reaches_other_groups);
+
+/// Starts a manager and a worker, and fills their group with nodes that never begin a session.
+fn full_group() -> Cluster {
+    let cluster = Cluster::of(1);
     let (token, manager) = (cluster.token("worker"), cluster.manager.remote());
     let manager: SocketAddr = manager.parse().expect("it is an address");
     let runtime = tokio::runtime::Runtime::new().expect("threads can be started");
@@ -34,7 +39,12 @@ fn two_groups() -> Cluster {
         let joined = runtime.block_on(target.join(&UnknownCluster, &request, key));
         joined.expect("the manager admits the node");
     }
-    let last = Cluster::apart();
+    cluster
+}
+
+/// Starts a manager and two workers of different groups.
+fn two_groups() -> Cluster {
+    let (mut cluster, last) = (full_group(), Cluster::apart());
     cluster.join(&last);
     until("the last worker to know the manager", || {
         let is_known = knows(&last, &cluster.manager);
@@ -105,4 +115,24 @@ fn containers_of_other_groups_are_reached() {
     }
     let near = Container::only(manager, "near");
     until("an answer in the network", || near.load("http://far/"));
+}
+
+fn released_worker_reaches_other_groups(version: Version) {
+    let (cluster, release) = (full_group(), Release::empty(version));
+    let old = Cluster::apart_of(Setup {
+        binary: Some(release.binary()),
+        ..Setup::default()
+    });
+    cluster.join(&old);
+    let (manager, new, hello) = (
+        &cluster.manager,
+        &cluster.workers[0],
+        guest_path("hello_http"),
+    );
+    for (name, host, entry) in [("there", new, &old), ("back", &old, new)] {
+        let port = free_tcp_port();
+        let create = format!("service create -q --name {name} {} -p {port}:80", on(host));
+        manager.line_with(&create, &[&[&hello]]).ok();
+        wait_page(entry, port, "/");
+    }
 }
