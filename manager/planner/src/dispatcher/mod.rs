@@ -4,7 +4,8 @@
 //! is down. The manager transports frames and supplies the time.
 //! Invariants: the newer session of a node fences the older; a worker gets the complete set, then
 //! differences; the cost depends on the changes, not on the size of the cluster.
-//! Never: writes the store. Frames and deadlines result in changes for the log.
+//! Never: writes the store. Frames and deadlines result in changes for the log, which the state may
+//! still lack at the next call.
 //!
 //! ```text
 //!   Hello ──> live ──frames──> live ──deadline──> (unknown, when many are silent at once) ──> down
@@ -45,7 +46,7 @@ use wsw_api::entry::Change;
 use wsw_api::error::{Error, Result};
 use wsw_api::feature::announced;
 use wsw_api::id::{NodeId, ServiceId, SessionId, TaskId};
-use wsw_api::object::{NodeDescription, NodeState, NodeStatus};
+use wsw_api::object::{Node, NodeDescription, NodeState, NodeStatus};
 use wsw_api::offline::Offline;
 use wsw_api::session::{Goodbye, MAX_LOADS, MAX_STATUSES, WorkerFrame};
 use wsw_api::task::TaskStatus;
@@ -121,7 +122,20 @@ pub struct Sessions {
 #[derive(Debug)]
 struct Session {
     id: SessionId,
+    /// Source address of the worker's packets.
+    addr: String,
     sent: AssignmentSet,
+}
+
+impl Session {
+    fn ready(&self, node: NodeId) -> Change {
+        let status = NodeStatus {
+            state: NodeState::Ready,
+            message: String::new(),
+            addr: self.addr.clone(),
+        };
+        Change::NodeStatus { id: node, status }
+    }
 }
 
 impl Sessions {
@@ -210,8 +224,11 @@ impl Sessions {
         let session = SessionId::from_bytes(mint());
         self.quiet_until = Time(0);
         let replaced = self.end(&node).map(|old| old.id);
-        let sent = AssignmentSet::new(boot, announced(description));
-        self.live.insert(node, Session { id: session, sent });
+        let live = Session {
+            id: session,
+            addr: addr.to_owned(),
+            sent: AssignmentSet::new(boot, announced(description)),
+        };
         self.unsent.insert(node);
         self.deadlines.heard(node, now, &self.heartbeat);
         let mut changes = vec![Change::NodeSession { id: node, session }];
@@ -221,17 +238,12 @@ impl Sessions {
                 description: description.clone(),
             });
         }
-        let ready = NodeStatus {
-            state: NodeState::Ready,
-            message: String::new(),
-            addr: addr.to_owned(),
-        };
-        if known.status != ready {
-            changes.push(Change::NodeStatus {
-                id: node,
-                status: ready,
-            });
+        // A node without a session is not ready, even if the state does not say so yet.
+        let is_ready = replaced.is_some() && known.status.state == NodeState::Ready;
+        if !is_ready || known.status.addr != addr {
+            changes.push(live.ready(node));
         }
+        self.live.insert(node, live);
         Ok(Welcome {
             session,
             heartbeat_ns: self.heartbeat.period,
@@ -241,19 +253,10 @@ impl Sessions {
     }
 
     /// Handles the source address of a live session's packets: returns a change if it is a new one.
-    pub fn seen_at(&self, view: &Store, node: &NodeId, addr: &str) -> Option<Change> {
-        let known = view
-            .node(node)
-            .filter(|known| known.status.addr != addr && self.live.contains_key(node))?;
-        let status = NodeStatus {
-            state: NodeState::Ready,
-            message: String::new(),
-            addr: addr.to_owned(),
-        };
-        Some(Change::NodeStatus {
-            id: known.id,
-            status,
-        })
+    pub fn seen_at(&mut self, node: NodeId, addr: String) -> Option<Change> {
+        let live = self.live.get_mut(&node).filter(|live| live.addr != addr)?;
+        live.addr = addr;
+        Some(live.ready(node))
     }
 
     /// Handles any later frame; each counts as a heartbeat. An error means that the session is
@@ -266,18 +269,16 @@ impl Sessions {
         frame: WorkerFrame,
         now: Time,
     ) -> Result<Effects> {
-        if self.live.get(&node).is_none_or(|live| live.id != session) {
+        let Some(live) = self.live.get(&node).filter(|live| live.id == session) else {
             return Err(Error::conflict(format!(
                 "session {session} of node {node} is over; begin a new one"
             )));
-        }
+        };
         self.deadlines.heard(node, now, &self.heartbeat);
         let mut received = Effects::default();
         let known = view.node(&node);
-        if let Some(known) = known.filter(|known| known.status.state == NodeState::Unknown) {
-            received
-                .changes
-                .push(status(node, NodeState::Ready, "", &known.status));
+        if known.is_some_and(|known| known.status.state == NodeState::Unknown) {
+            received.changes.push(live.ready(node));
         }
         match frame {
             WorkerFrame::Hello { .. } | WorkerFrame::Incarnation { .. } => {
@@ -415,7 +416,10 @@ impl Sessions {
                     "no heartbeat came in time; begin a new session".to_owned(),
                 ));
             }
-            if let Some(node) = view.node(&id).filter(|node| node.status.state != state) {
+            // A node that has had a deadline is not down, even if the state still says so.
+            let is_news =
+                |node: &&Arc<Node>| state == NodeState::Down || node.status.state != state;
+            if let Some(node) = view.node(&id).filter(is_news) {
                 changes.push(status(id, state, message, &node.status));
             }
         }

@@ -6,6 +6,7 @@ mod networks;
 mod peers;
 mod scaling;
 mod tables;
+mod unwritten;
 
 use super::*;
 use crate::fixture::{World, cluster, node, node_id, spec};
@@ -31,6 +32,13 @@ impl Desk {
     }
 
     fn hello(&mut self, number: u64) -> SessionId {
+        let welcome = self.welcome(number, "127.0.0.1");
+        self.commit(welcome.changes);
+        welcome.session
+    }
+
+    /// Begins a session without committing its changes.
+    fn welcome(&mut self, number: u64, addr: &str) -> Welcome {
         let description = self
             .world
             .store
@@ -40,20 +48,17 @@ impl Desk {
             .clone();
         let (store, now) = (self.world.store.clone(), self.world.now);
         let boot = SessionId::default();
-        let welcome = self
-            .sessions
+        self.sessions
             .hello(
                 &store,
                 node_id(number),
                 boot,
                 &description,
-                "127.0.0.1",
+                addr,
                 now,
                 &mut self.world.mint(),
             )
-            .unwrap();
-        self.commit(welcome.changes);
-        welcome.session
+            .unwrap()
     }
 
     fn commit(&mut self, changes: Vec<Change>) {
