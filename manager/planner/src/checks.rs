@@ -122,8 +122,14 @@ pub fn check_updates(before: &Store, after: &Store) {
         let stopped = (tasks.iter())
             .filter(|task| task.desired == DesiredState::Shutdown && needs_budget(task));
         let config = update_config(service);
+        // The update goes on without the slots that an offline node keeps.
+        let is_offline = |slot: u32| {
+            let mut tasks = after.tasks_of_slot(&service.id, slot);
+            tasks.any(|task| task.desired.wants_run() && after.is_kept_offline(task))
+        };
         let started = tasks.iter().filter(|task| {
             task.desired.wants_run()
+                && !is_offline(task.slot)
                 && task.status.state < TaskState::Running
                 && task.meta.created_at >= status.started_at
                 && task.replaces.is_some()
