@@ -106,8 +106,11 @@ fn check_recovery(world: &mut World) {
         // Jobs with a schedule always have a next run.
         let mut services = world.store.services();
         let has_jobs = services.any(|service| service.spec.mode.is_job());
+        // A task that has failed during its restart delay is replaced when that is over.
+        let rests = (world.store.tasks())
+            .any(|task| !task.status.state.is_live() && task.restart_at > Some(world.now));
         match next {
-            Some(at) if is_quiet && !has_jobs => world.now = world.now.max(at),
+            Some(at) if is_quiet && (!has_jobs || rests) => world.now = world.now.max(at),
             _ if is_quiet => break,
             _ => {}
         }
