@@ -50,8 +50,8 @@ pub async fn keep<RT: AsyncRuntime>(manager: Weak<Inner<RT>>, remotes: Vec<Socke
 }
 
 impl<RT: AsyncRuntime> Manager<RT> {
-    /// Compares the managers that the leader announces to this node with this one. A manager that
-    /// was removed from Raft receives no log any more, so its own state does not show the removal.
+    /// Starts an enrolment if the leader's list of managers lacks this one. A manager that was
+    /// removed from Raft receives no more entries, so its own state does not show the removal.
     pub fn check_listed(&self, announced: &Managers) {
         let is_listed = (announced.peers.iter()).any(|peer| peer.node == self.node_id());
         let is_missing = announced.role == NodeRole::Manager && !is_listed;
@@ -86,7 +86,7 @@ impl<RT: AsyncRuntime> Manager<RT> {
         let _answers = futures_util::future::join_all(asked).await;
     }
 
-    /// Reports whether the state is up to date, or the node is no manager.
+    /// True if neither the state nor the leader's list calls for an enrolment.
     fn is_enrolled(&self) -> bool {
         let store = self.store();
         let node = store.node(&self.node_id());

@@ -58,7 +58,7 @@ pub(crate) struct Inner<RT: AsyncRuntime> {
     pub trusted: Vec<NodeId>,
     /// Raft ids of the managers that the leader last reported as not answering.
     pub silent: Mutex<Vec<RaftId>>,
-    /// Addresses of the managers that the leader has announced, while this one is missing among them.
+    /// Addresses in the leader's list of managers, while that list lacks this manager.
     pub unlisted_among: Mutex<Option<Vec<SocketAddr>>>,
     pub guests: crate::guest_share::GuestShare,
     /// Set while the clock differs from the leader's.

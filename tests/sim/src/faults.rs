@@ -106,8 +106,8 @@ pub async fn play(world: &mut World, length: Duration) {
     }
 }
 
-/// Waits as the manual asks before the start of a restored manager: in an election it would vote for
-/// one that lacks entries.
+/// Waits until a manager leads. A restored manager must not start earlier: its vote could elect one
+/// that lacks entries.
 async fn wait_for_leader(world: &World) {
     let deadline = Instant::now() + ELECTION_TIMEOUT;
     let leads = |host: &Arc<Host>| {

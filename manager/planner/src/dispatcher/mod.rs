@@ -238,7 +238,7 @@ impl Sessions {
                 description: description.clone(),
             });
         }
-        // A node without a session is not ready, even if the state does not say so yet.
+        // Without an earlier session, a change to down may still be waiting for the log.
         let is_ready = replaced.is_some() && known.status.state == NodeState::Ready;
         if !is_ready || known.status.addr != addr {
             changes.push(live.ready(node));
@@ -416,7 +416,7 @@ impl Sessions {
                     "no heartbeat came in time; begin a new session".to_owned(),
                 ));
             }
-            // A node that has had a deadline is not down, even if the state still says so.
+            // If the state says down, a change to ready is still waiting for the log.
             let is_news =
                 |node: &&Arc<Node>| state == NodeState::Down || node.status.state != state;
             if let Some(node) = view.node(&id).filter(is_news) {
