@@ -46,7 +46,7 @@ use crate::object::NodeDescription;
 /// Level of the first release.
 pub const FIRST_LEVEL: u32 = 1;
 /// Highest level that this version reads and writes.
-pub const LATEST_LEVEL: u32 = 11;
+pub const LATEST_LEVEL: u32 = 12;
 
 /// Engine label that announces a node's level.
 const LABEL: &str = "wsw.feature-level";
