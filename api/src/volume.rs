@@ -4,6 +4,7 @@
 
 mod backup;
 mod claim;
+pub mod data;
 mod moving;
 pub mod settings;
 

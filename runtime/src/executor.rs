@@ -22,6 +22,7 @@ use wsw_api::health::Check;
 use wsw_api::log::Stream;
 use wsw_api::overlay::Attachment;
 use wsw_api::payload::{AssignedPayload, PayloadData};
+use wsw_api::placeholders::Fields;
 use wsw_api::registry::RegistryAuth;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::sandbox::Sandbox;
@@ -64,6 +65,20 @@ pub struct TaskRequest {
 }
 
 impl TaskRequest {
+    /// Values for placeholders.
+    pub fn fields(&self) -> Fields<'_> {
+        Fields {
+            service: self.service,
+            service_name: &self.service_name,
+            service_labels: &self.service_labels,
+            node: self.node,
+            hostname: &self.hostname,
+            architecture: wsw_images::machine(),
+            task: self.task,
+            slot: self.slot,
+        }
+    }
+
     /// Settings that standalone containers have, and services by labels.
     pub(crate) fn host(&self) -> Option<&HostOptions> {
         let own = self.standalone.as_ref().map(|it| &it.settings.host);

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use wsw_api::image::Image;
 use wsw_api::mount::{NOT_ON_ROOT, is_root};
-use wsw_api::placeholders::Fields;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::{ContainerSpec, TaskSpec};
 
@@ -85,20 +84,6 @@ pub(crate) fn merged<'a>(variables: impl Iterator<Item = &'a String>) -> Vec<Str
     merged.into_iter().flatten().cloned().collect()
 }
 
-/// Values for placeholders.
-pub(crate) fn fields(request: &TaskRequest) -> Fields<'_> {
-    Fields {
-        service: request.service,
-        service_name: &request.service_name,
-        service_labels: &request.service_labels,
-        node: request.node,
-        hostname: &request.hostname,
-        architecture: wsw_images::machine(),
-        task: request.task,
-        slot: request.slot,
-    }
-}
-
 /// Replaces the placeholders in the request's spec. A standalone container has none.
 pub(crate) fn expanded(request: &TaskRequest) -> Result<TaskRequest> {
     if request.standalone.is_some() {
@@ -107,7 +92,7 @@ pub(crate) fn expanded(request: &TaskRequest) -> Result<TaskRequest> {
     let container = request
         .spec
         .container
-        .expanded(&fields(request))
+        .expanded(&request.fields())
         .map_err(Error::Invalid)?;
     let spec = if container == request.spec.container {
         Arc::clone(&request.spec)

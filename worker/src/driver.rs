@@ -14,7 +14,8 @@ use crate::board::Board;
 use crate::call_limits::{CallLimits, MAX_ATTEMPTS, pause};
 use crate::clock;
 use crate::health::HealthChecker;
-use crate::step::{Action, Event, Facts, Stop, step};
+use crate::step::{Action, Event, Facts, Stop, Target, step};
+use crate::writers::Access;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,23 +24,11 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::health::State;
 use wsw_api::task::UNHEALTHY;
-use wsw_api::{DesiredState, TaskId, TaskState, TaskStatus};
+use wsw_api::{TaskId, TaskState, TaskStatus};
 use wsw_runtime::{Controller, Error, Exit};
 
 /// Time after which SIGKILL is sent again.
 const KILL_RETRY_INTERVAL: Duration = Duration::from_secs(10);
-
-/// Desired state of a task, set by the agent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Target {
-    pub desired: DesiredState,
-    /// The node leaves the swarm: stop without a grace period.
-    pub kill: bool,
-    /// The node runs the task on its own, so it does not wait for a leader's first assignment.
-    pub is_kept: bool,
-    /// The exit status is committed and stored, or the task was removed: the bundle may be removed.
-    pub may_release: bool,
-}
 
 /// Parameters of a driver.
 pub struct Driver {
@@ -54,6 +43,8 @@ pub struct Driver {
     pub target: watch::Receiver<Target>,
     pub board: Arc<Board>,
     pub limits: Arc<CallLimits>,
+    /// Present while a task with data may write to it.
+    pub access: Option<Access>,
 }
 
 type Call<T> = BoxFuture<'static, Result<T, Error>>;

@@ -47,6 +47,7 @@ mod tasks;
 mod tests;
 mod usage;
 mod worker;
+mod writers;
 
 pub use containers::{Container, Containers};
 pub use description::describe_node;

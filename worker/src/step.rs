@@ -15,6 +15,18 @@
 use wsw_api::health::State;
 use wsw_api::{DesiredState, TaskState};
 
+/// Desired state of a task, set by the agent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Target {
+    pub desired: DesiredState,
+    /// The node leaves the swarm: stop without a grace period.
+    pub kill: bool,
+    /// The node runs the task on its own, so it does not wait for a leader's first assignment.
+    pub is_kept: bool,
+    /// The exit status is committed and stored, or the task was removed: the bundle may be removed.
+    pub may_release: bool,
+}
+
 /// Progress of stopping a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stop {

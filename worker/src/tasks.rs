@@ -14,11 +14,12 @@ mod start;
 use crate::board::Board;
 use crate::call_limits::CallLimits;
 use crate::disk::{Disk, WriteResult};
-use crate::driver::Target;
 use crate::logs::paths::log_path;
 use crate::session::SentStatuses;
 use crate::set::{Set, TaskEntry};
+use crate::step::Target;
 use crate::store::{Record, StoredState, StoredTask};
+use crate::writers::Writers;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -63,6 +64,7 @@ pub struct Tasks {
     board: Arc<Board>,
     executor: Arc<dyn Executor>,
     limits: Arc<CallLimits>,
+    writers: Arc<Writers>,
     drivers: JoinSet<TaskId>,
     targets: BTreeMap<TaskId, watch::Sender<Target>>,
     /// New tasks without a driver, until a manager has sent what they need.
@@ -132,6 +134,7 @@ impl Tasks {
             disk,
             context,
             board,
+            writers: Writers::new(executor.volume_store()),
             executor,
             limits: Arc::default(),
             drivers,
@@ -151,8 +154,10 @@ impl Tasks {
     /// and volumes.
     fn reap(&mut self, task: TaskId, controller: Arc<dyn Controller>, stays: bool) {
         let (limits, executor) = (Arc::clone(&self.limits), Arc::clone(&self.executor));
+        let access = self.writers.add_unknown(task);
         self.reapers.spawn(async move {
             limits.release(task, &*controller, stays).await;
+            drop(access);
             if !stays {
                 executor.forget(task, true).await;
             }
@@ -206,6 +211,17 @@ impl Tasks {
             self.executor.set_dialer(Arc::clone(&self.context.dialer));
         }
         let mut change = self.set.apply(frame);
+        // Stops come first: a task that starts has to see those that it must wait for.
+        let is_wanted = |id: &&TaskId| {
+            self.set
+                .tasks
+                .get(id)
+                .is_some_and(|it| it.desired().wants_run())
+        };
+        let (starts, stops): (Vec<_>, Vec<_>) = change.changed.iter().partition(is_wanted);
+        for id in stops.into_iter().chain(starts) {
+            self.update_target(*id);
+        }
         // Before the return without changes: payloads and credentials do not count as such.
         self.start_waiting();
         if concerns_dependencies {
@@ -215,9 +231,6 @@ impl Tasks {
             self.resolve_unlisted();
             self.start_write();
             return false;
-        }
-        for id in &change.changed {
-            self.update_target(*id);
         }
         for id in &change.added {
             if let Some(entry) = self.set.tasks.get(id) {

@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 
 /// Prefix of all these labels. A change of them replaces no task.
 pub const PREFIX: &str = crate::labels::VOLUME_PREFIX;
-/// `cluster` (the default) for a volume with one home; `node` for one of its own on each node.
+/// `cluster` for a volume with one home; `node` for one of its own on each node. Without the label a
+/// volume has one home unless several replicas name it.
 pub const SCOPE: &str = "wsw.volume.scope";
 /// `manual` (the default); `drain` moves the volume when its home is drained.
 pub const MOVE: &str = "wsw.volume.move";
@@ -163,6 +164,12 @@ impl<'a> BackupSettings<'a> {
 /// specific first.
 pub fn is_per_node<'a>(places: impl IntoIterator<Item = &'a Labels>) -> bool {
     first(SCOPE, places) == Some("node")
+}
+
+/// True if the scope `cluster` is set by name, as `wsw deploy` does: then all replicas share one copy.
+/// `places` as in [`is_per_node`].
+pub fn has_one_home<'a>(places: impl IntoIterator<Item = &'a Labels>) -> bool {
+    first(SCOPE, places) == Some("cluster")
 }
 
 /// True if a drain moves the volume; `places` as in [`is_per_node`].

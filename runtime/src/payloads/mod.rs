@@ -16,7 +16,6 @@ mod targets;
 pub(crate) mod tests;
 
 use crate::executor::TaskRequest;
-use crate::process_spec::fields;
 use std::borrow::Cow;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -232,7 +231,7 @@ pub(crate) fn content<'a>(
     }
     let container = &request.spec.container;
     let fields = PayloadFields {
-        task: fields(request),
+        task: request.fields(),
         env: &container.env,
         references: &container.payloads,
         payloads: &request.payloads,

@@ -6,7 +6,7 @@
 use crate::executor::TaskRequest;
 use crate::mounts::GuestDirectory;
 use crate::payloads;
-use crate::process_spec::{args, cwd, fields, hostname, merged};
+use crate::process_spec::{args, cwd, hostname, merged};
 use oci_spec::runtime::{Linux, LinuxCpu, LinuxMemory, LinuxResources, Mount, Process, Root, Spec};
 use std::collections::HashMap;
 use wsw_api::application::ApplicationBundle;
@@ -114,7 +114,7 @@ fn env(request: &TaskRequest, image: &Image) -> Vec<String> {
     // A standalone container has a name of its own, and no slot.
     let name = match request.standalone {
         Some(_) => request.service_name.clone(),
-        None => fields(request).task_name(),
+        None => request.fields().task_name(),
     };
     let own = [
         format!("WSW_TASK_ID={}", request.task),

@@ -6,6 +6,7 @@
 use super::{Run, changed};
 use crate::clock;
 use crate::step::{Event, Stop};
+use crate::writers::Access;
 use std::time::Duration;
 use tokio::time::Instant;
 use wsw_api::event::What;
@@ -24,6 +25,7 @@ impl Run {
         let is_killed = is_unhealthy && !self.driver.controller.handles_signals();
         let how = if is_killed { Stop::Killed } else { how };
         self.facts.stop = how;
+        self.driver.access.iter().for_each(Access::mark_stopping);
         let begun = Instant::now();
         // An unhealthy task is not trusted to answer.
         let drains = how == Stop::Requested && !is_unhealthy;
@@ -85,6 +87,11 @@ impl Run {
         {
             self.driver.board.emit(self.driver.task, What::OutOfMemory);
         }
+        // After an error of the runtime the process may live until its bundle is removed.
+        if self.exit.is_some() || !self.facts.started {
+            self.driver.access = None;
+        }
+        self.driver.access.iter().for_each(Access::mark_stopping);
         self.facts.state = state;
         let at = clock::now();
         let mut status = TaskStatus::new(state, at, message);

@@ -5,6 +5,7 @@
 use super::{Driver, Run, changed, waits};
 use crate::health::HealthChecker;
 use crate::step::Event;
+use crate::writers::Access;
 use std::sync::Arc;
 use wsw_api::TaskState;
 use wsw_api::health::State;
@@ -63,16 +64,23 @@ impl Run {
             board,
             target,
             controller,
+            access,
             ..
         } = &mut self.driver;
         let (task, state) = (*task, self.facts.state);
+        let report = |why| board.post(task, waits(state, why));
         let admitted = async {
-            let permit = limits.starts.acquire().await;
-            limits
-                .admission
-                .wait_for_memory(|why| board.post(task, waits(state, why)))
-                .await;
-            permit
+            loop {
+                if let Some(access) = &*access {
+                    access.wait(report).await;
+                }
+                let permit = limits.starts.acquire().await;
+                limits.admission.wait_for_memory(report).await;
+                // Another task may have been told to stop meanwhile.
+                if access.as_ref().and_then(Access::obstacle).is_none() {
+                    return permit;
+                }
+            }
         };
         let permit = tokio::select! {
             permit = admitted => permit,

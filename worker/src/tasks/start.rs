@@ -6,9 +6,10 @@
 use super::Tasks;
 use crate::clock;
 use crate::disk::WriteResult;
-use crate::driver::{Driver, Target, waits};
+use crate::driver::{Driver, waits};
 use crate::execs;
 use crate::set::TaskEntry;
+use crate::step::Target;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -238,14 +239,15 @@ impl Tasks {
         }
         let grace = Duration::from_nanos(template.spec.container.stop_grace());
         let started = controller.is_some() && state >= TaskState::Starting;
-        let controller =
-            controller.unwrap_or_else(|| self.executor.controller(self.request(task, &template)));
         let (sender, target) = watch::channel(Target {
             desired,
             kill: false,
             is_kept: false,
             may_release: removed,
         });
+        let request = self.request(task, &template);
+        let access = self.writers.add(&request, &target);
+        let controller = controller.unwrap_or_else(|| self.executor.controller(request));
         self.targets.insert(task.id, sender);
         self.board.controllers.put(task.id, Arc::clone(&controller));
         let (board, limits) = (Arc::clone(&self.board), Arc::clone(&self.limits));
@@ -259,6 +261,7 @@ impl Tasks {
                 target,
                 board,
                 limits,
+                access,
             }
             .run(),
         );

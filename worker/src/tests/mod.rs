@@ -18,3 +18,4 @@ mod standalone;
 mod standalone_exits;
 mod stored;
 mod udp;
+mod writers;

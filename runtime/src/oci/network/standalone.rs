@@ -98,7 +98,7 @@ fn attach_to_lan(
     let has_bridge = lacks_way_out || !request.ports.is_empty();
     let attached = oci.network.attach(task, overlay, has_bridge, &oci.router)?;
     let joined = ContainerRecord {
-        name: crate::process_spec::fields(request).task_name(),
+        name: request.fields().task_name(),
         hostname: hostname(request),
         dns: request.spec.container.confinement.dns.clone(),
         is_standalone: !has_bridge,
