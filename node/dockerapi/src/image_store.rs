@@ -55,6 +55,14 @@ pub trait ImageStore: Send + Sync + 'static {
     /// Fails if the image of a new service is a Wasm image at a registry that cannot run here. An
     /// image that cannot be checked within seconds is accepted.
     async fn image_check(&self, reference: &str, auth: Option<RegistryAuth>) -> Result<()>;
+    /// Returns the paths that a container image declares as volumes, without pulling it.
+    async fn image_volumes(
+        &self,
+        reference: &str,
+        _auth: Option<RegistryAuth>,
+    ) -> Result<Vec<String>> {
+        Ok(self.image(reference).await?.volumes)
+    }
     /// Lets a second node copy an image that is at no registry. Returns a warning if that fails.
     async fn image_spread(&self, _reference: &str, _platforms: &[Platform]) -> Option<String> {
         None

@@ -337,6 +337,14 @@ impl ImageStore for DaemonBackend {
         }
     }
 
+    async fn image_volumes(
+        &self,
+        reference: &str,
+        auth: Option<RegistryAuth>,
+    ) -> Result<Vec<String>> {
+        self.store().declared_volumes(reference, auth).await
+    }
+
     async fn image_spread(&self, reference: &str, platforms: &[Platform]) -> Option<String> {
         let here = self.store().of_task(reference).ok();
         here.filter(|image| image.repo_digests.is_empty() && reference.contains('@'))?;

@@ -9,7 +9,7 @@
 //!
 //! ```text
 //! archives, builds   load  save  assemble  lists  temporary  sources
-//! registries         pull  locate  fetch  push  login  admission
+//! registries         pull  locate  fetch  push  login  admission  declared
 //! other nodes        peers  peer_blobs  origins
 //! Wasm               code  arrivals  offers  compilations  guest_files
 //! names, removal     names  history  claims  prune
@@ -21,6 +21,7 @@ mod assemble;
 mod claims;
 mod code;
 mod compilations;
+mod declared;
 mod fetch;
 mod guest_files;
 mod history;

@@ -295,7 +295,7 @@ async fn manifest(
 }
 
 /// Reads a whole document and verifies it. Returns it with the peer that sent it.
-async fn document(peers: &dyn Peers, digest: &str) -> Result<Option<(Vec<u8>, String)>> {
+pub(super) async fn document(peers: &dyn Peers, digest: &str) -> Result<Option<(Vec<u8>, String)>> {
     let unreadable = |error: io::Error| Error::Temporary(format!("manifest {digest}: {error}"));
     let mut avoid = BTreeSet::new();
     while avoid.len() < MAX_DAMAGED {

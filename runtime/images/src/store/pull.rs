@@ -135,6 +135,18 @@ impl Images {
         session: &Session,
         manifest: &ImageManifest,
     ) -> Result<Platform, Failure> {
+        Ok(platform_of(
+            manifest,
+            &self.fetch_configuration(session, manifest).await?,
+        ))
+    }
+
+    /// Downloads the configuration of an image.
+    pub(super) async fn fetch_configuration(
+        &self,
+        session: &Session,
+        manifest: &ImageManifest,
+    ) -> Result<Vec<u8>, Failure> {
         let config = manifest.config();
         if config.size() > MAX_JSON {
             return Err(Error::Invalid(format!(
@@ -153,8 +165,7 @@ impl Images {
         self.downloads
             .fetch(session, self.blobs(), &want, &path, &Sink::default())
             .await?;
-        let bytes = std::fs::read(&path).map_err(|e| Error::io("read a configuration", &e))?;
-        Ok(platform_of(manifest, &bytes))
+        Ok(std::fs::read(&path).map_err(|e| Error::io("read a configuration", &e))?)
     }
 
     /// Pulls an image and reports each step.
