@@ -94,6 +94,8 @@ pub enum Feature {
     PeerApi,
     /// Rows of nodes and of tasks in networks as records of a fixed size, for workers.
     PackedRows,
+    /// One claimed volume for several replicas, and the question of a release about a node's data.
+    KeptData,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -116,6 +118,7 @@ impl Feature {
             Self::Gateway => 9,
             Self::Releases | Self::ServiceOptions | Self::PeerApi => 10,
             Self::PackedRows => 11,
+            Self::KeptData => 12,
             Self::Test => 1_000,
         }
     }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use wsw_api::automation::STACK;
 use wsw_api::object::Service;
 use wsw_api::payload::{PayloadData, PayloadKind};
+use wsw_api::spec::ServiceSpec;
 use wsw_api::volume::settings::{self, BACKUP_SECRET, BACKUP_TO, BackupSettings};
 use wsw_api::volume::{Repository, VolumeClaim, credentials};
 
@@ -54,19 +55,24 @@ pub fn configured(view: &Store) -> BTreeMap<&str, Configured<'_>> {
 }
 
 impl Configured<'_> {
-    /// Repository that the labels name. A secret of the service's stack comes first.
+    /// Repository that the labels name.
     pub(crate) fn repository(&self, view: &Store) -> Result<Repository, String> {
         let missing = |label| format!("it has no label {label}");
         let to = self.settings.to.ok_or_else(|| missing(BACKUP_TO))?;
         let secret = self.settings.secret.ok_or_else(|| missing(BACKUP_SECRET))?;
-        let stack = self.service.spec.annotations.labels.get(STACK);
-        let in_stack = stack.map(|stack| format!("{stack}_{secret}"));
-        let exists = |name: &String| view.payload_by_name(PayloadKind::Secret, name).is_some();
         Ok(Repository {
             url: url(to, &self.claim.name),
-            secret: in_stack.filter(exists).unwrap_or_else(|| secret.to_owned()),
+            secret: secret_name(view, &self.service.spec, secret),
         })
     }
+}
+
+/// Returns the name of the secret that a label means. One of the service's stack comes first.
+pub(crate) fn secret_name(view: &Store, spec: &ServiceSpec, given: &str) -> String {
+    let stack = spec.annotations.labels.get(STACK);
+    let in_stack = stack.map(|stack| format!("{stack}_{given}"));
+    let exists = |name: &String| view.payload_by_name(PayloadKind::Secret, name).is_some();
+    in_stack.filter(exists).unwrap_or_else(|| given.to_owned())
 }
 
 /// A repository for each volume: no two nodes create or lock the same one.
@@ -104,7 +110,11 @@ pub fn repository(
 
 /// Returns the content of a repository's secret, if it has valid credentials.
 pub fn secret<'a>(view: &'a Store, repository: &Repository) -> Result<&'a PayloadData, String> {
-    let name = &repository.secret;
+    credentials_of(view, &repository.secret)
+}
+
+/// The same for a secret by its name.
+pub(crate) fn credentials_of<'a>(view: &'a Store, name: &str) -> Result<&'a PayloadData, String> {
     let secret = view.payload_by_name(PayloadKind::Secret, name);
     let data = &secret
         .ok_or_else(|| format!("secret {name} not found"))?

@@ -204,6 +204,17 @@ impl World {
         plan
     }
 
+    /// The same with the steps of releases, as one round of the leader.
+    pub(crate) fn lead(&mut self) {
+        let mut draft = Draft::new(&self.store, self.now);
+        let mut agenda = std::mem::take(&mut self.agenda);
+        draft.plan(&mut agenda, &mut self.mint());
+        self.agenda = agenda;
+        for entry in draft.finish() {
+            assert_eq!(self.commit(&entry), ApplyResult::Done);
+        }
+    }
+
     /// Reports the status of every worker: wanted tasks run, others have terminated.
     pub(crate) fn work(&mut self) {
         let tasks: Vec<Arc<Task>> = self.store.tasks().cloned().collect();

@@ -4,13 +4,15 @@
 //! mounts a plain volume of its name, unless the service is global or has the scope `node`.
 //! Never: changes a claim (`plan/claims.rs`, `control/volume.rs`).
 
-use crate::Store;
+use crate::{Store, kept};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use wsw_api::feature::Feature;
+use wsw_api::image::Image;
 use wsw_api::labels;
 use wsw_api::object::{NodeState, Service, Template};
 use wsw_api::placeholders::Fields;
-use wsw_api::spec::{Availability, Mount, ServiceMode};
+use wsw_api::spec::{Annotations, Availability, Mount, ServiceMode, ServiceSpec};
 use wsw_api::volume::settings::BackupSettings;
 use wsw_api::volume::{ClaimState, VolumeClaim, settings};
 use wsw_api::{DesiredState, NodeId, ServiceId, Task, TaskId, TaskState};
@@ -21,6 +23,16 @@ pub struct Mounted<'a> {
     view: &'a Store,
     service: &'a Service,
     template: &'a Template,
+}
+
+/// A volume of a template.
+#[derive(Clone, Copy)]
+struct Source<'a> {
+    /// With its placeholders.
+    name: &'a str,
+    writes: bool,
+    /// All replicas are to share it.
+    has_one_home: bool,
 }
 
 impl<'a> Mounted<'a> {
@@ -44,51 +56,57 @@ impl<'a> Mounted<'a> {
         (has_any && !service.spec.mode.is_global() && view.claims_volumes()).then_some(mounted)
     }
 
-    /// Names with their placeholders, each with true if it is writable.
-    fn sources(self) -> impl Iterator<Item = (&'a str, bool)> {
+    /// Volumes that claims can bind.
+    fn sources(self) -> impl Iterator<Item = Source<'a>> {
         let (container, spec) = (&self.template.spec.container, &self.service.spec);
         let labels = &spec.annotations.labels;
+        let mounts = container
+            .mounts
+            .iter()
+            .filter(|mount| mount.is_plain_volume());
         // The scope is that of the current spec, since a change of it replaces no task.
-        let is_bound = move |mount: &&Mount| {
+        let mounts = mounts.map(move |mount| {
             let mut current = spec.task.container.mounts.iter();
             let current = current.find(|current| current.source == mount.source);
             let own = current.unwrap_or(mount).labels();
-            mount.is_plain_volume() && !settings::is_per_node(own.into_iter().chain([labels]))
-        };
-        let stores = labels::volumes(&container.labels);
-        let stores = stores.filter(move |_| !settings::is_per_node([labels]));
-        (container.mounts.iter().filter(is_bound))
-            .map(|mount| (mount.source.as_str(), !mount.read_only))
-            .chain(stores.map(|(_, name)| (name, true)))
-    }
-
-    /// Replaces the placeholders of a name. Those of node and task get made-up values, which differ
-    /// with `sample`.
-    fn expand(self, source: &str, slot: u32, sample: u8) -> Option<String> {
-        let text = if sample == 0 { "a" } else { "b" };
-        let fields = Fields {
-            service: self.service.id,
-            service_name: &self.template.annotations.name,
-            service_labels: &self.template.annotations.labels,
-            node: NodeId::from_bytes([sample; 16]),
-            hostname: text,
-            architecture: text,
-            task: TaskId::from_bytes([sample; 16]),
-            slot,
-        };
-        fields.expand(source).ok()
+            (mount.source.as_str(), !mount.read_only, own)
+        });
+        let stores = labels::volumes(&container.labels).map(|(_, name)| (name, true, None));
+        mounts.chain(stores).filter_map(move |(name, writes, own)| {
+            let places = || own.into_iter().chain([labels]);
+            (!settings::is_per_node(places())).then(|| Source {
+                name,
+                writes,
+                has_one_home: settings::has_one_home(places())
+                    && self.view.knows(Feature::KeptData),
+            })
+        })
     }
 
     /// Name of a slot's volume; none if it depends on node or task.
-    fn name(self, source: &str, slot: u32) -> Option<String> {
-        let name = self.expand(source, slot, 0)?;
-        (name == source || self.expand(source, slot, 1)? == name).then_some(name)
+    fn name(self, source: Source<'_>, slot: u32) -> Option<String> {
+        slot_name(
+            self.service.id,
+            &self.template.annotations,
+            source.name,
+            slot,
+        )
+    }
+
+    /// True if each slot has a volume of its own by this source.
+    fn is_per_slot(self, source: Source<'_>, slot: u32) -> bool {
+        self.name(source, slot) != self.name(source, slot.wrapping_add(1))
+    }
+
+    /// True if slots have volumes of their own.
+    pub(crate) fn has_slot_volumes(self) -> bool {
+        self.sources().any(|source| self.is_per_slot(source, 1))
     }
 
     /// Names of a slot's volumes.
     pub fn names(self, slot: u32) -> impl Iterator<Item = String> {
         self.sources()
-            .filter_map(move |(source, _)| self.name(source, slot))
+            .filter_map(move |source| self.name(source, slot))
     }
 
     /// Claims that bind a slot's tasks.
@@ -98,21 +116,32 @@ impl<'a> Mounted<'a> {
             .filter(|claim| claim.binds())
     }
 
-    /// Volumes that a slot claims if nothing else has: the writable ones that no other slot names.
+    /// Volumes that a slot claims if nothing else has: the writable ones that no other slot names, and
+    /// those that the slots are to share.
     pub fn claimable(self, slot: u32) -> impl Iterator<Item = String> {
-        let slots = match self.service.spec.mode {
+        let is_alone = self.slot_count() <= 1;
+        let claimable = self.sources().filter(move |source| {
+            source.writes && (is_alone || source.has_one_home || self.is_per_slot(*source, slot))
+        });
+        claimable.filter_map(move |source| self.name(source, slot))
+    }
+
+    /// Claimable volumes that a slot shares with others.
+    pub(crate) fn shared(self, slot: u32) -> impl Iterator<Item = String> {
+        let has_others = self.slot_count() > 1;
+        let shared = self.sources().filter(move |source| {
+            has_others && source.writes && source.has_one_home && !self.is_per_slot(*source, slot)
+        });
+        shared.filter_map(move |source| self.name(source, slot))
+    }
+
+    fn slot_count(self) -> u64 {
+        match self.service.spec.mode {
             ServiceMode::ReplicatedJob {
                 total_completions, ..
             } => total_completions,
             _ => self.view.replicas(self.service),
-        };
-        let writable = self.sources().filter(|(_, is_writable)| *is_writable);
-        writable.filter_map(move |(source, _)| {
-            let is_own = |name: &String| {
-                slots <= 1 || self.name(source, slot.wrapping_add(1)).as_ref() != Some(name)
-            };
-            self.name(source, slot).filter(is_own)
-        })
+        }
     }
 
     /// True if a drain moves the volumes of a slot: they stay together, so one label suffices.
@@ -142,10 +171,10 @@ impl<'a> Mounted<'a> {
         slot: u32,
     ) -> impl Iterator<Item = (&'a Arc<VolumeClaim>, BackupSettings<'a>)> {
         let spec = &self.service.spec;
-        self.sources().filter_map(move |(source, _)| {
+        self.sources().filter_map(move |source| {
             let claim = self.view.volume_claim(&self.name(source, slot)?)?;
             let mut mounts = spec.task.container.mounts.iter();
-            let own = mounts.find(|mount| mount.source == source);
+            let own = mounts.find(|mount| mount.source == source.name);
             let places = own.and_then(Mount::labels).into_iter();
             let places: Vec<_> = places.chain([&spec.annotations.labels]).collect();
             claim
@@ -159,6 +188,31 @@ impl<'a> Mounted<'a> {
         let tasks = self.view.tasks_of_service(&self.service.id);
         tasks.map(|task| task.slot).chain([1]).collect()
     }
+}
+
+/// Replaces the placeholders in the name of a slot's volume; none if it depends on node or task.
+pub(crate) fn slot_name(
+    service: ServiceId,
+    annotations: &Annotations,
+    source: &str,
+    slot: u32,
+) -> Option<String> {
+    // Node and task get made-up values, which differ with `sample`.
+    let expand = |sample: u8, text: &str| {
+        let fields = Fields {
+            service,
+            service_name: &annotations.name,
+            service_labels: &annotations.labels,
+            node: NodeId::from_bytes([sample; 16]),
+            hostname: text,
+            architecture: text,
+            task: TaskId::from_bytes([sample; 16]),
+            slot,
+        };
+        fields.expand(source).ok()
+    };
+    let name = expand(0, "a")?;
+    (name == source || expand(1, "b")? == name).then_some(name)
 }
 
 /// Returns the claim that keeps a task and its successors on the task's node.
@@ -191,6 +245,22 @@ pub fn is_displaced(view: &Store, task: &Task) -> bool {
                 || (claim.state != ClaimState::Reserved && Some(claim.node) != task.node)
         })
     })
+}
+
+/// Warns of the volumes that an image declares and that a service has no mount for.
+pub fn unkept(spec: &ServiceSpec, image: &Image) -> Vec<String> {
+    let is_meant = spec.mode.is_job() || settings::is_per_node([&spec.annotations.labels]);
+    let declared = image
+        .volumes
+        .iter()
+        .filter(|_| image.is_linux() && !is_meant);
+    let unmounted = declared.filter(|target| kept::mount_at(spec, target).is_none());
+    let warning = |target| {
+        format!(
+            "the image declares the volume {target}, and each new task starts with an empty one; mount a named volume there to keep its files"
+        )
+    };
+    unmounted.map(warning).collect()
 }
 
 /// Name of a node in messages.
@@ -266,6 +336,15 @@ pub fn uses(view: &Store) -> BTreeMap<String, Use> {
         }
     }
     uses
+}
+
+/// Returns the task of each slot that has the newest data.
+pub(crate) fn last_users<'a>(view: &'a Store, service: &Service) -> Vec<&'a Arc<Task>> {
+    let tasks: Vec<&Arc<Task>> = view.tasks_of_service(&service.id).collect();
+    let slots = tasks.chunk_by(|a, b| a.slot == b.slot);
+    slots
+        .filter_map(|slot| view.task(&last_user(slot)?))
+        .collect()
 }
 
 /// Task of a slot that has the newest data: the wanted one, or else the last one that ran.

@@ -44,6 +44,7 @@ pub(super) fn update(
         return Err(out_of_sequence());
     }
     check(spec)?;
+    super::service_volumes::check_cluster(view, spec)?;
     let mut cluster = (**old).clone();
     cluster.spec = spec.clone();
     // Networks already have their subnets from it.

@@ -19,8 +19,9 @@ mod registry;
 pub(crate) mod release;
 mod scale;
 mod service;
+pub(crate) mod service_volumes;
 mod validate;
-pub(crate) mod volume;
+mod volume;
 
 #[cfg(test)]
 mod tests;

@@ -114,6 +114,7 @@ pub(super) fn remove(view: &Store, id: &PayloadId) -> Result<Decision> {
         return Err(invalid(reason));
     }
     super::release::check_unused(view, find(view, id)?)?;
+    super::service_volumes::check_unused(view, find(view, id)?)?;
     Ok(Decision {
         guards: vec![Guard::PayloadExists(*id), Guard::PayloadUnused(*id)],
         changes: vec![Change::RemovePayload(*id)],

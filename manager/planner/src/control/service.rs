@@ -2,11 +2,12 @@
 //!
 //! Owns: the checks of these writes, and the previous spec.
 
-use super::{Decision, gateway, keyvalue, options, scale, validate, volume};
+use super::{Decision, gateway, keyvalue, options, scale, service_volumes, validate};
+use crate::plan::standing::has_failed;
 use crate::plan::write_job;
 use crate::refusal::{Code, invalid, out_of_sequence, refuse};
 use crate::revision::{self, next_version, ports, rollback_status, template};
-use crate::{Mint, Store};
+use crate::{Mint, Store, kept};
 use std::mem::discriminant;
 use std::sync::Arc;
 use wsw_api::control::Rollback;
@@ -27,7 +28,7 @@ pub(super) fn create(
     validate::service(spec)?;
     let mut warnings = super::automation::check(view, None, spec)?;
     warnings.extend(validate::unknown_descriptors(spec));
-    warnings.extend(volume::check_service(view, None, spec)?);
+    warnings.extend(service_volumes::check_service(view, None, spec)?);
     warnings.extend(keyvalue::check_service(view, spec)?);
     warnings.extend(gateway::check_service(view, None, spec)?);
     warnings.extend(options::check(view, None, spec)?);
@@ -136,11 +137,13 @@ pub(super) fn update(
     }
     let old = find(view, id)?;
     let mut service = (**old).clone();
+    // Unlike in Swarm, a version that has failed never becomes the target of a rollback.
+    let target = Some(old.spec.clone()).filter(|_| !has_failed(view, old));
     let mut warnings;
     if rollback == Rollback::No {
         warnings = super::automation::check(view, Some(old), spec)?;
         warnings.extend(validate::unknown_descriptors(spec));
-        warnings.extend(volume::check_service(view, Some(&old.spec), spec)?);
+        warnings.extend(service_volumes::check_service(view, Some(&old.spec), spec)?);
         warnings.extend(keyvalue::check_service(view, spec)?);
         warnings.extend(gateway::check_service(view, Some(old), spec)?);
         warnings.extend(options::check(view, Some(old), spec)?);
@@ -157,7 +160,7 @@ pub(super) fn update(
             ));
         }
         if !scale::is_by_hand_again(view, old, &stored(view, spec)) {
-            service.previous_spec = Some(old.spec.clone());
+            service.previous_spec = target.or(service.previous_spec);
         }
         service.spec = stored(view, spec);
         service.update_status = None;
@@ -170,7 +173,8 @@ pub(super) fn update(
         };
         super::automation::check_cycle(view, &previous)?;
         warnings = gateway::check_service(view, Some(old), &previous)?;
-        service.previous_spec = Some(std::mem::replace(&mut service.spec, previous));
+        service.spec = kept::for_rollback(&previous, &old.spec);
+        service.previous_spec = target;
         service.update_status = Some(rollback_status(now, "manually requested rollback"));
     }
     if old.meta.version != version {

@@ -1,23 +1,22 @@
 //! Writes that concern claims of volumes.
 //!
-//! Owns: `volume claim`, `move`, `backup` and `restore`, the removal of a claim, and the checks and warnings for services and nodes.
+//! Owns: `volume claim`, `move`, `backup` and `restore`, the removal of a claim, and the check before
+//! the removal of a node.
 
 use super::Decision;
 use crate::Mint;
 use crate::Store;
 use crate::plan::{backups, moves};
 use crate::refusal::{Code, invalid, refuse};
-use crate::volumes::{self, node_name};
+use crate::volumes;
 use std::sync::Arc;
 use wsw_api::entry::{Change, Guard, Outcome};
 use wsw_api::error::{Error, Result};
 use wsw_api::feature::Feature;
 use wsw_api::id::{NodeId, VolumeId};
 use wsw_api::mount::volume_name;
-use wsw_api::spec::{Mount, MountKind, ServiceMode, ServiceSpec, UpdateOrder};
 use wsw_api::time::Time;
-use wsw_api::volume::settings::BackupSettings;
-use wsw_api::volume::{ClaimState, MAX_CLAIMS, Repository, VolumeClaim, settings};
+use wsw_api::volume::{ClaimState, MAX_CLAIMS, Repository, VolumeClaim};
 
 fn done(guards: Vec<Guard>, change: Change) -> Decision {
     Decision {
@@ -178,85 +177,4 @@ pub(super) fn check_node_removal(view: &Store, node: &NodeId) -> Result<()> {
         first.name
     );
     Err(refuse(Code::FailedPrecondition, text))
-}
-
-/// Checks the settings of a service's volumes, and returns warnings. Unchanged labels are not checked
-/// again: earlier versions accepted any value.
-pub(crate) fn check_service(
-    view: &Store,
-    old: Option<&ServiceSpec>,
-    spec: &ServiceSpec,
-) -> Result<Vec<String>> {
-    let (labels, mounts) = (&spec.annotations.labels, &spec.task.container.mounts);
-    if old.is_none_or(|old| old.annotations.labels != *labels) {
-        settings::check(labels)?;
-    }
-    let is_known = |mount| old.is_some_and(|old| old.task.container.mounts.contains(mount));
-    for mount in mounts.iter().filter(|mount| !is_known(mount)) {
-        mount.labels().map_or(Ok(()), settings::check)?;
-    }
-    let is_changed = old.is_none_or(|old| {
-        old.annotations.labels != *labels || old.task.container.mounts != *mounts
-    });
-    let backed_up = mounts
-        .iter()
-        .filter(|mount| is_changed && mount.kind == MountKind::Volume);
-    for mount in backed_up {
-        check_backups(view, spec, mount)?;
-    }
-    let ServiceMode::Replicated { replicas } = spec.mode else {
-        return Ok(Vec::new());
-    };
-    let starts_first = spec.update.unwrap_or_default().order == UpdateOrder::StartFirst;
-    let mut warnings = Vec::new();
-    for mount in mounts.iter().filter(|mount| mount.is_plain_volume()) {
-        if !view.claims_volumes()
-            || settings::is_per_node(mount.labels().into_iter().chain([labels]))
-        {
-            continue;
-        }
-        let name = &mount.source;
-        let claim = view.volume_claim(name);
-        let is_own = replicas <= 1 && !mount.read_only;
-        match claim {
-            Some(claim) if claim.binds() && replicas > 1 => warnings.push(format!(
-                "all replicas run on {}, where volume {name} is; for a volume on each node set the label {}=node",
-                node_name(view, &claim.node),
-                settings::SCOPE
-            )),
-            Some(claim) if !claim.binds() && is_own => warnings.push(format!(
-                "volume {name} has no home, so a task on another node finds other data; choose one with `wsw volume claim`"
-            )),
-            _ if starts_first && is_own => warnings.push(format!(
-                "with the update order start-first, the old and the new task write to volume {name} at the same time"
-            )),
-            _ => {}
-        }
-    }
-    Ok(warnings)
-}
-
-/// Refuses a schedule by which no backup would be made.
-fn check_backups(view: &Store, spec: &ServiceSpec, mount: &Mount) -> Result<()> {
-    let places: Vec<_> = mount
-        .labels()
-        .into_iter()
-        .chain([&spec.annotations.labels])
-        .collect();
-    let backups = BackupSettings::read(&places);
-    let is_own = (mount.labels()).is_some_and(|own| own.contains_key(settings::BACKUP));
-    let is_shared = matches!(spec.mode, ServiceMode::Replicated { replicas } if replicas > 1)
-        && !mount.source.contains("{{")
-        && view.volume_claim(&mount.source).is_none();
-    let has_home = mount.is_plain_volume()
-        && view.claims_volumes()
-        && !(is_shared || spec.mode.is_global() || settings::is_per_node(places.iter().copied()));
-    let why = match backups {
-        BackupSettings { schedule: None, .. } => return Ok(()),
-        BackupSettings { to: None, .. } => format!("also set {}", settings::BACKUP_TO),
-        BackupSettings { secret: None, .. } => format!("also set {}", settings::BACKUP_SECRET),
-        _ if is_own && !has_home => format!("volume {} has no home in the swarm", mount.source),
-        _ => return Ok(()),
-    };
-    Err(Error::invalid(format!("label {}: {why}", settings::BACKUP)))
 }

@@ -149,7 +149,8 @@ fn schedule_without_a_repository_or_a_home_is_refused() {
     let mut spec = with_volume("other", 1, "other");
     label(&mut spec);
     spec.annotations.labels.remove(BACKUP_TO);
-    let error = crate::control::volume::check_service(&world.store, None, &spec).unwrap_err();
+    let error =
+        crate::control::service_volumes::check_service(&world.store, None, &spec).unwrap_err();
     assert!(error.message.contains(BACKUP_TO), "{error}");
     label(&mut spec);
     world.create(spec.clone());
@@ -159,8 +160,62 @@ fn schedule_without_a_repository_or_a_home_is_refused() {
         .volume
         .get_or_insert_default()
         .labels = labels;
-    let error = crate::control::volume::check_service(&world.store, None, &spec).unwrap_err();
+    let error =
+        crate::control::service_volumes::check_service(&world.store, None, &spec).unwrap_err();
     assert!(error.message.contains("has no home"), "{error}");
+}
+
+#[test]
+fn schedule_that_cannot_run_is_refused_once() {
+    type Edit = fn(&mut ServiceSpec);
+    let cases: [(u64, Edit, &str); 4] = [
+        (2, |_| {}, "wsw.volume.scope=cluster"),
+        (
+            1,
+            |spec| spec.task.container.mounts.clear(),
+            "has no volume",
+        ),
+        (
+            1,
+            |spec| spec.task.container.mounts[0].source = "{{.Task.ID}}".into(),
+            "has no home",
+        ),
+        (
+            1,
+            |spec| {
+                drop(
+                    spec.annotations
+                        .labels
+                        .insert(BACKUP_SECRET.into(), "key".into()),
+                )
+            },
+            "secret key not found",
+        ),
+    ];
+    let (world, _) = scheduled();
+    let check = crate::control::service_volumes::check_service;
+    for (replicas, edit, expected) in cases {
+        let mut spec = with_volume("other", replicas, "other");
+        label(&mut spec);
+        edit(&mut spec);
+        let error = check(&world.store, None, &spec).unwrap_err().message;
+        assert!(error.contains(expected), "{error}");
+        // A service that an earlier version has accepted can still be updated.
+        assert_eq!(check(&world.store, Some(&spec), &spec), Ok(vec![error]));
+    }
+}
+
+#[test]
+fn no_other_write_ends_scheduled_backups() {
+    let (mut world, _) = scheduled();
+    let id = world.store.payloads().next().unwrap().id;
+    let error = world.write(Write::RemovePayload { id }).unwrap_err();
+    assert!(error.message.contains("backups of service db"), "{error}");
+    let mut spec = world.store.cluster().unwrap().spec.clone();
+    spec.annotations
+        .labels
+        .insert(wsw_api::volume::settings::SCOPE.into(), "node".into());
+    assert!(crate::control::service_volumes::check_cluster(&world.store, &spec).is_err());
 }
 
 #[test]

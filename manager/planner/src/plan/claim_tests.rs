@@ -390,3 +390,51 @@ fn start_first_stops_first_if_the_home_has_no_room() {
         "1 n1 shutdown shutdown\n1 n1 running running\n"
     );
 }
+
+#[test]
+fn scaling_down_keeps_the_volumes_of_the_lowest_slots() {
+    let mut world = World::latest(2);
+    let id = world.create(with_volume("db", 3, "d{{.Task.Slot}}"));
+    world.settle();
+    let first = world
+        .store
+        .tasks()
+        .find(|task| task.slot == 1)
+        .unwrap()
+        .clone();
+    world.say(&first, TaskState::Failed);
+    world.update(id, |spec| {
+        spec.mode = ServiceMode::Replicated { replicas: 1 }
+    });
+    world.settle();
+    assert_eq!(wanted(&world, id), "1 n1 ready ready");
+}
+
+#[test]
+fn behaviour_of_swarm_that_loses_data_gets_a_warning() {
+    let mut bound = with_volume("db", 1, "/srv/rows");
+    bound.task.container.mounts[0].kind = MountKind::Bind;
+    for (mut spec, expected) in [
+        (
+            with_volume("db", 2, "data"),
+            "each node has its own volume data",
+        ),
+        (
+            with_volume("db", 1, ""),
+            "starts with an empty volume at /data",
+        ),
+        (bound, "does not find the files in /srv/rows"),
+    ] {
+        let view = World::latest(2).store;
+        let check = crate::control::service_volumes::check_service;
+        assert!(
+            check(&view, None, &spec)
+                .unwrap()
+                .concat()
+                .contains(expected)
+        );
+        assert_eq!(check(&view, Some(&spec), &spec), Ok(Vec::new()));
+        spec.annotations.labels.insert(SCOPE.into(), "node".into());
+        assert_eq!(check(&view, None, &spec), Ok(Vec::new()));
+    }
+}

@@ -85,6 +85,8 @@ fn room(view: &Store) -> usize {
 pub(super) struct Claims<'a> {
     view: &'a Store,
     made: BTreeMap<String, Arc<VolumeClaim>>,
+    /// Those of them that are no step of a service yet.
+    unwritten: Vec<Arc<VolumeClaim>>,
     /// Number of further claims that tasks of this plan may need.
     room: usize,
 }
@@ -94,6 +96,7 @@ impl<'a> Claims<'a> {
         Self {
             view,
             made: BTreeMap::new(),
+            unwritten: Vec::new(),
             room: room(view),
         }
     }
@@ -135,9 +138,39 @@ impl<'a> Claims<'a> {
         Ok(claims.into_iter().next())
     }
 
+    /// Claims the volumes that a placed slot shares with others, so that these follow it in this plan.
+    pub(super) fn share(&mut self, mounted: Mounted<'_>, slot: u32, node: NodeId) {
+        for name in mounted.shared(slot) {
+            let made = self.make(name, node);
+            self.unwritten.extend(made);
+        }
+    }
+
+    /// Makes a claim, unless the volume has one. It gets its id when it is written.
+    fn make(&mut self, name: String, node: NodeId) -> Option<Arc<VolumeClaim>> {
+        if self.get(&name).is_some() {
+            return None;
+        }
+        let (id, state) = (VolumeId::default(), self.first_state(&node));
+        let claim = Arc::new(VolumeClaim::new(name.clone(), id, node, state));
+        self.made.insert(name, claim.clone());
+        Some(claim)
+    }
+
+    /// True if the slots are to share a volume that has no claim yet.
+    pub(super) fn lacks_shared(&self, mounted: Mounted<'_>, slot: u32) -> bool {
+        mounted.shared(slot).any(|name| self.get(&name).is_none())
+    }
+
     /// Claims the volumes of the tasks that this plan has placed.
     pub(super) fn reserve(&mut self, work: &mut Work<'_>) {
         let Some(mounted) = work.mounted else { return };
+        // The first group is in the first piece, before all tasks that share them.
+        (work.ops).extend(
+            self.unwritten
+                .drain(..)
+                .map(|claim| (0, Op::Reserve(claim))),
+        );
         let placed = work.ops.iter().filter_map(|(group, op)| match op {
             Op::Assign(task, node) => Some((*group, self.view.task(task)?.slot, *node)),
             Op::Create(at) => {
@@ -147,15 +180,11 @@ impl<'a> Claims<'a> {
             _ => None,
         });
         for (group, slot, node) in placed.collect::<Vec<_>>() {
-            for name in mounted.claimable(slot) {
-                if self.get(&name).is_none() {
-                    // It gets its id when it is written.
-                    let (id, state) = (VolumeId::default(), self.first_state(&node));
-                    let claim = Arc::new(VolumeClaim::new(name.clone(), id, node, state));
-                    work.ops.push((group, Op::Reserve(claim.clone())));
-                    self.made.insert(name, claim);
-                }
-            }
+            let made = mounted
+                .claimable(slot)
+                .filter_map(|name| self.make(name, node));
+            work.ops
+                .extend(made.map(|claim| (group, Op::Reserve(claim))));
         }
     }
 

@@ -3,17 +3,22 @@
 //!
 //! Owns: the checks in Swarm's order and their explanations, word for word (tools parse them).
 
-use super::nodes::Row;
+use super::nodes::{Row, Table};
 use crate::Store;
 use crate::constraint::Constraint;
 use crate::store::is_container;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use wsw_api::architecture::Architecture;
 use wsw_api::feature::{Feature, announced};
 use wsw_api::generic::GenericReservation;
+use wsw_api::id::{NodeId, ServiceId};
 use wsw_api::labels;
 use wsw_api::mount::{LOCAL_DRIVER, Mount};
 use wsw_api::object::{CONTAINERS_LABEL, Node, NodeState, Template};
-use wsw_api::spec::{Availability, Platform, Protocol, PublishMode, Resources};
+use wsw_api::spec::{
+    Annotations, Availability, Platform, Protocol, PublishMode, Resources, ServiceSpec,
+};
 
 /// Filters in the order in which they are checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -271,6 +276,28 @@ impl<'t> Pipeline<'t> {
             Filter::Options => !self.has_options || knows(Feature::ServiceOptions),
         }
     }
+}
+
+/// Returns the nodes that a service's constraints and platforms allow, each with true if it would take a
+/// task now.
+pub(crate) fn suitable_nodes(view: &Store, spec: &ServiceSpec) -> BTreeMap<NodeId, bool> {
+    let template = Template {
+        service: ServiceId::default(),
+        version: 0,
+        annotations: Annotations::default(),
+        spec: Arc::new(spec.task.clone()),
+        endpoint: spec.endpoint.clone(),
+    };
+    let (pipeline, mut table) = (Pipeline::new(&template), Table::new(view));
+    table.count_generic(view);
+    let is_allowed = |row: &&Row<'_>| {
+        let mut lasting = [Filter::Constraints, Filter::Platform].into_iter();
+        lasting.all(|filter| pipeline.passes(filter, view, row, 0))
+    };
+    let allowed = table.rows.iter().filter(is_allowed);
+    allowed
+        .map(|row| (row.node.id, pipeline.check(view, row, 0).is_none()))
+        .collect()
 }
 
 /// Plugins that a template requires: a runtime named by a label, and volume drivers. A runtime

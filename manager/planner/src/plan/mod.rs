@@ -87,8 +87,10 @@ pub use converged::has_converged_by_load;
 pub use cron::next_run_by_wall_clock;
 pub(crate) use cron::write as write_job;
 pub use emit::Piece;
+pub(crate) use filter::suitable_nodes;
 pub(crate) use job::skip as skip_job;
 pub use stale::is_current;
+pub(crate) use stale::replaces_tasks;
 
 use crate::{Mint, Store};
 use addresses::Addresses;

@@ -8,6 +8,7 @@ use super::rebalance;
 use super::slot::{self, Kind};
 use super::update::{Rollout, SlotTasks};
 use super::work::Work;
+use crate::volumes::Mounted;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::id::NodeId;
@@ -42,10 +43,14 @@ pub(super) fn reconcile(work: &mut Work<'_>, replicas: u64) {
         .collect();
     let taken = slots.iter().filter(|slot| slot.kind != Kind::Empty).count();
     let replicas = usize::try_from(replicas).unwrap_or(usize::MAX);
-    let surplus: BTreeSet<u32> = if taken > replicas {
-        surplus(&slots, replicas)
-    } else {
+    let surplus: BTreeSet<u32> = if taken <= replicas {
         BTreeSet::new()
+    } else if work.mounted.is_some_and(Mounted::has_slot_volumes) {
+        // Unlike in Swarm the highest slots go, so that those that stay have the oldest data.
+        let occupied = slots.iter().filter(|slot| slot.kind != Kind::Empty);
+        occupied.skip(replicas).map(|slot| slot.number).collect()
+    } else {
+        surplus(&slots, replicas)
     };
     let mut missing: BTreeSet<u32> = missing(&slots, replicas.saturating_sub(taken));
     let kept = slots

@@ -240,14 +240,21 @@ impl<'t> Batch<'t> {
             if let Some(node) = node {
                 return Some(self.fit(node, table, addresses));
             }
-            let claim = match claims.home(mounted?, slot) {
-                Ok(claim) => claim?,
-                Err(why) => return Some(Err(why.into())),
+            let mounted = mounted?;
+            let placed = match claims.home(mounted, slot) {
+                Err(why) => Err(why.into()),
+                Ok(Some(claim)) => self.fit(claim.node, table, addresses).map_err(|why| {
+                    let home = volumes::node_name(view, &claim.node);
+                    format!("volume {} is on {home}: {why}", claim.name).into()
+                }),
+                // The first replica chooses the home for all.
+                Ok(None) if claims.lacks_shared(mounted, slot) => {
+                    let mut tree = self.tree(table);
+                    Ok(self.take(&mut tree, table, addresses)?)
+                }
+                Ok(None) => return None,
             };
-            Some(self.fit(claim.node, table, addresses).map_err(|why| {
-                let home = volumes::node_name(view, &claim.node);
-                format!("volume {} is on {home}: {why}", claim.name).into()
-            }))
+            Some(placed.inspect(|spot| claims.share(mounted, slot, spot.node)))
         };
         let mut has_pending = false;
         for (group, task) in std::mem::take(&mut work.waiting) {

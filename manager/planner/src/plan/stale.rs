@@ -10,7 +10,7 @@ use crate::constraint::Constraint;
 use std::borrow::Cow;
 use std::sync::Arc;
 use wsw_api::object::{Service, Template};
-use wsw_api::spec::{ContainerSpec, TaskSpec, VolumeOptions};
+use wsw_api::spec::{ContainerSpec, ServiceSpec, TaskSpec, VolumeOptions};
 use wsw_api::task::Task;
 use wsw_api::volume::settings;
 
@@ -29,28 +29,37 @@ impl Difference {
         let (Some(old), Some(new)) = (old, new) else {
             return Self::Content;
         };
-        // Destructured by name, so that a new field causes a compile error here.
-        let TaskSpec {
-            container,
-            resources,
-            restart,
-            placement: _,
-            force_update,
-            networks,
-            log_driver,
-            host_network,
-        } = &*old.spec;
-        let same = without_volume_settings(container)
-            == without_volume_settings(&new.spec.container)
-            && *resources == new.spec.resources
-            && *restart == new.spec.restart
-            && *force_update == new.spec.force_update
-            && *networks == new.spec.networks
-            && *log_driver == new.spec.log_driver
-            && *host_network == new.spec.host_network
-            && old.endpoint == new.endpoint;
-        if same { Self::Placement } else { Self::Content }
+        match is_same_content(&old.spec, &new.spec) && old.endpoint == new.endpoint {
+            true => Self::Placement,
+            false => Self::Content,
+        }
     }
+}
+
+fn is_same_content(old: &TaskSpec, new: &TaskSpec) -> bool {
+    // Destructured by name, so that a new field causes a compile error here.
+    let TaskSpec {
+        container,
+        resources,
+        restart,
+        placement: _,
+        force_update,
+        networks,
+        log_driver,
+        host_network,
+    } = old;
+    without_volume_settings(container) == without_volume_settings(&new.container)
+        && *resources == new.resources
+        && *restart == new.restart
+        && *force_update == new.force_update
+        && *networks == new.networks
+        && *log_driver == new.log_driver
+        && *host_network == new.host_network
+}
+
+/// True if a change of the spec replaces all tasks, wherever they run.
+pub(crate) fn replaces_tasks(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    !is_same_content(&old.task, &new.task) || old.endpoint != new.endpoint
 }
 
 /// Leaves out the labels of mounts that only the cluster reads.

@@ -7,6 +7,7 @@ use super::restart::Cause;
 use super::{after, cron, is_current, job};
 use crate::Store;
 use std::collections::BTreeSet;
+use wsw_api::feature::Feature;
 use wsw_api::id::TaskId;
 use wsw_api::object::{Service, UpdateState};
 use wsw_api::service_labels::is_stopped;
@@ -120,6 +121,27 @@ pub(crate) fn standing(view: &Store, service: &Service, written: Time) -> Standi
         since: Some(since).filter(|_| !new().any(is_at_work)),
         has_started: tasks().any(|task| is_new(task) && after::has_started(view, task)),
     }
+}
+
+/// True if the service's spec is no version to return to: its update has failed, or its tasks fail before
+/// they run.
+pub(crate) fn has_failed(view: &Store, service: &Service) -> bool {
+    let state = service.update_status.as_ref().map(|status| status.state);
+    let own = || {
+        view.tasks_of_service(&service.id)
+            .filter(|task| is_current(view, service, task))
+    };
+    let has_run = |task: &Task| {
+        task.running_at.is_some()
+            || matches!(task.status.state, TaskState::Running | TaskState::Complete)
+    };
+    matches!(
+        state,
+        Some(UpdateState::Paused | UpdateState::RollbackPaused)
+    ) || (view.has_troubled_tasks(&service.id)
+        && view.knows(Feature::UpdateProgress)
+        && own().any(|task| Cause::of(task) == Cause::Task)
+        && !own().any(|task| has_run(task)))
 }
 
 /// True if a task that exits with 0 is not replaced.

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::payload::PayloadKind;
-use wsw_api::spec::{ContainerSpec, ServiceMode, ServiceSpec, TaskSpec};
+use wsw_api::spec::{ContainerSpec, ServiceMode, ServiceSpec, TaskSpec, UpdateOrder};
 
 /// Names in one item; further ones are counted.
 const NAMES: usize = 8;
@@ -63,6 +63,19 @@ pub fn difference(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
         ("rollback_config", *rollback != own.rollback),
     ]));
     all
+}
+
+/// True if an update leaves the service without a running task for a moment.
+pub fn pauses(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let config = new.update.unwrap_or_default();
+    let stops_all = match new.mode {
+        ServiceMode::Replicated { replicas: 0 } => false,
+        ServiceMode::Replicated { replicas } => {
+            config.parallelism == 0 || replicas <= config.parallelism
+        }
+        mode => !mode.is_job(),
+    };
+    stops_all && config.order == UpdateOrder::StopFirst && crate::plan::replaces_tasks(old, new)
 }
 
 fn of_container(old: &ContainerSpec, new: &ContainerSpec) -> Vec<String> {

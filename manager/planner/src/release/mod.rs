@@ -4,25 +4,33 @@
 //! Invariants: everything follows from the stored release and its services, so a new leader continues
 //! where the old one stopped. Each action moves a step or a state forward. A service is written after
 //! those that it depends on are up, and goes back before them. Services are removed only after all
-//! others have been monitored.
+//! others have been monitored, except one whose data another service takes over: it has exited before
+//! that one is written.
 
+pub mod data;
 mod difference;
+mod handover;
 mod history;
 mod preview;
+#[cfg(test)]
+mod tests;
 mod writes;
 
-pub use difference::difference;
-pub use preview::{begin, next_number, review, try_out};
+pub use difference::{difference, pauses};
+pub use preview::{begin, next_number, review, successions, try_out};
 pub(crate) use writes::{Action, carry_out};
 
-use crate::Store;
 use crate::control::release::changed;
 use crate::plan::standing::{Standing, last_failure, standing};
 use crate::store::StoredRelease;
+use crate::{Store, kept};
+use handover::Handover;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use wsw_api::automation::{Automation, Condition};
 use wsw_api::object::UpdateState;
 use wsw_api::release::{Failure, Part, Release, State, Step};
+use wsw_api::spec::ServiceSpec;
 use wsw_api::time::{Nanos, SECOND, Time};
 
 /// Time for which a new service stays after its failure: its logs go with it, and the client shows them.
@@ -86,11 +94,17 @@ fn failure(part: &Part, task: Option<wsw_api::TaskId>, mut message: String) -> F
     }
 }
 
+/// Returns the spec that a rollback gives a service; none if it removes the service.
+fn restored(part: &Part) -> Option<Arc<ServiceSpec>> {
+    let before = part.before.as_ref()?;
+    Some((part.spec.as_ref()).map_or_else(|| before.clone(), |new| kept::for_rollback(before, new)))
+}
+
 /// Judges a service; none before the release has written it.
 fn verdict(view: &Store, head: &Release, part: &Part, now: Time, due: &mut Due) -> Option<Verdict> {
     let (wanted, at) = match part.step {
-        Step::Applied(at) => (&part.spec, at),
-        Step::Reverted(at) => (&part.before, at),
+        Step::Applied(at) => (part.spec.clone(), at),
+        Step::Reverted(at) => (restored(part), at),
         Step::Unchanged | Step::Waiting => return None,
     };
     let taken =
@@ -136,12 +150,12 @@ fn verdict(view: &Store, head: &Release, part: &Part, now: Time, due: &mut Due) 
     })
 }
 
-/// The services of a release that one of them depends on.
-fn dependencies<'a>(
-    part: &Part,
+/// The services of a release that a spec depends on.
+fn named_by<'a>(
+    spec: Option<&ServiceSpec>,
     find: impl Fn(&str) -> Option<&'a Part>,
 ) -> Vec<(&'a Part, Condition)> {
-    let Some(labels) = part.spec.as_ref().map(|spec| &spec.annotations.labels) else {
+    let Some(labels) = spec.map(|spec| &spec.annotations.labels) else {
         return Vec::new();
     };
     let after = Automation::parse(labels).unwrap_or_default().after;
@@ -152,7 +166,17 @@ fn dependencies<'a>(
             .find_map(|name| find(name))?;
         Some((other, dependency.condition))
     });
-    found.filter(|(other, _)| other.spec.is_some()).collect()
+    found.collect()
+}
+
+/// The services that one depends on in its new version.
+fn dependencies<'a>(
+    part: &Part,
+    find: impl Fn(&str) -> Option<&'a Part>,
+) -> Vec<(&'a Part, Condition)> {
+    let mut all = named_by(part.spec.as_deref(), find);
+    all.retain(|(other, _)| other.spec.is_some());
+    all
 }
 
 fn deploy(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
@@ -182,9 +206,20 @@ fn deploy(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
         return due.end(head, State::Complete, None, now);
     }
     next.retain(|part| dependencies(part, find).iter().all(is_met));
-    let actions = next
-        .into_iter()
-        .map(|part| Action::Apply(head.clone(), part.clone()));
+    let mut names: BTreeSet<&str> = next.iter().map(|part| part.name.as_str()).collect();
+    if !names.is_empty() {
+        let handover = Handover::new(view, parts.values(), false);
+        let waits: Vec<_> = handover
+            .waits()
+            .filter(|(taker, ..)| names.contains(taker))
+            .collect();
+        for (taker, giver, _) in waits {
+            names.remove(taker);
+            names.extend(giver.spec.is_none().then_some(giver.name.as_str()));
+        }
+    }
+    let next = waiting().filter(|part| names.contains(part.name.as_str()));
+    let actions = next.map(|part| Action::Apply(head.clone(), part.clone()));
     due.actions.extend(actions);
 }
 
@@ -192,8 +227,7 @@ fn roll_back(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
     let StoredRelease { head, parts } = release;
     let cause = head.failure.clone().unwrap_or_default();
     let find = |name: &str| parts.get(name).map(|part| &**part);
-    // Services that others still need in their new version.
-    let mut needed = BTreeSet::new();
+    let mut pending = BTreeMap::new();
     let (mut is_settled, mut stuck) = (true, None);
     for part in parts.values() {
         let is_back = match part.step {
@@ -212,20 +246,34 @@ fn roll_back(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
         };
         if !is_back {
             is_settled = false;
-            needed.extend(
-                dependencies(part, find)
-                    .into_iter()
-                    .map(|(other, _)| &other.name),
-            );
+            pending.insert(part.name.as_str(), &**part);
         }
     }
+    // A removed service is up again before the old versions that depend on it.
+    let awaits_return = |part: &Part| {
+        let earlier = named_by(part.before.as_deref(), |name| pending.get(name).copied());
+        earlier.iter().any(|(other, _)| other.spec.is_none())
+    };
+    // Services that others still need in their new version.
+    let needed: BTreeSet<&str> = (pending.values().filter(|part| !awaits_return(part)))
+        .flat_map(|part| dependencies(part, find))
+        .map(|(other, _)| other.name.as_str())
+        .collect();
+    let handover = Handover::new(view, parts.values(), true);
+    let (takers, givers): (BTreeSet<&str>, BTreeSet<&str>) = (handover
+        .waits()
+        .map(|(taker, giver, _)| (taker, giver.name.as_str())))
+    .unzip();
     for part in parts
         .values()
         .filter(|part| matches!(part.step, Step::Applied(_)))
     {
-        let has_logs = part.name == cause.service && cause.task.is_some() && part.before.is_none();
-        let waits = has_logs && !due.has_come(head.since.after(LOG_GRACE_PERIOD), now);
-        if !waits && !needed.contains(&part.name) {
+        let name = part.name.as_str();
+        let has_logs = name == cause.service && cause.task.is_some() && part.before.is_none();
+        let keeps_logs = has_logs && !due.has_come(head.since.after(LOG_GRACE_PERIOD), now);
+        let waits = needed.contains(name) || takers.contains(name) || awaits_return(part);
+        // A service that has to give data back waits for nothing, so no two wait for each other.
+        if !keeps_logs && (givers.contains(name) || !waits) {
             due.actions.push(Action::Revert(head.clone(), part.clone()));
         }
     }
@@ -234,6 +282,20 @@ fn roll_back(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
         None => due.end(head, State::RolledBack, Some(cause), now),
         Some(why) => due.end(head, State::Paused, Some(writes::stuck(cause, &why)), now),
     }
+}
+
+/// Says what the services of a release wait for that take over the data of others.
+pub fn handovers(
+    view: &Store,
+    StoredRelease { head, parts }: &StoredRelease,
+) -> BTreeMap<String, String> {
+    let parts = parts.values().filter(|_| head.state.is_in_progress());
+    let handover = Handover::new(view, parts, head.state == State::RollingBack);
+    let waits = handover.waits();
+    let text = |(taker, giver, data): (&str, &Part, _)| {
+        (taker.to_owned(), format!("{} still has {data}", giver.name))
+    };
+    waits.map(text).collect()
 }
 
 /// Progress of one service of a release, for people: a state, and what it waits for.

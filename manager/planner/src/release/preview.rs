@@ -1,5 +1,6 @@
 //! A release before it begins: its trial on a copy of the state, and the writes that store it.
 
+use super::handover::Handover;
 use super::{dependencies, writes};
 use crate::control::{self, release};
 use crate::{Mint, Store};
@@ -47,17 +48,36 @@ pub fn review(
         .filter(|part| part.step == Step::Waiting && part.spec.is_some());
     let mut left: BTreeMap<&str, &Part> =
         changed.map(|part| (part.name.as_str(), &**part)).collect();
+    let handover = Handover::new(&copy, parts, false);
     let mut all = Vec::new();
     while !left.is_empty() {
-        let is_free = |part: &&Part| dependencies(part, |name| left.get(name).copied()).is_empty();
+        let giver = |part: &Part| {
+            let mut givers = handover.givers(&part.name);
+            let found = givers.find(|(giver, _)| left.contains_key(giver.name.as_str()));
+            found.map(|(giver, data)| (&giver.name, data))
+        };
+        let is_free = |part: &&Part| {
+            dependencies(part, |name| left.get(name).copied()).is_empty() && giver(part).is_none()
+        };
         let mut next: Vec<&Part> = left.values().copied().filter(is_free).collect();
         if next.is_empty() {
+            if let Some((part, (giver, data))) = left.values().find_map(|it| Some((it, giver(it)?)))
+            {
+                return Err(Error::conflict(format!(
+                    "service {} takes over {data} from {giver}, which cannot be updated before it; run `wsw service stop {giver}` first",
+                    part.name
+                )));
+            }
             // A cycle, which the write of one of them refuses.
             next = left.values().copied().collect();
         }
+        let removed = next.iter().flat_map(|part| handover.givers(&part.name));
+        let removed = removed
+            .map(|(giver, _)| giver)
+            .filter(|giver| giver.spec.is_none());
         for Part {
             name, spec, auth, ..
-        } in next
+        } in removed.chain(next.iter().copied())
         {
             left.remove(name.as_str());
             let Some(write) =
@@ -77,6 +97,15 @@ pub fn review(
         }
     }
     Ok(all)
+}
+
+/// Returns each service of a release that takes over data, with the service that has to stop before.
+pub fn successions(view: &Store, parts: &[Arc<Part>]) -> Vec<(String, String)> {
+    let handover = Handover::new(view, parts, false);
+    let pairs = handover
+        .waits()
+        .map(|(taker, giver, _)| (taker.to_owned(), giver.name.clone()));
+    pairs.collect()
 }
 
 /// Returns the writes that store a release and begin it, if its services stay as they are in `view`.

@@ -118,14 +118,15 @@ fn revert(
     mint: &mut Mint<'_>,
 ) -> Result<Option<Decision>> {
     // A service that a user has removed stays so, and one may have gone back by its own settings.
+    let before = super::restored(part);
     let is_back = match view.service_by_name(&part.name) {
         None => part.spec.is_some(),
-        Some(service) => Some(&service.spec) == part.before.as_ref(),
+        Some(service) => Some(&service.spec) == before.as_ref(),
     };
     let write = write(
         view,
         &part.name,
-        part.before.as_deref(),
+        before.as_deref(),
         None,
         AuthFrom::PreviousSpec,
     );
@@ -134,14 +135,17 @@ fn revert(
     };
     let mut decision = control::handle(view, &write, now, mint)?;
     for change in &mut decision.changes {
-        match change {
-            Change::PutService(service) if service.spec.mode.is_job() => skip_job(service),
-            Change::PutService(service) if service.previous_spec.is_some() => {
-                let message = format!("release {} is rolled back", head.number);
-                service.update_status = Some(rollback_status(now, &message));
-            }
-            _ => {}
+        let Change::PutService(service) = change else {
+            continue;
+        };
+        if service.spec.mode.is_job() {
+            skip_job(service);
+        } else if part.spec.is_some() && before.is_some() {
+            let message = format!("release {} is rolled back", head.number);
+            service.update_status = Some(rollback_status(now, &message));
         }
+        // No later rollback of the service leads to the version of this release.
+        (service.previous_spec, service.previous_template) = (None, None);
     }
     Ok(Some(decision))
 }

@@ -9,7 +9,7 @@ pub(crate) mod ports;
 
 pub(crate) use guards::guards;
 
-use crate::Store;
+use crate::{Store, kept};
 use std::sync::Arc;
 use wsw_api::entry::{Change, Guard};
 use wsw_api::error::Result;
@@ -31,7 +31,11 @@ pub(crate) fn replace(
         ports::check(view, &service.spec.endpoint, Some(&id))?;
     }
     service.ports = ports::allocate(view, &service.spec.endpoint, &old.ports)?;
-    service.previous_template = service.previous_spec.as_ref().map(|_| old.template);
+    service.previous_template = match &service.previous_spec {
+        None => None,
+        Some(spec) if spec.task != old.spec.task => old.previous_template,
+        Some(_) => Some(old.template),
+    };
     let mut changes = Vec::new();
     service.template = match same_template(view, old, &service) {
         Some(known) => known,
@@ -71,7 +75,7 @@ pub(crate) fn automatic_rollback(
         return Ok(None);
     }
     let service = Service {
-        spec: previous,
+        spec: kept::for_rollback(&previous, &old.spec),
         previous_spec: None,
         update_status: Some(rollback_status(now, message)),
         ..(**old).clone()

@@ -1,0 +1,270 @@
+//! Checks of a service's volumes, and of the writes that would end their backups.
+//!
+//! Owns: the warnings where Swarm's behaviour loses or splits data, and the refusal of a schedule by which
+//! no backup would be made.
+//! Invariant: what a service has already is not refused again: earlier versions accepted more.
+
+use crate::constraint::Constraint;
+use crate::volumes::{self, node_name};
+use crate::{Store, backups, kept};
+use wsw_api::error::{Error, Result};
+use wsw_api::feature::Feature;
+use wsw_api::labels;
+use wsw_api::payload::{Payload, PayloadKind};
+use wsw_api::spec::{ClusterSpec, Mount, MountKind, ServiceMode, ServiceSpec, UpdateOrder};
+use wsw_api::volume::data::Data;
+use wsw_api::volume::settings::{self, BACKUP, BackupSettings, SCOPE};
+
+/// Checks the settings of a service's volumes, and returns warnings.
+pub(crate) fn check_service(
+    view: &Store,
+    old: Option<&ServiceSpec>,
+    spec: &ServiceSpec,
+) -> Result<Vec<String>> {
+    let (labels, mounts) = (&spec.annotations.labels, &spec.task.container.mounts);
+    if old.is_none_or(|old| old.annotations.labels != *labels) {
+        settings::check(labels)?;
+    }
+    let is_known = |mount| old.is_some_and(|old| old.task.container.mounts.contains(mount));
+    for mount in mounts.iter().filter(|mount| !is_known(mount)) {
+        mount.labels().map_or(Ok(()), settings::check)?;
+    }
+    let (faults, mut warnings) = check_backups(view, spec);
+    let previous = view.service_by_name(&spec.annotations.name);
+    let earlier = old
+        .into_iter()
+        .chain(previous.and_then(|it| it.previous_spec.as_deref()));
+    let accepted: Vec<String> = earlier.flat_map(|it| check_backups(view, it).0).collect();
+    if let Some(fault) = faults.iter().find(|fault| !accepted.contains(fault)) {
+        return Err(Error::invalid(fault.clone()));
+    }
+    warnings.extend(faults);
+    if view.claims_volumes() {
+        warnings.extend(claim_warnings(view, spec));
+        let known = old.map(|old| losses(view, old)).unwrap_or_default();
+        warnings.extend(
+            losses(view, spec)
+                .into_iter()
+                .filter(|it| !known.contains(it)),
+        );
+    }
+    Ok(warnings)
+}
+
+/// A named or anonymous volume of a service: that of a mount, or of a store.
+struct Volume<'a> {
+    name: &'a str,
+    mount: Option<&'a Mount>,
+    spec: &'a ServiceSpec,
+}
+
+impl<'a> Volume<'a> {
+    fn all(spec: &'a ServiceSpec) -> impl Iterator<Item = Self> {
+        let container = &spec.task.container;
+        let mounts = container
+            .mounts
+            .iter()
+            .filter(|mount| mount.kind == MountKind::Volume);
+        let stores = labels::volumes(&container.labels).map(|(_, name)| (name, None));
+        let all = mounts
+            .map(|mount| (mount.source.as_str(), Some(mount)))
+            .chain(stores);
+        all.map(move |(name, mount)| Self { name, mount, spec })
+    }
+
+    /// Its labels, then those of its service.
+    fn places(&self) -> Vec<&'a std::collections::BTreeMap<String, String>> {
+        let own = self.mount.and_then(Mount::labels).into_iter();
+        own.chain([&self.spec.annotations.labels]).collect()
+    }
+
+    fn is_written(&self) -> bool {
+        self.mount.is_none_or(|mount| !mount.read_only)
+    }
+
+    /// Its name in a slot; none if no claim can bind it.
+    fn claimable_name(&self, slot: u32) -> Option<String> {
+        let is_bound = self.mount.is_none_or(Mount::is_plain_volume)
+            && !self.spec.mode.is_global()
+            && !settings::is_per_node(self.places());
+        volumes::slot_name(Default::default(), &self.spec.annotations, self.name, slot)
+            .filter(|_| is_bound)
+    }
+
+    /// True if several tasks name it, and each node creates its own.
+    fn is_split(&self, view: &Store) -> bool {
+        let tasks = match self.spec.mode {
+            ServiceMode::Replicated { replicas } => replicas,
+            ServiceMode::ReplicatedJob {
+                total_completions, ..
+            } => total_completions,
+            ServiceMode::Global | ServiceMode::GlobalJob => 0,
+        };
+        let has_one_home = settings::has_one_home(self.places()) && view.knows(Feature::KeptData);
+        let name = self
+            .claimable_name(1)
+            .filter(|name| Some(name) == self.claimable_name(2).as_ref());
+        tasks > 1 && !has_one_home && name.is_some_and(|name| view.volume_claim(&name).is_none())
+    }
+
+    /// True if it has a home, or gets one with its first task.
+    fn has_home(&self, view: &Store) -> bool {
+        let name = self.claimable_name(1).filter(|_| view.claims_volumes());
+        name.is_some_and(|name| match view.volume_claim(&name) {
+            Some(claim) => claim.binds(),
+            // Another service may be about to write to one that this service only reads.
+            None => !self.is_split(view),
+        })
+    }
+}
+
+/// Returns the reasons why a schedule would make no backup, and warnings of volumes that it leaves out.
+fn check_backups(view: &Store, spec: &ServiceSpec) -> (Vec<String>, Vec<String>) {
+    let (mut faults, mut left_out, mut saves_any) = (Vec::new(), Vec::new(), false);
+    for volume in Volume::all(spec) {
+        let backups = BackupSettings::read(&volume.places());
+        let is_own =
+            (volume.mount.and_then(Mount::labels)).is_some_and(|own| own.contains_key(BACKUP));
+        if backups.schedule.is_none() {
+            continue;
+        }
+        let name = Some(volume.name).filter(|name| !name.is_empty());
+        let homeless = match name {
+            Some(name) if volume.is_split(view) => format!(
+                "volume {name} has no home in the swarm, because each node has its own; let the replicas share one with the label {SCOPE}=cluster"
+            ),
+            Some(name) => format!("volume {name} has no home in the swarm"),
+            None => "an anonymous volume has no home in the swarm".to_owned(),
+        };
+        match (backups.to, backups.secret) {
+            (None, _) => faults.push(format!("also set {}", settings::BACKUP_TO)),
+            (_, None) => faults.push(format!("also set {}", settings::BACKUP_SECRET)),
+            _ if !volume.has_home(view) && is_own => faults.push(homeless),
+            _ if !volume.has_home(view) => left_out.push(homeless),
+            (_, Some(secret)) => {
+                saves_any = true;
+                let secret = backups::secret_name(view, spec, secret);
+                let unusable = backups::credentials_of(view, &secret).err();
+                faults.extend(unusable.map(|why| format!("{why}; no backup works without it")));
+            }
+        }
+    }
+    let has_schedule = BackupSettings::read(&[&spec.annotations.labels])
+        .schedule
+        .is_some();
+    if has_schedule && !saves_any && faults.is_empty() {
+        let none = || "the service has no volume; bind mounts are not backed up".to_owned();
+        faults.push(left_out.pop().unwrap_or_else(none));
+        left_out.clear();
+    }
+    faults.dedup();
+    let faults = faults.iter().map(|why| format!("label {BACKUP}: {why}"));
+    let warnings = left_out.iter().map(|why| format!("not backed up: {why}"));
+    (faults.collect(), warnings.collect())
+}
+
+/// Warns of the ways in which claims make a service differ from what its spec suggests.
+fn claim_warnings(view: &Store, spec: &ServiceSpec) -> Vec<String> {
+    let ServiceMode::Replicated { replicas } = spec.mode else {
+        return Vec::new();
+    };
+    let starts_first = spec.update.unwrap_or_default().order == UpdateOrder::StartFirst;
+    let bound = Volume::all(spec).filter(|it| it.mount.is_some() && it.claimable_name(1).is_some());
+    let warning = |volume: Volume<'_>| {
+        let (name, has_asked) = (volume.name, settings::has_one_home(volume.places()));
+        let is_own = volume.is_written() && (replicas <= 1 || has_asked);
+        match view.volume_claim(name) {
+            Some(claim) if claim.binds() && replicas > 1 && !has_asked => Some(format!(
+                "all replicas run on {}, where volume {name} is; for a volume on each node set the label {SCOPE}=node",
+                node_name(view, &claim.node),
+            )),
+            Some(claim) if !claim.binds() && is_own => Some(format!(
+                "volume {name} has no home, so a task on another node finds other data; choose one with `wsw volume claim`"
+            )),
+            _ if starts_first && is_own => Some(format!(
+                "with the update order start-first, the old and the new task write to volume {name} at the same time"
+            )),
+            _ => None,
+        }
+    };
+    bound.filter_map(warning).collect()
+}
+
+/// Describes the data that a new task of the service would not find, as in Swarm.
+fn losses(view: &Store, spec: &ServiceSpec) -> Vec<String> {
+    let mut all = Vec::new();
+    for volume in
+        Volume::all(spec).filter(|it| it.is_written() && !settings::is_per_node(it.places()))
+    {
+        match volume.mount.filter(|mount| kept::is_anonymous(mount)) {
+            Some(mount) => all.push(format!(
+                "each new task starts with an empty volume at {}; give the volume a name to keep its files",
+                mount.target
+            )),
+            None if volume.is_split(view) => all.push(format!(
+                "each node has its own volume {}, so the replicas do not share its files; set the label {SCOPE} to cluster for one volume, or to node to confirm this",
+                volume.name
+            )),
+            None => {}
+        }
+    }
+    let constraints = Constraint::parse_all(&spec.task.placement.constraints).unwrap_or_default();
+    let uses = kept::uses(spec);
+    let has_claim = |name: &str| view.volume_claim(name).is_some_and(|claim| claim.binds());
+    let stays = view.node_count() < 2
+        || spec.mode.is_global()
+        || constraints.iter().any(Constraint::names_one_node)
+        || uses
+            .iter()
+            .any(|it| !it.is_per_node && has_claim(it.data.name()));
+    for it in uses
+        .iter()
+        .filter(|it| it.writes && !it.is_per_node && !stays)
+    {
+        if let Data::Path(path) = &it.data {
+            all.push(format!(
+                "a task on another node does not find the files in {path}; keep it on one node with the constraint node.hostname==NODE, or use a volume"
+            ));
+        }
+    }
+    all
+}
+
+/// Refuses the removal of a secret that scheduled backups need.
+pub(super) fn check_unused(view: &Store, payload: &Payload) -> Result<()> {
+    let services = view
+        .services()
+        .filter(|it| payload.kind == PayloadKind::Secret && backups::has_labels(it));
+    for service in services {
+        let needs = |volume: Volume<'_>| {
+            let backups = BackupSettings::read(&volume.places());
+            let secret = backups.secret.filter(|_| backups.schedule.is_some());
+            secret.is_some_and(|name| {
+                backups::secret_name(view, &service.spec, name) == payload.name()
+            })
+        };
+        if Volume::all(&service.spec).any(needs) {
+            return Err(crate::refusal::invalid(format!(
+                "secret '{}' is in use by the backups of service {}",
+                payload.name(),
+                service.name()
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses to end all claims while volumes are backed up by a schedule.
+pub(crate) fn check_cluster(view: &Store, spec: &ClusterSpec) -> Result<()> {
+    if !settings::is_per_node([&spec.annotations.labels]) {
+        return Ok(());
+    }
+    let mut all = backups::configured(view).into_iter();
+    match all.find(|(_, it)| it.settings.schedule.is_some()) {
+        Some((name, it)) => Err(Error::conflict(format!(
+            "the scope node would end the backups of volume {name}; remove the label {BACKUP} from service {} first",
+            it.service.name()
+        ))),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,149 @@
+//! The first step of keeping data: anonymous volumes get names, and a service with data gets the scope
+//! `cluster` and the order `stop-first`.
+
+use crate::release::difference;
+use crate::{Store, kept, volumes};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use wsw_api::host_labels::IMAGE_MOUNT;
+use wsw_api::id::TaskId;
+use wsw_api::object::Service;
+use wsw_api::spec::{MountKind, ServiceMode, ServiceSpec};
+use wsw_api::volume::settings::{self, SCOPE};
+
+/// Replicas whose anonymous volumes a service adopts: each adds a branch to the name of the mount.
+const MAX_ADOPTED: usize = 16;
+
+/// What is known of a service besides its spec.
+#[derive(Debug, Clone, Default)]
+pub struct Hints {
+    /// Paths that its image declares as volumes; none if the image could not be read.
+    pub image_volumes: Option<Vec<String>>,
+    /// The same for the image that the service has now.
+    pub running_volumes: Option<Vec<String>>,
+    /// The project itself asks for `start-first`, in updates and in rollbacks.
+    pub overlaps: (bool, bool),
+}
+
+/// Completes the spec of a service. `own_volume` returns the name of a task's anonymous volume at a
+/// target. Returns warnings.
+pub fn complete(
+    view: &Store,
+    spec: &mut ServiceSpec,
+    hints: &Hints,
+    own_volume: &dyn Fn(TaskId, &str) -> String,
+) -> Vec<String> {
+    if !view.claims_volumes() {
+        return Vec::new();
+    }
+    let service = view.service_by_name(&spec.annotations.name).map(|it| &**it);
+    let current = service.map(|it| &*it.spec);
+    let targets = anonymous(spec, current, hints);
+    if current.is_some_and(|current| difference(current, spec).is_empty()) {
+        let warn = |target| {
+            format!(
+                "the anonymous volume at {target} lasts only as long as its task; deploy any change of the service to keep it, or set the label {SCOPE}=node"
+            )
+        };
+        return targets.iter().map(warn).collect();
+    }
+    // Clients choose `start-first` by themselves only for a service without such a mount.
+    let mut mounts = spec.task.container.mounts.iter();
+    let has_asked =
+        mounts.any(|it| it.kind != MountKind::Tmpfs && !it.read_only && !it.source.is_empty());
+    let mut warnings = Vec::new();
+    for target in targets {
+        let mount = current.and_then(|current| kept::mount_at(current, &target));
+        let is_declared = (hints.running_volumes.as_ref()).is_none_or(|all| all.contains(&target));
+        let name = match (mount, service) {
+            (Some(mount), _) if kept::is_named_by_release(mount) => mount.source.clone(),
+            (_, Some(service))
+                if mount.map_or(is_declared, kept::is_anonymous) && !service.spec.mode.is_job() =>
+            {
+                let tasks = adopted(view, service).unwrap_or_else(|| {
+                    warnings.push(format!("the files of its tasks in {target} are not kept by this release; copy them out first with wsw cp"));
+                    BTreeMap::new()
+                });
+                let target = mount.map_or(&target, |mount| &mount.target);
+                let names = tasks
+                    .into_iter()
+                    .map(|(slot, task)| (slot, own_volume(task, target)));
+                kept::volume_name(spec, target, &names.collect())
+            }
+            _ => kept::volume_name(spec, &target, &BTreeMap::new()),
+        };
+        kept::name_volume(spec, &target, name);
+    }
+    let uses = kept::uses(spec);
+    if uses.iter().any(|it| !it.is_per_node) {
+        kept::give_one_home(spec);
+    }
+    if !has_asked && uses.iter().any(|it| it.writes && !it.is_per_node) {
+        for (config, overlaps) in [
+            (&mut spec.update, hints.overlaps.0),
+            (&mut spec.rollback, hints.overlaps.1),
+        ] {
+            if !overlaps {
+                kept::stop_first(config);
+            }
+        }
+    }
+    warnings
+}
+
+/// Completes a spec of an earlier release, to which a stack returns.
+pub fn restore(
+    view: &Store,
+    spec: &mut ServiceSpec,
+    own_volume: &dyn Fn(TaskId, &str) -> String,
+) -> Vec<String> {
+    let is_complete = spec.annotations.labels.contains_key(SCOPE);
+    if let Some(service) = view.service_by_name(&spec.annotations.name) {
+        *spec = Arc::unwrap_or_clone(kept::for_rollback(&Arc::new(spec.clone()), &service.spec));
+    }
+    let hints = Hints {
+        image_volumes: Some(Vec::new()),
+        running_volumes: Some(Vec::new()),
+        overlaps: (is_complete, is_complete),
+    };
+    complete(view, spec, &hints, own_volume)
+}
+
+/// Returns the targets of the anonymous volumes that are to be kept: those of the spec, then those of its
+/// image. The running spec stands in for an image that cannot be read.
+fn anonymous(spec: &ServiceSpec, current: Option<&ServiceSpec>, hints: &Hints) -> Vec<String> {
+    let (container, labels) = (&spec.task.container, &spec.annotations.labels);
+    let listed = container.mounts.iter().filter(|mount| {
+        kept::is_anonymous(mount)
+            && !settings::is_per_node(mount.labels().into_iter().chain([labels]))
+    });
+    let mut declared = hints.image_volumes.clone().unwrap_or_else(|| {
+        let mounts = current.iter().flat_map(|it| &it.task.container.mounts);
+        let named = mounts.filter(|mount| kept::is_named_by_release(mount));
+        named.map(|mount| mount.target.clone()).collect()
+    });
+    declared.retain(|target| {
+        let path = target.trim_end_matches('/');
+        // The node decides about a path that no mount of a spec can have.
+        let is_valid =
+            path.starts_with('/') && !path.contains("{{") && !path.split('/').any(|it| it == "..");
+        is_valid
+            && kept::mount_at(spec, path).is_none()
+            && !container
+                .labels
+                .contains_key(&format!("{IMAGE_MOUNT}{path}"))
+            && !settings::is_per_node([labels])
+    });
+    listed
+        .map(|mount| mount.target.clone())
+        .chain(declared)
+        .collect()
+}
+
+/// Returns the task of each slot whose anonymous volumes the service takes over; none if it cannot.
+fn adopted(view: &Store, service: &Service) -> Option<BTreeMap<u32, TaskId>> {
+    let last = volumes::last_users(view, service).into_iter();
+    let tasks: BTreeMap<u32, TaskId> = last.map(|task| (task.slot, task.id)).collect();
+    let is_replicated = matches!(service.spec.mode, ServiceMode::Replicated { .. });
+    (tasks.is_empty() || (is_replicated && tasks.len() <= MAX_ADOPTED)).then_some(tasks)
+}

@@ -1,0 +1,257 @@
+//! Tests of releases whose services hand data over, and of the versions that a rollback returns to.
+
+use crate::fixture::{World, spec};
+use std::sync::Arc;
+use wsw_api::automation::{AFTER, STACK};
+use wsw_api::control::{Rollback, Write};
+use wsw_api::release::{DEFAULT_TIMEOUT, Part, Release, State, Step};
+use wsw_api::spec::{Mount, MountKind, PortConfig, ServiceSpec};
+use wsw_api::task::{Task, TaskState};
+use wsw_api::time::SECOND;
+
+const BROKEN: &str = "broken";
+
+/// A service of the stack `app`; a source that begins with a slash is a bind mount.
+pub(super) fn service(name: &str, sources: &[&str]) -> ServiceSpec {
+    let mut spec = spec(&format!("app_{name}"), 1);
+    spec.annotations.labels.insert(STACK.into(), "app".into());
+    let mount = |(at, source): (usize, &&str)| Mount {
+        kind: match source.starts_with('/') {
+            true => MountKind::Bind,
+            false => MountKind::Volume,
+        },
+        source: (*source).into(),
+        target: format!("/data{at}"),
+        ..Mount::default()
+    };
+    spec.task.container.mounts = sources.iter().enumerate().map(mount).collect();
+    spec
+}
+
+fn after(mut spec: ServiceSpec, other: &str) -> ServiceSpec {
+    spec.annotations
+        .labels
+        .insert(AFTER.into(), format!("{other}:healthy"));
+    spec
+}
+
+fn broken(mut spec: ServiceSpec) -> ServiceSpec {
+    spec.task.container.image = BROKEN.into();
+    spec
+}
+
+/// Begins the release that gives the stack these services.
+pub(super) fn begin(world: &mut World, specs: Vec<ServiceSpec>) -> wsw_api::Result<()> {
+    let view = world.store.clone();
+    let part = |name: &str, spec: Option<ServiceSpec>| {
+        let is_same = view.service_by_name(name).map(|it| &*it.spec) == spec.as_ref();
+        Arc::new(Part {
+            name: name.to_owned(),
+            spec: spec.map(Arc::new),
+            auth: None,
+            step: if is_same {
+                Step::Unchanged
+            } else {
+                Step::Waiting
+            },
+            before: None,
+        })
+    };
+    let gone =
+        (view.services()).filter(|it| specs.iter().all(|own| own.annotations.name != it.name()));
+    let mut parts: Vec<_> = gone.map(|it| part(it.name(), None)).collect();
+    parts.extend(
+        specs
+            .iter()
+            .map(|it| part(&it.annotations.name, Some(it.clone()))),
+    );
+    let now = world.now;
+    super::review(view.clone(), &parts, now, &mut world.mint())?;
+    let head = Release {
+        stack: "app".into(),
+        number: super::next_number(&view, "app")?,
+        timeout: DEFAULT_TIMEOUT,
+        ..Release::default()
+    };
+    let mut writes = super::begin(&view, &head, &parts).into_iter();
+    writes.try_for_each(|write| world.write(write).map(drop))
+}
+
+/// Plays the release to its end with slow exits, and checks that no two services ever have live tasks
+/// with the same mount, unless `may_share`.
+pub(super) fn finish(world: &mut World, may_share: bool) -> State {
+    for round in 0..200 {
+        let tasks: Vec<Arc<Task>> = world.store.tasks().cloned().collect();
+        let mut writers = std::collections::BTreeMap::new();
+        for task in tasks
+            .iter()
+            .filter(|it| it.is_placed() && it.status.state.is_live())
+        {
+            let template = world
+                .store
+                .template(&task.service, task.template)
+                .unwrap()
+                .clone();
+            for mount in &template.spec.container.mounts {
+                let first = *writers.entry(mount.source.clone()).or_insert(task.service);
+                assert!(
+                    may_share || first == task.service,
+                    "two services have {}",
+                    mount.source
+                );
+            }
+            let next = match task.desired {
+                desired if !desired.wants_run() => (round % 10 == 9).then_some(TaskState::Shutdown),
+                wsw_api::DesiredState::Ready => None,
+                _ if template.spec.container.image == BROKEN => Some(TaskState::Failed),
+                _ => Some(TaskState::Running),
+            };
+            next.into_iter().for_each(|state| world.say(task, state));
+        }
+        world.now = world.now.after(SECOND);
+        world.lead();
+        let state = world.store.last_release("app").unwrap().head.state;
+        if !state.is_in_progress() {
+            return state;
+        }
+    }
+    panic!("the release does not end");
+}
+
+fn deployed(specs: Vec<ServiceSpec>) -> World {
+    let mut world = World::latest(1);
+    begin(&mut world, specs).unwrap();
+    assert_eq!(finish(&mut world, true), State::Complete);
+    world
+}
+
+fn names(world: &World) -> Vec<&str> {
+    let mut names: Vec<&str> = world.store.services().map(|it| it.name()).collect();
+    names.sort_unstable();
+    names
+}
+
+fn roll_back(world: &mut World, name: &str) -> wsw_api::Result<String> {
+    let service = world.store.service_by_name(name).unwrap().clone();
+    world.write(Write::UpdateService {
+        id: service.id,
+        version: service.meta.version,
+        spec: Box::new((*service.spec).clone()),
+        rollback: Rollback::Previous,
+        is_scaling: false,
+    })?;
+    Ok(world
+        .store
+        .service(&service.id)
+        .unwrap()
+        .spec
+        .task
+        .container
+        .image
+        .clone())
+}
+
+#[test]
+fn renamed_service_exits_before_its_successor_exists() {
+    for source in ["rows", "/srv/rows"] {
+        let with_port = |name| {
+            let mut spec = service(name, &[source]);
+            spec.endpoint.ports.push(PortConfig {
+                target: 5432,
+                published: 5432,
+                ..PortConfig::default()
+            });
+            spec
+        };
+        let mut world = deployed(vec![with_port("db")]);
+        begin(&mut world, vec![with_port("postgres")]).unwrap();
+        assert_eq!(finish(&mut world, false), State::Complete);
+        assert_eq!(names(&world), ["app_postgres"]);
+    }
+}
+
+#[test]
+fn failed_rename_brings_the_old_service_back() {
+    let stack = |db: &str| vec![service(db, &["rows"]), after(service("web", &[]), db)];
+    for fails in [0, 1] {
+        let mut world = deployed(stack("db"));
+        let mut next = stack("postgres");
+        next[fails] = broken(next[fails].clone());
+        begin(&mut world, next).unwrap();
+        assert_eq!(finish(&mut world, false), State::RolledBack);
+        assert_eq!(names(&world), ["app_db", "app_web"]);
+    }
+}
+
+#[test]
+fn service_that_stays_lets_go_of_a_volume_first() {
+    let mut world = deployed(vec![service("app", &["rows"])]);
+    begin(
+        &mut world,
+        vec![service("app", &[]), service("db", &["rows"])],
+    )
+    .unwrap();
+    assert_eq!(finish(&mut world, false), State::Complete);
+}
+
+#[test]
+fn handover_against_a_dependency_names_the_way() {
+    let mut world = deployed(vec![service("app", &["rows"])]);
+    let next = vec![after(service("app", &[]), "db"), service("db", &["rows"])];
+    let error = begin(&mut world, next.clone()).unwrap_err().message;
+    assert!(
+        error.contains("run `wsw service stop app_app` first"),
+        "{error}"
+    );
+    let id = world.store.service_by_name("app_app").unwrap().id;
+    world.update(id, |spec| {
+        let labels = &mut spec.annotations.labels;
+        labels.insert(wsw_api::service_labels::STOPPED.into(), "true".into());
+    });
+    world.settle();
+    begin(&mut world, next).unwrap();
+    assert_eq!(finish(&mut world, false), State::Complete);
+}
+
+#[test]
+fn service_without_shared_data_is_removed_last() {
+    let mut world = deployed(vec![service("old", &["old"])]);
+    let id = world.store.service_by_name("app_old").unwrap().id;
+    begin(&mut world, vec![broken(service("new", &["new"]))]).unwrap();
+    assert_eq!(finish(&mut world, false), State::RolledBack);
+    assert_eq!(world.show(id), "1 n1 running running\n");
+}
+
+#[test]
+fn failed_release_is_no_target_of_a_rollback() {
+    let mut world = deployed(vec![service("web", &[])]);
+    begin(&mut world, vec![broken(service("web", &[]))]).unwrap();
+    assert_eq!(finish(&mut world, false), State::RolledBack);
+    let error = roll_back(&mut world, "app_web").unwrap_err().message;
+    assert!(error.contains("does not have a previous spec"), "{error}");
+}
+
+#[test]
+fn rollback_skips_a_version_whose_update_failed() {
+    let mut world = deployed(vec![service("web", &[])]);
+    let id = world.store.service_by_name("app_web").unwrap().id;
+    let fail = |world: &mut World| {
+        world.update(id, |spec| spec.task.container.image = BROKEN.into());
+        let new = world
+            .store
+            .tasks()
+            .find(|it| it.desired.wants_run())
+            .unwrap()
+            .clone();
+        world.say(&new, TaskState::Rejected);
+        world.plan();
+    };
+    fail(&mut world);
+    world.update(id, |spec| spec.task.container.image = "app:2".into());
+    world.settle();
+    assert_eq!(roll_back(&mut world, "app_web").unwrap(), "app:latest");
+    world.settle();
+    fail(&mut world);
+    assert_eq!(roll_back(&mut world, "app_web").unwrap(), "app:latest");
+    assert!(roll_back(&mut world, "app_web").is_err());
+}
