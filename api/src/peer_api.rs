@@ -22,4 +22,6 @@ pub enum Purpose {
     Usage,
     /// A node asks a manager for one of its tasks that has the [socket for tools](crate::api_socket).
     Discovery,
+    /// A manager asks what the node has of some [data](crate::volume::data::Found).
+    Data,
 }

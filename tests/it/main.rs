@@ -61,6 +61,7 @@ mod daemon_config;
 mod dashboard;
 mod dependencies;
 mod deploy;
+mod deploy_data;
 mod deploy_faults;
 mod deploy_files;
 mod deploy_manual;

@@ -156,7 +156,7 @@ fn worker_reaches_no_other_node() {
             .expect("it has one")
             .parse()
             .expect("an id");
-        for purpose in [Purpose::Task(task), Purpose::Usage] {
+        for purpose in [Purpose::Task(task), Purpose::Usage, Purpose::Data] {
             until_value(
                 "the refusal",
                 || state(&peer, node, purpose),

@@ -10,6 +10,7 @@ model! {
     ReleaseRequest {
         services: Vec<ReleasedService> = "Services",
         kept: Vec<String> = "Kept",
+        external_volumes: Vec<String> = "ExternalVolumes",
         networks: Vec<NetworkCreate> = "Networks",
         secrets: Vec<SecretSpec> = "Secrets",
         configs: Vec<SecretSpec> = "Configs",
@@ -21,11 +22,14 @@ model! {
     }
     /// A service that names its networks, secrets and configs. With `Pull` its image is looked up even
     /// if the name is the same. `Unbuilt` is for a dry run: the image does not exist yet.
+    /// `UpdateOverlaps` and `RollbackOverlaps` say that the project itself asks for `start-first`.
     ReleasedService {
         spec: ServiceSpec = "Spec",
         pull: bool = "Pull",
         unbuilt: bool = "Unbuilt",
         auth: String = "RegistryAuth",
+        update_overlaps: bool = "UpdateOverlaps",
+        rollback_overlaps: bool = "RollbackOverlaps",
     }
 }
 
@@ -35,7 +39,17 @@ whole! {
         number: u64 = "Number",
         token: String = "Token",
         changes: Vec<PlannedChange> = "Changes",
+        data: Vec<PlannedData> = "Data",
         warnings: Vec<String> = "Warnings",
+    }
+    /// `Kind` is `volume` or `path`; `Fate` is `kept`, `new`, `per-node`, `shared` or `left`. `Node` is
+    /// empty while none is chosen.
+    PlannedData {
+        kind: String = "Kind",
+        name: String = "Name",
+        fate: String = "Fate",
+        node: String = "Node",
+        size: Option<u64> = "Size",
     }
     /// `Action` is `create`, `update`, `remove` or `none`.
     PlannedChange {

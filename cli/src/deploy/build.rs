@@ -21,7 +21,7 @@ use wsw_archive::delta::Encoder;
 use wsw_engine_types::{image::Distribution, node::Node};
 
 use super::{
-    release::plain,
+    plan::plain,
     translate::{Build, MOUNTED, Source, Stack},
 };
 use crate::{

@@ -3,7 +3,7 @@
 use http::Method;
 use wsw_engine_types::release::{ReleaseRequest, ReleaseSummary};
 
-use super::release;
+use super::{plan, release};
 use crate::{
     Session,
     args::{
@@ -94,7 +94,7 @@ fn row(stack: &str, release: &ReleaseSummary) -> Val {
     ];
     Val::row(
         "release",
-        fields.map(|(name, text)| (name, Val::from(release::plain(&text)))),
+        fields.map(|(name, text)| (name, Val::from(plan::plain(&text)))),
     )
 }
 

@@ -6,6 +6,7 @@
 
 mod build;
 pub mod history;
+mod plan;
 mod release;
 mod translate;
 

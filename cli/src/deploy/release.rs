@@ -10,6 +10,7 @@ use wsw_engine_types::{
     task::Task,
 };
 
+use super::plan::{self, plain};
 use crate::{
     Session,
     args::Matches,
@@ -17,7 +18,6 @@ use crate::{
     compose::convert::Namespace,
     confirm,
     errors::Error,
-    format::table,
     output,
     request::part,
     service::progress::{Display, Line},
@@ -34,11 +34,6 @@ const LOG_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) fn path(stack: &str) -> String {
     format!("/wsw/stacks/{}/releases", escape(stack))
-}
-
-/// Keeps the text of tasks and files from controlling the terminal.
-pub(super) fn plain(text: &str) -> String {
-    text.replace(char::is_control, " ")
 }
 
 pub(super) fn warn(warnings: &[String]) {
@@ -61,8 +56,9 @@ pub(super) async fn run(
     request.timeout = matches.nanos("timeout").and_then(|it| it.try_into().ok());
     let is_dry = matches.on("dry-run");
     let mut plan = send(session, stack, &request, is_dry || asks).await?;
-    output::print(&describe(stack, &plan))?;
+    output::print(&plan::describe(stack, &plan))?;
     warn(&plan.warnings);
+    warn(plan::empty_starts(stack, &plan).as_slice());
     if plan.number == 0 {
         return output::line("Nothing to change.");
     }
@@ -110,29 +106,6 @@ async fn send(
         )),
         other => other,
     }
-}
-
-/// Lists the changes, one a line.
-fn describe(stack: &str, plan: &ReleasePlan) -> String {
-    let lines = plan.changes.iter().map(|change| {
-        let (sign, word) = match change.action.as_str() {
-            "create" => ('+', "new"),
-            "update" => ('~', "changed"),
-            "remove" => ('-', "removed"),
-            _ => (' ', "unchanged"),
-        };
-        let kind = Some(&change.kind)
-            .filter(|it| *it != "service")
-            .map(|it| format!("{it} "));
-        let details = Some(change.details.join(", ")).filter(|it| !it.is_empty());
-        let name = Namespace(stack).descope(&change.name);
-        format!(
-            "{sign} {}{name}\t{}\n",
-            kind.unwrap_or_default(),
-            plain(details.as_deref().unwrap_or(word))
-        )
-    });
-    table::align(&lines.collect::<String>(), 0, 3)
 }
 
 /// Shows the progress of a release until it ends. Returns it, with the last lines of a failed task.

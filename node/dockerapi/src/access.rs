@@ -66,6 +66,7 @@ pub const OF_NODE: [&str; 5] = [
 
 pub const EVENTS: &str = "/events";
 pub const USAGE: &str = "/wsw/usage/node";
+pub const DATA: &str = "/wsw/data";
 
 impl Client {
     pub fn may(&self, method: &Method, pattern: &str) -> bool {
@@ -77,6 +78,7 @@ impl Client {
             Self::Peer(Purpose::Discovery, _) => reads_swarm,
             Self::Peer(Purpose::Task(_), _) => OF_TASKS.contains(&pattern),
             Self::Peer(Purpose::Usage, _) => pattern == USAGE,
+            Self::Peer(Purpose::Data, _) => pattern == DATA,
         }
     }
 

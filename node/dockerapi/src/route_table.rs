@@ -124,6 +124,7 @@ static ROUTES: &[Route] = table! {
     DELETE "/containers/{*}" => remove::remove_link;
     POST "/wsw/containers/{}/connect" => connect::connect;
     GET "/wsw/usage/node" => usage::of_node;
+    POST "/wsw/data" => releases::data::of_node;
 
     GET "/networks" => networks::list;
     GET "/networks/{}" => networks::inspect;
@@ -382,6 +383,7 @@ mod tests {
             access::OF_TASKS.len()
         );
         assert_eq!(count(peer(Purpose::Usage)), 1);
+        assert_eq!(count(peer(Purpose::Data)), 1);
         assert!(!Client::Tool.may(&Method::DELETE, "/services/{}"));
     }
 

@@ -1,7 +1,7 @@
 //! [Requests of the Engine API between nodes](wsw_api::peer_api): their streams, on both sides.
 //!
 //! Owns: the shared connection to each node, and who may have which purpose.
-//! Invariants: only managers reach tasks and usage; a manager answers tools only for a node that has one.
+//! Invariants: only managers reach tasks, usage and data; a manager answers tools only for a node that has one.
 //! Never: reads a request (`wsw_dockerapi`).
 
 use super::Node;
@@ -196,7 +196,7 @@ impl Node {
             // A worker accepts connections of managers only, and closes them after a demotion.
             return match purpose {
                 Purpose::Discovery => Err(Error::unavailable("this node is not a manager")),
-                Purpose::Task(_) | Purpose::Usage => Ok(()),
+                Purpose::Task(_) | Purpose::Usage | Purpose::Data => Ok(()),
             };
         };
         let store = manager.store();

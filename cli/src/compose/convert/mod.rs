@@ -54,7 +54,7 @@ impl Namespace<'_> {
     }
 
     /// Returns the name of an object: its own, else its key with the stack's prefix.
-    fn object(self, key: &str, object: &Value) -> String {
+    pub fn object(self, key: &str, object: &Value) -> String {
         object["name"]
             .as_str()
             .map_or_else(|| self.scope(key), str::to_owned)

@@ -7,6 +7,7 @@ use std::{
 };
 
 use serde_json::{Map, Value, json};
+use wsw_api::volume::settings::BACKUP_SECRET;
 
 use super::{
     dotenv, entries, forms::Origin, items, short::default, take, texts, variables::Variables,
@@ -45,17 +46,16 @@ pub(super) fn project(model: &mut Value, origin: &Origin<'_>) -> Result<(), Stri
         let own = &mut model["services"][name];
         with_origin(own, origin);
         service(own, origin.variables).map_err(|why| format!("services.{name}: {why}"))?;
+        let own = &model["services"][name];
         let mut required = entries(&own["depends_on"]).filter(|it| it.1["required"] == true);
         if let Some((other, _)) = required.find(|it| !names.contains(it.0)) {
             return Err(format!(
                 "services.{name}.depends_on: there is no service {other}, or its profile is not active"
             ));
         }
-        used.extend(
-            uses(own)
-                .into_iter()
-                .map(|(section, key)| (section, key.to_owned(), name)),
-        );
+        let backups = backup_secrets(model, own).map(|key| ("secrets", key));
+        let all = uses(own).into_iter().chain(backups);
+        used.extend(all.map(|(section, key)| (section, key.to_owned(), name)));
     }
     let project = model["name"].as_str().unwrap_or_default().to_owned();
     let mut sections =
@@ -102,6 +102,24 @@ fn uses(service: &Value) -> Vec<(&'static str, &str)> {
             .map(|it| ("configs", it)),
     );
     all
+}
+
+/// Returns the keys of the project's secrets that the backups of a service's volumes need.
+pub fn backup_secrets<'a>(model: &'a Value, service: &'a Value) -> impl Iterator<Item = &'a str> {
+    let volumes =
+        items(&service["volumes"]).filter_map(|it| model["volumes"].get(it["source"].as_str()?));
+    let named = volumes.chain([service, &service["deploy"]]);
+    let named = named.filter_map(|it| it["labels"][BACKUP_SECRET].as_str());
+    // By its key, or by its whole name.
+    let project = model["name"].as_str().unwrap_or_default();
+    named.filter_map(move |given| {
+        let is_meant = |(key, secret): &(&String, &Value)| {
+            *key == given || secret["name"] == given || format!("{project}_{key}") == given
+        };
+        entries(&model["secrets"])
+            .find(is_meant)
+            .map(|it| it.0.as_str())
+    })
 }
 
 /// Adds what a service takes from its project: values of variables, and the context of its build.

@@ -24,6 +24,7 @@ use std::{
 
 use serde_json::Value;
 
+pub use complete::backup_secrets;
 pub use short::IS_RELATIVE;
 use variables::Variables;
 

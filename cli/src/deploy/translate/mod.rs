@@ -17,7 +17,7 @@ mod tests;
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-use wsw_api::payload::PayloadKind;
+use wsw_api::{payload::PayloadKind, volume::settings::BACKUP_SECRET};
 use wsw_engine_types::release::ReleaseRequest;
 
 pub(super) use builds::{Build, Source};
@@ -26,7 +26,7 @@ pub(super) use mounts::MOUNTED;
 use crate::compose::{
     convert::{self, Namespace},
     fields::is_zero,
-    project::{Project, entries, take},
+    project::{Project, backup_secrets, entries, take},
 };
 
 /// A project as the daemon takes it.
@@ -161,9 +161,12 @@ pub(super) fn stack(
     kept.sort();
     let payloads =
         |kind| convert::payloads(namespace, &work.config, kind).map_err(|it| it.to_string());
+    let external = entries(&work.config["volumes"]).filter(|it| it.1["external"] == true);
+    let external = external.map(|(key, volume)| namespace.object(key, volume));
     let request = ReleaseRequest {
         services: Some(released),
         kept: Some(kept),
+        external_volumes: Some(external.collect()),
         networks: Some(networks::requests(namespace, &work.config)?),
         secrets: Some(payloads(PayloadKind::Secret)?),
         configs: Some(payloads(PayloadKind::Config)?),
@@ -209,13 +212,28 @@ impl Translation<'_> {
                 moved.keep(&["name", "external", "labels"]);
                 match section {
                     "networks" => networks::definition(&mut moved)?,
-                    "volumes" => moved.keep(&["driver", "driver_opts"]),
+                    "volumes" => {
+                        moved.keep(&["driver", "driver_opts"]);
+                        self.name_backup_secret(moved.to.get_mut("labels"));
+                    }
                     _ => self.payload(&mut moved)?,
                 }
                 self.config[section][key] = moved.finish()?;
             }
         }
         Ok(())
+    }
+
+    /// Replaces the key of a secret in the label of backups by the secret's name, if it has one of its own.
+    fn name_backup_secret(&self, labels: Option<&mut Value>) {
+        let Some(label) = labels.and_then(|it| it.get_mut(BACKUP_SECRET)) else {
+            return;
+        };
+        let key = label.as_str().unwrap_or_default();
+        let name = &self.project.model["secrets"][key]["name"];
+        if name.is_string() && *name != Namespace(&self.project.name).scope(key) {
+            *label = name.clone();
+        }
     }
 
     fn payload(&self, moved: &mut Moved) -> Result<(), String> {
@@ -255,9 +273,13 @@ impl Translation<'_> {
             let services = entries(&self.config["services"]);
             let references =
                 services.flat_map(|(_, it)| crate::compose::project::items(&it[section]));
-            let used: BTreeSet<String> = references
+            let mut used: BTreeSet<String> = references
                 .filter_map(|it| Some(it["source"].as_str()?.to_owned()))
                 .collect();
+            for (key, _) in entries(&self.config["services"]).filter(|_| section == "secrets") {
+                let model = &self.project.model;
+                used.extend(backup_secrets(model, &model["services"][key]).map(str::to_owned));
+            }
             if let Some(all) = self.config[section].as_object_mut() {
                 all.retain(|key, _| used.contains(key));
             }

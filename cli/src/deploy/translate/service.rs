@@ -75,8 +75,11 @@ impl Translation<'_> {
         self.image(key, &mut moved, platform.as_deref())?;
         self.dependencies(&mut moved)?;
         self.networks(key, &mut moved)?;
+        self.name_backup_secret(moved.to.pointer_mut("/deploy/labels"));
         self.mounts(&mut moved)?;
         let seccomp = host::options(&mut moved, &self.project.directory)?;
+        let [update_overlaps, rollback_overlaps] = ["update_config", "rollback_config"]
+            .map(|config| (moved.to["deploy"][config]["order"] == "start-first").then_some(true));
         self.lifecycle(key, &mut moved);
         let service = moved.finish()?;
         let converted = convert::spec(Namespace(&self.project.name), key, &service, &self.config);
@@ -91,6 +94,8 @@ impl Translation<'_> {
         Ok(ReleasedService {
             spec: Some(spec),
             pull: Some(pull),
+            update_overlaps,
+            rollback_overlaps,
             ..ReleasedService::default()
         })
     }
@@ -174,7 +179,8 @@ impl Translation<'_> {
                 _ => {}
             }
         }
-        // Two tasks at a time could damage files, or would wait for each other's port or node.
+        // Two tasks at a time could damage files, or would wait for each other's port or node. The daemon
+        // adds the data that only it knows of, such as the volumes of an image.
         let is_alone = items(&service.to["volumes"])
             .any(|it| it["type"] != "tmpfs" && it["read_only"] != true && !it["source"].is_null())
             || items(&service.to["ports"]).any(|it| it["mode"] == "host")

@@ -99,6 +99,9 @@ pub async fn create(mut call: Call) -> Answer {
     let auth = transfers::auth(&call.headers)?;
     check_image(&call, &spec.task, auth.as_ref()).await?;
     let mut advice = review_image(&call, &spec.task).await?;
+    if let Ok(image) = call.backend.image(&spec.task.container.image).await {
+        advice.extend(wsw_planner::volumes::unkept(&spec, &image));
+    }
     advice.extend(gateway::check_certificates(&call, None, &spec).await?);
     let write = Write::CreateService {
         spec: Box::new(spec),

@@ -1,4 +1,4 @@
-//! Images of a release: their digests and platforms.
+//! Images of a release: their digests, platforms and volumes.
 //!
 //! Invariant: as with Compose, a name that a service has already is not looked up at its registry
 //! again unless the user asks for it.
@@ -16,6 +16,7 @@ use wsw_api::release::Part;
 use wsw_api::spec::{Platform, TaskSpec};
 use wsw_engine_types::release::{ReleaseRequest, ReleasedService};
 use wsw_planner::Store;
+use wsw_planner::release::data::Hints;
 
 /// Images that are looked up at a time.
 const LOOKUPS: usize = 8;
@@ -90,6 +91,50 @@ pub(super) async fn pin(call: &Call, view: &Store, request: &mut ReleaseRequest)
     missing
         .map(|error| format!("each node has to find an image by its name: {error}"))
         .collect()
+}
+
+/// Returns what the images and the request say about the data of each service, by its name.
+pub(super) async fn hints(
+    call: &Call,
+    view: &Store,
+    request: &ReleaseRequest,
+    warnings: &mut Vec<String>,
+) -> BTreeMap<String, Hints> {
+    let running = |service: &ReleasedService| {
+        let current = view.service_by_name(service.spec().name())?;
+        Some(current.spec.task.container.image.clone())
+    };
+    let mut wanted = BTreeMap::new();
+    for service in request.services() {
+        let images = running(service)
+            .into_iter()
+            .chain([image(service).to_owned()]);
+        wanted.extend(images.map(|image| (image, auth(service))));
+    }
+    let looks = wanted.into_iter().map(|(image, auth)| async move {
+        let found = call.backend.image_volumes(&image, auth).await;
+        (image, found)
+    });
+    let looks = stream::iter(looks.collect::<Vec<_>>());
+    let found: BTreeMap<_, _> = looks.buffer_unordered(LOOKUPS).collect().await;
+    let volumes = |image: &str| found.get(image)?.as_ref().ok().cloned();
+    let hint = |service: &ReleasedService| {
+        let (name, image, running) = (service.spec().name(), image(service), running(service));
+        // An image without a digest has a warning already.
+        let is_new = image.contains('@') && running.as_deref() != Some(image);
+        if let Some(Err(error)) = found.get(image).filter(|_| is_new) {
+            warnings.push(format!(
+                "service {name}: volumes that its image declares may not be kept, because it cannot be read: {error}"
+            ));
+        }
+        let hints = Hints {
+            image_volumes: volumes(image),
+            running_volumes: running.and_then(|image| volumes(&image)),
+            overlaps: (service.update_overlaps(), service.rollback_overlaps()),
+        };
+        (name.to_owned(), hints)
+    };
+    request.services().iter().map(hint).collect()
 }
 
 /// Sets the image, and the platforms unless the service names its own.

@@ -4,6 +4,7 @@
 //! answer has the value of a variable or a secret.
 //! Never: waits for a release. The planner carries it out.
 
+pub mod data;
 mod images;
 mod trial;
 
@@ -37,7 +38,8 @@ pub async fn list(call: Call) -> Answer {
     call::ok(&all.map(|it| summary(&view, it)).collect::<Vec<_>>())
 }
 
-fn summary(view: &Store, StoredRelease { head, parts }: &StoredRelease) -> ReleaseSummary {
+fn summary(view: &Store, stored: &StoredRelease) -> ReleaseSummary {
+    let (StoredRelease { head, parts }, mut handovers) = (stored, release::handovers(view, stored));
     let failure = head.failure.clone().unwrap_or_default();
     let services = parts.values().map(|part| {
         let (state, detail) = release::progress(view, head, part);
@@ -46,7 +48,7 @@ fn summary(view: &Store, StoredRelease { head, parts }: &StoredRelease) -> Relea
         ServiceProgress {
             name: part.name.clone(),
             state: state.to_owned(),
-            detail,
+            detail: handovers.remove(&part.name).unwrap_or(detail),
             job: is_job && is_written && head.restores.is_none(),
         }
     });
@@ -74,7 +76,8 @@ pub async fn create(mut call: Call) -> Answer {
     let view = call.view().await?;
     let number = release::next_number(&view, &call.name)?;
     let mut warnings = images::pin(&call, &view, &mut request).await;
-    let trial = Trial::run(&call, &view, &request).await?;
+    let hints = images::hints(&call, &view, &request, &mut warnings).await;
+    let trial = Trial::run(&call, &view, (&request, &hints)).await?;
     let mut plan = trial.plan(&view, number);
     warnings.extend(images::review(&call, &view, &trial.parts).await?);
     plan.warnings.extend(warnings);
@@ -91,7 +94,7 @@ pub async fn create(mut call: Call) -> Answer {
     if request.services().iter().any(|service| service.unbuilt()) {
         return Err(ApiError::invalid("Services.Unbuilt: it is for a dry run"));
     }
-    let (view, trial) = store_objects(&call, view, trial, &request).await?;
+    let (view, trial) = store_objects(&call, view, trial, (&request, &hints)).await?;
     plan.warnings.extend(spread(&call, &view, &trial).await);
     let restored = request.restores.and_then(|it| view.release(&call.name, it));
     let head = Release {
@@ -122,13 +125,13 @@ fn changed(stack: &str) -> ApiError {
     .into()
 }
 
-/// Stores the new networks, secrets and configs, which no service uses yet. Returns the state with them,
+/// Stores the new networks, secrets, configs and claims, which no service uses yet. Returns the state with them,
 /// and the services with their real ids.
 async fn store_objects(
     call: &Call,
     view: Store,
     trial: Trial,
-    request: &ReleaseRequest,
+    request: trial::Request<'_>,
 ) -> Result<(Store, Trial), ApiError> {
     if trial.objects.is_empty() {
         return Ok((view, trial));

@@ -1,7 +1,7 @@
 //! A release tried on a copy of the state, by the code that will decide about it: its objects, its
 //! services, and their differences to what runs.
 
-use super::images;
+use super::{data, images};
 use crate::call::Call;
 use crate::convert::{changed_settings, network, payload, service};
 use crate::error::ApiError;
@@ -18,16 +18,23 @@ use wsw_api::release::{Part, State, Step};
 use wsw_api::spec::ServiceSpec;
 use wsw_api::{Error, PayloadId};
 use wsw_engine_types::network::NetworkCreate;
-use wsw_engine_types::release::{PlannedChange, ReleasePlan, ReleaseRequest, ReleasedService};
+use wsw_engine_types::release::{
+    PlannedChange, PlannedData, ReleasePlan, ReleaseRequest, ReleasedService,
+};
+use wsw_planner::release::data::{self as kept, Hints, Survey};
 use wsw_planner::{Store, release};
+
+/// A request, with the hints of its services by their names.
+pub(super) type Request<'a> = (&'a ReleaseRequest, &'a BTreeMap<String, Hints>);
 
 /// Outcome of the trial.
 #[derive(Default)]
 pub(super) struct Trial {
-    /// Writes of networks, secrets and configs.
+    /// Writes of networks, secrets, configs and claims.
     pub objects: Vec<Write>,
     pub parts: Vec<Arc<Part>>,
     changes: Vec<PlannedChange>,
+    data: Vec<PlannedData>,
     warnings: Vec<String>,
     /// Versions of the stack's own secrets and configs, by name.
     payloads: BTreeMap<(PayloadKind, String), PayloadId>,
@@ -45,7 +52,7 @@ impl Trial {
     pub(super) async fn run(
         call: &Call,
         view: &Store,
-        request: &ReleaseRequest,
+        (request, hints): Request<'_>,
     ) -> Result<Self, ApiError> {
         let (mut trial, mut copy) = (Self::default(), view.clone());
         for body in request.networks() {
@@ -77,6 +84,22 @@ impl Trial {
                 )));
             }
         }
+        for (name, (spec, _)) in &mut wanted {
+            let Some(spec) = spec else { continue };
+            // A restart by hand is no difference.
+            spec.task.force_update =
+                (view.service_by_name(name)).map_or(0, |it| it.spec.task.force_update);
+            let own_volume = |task, target: &str| call.backend.own_volume(task, target);
+            let warnings = match hints.get(name) {
+                Some(hints) => kept::complete(view, spec, hints, &own_volume),
+                None => kept::restore(view, spec, &own_volume),
+            };
+            (trial.warnings).extend(
+                warnings
+                    .iter()
+                    .map(|text| format!("service {name}: {text}")),
+            );
+        }
         for service in view.services().filter(|it| is_of(&it.spec, &call.name)) {
             let is_kept = request.kept().iter().any(|name| name == service.name());
             let spec = is_kept.then(|| ServiceSpec::clone(&service.spec));
@@ -84,13 +107,54 @@ impl Trial {
                 .entry(service.name().to_owned())
                 .or_insert((spec, None));
         }
+        trial
+            .place(call, (view, &mut copy), request, &mut wanted)
+            .await?;
         for (name, (spec, auth)) in wanted {
             let added = trial.add_service(view, &call.name, name.clone(), spec, auth);
             added.map_err(|error| of("service", &name, error))?;
         }
+        for (taker, giver) in release::successions(view, &trial.parts) {
+            let is_taker = |it: &&mut PlannedChange| it.kind == "service" && it.name == taker;
+            for change in trial.changes.iter_mut().filter(is_taker) {
+                change
+                    .details
+                    .push(format!("starts after {giver} has stopped"));
+            }
+        }
         let warnings = release::review(copy, &trial.parts, call.backend.now(), &mut rand::random)?;
         trial.warnings.extend(warnings);
         Ok(trial)
+    }
+
+    /// Keeps the services with their data, and claims the volumes that nodes have already.
+    async fn place(
+        &mut self,
+        call: &Call,
+        (view, copy): (&Store, &mut Store),
+        request: &ReleaseRequest,
+        wanted: &mut Wanted,
+    ) -> Result<(), ApiError> {
+        let mut survey = Survey {
+            stack: call.name.clone(),
+            external: request.external_volumes().iter().cloned().collect(),
+            here: call.backend.node_id(),
+            answers: BTreeMap::new(),
+        };
+        let mut specs: Vec<_> = wanted.values_mut().filter_map(|it| it.0.as_mut()).collect();
+        let questions = kept::questions(view, &survey, specs.iter().map(|spec| &**spec));
+        survey.answers = data::ask(call, view, questions).await;
+        let placed = kept::place(view, &survey, &mut specs)?;
+        for (name, node) in placed.claims {
+            self.write(call, copy, Write::ClaimVolume { name, node })?;
+        }
+        self.data = placed
+            .lines
+            .iter()
+            .map(|line| data::write(view, line))
+            .collect();
+        self.warnings.extend(placed.warnings);
+        Ok(())
     }
 
     fn note(&mut self, kind: &str, name: &str, action: &str, details: Vec<String>) {
@@ -235,7 +299,7 @@ impl Trial {
         view: &Store,
         stack: &str,
         name: String,
-        mut spec: Option<ServiceSpec>,
+        spec: Option<ServiceSpec>,
         auth: Option<RegistryAuth>,
     ) -> Result<(), ApiError> {
         let current = view.service_by_name(&name).map(|it| &it.spec);
@@ -244,9 +308,7 @@ impl Trial {
         {
             return Err(Error::conflict(format!("it is not of the stack {stack}")).into());
         }
-        if let Some(spec) = &mut spec {
-            // A restart by hand is no difference.
-            spec.task.force_update = current.map_or(0, |it| it.task.force_update);
+        if let Some(spec) = &spec {
             changed_settings::check(&spec.task, current.map(|it| &it.task))?;
         }
         let (action, details) = match (current, &spec) {
@@ -254,7 +316,12 @@ impl Trial {
             (None, Some(_)) => ("create", Vec::new()),
             (Some(old), Some(new)) => match release::difference(old, new) {
                 details if details.is_empty() => ("none", details),
-                details => ("update", details),
+                mut details => {
+                    details.extend(
+                        release::pauses(old, new).then(|| "restarts with a pause".to_owned()),
+                    );
+                    ("update", details)
+                }
             },
         };
         self.note("service", &name, action, details);
@@ -284,12 +351,19 @@ impl Trial {
 
     /// Describes the release. Its token changes with the stack, and with what the plan says.
     pub(super) fn plan(&self, view: &Store, number: u64) -> ReleasePlan {
-        let said = format!("{number} {:?} {:?}", self.changes, self.seen(view));
+        // Sizes change all the time.
+        let data: Vec<_> = self
+            .data
+            .iter()
+            .map(|it| (&it.name, &it.fate, &it.node))
+            .collect();
+        let said = format!("{number} {:?} {data:?} {:?}", self.changes, self.seen(view));
         let has_changes = self.changes.iter().any(|it| it.action != "none");
         ReleasePlan {
             number: if has_changes { number } else { 0 },
             token: hex::encode(Sha256::digest(said)),
             changes: self.changes.clone(),
+            data: self.data.clone(),
             warnings: self.warnings.clone(),
         }
     }
