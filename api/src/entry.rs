@@ -20,7 +20,7 @@ use crate::release::{Part, Release, Step};
 use crate::spec::Annotations;
 use crate::task::{DesiredState, TaskStatus};
 use crate::time::Time;
-use crate::volume::{VolumeClaim, VolumeReport};
+use crate::volume::{StrayCopy, VolumeClaim, VolumeReport};
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -207,6 +207,11 @@ pub enum Change {
     VolumeReports {
         node: NodeId,
         rows: Vec<VolumeReport>,
+    },
+    /// Replaces the list of a node's stray copies of volumes. Removed with the node.
+    SetStrays {
+        node: NodeId,
+        rows: Vec<StrayCopy>,
     },
     /// Sets or removes values of key-value stores.
     SetValues(Vec<(Key, Option<Value>)>),

@@ -96,6 +96,8 @@ pub enum Feature {
     PackedRows,
     /// One claimed volume for several replicas, and the question of a release about a node's data.
     KeptData,
+    /// Copies of volumes that nodes have beside the claimed ones.
+    StrayCopies,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -118,7 +120,7 @@ impl Feature {
             Self::Gateway => 9,
             Self::Releases | Self::ServiceOptions | Self::PeerApi => 10,
             Self::PackedRows => 11,
-            Self::KeptData => 12,
+            Self::KeptData | Self::StrayCopies => 12,
             Self::Test => 1_000,
         }
     }

@@ -23,7 +23,7 @@ use crate::spec::{NodeRole, PortConfig};
 use crate::subnet::Subnet;
 use crate::task::{DesiredState, TaskStatus};
 use crate::trust::Trust;
-use crate::volume::{VolumeClaim, VolumeReport};
+use crate::volume::{CopyId, StrayCopy, VolumeClaim, VolumeReport, WantedImage};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -81,6 +81,10 @@ pub enum WorkerFrame {
     /// The node's gateway has the challenges up to this Raft index, or cannot run. Sent in answer to
     /// a [row](crate::gateway::table::Row::Confirm) only.
     Confirm(u64),
+    /// All stray copies of volumes on this node: sent after the complete set of assignments, and
+    /// repeated while there are any. From the level of
+    /// [`Feature::StrayCopies`](crate::feature::Feature::StrayCopies) on.
+    Strays(Vec<StrayCopy>),
 }
 
 /// Reason why a worker closes its session.
@@ -221,6 +225,13 @@ pub struct Assignments {
     /// memory only.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub volume_secrets: Vec<(String, crate::payload::PayloadData)>,
+    /// Images of the services whose volumes are moving to this node, by volume; kept in memory only.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub volume_images: Vec<(String, Vec<WantedImage>)>,
+    /// Answer to [`WorkerFrame::Strays`] with copies that are set aside: the stamps of those that may be
+    /// deleted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub superseded: Option<Vec<CopyId>>,
 }
 
 /// Address and role of a node of the cluster.

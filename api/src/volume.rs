@@ -1,9 +1,11 @@
 //! Volumes of a node, as shared by its store and the Engine API.
 //!
-//! Owns: the shapes. `claim` has what the cluster knows of a volume, `settings` its labels.
+//! Owns: the shapes. `claim` has what the cluster knows of a volume, `settings` its labels,
+//! and `copies` the rules for a disk that differs from the claims.
 
 mod backup;
 mod claim;
+mod copies;
 pub mod data;
 mod moving;
 pub mod settings;
@@ -12,9 +14,12 @@ pub use backup::{Backup, BackupProgress, Backups, Repository, Snapshot, credenti
 pub use claim::{
     ClaimState, CopyId, CopyState, MAX_CLAIMS, MAX_REPORTS, VolumeClaim, VolumeReport,
 };
+pub use copies::{AtHome, Kinship, MAX_STRAYS, OnDisk, StrayCopy, Survey, is_stray};
 pub use moving::{Failure, MAX_MOVES, MAX_REASON, Move, MovePhase, MoveProgress, cut};
 
+use crate::registry::RegistryAuth;
 use crate::{TaskId, Time};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -38,8 +43,39 @@ pub struct Volume {
     pub mountpoint: PathBuf,
     /// Tasks that use it.
     pub users: Vec<TaskId>,
-    /// This node is its home in the swarm. `volume prune` leaves it alone.
+    /// This node is its home, or it has the stamp of any claim, even one that the swarm does not know.
     pub is_claimed: bool,
+}
+
+impl Volume {
+    /// True if a command that does not name it may remove it. As in Docker, one with options stays: without
+    /// them, its name would mean an empty directory.
+    pub fn is_prunable(&self) -> bool {
+        self.users.is_empty()
+            && !self.is_claimed
+            && self.driver == crate::mount::LOCAL_DRIVER
+            && self.options.is_empty()
+            && !self.labels.contains_key(DAMAGED)
+    }
+}
+
+/// A copy of a volume that a node has made for a move, restore or backup, or has set aside.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OwnCopy {
+    /// Name of its directory. It begins with a dot, which that of no volume does.
+    pub name: String,
+    pub path: PathBuf,
+    pub created: Time,
+    pub bytes: u64,
+    /// Work in progress needs it.
+    pub is_in_use: bool,
+}
+
+/// Image of a service whose volume moves, for the target to fetch before the tasks stop.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WantedImage {
+    pub name: String,
+    pub auth: Option<RegistryAuth>,
 }
 
 /// Settings of a volume to create.
@@ -51,4 +87,37 @@ pub struct NewVolume {
     pub driver: String,
     pub labels: BTreeMap<String, String>,
     pub options: BTreeMap<String, String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn prune_removes_plain_volumes_that_nothing_has_claimed() {
+        let is_prunable = |change: fn(&mut Volume)| {
+            let mut volume = Volume {
+                name: "data".into(),
+                created: Time(0),
+                driver: "local".into(),
+                labels: BTreeMap::new(),
+                options: BTreeMap::new(),
+                mountpoint: PathBuf::new(),
+                users: Vec::new(),
+                is_claimed: false,
+            };
+            change(&mut volume);
+            volume.is_prunable()
+        };
+        assert!(is_prunable(|_| ()));
+        assert!(!is_prunable(|it| it.is_claimed = true));
+        assert!(!is_prunable(|it| it.users.push(TaskId::default())));
+        assert!(!is_prunable(|it| it.driver = "plugin".into()));
+        assert!(!is_prunable(
+            |it| it.options = [("type".into(), "nfs".into())].into()
+        ));
+        assert!(!is_prunable(
+            |it| it.labels = [(DAMAGED.into(), String::new())].into()
+        ));
+    }
 }

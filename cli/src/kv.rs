@@ -166,8 +166,8 @@ async fn rm(session: Session, matches: Matches) -> Result<(), Error> {
             return Err(Error::plain("--bucket: name the keys to remove from it"));
         }
         if !matches.on("force") {
-            confirm::ask(&format!(
-                "WARNING! This will remove all values of the store {store}.\nAre you sure you want to continue?"
+            confirm::require(&format!(
+                "This will remove all values of the store {store}."
             ))?;
         }
         session.client.delete(&store_path(store), &[]).await?;

@@ -21,6 +21,7 @@ use wsw_api::spec::NodeRole;
 use wsw_api::trust::Trust;
 use wsw_manager::{AsyncRuntime, Leadership, Manager};
 use wsw_net::Error;
+use wsw_planner::dispatcher::REMOVED;
 
 /// Interval at which a manager's node checks who leads, and pause before a new session with the
 /// manager of this process.
@@ -169,10 +170,12 @@ impl<RT: AsyncRuntime> Link<RT> {
             return all;
         };
         let mut round = Round::new(self.record.managers());
+        let mut is_removed = false;
         while let Some(manager) = round.next() {
             let limit = backoff.dial_limit();
             let (welcomed, cause) = self.session(&*dialer, manager, limit).await;
             all.welcomed = welcomed;
+            is_removed &= !welcomed;
             if welcomed && !self.is_over() {
                 *logged = None;
                 self.pause(backoff.after_session()).await;
@@ -201,8 +204,13 @@ impl<RT: AsyncRuntime> Link<RT> {
             }
             if let Error::Refused(reason) = cause {
                 all.refused = true;
+                is_removed |= reason == REMOVED;
                 self.trouble.set(reason);
             }
+        }
+        // Only now: the manager that has said so may have an older state than another one.
+        if is_removed {
+            self.worker.removed().await;
         }
         all
     }

@@ -94,6 +94,8 @@ pub trait LocalWorker: Send + Sync {
     async fn announce(&self, addr: String);
     /// Reports the trusted root and the issuer of this node's certificate to the leader.
     async fn trust(&self, root: String, issuer: Issuer);
+    /// Stops and forgets its tasks, if it has any: the node was removed from the swarm.
+    async fn removed(&self) {}
 }
 
 /// Running parts of a member.

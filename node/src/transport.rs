@@ -168,4 +168,8 @@ impl LocalWorker for Worker {
     async fn trust(&self, root: String, issuer: Issuer) {
         Worker::trust(self, root, issuer).await;
     }
+
+    async fn removed(&self) {
+        Worker::removed(self).await;
+    }
 }

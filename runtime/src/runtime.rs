@@ -135,6 +135,14 @@ impl Runtime {
         self.payloads.close();
     }
 
+    /// Fetches the images of the tasks that will follow a volume to this node.
+    pub async fn fetch_images(&self, volume: &str) -> Result<()> {
+        for image in self.volumes.images(volume) {
+            task_image::by_name(&self.images, &image.name, image.auth).await?;
+        }
+        Ok(())
+    }
+
     /// Removes the overlay networks and claims of the swarm that this node has left. Its tasks have
     /// exited, and it may join another one.
     pub async fn leave(&self) {

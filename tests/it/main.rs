@@ -196,6 +196,7 @@ mod update;
 mod upgrade;
 mod volume_backups;
 mod volume_claims;
+mod volume_copies;
 mod volume_moves;
 mod volume_plugins;
 mod volume_postgres;

@@ -119,6 +119,37 @@ fn task_stays_with_its_node(workload: Workload) {
     );
 }
 
+fn removed_node_stops_and_forgets(workload: Workload) {
+    require!(Root);
+    let net = Net::of(3);
+    let cluster = fleet(&net);
+    let (manager, worker) = (&cluster.manager, &cluster.workers[0]);
+    workload.load([worker]);
+    workload.create(manager, "kept", "source=data", &KEEP);
+    worker.wait_starts("data", 1);
+    let stored = worker.data_root().join("tasks/offline");
+    let is_stored = || stored.exists();
+    until_value("the stored copy", is_stored, |exists| *exists);
+    let id = worker.id();
+    net.isolate(1);
+    manager.wsw(&["node", "rm", "--force", &id]).ok();
+    net.heal();
+    cluster.wait_idle(0);
+    until_value("the stored copy to go", is_stored, |exists| !exists);
+    worker.line("volume prune -af").ok();
+    worker.wait_starts("data", 1);
+}
+
+#[test]
+fn removed_node_stops_its_containers() {
+    removed_node_stops_and_forgets(Workload::Container);
+}
+
+#[test]
+fn removed_node_stops_its_wasm_tasks() {
+    removed_node_stops_and_forgets(Workload::Wasm);
+}
+
 #[test]
 fn container_stays_with_its_node() {
     task_stays_with_its_node(Workload::Container);

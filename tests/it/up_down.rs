@@ -108,6 +108,12 @@ fn up_and_down_need_no_settings() {
     });
 
     run(&mut wsw(directory, &["run", "-d", "./tick.wasm"])).ok();
+    run(&mut wsw(directory, &["kv", "set", "carts", "key", "1"])).ok();
+    let refused = run(&mut wsw(directory, &["down", "--all"]));
+    assert!(refused.out.contains("\"carts\""), "{}", refused.out);
+    assert!(refused.failed().contains("use --force"));
+    run(&mut wsw(directory, &["kv", "rm", "carts"])).failed();
+    run(&mut wsw(directory, &["kv", "rm", "--force", "carts"])).ok();
     run(&mut wsw(directory, &["down", "--all"])).ok();
     until(
         "nothing to run after down --all",

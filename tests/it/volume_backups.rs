@@ -12,7 +12,10 @@ pub const PASSWORD: &str = "correct horse";
 
 /// The cluster of [`Workload::database`] with a secret, and the directory that the labels name.
 fn backed_up(workload: Workload, labels: &[&str]) -> (Cluster, PathBuf) {
-    let cluster = workload.database(&[]);
+    with_repository(workload.database(&[]), labels)
+}
+
+pub fn with_repository(cluster: Cluster, labels: &[&str]) -> (Cluster, PathBuf) {
     let directory = cluster.manager.directory().join("backups");
     fs::create_dir(&directory).unwrap();
     cluster
@@ -35,7 +38,7 @@ pub fn set_labels(manager: &Node, labels: &[&str]) {
     manager.line_with("service update -d db", &[&flags]).ok();
 }
 
-fn back_up(manager: &Node) -> String {
+pub fn back_up(manager: &Node) -> String {
     manager.line("volume backup -q data").ok().trim().to_owned()
 }
 
@@ -111,6 +114,26 @@ fn container_returns_after_the_loss_of_its_node() {
 #[test]
 fn wasm_task_returns_after_the_loss_of_its_node() {
     returns_after_the_loss_of_a_node(Workload::Wasm);
+}
+
+#[test]
+fn failed_backup_leaves_no_snapshot() {
+    require!(Program("restic"));
+    let (cluster, _) = backed_up(Workload::Wasm, &[".pause=0"]);
+    let (manager, data) = (&cluster.manager, cluster.workers[0].volume("data"));
+    let good = back_up(manager);
+    // A path that is too long for restic.
+    let (top, new) = (data.join("top"), data.join("new"));
+    fs::create_dir(&top).unwrap();
+    fs::write(top.join("f".repeat(69)), "deep").unwrap();
+    for _ in 0..20 {
+        fs::create_dir(&new).unwrap();
+        fs::rename(&top, new.join("d".repeat(200))).unwrap();
+        fs::rename(&new, &top).unwrap();
+    }
+    let error = manager.line("volume backup data").failed();
+    assert!(error.contains("restic: "), "{error}");
+    assert_eq!(manager.line("volume snapshots -q data").ok().trim(), good);
 }
 
 #[test]

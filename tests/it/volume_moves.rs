@@ -71,6 +71,20 @@ fn wasm_task_follows_its_files() {
 }
 
 #[test]
+fn target_has_the_image_before_the_task_stops() {
+    require!(Root);
+    let cluster = Workload::Container.database(&UNTIL_KILLED);
+    let (manager, target) = (&cluster.manager, &cluster.workers[1]);
+    let image = target.line("images -q").ok();
+    target.wsw(&["rmi", image.trim()]).ok();
+    start_move(manager, &target.id());
+    manager.wait_phase("data", Some("stopping"));
+    assert_eq!(target.line("images -q").ok(), image);
+    kill_task(&cluster.workers[0]);
+    target.wait_starts("data", 2);
+}
+
+#[test]
 fn many_small_files() {
     crate::harness::multiply_limits(sized(1, 6));
     let cluster = Workload::Wasm.database(&[]);
@@ -333,7 +347,10 @@ fn disk_that_fills_during_the_copy_leaves_the_task_at_home() {
     fs::write(home.volume("data").join("large"), vec![1; 60 << 20]).unwrap();
     kill_task(home);
     let error = manager.wait_phase("data", None)["MoveError"].to_string();
-    assert!(error.contains("/large: No space left"), "{error}");
+    assert!(
+        error.contains("/large: its copy needs more space"),
+        "{error}"
+    );
     home.wait_starts("data", 2);
     let free = || rustix::fs::statvfs(disk.path()).map(|disk| disk.f_bavail * disk.f_frsize);
     until_value(

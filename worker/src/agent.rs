@@ -25,9 +25,9 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::object::NodeDescription;
-use wsw_api::session::{MAX_STATUSES, ManagerFrame, WorkerFrame};
+use wsw_api::session::{Assignments, MAX_STATUSES, ManagerFrame, WorkerFrame};
 use wsw_api::trust::Issuer;
-use wsw_api::volume::VolumeReport;
+use wsw_api::volume::Survey;
 use wsw_api::{NodeId, SessionId, TaskId};
 use wsw_ingress::gateway::{self, Gateway};
 use wsw_ingress::ports::{Ingress, Problem};
@@ -56,6 +56,8 @@ pub enum Command {
     ShutDown(oneshot::Sender<()>),
     /// Kill all tasks and delete them, then stop the loop.
     Leave(oneshot::Sender<()>),
+    /// The leader has said that this node was removed from the swarm.
+    Removed,
     /// Remove an exited container from the node.
     RemoveContainer(TaskId, Removal),
     /// Report this address to the leader.
@@ -105,7 +107,7 @@ pub struct Agent {
     /// Measurements of the load; they stop with the agent.
     pub _meter: AbortOnDropHandle<()>,
     /// Volumes that differ from their claims.
-    pub volume_reports: watch::Receiver<Vec<VolumeReport>>,
+    pub volume_reports: watch::Receiver<Survey>,
     pub _survey: Option<AbortOnDropHandle<()>>,
 }
 
@@ -121,6 +123,8 @@ struct AgentLoop {
     publish_at: Option<Instant>,
     /// Time of the next decisions without a manager.
     offline_at: Option<Instant>,
+    /// The node has given up its assignments, because it was removed from the swarm.
+    is_removed: bool,
 }
 
 /// Input of the loop.
@@ -160,6 +164,7 @@ impl Agent {
             problems,
             disk_problem: None,
             publish_at: None,
+            is_removed: false,
             offline_at: Some(Instant::now() + OFFLINE_AFTER),
         };
         run.agent.tasks.adopt().await;
@@ -186,6 +191,7 @@ impl Agent {
                     labels.extend(value.map(|value| (key.to_owned(), value.to_owned())));
                     run.describe();
                 }
+                Event::Command(Some(Command::Removed)) => run.removed(),
                 Event::Command(Some(Command::Describe)) => run.describe(),
                 Event::Command(command) => break command,
                 event => run.apply(event),
@@ -323,18 +329,23 @@ impl AgentLoop {
                     Instant::now() + link.session.heartbeat_interval().unwrap_or(WELCOME_TIMEOUT);
                 self.agent.connected.send_replace(true);
             }
-            SessionEvent::Set(mut set) => {
-                let rows = std::mem::take(&mut set.gateway);
-                self.agent.gateway.apply(set.complete, rows);
-                self.offline_at = None;
-                if self.agent.tasks.apply(*set) {
-                    self.publish();
-                }
-                self.statuses();
+            SessionEvent::Set(set) => {
+                self.is_removed = false;
+                self.assign(*set);
             }
             SessionEvent::Committed(sent) => self.agent.tasks.committed(&sent),
             SessionEvent::Closed(reason) => self.disconnect(&reason),
         }
+    }
+
+    fn assign(&mut self, mut set: Assignments) {
+        let rows = std::mem::take(&mut set.gateway);
+        self.agent.gateway.apply(set.complete, rows);
+        self.offline_at = None;
+        if self.agent.tasks.apply(set) {
+            self.publish();
+        }
+        self.statuses();
     }
 
     fn send(&mut self, permit: mpsc::OwnedPermit<WorkerFrame>) {
@@ -398,8 +409,8 @@ impl AgentLoop {
     /// Without a session the reports are dropped: the survey repeats them.
     fn report_volumes(&mut self) {
         if let Some(link) = self.link.as_mut() {
-            let rows = self.agent.volume_reports.borrow().clone();
-            link.session.report_volumes(rows);
+            let survey = self.agent.volume_reports.borrow().clone();
+            link.session.report_volumes(survey);
         }
     }
 

@@ -19,7 +19,7 @@ use wsw_api::automation::Load;
 use wsw_api::feature::Feature;
 use wsw_api::object::NodeDescription;
 use wsw_api::session::{Assignments, MAX_STATUSES, ManagerFrame, WorkerFrame};
-use wsw_api::volume::VolumeReport;
+use wsw_api::volume::{StrayCopy, Survey, VolumeReport};
 use wsw_api::{NodeId, ServiceId, SessionId, TaskId, Time};
 
 /// Maximum number of tasks in a set of assignments that is split over several frames.
@@ -61,6 +61,7 @@ pub struct Session {
     level: u32,
     /// Reports about volumes that are not sent yet.
     volumes: Vec<VolumeReport>,
+    strays: Option<Vec<StrayCopy>>,
     /// Index of the challenges that the gateway has, if the leader has not heard of it.
     confirmed: Option<u64>,
     describe: bool,
@@ -86,6 +87,7 @@ impl Session {
             period: None,
             level: 0,
             volumes: Vec::new(),
+            strays: None,
             confirmed: None,
             describe: false,
             heartbeat: false,
@@ -114,9 +116,12 @@ impl Session {
     }
 
     /// Schedules a frame with reports about volumes, in place of earlier ones.
-    pub fn report_volumes(&mut self, rows: Vec<VolumeReport>) {
+    pub fn report_volumes(&mut self, survey: Survey) {
         if self.knows(Feature::VolumeClaims) {
-            self.volumes = rows;
+            self.volumes = survey.reports;
+        }
+        if self.knows(Feature::StrayCopies) {
+            self.strays = survey.strays.or(self.strays.take());
         }
     }
 
@@ -139,6 +144,7 @@ impl Session {
                     || self.heartbeat
                     || self.confirmed.is_some()
                     || !self.volumes.is_empty()
+                    || self.strays.is_some()
                     || (!paused && self.has_statuses(board))
                     || (self.knows(Feature::Scaling)
                         && (board.waking.has_requests() || board.loads.has_report()))))
@@ -171,6 +177,9 @@ impl Session {
             Some(WorkerFrame::Confirm(index))
         } else if std::mem::take(&mut self.describe) {
             Some(WorkerFrame::Describe(Arc::clone(description)))
+        } else if let Some(rows) = self.strays.take() {
+            // First, so that a volume is not taken for lost while the node has a copy.
+            Some(WorkerFrame::Strays(rows))
         } else if !self.volumes.is_empty() {
             Some(WorkerFrame::Volumes(std::mem::take(&mut self.volumes)))
         } else if let Some(frame) = self.statuses(board) {
@@ -279,6 +288,8 @@ impl Session {
                 set.volumes.extend(part.volumes);
                 set.removed_volumes.extend(part.removed_volumes);
                 set.volume_secrets.extend(part.volume_secrets);
+                set.volume_images.extend(part.volume_images);
+                set.superseded = part.superseded.or(set.superseded);
                 set.serving.extend(part.serving);
                 set.gateway.extend(part.gateway);
                 set.networks.extend(*part.networks);

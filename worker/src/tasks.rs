@@ -191,6 +191,10 @@ impl Tasks {
         // First, because a task may prepare its volumes as soon as it is admitted.
         if let Some(volumes) = self.executor.volume_store() {
             volumes.set_secrets(std::mem::take(&mut frame.volume_secrets));
+            volumes.set_images(std::mem::take(&mut frame.volume_images));
+            if let Some(stamps) = frame.superseded.take() {
+                volumes.set_superseded(stamps);
+            }
             let changed = std::mem::take(&mut frame.volumes);
             volumes.set_claims(
                 self.context.node,

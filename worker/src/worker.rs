@@ -178,7 +178,7 @@ impl Worker {
         let (adopted, is_adopted) = watch::channel(false);
         let next_session = Arc::<PendingSession>::default();
         let (commands, received) = mpsc::channel(MAX_COMMANDS);
-        let (reports, volume_reports) = watch::channel(Vec::new());
+        let (reports, volume_reports) = watch::channel(Default::default());
         let survey = (executor.volume_store()).map(|volumes| tokio::spawn(volumes.survey(reports)));
         let agent = Agent {
             node: config.node,
@@ -340,6 +340,12 @@ impl Worker {
     pub async fn describe(&self) {
         // An error means that the agent has stopped.
         let _ = self.commands.send(Command::Describe).await;
+    }
+
+    /// Stops and forgets all tasks, because the node was removed from the swarm.
+    pub async fn removed(&self) {
+        // An error means that the agent has stopped.
+        let _ = self.commands.send(Command::Removed).await;
     }
 
     /// Returns the counters of connections to published ports.

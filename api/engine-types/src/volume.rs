@@ -20,7 +20,8 @@ answers! {
 whole! {
     /// Response of `GET /volumes`.
     Volumes { volumes: Vec<Volume> = "Volumes", warnings: super::Nothing = "Warnings" }
-    /// Element of the response of `GET /wsw/volumes`: a claimed volume. The size is -1 while unknown.
+    /// Element of the response of `GET /wsw/volumes`: a claimed volume, or after all of these a stray copy.
+    /// The size is -1 while unknown.
     ClusterVolume {
         name: String = "Name",
         node_id: String = "NodeID",
@@ -31,6 +32,7 @@ whole! {
         moving: Option<VolumeMove> = "Move",
         move_error: String = "MoveError",
         backup: VolumeBackup = "Backup",
+        is_stray: bool = "Stray",
     }
     /// Backups of a claimed volume. The bytes are those of a backup in progress.
     VolumeBackup {

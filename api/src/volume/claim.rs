@@ -34,6 +34,11 @@ impl CopyId {
             ..self
         }
     }
+
+    /// True if this is a later copy of the same volume.
+    pub fn follows(self, other: Self) -> bool {
+        self.volume == other.volume && self.epoch > other.epoch
+    }
 }
 
 /// See the module's documentation.

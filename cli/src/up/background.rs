@@ -13,7 +13,7 @@ use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open},
 };
-use wsw_engine_types::{container::ContainerSummary, system::Info};
+use wsw_engine_types::{container::ContainerSummary, keyvalue::StoreSummary, system::Info};
 use wsw_settings::Paths;
 
 use super::{running::Listener, settings::Settings};
@@ -21,6 +21,7 @@ use crate::{
     Session,
     args::{Matches, parse::parse_flags},
     client::Host,
+    confirm,
     connect::default_socket,
     errors::Error,
     output, platform, swarm,
@@ -216,6 +217,9 @@ pub async fn down(session: Session, matches: Matches) -> Result<(), Error> {
     let info: Info = session.client.get("/info", &[]).await.unwrap_or_default();
     let active = info.swarm().state() != "inactive";
     if all && active {
+        if !matches.on("force") {
+            confirm_loss(&session, &info).await?;
+        }
         swarm::leave_now(&session, true).await?;
         output::line("Node left the swarm.")?;
     }
@@ -229,6 +233,32 @@ pub async fn down(session: Session, matches: Matches) -> Result<(), Error> {
         ))
     })?;
     output::print(&farewell(&info, all))
+}
+
+/// Asks before the only manager leaves with the key-value stores, which cannot be made again.
+async fn confirm_loss(session: &Session, info: &Info) -> Result<(), Error> {
+    let swarm = info.swarm();
+    let is_worker = swarm.state() == "active" && !swarm.control();
+    if is_worker || swarm.managers() > 1 {
+        return Ok(());
+    }
+    let stores = match session
+        .client
+        .get::<Vec<StoreSummary>>("/wsw/kv", &[])
+        .await
+    {
+        Ok(stores) if stores.is_empty() => return Ok(()),
+        // An earlier version, which has none.
+        Err(error) if error.is_not_found() => return Ok(()),
+        Ok(stores) => {
+            let names: Vec<_> = stores.iter().map(|it| format!("{:?}", it.name)).collect();
+            format!("the key-value stores {}", names.join(", "))
+        }
+        Err(_) => "any key-value stores, which cannot be listed now".to_owned(),
+    };
+    confirm::require(&format!(
+        "If the only manager leaves, the swarm's state is deleted, with {stores}. `wsw swarm backup` saves it."
+    ))
 }
 
 /// Stops the containers of `wsw run`, which go on when their node leaves a swarm.

@@ -45,7 +45,11 @@ pub const DOWN: &[Flag] = &[
         "Leave the swarm first, so that its tasks end too, and stop all containers",
     )
     .short('a'),
-    Flag::boolean("force", "The same as --all").short('f'),
+    Flag::boolean(
+        "force",
+        "The same as --all, without asking about key-value stores",
+    )
+    .short('f'),
 ];
 
 /// Help text below the options of `up`.
@@ -78,11 +82,12 @@ pub const DOWN_DETAILS: &str = "\
 Stops the daemon with SIGTERM and waits until it is gone (30 s at most; nothing is killed by force).
 Tasks go on and the next \"wsw up\" finds them; in a swarm of several nodes the others replace them once
 this one has been away for 8 seconds. With --all the node leaves its swarm first: tasks end, services
-and their state are removed; images stay. Containers of \"wsw run\" are stopped and stay.
+and their state are removed; images and volumes stay. Containers of \"wsw run\" are stopped and stay.
+The only manager asks first if the swarm has key-value stores, which end with it.
 
 Exit codes:
   0    no daemon runs any more
-  1    it did not stop; the message says why
+  1    it did not stop, or the question was not answered with y; the message says why
   125  a flag that is unknown or has a bad value
 
 Examples:

@@ -112,7 +112,14 @@ pub async fn restore(session: Session, matches: Matches) -> Result<(), Error> {
         let at = time::parse(&snapshot.created_at).map(|at| at.unix_timestamp());
         snapshot.id.starts_with(matches.text_or("snapshot", "")) && (until.is_none() || at <= until)
     };
-    let (name, all) = (volume(&matches), list(&session, &matches).await?);
+    let (name, mut all) = (volume(&matches), list(&session, &matches).await?);
+    if !matches.changed("snapshot") {
+        // A failed backup names its incomplete snapshot, if the repository does not allow its removal.
+        let claims: Vec<ClusterVolume> = session.client.get("/wsw/volumes", &[]).await?;
+        for claim in claims.iter().filter(|claim| claim.name == name) {
+            all.retain(|snapshot| !claim.backup.error.contains(short_id(snapshot)));
+        }
+    }
     let snapshot = all.iter().rfind(fits).ok_or_else(|| {
         Error::Plain(format!(
             "volume {name} has no such snapshot; see `wsw volume snapshots`"
@@ -120,8 +127,8 @@ pub async fn restore(session: Session, matches: Matches) -> Result<(), Error> {
     })?;
     let target = matches.text_or("as", name);
     if !matches.on("force") {
-        confirm::ask(&format!(
-            "WARNING! The files of volume {target} will be those of snapshot {}, made {}. Its tasks will restart.\nAre you sure you want to continue?",
+        confirm::require(&format!(
+            "The files of volume {target} will be those of snapshot {}, made {}. Its tasks will restart.",
             short_id(snapshot),
             age(snapshot).to_lowercase()
         ))?;

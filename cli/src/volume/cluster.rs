@@ -42,6 +42,9 @@ pub async fn ls(session: Session, matches: Matches) -> Result<(), Error> {
         answer => answer?,
     };
     volumes.sort_by(|a, b| natural::compare(&a.name, &b.name));
+    if matches.on("quiet") {
+        volumes.dedup_by(|a, b| a.name == b.name);
+    }
     let rows: Vec<Val> = volumes.iter().map(row).collect();
     let format = super::ls::format(&matches, &COLUMNS);
     output::print(&table::render(&format, &COLUMNS, &rows)?)
@@ -64,10 +67,11 @@ fn row(volume: &ClusterVolume) -> Val {
             status += &format!("; {what}: {why}");
         }
     }
+    let never = if volume.is_stray { "N/A" } else { "never" };
     let mut last = backup
         .last
         .as_ref()
-        .map_or_else(|| "never".to_owned(), backups::age);
+        .map_or_else(|| never.to_owned(), backups::age);
     if backup.is_overdue {
         last += " (overdue)";
     }
@@ -93,8 +97,8 @@ pub async fn claim(session: Session, matches: Matches) -> Result<(), Error> {
         return Err(Error::plain("name a volume and a node"));
     };
     if !matches.on("force") {
-        confirm::ask(&format!(
-            "WARNING! Tasks will use the volume {name} as it is on {node}, or an empty one. Nothing is copied.\nAre you sure you want to continue?"
+        confirm::require(&format!(
+            "Tasks will use the volume {name} as it is on {node}, or else the old copy that this node has set aside, or an empty one. Nothing is copied."
         ))?;
     }
     let (path, query) = (path(name) + "/claim", [("node", node.clone())]);

@@ -67,7 +67,9 @@ pub(super) async fn watch(
         {
             Ok(volumes) => {
                 answered = Instant::now();
-                let volume = volumes.into_iter().find(|volume| volume.name == name);
+                let volume = volumes
+                    .into_iter()
+                    .find(|it| it.name == name && !it.is_stray);
                 let volume = volume
                     .ok_or_else(|| Error::Plain(format!("volume {name} has no claim any more")))?;
                 match step(&volume) {

@@ -43,6 +43,7 @@ mod refusal;
 pub mod release;
 mod revision;
 pub mod store;
+pub mod strays;
 mod subnets;
 pub mod trust;
 pub mod volumes;

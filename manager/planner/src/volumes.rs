@@ -4,7 +4,7 @@
 //! mounts a plain volume of its name, unless the service is global or has the scope `node`.
 //! Never: changes a claim (`plan/claims.rs`, `control/volume.rs`).
 
-use crate::{Store, kept};
+use crate::{Store, kept, strays};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::feature::Feature;
@@ -14,7 +14,7 @@ use wsw_api::object::{NodeState, Service, Template};
 use wsw_api::placeholders::Fields;
 use wsw_api::spec::{Annotations, Availability, Mount, ServiceMode, ServiceSpec};
 use wsw_api::volume::settings::BackupSettings;
-use wsw_api::volume::{ClaimState, VolumeClaim, settings};
+use wsw_api::volume::{ClaimState, Kinship, VolumeClaim, WantedImage, settings};
 use wsw_api::{DesiredState, NodeId, ServiceId, Task, TaskId, TaskState};
 
 /// The volumes of a service's tasks with one template.
@@ -236,13 +236,15 @@ pub(crate) fn awaits_move(view: &Store, task: &Task) -> bool {
     })
 }
 
-/// True if a volume of the task has its home on another node now, or is about to.
+/// True if a volume of the task has its home on another node now, or is about to, or if the task would
+/// start on an outdated copy.
 pub fn is_displaced(view: &Store, task: &Task) -> bool {
     Mounted::of_task(view, task).is_some_and(|mounted| {
         let mut claims = mounted.claims(task.slot);
         claims.any(|claim| {
             claim.is_fenced()
                 || (claim.state != ClaimState::Reserved && Some(claim.node) != task.node)
+                || (task.status.state < TaskState::Running && strays::is_outdated(view, claim))
         })
     })
 }
@@ -278,19 +280,50 @@ pub fn obstacle(view: &Store, claim: &VolumeClaim) -> Option<String> {
             node_name(view, &moving.to)
         ));
     }
+    let stray = strays::best(view, claim);
+    if let Some(newer @ (_, Kinship::Newer)) = stray {
+        let offer = strays::offer(view, name, newer);
+        return Some(format!("the claim of volume {name} is outdated; {offer}"));
+    }
     let node = view.node(&claim.node);
     let why = match node.map(|node| (node.status.state, node.spec.availability)) {
+        None if stray.is_some() => "was removed",
         None => "was removed; choose another node with `wsw volume claim`",
         Some((NodeState::Down, _)) => "is down",
         Some((_, Availability::Drain)) => "is drained",
         Some((_, Availability::Pause)) => "is paused",
         Some((NodeState::Unknown | NodeState::Disconnected, _)) => "is not connected",
+        Some(_) if claim.state == ClaimState::Lost && stray.is_some() => "does not have it",
         Some(_) if claim.state == ClaimState::Lost => {
             "has lost it; restore its directory, or accept the loss with `wsw volume claim`"
         }
         Some(_) => return None,
     };
-    Some(format!("volume {name} is on {home}, which {why}"))
+    let reason = format!("volume {name} is on {home}, which {why}");
+    // A home that still has the data is not to be given up for a worse copy.
+    let is_gone = node.is_none() || claim.state == ClaimState::Lost;
+    Some(match stray {
+        Some(stray) if is_gone || stray.1 == Kinship::Same => {
+            format!("{reason}; {}", strays::offer(view, name, stray))
+        }
+        _ => reason,
+    })
+}
+
+/// Images of the services that have a task to run on a volume.
+pub(crate) fn images(view: &Store, volume: &str) -> Vec<WantedImage> {
+    let wanted = view.services().filter_map(|service| {
+        let mounted = Mounted::of_service(view, service)?;
+        let mut tasks = view.tasks_of_service(&service.id);
+        let auth = view.registry_auth(&service.id);
+        tasks
+            .any(|task| task.is_runnable() && mounted.names(task.slot).any(|name| name == volume))
+            .then(|| WantedImage {
+                name: mounted.template.spec.container.image.clone(),
+                auth: auth.and_then(|row| row.current.clone()),
+            })
+    });
+    wanted.collect()
 }
 
 /// Use of one volume by the services that claims can bind.

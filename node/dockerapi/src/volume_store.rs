@@ -4,8 +4,8 @@
 
 use async_trait::async_trait;
 use wsw_api::payload::PayloadData;
-use wsw_api::volume::Snapshot;
 pub use wsw_api::volume::{ANONYMOUS, NewVolume, Volume};
+use wsw_api::volume::{OwnCopy, Snapshot};
 use wsw_api::{Error, NodeId, Result, TaskId};
 
 /// Volumes of this node.
@@ -25,6 +25,14 @@ pub trait VolumeStore: Send + Sync + 'static {
     async fn volume_create(&self, new: NewVolume) -> Result<Volume>;
     /// Removes an unused volume. With `force`, a missing one is no error.
     async fn volume_remove(&self, name: &str, force: bool) -> Result<()>;
+    /// Lists the copies of volumes that the node has made or set aside.
+    async fn own_copies(&self) -> Result<Vec<OwnCopy>> {
+        Ok(Vec::new())
+    }
+    /// Deletes a copy that is set aside. False if there is none of this name.
+    async fn remove_own_copy(&self, _name: &str) -> Result<bool> {
+        Ok(false)
+    }
     /// Lists the snapshots of a repository as a node of the swarm sees it, the oldest first.
     async fn volume_snapshots(
         &self,

@@ -3,7 +3,7 @@
 use super::DaemonBackend;
 use async_trait::async_trait;
 use wsw_api::payload::PayloadData;
-use wsw_api::volume::Snapshot;
+use wsw_api::volume::{OwnCopy, Snapshot};
 use wsw_api::{Error, NodeId, Result, TaskId};
 use wsw_dockerapi::backend::ExecStore;
 use wsw_dockerapi::volume_store::{NewVolume, Volume, VolumeStore};
@@ -34,6 +34,14 @@ impl VolumeStore for DaemonBackend {
 
     async fn volume_create(&self, new: NewVolume) -> Result<Volume> {
         Ok(self.node.runtime.volumes().create(new).await?)
+    }
+
+    async fn own_copies(&self) -> Result<Vec<OwnCopy>> {
+        Ok(self.node.runtime.volumes().own_copies().await?)
+    }
+
+    async fn remove_own_copy(&self, name: &str) -> Result<bool> {
+        Ok(self.node.runtime.volumes().remove_own_copy(name).await?)
     }
 
     async fn volume_snapshots(

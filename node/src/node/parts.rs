@@ -139,7 +139,7 @@ impl Node {
             Protocol::Logs,
             Arc::new(logs::LogServer(self.workers.subscribe())),
         );
-        let volumes = volume_moves::Server(self.runtime.volumes().clone());
+        let volumes = volume_moves::Server(self.runtime.clone());
         handlers.insert(Protocol::Volume, Arc::new(volumes));
         handlers.insert(Protocol::Snapshots, Arc::new(super::volume_backups::Server));
         handlers.insert(

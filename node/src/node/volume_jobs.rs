@@ -26,6 +26,10 @@ async fn run_move(node: Arc<Node>, moving: Outgoing) {
     let done = match (users.find_map(|task| task.standalone), &moving.restore) {
         (Some(user), _) => Err(format!("the standalone container {} uses it", user.name)),
         (None, Some((repository, snapshot))) => {
+            // The data is worth having back even if the image is not at hand.
+            if let Err(error) = Box::pin(node.runtime.fetch_images(&moving.name)).await {
+                tracing::warn!(volume = moving.name, %error, "cannot fetch an image for a restore");
+            }
             volumes.restore(&moving, repository, snapshot).await
         }
         (None, None) => volume_moves::send(&node, &moving).await,

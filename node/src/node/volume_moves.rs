@@ -8,13 +8,15 @@ use async_trait::async_trait;
 use bytes::{Buf, Bytes};
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
 use wsw_api::NodeId;
 use wsw_api::volume::MAX_MOVES;
 use wsw_net::{Close, Connection, ExpectedPeer, Handler, Protocol, RecvStream, SendStream};
-use wsw_runtime::volumes::{Outgoing, Volumes};
+use wsw_runtime::Runtime;
+use wsw_runtime::volumes::Outgoing;
 
 /// Longest wait for the stream of a new connection. The sender measures the volume first.
 const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(600);
@@ -120,7 +122,7 @@ pub(super) async fn send(node: &Node, moving: &Outgoing) -> Result<(), String> {
 }
 
 /// Receives volumes from their homes.
-pub(super) struct Server(pub Volumes);
+pub(super) struct Server(pub Arc<Runtime>);
 
 #[async_trait]
 impl Handler for Server {
@@ -136,9 +138,13 @@ impl Handler for Server {
         else {
             return;
         };
-        let volumes = self.0.clone();
+        let (runtime, handle) = (self.0.clone(), Handle::current());
         match transfer(streams, move |(input, output)| {
-            volumes.receive(from, input, output)
+            let fetch = |name: &str| {
+                let fetched = handle.block_on(runtime.fetch_images(name));
+                fetched.map_err(|error| io::Error::other(error.to_string()))
+            };
+            runtime.volumes().receive(from, input, output, fetch)
         })
         .await
         {

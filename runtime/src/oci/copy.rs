@@ -2,12 +2,13 @@
 //! into a new volume.
 //!
 //! Invariants: no link is followed, nothing outside the two directories is accessed, the number of
-//! entries is limited. A copy that fails is undone, so that the volume still counts as new.
+//! entries is limited. The files appear in the volume only when all are on the disk: after a failure or a
+//! power cut it still counts as new, or the next container completes it.
 //! Never: overwrites a file.
 
 use crate::kernel;
 use parking_lot::Mutex;
-use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat};
+use rustix::fs::{AtFlags, Dir, DirEntry, FileType, Mode, OFlags, Stat};
 use rustix::io::Errno;
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -17,7 +18,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use wsw_archive::{Child, DIRECTORY, Metadata, Root, proc_path};
+use wsw_archive::{Child, DIRECTORY, Metadata, Root};
 
 /// Depth limit: each level holds two descriptors.
 const MAX_DEPTH: usize = 256;
@@ -25,6 +26,12 @@ const MAX_DEPTH: usize = 256;
 const MAX_ATTRIBUTES: usize = 64 << 10;
 /// Maximum number of entries that are copied into a new volume.
 const MAX_COPIED: usize = 1_000_000;
+/// Files and directories that are synced one by one. For more, the whole file system is, which takes long
+/// only if others have written much.
+const MAX_SYNCS: usize = 32;
+/// Directory in the volume that has the copy while it is written, and once it is on the disk.
+const STAGING: &str = ".wsw-filling";
+const STAGED: &str = ".wsw-filled";
 
 /// Locks for volumes, chosen by inode: no replica starts on files that another is still copying.
 static FILLING: [Mutex<()>; 61] = [const { Mutex::new(()) }; 61];
@@ -34,10 +41,11 @@ pub(crate) fn fill(root: &Path, target: &Path, volume: BorrowedFd<'_>) -> io::Re
     let to = File::from(rustix::fs::openat(volume, ".", DIRECTORY, Mode::empty())?);
     let lock = FILLING.get((to.metadata()?.ino() % FILLING.len() as u64) as usize);
     let _permit = lock.map(|lock| lock.lock());
-    for entry in Dir::read_from(&to)? {
-        if !matches!(entry?.file_name().to_bytes(), b"." | b"..") {
-            return Ok(());
-        }
+    let top = Root::untrusted(to.try_clone()?.into()).without_symlinks();
+    discard(&top, to.as_fd())?;
+    let is_staged = Child::new(&to, STAGED.as_bytes())?.existing()? == Some(FileType::Directory);
+    if !is_staged && !is_empty(to.as_fd())? {
+        return Ok(());
     }
     match kernel::open_in_root(kernel::open_source(root)?.as_fd(), target) {
         Err(error)
@@ -48,27 +56,74 @@ pub(crate) fn fill(root: &Path, target: &Path, volume: BorrowedFd<'_>) -> io::Re
         {
             Ok(())
         }
+        from if is_staged => publish(&from?, &to.into()),
         from => tree(from?, to.into(), MAX_COPIED),
+    }
+}
+
+fn names(directory: BorrowedFd<'_>) -> io::Result<impl Iterator<Item = io::Result<OsString>>> {
+    let name = |entry: DirEntry| OsStr::from_bytes(entry.file_name().to_bytes()).to_owned();
+    let all = Dir::read_from(directory)?.map(move |entry| io::Result::Ok(name(entry?)));
+    Ok(all.filter(|name| !matches!(name, Ok(name) if name == "." || name == "..")))
+}
+
+fn is_empty(directory: BorrowedFd<'_>) -> io::Result<bool> {
+    Ok(names(directory)?.next().transpose()?.is_none())
+}
+
+/// Removes an incomplete copy.
+fn discard(top: &Root, volume: BorrowedFd<'_>) -> io::Result<()> {
+    let child = Child::new(volume, STAGING.as_bytes())?;
+    match child.existing()? {
+        Some(kind) => top.remove(&child, kind),
+        None => Ok(()),
     }
 }
 
 /// Copies the contents of `from` into `to`, and owner, mode and attributes of `from` to `to`.
 fn tree(from: OwnedFd, to: OwnedFd, most: usize) -> io::Result<()> {
+    // The volume stays empty, so the next container would repeat this.
+    if is_empty(from.as_fd())? {
+        return copy_metadata(&to, &from, &rustix::fs::fstat(&from)?);
+    }
+    let staging = Child::new(&to, STAGING.as_bytes())?.create_directory(0o700)?;
     let mut copy = Copier {
-        top: Root::untrusted(to.try_clone()?).without_symlinks(),
+        top: Root::untrusted(staging.try_clone()?).without_symlinks(),
         left: most,
         linked: BTreeMap::new(),
-        made: Vec::new(),
+        syncs: 0,
     };
-    let copied = copy.directory(&from, &to, Path::new("."));
+    let copied = (copy.directory(&from, &staging, Path::new("."))).and_then(|()| {
+        if copy.syncs > MAX_SYNCS {
+            rustix::fs::syncfs(&staging)?;
+        }
+        rustix::fs::renameat(&to, STAGING, &to, STAGED)?;
+        Ok(rustix::fs::fsync(&to)?)
+    });
     if copied.is_err() {
-        let top = PathBuf::from(proc_path(to.as_fd()));
-        for path in copy.made.iter().map(|name| top.join(name)) {
-            // The error of the copy says more.
-            let _ = std::fs::remove_file(&path).or_else(|_| std::fs::remove_dir_all(&path));
+        // The error of the copy says more.
+        let _ = discard(&copy.top, to.as_fd());
+    }
+    copied.and_then(|()| publish(&from, &to))
+}
+
+/// Moves the entries of a complete copy up into the volume.
+fn publish(from: &OwnedFd, to: &OwnedFd) -> io::Result<()> {
+    let staged = Child::new(to, STAGED.as_bytes())?;
+    let directory = rustix::fs::openat(to, STAGED, DIRECTORY | OFlags::NOFOLLOW, Mode::empty())?;
+    let status = rustix::fs::fstat(from)?;
+    for name in names(directory.as_fd())?.collect::<io::Result<Vec<_>>>()? {
+        // Another container may have created it meanwhile.
+        if Child::new(to, name.as_bytes())?.existing()?.is_none() {
+            rustix::fs::renameat(&directory, &name, to, &name)?;
         }
     }
-    copied
+    copy_metadata(to, from, &status)?;
+    rustix::fs::fsync(to)?;
+    let top = Root::untrusted(to.try_clone()?).without_symlinks();
+    top.remove(&staged, FileType::Directory)?;
+    // The removal has changed the time.
+    Ok(Metadata::of_status(&status).apply(to)?)
 }
 
 /// State of one copy.
@@ -78,8 +133,8 @@ struct Copier {
     left: usize,
     /// Path of the first copy of each file with hard links, by device and inode.
     linked: BTreeMap<(u64, u64), PathBuf>,
-    /// Entries that were made in the top directory.
-    made: Vec<OsString>,
+    /// Files and directories that are complete.
+    syncs: usize,
 }
 
 impl Copier {
@@ -89,27 +144,24 @@ impl Copier {
         if depth > MAX_DEPTH {
             return Err(io::Error::other("the directory is nested too deeply"));
         }
-        for entry in Dir::read_from(from)? {
-            let entry = entry?;
-            let name = OsStr::from_bytes(entry.file_name().to_bytes());
-            if name == "." || name == ".." {
-                continue;
-            }
+        for name in names(from.as_fd())? {
             let left = self.left.checked_sub(1);
             self.left = left.ok_or_else(|| io::Error::other("too many files"))?;
-            let copied = self.entry(from, to, path, name);
-            if copied
-                .as_ref()
-                .is_err_and(|error| error.kind() == io::ErrorKind::AlreadyExists)
-            {
-                // A running container writes to the volume: nothing in it may be removed.
-                self.made.clear();
-            } else if depth == 1 {
-                self.made.push(name.to_owned());
-            }
-            copied?;
+            self.entry(from, to, path, &name?)?;
         }
-        copy_metadata(to, from, &rustix::fs::fstat(from)?)
+        // The top one stays the daemon's: the volume itself gets its properties.
+        if depth > 1 {
+            copy_metadata(to, from, &rustix::fs::fstat(from)?)?;
+        }
+        self.sync(to)
+    }
+
+    fn sync(&mut self, file: &OwnedFd) -> io::Result<()> {
+        self.syncs += 1;
+        if self.syncs <= MAX_SYNCS {
+            rustix::fs::fsync(file)?;
+        }
+        Ok(())
     }
 
     fn entry(&mut self, from: &OwnedFd, to: &OwnedFd, path: &Path, name: &OsStr) -> io::Result<()> {
@@ -135,7 +187,9 @@ impl Copier {
                 }
                 let mut target = new.create_file()?;
                 io::copy(&mut source, &mut target)?;
-                copy_metadata(&target.into(), &source.into(), &status)
+                let target = target.into();
+                copy_metadata(&target, &source.into(), &status)?;
+                self.sync(&target)
             }
             FileType::Symlink => {
                 let target = rustix::fs::readlinkat(from, name, Vec::new())?;
@@ -234,6 +288,28 @@ mod tests {
         tree(open(image.path()), open(volume.path()), 3).unwrap_err();
         fill("/a").unwrap();
         assert!(volume.path().join("b/c").is_dir());
+    }
+
+    #[test]
+    fn interrupted_fill_is_repeated_or_completed() {
+        let image = tempfile::tempdir().unwrap();
+        for name in ["a", "b"] {
+            std::fs::write(image.path().join(name), "whole").unwrap();
+        }
+        let staged = [("a", "whole"), (".wsw-filled/b", "whole")];
+        for left in [&[(".wsw-filling/a", "")][..], &staged] {
+            let volume = tempfile::tempdir().unwrap();
+            for (name, content) in left {
+                let path = volume.path().join(name);
+                std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+                std::fs::write(path, content).unwrap();
+            }
+            let open = rustix::fs::open(volume.path(), DIRECTORY, Mode::empty()).unwrap();
+            fill(image.path(), Path::new("/"), open.as_fd()).unwrap();
+            let read = |entry: io::Result<std::fs::DirEntry>| std::fs::read(entry?.path());
+            let all: io::Result<Vec<_>> = std::fs::read_dir(&volume).unwrap().map(read).collect();
+            assert_eq!(all.unwrap(), [b"whole", b"whole"]);
+        }
     }
 
     #[test]

@@ -101,10 +101,14 @@ impl State {
     }
 
     /// Forgets the credentials that no claim needs any more.
-    pub(super) fn drop_secrets(&mut self) {
+    pub(super) fn drop_credentials(&mut self) {
         let Self {
-            claims, backups, ..
+            claims,
+            backups,
+            images,
+            ..
         } = self;
+        images.retain(|name, _| claims.any(name).is_some_and(|it| claims.is_target(it)));
         backups.secrets.retain(|name, _| claims.needs_secret(name));
     }
 }
@@ -152,7 +156,7 @@ impl Volumes {
         self.report_backup(name, backup, BackupProgress::Failed(cut(reason)));
     }
 
-    /// Runs work until it is done, or not wanted any more.
+    /// Runs work until it is done, is not wanted any more, or the disk has only its reserve left.
     pub(super) async fn while_wanted<T>(
         &self,
         is_wanted: impl Fn(&State) -> bool,
@@ -166,6 +170,7 @@ impl Volumes {
         tokio::select! {
             done = work => done,
             () = cancelled => Err("it was cancelled".into()),
+            reason = self.out_of_room() => Err(reason),
         }
     }
 
@@ -294,7 +299,8 @@ impl Volumes {
                 .then_some(())
                 .ok_or_else(|| io::Error::other("it was cancelled"))
         };
-        let new = |name: &String| Shadow::new(&self.directory, &self.data(name));
+        self.make_room(job.keys().map(|name| disk::size(&self.data(name))).sum())?;
+        let new = |name: &String| Shadow::new(self, &self.data(name));
         let mut shadows = job.keys().map(new).collect::<io::Result<Vec<_>>>()?;
         // The second pass copies what has changed during the long first one.
         for _ in 0..2 {

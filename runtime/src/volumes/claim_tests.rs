@@ -4,7 +4,7 @@ use super::*;
 use wsw_api::NodeId;
 use wsw_api::TaskId;
 use wsw_api::id::VolumeId;
-use wsw_api::volume::{ClaimState, CopyState, VolumeClaim, settings};
+use wsw_api::volume::{ClaimState, CopyState, StrayCopy, VolumeClaim, settings};
 
 const PRESENT: CopyState = CopyState::Present { bytes: None };
 
@@ -125,4 +125,56 @@ async fn volume_that_was_created_for_its_node_binds_nothing() {
         .unwrap();
     take(&volumes).unwrap();
     assert_eq!(found(&volumes), [CopyState::PerNode]);
+}
+
+#[tokio::test]
+async fn copy_that_the_swarm_does_not_know_is_reported_and_kept() {
+    let dir = confirmed();
+    std::fs::write(dir.path().join("volumes/data/_data/rows"), "1").unwrap();
+    let volumes = opened(dir.path(), None);
+    assert_eq!(volumes.strays(), None);
+    volumes.set_claims(NodeId::default(), true, Vec::new(), &[]);
+    let stray = StrayCopy {
+        name: "data".into(),
+        stamp: claim(ClaimState::Confirmed).copy,
+        aside: None,
+    };
+    assert_eq!(volumes.strays(), Some(vec![stray]));
+    assert!(!volumes.get("data").unwrap().is_prunable());
+    volumes.remove("data", false).await.unwrap();
+    let lists = [(); 3].map(|()| volumes.strays());
+    assert_eq!(lists, [Some(Vec::new()), Some(Vec::new()), None]);
+}
+
+/// A data root whose copy of `data` was set aside long ago, and the directory of that.
+fn moved_away() -> (tempfile::TempDir, PathBuf) {
+    let dir = confirmed();
+    let old = dir.path().join("volumes/.old-1-0-data");
+    std::fs::rename(dir.path().join("volumes/data"), &old).unwrap();
+    std::fs::write(old.join("_data/rows"), "1").unwrap();
+    (dir, old)
+}
+
+#[test]
+fn old_copy_expires_by_the_word_of_the_leader_only() {
+    let (dir, old) = moved_away();
+    let (volumes, stamp) = (opened(dir.path(), None), claim(ClaimState::Lost).copy);
+    volumes.expire();
+    volumes.set_superseded(vec![stamp.next()]);
+    volumes.expire();
+    assert!(old.exists());
+    volumes.set_superseded(vec![stamp]);
+    volumes.expire();
+    assert!(!old.exists());
+}
+
+#[test]
+fn old_copy_returns_for_a_later_claim_only() {
+    let (dir, _) = moved_away();
+    let mut claim = claim(ClaimState::Unconfirmed);
+    let refused = take(&opened(dir.path(), Some(claim.clone())));
+    assert!(matches!(refused, Err(Error::Waiting(why)) if why.contains("another copy")));
+    claim.copy = claim.copy.next();
+    let volume = take(&opened(dir.path(), Some(claim))).unwrap();
+    assert!(volume.mountpoint.join("rows").exists());
 }

@@ -16,7 +16,8 @@ use tokio::sync::watch;
 use wsw_api::NodeId;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::volume::{
-    ClaimState, CopyId, CopyState, MAX_REPORTS, VolumeClaim, VolumeReport, settings,
+    AtHome, ClaimState, CopyId, CopyState, MAX_REPORTS, StrayCopy, Survey, VolumeClaim,
+    VolumeReport, is_stray, settings,
 };
 use wsw_archive::files;
 
@@ -24,6 +25,9 @@ use wsw_archive::files;
 const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
 /// The same without claims, for the deletion of old copies.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(3_600);
+/// Surveys that send an empty list of stray copies after one that was not: the leader may compare the
+/// first with a state that does not have the earlier list yet.
+const EMPTY_LISTS: u8 = 2;
 /// Wait of a task for its volume's confirmation. After it the task shows why it waits, and tries again.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause between two measurements of the sizes, as a multiple of the time that the last one took.
@@ -44,6 +48,8 @@ pub(super) struct Claims {
     pub(super) removed: BTreeSet<CopyId>,
     sizes: BTreeMap<CopyId, u64>,
     next_measurement: Option<Instant>,
+    /// Number of further surveys that send the list of stray copies, even an empty one.
+    stray_lists: u8,
 }
 
 impl Claims {
@@ -90,9 +96,35 @@ impl Claims {
         }
     }
 
-    /// True if this node is the volume's home.
-    pub(super) fn is_home(&self, name: &str, meta: &Meta) -> bool {
-        self.copy(name, meta).is_some() && self.get(name).is_none_or(|claim| claim.binds())
+    /// True if this node is the volume's home, or the volume has the stamp of any claim.
+    pub(super) fn has_or_had(&self, name: &str, meta: &Meta) -> bool {
+        meta.copy.is_some() || self.get(name).is_some_and(|claim| claim.binds())
+    }
+
+    pub(super) fn is_stray(&self, name: &str, stamp: CopyId) -> bool {
+        is_stray(self.node, stamp, self.any(name).map(|claim| &**claim))
+    }
+
+    pub(super) fn has_strays(&self) -> bool {
+        self.stray_lists > 0
+    }
+
+    /// True if a survey is to send this list of stray copies.
+    pub(super) fn is_worth_sending(&mut self, rows: &[StrayCopy]) -> bool {
+        if self.table.is_none() {
+            return false;
+        }
+        let is_due = self.has_strays() || !rows.is_empty();
+        self.stray_lists = match rows {
+            [] => self.stray_lists.saturating_sub(1),
+            _ => EMPTY_LISTS,
+        };
+        is_due
+    }
+
+    /// True if this node sets its copy with this stamp aside.
+    pub(super) fn has_left(&self, claim: &VolumeClaim, stamp: CopyId) -> bool {
+        claim.has_left(self.node, stamp)
     }
 }
 
@@ -115,6 +147,11 @@ impl Volumes {
         }
         let mut state = self.lock();
         state.claims.node = node;
+        if complete {
+            // The swarm may have a list of another time.
+            state.claims.stray_lists = EMPTY_LISTS;
+            state.superseded = None;
+        }
         let table = state.claims.table.get_or_insert_default();
         if complete {
             table.clear();
@@ -123,7 +160,7 @@ impl Volumes {
             table.remove(name);
         }
         table.extend(changed.into_iter().map(|claim| (claim.name.clone(), claim)));
-        state.drop_secrets();
+        state.drop_credentials();
         self.signals.changed.notify_all();
         self.signals.moves.notify_one();
         self.signals.survey.notify_one();
@@ -148,16 +185,14 @@ impl Volumes {
     }
 
     /// Publishes the differences between claims and disk until it is dropped.
-    pub async fn survey(self, reports: watch::Sender<Vec<VolumeReport>>) {
+    pub async fn survey(self, reports: watch::Sender<Survey>) {
         let mut measurement: Option<tokio::task::JoinHandle<()>> = None;
         loop {
-            let has_claims = self
-                .lock()
-                .claims
-                .table
-                .as_ref()
-                .is_some_and(|all| !all.is_empty());
-            let interval = if has_claims {
+            let is_busy = {
+                let claims = &self.lock().claims;
+                claims.has_strays() || claims.table.as_ref().is_some_and(|all| !all.is_empty())
+            };
+            let interval = if is_busy {
                 SURVEY_INTERVAL
             } else {
                 SWEEP_INTERVAL
@@ -167,11 +202,13 @@ impl Volumes {
                 () = tokio::time::sleep(interval) => {}
             }
             let this = self.clone();
-            let rows = files::blocking(move || this.reports())
-                .await
-                .unwrap_or_default();
-            if !rows.is_empty() {
-                reports.send_replace(rows);
+            let survey = move || Survey {
+                reports: this.reports(),
+                strays: this.strays(),
+            };
+            let survey = files::blocking(survey).await.unwrap_or_default();
+            if survey != Survey::default() {
+                reports.send_replace(survey);
             }
             // Beside the survey, which tasks wait for.
             if measurement.as_ref().is_none_or(|last| last.is_finished()) {
@@ -218,7 +255,7 @@ impl Volumes {
     }
 
     fn measure(&self) {
-        disk::sweep(&self.directory, crate::clock::now());
+        self.expire();
         let begun = Instant::now();
         let claims = {
             let claims = &self.lock().claims;
@@ -265,20 +302,23 @@ impl Volumes {
         let present = CopyState::Present {
             bytes: state.claims.sizes.get(&claim.copy).copied(),
         };
-        let data = self.data(name);
-        let meta = state
-            .volumes
-            .get(name)
-            .filter(|meta| meta.is_external() || data.is_dir());
-        let found = match (meta, claim.state) {
-            (_, ClaimState::PerNode) => return Ok(None),
-            (Some(meta), _) if meta.is_external() => CopyState::PerNode,
-            (Some(meta), _) if meta.copy == Some(claim.copy) => present,
-            (Some(_), _) if state.damaged.contains(name) && disk::has_files(&data) => present,
-            (None, _) | (_, ClaimState::Confirmed | ClaimState::Lost) => CopyState::Missing,
-            (Some(meta), _) if needs_no_claim(meta, &claim) => CopyState::PerNode,
-            (Some(_), ClaimState::Reserved) => return Ok(None),
-            (Some(_), ClaimState::Unconfirmed) => {
+        if claim.state == ClaimState::PerNode {
+            return Ok(None);
+        }
+        if state.is_external(name) {
+            return Ok(Some((claim, CopyState::PerNode)));
+        }
+        let step = self.at_home(state, &claim)?;
+        let is_per_node = |meta: &Meta| needs_no_claim(meta, &claim);
+        let found = match step {
+            AtHome::Use => present,
+            _ if state.damaged.contains(name) && disk::has_files(&self.data(name)) => present,
+            AtHome::Create | AtHome::Reinstate => return Ok(None),
+            AtHome::Refuse => CopyState::Missing,
+            AtHome::Stamp if state.volumes.get(name).is_some_and(is_per_node) => CopyState::PerNode,
+            // Its first task stamps it.
+            AtHome::Stamp if claim.state == ClaimState::Reserved => return Ok(None),
+            AtHome::Stamp => {
                 self.mark(state, &claim)?;
                 present
             }
@@ -287,7 +327,7 @@ impl Volumes {
     }
 
     /// Reads a volume's directory again: it may have been lost or restored while the daemon ran.
-    fn reload(&self, state: &mut State, name: &str) {
+    pub(super) fn reload(&self, state: &mut State, name: &str) {
         match disk::read(&self.directory, name) {
             Ok(meta) => {
                 state.volumes.insert(name.to_owned(), meta);
@@ -323,7 +363,7 @@ impl Volumes {
     /// Refuses the use or creation of a volume whose current copy is missing.
     pub(super) fn check_not_lost(&self, state: &mut State, name: &str) -> Result<()> {
         let is_lost = match self.inspect(state, name)? {
-            Some((claim, found)) => found == CopyState::Missing && is_confirmed(&claim),
+            Some((_, found)) => found == CopyState::Missing,
             None if state.claims.table.is_some() => false,
             None => (state.claims.remembered.get(name)).is_some_and(|copy| {
                 let own = state.volumes.get(name).and_then(|meta| meta.copy);
@@ -334,6 +374,12 @@ impl Volumes {
             return Ok(());
         }
         self.signals.survey.notify_one();
+        let is_own = |old: &disk::Aside| old.volume.as_deref() == Some(name);
+        if disk::has_files(&self.data(name)) || disk::asides(&self.directory).iter().any(is_own) {
+            return Err(Error::Waiting(format!(
+                "this node has another copy of volume {name} than the swarm expects; see `wsw volume ls --cluster`, and choose one with `wsw volume claim`"
+            )));
+        }
         Err(Error::Waiting(format!(
             "this node has lost the data of volume {name}; restore {}, or accept the loss with `wsw volume claim`",
             self.directory.join(name).display()

@@ -4,6 +4,7 @@
 //! volume never begins with a dot.
 
 use super::options::Kind;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -12,8 +13,8 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use wsw_api::mount::volume_name;
-use wsw_api::time::{Nanos, SECOND, Time};
-use wsw_api::volume::{CopyId, DAMAGED};
+use wsw_api::time::Time;
+use wsw_api::volume::{CopyId, DAMAGED, OwnCopy};
 use wsw_archive::files;
 
 /// Directory of the volume's files, which tasks mount.
@@ -26,8 +27,8 @@ const INCOMING: &str = ".new-.";
 pub(super) const RECEIVED: &str = ".received-";
 const DISCARDED: &str = ".gone-.";
 const OLD: &str = ".old-";
-/// Time for which the old home keeps its copy.
-const OLD_COPY_KEPT: Nanos = 24 * 3_600 * SECOND;
+/// Bytes of a volume's name in that of its old copy. The copy of a longer one never expires.
+const MAX_OLD_NAME: usize = 210;
 /// Size of `volume.json`. Labels and options come through the API, whose bodies have at most 1 MiB.
 const MAX_META: u64 = 2 << 20;
 /// Mode of a volume's top directory, as with Docker: readable by all who can reach it.
@@ -183,9 +184,13 @@ impl Incomplete {
 
 impl Drop for Incomplete {
     fn drop(&mut self) {
-        let path = std::mem::take(&mut self.0);
+        let Some(directory) = self.0.parent().map(Path::to_owned) else {
+            return;
+        };
         // It may have a million files. What remains is deleted at the next start.
-        let _ = std::thread::Builder::new().spawn(move || wsw_archive::remove_tree(&path));
+        if discard(&directory, &self.0).is_ok() {
+            let _ = std::thread::Builder::new().spawn(move || sweep(&directory));
+        }
     }
 }
 
@@ -195,18 +200,6 @@ pub(super) fn make_incoming(directory: &Path) -> io::Result<Incomplete> {
     fs::DirBuilder::new().mode(0o711).create(&incoming.0)?;
     fs::create_dir(incoming.0.join(DATA))?;
     Ok(incoming)
-}
-
-/// Refuses a copy of so many bytes that the disk has no room for.
-pub(super) fn check_space(directory: &Path, bytes: u64) -> io::Result<()> {
-    let disk = rustix::fs::statvfs(directory)?;
-    let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-    if free < bytes {
-        return Err(io::Error::other(format!(
-            "its copy needs {bytes} bytes, and the disk has {free} free"
-        )));
-    }
-    Ok(())
 }
 
 /// Keeps a complete copy until its claim names it, in place of that of an earlier attempt.
@@ -232,35 +225,89 @@ pub(super) fn place_received(directory: &Path, copy: CopyId, name: &str) -> io::
     files::sync_directory(directory)
 }
 
-/// Leaves a received copy to [`sweep`].
-pub(super) fn discard_received(directory: &Path, copy: CopyId) -> io::Result<()> {
-    match fs::rename(received(directory, copy), unique(directory, DISCARDED)) {
+/// Leaves a copy to [`sweep`], if it exists.
+pub(super) fn discard(directory: &Path, copy: &Path) -> io::Result<()> {
+    match fs::rename(copy, unique(directory, DISCARDED)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         renamed => renamed,
     }
 }
 
-/// Renames a volume that is not the current copy. [`sweep`] deletes it a day later.
+pub(super) fn discard_received(directory: &Path, copy: CopyId) -> io::Result<()> {
+    discard(directory, &received(directory, copy))
+}
+
+/// A copy that is set aside, as `.old-TIME-NUMBER-VOLUME`.
+pub(super) struct Aside {
+    pub directory: String,
+    pub since: Time,
+    /// None for a copy of version 0.3.0.
+    pub volume: Option<String>,
+    pub stamp: Option<CopyId>,
+}
+
+/// Renames a volume that is not the current copy.
 pub(super) fn set_aside(directory: &Path, name: &str) -> io::Result<()> {
-    let old = unique(directory, OLD);
+    let mut old = unique(directory, OLD).into_os_string();
+    old.push(format!("-{name:.MAX_OLD_NAME$}"));
     fs::rename(directory.join(name), &old)?;
-    tracing::info!(volume = name, path = %old.display(), "keeping the old copy of a volume for a day");
+    tracing::info!(volume = name, path = %old.display(), "keeping the old copy of a volume");
     files::sync_directory(directory)
 }
 
-/// Deletes the copies that are not kept any more.
-pub(super) fn sweep(directory: &Path, now: Time) {
-    let is_due = |name: &str| {
-        let since = name
-            .strip_prefix(OLD)
-            .and_then(|rest| rest.split('-').next()?.parse().ok());
-        name.starts_with(DISCARDED)
-            || since.is_some_and(|since| Time(since).after(OLD_COPY_KEPT) < now)
-    };
+/// Makes a copy that is set aside the volume of this name again.
+pub(super) fn reinstate(directory: &Path, old: &Aside, name: &str) -> io::Result<()> {
+    fs::rename(directory.join(&old.directory), directory.join(name))?;
+    files::sync_directory(directory)
+}
+
+/// Names of the entries that are no volumes.
+fn hidden(directory: &Path) -> impl Iterator<Item = String> + use<> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    for entry in entries.filter(|entry| entry.file_name().to_str().is_some_and(is_due)) {
-        if let Err(error) = wsw_archive::remove_tree(&entry.path()) {
-            tracing::warn!(path = %entry.path().display(), %error, "cannot delete an old copy of a volume");
+    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+    names.filter(|name| name.starts_with('.'))
+}
+
+/// Lists the copies that are set aside, the oldest first.
+pub(super) fn asides(directory: &Path) -> Vec<Aside> {
+    let aside = |name: String| {
+        let mut parts = name.strip_prefix(OLD)?.splitn(3, '-');
+        Some(Aside {
+            since: Time(parts.next()?.parse().ok()?),
+            volume: parts.nth(1).map(str::to_owned),
+            stamp: read(directory, &name).ok().and_then(|meta| meta.copy),
+            directory: name,
+        })
+    };
+    let mut all: Vec<Aside> = hidden(directory).filter_map(aside).collect();
+    all.sort_by_key(|old| old.since);
+    all
+}
+
+/// Measures all copies that are no volumes.
+pub(super) fn own_copies(directory: &Path) -> Vec<OwnCopy> {
+    let kinds = [INCOMING, RECEIVED, DISCARDED, OLD];
+    let names = hidden(directory).filter(|name| kinds.iter().any(|kind| name.starts_with(kind)));
+    let measure = |name: String| {
+        let path = directory.join(&name).join(DATA);
+        OwnCopy {
+            created: read(directory, &name).map_or_else(|_| crate::clock::now(), |it| it.created),
+            bytes: size(&path),
+            is_in_use: !name.starts_with(OLD),
+            path,
+            name,
+        }
+    };
+    names.map(measure).collect()
+}
+
+/// Deletes the discarded copies. Their space is free when it returns, whichever thread has begun.
+pub(super) fn sweep(directory: &Path) {
+    static SWEEPING: Mutex<()> = Mutex::new(());
+    let _turn = SWEEPING.lock();
+    for name in hidden(directory).filter(|name| name.starts_with(DISCARDED)) {
+        if let Err(error) = wsw_archive::remove_tree(&directory.join(&name)) {
+            tracing::warn!(name, %error, "cannot delete an old copy of a volume");
         }
     }
 }

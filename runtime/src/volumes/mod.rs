@@ -18,12 +18,14 @@ mod external;
 mod mirror;
 mod moves;
 mod options;
+mod own_copies;
 pub mod pause;
 mod plugin_api;
 mod plugins;
 mod restic;
 mod restore;
 mod shadow;
+mod strays;
 mod usage;
 mod users;
 mod watch;
@@ -45,8 +47,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore};
 use users::Users;
+use wsw_api::id::VolumeId;
 use wsw_api::mount::LOCAL_DRIVER;
 use wsw_api::runtime::{Error, Result};
+use wsw_api::volume::WantedImage;
 pub use wsw_api::volume::{NewVolume, Volume};
 use wsw_archive::files;
 
@@ -66,6 +70,11 @@ struct State {
     claims: Claims,
     calls: external::Calls,
     sending: moves::Sending,
+    /// Images for the volumes that are moving to this node.
+    images: BTreeMap<String, Vec<WantedImage>>,
+    /// Volumes of which a copy may be set aside. For others the directory need not be searched.
+    aside: BTreeSet<VolumeId>,
+    superseded: own_copies::Superseded,
     backups: backups::Backups,
     plugins: plugins::Plugins,
     /// Number of volumes that were removed.
@@ -111,6 +120,8 @@ impl Volumes {
             .map_err(|e| Error::io(format_args!("read {}", directory.display()), &e))?;
         let mut state = State::default();
         state.claims.removed = disk::copies(&directory, disk::REMOVED);
+        let old = disk::asides(&directory).into_iter();
+        state.aside = old.filter_map(|old| Some(old.stamp?.volume)).collect();
         for (name, meta) in found {
             state.damaged.extend(meta.is_none().then(|| name.clone()));
             state
@@ -160,7 +171,7 @@ impl Volumes {
             options,
             mountpoint: self.data(name),
             users: state.users.of(name),
-            is_claimed: state.claims.is_home(name, meta),
+            is_claimed: state.claims.has_or_had(name, meta),
         }
     }
 
@@ -231,6 +242,9 @@ impl Volumes {
             state.volumes.remove(name);
             state.damaged.remove(name);
             state.removals += 1;
+            if state.claims.has_strays() {
+                self.signals.survey.notify_one();
+            }
             gone
         };
         // The volume's name is already gone. If the deletion fails, the next start repeats it.

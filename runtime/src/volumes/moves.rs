@@ -1,7 +1,7 @@
 //! Moves of volumes: this node as the old home and as the new one.
 //!
 //! ```text
-//!   old home:  <name> ──────────────────────────────────────────────> .old-…  (deleted after a day)
+//!   old home:  <name> ──────────────────────────────────────────────> .old-…
 //!                 └─ mirror ─> .new-…      ──verified──> .received-… ──> <name>      new home
 //!                                                          the claim changes ↑
 //! ```
@@ -21,7 +21,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use wsw_api::id::JobId;
 use wsw_api::runtime::{Error, Result};
-use wsw_api::volume::{CopyId, CopyState, MovePhase, MoveProgress, Repository, VolumeClaim};
+use wsw_api::volume::{
+    CopyId, CopyState, MovePhase, MoveProgress, Repository, VolumeClaim, WantedImage,
+};
 use wsw_api::{NodeId, TaskId, Time};
 
 /// Wait of the target for its own claim of a move that is offered to it.
@@ -64,7 +66,7 @@ struct Offer {
 #[derive(Serialize, Deserialize)]
 struct Accepted;
 
-pub(super) fn another_volume(name: &str) -> io::Error {
+fn another_volume(name: &str) -> io::Error {
     io::Error::other(format!(
         "the target has another volume {name}; remove it there"
     ))
@@ -92,6 +94,20 @@ impl State {
             _ => return Ok(()),
         };
         Err(Error::Waiting(format!("volume {name} {why}")))
+    }
+
+    /// Refuses a move or restore that would replace another volume of this node, or one in use.
+    pub(super) fn check_replaceable(&self, claim: &VolumeClaim) -> io::Result<()> {
+        let name = &claim.name;
+        // The tasks on its home stop for the last step.
+        let is_free = self.claims.get(name).is_some() || !self.users.is_mounted(name);
+        match self.volumes.get(name) {
+            Some(meta) if !claim.may_replace(meta.copy) => Err(another_volume(name)),
+            Some(_) if !is_free => Err(io::Error::other(format!(
+                "a container on the target uses an old copy of {name}"
+            ))),
+            _ => Ok(()),
+        }
     }
 
     /// What this node has to report about the move of a claim.
@@ -243,16 +259,31 @@ impl Volumes {
         }
     }
 
-    /// Receives a volume from its home. Blocking.
+    /// Keeps the images that come with the claims of moves. Called before [`Self::set_claims`].
+    pub fn set_images(&self, images: Vec<(String, Vec<WantedImage>)>) {
+        if !images.is_empty() {
+            self.lock().images.extend(images);
+        }
+    }
+
+    /// Images of the tasks that will follow a volume to this node.
+    pub(crate) fn images(&self, name: &str) -> Vec<WantedImage> {
+        self.lock().images.get(name).cloned().unwrap_or_default()
+    }
+
+    /// Receives a volume from its home. `prepare` gets its name, and runs while the tasks do. Blocking.
     pub fn receive(
         &self,
         from: NodeId,
         input: impl Read,
         mut output: impl Write,
+        prepare: impl FnOnce(&str) -> io::Result<()>,
     ) -> io::Result<()> {
-        let mut input = BufReader::with_capacity(BUFFER, input);
+        let mut input = self.guarded(BufReader::with_capacity(BUFFER, input));
         let offer: Offer = read_message(&mut input)?;
         let copy = self.admit(from, &offer)?;
+        prepare(&offer.name)?;
+        self.make_room(offer.bytes)?;
         let incoming = disk::make_incoming(&self.directory)?;
         let mut accept = || write_message(&mut output, &Accepted).and_then(|()| output.flush());
         accept()?;
@@ -294,10 +325,7 @@ impl Volumes {
         let claim =
             claim.ok_or_else(|| io::Error::other("the target does not know of this move"))?;
         self.leave(&mut state, &claim).map_err(io::Error::other)?;
-        if state.volumes.contains_key(name) {
-            return Err(another_volume(name));
-        }
-        disk::check_space(&self.directory, offer.bytes)?;
+        state.check_replaceable(&claim)?;
         Ok(claim.copy.next())
     }
 
@@ -319,7 +347,7 @@ impl Volumes {
     /// Sets this node's copy aside if it is the one that has moved away.
     pub(super) fn leave(&self, state: &mut State, claim: &VolumeClaim) -> Result<()> {
         let own = state.volumes.get(&claim.name).and_then(|meta| meta.copy);
-        if state.claims.is_previous_home(claim) && own.map(CopyId::next) == Some(claim.copy) {
+        if own.is_some_and(|own| state.claims.has_left(claim, own)) {
             self.set_aside(state, &claim.name)?;
         }
         Ok(())
@@ -329,7 +357,8 @@ impl Volumes {
         disk::set_aside(&self.directory, name)
             .map_err(|e| Error::io(format_args!("set volume {name} aside"), &e))?;
         self.report(state, name, Change::Removed);
-        state.volumes.remove(name);
+        let stamp = state.volumes.remove(name).and_then(|meta| meta.copy);
+        state.aside.extend(stamp.map(|stamp| stamp.volume));
         state.damaged.remove(name);
         Ok(())
     }

@@ -35,6 +35,19 @@ struct Status {
     snapshot_id: Option<String>,
 }
 
+/// Output of `stats --json`.
+#[derive(Deserialize)]
+struct Statistics {
+    total_size: u64,
+}
+
+/// What a restore will write.
+pub(super) struct RestorePlan {
+    /// Length of the snapshot's files.
+    pub bytes: u64,
+    pub keeps_holes: bool,
+}
+
 /// Element of `snapshots --json`.
 #[derive(Deserialize)]
 struct Listed {
@@ -44,10 +57,11 @@ struct Listed {
 
 impl Restic {
     pub(super) fn new(url: &str, secret: &PayloadData) -> Result<Self, String> {
+        let credentials =
+            credentials(secret.reveal()).map_err(|why| format!("its secret: {why}"))?;
         Ok(Self {
-            url: url.to_owned(),
-            credentials: credentials(secret.reveal())
-                .map_err(|why| format!("its secret: {why}"))?,
+            url: with_login(url, &credentials).unwrap_or_else(|| url.to_owned()),
+            credentials,
         })
     }
 
@@ -86,8 +100,15 @@ impl Restic {
         };
         // Without `--force` it would trust the times of files, which writes through `mmap` may keep.
         let arguments = ["backup", "--json", "--force", name];
-        self.run(&arguments, Some(directory), read).await?;
-        snapshot.ok_or_else(|| "restic has named no snapshot".to_owned())
+        match (self.run(&arguments, Some(directory), read).await, snapshot) {
+            (Ok(()), snapshot) => snapshot.ok_or_else(|| "restic has named no snapshot".to_owned()),
+            (Err(error), None) => Err(error),
+            // It saves a snapshot without the files that it cannot read.
+            (Err(error), Some(id)) => Err(match self.run(&["forget", &id], None, |_| ()).await {
+                Ok(()) => error,
+                Err(_) => format!("snapshot {id:.8} is incomplete, and cannot be removed; {error}"),
+            }),
+        }
     }
 
     /// Removes the snapshots that these options do not keep, whichever node has made them.
@@ -118,13 +139,30 @@ impl Restic {
         Ok(snapshots)
     }
 
-    /// Writes the files of a snapshot into a directory, and reads them again.
-    pub(super) async fn restore(&self, snapshot: &str, directory: &Path) -> Result<(), String> {
+    /// Measures a snapshot.
+    pub(super) async fn plan_restore(&self, snapshot: &str) -> Result<RestorePlan, String> {
         let mut keeps_holes = false;
         let read = |line: &str| keeps_holes |= line.contains("--sparse");
         self.run(&["restore", "--help"], None, read).await?;
+        let mut found: Option<Statistics> = None;
+        let read = |line: &str| found = serde_json::from_str(line).ok().or(found.take());
+        self.run(&["stats", "--json", "--no-lock", snapshot], None, read)
+            .await?;
+        let bytes = found
+            .ok_or("restic has not measured the snapshot")?
+            .total_size;
+        Ok(RestorePlan { bytes, keeps_holes })
+    }
+
+    /// Writes the files of a snapshot into a directory, and reads them again.
+    pub(super) async fn restore(
+        &self,
+        snapshot: &str,
+        plan: &RestorePlan,
+        directory: &Path,
+    ) -> Result<(), String> {
         let mut arguments = vec!["restore", "--no-lock", "--verify", "--target=.", snapshot];
-        arguments.extend(keeps_holes.then_some("--sparse"));
+        arguments.extend(plan.keeps_holes.then_some("--sparse"));
         self.run(&arguments, Some(directory), |_| ()).await
     }
 
@@ -172,7 +210,8 @@ impl Restic {
         })?;
         let mut errors = VecDeque::new();
         let remember = |line: &str| {
-            errors.extend((!line.is_empty()).then(|| wsw_api::volume::cut(line)));
+            let line = without_login(line, &self.url);
+            errors.extend((!line.is_empty()).then(|| wsw_api::volume::cut(&line)));
             errors.drain(..errors.len().saturating_sub(ERROR_LINES));
         };
         tokio::join!(
@@ -184,6 +223,42 @@ impl Restic {
             status if errors.is_empty() => Err(format!("restic has ended with {status}")),
             _ => Err(format!("restic: {}", Vec::from(errors).join(" "))),
         }
+    }
+}
+
+/// Adds the login to the URL of a REST server. Before version 0.16.1, restic reads it from there only.
+fn with_login(url: &str, credentials: &BTreeMap<String, String>) -> Option<String> {
+    let (scheme, rest) = url.strip_prefix("rest:")?.split_once("://")?;
+    let escaped = |name: &str| {
+        let escape = |byte: u8| match byte {
+            _ if byte.is_ascii_alphanumeric() => char::from(byte).to_string(),
+            _ => format!("%{byte:02X}"),
+        };
+        Some(
+            credentials
+                .get(name)?
+                .bytes()
+                .map(escape)
+                .collect::<String>(),
+        )
+    };
+    let (user, host) = match rest.split_once('@') {
+        Some((user, host)) if !user.contains('/') => (Some(user.to_owned()), host),
+        _ => (None, rest),
+    };
+    let user = escaped("RESTIC_REST_USERNAME").or(user)?;
+    let password = escaped("RESTIC_REST_PASSWORD").unwrap_or_default();
+    Some(format!("rest:{scheme}://{user}:{password}@{host}"))
+}
+
+/// Removes the login of [`with_login`] from a message that quotes the URL.
+fn without_login(line: &str, url: &str) -> String {
+    let rest = url
+        .strip_prefix("rest:")
+        .and_then(|it| it.split_once("://"));
+    match rest.and_then(|(_, rest)| rest.split_once('@')) {
+        Some((login, _)) => line.replace(&format!("{login}@"), ""),
+        None => line.to_owned(),
     }
 }
 
@@ -199,5 +274,22 @@ async fn lines(output: Option<impl AsyncRead + Unpin>, mut read: impl FnMut(&str
     {
         read(String::from_utf8_lossy(&line).trim());
         line.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn login_is_in_the_url_of_a_rest_server_and_in_no_message() {
+        let secret = b"RESTIC_PASSWORD=p\nRESTIC_REST_USERNAME=me\nRESTIC_REST_PASSWORD=a@b/c";
+        let secret = PayloadData::new(secret.to_vec());
+        let url = |url| Restic::new(url, &secret).unwrap().url;
+        let full = "rest:https://me:a%40b%2Fc@host:80/data";
+        assert_eq!(url("rest:https://host:80/data"), full);
+        assert_eq!(url("rest:https://other@host:80/data"), full);
+        assert_eq!(url("s3:https://host/data"), "s3:https://host/data");
+        assert_eq!(without_login(full, full), "rest:https://host:80/data");
     }
 }

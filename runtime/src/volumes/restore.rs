@@ -4,7 +4,7 @@
 
 use super::backups::blocking;
 use super::disk::{self, Meta};
-use super::moves::{Outgoing, another_volume, over};
+use super::moves::{Outgoing, over};
 use super::{State, Volumes};
 use std::collections::BTreeMap;
 use std::io;
@@ -19,14 +19,20 @@ impl Volumes {
         snapshot: &str,
     ) -> Result<(), String> {
         let restic = self.restic(&moving.name, repository)?;
-        let (this, own) = (self.clone(), moving.clone());
-        let (copy, incoming) = blocking(move || {
-            let copy = this.admit_restore(&own)?;
-            Ok((copy, disk::make_incoming(&this.directory)?))
+        let is_wanted = |state: &State| state.phase(moving).is_some();
+        let (copy, known) = self.admit_restore(moving).map_err(|why| why.to_string())?;
+        let plan = self.while_wanted(is_wanted, restic.plan_restore(snapshot));
+        let plan = plan.await?;
+        // The size includes holes. If these are kept, the volume's last size is the better guess.
+        let bytes =
+            (known.filter(|_| plan.keeps_holes)).map_or(plan.bytes, |it| it.min(plan.bytes));
+        let this = self.clone();
+        let incoming = blocking(move || {
+            this.make_room(bytes)?;
+            disk::make_incoming(&this.directory)
         })
         .await?;
-        let is_wanted = |state: &State| state.phase(moving).is_some();
-        self.while_wanted(is_wanted, restic.restore(snapshot, incoming.path()))
+        self.while_wanted(is_wanted, restic.restore(snapshot, &plan, incoming.path()))
             .await?;
         let (this, moving) = (self.clone(), moving.clone());
         blocking(move || {
@@ -51,15 +57,12 @@ impl Volumes {
         .await
     }
 
-    /// Checks that a restore replaces no other volume. Returns the identity of the new copy.
-    fn admit_restore(&self, moving: &Outgoing) -> io::Result<CopyId> {
-        let (state, name) = (self.lock(), &moving.name);
-        let copy = state.moving(name, moving.id).ok_or_else(over)?.copy;
-        match state.volumes.get(name).map(|meta| meta.copy) {
-            Some(own) if own.is_none_or(|own| own.volume != copy.volume) => {
-                Err(another_volume(name))
-            }
-            _ => Ok(copy.next()),
-        }
+    /// Checks that a restore replaces no other volume. Returns the identity of the new copy, and the size
+    /// of the current one.
+    fn admit_restore(&self, moving: &Outgoing) -> io::Result<(CopyId, Option<u64>)> {
+        let state = self.lock();
+        let claim = state.moving(&moving.name, moving.id).ok_or_else(over)?;
+        state.check_replaceable(claim)?;
+        Ok((claim.copy.next(), claim.bytes))
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Owns: a mirror through a pipe, and the thread of its receiver.
 
+use super::Volumes;
 use super::disk::{self, Incomplete};
 use super::mirror::{Pass, Receiver, Sender};
 use std::io::{self, BufReader, BufWriter, PipeWriter};
@@ -19,16 +20,15 @@ pub(super) struct Shadow {
 
 impl Shadow {
     /// Begins an empty copy of `data` in the directory of volumes.
-    pub(super) fn new(directory: &Path, data: &Path) -> io::Result<Self> {
-        disk::check_space(directory, disk::size(data))?;
+    pub(super) fn new(volumes: &Volumes, data: &Path) -> io::Result<Self> {
+        let directory = &*volumes.directory;
         let copy = disk::make_incoming(directory)?;
         let receiver = Receiver::new(&copy.path().join(disk::DATA))?;
         let ((input, output), (answer, synced)) = (io::pipe()?, mpsc::channel());
+        let mut input = volumes.guarded(BufReader::new(input));
         let receive = move || {
             let mut answer = || answer.send(()).map_err(io::Error::other);
-            receiver
-                .run(&mut BufReader::new(input), &mut answer)
-                .map(|()| copy)
+            receiver.run(&mut input, &mut answer).map(|()| copy)
         };
         Ok(Self {
             sender: Sender::new(data, directory)?,

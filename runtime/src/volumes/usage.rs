@@ -20,11 +20,11 @@ const OWNER: &str = "wsw.task";
 const TASK_PATIENCE: Duration = Duration::from_secs(2);
 
 impl State {
-    /// True if the volume was created for this task alone, and the swarm has not claimed it since.
+    /// True if the volume was created for this task alone, and no service has claimed it since.
     fn is_own(&self, name: &str, task: TaskId) -> bool {
         self.volumes
             .get(name)
-            .filter(|meta| meta.copy.is_none() && self.claims.any(name).is_none())
+            .filter(|meta| !self.claims.has_or_had(name, meta))
             .and_then(|meta| meta.labels.get(OWNER))
             .is_some_and(|owner| *owner == task.to_string())
     }

@@ -1,10 +1,11 @@
 //! The ways in which the agent ends: with the daemon, with the machine, and when the node leaves the swarm.
+//! Also the end of its work when the node is removed.
 
 use super::AgentLoop;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use wsw_api::feature::Feature;
-use wsw_api::session::{Goodbye, WorkerFrame};
+use wsw_api::session::{Assignments, Goodbye, WorkerFrame};
 use wsw_ingress::ports;
 
 /// Time limit for sending the last frame to a leader that does not read.
@@ -25,6 +26,21 @@ impl AgentLoop {
             tracing::debug!("leader did not receive the goodbye in time");
         }
         self.agent.connected.send_replace(false);
+    }
+
+    /// Applies what the leader would assign to a node that it has removed: nothing. The tasks stop, and
+    /// what was stored for them is deleted.
+    pub(super) fn removed(&mut self) {
+        if std::mem::replace(&mut self.is_removed, true) {
+            return;
+        }
+        tracing::warn!("this node was removed from the swarm; stopping its tasks");
+        let mut nothing = Assignments {
+            complete: true,
+            ..Assignments::default()
+        };
+        nothing.networks.complete = true;
+        self.assign(nothing);
     }
 
     pub(super) async fn stop(mut self, done: oneshot::Sender<()>) {

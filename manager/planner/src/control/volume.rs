@@ -72,10 +72,10 @@ pub(super) fn claim(
     let state = ClaimState::Unconfirmed;
     let old = find_or_make(view, name, node, state, mint)?;
     let mut claim = VolumeClaim::new(old.name, old.copy.volume, node, state);
-    if view.volume_claim(name).is_some() {
-        (claim.copy, claim.backups) = (old.copy.next(), old.backups);
-        claim.backups.abort("the volume has another home");
-    }
+    let known = view.volume_claim(name).map(|known| known.copy);
+    claim.copy = crate::strays::chosen(view, name, node, known).unwrap_or(claim.copy);
+    claim.backups = old.backups;
+    claim.backups.abort("the volume has another home");
     let change = Change::PutVolumeClaim(Arc::new(claim));
     Ok(done(vec![Guard::NodeExists(node)], change))
 }
@@ -125,7 +125,10 @@ pub(super) fn restore(
     if !(8..=64).contains(&snapshot.len()) || !snapshot.bytes().all(|c| c.is_ascii_hexdigit()) {
         return Err(invalid("snapshot: use an ID of 8 to 64 hexadecimal digits"));
     }
-    let claim = find_or_make(view, name, node, ClaimState::Lost, mint)?;
+    let mut claim = find_or_make(view, name, node, ClaimState::Lost, mint)?;
+    if view.volume_claim(name).is_none() {
+        claim.copy = crate::strays::chosen(view, name, node, None).unwrap_or(claim.copy);
+    }
     let source = (repository.clone(), snapshot.to_owned());
     let change = moves::restore(view, &claim, node, source, mint);
     begun("restore", name, change.map(|change| vec![change]))

@@ -23,6 +23,7 @@ use wsw_api::payload::PayloadKind;
 use wsw_api::session::{AssignedTask, Assignments, MAX_TASKS};
 use wsw_api::task::{DesiredState, Task, TaskState};
 use wsw_api::time::{MILLISECOND, Nanos, Time};
+use wsw_api::volume::{CopyId, MovePhase};
 
 /// Shortest interval of the moments at which differences of the shared tables are sent.
 const TABLES_INTERVAL: Nanos = 100 * MILLISECOND;
@@ -61,6 +62,8 @@ pub(super) struct AssignmentSet {
     dirty: BTreeSet<TaskId>,
     /// Volumes whose claims have changed.
     dirty_volumes: BTreeSet<String>,
+    /// Answer to the worker's last list of stray copies, until it is sent.
+    pub(super) superseded: Option<Vec<CopyId>>,
     /// Last change of the endpoints that the worker has.
     endpoints_seen: u64,
     peers: KnownPeers,
@@ -93,6 +96,7 @@ impl AssignmentSet {
             networks: AttachedNetworks::default(),
             dirty: BTreeSet::new(),
             dirty_volumes: BTreeSet::new(),
+            superseded: None,
             endpoints_seen: 0,
             peers: KnownPeers::default(),
             gateway_seen: None,
@@ -170,6 +174,7 @@ impl AssignmentSet {
         self.fresh
             || !self.dirty.is_empty()
             || !self.dirty_volumes.is_empty()
+            || self.superseded.is_some()
             || self.flush_at(tables).is_some_and(|at| at <= now)
     }
 
@@ -224,19 +229,24 @@ impl AssignmentSet {
     }
 
     fn volumes(&mut self, view: &Store, node: NodeId, frames: &mut Frames) {
+        frames.open.superseded = self.superseded.take();
         for name in std::mem::take(&mut self.dirty_volumes) {
             match view
                 .volume_claim(&name)
                 .filter(|claim| claim.nodes().any(|own| own == node))
             {
                 Some(claim) => {
+                    let images = (claim.moving.as_ref())
+                        .filter(|moving| moving.to == node && moving.phase == MovePhase::Copying)
+                        .map(|_| (name.clone(), crate::volumes::images(view, &name)));
                     let secret = (claim.repository_of(node))
                         .and_then(|open| view.payload_by_name(PayloadKind::Secret, &open.secret))
                         .map(|secret| (name, secret.spec.data.clone()));
-                    let bytes = crate::encoding::size(&(claim, &secret));
+                    let bytes = crate::encoding::size(&(claim, &secret, &images));
                     let frame = frames.for_dependency(bytes);
                     frame.volumes.push(claim.clone());
                     frame.volume_secrets.extend(secret);
+                    frame.volume_images.extend(images);
                 }
                 None => frames.for_dependency(name.len()).removed_volumes.push(name),
             }

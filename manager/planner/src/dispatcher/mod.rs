@@ -26,6 +26,7 @@ mod node_changes;
 mod peers;
 mod rows;
 mod sending;
+mod strays;
 mod table_frames;
 mod touched;
 
@@ -348,10 +349,16 @@ impl Sessions {
                     received.changes.push(Change::VolumeReports { node, rows });
                 }
             }
+            WorkerFrame::Strays(rows) => received.changes.extend(self.strays(view, node, rows)?),
             WorkerFrame::Confirm(index) => self.tables.gateway.confirm(&node, index),
             WorkerFrame::Goodbye(why) => {
                 received.closed = true;
                 received.changes = self.goodbye(view, node, why, now);
+                // It has another ID if it joins again.
+                if why == Goodbye::Leaving && !view.strays_on(&node).is_empty() {
+                    let rows = Vec::new();
+                    received.changes.push(Change::SetStrays { node, rows });
+                }
             }
         }
         Ok(received)

@@ -8,7 +8,7 @@
 use super::emit::Piece;
 use super::work::{Op, Work};
 use crate::volumes::{self, Mounted};
-use crate::{Mint, Store};
+use crate::{Mint, Store, strays};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -113,7 +113,14 @@ impl<'a> Claims<'a> {
         slot: u32,
     ) -> Result<Option<Arc<VolumeClaim>>, String> {
         let claims = mounted.names(slot).filter_map(|name| self.get(&name));
-        let claims: Vec<Arc<VolumeClaim>> = claims.filter(|claim| claim.binds()).cloned().collect();
+        let mut claims: Vec<_> = claims.filter(|claim| claim.binds()).cloned().collect();
+        for name in mounted.claimable(slot) {
+            if self.get(&name).is_none()
+                && let Some((node, _)) = strays::heir(self.view, &name)?
+            {
+                claims.push(self.first(name, node));
+            }
+        }
         if let Some(why) = (claims.iter()).find_map(|claim| volumes::obstacle(self.view, claim)) {
             return Err(why);
         }
@@ -146,13 +153,12 @@ impl<'a> Claims<'a> {
         }
     }
 
-    /// Makes a claim, unless the volume has one. It gets its id when it is written.
+    /// Makes a claim, unless the volume has one.
     fn make(&mut self, name: String, node: NodeId) -> Option<Arc<VolumeClaim>> {
         if self.get(&name).is_some() {
             return None;
         }
-        let (id, state) = (VolumeId::default(), self.first_state(&node));
-        let claim = Arc::new(VolumeClaim::new(name.clone(), id, node, state));
+        let claim = self.first(name.clone(), node);
         self.made.insert(name, claim.clone());
         Some(claim)
     }
@@ -186,6 +192,16 @@ impl<'a> Claims<'a> {
             work.ops
                 .extend(made.map(|claim| (group, Op::Reserve(claim))));
         }
+    }
+
+    /// Returns the first claim of a volume. It continues a stray copy, or gets its id when it is written.
+    fn first(&self, name: String, node: NodeId) -> Arc<VolumeClaim> {
+        let heir = strays::heir(self.view, &name).ok().flatten();
+        let mut claim = VolumeClaim::new(name, VolumeId::default(), node, self.first_state(&node));
+        if let Some((_, stamp)) = heir.filter(|(holder, _)| *holder == node) {
+            claim.copy = stamp;
+        }
+        Arc::new(claim)
     }
 
     /// An older worker starts the task without waiting for the confirmation.

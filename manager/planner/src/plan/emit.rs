@@ -91,7 +91,9 @@ impl Cutter {
             Op::Attach(id, address) => self.bytes += columns.attach(*id, address),
             Op::Reserve(claim) => {
                 let mut claim = (**claim).clone();
-                claim.copy.volume = VolumeId::from_bytes(mint());
+                if claim.copy.volume == VolumeId::default() {
+                    claim.copy.volume = VolumeId::from_bytes(mint());
+                }
                 self.bytes += crate::encoding::size(&claim);
                 columns
                     .volumes

@@ -75,6 +75,8 @@ mod rebalance_tests;
 #[cfg(test)]
 mod restart_tests;
 #[cfg(test)]
+mod stray_tests;
+#[cfg(test)]
 mod tests;
 #[cfg(test)]
 mod update_change_tests;

@@ -8,7 +8,7 @@ use super::emit::Piece;
 use super::filter::Pipeline;
 use super::nodes::{Row, Table, takes_tasks};
 use crate::volumes::{self, Mounted, node_name};
-use crate::{Mint, Store};
+use crate::{Mint, Store, strays};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -83,7 +83,7 @@ impl<'a> Group<'a> {
             if claim.moving.is_some() {
                 return Err(format!("volume {name} is moving already"));
             }
-            if claim.state != ClaimState::Confirmed {
+            if claim.state != ClaimState::Confirmed || strays::is_outdated(self.view, claim) {
                 return Err(format!(
                     "volume {name} is not ready; see `wsw volume ls --cluster`"
                 ));

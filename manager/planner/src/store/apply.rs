@@ -79,6 +79,7 @@ impl Store {
             Change::RemoveNode(id) => {
                 touched.nodes.insert(*id);
                 self.detach_containers_on(id, touched);
+                self.set_strays(*id, &[], touched);
                 self.remove_node(id);
                 self.sessions.remove(id);
                 self.receipts.remove(id);
@@ -159,6 +160,7 @@ impl Store {
             Change::VolumeReports { node, rows } => rows
                 .iter()
                 .for_each(|row| self.report_volume(*node, row, touched)),
+            Change::SetStrays { node, rows } => self.set_strays(*node, rows, touched),
             Change::SetValues(rows) => rows
                 .iter()
                 .for_each(|(key, value)| self.values.set(key, value.as_ref())),

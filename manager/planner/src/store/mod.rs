@@ -66,7 +66,7 @@ use wsw_api::registry::ServiceAuth;
 use wsw_api::spec::Protocol;
 use wsw_api::task::Task;
 use wsw_api::time::Time;
-use wsw_api::volume::VolumeClaim;
+use wsw_api::volume::{StrayCopy, VolumeClaim};
 
 /// State of the cluster at one index of the log. A clone is a snapshot.
 #[derive(Debug, Clone, Default)]
@@ -122,6 +122,8 @@ pub struct Store {
     volumes: OrdMap<String, Arc<VolumeClaim>>,
     volumes_by_node: OrdMap<NodeId, OrdSet<String>>,
     moving_volumes: OrdSet<String>,
+    strays: OrdMap<NodeId, Arc<[StrayCopy]>>,
+    strays_by_name: OrdMap<String, OrdSet<NodeId>>,
     values: Values,
     receipts: OrdMap<NodeId, Arc<Receipt>>,
     certificates: OrdMap<String, Arc<Certificate>>,

@@ -19,7 +19,7 @@ use wsw_api::registry::ServiceAuth;
 use wsw_api::release::{Part, Release};
 use wsw_api::task::Task;
 use wsw_api::time::Time;
-use wsw_api::volume::VolumeClaim;
+use wsw_api::volume::{StrayCopy, VolumeClaim};
 
 /// Version of the format that is written, and the highest that can be read.
 pub const SNAPSHOT_VERSION: u32 = 1;
@@ -78,6 +78,9 @@ pub struct Snapshot {
     /// Releases of stacks, from the tenth feature level on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub releases: Vec<(Arc<Release>, Vec<Arc<Part>>)>,
+    /// Stray copies of volumes, from the twelfth feature level on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub strays: Vec<(NodeId, Arc<[StrayCopy]>)>,
 }
 
 impl Store {
@@ -133,6 +136,7 @@ impl Store {
                 .map(|(service, scale)| (*service, scale.clone()))
                 .collect(),
             volumes: self.volumes.values().cloned().collect(),
+            strays: self.strays.clone().into_iter().collect(),
             values: self.values.rows(),
             receipts: self.receipts.values().cloned().collect(),
             certificates: self.certificates().cloned().collect(),
@@ -195,6 +199,9 @@ impl Store {
         }
         for claim in snapshot.volumes {
             store.set_volume_claim(&claim.name, Some(claim.clone()), &mut touched);
+        }
+        for (node, rows) in &snapshot.strays {
+            store.set_strays(*node, rows, &mut touched);
         }
         for (key, value) in snapshot.values {
             store.values.set(&key, Some(&value));

@@ -17,6 +17,7 @@ impl Store {
         assert_eq!(self.host_ports, rebuilt.host_ports);
         assert_eq!(self.unplaced, rebuilt.unplaced);
         assert_eq!(self.globals, rebuilt.globals);
+        assert_eq!(self.strays_by_name, rebuilt.strays_by_name);
         assert_eq!(
             (&self.network_names, &self.network_users),
             (&rebuilt.network_names, &rebuilt.network_users)

@@ -1,4 +1,4 @@
-//! Claims of volumes in the store.
+//! Claims of volumes in the store, and the stray copies that nodes have reported.
 //!
 //! Invariant: a swarm whose volumes have the scope `node` has no claims. Tasks use other copies
 //! meanwhile, so a claim that stayed would later lead them back to an older one.
@@ -7,7 +7,7 @@ use super::{ChangeSet, Store};
 use std::sync::Arc;
 use wsw_api::feature::Feature;
 use wsw_api::id::NodeId;
-use wsw_api::volume::{MoveProgress, VolumeClaim, VolumeReport, settings};
+use wsw_api::volume::{MoveProgress, StrayCopy, VolumeClaim, VolumeReport, settings};
 
 impl Store {
     /// True if volumes of this swarm are claimed.
@@ -35,6 +35,49 @@ impl Store {
     /// Claims of the volumes that are moving.
     pub fn moving_volumes(&self) -> impl Iterator<Item = &Arc<VolumeClaim>> + '_ {
         (self.moving_volumes.iter()).filter_map(|name| self.volumes.get(name))
+    }
+
+    /// Stray copies of a node.
+    pub fn strays_on(&self, node: &NodeId) -> &[StrayCopy] {
+        self.strays.get(node).map_or(&[], |rows| rows)
+    }
+
+    /// Stray copies of one volume, with their nodes.
+    pub fn strays_of<'a, 'n>(
+        &'a self,
+        name: &'n str,
+    ) -> impl Iterator<Item = (NodeId, &'a StrayCopy)> + use<'a, 'n> {
+        let nodes = self.strays_by_name.get(name).into_iter().flatten();
+        nodes.flat_map(move |node| {
+            let rows = self.strays_on(node).iter();
+            rows.filter(move |row| row.name == name)
+                .map(move |row| (*node, row))
+        })
+    }
+
+    /// All stray copies, ordered by name.
+    pub fn strays(&self) -> impl Iterator<Item = (NodeId, &StrayCopy)> + '_ {
+        (self.strays_by_name.keys()).flat_map(|name| self.strays_of(name))
+    }
+
+    pub(super) fn set_strays(&mut self, node: NodeId, rows: &[StrayCopy], touched: &mut ChangeSet) {
+        let old = self.strays.remove(&node).unwrap_or_default();
+        touched.volume_homes |= *old != *rows;
+        for row in old.iter() {
+            let nodes = self.strays_by_name.entry(row.name.clone()).or_default();
+            nodes.remove(&node);
+            if nodes.is_empty() {
+                self.strays_by_name.remove(&row.name);
+            }
+        }
+        if rows.is_empty() || !self.nodes.contains_key(&node) {
+            return;
+        }
+        for row in rows {
+            let nodes = self.strays_by_name.entry(row.name.clone()).or_default();
+            nodes.insert(node);
+        }
+        self.strays.insert(node, rows.into());
     }
 
     /// Sets or removes the claim of a volume.

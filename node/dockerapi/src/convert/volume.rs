@@ -5,10 +5,14 @@ use crate::error::ApiError;
 use crate::filters::Filters;
 use crate::time;
 use crate::volume_store::{NewVolume, Volume};
-use wsw_api::volume::{Backups, ClaimState, Move, MovePhase, MoveProgress, Snapshot, VolumeClaim};
+use wsw_api::NodeId;
+use wsw_api::volume::{
+    Backups, ClaimState, Kinship, Move, MovePhase, MoveProgress, OwnCopy, Snapshot, StrayCopy,
+    VolumeClaim,
+};
 use wsw_engine_types::volume as api;
-use wsw_planner::Store;
 use wsw_planner::volumes::{Use, node_name};
+use wsw_planner::{Store, strays};
 
 /// Converts a volume to the API, with its size if it was measured.
 pub fn write(volume: &Volume, size: Option<u64>) -> api::Volume {
@@ -29,16 +33,56 @@ pub fn write(volume: &Volume, size: Option<u64>) -> api::Volume {
     }
 }
 
+/// Converts a copy for `GET /system/df`, where it counts as a volume.
+pub fn write_own_copy(copy: &OwnCopy) -> api::Volume {
+    api::Volume {
+        created: Some(time::rfc3339_seconds(copy.created)),
+        driver: Some(wsw_api::mount::LOCAL_DRIVER.into()),
+        labels: Some(None),
+        mountpoint: Some(copy.path.display().to_string()),
+        name: Some(copy.name.clone()),
+        options: Some(None),
+        scope: Some("local".into()),
+        usage: Some(api::UsageData {
+            users: Some(copy.is_in_use.into()),
+            size: i64::try_from(copy.bytes).ok(),
+        }),
+    }
+}
+
+/// Converts a stray copy for `GET /wsw/volumes`.
+pub fn write_stray(store: &Store, node: NodeId, stray: &StrayCopy) -> api::ClusterVolume {
+    let claim = store.volume_claim(&stray.name).map(|claim| &**claim);
+    let status = match (&stray.aside, stray.kinship(claim)) {
+        (Some(directory), _) => format!("set aside as {directory}"),
+        (None, Kinship::Unclaimed | Kinship::Same) => "unclaimed copy".to_owned(),
+        (None, Kinship::Older) => "older copy".to_owned(),
+        (None, Kinship::Newer) => "newer copy".to_owned(),
+    };
+    api::ClusterVolume {
+        name: stray.name.clone(),
+        node_id: node.to_string(),
+        node: node_name(store, &node),
+        status,
+        size: -1,
+        is_stray: true,
+        ..api::ClusterVolume::default()
+    }
+}
+
 /// Converts a claim for `GET /wsw/volumes`.
 pub fn write_claim(store: &Store, claim: &VolumeClaim, used: Option<&Use>) -> api::ClusterVolume {
+    let stray = strays::best(store, claim).map(|(_, kinship)| kinship);
     let status = match claim.state {
         ClaimState::PerNode => "per node",
+        _ if stray == Some(Kinship::Newer) => "outdated",
         _ if store.node(&claim.node).is_none() => "node removed",
         _ if store.is_down(&claim.node) => "node down",
         _ if claim.moving.is_some() => "moving",
         ClaimState::Reserved => "reserved",
         ClaimState::Unconfirmed => "unconfirmed",
         ClaimState::Confirmed => "ready",
+        ClaimState::Lost if stray.is_some() => "not at home",
         ClaimState::Lost => "lost",
     };
     let services = used.into_iter().flat_map(|used| &used.services);
@@ -60,6 +104,7 @@ pub fn write_claim(store: &Store, claim: &VolumeClaim, used: Option<&Use>) -> ap
         move_error: (claim.failed_move.as_ref())
             .map_or_else(String::new, |failed| failed.reason.clone()),
         backup: write_backups(&claim.backups),
+        is_stray: false,
     }
 }
 

@@ -1,4 +1,4 @@
-//! `/wsw/volumes`: claimed volumes of the swarm.
+//! `/wsw/volumes`: claimed volumes of the swarm, and stray copies.
 
 use crate::call::{self, Call};
 use crate::convert::volume;
@@ -18,7 +18,10 @@ pub async fn list(call: Call) -> Answer {
     let shown = (store.volume_claims())
         .filter(|claim| filters.matches_name(&claim.name))
         .map(|claim| volume::write_claim(&store, claim, uses.get(&claim.name)));
-    call::ok(&shown.collect::<Vec<_>>())
+    let strays = (store.strays())
+        .filter(|(_, stray)| store.claims_volumes() && filters.matches_name(&stray.name))
+        .map(|(node, stray)| volume::write_stray(&store, node, stray));
+    call::ok(&shown.chain(strays).collect::<Vec<_>>())
 }
 
 /// `POST /wsw/volumes/{name}/claim?node=NODE`.

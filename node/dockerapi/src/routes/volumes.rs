@@ -54,6 +54,9 @@ pub async fn create(mut call: Call) -> Answer {
 /// `DELETE /volumes/{name}`.
 pub async fn remove(call: Call) -> Answer {
     let force = call.query.flag("force");
+    if call.name.starts_with('.') && call.backend.remove_own_copy(&call.name).await? {
+        return Ok(StatusCode::NO_CONTENT.into_response());
+    }
     match find(&call) {
         Ok(found) if !found.users.is_empty() => return Err(volume::in_use(&found)),
         Err(error) if !force => return Err(error),
@@ -72,7 +75,7 @@ pub async fn update(call: Call) -> Answer {
     )))
 }
 
-/// Returns all volumes with their sizes, for `GET /system/df`.
+/// Returns all volumes and the node's own copies of them with their sizes, for `GET /system/df`.
 pub async fn measured(call: &Call) -> Vec<wsw_engine_types::volume::Volume> {
     let mut shown = Vec::new();
     for one in call.backend.volumes() {
@@ -83,6 +86,8 @@ pub async fn measured(call: &Call) -> Vec<wsw_engine_types::volume::Volume> {
             .unwrap_or_default();
         shown.push(volume::write(&one, Some(size)));
     }
+    let copies = call.backend.own_copies().await.unwrap_or_default();
+    shown.extend(copies.iter().map(volume::write_own_copy));
     shown
 }
 
@@ -94,13 +99,10 @@ pub async fn prune(call: Call) -> Answer {
         .unwrap_or(call.version.minor < PRUNES_ANONYMOUS);
     let wanted = |one: &Volume| {
         let excluded = filters.has("label!") && filters.labels("label!", &one.labels);
-        one.users.is_empty()
+        one.is_prunable()
             && (all || one.labels.contains_key(ANONYMOUS))
             && filters.labels("label", &one.labels)
             && !excluded
-            && !one.is_claimed
-            && one.driver == wsw_api::mount::LOCAL_DRIVER
-            && !one.labels.contains_key(wsw_api::volume::DAMAGED)
     };
     let (mut deleted, mut reclaimed) = (Vec::new(), 0);
     for one in call.backend.volumes().into_iter().filter(wanted) {
@@ -109,8 +111,13 @@ pub async fn prune(call: Call) -> Answer {
             .volume_size(&one.name)
             .await
             .unwrap_or_default();
-        // A volume that a task has started to use remains, as in moby.
-        if call.backend.volume_remove(&one.name, false).await.is_ok() {
+        // A volume that was claimed meanwhile remains, and as in moby one that a task has started to use.
+        if call
+            .backend
+            .volume(&one.name)
+            .is_some_and(|now| wanted(&now))
+            && call.backend.volume_remove(&one.name, false).await.is_ok()
+        {
             reclaimed += size;
             deleted.push(one.name);
         }

@@ -253,6 +253,7 @@ fn name(change: &Change) -> &'static str {
         Change::AttachContainer(_) => "attach-container",
         Change::DetachContainers(_) => "detach-containers",
         Change::SetScale { .. } => "set-scale",
+        Change::SetStrays { .. } => "strays",
         Change::SetValues(_) | Change::RemoveKeyValueStore(_) => "values",
         Change::SetCertificate(..) | Change::SetIssuer(..) => "certificates",
         Change::PutRelease(..) | Change::ReleaseStep { .. } | Change::RemoveRelease { .. } => {

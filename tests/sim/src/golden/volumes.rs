@@ -11,7 +11,7 @@ use wsw_api::session::{Assignments, WorkerFrame};
 use wsw_api::time::Time;
 use wsw_api::volume::{
     Backup, BackupProgress, Backups, ClaimState, CopyState, Failure, Move, MovePhase, MoveProgress,
-    Repository, VolumeClaim, VolumeReport,
+    Repository, StrayCopy, VolumeClaim, VolumeReport, WantedImage,
 };
 use wsw_planner::Encoding;
 use wsw_planner::store::Snapshot;
@@ -115,7 +115,39 @@ pub fn all() -> Vec<Form> {
         form(How::Named, "writes.volumes", &writes),
     ];
     forms.extend(backups());
+    forms.extend(strays());
     forms
+}
+
+/// Stray copies, of the twelfth feature level.
+fn strays() -> Vec<Form> {
+    let (node, stamp) = (node_id(), claim(ClaimState::Confirmed).copy);
+    let rows = [None, Some(".old-1-0-data".to_owned())].map(|aside| StrayCopy {
+        name: "data".into(),
+        stamp,
+        aside,
+    });
+    let snapshot = Snapshot {
+        strays: vec![(node, rows.clone().into())],
+        ..store().to_snapshot()
+    };
+    let image = WantedImage {
+        name: "db:1".into(),
+        auth: None,
+    };
+    let assignments = Assignments {
+        volume_images: vec![("data".into(), vec![image])],
+        superseded: Some(vec![stamp]),
+        ..Assignments::default()
+    };
+    let (frame, rows) = (WorkerFrame::Strays(rows.clone().into()), rows.into());
+    let stored = How::Stored(Encoding::Numbered);
+    vec![
+        form(stored, "changes.strays", &Change::SetStrays { node, rows }),
+        form(stored, "snapshot.strays", &snapshot),
+        form(How::Named, "worker.strays", &frame),
+        form(How::Named, "assignments.strays", &assignments),
+    ]
 }
 
 fn backups() -> Vec<Form> {
