@@ -117,6 +117,8 @@ pub struct Sessions {
     closed: Vec<(NodeId, SessionId, String)>,
     /// Services whose tasks are kept offline, as sessions have been told.
     kept: BTreeMap<ServiceId, Offline>,
+    /// Last change of each node's description, which the state may still lack.
+    described: BTreeMap<NodeId, Arc<NodeDescription>>,
 }
 
 /// One worker's session.
@@ -233,12 +235,7 @@ impl Sessions {
         self.unsent.insert(node);
         self.deadlines.heard(node, now, &self.heartbeat);
         let mut changes = vec![Change::NodeSession { id: node, session }];
-        if known.description != *description {
-            changes.push(Change::NodeDescription {
-                id: node,
-                description: description.clone(),
-            });
-        }
+        changes.extend(self.describe(known, description));
         // Without an earlier session, a change to down may still be waiting for the log.
         let is_ready = replaced.is_some() && known.status.state == NodeState::Ready;
         if !is_ready || known.status.addr != addr {
@@ -251,6 +248,17 @@ impl Sessions {
             replaced,
             changes,
         })
+    }
+
+    /// Returns a change unless both the state and the last change have this description.
+    fn describe(&mut self, known: &Node, description: &Arc<NodeDescription>) -> Option<Change> {
+        let last = self.described.get(&known.id).unwrap_or(description);
+        if known.description == *description && last == description {
+            return None;
+        }
+        let (id, description) = (known.id, description.clone());
+        self.described.insert(id, description.clone());
+        Some(Change::NodeDescription { id, description })
     }
 
     /// Handles the source address of a live session's packets: returns a change if it is a new one.
@@ -287,12 +295,8 @@ impl Sessions {
             }
             WorkerFrame::Heartbeat => {}
             WorkerFrame::Describe(description) => {
-                if known.is_some_and(|known| known.description != description) {
-                    received.changes.push(Change::NodeDescription {
-                        id: node,
-                        description,
-                    });
-                }
+                let change = known.and_then(|known| self.describe(known, &description));
+                received.changes.extend(change);
             }
             WorkerFrame::Statuses { seq, rows } => {
                 if rows.len() > MAX_STATUSES {

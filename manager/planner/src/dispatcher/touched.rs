@@ -156,6 +156,7 @@ impl Sessions {
         match view.node(node) {
             None => {
                 self.deadlines.clear(node);
+                self.described.remove(node);
                 if let Some(session) = self.end(node) {
                     self.closed.push((*node, session.id, REMOVED.to_owned()));
                 }

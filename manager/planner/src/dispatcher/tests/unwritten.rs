@@ -45,3 +45,39 @@ fn heartbeat_keeps_the_new_address() {
     assert_eq!(status.state, NodeState::Ready);
     assert_eq!(status.addr, "127.0.0.9");
 }
+
+#[test]
+fn reversal_of_a_description_is_written() {
+    for is_new_session in [false, true] {
+        let mut desk = Desk::new(1);
+        let session = desk.hello(1);
+        let description = |desk: &Desk| {
+            let node = desk.world.store.node(&node_id(1));
+            node.unwrap().description.clone()
+        };
+        let describe = |desk: &mut Desk, description| {
+            let (store, now) = (&desk.world.store, desk.world.now);
+            let frame = WorkerFrame::Describe(description);
+            let heard = (desk.sessions).receive(store, node_id(1), session, frame, now);
+            heard.unwrap().changes
+        };
+        let first = description(&desk);
+        let second = NodeDescription {
+            hostname: "renamed".into(),
+            ..(*first).clone()
+        };
+        let mut changes = describe(&mut desk, Arc::new(second));
+        changes.extend(if is_new_session {
+            desk.welcome(1, "127.0.0.1").changes
+        } else {
+            describe(&mut desk, first.clone())
+        });
+        desk.commit(changes);
+        assert_eq!(description(&desk), first, "new session: {is_new_session}");
+        let again = desk.welcome(1, "127.0.0.1").changes;
+        assert!(
+            matches!(again[..], [Change::NodeSession { .. }]),
+            "{again:?}"
+        );
+    }
+}
