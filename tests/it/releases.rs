@@ -1,7 +1,7 @@
 //! Data roots of the released versions, opened with the binary under test: every object that a
 //! release printed before it was stopped is there and unchanged.
 
-use crate::harness::raft_log::{SWITCHED, encodings};
+use crate::harness::raft_log::encodings;
 use crate::harness::{
     Net, Node, Release, Version, WSW, for_each_release, run_with_input, until, until_value,
 };
@@ -15,7 +15,7 @@ for_each_release!(
     three_managers_keep_all_objects,
 );
 
-/// Services of 0.2 whose state follows the clock: one goes to sleep, one runs each New Year.
+/// Services whose state follows the clock: one goes to sleep, one runs each New Year.
 const AUTOMATED: [&str; 2] = ["sleepy", "nightly"];
 /// Files of a node's identity that only a renewal of its certificate changes.
 const CERTIFICATES: [&str; 2] = ["identity/root-ca.crt", "identity/node.crt"];
@@ -63,7 +63,7 @@ impl ReleaseOutput {
                 let tasks = self.rows("service ps tick").into_iter();
                 tasks.map(|row| row[0].clone()).collect()
             }
-            Version::V0_2 => {
+            Version::V0_2 | Version::V0_3 => {
                 let names = self.output("ps -a").split_whitespace();
                 let slots = names.filter_map(|name| name.strip_prefix("tick.")?.split_once('.'));
                 slots.map(|(_, id)| id.to_owned()).collect()
@@ -217,7 +217,7 @@ fn same_logs(node: &Node, version: Version, tasks: &[String]) {
         let expected: String = (1..=printed.lines().count())
             .map(|number| match version {
                 Version::V0_1 => format!("tick {number}\n"),
-                Version::V0_2 => "tick\n".to_owned(),
+                Version::V0_2 | Version::V0_3 => "tick\n".to_owned(),
             })
             .collect();
         assert_eq!(printed, expected, "{task}");
@@ -267,23 +267,8 @@ fn same_payloads(node: &Node, recorded: &ReleaseOutput) {
 
 /// The task of `box` gets the secret's second version and the expanded config, on whichever node.
 fn payloads_reach_their_task(nodes: &[&Node]) {
-    let read = until("the task of box to run", || {
-        let runs = nodes.iter().map(|node| {
-            let id = node.line("ps -q --filter name=^/box[.]").ok();
-            node.wsw(&[
-                "exec",
-                id.trim(),
-                "cat",
-                "/box.conf",
-                "/run/secrets/password",
-            ])
-        });
-        let (mut passed, failed): (Vec<_>, Vec<_>) = runs.partition(|run| run.code == 0);
-        passed
-            .pop()
-            .ok_or_else(|| failed.iter().map(ToString::to_string).collect())
-    });
-    assert_eq!(read.out, "name=box\nsecond");
+    let read = exec_in(nodes, "box", &["cat", "/box.conf", "/run/secrets/password"]);
+    assert_eq!(read, "name=box\nsecond");
     let mount = "--secret source=password.v1,target=old";
     let create = format!("service create --name old --mode replicated-job {mount} bb:1");
     nodes[0]
@@ -329,8 +314,57 @@ fn same_objects(node: &Node, recorded: &ReleaseOutput) {
     same_table(node, recorded, "service ls", true);
     match recorded.version {
         Version::V0_1 => same_table(node, recorded, "network ls", false),
-        Version::V0_2 => same_payloads(node, recorded),
+        Version::V0_2 | Version::V0_3 => same_payloads(node, recorded),
     }
+    if recorded.version >= Version::V0_3 {
+        same_stack(node, recorded);
+    }
+}
+
+/// The releases of the stack, its route with the authority, the claims and the store.
+fn same_stack(node: &Node, recorded: &ReleaseOutput) {
+    same_table(node, recorded, "stack history shop", true);
+    for command in ["route ca", "kv get shop visits"] {
+        assert_eq!(node.line(command).ok(), recorded.output(command));
+    }
+    // The other columns follow the clock, or the disk.
+    for (command, columns) in [
+        ("route ls", &[0, 1, 2, 3, 4]),
+        ("volume ls --cluster", &[0, 1, 3, 4, 5]),
+    ] {
+        let chosen = |rows: Vec<Vec<String>>| -> Vec<_> {
+            let of = |row: &Vec<String>| columns.map(|column| row.get(column).cloned());
+            rows.iter().map(of).collect()
+        };
+        let expected = chosen(recorded.rows(command));
+        let listed = || chosen(rows(&node.line(command).ok()));
+        until_value(command, listed, |found| *found == expected);
+    }
+}
+
+/// Waits until a command succeeds in the task of a service, on whichever node, and returns its output.
+fn exec_in(nodes: &[&Node], service: &str, command: &[&str]) -> String {
+    until("the task to run", || {
+        let runs = nodes.iter().map(|node| {
+            let list = format!("ps -q --filter name=^/{service}[.]");
+            let id = node.line(&list).ok();
+            node.wsw(&[&["exec", id.trim()], command].concat())
+        });
+        let (mut passed, failed): (Vec<_>, Vec<_>) = runs.partition(|run| run.code == 0);
+        let out = passed.pop().map(|run| run.out);
+        out.ok_or_else(|| failed.iter().map(ToString::to_string).collect())
+    })
+}
+
+/// The database runs on its volume with its secret, and the stack goes back to its first release.
+fn stack_goes_on(nodes: &[&Node]) {
+    let database = |script| exec_in(nodes, "shop_db", &["sh", "-c", script]);
+    assert_eq!(database("cat /data/rows; echo $KEY"), "old\nsesame\n");
+    let page = || exec_in(nodes, "shop_web", &["cat", "/www/index.html"]);
+    assert_eq!(page(), "two\n");
+    nodes[0].line("stack rollback shop").ok();
+    until_value("the first page", page, |page| page == "one\n");
+    assert_eq!(database("cat /data/rows"), "old\n");
 }
 
 /// The same for what belongs to the node that the clients of the record used.
@@ -343,7 +377,7 @@ fn same_node(node: &Node, recorded: &ReleaseOutput, certificates_before: &[Vec<u
     let root = node.wsw(&["swarm", "ca"]).ok();
     assert_eq!(root.as_bytes(), certificates_before[0]);
     assert_eq!(certificates(node.data_root()), certificates_before);
-    if recorded.version == Version::V0_2 {
+    if recorded.version >= Version::V0_2 {
         same_container(node, recorded);
     }
 }
@@ -360,6 +394,12 @@ impl Opened {
     fn unpack(version: Version, archive: &str) -> Self {
         let release = Release::unpack(version, archive);
         let recorded = ReleaseOutput::read(version, archive);
+        // On an empty volume the database would write the same row again.
+        let rows = release.data_root(1).join("volumes/shop_rows/_data/rows");
+        if version >= Version::V0_3 {
+            assert_eq!(std::fs::read_to_string(&rows).unwrap(), "row\n");
+            std::fs::write(rows, "old\n").unwrap();
+        }
         Self {
             certificates: certificates(&release.data_root(1)),
             logged: logged(&release.data_root(1), &recorded),
@@ -378,8 +418,11 @@ impl Opened {
     fn same_rest(&self, nodes: &[&Node]) {
         same_logs(nodes[0], self.recorded.version, &self.logged);
         same_node(nodes[0], &self.recorded, &self.certificates);
-        if self.recorded.version == Version::V0_2 {
+        if self.recorded.version >= Version::V0_2 {
             payloads_reach_their_task(nodes);
+        }
+        if self.recorded.version >= Version::V0_3 {
+            stack_goes_on(nodes);
         }
     }
 }
@@ -388,7 +431,7 @@ fn one_manager_keeps_all_objects(version: Version) {
     let (opened, net) = (Opened::unpack(version, "one-manager"), Net::of(1));
     let mut node = opened.release.start(&net, 1, None);
     opened.same_swarm(&node);
-    // The upgraded manager has continued the release's log with field numbers, and reads both.
+    // The upgraded manager has continued the release's log at its own level, and reads all of it.
     until_value(
         "the feature level to rise",
         || node.log(),
@@ -396,7 +439,7 @@ fn one_manager_keeps_all_objects(version: Version) {
     );
     node.line("swarm join-token --rotate worker").ok();
     node.terminate();
-    assert_eq!(encodings(&node), SWITCHED);
+    assert_eq!(encodings(&node), version.continued_encodings());
     node.restart();
     opened.same_swarm(&node);
     opened.same_rest(&[&node]);

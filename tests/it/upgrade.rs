@@ -5,7 +5,7 @@
 //! requests that these carry. The test therefore accepts a failure of requests in flight at that
 //! moment, and none when a later version stops.
 
-use crate::harness::raft_log::{SWITCHED, encodings};
+use crate::harness::raft_log::encodings;
 use crate::harness::{
     Failure, Load, Net, Node, Recorder, Release, Setup, Version, for_each_release, until,
     until_value,
@@ -13,26 +13,30 @@ use crate::harness::{
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Instant;
-use wsw_planner::Encoding;
 
 for_each_release!(a_rolling_upgrade_loses_nothing);
 
-/// What the binaries of both releases report as their version.
-const OLD: &str = "0.1.0";
 const NEW: &str = env!("CARGO_PKG_VERSION");
 /// Published port of the service `hello` in the released data roots.
 const PORT: u16 = 8080;
 /// Services that the test does not change once the upgrade has begun.
 const UNCHANGED: [&str; 3] = ["hello", "box", "every"];
+/// Services of the stack in the data roots from 0.3 on: one has a claim, the other a route.
+const STACK: [&str; 2] = ["shop_db", "shop_web"];
 
 fn right(body: &str) -> bool {
     body.starts_with("Hello from hello.") && body.ends_with("!\n")
 }
 
 /// Running tasks of the unchanged services, with the processes that run them.
-fn tasks(node: &Node) -> BTreeMap<String, i64> {
+fn tasks(node: &Node, version: Version) -> BTreeMap<String, i64> {
+    let stack = STACK.iter().filter(|_| version >= Version::V0_3);
+    stack
+        .clone()
+        .for_each(|service| drop(node.wait_running(service, 1)));
     UNCHANGED
         .iter()
+        .chain(stack)
         .flat_map(|service| node.running(service))
         .collect()
 }
@@ -135,7 +139,8 @@ fn mixed_cluster(release: &Release, net: &Net) -> ([Node; 3], Node) {
 fn a_rolling_upgrade_loses_nothing(version: Version) {
     let (release, net) = (Release::unpack(version, "three-managers"), Net::of(1));
     let ([mut old, running, mut new], mut worker) = mixed_cluster(&release, &net);
-    let before = tasks(&running);
+    let (released, continued) = (version.reported(), version.continued_encodings());
+    let before = tasks(&running, version);
     let sockets = [&old, &running, &new].map(Node::socket).to_vec();
     let recorder = Recorder::start("every", sockets);
     // Requests go through a manager that runs throughout, to tasks on all nodes.
@@ -154,16 +159,19 @@ fn a_rolling_upgrade_loses_nothing(version: Version) {
     };
     wait_answers();
 
-    wait_versions(&running, [(&worker, OLD), (&old, OLD), (&new, NEW)]);
+    wait_versions(
+        &running,
+        [(&worker, released), (&old, released), (&new, NEW)],
+    );
     scale(&old, &new, 7);
     let mut old_stops = vec![Stop::of(&mut worker)];
     worker.restart_upgraded();
     wait_ready(&running, 4);
-    wait_versions(&old, [(&worker, NEW), (&old, OLD), (&new, NEW)]);
+    wait_versions(&old, [(&worker, NEW), (&old, released), (&new, NEW)]);
     scale(&new, &old, 4);
     recorder.goes_on();
     old_stops.push(Stop::of(&mut old));
-    assert_eq!(encodings(&old), [Encoding::Positional]);
+    assert_eq!(encodings(&old), continued[..1]);
     old.restart_upgraded();
     wait_ready(&running, 4);
     wait_versions(&running, [(&worker, NEW), (&old, NEW), (&new, NEW)]);
@@ -174,7 +182,7 @@ fn a_rolling_upgrade_loses_nothing(version: Version) {
     for (node, is_manager) in [(&mut worker, false), (&mut new, true)] {
         node.terminate();
         if is_manager {
-            assert_eq!(encodings(node), SWITCHED);
+            assert_eq!(encodings(node), continued);
         }
         node.restart();
         wait_ready(&running, 4);
@@ -182,7 +190,7 @@ fn a_rolling_upgrade_loses_nothing(version: Version) {
     }
     recorder.goes_on();
 
-    assert_eq!(tasks(&running), before, "no task was replaced");
+    assert_eq!(tasks(&running, version), before, "no task was replaced");
     let (answered, failures) = load.end();
     let is_excused = |failure: &Failure| {
         version == Version::V0_1 && old_stops.iter().any(|stop| stop.affects(failure))
@@ -193,4 +201,10 @@ fn a_rolling_upgrade_loses_nothing(version: Version) {
         .collect();
     assert!(lost.is_empty(), "of {answered} requests: {lost:#?}");
     assert!(recorder.check(&old, "every") > 0);
+    if version >= Version::V0_3 {
+        assert_eq!(old.line("kv get shop visits").ok(), "41");
+    }
+    for manager in [&old, &running, &new] {
+        assert!(!manager.log().contains("differs from the leader's"));
+    }
 }

@@ -154,7 +154,9 @@ fn old_workers_keep_their_volume_until_their_upgrade(version: Version) {
     let mut cluster = Workload::Container.database_on(Cluster::with_workers(old), &[]);
     let running = cluster.manager.wait_running("db", 1);
     let command = format!("volume move data {}", cluster.workers[1].id());
-    for (at, words) in ["unconfirmed", "ready"].into_iter().enumerate() {
+    // Workers of 0.3 move volumes without an upgrade.
+    let upgrades = ["unconfirmed", "ready"].into_iter();
+    for (at, words) in upgrades.filter(|_| version < Version::V0_3).enumerate() {
         cluster.manager.wait_claims("{{.Status}}", words);
         let error = cluster.manager.line(&command).failed();
         assert!(at == 0 || error.contains("is too old"), "{error}");
@@ -169,6 +171,7 @@ fn old_workers_keep_their_volume_until_their_upgrade(version: Version) {
             |now| *now > sessions,
         );
     }
+    cluster.manager.wait_claims("{{.Status}}", "ready");
     cluster.manager.line(&command).ok();
     cluster.workers[1].wait_starts("data", 2);
 }

@@ -312,7 +312,12 @@ impl Node {
 
     /// Starts the binary under test on the data root of a stopped daemon.
     pub fn restart_upgraded(&mut self) {
-        self.binary = PathBuf::from(*WSW);
+        self.restart_as(Path::new(*WSW));
+    }
+
+    /// Starts the daemon again with this binary.
+    pub fn restart_as(&mut self, binary: &Path) {
+        self.binary = binary.to_owned();
         self.restart();
     }
 

@@ -4,19 +4,22 @@
 //! They are no part of the source tree: `WSW_RELEASES` names their directory, by default
 //! `../shared/releases` beside the checkout. Invariant: nothing is written there.
 
+use super::raft_log::SWITCHED;
 use super::{Net, Node, Prerequisite, Setup, WAN};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use wsw_planner::Encoding;
 
 /// Port of the nodes that wrote the data roots.
 const PORT: u16 = 2377;
 
 /// A released version.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Version {
     V0_1,
     V0_2,
+    V0_3,
 }
 
 /// Makes a test for each released version of each of these functions, which take the [`Version`].
@@ -24,6 +27,7 @@ macro_rules! for_each_release {
     ($($test:ident),+ $(,)?) => {
         $crate::harness::for_each_release!(@module v0_1, V0_1, $($test),+);
         $crate::harness::for_each_release!(@module v0_2, V0_2, $($test),+);
+        $crate::harness::for_each_release!(@module v0_3, V0_3, $($test),+);
     };
     (@module $module:ident, $version:ident, $($test:ident),+) => {
         mod $module {
@@ -47,7 +51,24 @@ impl Version {
         releases.join(match self {
             Self::V0_1 => "d232055",
             Self::V0_2 => "212c550",
+            Self::V0_3 => "8863677",
         })
+    }
+
+    /// Version that its binary reports.
+    pub fn reported(self) -> &'static str {
+        match self {
+            Self::V0_1 | Self::V0_2 => "0.1.0",
+            Self::V0_3 => "0.3.0",
+        }
+    }
+
+    /// Encodings of its log once this version has continued it.
+    pub fn continued_encodings(self) -> &'static [Encoding] {
+        match self {
+            Self::V0_1 | Self::V0_2 => &SWITCHED,
+            Self::V0_3 => &[Encoding::Numbered],
+        }
     }
 
     /// Prerequisite of tests with this version, whose files a checkout alone does not have.
