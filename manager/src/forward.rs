@@ -16,7 +16,6 @@ use crate::managers::{manager_name, peers, role};
 use crate::raft::RaftOf;
 use crate::raft::disk::Directory;
 use crate::raft::node::Timing;
-use crate::raft::reversion::REVERTED;
 use crate::raft::space::RESERVE_BYTES;
 use crate::raft::timing::slack;
 use crate::raft::transport::{Failure, Lane};
@@ -173,11 +172,11 @@ impl<RT: AsyncRuntime> Manager<RT> {
     /// before this call. Fails without a leader.
     pub async fn read(&self) -> Result<Store> {
         self.loaded().await?;
-        if self.catch_up().await || self.is_only() {
-            return Ok(self.store());
+        if self.0.view.divergence.differs() || self.catch_up().await || self.is_only() {
+            return self.served();
         }
-        if self.0.view.reversion.is_behind() {
-            return Err(Error::unavailable(REVERTED));
+        if let Some(reason) = self.0.view.reversion.reason() {
+            return Err(Error::unavailable(reason));
         }
         Err(self.with_cause(Error::unavailable(NO_LEADER)))
     }
@@ -219,7 +218,7 @@ impl<RT: AsyncRuntime> Manager<RT> {
             };
             let _ = tokio::time::timeout(READ_INDEX_TIMEOUT, up_to_date).await;
         }
-        let store = self.store();
+        let store = self.served()?;
         store
             .cluster()
             .is_some()

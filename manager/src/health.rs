@@ -36,6 +36,7 @@ impl Manager {
         self.storage_problem()
             .into_iter()
             .chain(clock)
+            .chain(self.state_warnings())
             .map(|text| format!("WARNING: {text}"))
             .collect()
     }

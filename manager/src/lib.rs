@@ -20,6 +20,7 @@
 mod admission;
 mod attach;
 pub mod backup;
+mod comparison;
 mod config;
 mod enroll;
 mod errors;

@@ -10,19 +10,19 @@ use crate::errors::{NO_LEADER, describe};
 use crate::leader::inbox::{QueuedWrite, WriteOutcome};
 use crate::manager::Manager;
 use crate::raft::RaftOf;
-use crate::raft::reversion::REVERTED;
-use crate::raft::snapshot::{Incoming, Meta};
-use crate::raft::stored::StoredVote;
+use crate::raft::divergence::{DIFFERS, contradicts};
+use crate::raft::snapshot::{Incoming, Meta, SnapshotFile};
+use crate::raft::stored::{StoredId, StoredVote};
 use crate::raft::timing;
-use crate::raft::types::Types;
+use crate::raft::types::{SnapshotMeta, Types};
 use crate::raft::wire::{
-    self, Append, AppendReply, Hello, MAX_REPLY, MAX_REQUEST, PeerRequest, ReadIndex, Reply,
-    WriteReply,
+    self, Append, AppendReply, Ballot, Hello, MAX_REPLY, MAX_REQUEST, PeerRequest, ReadIndex,
+    Reply, WriteReply,
 };
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
-use openraft::raft::AppendEntriesResponse;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::async_runtime::AsyncRuntime;
 use openraft::{ReadPolicy, Snapshot};
@@ -107,17 +107,18 @@ impl<RT: AsyncRuntime> Manager<RT> {
     where
         P: Stream<Item = std::io::Result<Bytes>> + Unpin,
     {
-        match (self.raft(), request) {
-            (_, PeerRequest::Write(request)) => write(self, node, *request).await,
-            (None, _) => Reply::Failed("its Raft does not run".into()),
+        let answered = match (self.raft(), request) {
+            (_, PeerRequest::Write(request)) => Ok(write(self, node, *request).await),
+            (None, _) => Ok(Reply::Failed("its Raft does not run".into())),
             (Some(raft), PeerRequest::Snapshot { vote, meta }) => {
-                match snapshot(self, &raft, vote, meta, pieces).await {
-                    Ok(reply) => reply,
-                    Err(err) => Reply::Failed(err.to_string()),
-                }
+                snapshot(self, &raft, vote, meta, pieces).await
             }
-            (Some(raft), request) => raft_answer(self, &raft, request).await,
-        }
+            (Some(_), PeerRequest::Checksum { version }) => self.answer_checksum(&version).await,
+            (Some(raft), PeerRequest::State) => self.send_state(&raft, node).await,
+            (Some(_), PeerRequest::Replacement { meta }) => replacement(self, meta, pieces).await,
+            (Some(raft), request) => Ok(raft_answer(self, &raft, request).await),
+        };
+        answered.unwrap_or_else(|err| Reply::Failed(err.to_string()))
     }
 }
 
@@ -157,12 +158,20 @@ async fn raft_answer<RT: AsyncRuntime>(
     request: PeerRequest,
 ) -> Reply {
     let failed = |error: &(dyn std::error::Error + 'static)| Reply::Failed(describe(error));
-    match request {
-        PeerRequest::Vote(_) | PeerRequest::PreVote(_) | PeerRequest::Transfer { .. }
-            if manager.0.view.reversion.is_behind() =>
-        {
-            Reply::Failed(REVERTED.into())
+    let view = &manager.0.view;
+    let refusal = match &request {
+        PeerRequest::PreVote(Ballot::PROBE) => None,
+        PeerRequest::Vote(ballot) | PeerRequest::PreVote(ballot) => {
+            view.reversion.refusal(ballot.last)
         }
+        PeerRequest::Transfer { .. } if view.divergence.differs() => Some(DIFFERS),
+        PeerRequest::Transfer { .. } => view.reversion.reason(),
+        _ => None,
+    };
+    if let Some(reason) = refusal {
+        return Reply::Failed(reason.into());
+    }
+    match request {
         PeerRequest::Vote(ballot) => raft.vote(ballot.request()).await.map_or_else(
             |error| failed(&error),
             |response| Reply::of_vote::<RT>(&response),
@@ -190,9 +199,11 @@ async fn raft_answer<RT: AsyncRuntime>(
             }),
             Err(_) => Reply::NotLeader,
         },
-        PeerRequest::Write(_) | PeerRequest::Snapshot { .. } => {
-            Reply::Failed("asked in the wrong place".into())
-        }
+        PeerRequest::Write(_)
+        | PeerRequest::Snapshot { .. }
+        | PeerRequest::Checksum { .. }
+        | PeerRequest::State
+        | PeerRequest::Replacement { .. } => Reply::Failed("asked in the wrong place".into()),
     }
 }
 
@@ -201,47 +212,81 @@ async fn append_answer<RT: AsyncRuntime>(
     raft: &RaftOf<RT>,
     append: Append,
 ) -> Reply {
-    let reversion = &manager.0.view.reversion;
+    let view = &manager.0.view;
     // A heartbeat names the last entry that this manager has acknowledged to this leader.
-    let (heartbeat, known) = (append.entries.is_empty(), append.prev);
-    if !heartbeat && !reversion.compared().await {
+    let (heartbeat, leader, known) = (append.entries.is_empty(), append.vote, append.prev);
+    if !heartbeat && !view.reversion.compared().await {
         return Reply::Failed("no heartbeat of this leader has come yet".into());
     }
-    match append.request::<RT>() {
-        Ok(request) => match raft.append_entries(request).await {
-            Ok(response) => {
-                if heartbeat && !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-                    reversion.heartbeat(
-                        manager.directory(),
-                        known,
-                        !matches!(response, AppendEntriesResponse::Conflict),
-                    );
-                    raft.runtime_config().elect(!reversion.is_behind());
-                }
-                Reply::Append(AppendReply::of::<RT>(&response))
-            }
-            Err(error) => Reply::Failed(describe(&error)),
-        },
+    let mut request = match append.request::<RT>() {
+        Ok(request) => request,
         Err(err) => {
             tracing::error!(%err, "unknown entry from the leader; use a newer build");
-            Reply::Failed(err.to_string())
+            return Reply::Failed(err.to_string());
         }
+    };
+    check_history(manager, raft, &request).await;
+    let differs = view.divergence.differs();
+    if differs {
+        // Raft only learns who leads: it must not remove entries that are applied.
+        (request.prev_log_id, request.leader_commit) = (None, None);
+        request.entries.clear();
+    }
+    match raft.append_entries(request).await {
+        Ok(response @ AppendEntriesResponse::HigherVote(_)) => {
+            Reply::Append(AppendReply::of::<RT>(&response))
+        }
+        Ok(_) if differs => Reply::Failed(DIFFERS.into()),
+        Ok(response) => {
+            if heartbeat {
+                let has = !matches!(response, AppendEntriesResponse::Conflict);
+                (view.reversion).heartbeat(manager.directory(), leader, known, has);
+                raft.runtime_config().elect(view.may_lead());
+            }
+            Reply::Append(AppendReply::of::<RT>(&response))
+        }
+        Err(error) => Reply::Failed(describe(&error)),
     }
 }
 
-/// Receives a snapshot and installs it.
-async fn snapshot<RT, P>(
+/// Records a difference if the leader's log lacks an entry that is applied here. Such a leader was
+/// elected with the vote of a manager that had lost entries.
+async fn check_history<RT: AsyncRuntime>(
     manager: &Manager<RT>,
     raft: &RaftOf<RT>,
-    vote: StoredVote,
-    meta: Meta,
+    request: &AppendEntriesRequest<Types<RT>>,
+) {
+    let view = &manager.0.view;
+    let is_lost = |applied: &StoredId| {
+        let entries = request.entries.iter().map(|entry| &entry.log_id);
+        let named = request.prev_log_id.iter().chain(&request.leader_commit);
+        (named.chain(entries)).any(|theirs| contradicts(*applied, StoredId::of(theirs)))
+    };
+    let Some(applied) = view.last_applied().filter(is_lost) else {
+        return;
+    };
+    // A deposed leader may lack what its successors have committed.
+    let promised = raft.with_raft_state(|state| state.vote_ref().leader_id);
+    if promised
+        .await
+        .is_ok_and(|own| own <= request.vote.leader_id)
+    {
+        let evidence = "the leader's log lacks applied entries";
+        view.divergence.found(applied.index(), evidence);
+        raft.runtime_config().elect(false);
+    }
+}
+
+/// Receives a snapshot into a temporary file.
+async fn receive<RT, P>(
+    manager: &Manager<RT>,
+    meta: &SnapshotMeta,
     mut pieces: P,
-) -> std::io::Result<Reply>
+) -> std::io::Result<SnapshotFile>
 where
     RT: AsyncRuntime,
     P: Stream<Item = std::io::Result<Bytes>> + Unpin,
 {
-    let meta = meta.meta()?;
     let (directory, begun) = (manager.directory().clone(), meta.clone());
     let mut incoming =
         Types::<RT>::spawn_blocking(move || Incoming::begin(&directory, &begun)).await??;
@@ -256,6 +301,42 @@ where
         last = meta.last_log_id.as_ref().map(|id| id.index),
         "snapshot received"
     );
+    Ok(snapshot)
+}
+
+/// Receives the leader's state in place of one that differs.
+async fn replacement<RT, P>(manager: &Manager<RT>, meta: Meta, pieces: P) -> std::io::Result<Reply>
+where
+    RT: AsyncRuntime,
+    P: Stream<Item = std::io::Result<Bytes>> + Unpin,
+{
+    let snapshot = receive(manager, &meta.meta()?, pieces).await?;
+    let (directory, view) = (manager.directory().clone(), manager.0.view.clone());
+    let store = move || {
+        let stored = (view.divergence).receive(&directory, &view.store(), &snapshot);
+        let _ = directory.disk.remove(&snapshot.path);
+        stored.map(|()| Reply::Replaced)
+    };
+    Types::<RT>::spawn_blocking(store).await?
+}
+
+/// Receives a snapshot and installs it.
+async fn snapshot<RT, P>(
+    manager: &Manager<RT>,
+    raft: &RaftOf<RT>,
+    vote: StoredVote,
+    meta: Meta,
+    pieces: P,
+) -> std::io::Result<Reply>
+where
+    RT: AsyncRuntime,
+    P: Stream<Item = std::io::Result<Bytes>> + Unpin,
+{
+    if manager.0.view.divergence.differs() {
+        return Ok(Reply::Failed(DIFFERS.into()));
+    }
+    let meta = meta.meta()?;
+    let snapshot = receive(manager, &meta, pieces).await?;
     let received = snapshot.path.clone();
     let installed = raft
         .install_full_snapshot(vote.vote(), Snapshot { meta, snapshot })

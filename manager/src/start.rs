@@ -20,7 +20,7 @@ use crate::raft::node::{self, RaftConfig};
 use crate::raft::transport::Transport;
 use crate::raft::types::{RaftId, Types};
 use crate::supervisor::{CurrentRaft, RaftRuntime, Start, StartOutcome, Supervisor, raft_threads};
-use crate::{enroll, files, health, init};
+use crate::{comparison, enroll, files, health, init};
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::async_runtime::AsyncRuntime;
 use parking_lot::Mutex;
@@ -248,6 +248,7 @@ impl Manager {
             Ok(outcome) => {
                 let enrolment = enroll::keep(Arc::downgrade(&manager.0), config.managers.clone());
                 manager.0.runtime.spawn(enrolment);
+                on_raft.spawn(comparison::keep(Arc::downgrade(&manager.0)));
                 on_raft.spawn(health::adapt(Arc::downgrade(&manager.0), links));
                 on_raft.spawn(health::watch_clock(Arc::downgrade(&manager.0)));
                 Ok((manager, outcome))
@@ -276,6 +277,7 @@ impl<RT: AsyncRuntime> Manager<RT> {
             Ok((tokio::runtime::Handle::current(), None))
         })?;
         let _task = Types::<RT>::spawn(enroll::keep(Arc::downgrade(&manager.0), managers));
+        let _task = Types::<RT>::spawn(comparison::keep(Arc::downgrade(&manager.0)));
         Ok((manager, started))
     }
 }

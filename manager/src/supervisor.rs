@@ -1,5 +1,5 @@
 //! Life cycle of the manager: opens Raft, runs the leader loop while elected, reopens Raft after a
-//! storage error.
+//! storage error and with a state that replaces its own.
 //!
 //! Owns: the manager's thread and Raft's runtime.
 //! Invariants: a storage error never stops the manager; while it cannot lead, writes are answered
@@ -199,10 +199,25 @@ impl<RT: AsyncRuntime> Supervisor<RT> {
         loop {
             self.current.set(Some(node.raft.clone()));
             self.view.storage_error.send_replace(None);
-            let result = self.lead(&node).await;
+            let view = self.view.clone();
+            let result = tokio::select! {
+                biased;
+                result = self.lead(&node) => Some(result),
+                () = view.divergence.received() => None,
+            };
             self.current.set(None);
             close(raft, node).await;
-            let Err(reason) = result else { return };
+            let reason = match result {
+                Some(Ok(())) => return,
+                Some(Err(reason)) => reason,
+                None => match self.open(raft).await {
+                    Ok(opened) => {
+                        node = opened;
+                        continue;
+                    }
+                    Err(err) => describe(&err),
+                },
+            };
             error!(%reason, "Raft stopped; reopening");
             match self.open_again(raft, reason).await {
                 Some(opened) => node = opened,

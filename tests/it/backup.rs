@@ -1,9 +1,14 @@
 //! Copies of a manager's data root: a backup restored at another address, and an outdated copy that
-//! returns among other managers.
+//! returns among other managers. Also a manager whose state is not the leader's.
 
-use crate::harness::{Cluster, Managers, Node, Recorder, Setup, WSW, guest, run, until};
+use crate::harness::raft_log::falsify;
+use crate::harness::{
+    Cluster, Managers, Node, Recorder, Setup, WSW, guest, run, until, until_value,
+};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use wsw_api::entry::Change;
+use wsw_api::keyvalue::{Key, Value};
 
 /// Files that `docs/backup.md` lists for a backup, without the volumes.
 const KEPT: [&str; 4] = ["identity", "raft", "swarm.json", "format"];
@@ -200,4 +205,66 @@ fn an_outdated_data_root_catches_up() {
     managers.nodes[third].kill();
     managers.wait_writes(restored, "after");
     managers.wait_shows(leader, "after");
+}
+
+/// Waits until `wsw info` has a warning with this text, and returns all of them.
+#[track_caller]
+fn wait_warning(node: &Node, text: &str) -> String {
+    let warnings = || node.json("/info")["Warnings"].to_string();
+    until_value("a warning", warnings, |found| found.contains(text))
+}
+
+#[test]
+fn a_copy_of_the_leader_loses_no_write() {
+    let mut managers = Managers::of(3);
+    let leader = managers.leader(0);
+    let [witness, behind] = managers.others(leader)[..] else {
+        panic!("there are three")
+    };
+    let data_root = managers.nodes[leader].data_root().to_owned();
+    let copied = tempfile::tempdir().unwrap();
+    managers.nodes[leader].hold(true);
+    copy(&data_root, copied.path(), &["raft"]);
+    managers.nodes[leader].hold(false);
+    managers.nodes[behind].kill();
+    managers.wait_writes(leader, "acknowledged");
+
+    managers.nodes[witness].kill();
+    managers.nodes[leader].kill();
+    std::fs::remove_dir_all(data_root.join("raft")).unwrap();
+    copy(copied.path(), &data_root, &["raft"]);
+    managers.nodes[leader].restart();
+    managers.nodes[behind].restart();
+    wait_warning(&managers.nodes[leader], "this manager's data is a copy");
+    let refusal = managers.nodes[behind].line("kv set shop other 1").failed();
+    assert!(refusal.contains("does not have a leader"), "{refusal}");
+
+    managers.nodes[witness].restart();
+    (0..3).for_each(|at| managers.wait_shows(at, "acknowledged"));
+}
+
+#[test]
+fn a_manager_that_differs_says_what_it_drops() {
+    let mut managers = Managers::of(2);
+    let follower = 1 - managers.leader(0);
+    let node = &mut managers.nodes[follower];
+    node.line("kv set shop orders 1").ok();
+    assert_eq!(node.terminate(), Some(0));
+    let key = Key {
+        store: "shop".into(),
+        key: "extra".into(),
+        ..Key::default()
+    };
+    let value = Value::new(b"sesame".to_vec());
+    falsify(node, Change::SetValues(vec![(key, Some(value))]));
+    node.restart();
+
+    let warnings = wait_warning(node, "of store shop (removed)");
+    assert!(warnings.contains("extra"), "{warnings}");
+    let log = node.log();
+    assert!(log.contains("of store shop (removed)"), "{log}");
+    assert!(!(log + &warnings).contains("sesame"));
+    managers.wait_writes(follower, "after");
+    let keys = managers.nodes[follower].line("kv ls shop").ok();
+    assert!(keys.contains("orders") && !keys.contains("extra"), "{keys}");
 }

@@ -7,11 +7,12 @@
 
 use super::crypto::DataKey;
 use crate::files;
+use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 use std::any::Any;
 use std::fmt::Debug;
 use std::fs::{File, OpenOptions};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,6 +57,9 @@ pub trait Disk: Send + Sync + Debug {
     fn sync_directory(&self, directory: &Path) -> io::Result<()>;
     /// Returns the free bytes of the file system.
     fn free(&self, directory: &Path) -> io::Result<u64>;
+    /// Returns a number that a file keeps when it is written, renamed or mounted elsewhere, and that a
+    /// copy of it does not have.
+    fn stamp(&self, path: &Path) -> io::Result<u64>;
     /// Takes a lock file and holds it until the result is dropped.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Any + Send>>;
     /// Duration of each write in a simulation, where the log's writer is a task. `None` runs it on
@@ -110,6 +114,28 @@ impl Directory {
         self.disk.sync_directory(&self.path)
     }
 
+    /// Reads a file of a few bytes, if it exists.
+    pub fn read_small(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
+        let file = match self.disk.open(&self.path.join(name)) {
+            Ok(file) => file,
+            Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(err) => return Err(err),
+        };
+        let mut bytes = vec![0; usize::try_from(file.length()?).unwrap_or_default()];
+        file.read_at(&mut bytes, 0)?;
+        Ok(Some(bytes))
+    }
+
+    /// Writes or replaces a file of a few bytes in one step, durably.
+    pub fn write_small(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        let path = self.path.join(name);
+        let temporary = files::temporary(&path);
+        let file = self.disk.create(&temporary)?;
+        file.write_at(bytes, 0)?;
+        file.sync()?;
+        self.publish(&temporary, &path)
+    }
+
     /// Lists the files with this extension, sorted by name.
     pub fn with_extension(&self, extension: &str) -> io::Result<Vec<PathBuf>> {
         let mut paths = self.disk.list(&self.path)?;
@@ -161,6 +187,17 @@ impl Disk for Machine {
     fn free(&self, directory: &Path) -> io::Result<u64> {
         let stat = rustix::fs::statvfs(directory)?;
         Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+    }
+    /// The time of birth or, without one, the inode. Numbers of devices change with a reboot, and on
+    /// some file systems those of inodes do.
+    fn stamp(&self, path: &Path) -> io::Result<u64> {
+        match statx(CWD, path, AtFlags::empty(), StatxFlags::BTIME) {
+            Ok(found) if found.stx_mask & StatxFlags::BTIME.bits() != 0 => {
+                let born = found.stx_btime;
+                Ok((born.tv_sec.unsigned_abs() << 30) | u64::from(born.tv_nsec))
+            }
+            _ => Ok(path.metadata()?.ino()),
+        }
     }
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Any + Send>> {
         let file = files::create_private(path)?;

@@ -77,6 +77,7 @@ pub fn from_state(
 
 fn read(directory: &Directory) -> io::Result<LogContents> {
     let invalid = |what: String| io::Error::new(io::ErrorKind::InvalidData, what);
+    super::divergence::install(directory)?;
     let (mut store, mut last) = (Store::default(), None);
     if let Some(file) = snapshot::newest(directory)? {
         let reader = Reader::open(directory, &file.path)?;

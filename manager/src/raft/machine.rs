@@ -6,9 +6,11 @@
 //! Never: decides the effect of an entry (`Store::apply`).
 
 use super::disk::Directory;
+use super::divergence::Divergence;
 use super::ordered::Ordered;
 use super::reversion::Reversion;
 use super::snapshot::{self, Newest, Reader, SnapshotFile};
+use super::stored::StoredId;
 use super::types::{LogId, Payload, SnapshotMeta, StoredMembership, Types};
 use crate::events::{Events, PriorObjects};
 use crate::leader_work::LeaderWork;
@@ -40,14 +42,15 @@ struct State {
 
 /// Applied state, shared with all readers.
 pub struct View {
-    /// Index of the last published entry, and the state after it.
-    shown: RwLock<(Option<u64>, Store)>,
+    /// Last published entry, and the state after it.
+    shown: RwLock<(Option<StoredId>, Store)>,
     applied: Ordered<u64>,
     /// Set once this process has led. Before that, the last entries of the log may be committed and
     /// not applied.
     pub has_led: AtomicBool,
     pub snapshots: Newest,
     pub reversion: Reversion,
+    pub divergence: Divergence,
     /// Changes since the leader last read them. `None` while this manager does not lead.
     touched: Mutex<Option<ChangeSet>>,
     /// Later incarnation of the cluster that another manager has reported, or 0.
@@ -81,6 +84,7 @@ impl Default for View {
             has_led: AtomicBool::new(false),
             snapshots: Newest::default(),
             reversion: Reversion::default(),
+            divergence: Divergence::default(),
             touched: Mutex::default(),
             later: watch::Sender::new(0),
             storage_error: watch::Sender::new(None),
@@ -109,6 +113,26 @@ impl View {
         drop(shown);
         store.set_wall_ahead(self.wall_ahead());
         store
+    }
+
+    /// Returns the last applied entry, and the state after it.
+    pub fn position(&self) -> (Option<StoredId>, Store) {
+        self.shown.read().clone()
+    }
+
+    /// Returns the last applied entry.
+    pub fn last_applied(&self) -> Option<StoredId> {
+        self.shown.read().0
+    }
+
+    /// Lets the next state replace the applied one, even if its index is lower.
+    pub fn rewind(&self) {
+        self.shown.write().0 = None;
+    }
+
+    /// Reports whether this manager may stand for election.
+    pub fn may_lead(&self) -> bool {
+        !self.reversion.is_behind() && !self.divergence.differs()
     }
 
     /// Returns the nanoseconds that the leader's wall clock is ahead of cluster time.
@@ -187,11 +211,14 @@ impl View {
     fn publish(&self, store: &Store, last: Option<&LogId>) {
         let Some(last) = last else { return };
         let mut shown = self.shown.write();
-        if shown.0.is_some_and(|index| index > last.index) {
+        if shown.0.is_some_and(|shown| shown.index() > last.index) {
             return;
         }
-        let replaced = std::mem::replace(&mut *shown, (Some(last.index), store.clone()));
+        let replaced = std::mem::replace(&mut *shown, (Some(StoredId::of(last)), store.clone()));
         drop(shown);
+        if replaced.0.is_none() {
+            self.divergence.clear();
+        }
         self.applied.set(last.index);
         // Freeing the objects of a large entry takes a while, for which no reader waits.
         drop(replaced);
@@ -274,6 +301,7 @@ impl<RT: AsyncRuntime> RaftStateMachine<Types<RT>> for Machine<RT> {
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
             let applied = self.apply_one(entry.log_id, entry.payload);
+            (self.view.divergence).record(entry.log_id.index, &self.state.store);
             // The writer may read as soon as it is answered, so the state is published first.
             if let Some(responder) = responder {
                 self.view

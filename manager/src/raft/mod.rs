@@ -10,7 +10,8 @@
 //! | `compact`, `space` | snapshots and purges by size, reserved disk space |
 //! | `timing`, `runtime` | time-outs that follow the measured delays |
 //! | `ordered` | values whose waiters are woken in order |
-//! | `reversion`, `force_new_cluster` | recovery of a restored manager, and of a cluster without a majority |
+//! | `reversion`, `origin` | recovery of a restored manager |
+//! | `divergence`, `force_new_cluster` | recovery of a manager that differs, and of a cluster without a majority |
 //! | `disk` | file access of all of them |
 //!
 //! Invariants: nothing is acknowledged before it is synced; everything on disk is encrypted; all of
@@ -19,6 +20,7 @@
 pub mod compact;
 pub mod crypto;
 pub mod disk;
+pub mod divergence;
 pub mod file_header;
 pub mod force_new_cluster;
 pub mod index;
@@ -28,6 +30,7 @@ pub mod machine;
 pub mod network;
 pub mod node;
 mod ordered;
+mod origin;
 mod record;
 pub mod reversion;
 pub mod runtime;

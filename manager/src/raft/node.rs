@@ -7,6 +7,7 @@
 use super::RaftOf;
 use super::compact::Compactor;
 use super::disk::Directory;
+use super::divergence;
 use super::log::{LogStore, WriterHandle};
 use super::machine::{Machine, View};
 use super::snapshot::SnapshotFile;
@@ -152,6 +153,9 @@ impl<RT: AsyncRuntime> Node<RT> {
         N: RaftNetworkFactory<Types<RT>>,
         N::Network: NetSnapshot<Types<RT>, SnapshotData = SnapshotFile>,
     {
+        if divergence::install(&raft_config.directory)? {
+            view.rewind();
+        }
         let space = Arc::new(Space::open(&raft_config.directory));
         let (log, writer) = LogStore::<RT>::open(&raft_config.directory, space.clone())?;
         let machine = Machine::open(raft_config.directory.clone(), view.clone())?;
@@ -165,7 +169,7 @@ impl<RT: AsyncRuntime> Node<RT> {
         )
         .await
         .map_err(io::Error::other)?;
-        raft.runtime_config().elect(!view.reversion.is_behind());
+        raft.runtime_config().elect(view.may_lead());
         let stop = CancellationToken::new();
         let compactor = Compactor {
             raft: raft.clone(),

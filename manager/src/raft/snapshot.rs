@@ -183,6 +183,13 @@ pub fn newest(directory: &Directory) -> io::Result<Option<SnapshotFile>> {
         .transpose()
 }
 
+/// Makes a complete snapshot the only one of a directory, even if others are newer.
+pub fn replace_all(directory: &Directory, meta: &SnapshotMeta, path: &Path) -> io::Result<()> {
+    keep_only(directory, path)?;
+    directory.disk.sync_directory(&directory.path)?;
+    directory.publish(path, &path_of(directory, meta))
+}
+
 /// Removes all snapshots of a directory except one.
 fn keep_only(directory: &Directory, kept: &Path) -> io::Result<()> {
     directory

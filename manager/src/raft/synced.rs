@@ -12,7 +12,7 @@ use super::file_header::part;
 use std::io;
 use std::path::Path;
 
-const FILE: &str = "synced";
+pub const FILE: &str = "synced";
 const CHECKED: usize = 16;
 
 /// Position in the log.

@@ -56,6 +56,16 @@ pub enum PeerRequest {
     ReadIndex,
     /// Write for the leader.
     Write(Box<Request>),
+    /// Requests the checksum of the leader's state, if the leader has this version.
+    Checksum {
+        version: String,
+    },
+    /// Asks the leader to send a [`Self::Replacement`].
+    State,
+    /// The leader's state for a manager that differs. Its bytes follow like those of a snapshot.
+    Replacement {
+        meta: Meta,
+    },
 }
 
 /// Request of a candidate for a vote.
@@ -100,6 +110,13 @@ pub enum Reply {
     NotLeader,
     /// The request failed, for example because Raft is not running there.
     Failed(String),
+    /// Checksum of the state after the entry with this index.
+    Checksum {
+        index: u64,
+        checksum: u32,
+    },
+    /// The replacement is stored.
+    Replaced,
 }
 
 /// Result of appending entries.
@@ -167,6 +184,14 @@ impl<'de> Deserialize<'de> for EncodedEntry {
 }
 
 impl Ballot {
+    /// Ballot of no candidate. As a pre-vote it changes nothing, and every version answers with the end
+    /// of its log.
+    pub const PROBE: Self = Self {
+        vote: StoredVote(0, 0, false),
+        last: None,
+        transfer: false,
+    };
+
     /// Converts openraft's request.
     pub fn of<RT: AsyncRuntime>(request: &VoteRequest<Types<RT>>) -> Self {
         Self {

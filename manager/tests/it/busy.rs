@@ -45,6 +45,9 @@ impl Disk for SlowDisk {
     fn free(&self, directory: &Path) -> io::Result<u64> {
         Machine.free(directory)
     }
+    fn stamp(&self, path: &Path) -> io::Result<u64> {
+        Machine.stamp(path)
+    }
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Any + Send>> {
         Machine.lock(path)
     }

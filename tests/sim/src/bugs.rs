@@ -117,7 +117,7 @@ pub fn on_its_way_back(
 }
 
 /// The same entries, each a nanosecond later.
-fn corrupted(append: Append) -> Append {
+pub fn corrupted(append: Append) -> Append {
     let mut request = append.clone().request::<Simulated>().unwrap();
     request.entries.iter_mut().for_each(later);
     Append::of(&request).map_or(append, |(changed, _)| changed)

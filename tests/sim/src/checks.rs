@@ -43,6 +43,7 @@ struct Inner {
     /// Newest state that a manager has applied.
     newest: Option<Store>,
     offence: Option<String>,
+    is_suspended: bool,
 }
 
 impl Checks {
@@ -73,6 +74,11 @@ impl Checks {
         self.inner.lock().offence.clone()
     }
 
+    /// Stops comparing the managers' entries, for a scenario in which they differ on purpose.
+    pub fn suspend(&self) {
+        self.inner.lock().is_suspended = true;
+    }
+
     /// Reports an offence.
     pub fn fail(&self, what: String) {
         let mut inner = self.inner.lock();
@@ -94,6 +100,12 @@ impl Checks {
         let state = index.is_multiple_of(WHOLE).then(|| state_hash(after));
         let mut inner = self.inner.lock();
         let found = match inner.seen.get(&index) {
+            _ if inner.is_suspended => {
+                if inner.newest.as_ref().is_none_or(|it| it.index() < index) {
+                    inner.newest = Some(after.clone());
+                }
+                None
+            }
             Some(seen) if seen.entry != *entry => {
                 Some(format!("another entry: {entry:?} after {:?}", seen.entry))
             }

@@ -7,6 +7,7 @@
 use crate::bugs::Bug;
 use crate::chance;
 use crate::cluster::World;
+use crate::disk::Restore;
 use crate::host::Host;
 use crate::operator;
 use crate::trace::event;
@@ -47,7 +48,7 @@ enum Fault {
     /// A disk is slow.
     SlowDisk(usize),
     /// An older copy of a manager's disk is restored while the others are well.
-    Restore(usize),
+    Restore(usize, Restore),
     /// A disk has room for so many bytes only; other programs take freed space, or do not.
     FullDisk(usize, u64, bool),
     Role,
@@ -82,7 +83,7 @@ pub async fn play(world: &mut World, length: Duration) {
             let fault = chosen(world, calm);
             event!(world.common.trace, "fault: {fault:?}");
             world.begin_fault(&fault).await;
-            let restored = matches!(fault, Fault::Restore(_));
+            let restored = matches!(fault, Fault::Restore(..));
             let now = if restored { Instant::now() } else { now };
             let end = now + chance::millis(300, 5_000);
             open.push((end, fault));
@@ -106,8 +107,8 @@ pub async fn play(world: &mut World, length: Duration) {
     }
 }
 
-/// Waits until a manager leads. A restored manager must not start earlier: its vote could elect one
-/// that lacks entries.
+/// Waits until a manager leads. A machine that was reset must not start earlier: its vote could elect
+/// one that lacks entries.
 async fn wait_for_leader(world: &World) {
     let deadline = Instant::now() + ELECTION_TIMEOUT;
     let leads = |host: &Arc<Host>| {
@@ -115,7 +116,12 @@ async fn wait_for_leader(world: &World) {
         door.is_some_and(|door| door.manager.leads())
     };
     while !world.hosts.iter().any(leads) {
-        assert!(Instant::now() < deadline, "the others elect no leader");
+        if Instant::now() >= deadline {
+            return world
+                .common
+                .checks
+                .fail("the others elect no leader".into());
+        }
         sleep(Duration::from_millis(50)).await;
     }
 }
@@ -134,7 +140,9 @@ fn is_well(world: &World) -> bool {
         let is_current = doors
             .iter()
             .all(|door| door.manager.store().index() + ON_THE_WAY >= store.index());
-        managers >= 3 && leader.manager.unreachable().is_empty() && is_current
+        // The leader notices a failed manager only after some time.
+        let all_run = doors.len() >= managers;
+        managers >= 3 && all_run && leader.manager.unreachable().is_empty() && is_current
     })
 }
 
@@ -176,7 +184,7 @@ fn chosen(world: &World, calm: bool) -> Fault {
     if let Some(host) = chance::one(&restorable)
         .filter(|_| chance::below(6) == 0 || world.common.bug == Some(Bug::RestoredUnheard))
     {
-        return Fault::Restore(host);
+        return Fault::Restore(host, [Restore::Files, Restore::Machine][chance::below(2)]);
     }
     if world.common.bug == Some(Bug::VotesUnsynced) && chance::below(2) == 0 {
         return Fault::Election(
@@ -221,9 +229,14 @@ impl World {
                 self.hosts[*voter].disk.set_vote_fuse(*calls);
                 self.hosts[*host].kill();
             }
-            Fault::Restore(host) => {
-                self.hosts[*host].restore();
-                wait_for_leader(self).await;
+            Fault::Restore(host, how) => {
+                // The power failure of an earlier fault may still be waiting for the next vote.
+                self.hosts.iter().for_each(|host| host.disk.heal());
+                self.hosts[*host].restore(*how);
+                match how {
+                    Restore::Files => self.hosts[*host].start(),
+                    Restore::Machine => wait_for_leader(self).await,
+                }
             }
             Fault::KillAll => self.hosts.iter().for_each(|host| host.kill()),
             Fault::Stop(host) => self.hosts[*host].stop().await,
@@ -243,7 +256,7 @@ impl World {
         match fault {
             Fault::Kill(_)
             | Fault::KillAll
-            | Fault::Restore(_)
+            | Fault::Restore(..)
             | Fault::Power(..)
             | Fault::Election(..)
             | Fault::Stop(_) => {
@@ -291,4 +304,23 @@ impl World {
             }
         }
     }
+}
+
+#[test]
+fn restore_ends_power_failures_that_still_wait() {
+    crate::small_cluster::play(async {
+        let mut small = crate::small_cluster::SmallCluster::with_managers(3, None).await?;
+        let world = &mut small.world;
+        // No election follows the loss of a follower, so host 1 does not vote.
+        let fault = Fault::Election(2, 1, 0);
+        world.begin_fault(&fault).await;
+        world.end_fault(&fault);
+        crate::settle::settle(world).await?;
+        assert!(is_well(world));
+        world.hosts[0].back_up();
+        let restore = Fault::Restore(0, Restore::Machine);
+        world.begin_fault(&restore).await;
+        world.common.checks.offence().map_or(Ok(()), Err)
+    })
+    .unwrap();
 }

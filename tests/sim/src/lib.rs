@@ -32,6 +32,7 @@ mod pki;
 mod promises;
 #[cfg(test)]
 mod releases;
+mod restores;
 mod runtime;
 mod scenarios;
 mod seeds;

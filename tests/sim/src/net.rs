@@ -42,6 +42,8 @@ struct Inner {
     doors: BTreeMap<usize, Door>,
     cut: BTreeSet<(usize, usize)>,
     slow: BTreeMap<(usize, usize), (u64, u64)>,
+    /// Host that receives changed entries.
+    corrupted: Option<usize>,
     /// Attempts of all nodes to open a session.
     attempts: Vec<Instant>,
 }
@@ -97,6 +99,16 @@ impl Net {
             .iter()
             .find(|(_, door)| door.raft == raft)
             .map(|(host, _)| *host)
+    }
+
+    /// Changes the entries on their way to this host, or to none.
+    pub fn corrupt(&self, to: Option<usize>) {
+        self.lock().corrupted = to;
+    }
+
+    /// True if entries are changed on their way to this host.
+    pub fn corrupts(&self, to: usize) -> bool {
+        self.lock().corrupted == Some(to)
     }
 
     /// Cuts the way from one host to another, or restores it.

@@ -88,6 +88,10 @@ fn settled(world: &World) -> Result<Store, String> {
             "{leaders} managers lead; they are at the indexes {at:?}"
         ));
     }
+    let mut warnings = doors.iter().flat_map(|door| door.manager.state_warnings());
+    if let Some(warning) = warnings.next() {
+        return Err(format!("a manager warns: {warning}"));
+    }
     for node in store.nodes() {
         let known = world
             .hosts

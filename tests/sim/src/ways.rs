@@ -62,7 +62,12 @@ impl Ways {
         sent: &AtomicBool,
     ) -> Result<Reply, Failure> {
         let away = |why: String| Failure::Away(raft.unwrap_or(0), why);
-        let encoded = encode(ask);
+        let encoded = match ask {
+            PeerRequest::Append(append) if self.net.corrupts(to) => {
+                encode(&PeerRequest::Append(bugs::corrupted(append.clone())))
+            }
+            _ => encode(ask),
+        };
         sent.store(!self.net.is_cut(self.host, to), Ordering::Relaxed);
         if !self.net.leg(self.host, to).await {
             return pending().await;

@@ -12,7 +12,7 @@ use wsw_api::keyvalue::{Key, MAX_SWARM_STORE, MAX_SWARM_STORES, Receipt, Value};
 /// Values of all stores. A clone is cheap.
 #[derive(Debug, Clone, Default)]
 pub struct Values {
-    all: OrdMap<Arc<Key>, Value>,
+    pub(super) all: OrdMap<Arc<Key>, Value>,
     sizes: OrdMap<String, StoreSize>,
     bytes: u64,
 }

@@ -12,6 +12,7 @@ mod apply;
 mod apply_tasks;
 mod certificates;
 mod change_set;
+mod checksum;
 mod containers;
 mod differences;
 mod failures;

@@ -8,7 +8,7 @@ use wsw_api::release::{Part, Release, State, Step};
 use wsw_api::spec::ServiceSpec;
 
 /// A release with its services.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredRelease {
     pub head: Arc<Release>,
     pub parts: OrdMap<String, Arc<Part>>,

@@ -41,6 +41,8 @@ struct Inner {
     journal: Vec<Name>,
     files: BTreeMap<u64, Content>,
     next: u64,
+    /// Stamp of all files.
+    stamp: u64,
     locks: BTreeSet<PathBuf>,
     /// Calls until the power fails, and the function that is called then.
     fuse: Option<u64>,
@@ -68,6 +70,16 @@ enum Name {
 #[derive(Clone, Default)]
 pub struct Copy {
     files: BTreeMap<PathBuf, Vec<u8>>,
+    stamp: u64,
+}
+
+/// Way in which a copy is restored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Restore {
+    /// The files are created again, which a manager recognizes.
+    Files,
+    /// The machine is reset to a snapshot.
+    Machine,
 }
 
 #[derive(Default)]
@@ -183,11 +195,12 @@ impl SimDisk {
                 .iter()
                 .map(|(path, id)| (path.clone(), bytes(id)))
                 .collect(),
+            stamp: inner.stamp,
         }
     }
 
     /// Restores a copy on a machine that is off.
-    pub fn put_back(&self, copy: &Copy) {
+    pub fn put_back(&self, copy: &Copy, how: Restore) {
         self.wipe();
         let mut inner = self.lock();
         for (id, (path, bytes)) in (0..).zip(&copy.files) {
@@ -202,6 +215,10 @@ impl SimDisk {
                 },
             );
         }
+        inner.stamp = match how {
+            Restore::Files => chance::next(),
+            Restore::Machine => copy.stamp,
+        };
         inner.next = copy.files.len() as u64;
         inner.synced_names = inner.names.clone();
     }
@@ -435,6 +452,12 @@ impl Disk for SimDisk {
 
     fn free(&self, _: &Path) -> io::Result<u64> {
         self.call().map(|inner| inner.free())
+    }
+
+    fn stamp(&self, path: &Path) -> io::Result<u64> {
+        let inner = self.call()?;
+        let found = inner.names.get(path);
+        found.map(|_| inner.stamp).ok_or_else(not_found)
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Any + Send>> {

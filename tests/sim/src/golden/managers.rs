@@ -117,6 +117,19 @@ pub(super) fn asks() -> Vec<Form> {
             },
         ),
         ("read-index", PeerRequest::ReadIndex),
+        (
+            "checksum",
+            PeerRequest::Checksum {
+                version: "0.4.0 level 12".into(),
+            },
+        ),
+        ("state", PeerRequest::State),
+        (
+            "replacement",
+            PeerRequest::Replacement {
+                meta: snapshot_meta(),
+            },
+        ),
     ];
     let hello = form(
         How::Named,
@@ -292,6 +305,14 @@ pub(super) fn replies() -> Vec<Form> {
             Reply::Write(WriteReply::Unknown("it stopped".into())),
         ),
         ("not-leader", Reply::NotLeader),
+        (
+            "checksum",
+            Reply::Checksum {
+                index: 40,
+                checksum: 0xfeed_0001,
+            },
+        ),
+        ("replaced", Reply::Replaced),
         ("failed", Reply::Failed("its Raft does not run".into())),
     ];
     replies

@@ -10,7 +10,7 @@ use crate::bugs::Bug;
 use crate::chance;
 use crate::checks::Checks;
 use crate::cluster::{Lookout, START};
-use crate::disk::{Copy, SimDisk};
+use crate::disk::{Copy, Restore, SimDisk};
 use crate::net::{Door, Net};
 use crate::pki::{self, ShownIdentity};
 use crate::runtime::{Machine, Simulated};
@@ -412,7 +412,7 @@ impl Host {
     }
 
     /// Kills its daemon and restores the copy of its disk.
-    pub fn restore(&self) {
+    pub fn restore(&self, how: Restore) {
         self.kill();
         if !self.has_backup() {
             return;
@@ -423,7 +423,7 @@ impl Host {
                 "host {}: an older copy of its disk is restored",
                 self.number
             );
-            self.disk.put_back(copy);
+            self.disk.put_back(copy, how);
         }
     }
 
