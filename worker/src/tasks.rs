@@ -222,7 +222,8 @@ impl Tasks {
                 .get(id)
                 .is_some_and(|it| it.desired().wants_run())
         };
-        let (starts, stops): (Vec<_>, Vec<_>) = change.changed.iter().partition(is_wanted);
+        let (starts, stops): (Vec<&TaskId>, Vec<&TaskId>) =
+            change.changed.iter().partition(is_wanted);
         for id in stops.into_iter().chain(starts) {
             self.update_target(*id);
         }

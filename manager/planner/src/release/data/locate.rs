@@ -6,7 +6,7 @@ use super::{Answer, Fate, Survey};
 use crate::constraint::Constraint;
 use crate::plan::suitable_nodes;
 use crate::volumes::{self, node_name};
-use crate::{Store, kept};
+use crate::{Store, kept, strays};
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::automation::STACK;
@@ -310,6 +310,10 @@ pub(super) fn locate(
         .filter(|node| runs && !is_path && view.node(node).is_some())
     {
         return Ok(Location::Unclaimed(*node));
+    }
+    if !is_path {
+        // Only the swarm knows of copies that a move or restore has set aside.
+        strays::heir(view, data.name())?;
     }
     let old = survey.too_old();
     if !old.is_empty() {
