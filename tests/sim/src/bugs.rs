@@ -49,6 +49,10 @@ pub enum Bug {
     OlderSnapshotWins,
     /// Volumes have no claims, as in Swarm.
     UnclaimedVolumes,
+    /// A release removes services after it has started all others.
+    RemovesLast,
+    /// `volume prune` spares only the volumes whose claims are assigned to the node now.
+    PrunesUnassigned,
 }
 
 /// Final name of a snapshot that is discarded because the directory has a newer one.
@@ -246,6 +250,16 @@ mod tests {
     #[test]
     fn finds_a_task_that_leaves_its_volume() {
         assert_found(Bug::UnclaimedVolumes, &[crate::volumes::OLDER]);
+    }
+
+    #[test]
+    fn finds_a_renamed_service_beside_its_old_one() {
+        crate::sequences::assert_found(Bug::RemovesLast, crate::writers::UNASKED);
+    }
+
+    #[test]
+    fn finds_a_prune_of_the_only_copy() {
+        crate::sequences::assert_found(Bug::PrunesUnassigned, crate::volumes::LOST);
     }
 
     #[test]

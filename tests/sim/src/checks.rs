@@ -9,6 +9,7 @@
 use crate::promises::Promises;
 use crate::trace::{Trace, event, hash};
 use crate::volumes::Ledger;
+use crate::writers::Writers;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -34,6 +35,7 @@ pub struct Checks {
     trace: Arc<Trace>,
     pub promises: Promises,
     pub volumes: Ledger,
+    pub writers: Writers,
     inner: Mutex<Inner>,
 }
 
@@ -53,6 +55,7 @@ impl Checks {
             trace,
             promises: Promises::default(),
             volumes: Ledger::default(),
+            writers: Writers::default(),
             inner: Mutex::default(),
         }
     }

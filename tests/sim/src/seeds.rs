@@ -13,7 +13,7 @@ const SEEDS: u64 = 30;
 /// Number of runs at once.
 const THREADS: u64 = 2;
 
-fn number(name: &str) -> Option<u64> {
+pub fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 

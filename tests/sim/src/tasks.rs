@@ -4,22 +4,28 @@
 //! Owns: the tasks of one node, and the statuses that the leader has not confirmed. They survive
 //! the daemon, as shims do.
 //! Invariants: a state only moves forward, except by a restart without a leader; a task that was not assigned never runs; a status is
-//! kept until it is committed.
+//! kept until it is committed. A task with a grace period of its own takes a part of it to exit.
 
 use crate::bugs::Bug;
 use crate::chance;
 use crate::checks::Checks;
 use crate::host;
 use crate::volumes::Volumes;
-use std::collections::{BTreeMap, BTreeSet};
+use crate::writers::Writer;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use wsw_api::automation::Load;
 use wsw_api::id::{ServiceId, TaskId};
-use wsw_api::session::{Assignments, ServiceEndpoint, WorkerFrame};
+use wsw_api::object::Template;
+use wsw_api::placeholders::Fields;
+use wsw_api::session::{AssignedTask, Assignments, ServiceEndpoint, WorkerFrame};
 use wsw_api::task::{DesiredState, TaskState, TaskStatus};
-use wsw_api::time::SECOND;
+use wsw_api::time::{MILLISECOND, SECOND};
+
+/// Image whose tasks exit with an error soon after their start.
+pub const FAILING: &str = "failing";
 
 /// One task.
 #[derive(Debug, Clone)]
@@ -27,9 +33,57 @@ pub struct Local {
     pub service: ServiceId,
     pub desired: DesiredState,
     pub state: TaskState,
-    volume: Option<String>,
+    template: Arc<Template>,
+    writer: Writer,
     is_kept: bool,
+    /// It is forgotten when it has exited.
+    is_removed: bool,
     next: Instant,
+}
+
+impl Local {
+    fn new(task: &AssignedTask, template: Arc<Template>) -> Self {
+        let fields = Fields {
+            service: task.service,
+            service_name: &template.annotations.name,
+            service_labels: &template.annotations.labels,
+            node: Default::default(),
+            hostname: "",
+            architecture: "",
+            task: task.id,
+            slot: task.slot,
+        };
+        let mounts = template.spec.container.mounts.iter();
+        let volumes = mounts.map(|mount| fields.expand(&mount.source).unwrap());
+        Self {
+            service: task.service,
+            desired: DesiredState::Ready,
+            state: TaskState::Assigned,
+            writer: Writer::new(&template, task.slot, volumes.collect()),
+            template,
+            is_kept: false,
+            is_removed: false,
+            next: Instant::now(),
+        }
+    }
+
+    fn desire(&mut self, desired: DesiredState) {
+        let (old, now) = (self.desired, Instant::now());
+        self.desired = old.max(desired);
+        if old.wants_run() && !desired.wants_run() {
+            self.writer.told_to_stop = Some(now);
+            let grace = self.template.spec.container.stop_grace_period;
+            if let Some(grace) = grace.filter(|_| self.state == TaskState::Running) {
+                self.next = now + chance::millis(0, grace / MILLISECOND);
+            }
+        } else if old < self.desired && old == DesiredState::Ready {
+            self.writer.told_to_run = now;
+        }
+    }
+
+    fn mounts(&self, volume: &str) -> bool {
+        self.state.is_live() && self.state >= TaskState::Ready && self.writer.names(volume)
+    }
 }
 
 /// All tasks of a node.
@@ -42,8 +96,7 @@ pub struct Tasks {
     set: Option<BTreeMap<TaskId, ()>>,
     /// Services that the leader has announced.
     endpoints: BTreeMap<ServiceId, ServiceEndpoint>,
-    /// Services whose tasks have a volume.
-    stateful: BTreeSet<ServiceId>,
+    templates: BTreeMap<(ServiceId, u64), Arc<Template>>,
     pub volumes: Volumes,
     /// Number of sessions so far.
     pub sessions: usize,
@@ -70,9 +123,8 @@ impl Tasks {
         self.has_session = true;
         let is_first = assignments.complete && self.set.is_none();
         self.volumes.assign(&assignments, is_first);
-        let templates = assignments.templates.iter();
-        let stateful = templates.filter(|template| !template.spec.container.mounts.is_empty());
-        (self.stateful).extend(stateful.map(|template| template.service));
+        let templates = assignments.templates.into_iter();
+        (self.templates).extend(templates.map(|it| ((it.service, it.version), it)));
         if assignments.complete {
             if self.set.is_none() {
                 self.endpoints.clear();
@@ -83,17 +135,15 @@ impl Tasks {
             if let Some(set) = &mut self.set {
                 set.insert(task.id, ());
             }
-            let new = || Local {
-                service: task.service,
-                desired: task.desired,
-                state: TaskState::Assigned,
-                volume: (self.stateful.contains(&task.service))
-                    .then(|| format!("{}-{}", task.service, task.slot)),
-                is_kept: false,
-                next: Instant::now(),
+            let new = || {
+                Local::new(
+                    &task,
+                    self.templates[&(task.service, task.template)].clone(),
+                )
             };
             let here = self.here.entry(task.id).or_insert_with(new);
-            here.desired = here.desired.max(task.desired);
+            here.desire(task.desired);
+            here.is_removed = false;
             here.is_kept = !task.offline.is_replace();
         }
         for task in assignments.removed {
@@ -128,17 +178,40 @@ impl Tasks {
             (task.state, task.desired) = (TaskState::Running, DesiredState::Running);
             return;
         }
+        let is_slow = |task: &&mut Local| {
+            let grace = task.template.spec.container.stop_grace_period;
+            task.state == TaskState::Running && grace.is_some()
+        };
+        if let Some(task) = self.here.get_mut(task).filter(is_slow) {
+            task.desire(DesiredState::Remove);
+            task.is_removed = true;
+            return;
+        }
         self.here.remove(task);
         self.pending.remove(task);
+    }
+
+    /// True if a task may write to the volume.
+    pub fn is_mounted(&self, volume: &str) -> bool {
+        self.here.values().any(|task| task.mounts(volume))
+    }
+
+    /// True if no task is on its way to another state.
+    pub fn is_quiet(&self) -> bool {
+        let mut live = self.here.values().filter(|task| task.state.is_live());
+        live.all(|task| next(task, false).is_none()) && self.pending.is_empty()
     }
 
     /// Advances the tasks to the current time.
     pub fn advance(&mut self, checks: &Checks) {
         let now = Instant::now();
         self.volumes.advance(checks, |name| {
-            let mut live = self.here.values().filter(|task| task.state.is_live());
-            live.any(|task| task.state >= TaskState::Ready && task.volume.as_deref() == Some(name))
+            self.here.values().any(|task| task.mounts(name))
         });
+        let is_running = |task: &&Local| task.state == TaskState::Running;
+        for task in self.here.values().filter(is_running) {
+            self.volumes.write(&task.writer, checks);
+        }
         let mut reported = Vec::new();
         for (id, task) in self.here.iter_mut().filter(|_| !self.has_session) {
             if task.is_kept && task.desired.wants_run() && !task.state.is_live() && task.next <= now
@@ -156,9 +229,9 @@ impl Tasks {
             let Some(next) = next(task, failed) else {
                 continue;
             };
-            match (&task.volume, next) {
-                (Some(name), TaskState::Ready) if !self.volumes.prepare(name) => continue,
-                (Some(name), TaskState::Running) => self.volumes.start(name, checks),
+            match next {
+                TaskState::Ready if !self.volumes.prepare(&task.writer) => continue,
+                TaskState::Running => self.volumes.start(&task.writer, checks),
                 _ => {}
             }
             task.state = next;
@@ -166,11 +239,28 @@ impl Tasks {
             reported.push((*id, next));
         }
         for (id, state) in reported {
+            if state == TaskState::Running {
+                let others = self.here.iter().filter(|(other, _)| **other != id);
+                for other in others.map(|(_, other)| other).filter(is_running) {
+                    (checks.writers).check(&self.here[&id].writer, &other.writer, checks);
+                }
+            }
             self.report(id, state);
         }
     }
 
+    /// Reports the state of each task again.
+    pub fn report_all(&mut self) {
+        let all: Vec<_> = (self.here.iter().map(|(id, task)| (*id, task.state))).collect();
+        (all.into_iter()).for_each(|(id, state)| self.report(id, state));
+    }
+
     fn report(&mut self, id: TaskId, state: TaskState) {
+        if !state.is_live() && self.here[&id].is_removed {
+            self.here.remove(&id);
+            self.pending.remove(&id);
+            return;
+        }
         let mut status = TaskStatus::new(state, host::now(), state.as_str());
         status.exit_code = (!state.is_live()).then_some(u32::from(state == TaskState::Failed));
         self.pending.insert(id, status);
@@ -277,7 +367,9 @@ fn next(task: &Local, failed: bool) -> Option<TaskState> {
         TaskState::Starting if failed => TaskState::Failed,
         TaskState::Starting => TaskState::Running,
         TaskState::Running if task.desired == DesiredState::Complete => TaskState::Complete,
-        TaskState::Running if failed => TaskState::Failed,
+        TaskState::Running if failed || task.template.spec.container.image == FAILING => {
+            TaskState::Failed
+        }
         _ => return None,
     };
     Some(next)

@@ -1,27 +1,34 @@
-//! Volumes of a model worker. Their data is a number that every start of a task raises.
+//! Volumes of a model worker. Their data is a number that every write of a task replaces.
 //!
 //! Owns: the copies of one node, its reports, and the ledger of the newest data.
-//! Invariant: a task starts on the newest data of its volume, on whatever node that is.
+//! Invariants: a task starts on the newest data of its volume, on whatever node that is, and some node
+//! has that data. Only a command that names the volume makes other data the newest.
 
+use crate::bugs::Bug;
 use crate::chance;
 use crate::checks::Checks;
 use crate::client::ask;
 use crate::host::Common;
 use crate::trace::event;
+use crate::writers::Writer;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tokio::time::Instant;
 use wsw_api::control::Write;
 use wsw_api::id::{JobId, NodeId};
 use wsw_api::session::{Assignments, WorkerFrame};
 use wsw_api::spec::{Mount, MountKind};
 use wsw_api::volume::{
-    ClaimState, CopyId, CopyState, MovePhase, MoveProgress, VolumeClaim, settings,
+    BackupProgress, ClaimState, CopyId, CopyState, Move, MovePhase, MoveProgress, VolumeClaim,
+    settings,
 };
 use wsw_planner::Store;
 
 /// Part of the report about a start on other data.
 pub const OLDER: &str = "starts on an empty or older copy";
+/// Part of the report about data that is gone.
+pub const LOST: &str = "no node has the newest data";
 
 /// Mount of a volume for each slot of a service.
 pub fn mount(scope: &str) -> Mount {
@@ -39,11 +46,77 @@ pub fn mount(scope: &str) -> Mount {
 
 /// Data that all nodes share.
 #[derive(Default)]
-pub struct Ledger {
-    /// Newest data of each volume.
-    newest: Mutex<BTreeMap<String, u64>>,
-    /// Copies that the targets of moves have received.
-    received: Mutex<BTreeMap<(NodeId, CopyId), u64>>,
+pub struct Ledger(Mutex<Shared>);
+
+#[derive(Default)]
+struct Shared {
+    /// Last number that was given to any data. An empty volume has 0.
+    written: u64,
+    /// Newest data of each volume. Without a row, it is what the next task starts on.
+    newest: BTreeMap<String, u64>,
+    /// Time at which a user last chose the data of a volume. Nothing recalls earlier orders to start.
+    chosen: BTreeMap<String, Instant>,
+    /// Copies that the targets of moves and restores have received.
+    received: BTreeMap<(NodeId, CopyId), Received>,
+    /// Moves that their targets refuse.
+    refused: BTreeSet<JobId>,
+    /// Nodes that reach no other.
+    apart: BTreeSet<NodeId>,
+}
+
+struct Received {
+    job: JobId,
+    data: u64,
+    /// Volume that a restore has named.
+    restores: Option<String>,
+}
+
+impl Shared {
+    /// Changes a copy, and makes it the newest.
+    fn renew(&mut self, name: &str, copy: &mut LocalCopy) {
+        self.written += 1;
+        copy.data = self.written;
+        match self.newest.get_mut(name) {
+            Some(newest) => *newest = copy.data,
+            None => drop(self.newest.insert(name.to_owned(), copy.data)),
+        }
+    }
+
+    fn choose(&mut self, name: &str, copy: Option<&mut LocalCopy>) {
+        self.chosen.insert(name.to_owned(), Instant::now());
+        match copy.filter(|copy| copy.data > 0) {
+            Some(copy) => self.renew(name, copy),
+            None => drop(self.newest.remove(name)),
+        }
+    }
+}
+
+impl Ledger {
+    /// Records that a user gives up the data of a volume.
+    pub fn give_up(&self, name: &str) {
+        self.0.lock().choose(name, None);
+    }
+
+    pub fn set_apart(&self, node: NodeId, is_apart: bool) {
+        let apart = &mut self.0.lock().apart;
+        match is_apart {
+            true => apart.insert(node),
+            false => apart.remove(&node),
+        };
+    }
+
+    /// Returns a volume whose newest data none of these nodes has.
+    pub fn lost<'a>(&self, nodes: impl Iterator<Item = &'a Volumes> + Clone) -> Option<String> {
+        let shared = self.0.lock();
+        let is_kept = |name: &String, newest: u64| {
+            let mut copies = nodes.clone().filter_map(|node| node.copies.get(name));
+            let mut received = shared.received.values();
+            copies.any(|copy| copy.data == newest)
+                || received.any(|it| it.data == newest || it.restores.as_ref() == Some(name))
+        };
+        let lost = (shared.newest.iter()).find(|(name, newest)| !is_kept(name, **newest));
+        lost.map(|(name, _)| format!("{LOST} of {name}"))
+    }
 }
 
 #[derive(Debug, Default)]
@@ -57,8 +130,14 @@ struct LocalCopy {
 pub struct Volumes {
     pub node: NodeId,
     claims: BTreeMap<String, Arc<VolumeClaim>>,
+    /// False from the start of a daemon until a leader has sent the claims.
+    is_informed: bool,
     sending: BTreeMap<String, (JobId, MoveProgress)>,
+    /// Moves whose target this node is, with their copies.
+    awaited: BTreeMap<JobId, CopyId>,
     copies: BTreeMap<String, LocalCopy>,
+    /// Copies that a user has removed.
+    removed: BTreeSet<CopyId>,
 }
 
 impl Volumes {
@@ -66,27 +145,44 @@ impl Volumes {
     pub fn assign(&mut self, assignments: &Assignments, is_first: bool) {
         if is_first {
             self.claims.clear();
+            self.is_informed = true;
         }
         for name in &assignments.removed_volumes {
             self.claims.remove(name);
         }
         let claims = assignments.volumes.iter();
         (self.claims).extend(claims.map(|claim| (claim.name.clone(), claim.clone())));
+        (self.removed).retain(|copy| self.claims.values().any(|claim| claim.copy == *copy));
     }
 
-    /// Prepares a volume for a task. False while the task has to wait.
-    pub fn prepare(&mut self, name: &str) -> bool {
-        let Some(claim) = self
-            .claims
-            .get(name)
-            .filter(|claim| claim.binds() && claim.node == self.node)
-        else {
-            return true;
-        };
-        if matches!(claim.state, ClaimState::Reserved | ClaimState::Unconfirmed) {
-            self.copies.entry(name.to_owned()).or_default().id = Some(claim.copy);
+    /// Forgets what a daemon has in its memory only.
+    pub fn restart(&mut self) {
+        self.is_informed = false;
+        for (_, progress) in self.sending.values_mut() {
+            *progress = MoveProgress::failed("the daemon was restarted");
         }
-        claim.state != ClaimState::Reserved && !claim.is_fenced() && self.has(claim)
+    }
+
+    /// Claim whose home is this node.
+    fn own(&self, name: &str) -> Option<&Arc<VolumeClaim>> {
+        let is_own = |claim: &&Arc<VolumeClaim>| claim.binds() && claim.node == self.node;
+        self.claims.get(name).filter(is_own)
+    }
+
+    /// Prepares the volumes of a task. False while the task has to wait.
+    pub fn prepare(&mut self, task: &Writer) -> bool {
+        task.volumes.iter().all(|name| {
+            let Some(claim) = self.own(name).cloned() else {
+                return true;
+            };
+            if self.removed.contains(&claim.copy) {
+                return true;
+            }
+            if matches!(claim.state, ClaimState::Reserved | ClaimState::Unconfirmed) {
+                self.copies.entry(name.clone()).or_default().id = Some(claim.copy);
+            }
+            claim.state != ClaimState::Reserved && !claim.is_fenced() && self.has(&claim)
+        })
     }
 
     fn has(&self, claim: &VolumeClaim) -> bool {
@@ -94,69 +190,192 @@ impl Volumes {
         copy.is_some_and(|copy| copy.id == Some(claim.copy))
     }
 
-    /// Checks the data that a task starts on, and writes.
-    pub fn start(&mut self, name: &str, checks: &Checks) {
-        let copy = self.copies.entry(name.to_owned()).or_default();
-        let mut ledger = checks.volumes.newest.lock();
-        let newest = ledger.entry(name.to_owned()).or_default();
-        if copy.data != *newest {
-            checks.fail(format!(
-                "a task {OLDER} of {name}: {} of {newest}",
-                copy.data
-            ));
-        }
-        *newest += 1;
-        copy.data = *newest;
+    /// Names of the node's volumes.
+    pub fn names(&self) -> impl Iterator<Item = &String> {
+        self.copies.keys()
     }
 
-    /// Takes the next step of each move. `is_mounted` tells whether a task may write to a volume.
-    pub fn advance(&mut self, checks: &Checks, is_mounted: impl Fn(&str) -> bool) {
-        let received = &mut *checks.volumes.received.lock();
-        for (name, claim) in self
-            .claims
-            .iter()
-            .filter(|(_, claim)| claim.node == self.node)
-        {
-            if let Some(data) = received.remove(&(self.node, claim.copy)) {
-                let id = Some(claim.copy);
-                self.copies.insert(name.clone(), LocalCopy { id, data });
+    /// Checks the data that a task starts on.
+    pub fn start(&mut self, task: &Writer, checks: &Checks) {
+        let shared = &mut *checks.volumes.0.lock();
+        for name in &task.volumes {
+            let copy = self.copies.entry(name.clone()).or_default();
+            match shared.newest.get(name) {
+                _ if shared.chosen.get(name) >= Some(&task.told_to_run) => {}
+                Some(newest) if copy.data != *newest => checks.fail(format!(
+                    "{task} {OLDER} of {name}: {} of {newest}",
+                    copy.data
+                )),
+                _ => shared.renew(name, copy),
             }
-            let Some((moving, copy)) = claim.moving.as_ref().zip(self.copies.get(name)) else {
-                continue;
-            };
-            let known = self.sending.get(name).filter(|(id, _)| *id == moving.id);
-            let progress = match (moving.phase, known.map(|(_, progress)| progress)) {
-                (MovePhase::Copying, None) => MoveProgress::Copied,
-                (MovePhase::Finishing, Some(MoveProgress::Copied)) if chance::below(8) == 0 => {
-                    MoveProgress::failed("the connection is lost")
-                }
-                (MovePhase::Finishing, Some(MoveProgress::Copied)) if !is_mounted(name) => {
-                    received.insert((moving.to, claim.copy.next()), copy.data);
-                    MoveProgress::Transferred
-                }
-                _ => continue,
-            };
-            self.sending.insert(name.clone(), (moving.id, progress));
         }
     }
 
-    /// Frame with the differences between claims and copies.
+    /// Lets a running task write.
+    pub fn write(&mut self, task: &Writer, checks: &Checks) {
+        for name in &task.volumes {
+            let shared = &mut *checks.volumes.0.lock();
+            let copy = self.copies.get_mut(name);
+            if let Some(copy) = copy.filter(|copy| shared.newest.get(name) == Some(&copy.data)) {
+                shared.renew(name, copy);
+            }
+        }
+    }
+
+    /// Gives the node a volume with data, as a standalone container does.
+    pub fn fill(&mut self, name: &str, checks: &Checks) {
+        let copy = self.copies.entry(name.to_owned()).or_default();
+        checks.volumes.0.lock().renew(name, copy);
+    }
+
+    /// Records that a user chooses this node's volume, or else an empty one.
+    pub fn choose(&mut self, name: &str, checks: &Checks) {
+        (checks.volumes.0.lock()).choose(name, self.copies.get_mut(name));
+    }
+
+    /// `volume rm` of a volume that no task uses. False if it is refused.
+    pub fn remove(&mut self, name: &str, checks: &Checks) -> bool {
+        let is_moving = self.own(name).is_some_and(|claim| claim.moving.is_some());
+        let Some(copy) = self.copies.get(name).filter(|_| !is_moving) else {
+            return false;
+        };
+        let shared = &mut *checks.volumes.0.lock();
+        if shared.newest.get(name) == Some(&copy.data) {
+            shared.choose(name, None);
+        }
+        let claimed = self.own(name).map(|claim| claim.copy);
+        (self.removed).extend(if self.is_informed { claimed } else { copy.id });
+        self.copies.remove(name).is_some()
+    }
+
+    /// `volume prune --all` for a volume that no task uses.
+    pub fn prune(&mut self, name: &str, bug: Option<Bug>) {
+        let copy = &self.copies[name];
+        let _ = bug;
+        let is_kept = match self.is_informed {
+            true => self.own(name).is_some(),
+            false => copy.id.is_some(),
+        };
+        if !is_kept {
+            self.copies.remove(name);
+        }
+    }
+
+    /// Compares claims and copies, and takes the next step of each move and restore. `is_mounted` tells
+    /// whether a task may write to a volume.
+    pub fn advance(&mut self, checks: &Checks, is_mounted: impl Fn(&str) -> bool) {
+        let shared = &mut *checks.volumes.0.lock();
+        let claims = std::mem::take(&mut self.claims);
+        for claim in claims.values() {
+            self.inspect(claim, shared);
+            let moving = claim.moving.as_ref();
+            if let Some(moving) = moving.filter(|moving| moving.to == self.node) {
+                self.admit(claim, moving, shared);
+            }
+            if let Some(moving) = moving.filter(|_| claim.mover() == self.node) {
+                self.send(claim, moving, shared, is_mounted(&claim.name));
+            }
+        }
+        self.claims = claims;
+        self.awaited.retain(|job, copy| {
+            let mut moves = self.claims.values().filter_map(|it| it.moving.as_ref());
+            let (key, goes_on) = ((self.node, *copy), moves.any(|moving| moving.id == *job));
+            if !goes_on && shared.received.get(&key).is_some_and(|it| it.job == *job) {
+                shared.received.remove(&key);
+            }
+            goes_on
+        });
+    }
+
+    fn inspect(&mut self, claim: &VolumeClaim, shared: &mut Shared) {
+        let (name, id) = (&claim.name, Some(claim.copy));
+        if claim.node != self.node {
+            let own = self.copies.get(name).and_then(|copy| copy.id);
+            if claim.moved_from == Some(self.node) && own.map(CopyId::next) == id {
+                self.copies.remove(name);
+            }
+        } else if claim.state == ClaimState::Unconfirmed {
+            (self.copies.get_mut(name).into_iter()).for_each(|copy| copy.id = id);
+        } else if claim.state == ClaimState::Confirmed
+            && let Some(received) = shared.received.remove(&(self.node, claim.copy))
+        {
+            let data = received.data;
+            let mut copy = LocalCopy { id, data };
+            if received.restores.is_some() {
+                shared.choose(name, Some(&mut copy));
+            }
+            self.copies.insert(name.clone(), copy);
+        }
+    }
+
+    /// The target's part of a move.
+    fn admit(&mut self, claim: &VolumeClaim, moving: &Move, shared: &mut Shared) {
+        self.awaited.insert(moving.id, claim.copy.next());
+        let is_replaced = |id: CopyId| {
+            id.volume == claim.copy.volume && (moving.restore.is_some() || id < claim.copy)
+        };
+        let own = self.copies.get(&claim.name);
+        if own.is_some_and(|copy| !copy.id.is_some_and(is_replaced)) {
+            shared.refused.insert(moving.id);
+        }
+    }
+
+    /// The part of the node that sends a volume, or restores a snapshot.
+    fn send(&mut self, claim: &VolumeClaim, moving: &Move, shared: &mut Shared, is_mounted: bool) {
+        let (name, snapshot) = (&claim.name, moving.restore.as_ref());
+        let restored = snapshot.map(|(_, id)| u64::from_str_radix(id, 16).unwrap());
+        let own = self.copies.get(name).map(|copy| copy.data);
+        let is_apart = shared.apart.contains(&self.node) || shared.apart.contains(&moving.to);
+        let Some(data) = restored.or(own).filter(|_| !is_apart) else {
+            return;
+        };
+        let known = self.sending.get(name).filter(|(id, _)| *id == moving.id);
+        let progress = match (moving.phase, known.map(|(_, progress)| progress)) {
+            _ if shared.refused.contains(&moving.id) => MoveProgress::failed("another volume"),
+            (MovePhase::Copying, None) => MoveProgress::Copied,
+            (MovePhase::Finishing, Some(MoveProgress::Copied)) if chance::below(8) == 0 => {
+                MoveProgress::failed("the connection is lost")
+            }
+            (MovePhase::Finishing, Some(MoveProgress::Copied)) if !is_mounted => {
+                let received = Received {
+                    job: moving.id,
+                    data,
+                    restores: snapshot.map(|_| name.clone()),
+                };
+                (shared.received).insert((moving.to, claim.copy.next()), received);
+                MoveProgress::Transferred
+            }
+            (_, None) => MoveProgress::failed("this daemon has not begun it"),
+            _ => return,
+        };
+        self.sending.insert(name.clone(), (moving.id, progress));
+    }
+
+    /// Frame with the differences between claims and copies. The ID of a snapshot is its data.
     pub fn reports(&self, checks: &Checks) -> Option<WorkerFrame> {
-        let received = checks.volumes.received.lock();
+        let received = &checks.volumes.0.lock().received;
         let rows = self.claims.values().filter_map(|claim| {
-            let moving = self
-                .sending
-                .get(&claim.name)
-                .filter(|_| claim.moving.is_some());
-            claim.report(match moving {
-                _ if claim.moved_from == Some(self.node) => CopyState::SetAside,
-                _ if claim.node != self.node => return None,
-                Some((id, progress)) => CopyState::Moving(*id, progress.clone()),
-                None if self.has(claim) || received.contains_key(&(self.node, claim.copy)) => {
-                    CopyState::Present { bytes: None }
-                }
-                None => CopyState::Missing,
-            })
+            let is_home = claim.node == self.node;
+            let has_arrived = claim.state == ClaimState::Confirmed
+                && received.contains_key(&(self.node, claim.copy));
+            let found = match is_home {
+                false => (claim.moved_from == Some(self.node)).then_some(CopyState::SetAside),
+                true if self.removed.contains(&claim.copy) => Some(CopyState::Removed),
+                true if self.has(claim) || has_arrived => Some(CopyState::Present { bytes: None }),
+                true => Some(CopyState::Missing),
+            };
+            let sending = self.sending.get(&claim.name);
+            let moving = sending.map(|(id, progress)| CopyState::Moving(*id, progress.clone()));
+            let running = claim.backups.running.as_ref();
+            let backup = running
+                .filter(|_| is_home && self.has(claim))
+                .map(|backup| {
+                    let snapshot = format!("{:016x}", self.copies[&claim.name].data);
+                    let warning = None;
+                    CopyState::Backup(backup.id, BackupProgress::Done { snapshot, warning })
+                });
+            let mut all = found.into_iter().chain(moving).chain(backup);
+            all.find_map(|found| claim.report(found))
         });
         let rows: Vec<_> = rows.collect();
         (!rows.is_empty()).then_some(WorkerFrame::Volumes(rows))
