@@ -45,7 +45,7 @@ run_tests() { # PROFILE [ARGUMENT…]
   sync
   WSW_TEST_PRELOAD=$library test_cargo nextest run --workspace --tests --locked --profile "$@" || result=$?
   rm -f "$library"
-  settings=$(env | grep -E '^WSW_(TEST_FULL|TEST_SLOW_DISK|FUZZ_|SIM_|ARM|S390X)' | sort | tr '\n' ' ') || true
+  settings=$(env | grep -E '^WSW_(TEST_FULL|TEST_SLOW_DISK|FUZZ_|SIM_|OPERATOR_|ARM|S390X)' | sort | tr '\n' ' ') || true
   [ ! -f "$junit" ] || awk -v settings="$settings" -f scripts/junit.awk "$junit" >>"$results/tests"
   return $result
 }

@@ -61,24 +61,29 @@ pub fn words_of(typed: &str) -> Vec<String> {
 /// Runs a program to completion. Kills it and panics if that takes longer than [`limit`].
 #[track_caller]
 pub fn run(command: &mut Command) -> Run {
+    let limit = limit();
+    let run = run_for(command, limit);
+    assert!(run.code != -1, "did not end within {limit:?}:\n{run}");
+    run
+}
+
+/// Runs a program for at most this time. The exit code of one that had to be killed is -1.
+pub fn run_for(command: &mut Command, limit: Duration) -> Run {
     let shown = shown(command);
     let mut child = spawn(command, &shown);
     let out = drain(child.stdout.take());
     let err = drain(child.stderr.take());
-    let limit = limit();
     let status = wait(&mut child, limit);
     if status.is_none() {
         let _ = child.kill();
         let _ = child.wait();
     }
-    let run = Run {
+    Run {
         shown,
         code: status.map_or(-1, code),
         out: out.join().expect("the reader ends"),
         err: err.join().expect("the reader ends"),
-    };
-    assert!(status.is_some(), "did not end within {limit:?}:\n{run}");
-    run
+    }
 }
 
 /// Runs a program with this standard input and returns its output and exit code.

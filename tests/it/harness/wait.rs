@@ -65,6 +65,18 @@ pub fn until_value<T: std::fmt::Debug>(
     })
 }
 
+/// Waits for a state that may never come. False if it has not within `period`.
+pub fn within(period: Duration, mut holds: impl FnMut() -> bool) -> bool {
+    let start = Instant::now();
+    while !holds() {
+        if start.elapsed() >= period {
+            return false;
+        }
+        pause(start);
+    }
+    true
+}
+
 /// Checks repeatedly for `period` that `holds` succeeds, for events that must not happen. Panics
 /// with its error.
 pub fn stays(what: &str, period: Duration, mut holds: impl FnMut() -> Result<(), String>) {

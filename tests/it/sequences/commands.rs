@@ -1,0 +1,243 @@
+//! Everything that the operator types, and the faults before the commands.
+//!
+//! To add a command: a function, and its row in [`COMMANDS`]. It may be refused. One that is meant to
+//! replace data tells the volume's client, as `restore` does.
+
+use super::operator::{File, NAMES, Operator, PATIENCE, Service, VOLUMES};
+use crate::harness::WAIT_TIMEOUT;
+use std::time::Duration;
+
+/// Weight and effect.
+pub type Command = (usize, fn(&mut Operator));
+
+pub const COMMANDS: &[Command] = &[
+    (6, rename),
+    (3, new_version),
+    (3, failing_version),
+    (2, other_replicas),
+    (3, other_helper),
+    (1, |it| deploy(it, it.file)),
+    (4, roll_stack_back),
+    (1, |it| drop(it.wsw("stack rm app"))),
+    (2, |it| on_service(it, "rollback -d")),
+    (2, |it| on_service(it, "stop -d")),
+    (1, |it| on_service(it, "start -d")),
+    (2, |it| on_service(it, "restart -d")),
+    (2, |it| on_service(it, "rm")),
+    (4, scale),
+    (5, prune),
+    (3, drain),
+    (4, move_volume),
+    (3, leave_and_join),
+    (3, back_up),
+    (2, restore),
+    (2, back_up_swarm),
+    (2, restore_swarm),
+];
+
+pub const FAULTS: &[Command] = &[(12, |_| {}), (2, cut), (2, kill_daemon), (1, lose_power)];
+
+/// Time after which an operator closes the client, and types the next command during the release.
+const IMPATIENCE: Duration = Duration::from_millis(700);
+
+fn patience(it: &mut Operator) -> Duration {
+    [IMPATIENCE, PATIENCE, PATIENCE][it.dice.below(3)]
+}
+
+fn deploy(it: &mut Operator, file: File) {
+    let patience = patience(it);
+    it.deploy(file, patience);
+}
+
+/// Changes the database or the web service in a copy of the project.
+fn edited(it: &mut Operator, edit: impl FnOnce(&mut Service)) -> File {
+    let mut file = it.file;
+    edit(if it.dice.below(3) < 2 {
+        &mut file.db
+    } else {
+        &mut file.web
+    });
+    file
+}
+
+fn rename(it: &mut Operator) {
+    it.file = edited(it, |service| service.name = (service.name + 1) % NAMES);
+    deploy(it, it.file);
+}
+
+fn new_version(it: &mut Operator) {
+    it.file = edited(it, |service| service.version += 1);
+    deploy(it, it.file);
+}
+
+/// The version may also have another name.
+fn failing_version(it: &mut Operator) {
+    let step = it.dice.below(2) as u16;
+    let file = edited(it, |service| {
+        (service.fails, service.name) = (true, (service.name + step) % NAMES);
+    });
+    deploy(it, file);
+}
+
+fn other_replicas(it: &mut Operator) {
+    it.file.replicas = it.dice.below(4);
+    deploy(it, it.file);
+}
+
+fn other_helper(it: &mut Operator) {
+    it.file.helper = [None, Some("rows"), Some("files")][it.dice.below(3)];
+    deploy(it, it.file);
+}
+
+fn roll_stack_back(it: &mut Operator) {
+    let patience = patience(it);
+    it.type_on(0, "stack rollback --timeout 4s app", patience);
+}
+
+/// Chooses a service of the swarm, or else a name that it refuses.
+fn service(it: &mut Operator) -> String {
+    let all = it.list("/services");
+    let mut names: Vec<_> = all
+        .iter()
+        .filter_map(|it| it["Spec"]["Name"].as_str())
+        .collect();
+    names.sort_unstable();
+    let name = names.get(it.dice.below(names.len()));
+    (*name.unwrap_or(&"app_db0")).to_owned()
+}
+
+fn on_service(it: &mut Operator, command: &str) {
+    let service = service(it);
+    it.wsw(&format!("service {command} {service}"));
+}
+
+/// Two replicas of the database would be two writers that a user asks for.
+fn scale(it: &mut Operator) {
+    let service = service(it);
+    let replicas = it.dice.below(if service.contains("db") { 2 } else { 4 });
+    it.wsw(&format!("service scale -d {service}={replicas}"));
+}
+
+fn prune(it: &mut Operator) {
+    for node in 0..3 {
+        it.type_on(node, "container prune -f", PATIENCE);
+        it.type_on(node, "volume prune -af", PATIENCE);
+    }
+}
+
+/// Chooses a node; those with volumes more often.
+fn node(it: &mut Operator) -> usize {
+    let (volume, any) = (it.dice.below(2), it.dice.below(3));
+    [it.holder(volume), any][it.dice.below(3) / 2]
+}
+
+fn drain(it: &mut Operator) {
+    let node = node(it);
+    it.wsw(&format!(
+        "node update --availability drain {}",
+        it.node(node).id()
+    ));
+}
+
+fn move_volume(it: &mut Operator) {
+    let volume = it.dice.below(2);
+    let target = (it.holder(volume) + 1 + it.dice.below(2)) % 3;
+    let (id, patience) = (it.node(target).id(), patience(it));
+    it.type_on(
+        0,
+        &format!("volume move -q {} {id}", VOLUMES[volume]),
+        patience,
+    );
+}
+
+fn leave_and_join(it: &mut Operator) {
+    let worker = node(it).max(1);
+    let old = it.node(worker).id();
+    it.net.heal();
+    it.leave_and_join(worker);
+    if it.dice.below(2) == 0 {
+        it.wsw(&format!("node rm --force {old}"));
+    }
+}
+
+fn repository(it: &Operator) -> String {
+    format!("--secret keys --to {}", it.node(0).directory().display())
+}
+
+fn back_up(it: &mut Operator) {
+    let volume = it.dice.below(2);
+    back_up_volume(it, volume);
+}
+
+fn back_up_volume(it: &mut Operator, volume: usize) {
+    let last = it.clients[volume].last();
+    let run = it.wsw(&format!(
+        "volume backup -q {} {}",
+        VOLUMES[volume],
+        repository(it)
+    ));
+    if run.code == 0 {
+        it.snapshots[volume] = Some((run.out.trim().to_owned(), last));
+    }
+}
+
+/// A restore does not wait for a home that is cut off, whose task would acknowledge further writes.
+fn restore(it: &mut Operator) {
+    let (volume, node) = (it.dice.below(2), it.dice.below(3));
+    it.gather_nodes();
+    if it.snapshots[volume].is_none() {
+        back_up_volume(it, volume);
+    }
+    let Some((id, last)) = &it.snapshots[volume] else {
+        return;
+    };
+    let (name, node, repository) = (VOLUMES[volume], it.node(node).id(), repository(it));
+    let line = format!("volume restore -fq {name} --snapshot {id} --node {node} {repository}");
+    it.clients[volume].restore(*last, || {
+        let run = it.type_on(0, &line, WAIT_TIMEOUT);
+        assert!(run.code != -1, "the restore does not end: {run}");
+        run.code == 0
+    });
+}
+
+fn back_up_swarm(it: &mut Operator) {
+    let name = format!("{:x}.backup", it.dice.number());
+    let file = it.node(0).directory().join(name);
+    if it.wsw(&format!("swarm backup {}", file.display())).code == 0 {
+        it.backup = Some(file);
+    }
+}
+
+fn restore_swarm(it: &mut Operator) {
+    let Some(file) = &it.backup else {
+        return back_up_swarm(it);
+    };
+    it.type_on(0, "swarm leave --force", WAIT_TIMEOUT).ok();
+    it.type_on(
+        0,
+        &format!("swarm restore {}", file.display()),
+        WAIT_TIMEOUT,
+    )
+    .ok();
+}
+
+/// It lasts until the end of the next command.
+fn cut(it: &mut Operator) {
+    let worker = node(it).max(1);
+    it.note(&format!("node {worker} is cut off"));
+    it.net.isolate(worker);
+}
+
+fn kill_daemon(it: &mut Operator) {
+    let node = node(it);
+    it.note(&format!("the daemon of node {node} is killed"));
+    it.node_mut(node).kill();
+    it.node_mut(node).restart();
+}
+
+fn lose_power(it: &mut Operator) {
+    let node = node(it);
+    it.note(&format!("node {node} loses power"));
+    it.node_mut(node).lose_power();
+    it.node_mut(node).restart();
+}

@@ -1,0 +1,348 @@
+//! The operator's swarm, project and clients.
+//!
+//! Owns: the checks after a command, and the way back to a running application.
+//! Invariant: a repair claims a volume only for the node with its newest data, so it excuses no loss.
+
+use crate::harness::project::Project;
+use crate::harness::shop::{self, FILES, ROWS, Watch, Writes};
+use crate::harness::{
+    Cluster, Net, Node, Run, WAIT_TIMEOUT, WSW, guest, over_unix, run_for, until, within,
+};
+use serde_json::Value;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use wsw_test_support::corrupt::Mutator;
+
+pub const VOLUMES: [&str; 2] = [ROWS, FILES];
+/// Number of names that a service can have. Each name of `web` has a port.
+pub const NAMES: u16 = 3;
+const FIRST_PORT: u16 = 8000;
+/// Time for which the operator waits for a command, and for its effects.
+pub const PATIENCE: Duration = Duration::from_secs(20);
+const EFFECT_PATIENCE: Duration = Duration::from_secs(2);
+
+/// One service of the project. Its name is its role with a number.
+#[derive(Default, Clone, Copy)]
+pub struct Service {
+    pub name: u16,
+    pub version: u32,
+    pub fails: bool,
+}
+
+/// Content of the Compose file.
+#[derive(Default, Clone, Copy)]
+pub struct File {
+    pub db: Service,
+    pub web: Service,
+    /// `web` is left out without any.
+    pub replicas: usize,
+    /// Volume of a further service.
+    pub helper: Option<&'static str>,
+}
+
+impl File {
+    fn text(&self) -> String {
+        let service = |role: &str, it: Service, keys: &str| {
+            let (name, version) = (it.name, it.version);
+            format!(
+                "  {role}{name}: {{{keys}, environment: {{VERSION: {version}}}, deploy: *fast}}\n"
+            )
+        };
+        let mut text = service("db", self.db, &shop::database(self.db.fails));
+        if self.replicas > 0 {
+            let program = match self.web.fails {
+                true => "files, command: 'hold:/missing:1'",
+                false => "lab",
+            };
+            let (port, scale) = (FIRST_PORT + self.web.name, self.replicas);
+            let keys = format!(
+                "image: {program}, scale: {scale}, ports: ['{port}:80'], volumes: ['files:/data'], stop_grace_period: 1s"
+            );
+            text += &service("web", self.web, &keys);
+        }
+        if let Some(volume) = self.helper {
+            // It ignores its stop signal.
+            let keys = format!(
+                "image: eon01/infinite, volumes: ['{volume}:/data'], stop_grace_period: 700ms"
+            );
+            text += &service("helper", Service::default(), &keys);
+        }
+        // The tests share a slow machine.
+        let labels = "wsw.volume.backup.pause: 1m";
+        format!(
+            "services:\n{text}volumes:
+  rows: {{labels: {{{labels}}}}}
+  files: {{labels: {{{labels}, wsw.volume.move: drain}}}}"
+        )
+    }
+}
+
+/// See the module's documentation.
+pub struct Operator {
+    /// Those of [`VOLUMES`].
+    pub clients: [Writes; 2],
+    tasks: Watch,
+    pub cluster: Cluster,
+    pub net: Net,
+    project: Project,
+    pub file: File,
+    /// Chooses the arguments of one command.
+    pub dice: Mutator,
+    /// For each volume the ID of a snapshot, and the last write that it must have.
+    pub snapshots: [Option<(String, u64)>; 2],
+    pub backup: Option<PathBuf>,
+    begun: Instant,
+}
+
+/// Fails if a node runs two tasks of one role that are not replicas.
+fn check_tasks(socket: &Path) -> Result<(), String> {
+    let answer = over_unix(socket, "GET", "/containers/json", &[]).ok();
+    let running = answer.and_then(|it| serde_json::from_str::<Vec<Value>>(&it.body).ok());
+    let names = running.iter().flatten().filter_map(|container| {
+        let (service, rest) = (container["Names"][0].as_str()?).split_once('.')?;
+        Some((service, rest.split('.').next()?))
+    });
+    let names: Vec<(&str, &str)> = names.collect();
+    let role = |service: &str| service.trim_end_matches(char::is_numeric).to_owned();
+    for (at, one) in names.iter().enumerate() {
+        let is_unasked = |other: &&(&str, &str)| {
+            role(one.0) == role(other.0) && (one.0 != other.0 || one.1 == other.1)
+        };
+        if let Some(other) = names[..at].iter().find(is_unasked) {
+            return Err(format!(
+                "two writers that nobody asked for: {one:?} and {other:?}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+impl Operator {
+    /// Starts three nodes and the application. Its volumes begin on workers, which can leave.
+    pub fn start() -> Self {
+        let net = Net::of(3);
+        let cluster = Cluster::on(&net);
+        cluster.set_heartbeat("2s");
+        shop::load_database(&cluster);
+        cluster.load_everywhere("lab", &guest("lab_http"));
+        cluster.load_everywhere("files", &guest("files"));
+        cluster.manager.create_secret("keys", "word");
+        cluster.set_availability(&cluster.manager, "pause");
+        net.hosts[0].enter_thread();
+        let server = |name| SocketAddr::new(cluster.manager.addr(), FIRST_PORT + name);
+        let files = Writes::files((0..NAMES).map(server).collect(), "/keep/");
+        let sockets: Vec<PathBuf> = cluster.nodes().map(Node::socket).collect();
+        let operator = Self {
+            clients: [Writes::rows(&cluster), files],
+            tasks: Watch::start(move || sockets.iter().try_for_each(|it| check_tasks(it))),
+            cluster,
+            net,
+            project: Project::new(""),
+            file: File {
+                replicas: 1,
+                ..File::default()
+            },
+            dice: Mutator::new(0),
+            snapshots: [None, None],
+            backup: None,
+            begun: Instant::now(),
+        };
+        operator.project.compose(&operator.file.text());
+        operator.project.deploy(&operator.cluster.manager).ok();
+        operator.clients.iter().for_each(Writes::goes_on);
+        (operator.cluster).set_availability(&operator.cluster.manager, "active");
+        operator
+    }
+
+    /// Node 0 is the manager.
+    pub fn node(&self, number: usize) -> &Node {
+        self.cluster.nodes().nth(number).expect("there are three")
+    }
+
+    pub fn node_mut(&mut self, number: usize) -> &mut Node {
+        match number {
+            0 => &mut self.cluster.manager,
+            _ => &mut self.cluster.workers[number - 1],
+        }
+    }
+
+    pub fn note(&self, text: &str) {
+        println!("{:6.1} {text}", self.begun.elapsed().as_secs_f32());
+    }
+
+    /// Types a command on a node, and closes the client if it takes longer.
+    pub fn type_on(&self, node: usize, line: &str, patience: Duration) -> Run {
+        self.note(&format!("node {node}: wsw {line}"));
+        let words: Vec<&str> = line.split(' ').collect();
+        let mut client = self.node(node).client(Path::new(*WSW), &words);
+        let run = run_for(client.current_dir(self.project.path()), patience);
+        if run.code != 0 {
+            let why = run.err.lines().last().unwrap_or_default();
+            self.note(&format!("  exit code {}: {why}", run.code));
+        }
+        assert!(!run.err.contains("panicked at"), "{run}");
+        run
+    }
+
+    /// Types a command on the manager.
+    pub fn wsw(&self, line: &str) -> Run {
+        self.type_on(0, line, PATIENCE)
+    }
+
+    pub fn deploy(&self, file: File, patience: Duration) -> Run {
+        let describe = |role, it: Service| {
+            let fails = if it.fails { " that fails" } else { "" };
+            format!("{role}{} in version {}{fails}", it.name, it.version)
+        };
+        let (db, web) = (describe("db", file.db), describe("web", file.web));
+        let (replicas, helper) = (file.replicas, file.helper.unwrap_or("none"));
+        self.note(&format!(
+            "the project has {db}, {replicas} of {web}, a helper on {helper}"
+        ));
+        self.project.compose(&file.text());
+        self.type_on(0, "deploy --yes --timeout 4s", patience)
+    }
+
+    /// Rows of a list of the manager; none while it has no leader.
+    pub fn list(&self, path: &str) -> Vec<Value> {
+        serde_json::from_str(&self.cluster.manager.api("GET", path, &[]).body).unwrap_or_default()
+    }
+
+    /// A number that grows with the data of a node's copy; 0 without one.
+    fn size(&self, node: usize, volume: usize) -> usize {
+        let node = self.node(node);
+        match VOLUMES[volume] {
+            ROWS if node.volume(ROWS).join("db").exists() => shop::journal(node).len(),
+            ROWS => 0,
+            name => std::fs::read_dir(node.volume(name)).map_or(0, Iterator::count),
+        }
+    }
+
+    /// Node with the newest data of a volume.
+    pub fn holder(&self, volume: usize) -> usize {
+        (0..3)
+            .max_by_key(|node| self.size(*node, volume))
+            .unwrap_or_default()
+    }
+
+    /// Gives a command time to take effect, ends a cut, and checks.
+    pub fn look(&mut self) {
+        let is_there = |task: &Value| match task["Status"]["State"].as_str() {
+            Some("running") => task["DesiredState"] == "running",
+            state => matches!(state, Some("shutdown" | "failed" | "complete" | "rejected")),
+        };
+        if self.dice.below(3) > 0 {
+            within(EFFECT_PATIENCE, || self.list("/tasks").iter().all(is_there));
+        }
+        self.net.heal();
+        self.check();
+    }
+
+    fn check(&self) {
+        self.tasks.assert_fine();
+        (self.clients.iter()).for_each(|client| client.watch.assert_fine());
+        self.cluster.nodes().for_each(shop::assert_one_server);
+        // At the end of a move no node has the volume under its name for a moment.
+        let has_rows = || self.size(self.holder(0), 0) > 0;
+        assert!(within(PATIENCE, has_rows), "no node has {ROWS}");
+        let last = self.clients[1].last();
+        let has_files = |node: &Node| {
+            let directory = node.volume(FILES);
+            (1..=last).all(|number| directory.join(number.to_string()).exists())
+        };
+        assert!(
+            within(PATIENCE, || self.cluster.nodes().any(has_files)),
+            "no node has the {last} acknowledged uploads of {FILES}"
+        );
+    }
+
+    pub fn leave_and_join(&self, worker: usize) {
+        self.type_on(worker, "swarm leave --force", WAIT_TIMEOUT);
+        let token = until("the token", || {
+            let run = self.cluster.manager.line("swarm join-token -q worker");
+            (run.code == 0).then_some(run.out).ok_or(run.err)
+        });
+        let remote = self.cluster.manager.remote();
+        let join = format!("swarm join --token {} {remote}", token.trim());
+        self.type_on(worker, &join, PATIENCE);
+    }
+
+    /// Makes all nodes ready and active members.
+    pub fn gather_nodes(&self) {
+        self.net.heal();
+        for number in 0..3 {
+            until("a ready node", || {
+                let (id, nodes) = (self.node(number).id(), self.list("/nodes"));
+                match nodes.iter().find(|node| node["ID"] == id) {
+                    None if number > 0 && !nodes.is_empty() => self.leave_and_join(number),
+                    Some(node) if node["Spec"]["Availability"] != "active" => {
+                        self.wsw(&format!("node update --availability active {id}"));
+                    }
+                    Some(node) if node["Status"]["State"] == "ready" => return Ok(()),
+                    _ => {}
+                }
+                Err(format!("node {number} is {id}: {nodes:?}"))
+            });
+        }
+    }
+
+    /// Gives the volumes that wait for a decision the node that has their data.
+    fn claim_volumes(&self, refusal: &str) {
+        let ids: Vec<String> = self.cluster.nodes().map(Node::id).collect();
+        let mut claims = self.list("/wsw/volumes");
+        claims.retain(|claim| claim["Stray"] != true);
+        for (volume, name) in VOLUMES.into_iter().enumerate() {
+            let needs_home = match claims.iter().find(|claim| claim["Name"] == name) {
+                Some(claim) => {
+                    let is_usual = [
+                        "ready",
+                        "node down",
+                        "unconfirmed",
+                        "reserved",
+                        "backing up",
+                    ]
+                    .contains(&claim["Status"].as_str().unwrap_or_default());
+                    claim["Move"].is_null()
+                        && !(is_usual && ids.iter().any(|id| claim["NodeID"] == *id))
+                }
+                None => refusal.contains("volume claim") && refusal.contains(name),
+            };
+            if needs_home {
+                self.wsw(&format!(
+                    "volume claim -f {name} {}",
+                    ids[self.holder(volume)]
+                ));
+            }
+        }
+    }
+
+    /// Does what it takes until both clients write again.
+    pub fn repair(&mut self) {
+        self.note("repair");
+        self.file.replicas = self.file.replicas.max(1);
+        let mut refusal = String::new();
+        until("the application to run again", || {
+            self.gather_nodes();
+            self.claim_volumes(&refusal);
+            let deployed = self.deploy(self.file, PATIENCE);
+            let totals = || self.clients.each_ref().map(Writes::total);
+            let before = totals();
+            let goes_on = || (totals().iter().zip(before)).all(|(now, before)| *now > before + 1);
+            let has_recovered = within(2 * EFFECT_PATIENCE, goes_on);
+            self.check();
+            refusal = deployed.err;
+            if has_recovered {
+                return Ok(());
+            }
+            let [claims, tasks] = ["volume ls --cluster", "stack ps --no-trunc app"]
+                .map(|line| self.cluster.manager.line(line).out);
+            Err(format!("{refusal}\n{claims}{tasks}"))
+        });
+    }
+
+    pub fn restart_database(&mut self) {
+        self.file.db.version += 1;
+        self.repair();
+    }
+}
