@@ -51,6 +51,8 @@ pub enum Bug {
     UnclaimedVolumes,
     /// A release removes services after it has started all others.
     RemovesLast,
+    /// A worker starts a task while one that was told to stop still has its volume.
+    StartsBeforeExit,
     /// `volume prune` spares only the volumes whose claims are assigned to the node now.
     PrunesUnassigned,
 }
@@ -255,6 +257,11 @@ mod tests {
     #[test]
     fn finds_a_renamed_service_beside_its_old_one() {
         crate::sequences::assert_found(Bug::RemovesLast, crate::writers::UNASKED);
+    }
+
+    #[test]
+    fn finds_a_start_beside_a_slow_exit() {
+        crate::sequences::assert_found(Bug::StartsBeforeExit, crate::writers::STOPPING);
     }
 
     #[test]

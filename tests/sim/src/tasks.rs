@@ -23,6 +23,8 @@ use wsw_api::placeholders::Fields;
 use wsw_api::session::{AssignedTask, Assignments, ServiceEndpoint, WorkerFrame};
 use wsw_api::task::{DesiredState, TaskState, TaskStatus};
 use wsw_api::time::{MILLISECOND, SECOND};
+use wsw_api::volume::data::{self, Use};
+use wsw_api::volume::settings::has_one_home;
 
 /// Image whose tasks exit with an error soon after their start.
 pub const FAILING: &str = "failing";
@@ -34,6 +36,7 @@ pub struct Local {
     pub desired: DesiredState,
     pub state: TaskState,
     template: Arc<Template>,
+    uses: Vec<Use>,
     writer: Writer,
     is_kept: bool,
     /// It is forgotten when it has exited.
@@ -53,14 +56,16 @@ impl Local {
             task: task.id,
             slot: task.slot,
         };
-        let mounts = template.spec.container.mounts.iter();
-        let volumes = mounts.map(|mount| fields.expand(&mount.source).unwrap());
+        let container = template.spec.container.expanded(&fields).unwrap();
+        let uses = data::uses(&container, &template.annotations.labels);
+        let volumes = uses.iter().map(|it| it.data.name().to_owned());
         Self {
             service: task.service,
             desired: DesiredState::Ready,
             state: TaskState::Assigned,
             writer: Writer::new(&template, task.slot, volumes.collect()),
             template,
+            uses,
             is_kept: false,
             is_removed: false,
             next: Instant::now(),
@@ -196,6 +201,23 @@ impl Tasks {
         self.here.values().any(|task| task.mounts(volume))
     }
 
+    /// Tasks that wait for the exit of another one, as in `worker/src/writers.rs`.
+    fn held(&self) -> Vec<TaskId> {
+        let is_held = |task: &Local, by: &Local| {
+            let has_scope = |it: &Local| has_one_home([&it.template.annotations.labels]);
+            by.state == TaskState::Running
+                && !by.desired.wants_run()
+                && data::contested(&task.uses, &by.uses).any(|data| {
+                    has_scope(task) || has_scope(by) || self.volumes.is_claimed(data.name())
+                })
+        };
+        let starting = (self.here.iter()).filter(|(_, task)| {
+            task.state == TaskState::Starting && self.bug != Some(Bug::StartsBeforeExit)
+        });
+        let held = starting.filter(|(_, task)| self.here.values().any(|by| is_held(task, by)));
+        held.map(|(id, _)| *id).collect()
+    }
+
     /// True if no task is on its way to another state.
     pub fn is_quiet(&self) -> bool {
         let mut live = self.here.values().filter(|task| task.state.is_live());
@@ -212,7 +234,7 @@ impl Tasks {
         for task in self.here.values().filter(is_running) {
             self.volumes.write(&task.writer, checks);
         }
-        let mut reported = Vec::new();
+        let (mut reported, held) = (Vec::new(), self.held());
         for (id, task) in self.here.iter_mut().filter(|_| !self.has_session) {
             if task.is_kept && task.desired.wants_run() && !task.state.is_live() && task.next <= now
             {
@@ -231,6 +253,7 @@ impl Tasks {
             };
             match next {
                 TaskState::Ready if !self.volumes.prepare(&task.writer) => continue,
+                TaskState::Running if held.contains(id) => continue,
                 TaskState::Running => self.volumes.start(&task.writer, checks),
                 _ => {}
             }

@@ -19,9 +19,10 @@ use wsw_api::control::Write;
 use wsw_api::id::{JobId, NodeId};
 use wsw_api::session::{Assignments, WorkerFrame};
 use wsw_api::spec::{Mount, MountKind};
+use wsw_api::volume::data::{Data, Found};
 use wsw_api::volume::{
-    BackupProgress, ClaimState, CopyId, CopyState, Move, MovePhase, MoveProgress, VolumeClaim,
-    settings,
+    AtHome, BackupProgress, ClaimState, CopyId, CopyState, Move, MovePhase, MoveProgress, OnDisk,
+    StrayCopy, Volume, VolumeClaim, is_stray, settings,
 };
 use wsw_planner::Store;
 
@@ -109,9 +110,9 @@ impl Ledger {
     pub fn lost<'a>(&self, nodes: impl Iterator<Item = &'a Volumes> + Clone) -> Option<String> {
         let shared = self.0.lock();
         let is_kept = |name: &String, newest: u64| {
-            let mut copies = nodes.clone().filter_map(|node| node.copies.get(name));
+            let mut copies = nodes.clone().flat_map(Volumes::all);
             let mut received = shared.received.values();
-            copies.any(|copy| copy.data == newest)
+            copies.any(|(_, copy, _)| copy.data == newest)
                 || received.any(|it| it.data == newest || it.restores.as_ref() == Some(name))
         };
         let lost = (shared.newest.iter()).find(|(name, newest)| !is_kept(name, **newest));
@@ -136,6 +137,8 @@ pub struct Volumes {
     /// Moves whose target this node is, with their copies.
     awaited: BTreeMap<JobId, CopyId>,
     copies: BTreeMap<String, LocalCopy>,
+    /// Copies that moves and restores have replaced.
+    aside: Vec<(String, LocalCopy)>,
     /// Copies that a user has removed.
     removed: BTreeSet<CopyId>,
 }
@@ -146,6 +149,10 @@ impl Volumes {
         if is_first {
             self.claims.clear();
             self.is_informed = true;
+        }
+        // A node that is short of space deletes them at once.
+        for stamp in assignments.superseded.iter().flatten() {
+            self.aside.retain(|(_, copy)| copy.id != Some(*stamp));
         }
         for name in &assignments.removed_volumes {
             self.claims.remove(name);
@@ -178,11 +185,62 @@ impl Volumes {
             if self.removed.contains(&claim.copy) {
                 return true;
             }
-            if matches!(claim.state, ClaimState::Reserved | ClaimState::Unconfirmed) {
+            if matches!(self.at_home(&claim), AtHome::Stamp | AtHome::Create) {
                 self.copies.entry(name.clone()).or_default().id = Some(claim.copy);
             }
             claim.state != ClaimState::Reserved && !claim.is_fenced() && self.has(&claim)
         })
+    }
+
+    /// Decides about a claim whose home is this node, and puts an old copy back if that is asked for.
+    fn at_home(&mut self, claim: &VolumeClaim) -> AtHome {
+        let copy = self.copies.get(&claim.name);
+        let disk = copy.map_or(OnDisk::Nothing, |copy| OnDisk::Volume(copy.id));
+        let stamps = self.aside.iter().filter_map(|(_, copy)| copy.id);
+        let aside = stamps.filter(|it| it.volume == claim.copy.volume).max();
+        match claim.at_home(disk, aside) {
+            AtHome::Reinstate => {
+                let at = self.aside.iter().rposition(|(_, copy)| copy.id == aside);
+                self.copies.extend(at.map(|at| self.aside.remove(at)));
+                AtHome::Stamp
+            }
+            step => step,
+        }
+    }
+
+    fn set_aside(&mut self, name: &str) {
+        self.aside.extend(self.copies.remove_entry(name));
+    }
+
+    /// All copies, each with true if it is set aside.
+    fn all(&self) -> impl Iterator<Item = (&String, &LocalCopy, bool)> {
+        let aside = self.aside.iter().map(|(name, copy)| (name, copy, true));
+        (self.copies.iter().map(|(name, copy)| (name, copy, false))).chain(aside)
+    }
+
+    pub fn strays(&self) -> Vec<StrayCopy> {
+        let rows = self.all().filter_map(|(name, copy, is_aside)| {
+            let (stamp, claim) = (copy.id?, self.claims.get(name).map(|claim| &**claim));
+            (is_aside || (copy.data > 0 && is_stray(self.node, stamp, claim))).then(|| StrayCopy {
+                name: name.clone(),
+                stamp,
+                aside: is_aside.then(|| format!(".old-{}", copy.data)),
+            })
+        });
+        rows.collect()
+    }
+
+    /// Answer to the question of a release.
+    pub fn find(&self, data: &Data) -> Option<Found> {
+        Some(Found {
+            has_files: self.copies.get(data.name())?.data > 0,
+            ..Found::default()
+        })
+    }
+
+    /// True if this node is the volume's home, or the volume has the stamp of any claim.
+    pub fn is_claimed(&self, name: &str) -> bool {
+        self.own(name).is_some() || self.copies.get(name).is_some_and(|copy| copy.id.is_some())
     }
 
     fn has(&self, claim: &VolumeClaim) -> bool {
@@ -250,13 +308,20 @@ impl Volumes {
 
     /// `volume prune --all` for a volume that no task uses.
     pub fn prune(&mut self, name: &str, bug: Option<Bug>) {
-        let copy = &self.copies[name];
-        let _ = bug;
-        let is_kept = match self.is_informed {
-            true => self.own(name).is_some(),
-            false => copy.id.is_some(),
+        let volume = Volume {
+            name: name.to_owned(),
+            created: Default::default(),
+            driver: wsw_api::mount::LOCAL_DRIVER.into(),
+            labels: BTreeMap::new(),
+            options: BTreeMap::new(),
+            mountpoint: Default::default(),
+            users: Vec::new(),
+            is_claimed: match bug {
+                Some(Bug::PrunesUnassigned) if self.is_informed => self.own(name).is_some(),
+                _ => self.is_claimed(name),
+            },
         };
-        if !is_kept {
+        if volume.is_prunable() {
             self.copies.remove(name);
         }
     }
@@ -270,7 +335,7 @@ impl Volumes {
             self.inspect(claim, shared);
             let moving = claim.moving.as_ref();
             if let Some(moving) = moving.filter(|moving| moving.to == self.node) {
-                self.admit(claim, moving, shared);
+                self.admit(claim, moving, shared, is_mounted(&claim.name));
             }
             if let Some(moving) = moving.filter(|_| claim.mover() == self.node) {
                 self.send(claim, moving, shared, is_mounted(&claim.name));
@@ -291,11 +356,14 @@ impl Volumes {
         let (name, id) = (&claim.name, Some(claim.copy));
         if claim.node != self.node {
             let own = self.copies.get(name).and_then(|copy| copy.id);
-            if claim.moved_from == Some(self.node) && own.map(CopyId::next) == id {
-                self.copies.remove(name);
+            if own.is_some_and(|own| claim.has_left(self.node, own)) {
+                self.set_aside(name);
             }
-        } else if claim.state == ClaimState::Unconfirmed {
-            (self.copies.get_mut(name).into_iter()).for_each(|copy| copy.id = id);
+        } else if matches!(claim.state, ClaimState::Reserved | ClaimState::Unconfirmed) {
+            // The first task stamps a reserved volume.
+            if self.at_home(claim) == AtHome::Stamp && claim.state == ClaimState::Unconfirmed {
+                (self.copies.get_mut(name).into_iter()).for_each(|copy| copy.id = id);
+            }
         } else if claim.state == ClaimState::Confirmed
             && let Some(received) = shared.received.remove(&(self.node, claim.copy))
         {
@@ -304,18 +372,17 @@ impl Volumes {
             if received.restores.is_some() {
                 shared.choose(name, Some(&mut copy));
             }
+            self.set_aside(name);
             self.copies.insert(name.clone(), copy);
         }
     }
 
     /// The target's part of a move.
-    fn admit(&mut self, claim: &VolumeClaim, moving: &Move, shared: &mut Shared) {
+    fn admit(&mut self, claim: &VolumeClaim, moving: &Move, shared: &mut Shared, is_mounted: bool) {
         self.awaited.insert(moving.id, claim.copy.next());
-        let is_replaced = |id: CopyId| {
-            id.volume == claim.copy.volume && (moving.restore.is_some() || id < claim.copy)
-        };
         let own = self.copies.get(&claim.name);
-        if own.is_some_and(|copy| !copy.id.is_some_and(is_replaced)) {
+        let is_in_use = is_mounted && claim.node != self.node;
+        if own.is_some_and(|copy| !claim.may_replace(copy.id) || is_in_use) {
             shared.refused.insert(moving.id);
         }
     }

@@ -17,6 +17,9 @@ use wsw_api::spec::{ServiceSpec, UpdateOrder};
 /// Part of the report about two services that no user has put on one volume.
 pub const UNASKED: &str = "which nobody asked for";
 
+/// Part of the report about a start beside a task that is about to exit.
+pub const STOPPING: &str = "which was told to stop";
+
 /// One task, as far as its volumes are concerned.
 #[derive(Debug, Clone)]
 pub struct Writer {
@@ -90,7 +93,7 @@ impl Writers {
             };
             let why = match old.told_to_stop {
                 _ if is_same_slot && self.starting_first.lock().contains(&new.name) => continue,
-                Some(at) if !is_asked || at < new.told_to_run => "which was told to stop",
+                Some(at) if !is_asked || at < new.told_to_run => STOPPING,
                 None if !is_asked => UNASKED,
                 _ => continue,
             };

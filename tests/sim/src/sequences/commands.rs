@@ -165,14 +165,14 @@ impl Operator {
         Ok(service.clone())
     }
 
-    fn deploy(&mut self, services: &Services, restores: Option<u64>) -> Answer {
-        self.arguments.push(project::describe(services));
+    fn deploy(&mut self, services: Services, restores: Option<u64>) -> Answer {
+        self.arguments.push(project::describe(&services));
         project::deploy(&mut self.swarm, services, restores)
     }
 
     fn edit(&mut self, edit: fn(&mut Project)) -> Answer {
         edit(&mut self.project);
-        self.deploy(&self.project.services.clone(), None)
+        self.deploy(self.project.services.clone(), None)
     }
 
     fn deploy_failing(&mut self) -> Answer {
@@ -180,7 +180,7 @@ impl Operator {
             self.project.rename();
         }
         let services = self.project.failing();
-        self.deploy(&services, None)
+        self.deploy(services, None)
     }
 
     fn roll_stack_back(&mut self) -> Answer {
@@ -194,7 +194,7 @@ impl Operator {
         let earlier = chance::one(&complete).ok_or("no release is complete")?;
         let specs = earlier.parts.values().filter_map(|it| it.spec.as_deref());
         let services = specs.map(|spec| (spec.annotations.name.clone(), spec.clone()));
-        self.deploy(&services.collect(), Some(earlier.head.number))
+        self.deploy(services.collect(), Some(earlier.head.number))
     }
 
     fn remove_stack(&mut self) -> Answer {

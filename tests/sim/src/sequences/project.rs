@@ -8,12 +8,13 @@ use crate::tasks::FAILING;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use wsw_api::automation::{SCALE_MAX, SCALE_MIN, SCALE_TARGET, STACK};
+use wsw_api::control::Write;
 use wsw_api::offline::OFFLINE;
 use wsw_api::release::{Part, Release, Step};
 use wsw_api::spec::{Mount, PortConfig, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder};
 use wsw_api::time::SECOND;
 use wsw_api::volume::settings;
-use wsw_planner::release;
+use wsw_planner::release::{self, data};
 
 pub const APP: &str = "app";
 pub const VOLUMES: [&str; 2] = ["app_rows", "app_files"];
@@ -33,10 +34,8 @@ pub struct Project {
 fn mount(volume: &str) -> Mount {
     let mut mount = crate::volumes::mount("cluster");
     (mount.source, mount.target) = (volume.into(), format!("/{volume}"));
-    if volume == VOLUMES[0] {
-        let options = mount.volume.get_or_insert_default();
-        options.labels.remove(settings::MOVE);
-    }
+    let labels = &mut mount.volume.get_or_insert_default().labels;
+    labels.retain(|name, _| name == settings::MOVE && volume == VOLUMES[1]);
     mount
 }
 
@@ -146,22 +145,48 @@ pub fn describe(services: &Services) -> String {
     services.iter().map(describe).collect::<Vec<_>>().join(" ")
 }
 
-/// Begins a release of these services, as the Engine API does.
-pub fn deploy(swarm: &mut Swarm, services: &Services, restores: Option<u64>) -> Answer {
+/// Completes the services, asks the nodes for their data, and claims what they have.
+fn keep_data(swarm: &mut Swarm, services: &mut Services, is_rollback: bool) -> Answer {
     let view = swarm.store.clone();
-    let number = release::next_number(&view, APP).map_err(|error| error.message)?;
+    let own_volume = |_, _: &str| -> String { unreachable!("all volumes have names") };
+    for (name, spec) in services.iter_mut() {
+        let current = view.service_by_name(name);
+        spec.task.force_update = current.map_or(0, |it| it.spec.task.force_update);
+        match is_rollback {
+            true => data::restore(&view, spec, &own_volume),
+            false => data::complete(&view, spec, &data::Hints::default(), &own_volume),
+        };
+    }
+    let mut survey = data::Survey {
+        stack: APP.into(),
+        ..data::Survey::default()
+    };
+    let (asked, nodes) = data::questions(&view, &survey, services.values());
+    let reached = swarm.hosts.iter().filter(|host| host.is_connected());
+    for host in reached.filter(|host| nodes.contains(&host.node())) {
+        let found =
+            (asked.iter()).filter_map(|it| Some((it.clone(), host.tasks.volumes.find(it)?)));
+        (survey.answers).insert(host.node(), data::Answer::Has(found.collect()));
+    }
+    let mut specs: Vec<_> = services.values_mut().collect();
+    let placed = data::place(&view, &survey, &mut specs).map_err(|error| error.message)?;
+    let mut claims = placed.claims.into_iter();
+    claims.try_for_each(|(name, node)| swarm.write(Write::ClaimVolume { name, node }))
+}
+
+/// Begins a release of these services, as the Engine API does.
+pub fn deploy(swarm: &mut Swarm, mut services: Services, restores: Option<u64>) -> Answer {
+    let number = release::next_number(&swarm.store, APP).map_err(|error| error.message)?;
+    keep_data(swarm, &mut services, restores.is_some())?;
+    let view = swarm.store.clone();
     let mut wanted: BTreeMap<&str, Option<ServiceSpec>> = BTreeMap::new();
     for service in view.services() {
         let stays = swarm.bug == Some(Bug::RemovesLast);
         wanted.insert(service.name(), stays.then(|| (*service.spec).clone()));
     }
     wanted.extend((services.iter()).map(|(name, spec)| (name.as_str(), Some(spec.clone()))));
-    let part = |(name, mut spec): (&str, Option<ServiceSpec>)| {
-        let current = view.service_by_name(name).map(|it| &it.spec);
-        if let Some((spec, current)) = spec.as_mut().zip(current) {
-            spec.task.force_update = current.task.force_update;
-        }
-        let is_same = spec.as_ref() == current.map(|it| &**it);
+    let part = |(name, spec): (&str, Option<ServiceSpec>)| {
+        let is_same = spec.as_ref() == view.service_by_name(name).map(|it| &*it.spec);
         Arc::new(Part {
             name: name.to_owned(),
             spec: spec.map(Arc::new),

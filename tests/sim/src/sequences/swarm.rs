@@ -102,6 +102,7 @@ impl Swarm {
             ..Entry::default()
         };
         swarm.store.apply(1, &entry);
+        (swarm.hosts.iter_mut()).for_each(|host| host.tasks.bug = bug);
         swarm.elect();
         (0..HOSTS).for_each(|host| swarm.join(host));
         swarm.exchange();
@@ -218,7 +219,13 @@ impl Swarm {
             host.tasks.committed(1);
             let statuses = statuses.map(|rows| WorkerFrame::Statuses { seq: 1, rows });
             let reports = host.tasks.volumes.reports(&self.checks);
-            for frame in statuses.into_iter().chain(reports) {
+            let strays = Some(host.tasks.volumes.strays()).filter(|rows| {
+                // Its repetition lets the leader say which old copies may be deleted.
+                host.tasks.has_session
+                    && (self.store.strays_on(&host.node()) != rows || chance::below(20) == 0)
+            });
+            let strays = strays.map(WorkerFrame::Strays);
+            for frame in statuses.into_iter().chain(reports).chain(strays) {
                 self.receive(number, frame);
             }
         }
