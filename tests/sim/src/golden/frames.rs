@@ -105,6 +105,8 @@ pub(super) fn assignments() -> Assignments {
     };
     Assignments {
         gateway: Vec::new(),
+        volume_images: Vec::new(),
+        superseded: None,
         complete: true,
         more: true,
         templates: vec![Arc::new(template())],
