@@ -25,8 +25,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
-use wsw_api::session::Assignments;
-use wsw_api::{NodeId, TaskId, TaskState, TaskStatus};
+use wsw_api::session::{AssignedTask, Assignments};
+use wsw_api::{DesiredState, NodeId, TaskId, TaskState, TaskStatus};
 use wsw_ingress::Networks;
 use wsw_ingress::ports;
 use wsw_ingress::relay::Relay;
@@ -214,6 +214,10 @@ impl Tasks {
         if is_complete {
             self.executor.set_dialer(Arc::clone(&self.context.dialer));
         }
+        if frame.complete && frame.tasks.iter().any(|task| self.is_ahead_of(task)) {
+            // The swarm was restored from a backup, and lacks statuses that it has confirmed before.
+            self.board.requeue(frame.tasks.iter().map(|task| task.id));
+        }
         let mut change = self.set.apply(frame);
         // Stops come first: a task that starts has to see those that it must wait for.
         let is_wanted = |id: &&TaskId| {
@@ -273,6 +277,19 @@ impl Tasks {
         }
         self.start_write();
         endpoints
+    }
+
+    /// True if this node knows of a later stage of a task than the leader does.
+    fn is_ahead_of(&self, assigned: &AssignedTask) -> bool {
+        let (Some(entry), Some(row)) = (
+            self.set.tasks.get(&assigned.id),
+            self.board.get(assigned.id),
+        ) else {
+            return false;
+        };
+        let has_exited = !row.status.state.is_live();
+        entry.task.desired > assigned.desired
+            || (has_exited && assigned.desired == DesiredState::Running)
     }
 
     fn update_target(&self, id: TaskId) {

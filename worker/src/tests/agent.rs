@@ -56,6 +56,21 @@ async fn reports_exit_code_and_reason() {
 }
 
 #[tokio::test]
+async fn restored_leader_hears_of_an_exit_again() {
+    let (root, script) = (tempfile::tempdir().unwrap(), Script::new());
+    let worker = worker(root.path(), &script).await;
+    let mut leader = Leader::welcome(&worker).await;
+    leader.assign(set(1, D::Running)).await;
+    leader.until_state(task_id(1), S::Running).await;
+    leader.assign(change(1, D::Shutdown)).await;
+    leader.until_state(task_id(1), S::Shutdown).await;
+    script.wait_for_call("remove", task_id(1)).await;
+    let mut restored = Leader::welcome(&worker).await;
+    restored.assign(set(1, D::Running)).await;
+    restored.until_state(task_id(1), S::Shutdown).await;
+}
+
+#[tokio::test]
 async fn states_only_move_forward() {
     let (root, script) = (tempfile::tempdir().unwrap(), Script::new());
     let worker = worker(root.path(), &script).await;
