@@ -219,3 +219,47 @@ volumes: {{rows: {{labels: {{wsw.volume.backup: '0 3 * * *', wsw.volume.backup.t
     node.line("volume backup app_rows").ok();
     node.line("stack rm app").ok();
 }
+
+#[test]
+fn removed_service_leaves_its_earlier_anonymous_volume() {
+    let cluster = swarm(Kind::Wasm, 0);
+    let node = &cluster.manager;
+    let create = "service create -q --name app_db -l com.docker.stack.namespace=app --mount target=/data files append:/data/log:a wait";
+    node.line(create).ok();
+    let volume = node.line("volume ls -q").ok().trim().to_owned();
+    wait_turns(&node.volume(&volume), "a");
+    let project = Project::new(&format!(
+        "services: {{pg: {{{}}}}}",
+        writing(Kind::Wasm, "b")
+    ));
+    let renamed = project.deploy(node).ok();
+    assert!(renamed.contains(&format!("- volume {volume}")), "{renamed}");
+    let users = || node.line(&format!("ps -aq -f volume={volume}")).ok();
+    until_value("the removal of the old task", users, String::is_empty);
+    node.line("volume prune -af").ok();
+    wait_turns(&node.volume(&volume), "a");
+}
+
+#[test]
+fn anonymous_volume_of_compose_needs_a_decision() {
+    require!(Root);
+    let cluster = swarm(Kind::Container, 1);
+    let (manager, worker) = (&cluster.manager, &cluster.workers[0]);
+    let labels = "-l com.docker.compose.project=app -l com.docker.compose.service=db";
+    let create =
+        format!("run --name app-db-1 --network none {labels} -v /data eon01/infinite sh -c");
+    worker.line_with(&create, &[&["printf a >/data/log"]]).ok();
+    let volume = worker.line("volume ls -q").ok().trim().to_owned();
+    let keys = writing(Kind::Container, "b");
+    let project = Project::new(&format!("services: {{db: {{{keys}, volumes: [/data]}}}}"));
+    let refused = project.deploy(manager).failed();
+    assert!(
+        refused.contains(&volume) && refused.contains("docker compose rm"),
+        "{refused}"
+    );
+    project.compose(&format!(
+        "services: {{db: {{{keys}, volumes: ['rows:/data']}}}}\nvolumes: {{rows: {{external: true, name: '{volume}'}}}}"
+    ));
+    project.deploy(manager).ok();
+    wait_turns(&worker.volume(&volume), "ab");
+}

@@ -64,18 +64,21 @@ fn name(stack: &str, data: &PlannedData) -> String {
     ))
 }
 
-/// Returns the warning of a stack that runs already and gets empty data, as after a mistyped name.
-pub(super) fn empty_starts(stack: &str, plan: &ReleasePlan) -> Option<String> {
+/// Returns the warning of a stack that runs already and gets empty data or leaves some behind, as after
+/// a mistyped name.
+pub(super) fn data_warning(stack: &str, plan: &ReleasePlan) -> Option<String> {
     let with = |fate: &str| {
         let all = plan.data.iter().filter(|it| it.fate == fate);
         all.map(|it| name(stack, it)).collect::<Vec<_>>().join(", ")
     };
     let (new, left) = (with("new"), with("left"));
     let runs = (plan.changes.iter()).any(|it| it.kind == "service" && it.action != "create");
-    (runs && plan.number > 0 && !new.is_empty()).then(|| match left.as_str() {
-        "" => format!("starts empty: {new}"),
-        _ => format!("starts empty: {new}; left behind with its files: {left}"),
-    })
+    let parts = [("starts empty", new), ("left behind with its files", left)];
+    let parts = parts.iter().filter(|(_, names)| !names.is_empty());
+    let parts: Vec<String> = parts
+        .map(|(fate, names)| format!("{fate}: {names}"))
+        .collect();
+    (runs && plan.number > 0 && !parts.is_empty()).then(|| parts.join("; "))
 }
 
 #[cfg(test)]
@@ -114,8 +117,8 @@ mod tests {
 ";
         assert_eq!(describe("shop", &plan), shown);
         let warning = "starts empty: volume row; left behind with its files: volume rows";
-        assert_eq!(empty_starts("shop", &plan).as_deref(), Some(warning));
+        assert_eq!(data_warning("shop", &plan).as_deref(), Some(warning));
         plan.changes[0].action = "create".into();
-        assert_eq!(empty_starts("shop", &plan), None);
+        assert_eq!(data_warning("shop", &plan), None);
     }
 }

@@ -58,7 +58,7 @@ pub(super) async fn run(
     let mut plan = send(session, stack, &request, is_dry || asks).await?;
     output::print(&plan::describe(stack, &plan))?;
     warn(&plan.warnings);
-    warn(plan::empty_starts(stack, &plan).as_slice());
+    warn(plan::data_warning(stack, &plan).as_slice());
     if plan.number == 0 {
         return output::line("Nothing to change.");
     }

@@ -14,7 +14,7 @@ use wsw_api::volume::settings::{self, SCOPE};
 /// Label of a volume that a release has named.
 const NAMED: &str = "wsw.anonymous";
 /// Beginning of the constraint that keeps a service on one node.
-const PIN: &str = "node.id==";
+pub(crate) const PIN: &str = "node.id==";
 /// Beginning of a name that stands for the volumes of earlier tasks.
 const ADOPTED: &str = "{{if";
 /// Characters of a mount's target in the name of its volume.
@@ -30,7 +30,7 @@ pub(crate) fn is_anonymous(mount: &Mount) -> bool {
 }
 
 /// True for a mount whose volume a release has named.
-pub(crate) fn is_named_by_release(mount: &Mount) -> bool {
+pub fn is_named_by_release(mount: &Mount) -> bool {
     mount.labels().is_some_and(|own| own.contains_key(NAMED))
 }
 

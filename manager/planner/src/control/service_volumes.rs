@@ -41,6 +41,7 @@ pub(crate) fn check_service(
     warnings.extend(faults);
     if view.claims_volumes() {
         warnings.extend(claim_warnings(view, spec));
+        warnings.extend(old.into_iter().flat_map(|old| dropped(old, spec)));
         let known = old.map(|old| losses(view, old)).unwrap_or_default();
         warnings.extend(
             losses(view, spec)
@@ -91,8 +92,8 @@ impl<'a> Volume<'a> {
             .filter(|_| is_bound)
     }
 
-    /// True if several tasks name it, and each node creates its own.
-    fn is_split(&self, view: &Store) -> bool {
+    /// True if several tasks name it, and a claim can bind them.
+    fn is_shared(&self) -> bool {
         let tasks = match self.spec.mode {
             ServiceMode::Replicated { replicas } => replicas,
             ServiceMode::ReplicatedJob {
@@ -100,11 +101,16 @@ impl<'a> Volume<'a> {
             } => total_completions,
             ServiceMode::Global | ServiceMode::GlobalJob => 0,
         };
+        let name = self.claimable_name(1);
+        tasks > 1 && name.is_some() && name == self.claimable_name(2)
+    }
+
+    /// True if several tasks name it, and each node creates its own.
+    fn is_split(&self, view: &Store) -> bool {
         let has_one_home = settings::has_one_home(self.places()) && view.knows(Feature::KeptData);
-        let name = self
-            .claimable_name(1)
-            .filter(|name| Some(name) == self.claimable_name(2).as_ref());
-        tasks > 1 && !has_one_home && name.is_some_and(|name| view.volume_claim(&name).is_none())
+        let is_claimed =
+            (self.claimable_name(1)).is_some_and(|name| view.volume_claim(&name).is_some());
+        self.is_shared() && !has_one_home && !is_claimed
     }
 
     /// True if it has a home, or gets one with its first task.
@@ -190,7 +196,24 @@ fn claim_warnings(view: &Store, spec: &ServiceSpec) -> Vec<String> {
     bound.filter_map(warning).collect()
 }
 
-/// Describes the data that a new task of the service would not find, as in Swarm.
+/// Warns of the anonymous volumes that a release has kept, and that a spec from elsewhere lacks. A release
+/// shows them in its plan.
+fn dropped<'a>(old: &'a ServiceSpec, spec: &'a ServiceSpec) -> impl Iterator<Item = String> {
+    let is_released = spec.annotations.labels.contains_key(SCOPE);
+    let dropped = old.task.container.mounts.iter().filter(move |mount| {
+        !is_released
+            && kept::is_named_by_release(mount)
+            && kept::mount_at(spec, &mount.target).is_none_or(kept::is_anonymous)
+    });
+    dropped.map(|mount| {
+        format!(
+            "the volume at {} is no longer mounted; its files stay (wsw volume ls --cluster), and `wsw service rollback` returns to them",
+            mount.target
+        )
+    })
+}
+
+/// Describes the data that a new task would not find, as in Swarm, or would share with another replica.
 fn losses(view: &Store, spec: &ServiceSpec) -> Vec<String> {
     let mut all = Vec::new();
     for volume in
@@ -203,6 +226,10 @@ fn losses(view: &Store, spec: &ServiceSpec) -> Vec<String> {
             )),
             None if volume.is_split(view) => all.push(format!(
                 "each node has its own volume {}, so the replicas do not share its files; set the label {SCOPE} to cluster for one volume, or to node to confirm this",
+                volume.name
+            )),
+            None if volume.is_shared() && settings::has_one_home(volume.places()) => all.push(format!(
+                "all replicas run on one node and write to volume {}, as with Compose; a database needs a single replica",
                 volume.name
             )),
             None => {}

@@ -1,6 +1,7 @@
 //! The first step of keeping data: anonymous volumes get names, and a service with data gets the scope
 //! `cluster` and the order `stop-first`.
 
+use super::{Fate, Line, Placed};
 use crate::release::difference;
 use crate::{Store, kept, volumes};
 use std::collections::BTreeMap;
@@ -9,6 +10,7 @@ use wsw_api::host_labels::IMAGE_MOUNT;
 use wsw_api::id::TaskId;
 use wsw_api::object::Service;
 use wsw_api::spec::{MountKind, ServiceMode, ServiceSpec};
+use wsw_api::volume::data::Data;
 use wsw_api::volume::settings::{self, SCOPE};
 
 /// Replicas whose anonymous volumes a service adopts: each adds a branch to the name of the mount.
@@ -42,7 +44,7 @@ pub fn complete(
     if current.is_some_and(|current| difference(current, spec).is_empty()) {
         let warn = |target| {
             format!(
-                "the anonymous volume at {target} lasts only as long as its task; deploy any change of the service to keep it, or set the label {SCOPE}=node"
+                "the anonymous volume at {target} lasts only as long as its task; deploy any change of the service to keep it, or mark it as a cache with the label {SCOPE}=node"
             )
         };
         return targets.iter().map(warn).collect();
@@ -107,6 +109,41 @@ pub fn restore(
         overlaps: (is_complete, is_complete),
     };
     complete(view, spec, &hints, own_volume)
+}
+
+/// Claims the anonymous volumes of a service that a release removes, and that no release has named: they
+/// would be deleted with its tasks. `declared` are the volumes of its image.
+pub fn leave_behind(
+    view: &Store,
+    service: &Service,
+    declared: &[String],
+    own_volume: &dyn Fn(TaskId, &str) -> String,
+    placed: &mut Placed,
+) {
+    if !view.claims_volumes() || service.spec.mode.is_job() {
+        return;
+    }
+    let hints = Hints {
+        image_volumes: Some(declared.to_vec()),
+        ..Hints::default()
+    };
+    for target in anonymous(&service.spec, None, &hints) {
+        for task in volumes::last_users(view, service) {
+            let Some(node) = task.node.filter(|node| view.node(node).is_some()) else {
+                continue;
+            };
+            let name = own_volume(task.id, &target);
+            if view.volume_claim(&name).is_none() {
+                placed.claims.insert(name.clone(), node);
+            }
+            placed.lines.insert(Line {
+                fate: Fate::Left,
+                data: Data::Volume(name),
+                node: Some(node),
+                bytes: None,
+            });
+        }
+    }
 }
 
 /// Returns the targets of the anonymous volumes that are to be kept: those of the spec, then those of its

@@ -76,9 +76,13 @@ impl<'a> Unit<'a> {
             .get_or_init(|| suitable_nodes(view, self.spec))
     }
 
+    /// True if its user has chosen a node by its host name. A constraint with an id may be the client's,
+    /// for another path.
     fn names_a_node(&self) -> bool {
-        let constraints = Constraint::parse_all(&self.spec.task.placement.constraints);
-        constraints.is_ok_and(|all| all.iter().any(Constraint::names_one_node))
+        let texts = self.spec.task.placement.constraints.iter();
+        let own = texts.filter(|text| !text.starts_with(kept::PIN));
+        own.filter_map(|text| Constraint::parse(text).ok())
+            .any(|it| it.names_one_node())
     }
 }
 

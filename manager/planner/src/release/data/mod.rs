@@ -15,7 +15,8 @@ mod place;
 #[cfg(test)]
 mod tests;
 
-pub use complete::{Hints, complete, restore};
+pub use crate::kept::is_named_by_release;
+pub use complete::{Hints, complete, leave_behind, restore};
 pub use locate::questions;
 pub use place::place;
 

@@ -240,6 +240,7 @@ impl Placing<'_> {
         }
         let warnings = &mut self.placed.warnings;
         warnings.extend(claim.and_then(|claim| volumes::obstacle(self.view, claim)));
+        warnings.extend(wait_for_home(self.view, unit, data, location));
         if it.writes && !is_in_use {
             warnings.extend(other_writers(self.view, &self.survey.stack, it));
             for (container, project) in found.iter().flat_map(|found| &found.writers) {
@@ -248,7 +249,7 @@ impl Placing<'_> {
                     .unwrap_or_default();
                 let why = format!("container {container} on {on} still writes to {data}");
                 if *project == self.survey.stack {
-                    return Err(format!("{why}; stop it there with `docker compose stop`"));
+                    return Err(format!("{why}; stop it there with `docker compose down`"));
                 } else if matches!(location, Location::Unclaimed(_)) {
                     return Err(format!(
                         "{why}; stop it, or let both write with `wsw volume claim {} {on}`",
@@ -284,7 +285,11 @@ impl Placing<'_> {
                 let node = claim.map(|claim| claim.node).or(only.copied());
                 let stays = |line: &Line| {
                     line.data.overlaps(data)
-                        && line.node.zip(node).is_none_or(|(new, old)| new == old)
+                        && line.node.zip(node).is_none_or(|(new, old)| {
+                            // A node that has joined again has another ID.
+                            new == old
+                                || (line.fate == Fate::Kept && self.view.node(&old).is_none())
+                        })
                 };
                 if (claim.is_some() || !nodes.is_empty()) && !self.placed.lines.iter().any(stays) {
                     left.push(Line {
@@ -297,6 +302,22 @@ impl Placing<'_> {
             }
         }
         self.placed.lines.extend(left);
+    }
+}
+
+/// Says why the tasks of a unit would wait for the node with their data, and what ends the wait.
+fn wait_for_home(view: &Store, unit: &Unit<'_>, data: &Data, location: Location) -> Option<String> {
+    let node = location.node().filter(|node| view.node(node).is_some())?;
+    let (service, home) = (unit.name(), node_name(view, &node));
+    match location {
+        Location::Claimed(_) if !unit.suitable(view).contains_key(&node) => Some(format!(
+            "service {service} cannot run on {home}, where {data} is; its tasks wait for `wsw volume move {} NODE`",
+            data.name()
+        )),
+        Location::Unclaimable(_) if view.is_down(&node) => Some(format!(
+            "{data} is on {home}, which is down; if that node has joined again, run `wsw node rm --force {node}` and deploy again"
+        )),
+        _ => None,
     }
 }
 

@@ -274,7 +274,7 @@ fn running_container_of_compose_stops_the_release() {
         let mut site = Site::new(&[(2, source, found.clone())]);
         site.refuses(
             vec![service("db", &[source])],
-            &["app-db-1 on n2", "docker compose stop"],
+            &["app-db-1 on n2", "docker compose down"],
         );
     }
 }
@@ -382,4 +382,38 @@ fn first_change_adopts_an_earlier_anonymous_volume() {
     site.deploy(vec![replicas(db, 2)]).unwrap();
     assert_eq!(site.volumes("db", 1), ["earlier"]);
     assert!(site.volumes("db", 2)[0].starts_with("app_db.data0-"));
+}
+
+#[test]
+fn directory_of_the_project_does_not_abandon_a_path() {
+    let mut site = Site::new(&[(2, "/srv/rows", files())]);
+    let mut app = service("app", &["/srv/rows", "/project/data"]);
+    crate::kept::pin(&mut app, node_id(1));
+    site.refuses(vec![app], &["n2, where the service cannot run"]);
+}
+
+#[test]
+fn plan_warns_of_tasks_that_would_wait() {
+    let mut site = Site::new(&[(2, "rows", files()), (3, "/srv/logs", files())]);
+    let logs = service("logs", &["/srv/logs"]);
+    site.deploy(vec![service("db", &["rows"]), logs.clone()])
+        .unwrap();
+    site.world.node_status(3, NodeState::Down);
+    let mut db = on(service("db", &["rows"]), "n1");
+    db.mode = ServiceMode::Replicated { replicas: 0 };
+    site.deploy(vec![db, logs]).unwrap();
+    assert!(site.warns("wsw volume move rows NODE") && site.warns("n3, which is down"));
+}
+
+#[test]
+fn other_commands_warn_before_they_drop_a_kept_volume() {
+    let mut site = Site::new(&[]);
+    let db = service("db", &[""]);
+    site.deploy(vec![db.clone()]).unwrap();
+    let check = crate::control::service_volumes::check_service;
+    let warnings = check(&site.world.store, Some(site.spec("db")), &db).unwrap();
+    assert!(
+        warnings[0].contains("/data0 is no longer mounted"),
+        "{warnings:?}"
+    );
 }

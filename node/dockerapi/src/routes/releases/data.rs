@@ -11,18 +11,21 @@ use axum::body::Body;
 use axum::extract::Request;
 use futures_util::{StreamExt, stream};
 use http::header::CONTENT_TYPE;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
-use wsw_api::NodeId;
 use wsw_api::feature::{Feature, announced};
 use wsw_api::mount::LOCAL_DRIVER;
 use wsw_api::peer_api::Purpose;
+use wsw_api::spec::ServiceSpec;
+use wsw_api::volume::ANONYMOUS;
 use wsw_api::volume::data::{self, Data, Found};
+use wsw_api::{Error, NodeId};
 use wsw_engine_types::release::PlannedData;
-use wsw_planner::release::data::{Answer, Line};
+use wsw_planner::release::data::{Answer, Line, is_named_by_release};
 use wsw_planner::{Store, volumes};
 
 /// Nodes that are asked at a time.
@@ -33,34 +36,87 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 const SIZE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Label of a container with its project, as Compose sets it.
 const PROJECT: &str = "com.docker.compose.project";
+/// The same with its service.
+const SERVICE: &str = "com.docker.compose.service";
 
-/// Asks nodes what they have of some data.
+/// Answer of one node.
+#[derive(Serialize, Deserialize)]
+struct Report {
+    found: Vec<(Data, Found)>,
+    leftovers: Vec<Leftover>,
+}
+
+/// An anonymous volume with files that a container of Compose has. Compose would hand it to the next one.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Leftover {
+    /// Name of its service in a stack.
+    service: String,
+    container: String,
+    volume: String,
+}
+
+impl Leftover {
+    /// Refuses a new service that would start without this volume.
+    pub(super) fn check(
+        &self,
+        view: &Store,
+        node: &NodeId,
+        spec: &ServiceSpec,
+    ) -> Result<(), Error> {
+        let Self {
+            service,
+            container,
+            volume,
+        } = self;
+        let mounts = &spec.task.container.mounts;
+        let is_new = spec.annotations.name == *service && view.service_by_name(service).is_none();
+        if !is_new
+            || !mounts.iter().any(is_named_by_release)
+            || mounts.iter().any(|it| it.source == *volume)
+        {
+            return Ok(());
+        }
+        Err(Error::conflict(format!(
+            "service {service}: container {container} on {} has files in the anonymous volume {volume}; to keep them, mount that as an external volume, or else remove the container there with `docker compose rm`",
+            volumes::node_name(view, node)
+        )))
+    }
+}
+
+/// Asks nodes what they have of some data, and for the leftovers of Compose.
 pub(super) async fn ask(
     call: &Call,
     view: &Store,
     (data, nodes): (BTreeSet<Data>, BTreeSet<NodeId>),
-) -> BTreeMap<NodeId, Answer> {
-    let data = &data;
-    let answers = stream::iter(nodes).map(|id| async move {
-        let level = announced(&view.node(&id)?.description);
-        if level < Feature::KeptData.level() && call.backend.node_id() != Some(id) {
-            return Some((id, Answer::TooOld));
-        }
-        let found = timeout(ANSWER_TIMEOUT, ask_one(call, id, data)).await.ok()?;
-        let failed = |error: &ApiError| tracing::debug!(node = %id, error = error.message, "cannot ask a node for its data");
-        Some((id, Answer::Has(found.inspect_err(failed).ok()?.into_iter().collect())))
+) -> (BTreeMap<NodeId, Answer>, Vec<(NodeId, Leftover)>) {
+    let (data, mut answers, mut leftovers) = (&data, BTreeMap::new(), Vec::new());
+    let (able, old): (Vec<NodeId>, Vec<NodeId>) = nodes.into_iter().partition(|id| {
+        let level = view.node(id).map(|node| announced(&node.description));
+        level.is_none_or(|level| level >= Feature::KeptData.level())
+            || call.backend.node_id() == Some(*id)
     });
-    let answers: Vec<_> = answers.buffer_unordered(MAX_ASKED).collect().await;
-    answers.into_iter().flatten().collect()
+    answers.extend(old.into_iter().map(|id| (id, Answer::TooOld)));
+    let reports = stream::iter(able)
+        .map(|id| async move { (id, timeout(ANSWER_TIMEOUT, ask_one(call, id, data)).await) });
+    let reports: Vec<_> = reports.buffer_unordered(MAX_ASKED).collect().await;
+    for (id, report) in reports {
+        match report {
+            Ok(Ok(report)) => {
+                answers.insert(id, Answer::Has(report.found.into_iter().collect()));
+                leftovers.extend(report.leftovers.into_iter().map(|it| (id, it)));
+            }
+            Ok(Err(error)) => {
+                tracing::debug!(node = %id, error = error.message, "cannot ask a node for its data")
+            }
+            Err(_) => tracing::debug!(node = %id, "a node has not reported its data in time"),
+        }
+    }
+    (answers, leftovers)
 }
 
-async fn ask_one(
-    call: &Call,
-    node: NodeId,
-    data: &BTreeSet<Data>,
-) -> Result<Vec<(Data, Found)>, ApiError> {
+async fn ask_one(call: &Call, node: NodeId, data: &BTreeSet<Data>) -> Result<Report, ApiError> {
     if call.backend.node_id() == Some(node) {
-        return Ok(find(call, data).await);
+        return Ok(report(call, data).await);
     }
     let body = Body::from(serde_json::json!(data).to_string());
     let request = Request::post(DATA)
@@ -75,12 +131,42 @@ pub async fn of_node(mut call: Call) -> Response {
     let body = call.bytes(super::MAX_RELEASE_BYTES).await?;
     let data = serde_json::from_slice(&body);
     let data = data.map_err(|error| ApiError::invalid(format!("invalid JSON: {error}")))?;
-    call::ok(&find(&call, &data).await)
+    call::ok(&report(&call, &data).await)
+}
+
+async fn report(call: &Call, asked: &BTreeSet<Data>) -> Report {
+    call.backend.containers_adopted().await;
+    call.backend.ask_volume_plugins().await;
+    Report {
+        found: find(call, asked).await,
+        leftovers: leftovers(call).await,
+    }
+}
+
+async fn leftovers(call: &Call) -> Vec<Leftover> {
+    let mut all = Vec::new();
+    for volume in call.backend.volumes() {
+        let mut users = volume
+            .users
+            .iter()
+            .filter(|_| volume.labels.contains_key(ANONYMOUS));
+        let leftover = users.find_map(|id| {
+            let task = call.backend.task(*id)?;
+            let labels = &task.template.as_ref()?.spec.container.labels;
+            Some(Leftover {
+                service: format!("{}_{}", labels.get(PROJECT)?, labels.get(SERVICE)?),
+                container: task.standalone.as_ref()?.name.clone(),
+                volume: volume.name.clone(),
+            })
+        });
+        if leftover.is_some() && has_files(volume.mountpoint).await == Some(true) {
+            all.extend(leftover);
+        }
+    }
+    all
 }
 
 async fn find(call: &Call, asked: &BTreeSet<Data>) -> Vec<(Data, Found)> {
-    call.backend.containers_adopted().await;
-    call.backend.ask_volume_plugins().await;
     let tasks = call.backend.tasks();
     let running = tasks
         .iter()

@@ -143,8 +143,31 @@ impl Trial {
         };
         let mut specs: Vec<_> = wanted.values_mut().filter_map(|it| it.0.as_mut()).collect();
         let questions = kept::questions(view, &survey, specs.iter().map(|spec| &**spec));
-        survey.answers = data::ask(call, view, questions).await;
-        let placed = kept::place(view, &survey, &mut specs)?;
+        let (answers, leftovers) = data::ask(call, view, questions).await;
+        survey.answers = answers;
+        for (node, leftover) in &leftovers {
+            specs
+                .iter()
+                .try_for_each(|spec| leftover.check(view, node, spec))?;
+        }
+        let mut placed = kept::place(view, &survey, &mut specs)?;
+        for service in view
+            .services()
+            .filter(|it| matches!(wanted.get(it.name()), Some((None, _))))
+        {
+            let declared = call
+                .backend
+                .image_volumes(&service.spec.task.container.image, None)
+                .await;
+            let own_volume = |task, target: &str| call.backend.own_volume(task, target);
+            kept::leave_behind(
+                view,
+                service,
+                &declared.unwrap_or_default(),
+                &own_volume,
+                &mut placed,
+            );
+        }
         for (name, node) in placed.claims {
             self.write(call, copy, Write::ClaimVolume { name, node })?;
         }
@@ -198,7 +221,12 @@ impl Trial {
                 "Scope: services need a network of the swarm",
             ));
         }
-        networks::check_new(call, &spec).await?;
+        networks::check_new(call, &spec).await.map_err(|mut error| {
+            if error.status == http::StatusCode::CONFLICT {
+                error.message += "; if it is that of Compose, run `docker compose down`, after you have named the anonymous volumes that you need as external ones";
+            }
+            error
+        })?;
         self.note("network", &name, "create", Vec::new());
         self.write(
             call,
