@@ -193,7 +193,7 @@ fn an_outdated_data_root_catches_up() {
     assert!(
         managers.nodes[restored]
             .log()
-            .contains("this manager's data is older than what it had before")
+            .contains("this manager's data is a copy")
     );
     managers.wait_settled(restored, 3);
     assert_eq!(

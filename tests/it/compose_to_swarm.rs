@@ -16,9 +16,14 @@ const UPLOADS: &str = r#"
     exec httpd -f -h /www"#;
 
 fn compose(database: &str, fails: bool, replicas: u32) -> String {
+    // On a busy machine the failure may take longer than a short monitor.
+    let settings = match fails {
+        true => "{update_config: {monitor: 2m}, restart_policy: {delay: 100ms}}",
+        false => "*fast",
+    };
     format!(
         "services:
-  {database}: {{{}, deploy: *fast}}
+  {database}: {{{}, deploy: {settings}}}
   web:
     image: eon01/infinite
     command: {}

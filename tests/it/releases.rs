@@ -94,6 +94,8 @@ fn same_table(node: &Node, recorded: &ReleaseOutput, command: &str, only: bool) 
         for row in &mut rows {
             // Columns that change with time.
             row.retain(|column| !column.ends_with(" ago"));
+            // A kept task that starts before its node has a leader shows that as a problem.
+            row.retain(|column| column != "degraded");
             if AUTOMATED
                 .iter()
                 .any(|name| row.get(1).is_some_and(|found| found == name))

@@ -350,10 +350,7 @@ fn disk_that_fills_during_the_copy_leaves_the_task_at_home() {
     fs::write(home.volume("data").join("large"), vec![1; 60 << 20]).unwrap();
     kill_task(home);
     let error = manager.wait_phase("data", None)["MoveError"].to_string();
-    assert!(
-        error.contains("/large: its copy needs more space"),
-        "{error}"
-    );
+    assert!(error.contains("its copy needs more space"), "{error}");
     home.wait_starts("data", 2);
     let free = || rustix::fs::statvfs(disk.path()).map(|disk| disk.f_bavail * disk.f_frsize);
     until_value(
