@@ -149,9 +149,12 @@ mod tests {
     /// search elsewhere.
     const fn first_seed(bug: Bug) -> u64 {
         match bug {
-            Bug::AcknowledgesEarly => 2,
-            Bug::HearsOldLeader | Bug::LosesNames => 4,
-            Bug::RestoredUnheard | Bug::VotesUnsynced => 5,
+            Bug::AcknowledgesEarly | Bug::LosesSynced => 2,
+            Bug::StartsRemoved => 3,
+            Bug::LosesNames => 4,
+            Bug::VotesUnsynced => 7,
+            Bug::HearsOldLeader => 8,
+            Bug::RestoredUnheard => 31,
             _ => 1,
         }
     }

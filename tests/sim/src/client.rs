@@ -105,6 +105,7 @@ async fn create(common: &Common, history: &History, name: String, has_volume: bo
         let is_unclaimed = common.bug == Some(Bug::UnclaimedVolumes);
         let scope = if is_unclaimed { "node" } else { "cluster" };
         spec.task.container.mounts = vec![crate::volumes::mount(scope)];
+        common.checks.writers.ask_for(&[&spec]);
     }
     history.note(&name, |record| record.created = Some(Fate::Open));
     let fate = ask(

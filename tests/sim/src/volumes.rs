@@ -306,8 +306,18 @@ impl Volumes {
         self.copies.remove(name).is_some()
     }
 
+    /// Records that a user gives up a volume that was never claimed, such as one of Compose. The swarm
+    /// promises nothing for it: as in Docker `volume prune --all` removes it, and it leaves with its node.
+    pub fn give_up_unclaimed(&self, name: &str, checks: &Checks) {
+        let shared = &mut *checks.volumes.0.lock();
+        let unclaimed = self.copies.get(name).filter(|copy| copy.id.is_none());
+        if unclaimed.is_some_and(|copy| shared.newest.get(name) == Some(&copy.data)) {
+            shared.choose(name, None);
+        }
+    }
+
     /// `volume prune --all` for a volume that no task uses.
-    pub fn prune(&mut self, name: &str, bug: Option<Bug>) {
+    pub fn prune(&mut self, name: &str, bug: Option<Bug>, checks: &Checks) {
         let volume = Volume {
             name: name.to_owned(),
             created: Default::default(),
@@ -322,6 +332,7 @@ impl Volumes {
             },
         };
         if volume.is_prunable() {
+            self.give_up_unclaimed(name, checks);
             self.copies.remove(name);
         }
     }

@@ -287,7 +287,10 @@ impl Operator {
     }
 
     fn remove_node(&mut self) -> Answer {
-        let id = self.node();
+        let host = self.host();
+        let Swarm { hosts, checks, .. } = &self.swarm;
+        let (id, volumes) = (hosts[host].node(), &hosts[host].tasks.volumes);
+        (volumes.names()).for_each(|name| volumes.give_up_unclaimed(name, checks));
         self.swarm.write(Write::RemoveNode { id, force: true })
     }
 
@@ -320,7 +323,9 @@ impl Operator {
         let mut unused: Vec<String> = tasks.volumes.names().cloned().collect();
         unused.retain(|name| !tasks.is_mounted(name));
         for name in unused {
-            tasks.volumes.prune(&name, self.swarm.bug);
+            tasks
+                .volumes
+                .prune(&name, self.swarm.bug, &self.swarm.checks);
         }
         Ok(())
     }
@@ -367,6 +372,8 @@ impl Operator {
             node: swarm.hosts[host].node(),
         })?;
         swarm.hosts[host].tasks.volumes.choose(&name, &swarm.checks);
+        // An earlier backup would lead the tasks back to the old copy, as docs/backup.md warns.
+        self.backup = None;
         Ok(())
     }
 
