@@ -214,9 +214,11 @@ impl Tasks {
         if is_complete {
             self.executor.set_dialer(Arc::clone(&self.context.dialer));
         }
-        if frame.complete && frame.tasks.iter().any(|task| self.is_ahead_of(task)) {
-            // The swarm was restored from a backup, and lacks statuses that it has confirmed before.
-            self.board.requeue(frame.tasks.iter().map(|task| task.id));
+        if frame.complete {
+            // A swarm that was restored from a backup lacks statuses that it has confirmed before.
+            let ahead = frame.tasks.iter().filter(|task| self.is_ahead_of(task));
+            let ids: Vec<TaskId> = ahead.map(|task| task.id).collect();
+            self.board.requeue(ids);
         }
         let mut change = self.set.apply(frame);
         // Stops come first: a task that starts has to see those that it must wait for.
