@@ -76,15 +76,7 @@ impl Store {
             Change::NodeDescription { id, description } => {
                 self.change_node(id, touched, |node| node.description = description.clone())
             }
-            Change::RemoveNode(id) => {
-                touched.nodes.insert(*id);
-                self.detach_containers_on(id, touched);
-                self.set_strays(*id, &[], touched);
-                self.remove_node(id);
-                self.sessions.remove(id);
-                self.receipts.remove(id);
-                self.forget_failures_on(id);
-            }
+            Change::RemoveNode(id) => self.forget_node(id, touched),
             Change::NodeSession { id, session } => self.set_session(*id, *session),
             Change::PutTemplate(template) => {
                 loose.insert((template.service, template.version));
@@ -180,6 +172,17 @@ impl Store {
                 self.releases.remove(&(stack.clone(), *number));
             }
         }
+    }
+
+    /// Removes a node and everything that it has reported.
+    fn forget_node(&mut self, id: &NodeId, touched: &mut ChangeSet) {
+        touched.nodes.insert(*id);
+        self.detach_containers_on(id, touched);
+        self.set_strays(*id, &[], touched);
+        self.remove_node(id);
+        self.sessions.remove(id);
+        self.receipts.remove(id);
+        self.forget_failures_on(id);
     }
 
     fn set_update_status(
