@@ -14,7 +14,7 @@ use commands::{COMMANDS, Command, FAULTS};
 use operator::Operator;
 use wsw_test_support::corrupt::Mutator;
 
-/// The first commands of this seed rename services, and prune after a node has left.
+/// The first commands of this seed give services new names, and prune after a node has left.
 const SEED: u64 = 28_041;
 /// Commands in one swarm.
 const LENGTH: u64 = 50;
