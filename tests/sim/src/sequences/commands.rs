@@ -337,7 +337,9 @@ impl Operator {
         self.swarm.write(Write::MoveVolume { name, node, force })
     }
 
+    /// Work on a volume ends too soon for a later command to meet it, so this one asks for a move first.
     fn cancel(&mut self) -> Answer {
+        drop(self.move_volume());
         let name = self.volume();
         self.swarm.write(Write::CancelVolume { name })
     }
