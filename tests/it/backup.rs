@@ -245,8 +245,9 @@ fn a_copy_of_the_leader_loses_no_write() {
 
 #[test]
 fn a_manager_that_differs_says_what_it_drops() {
-    let mut managers = Managers::of(2);
-    let follower = 1 - managers.leader(0);
+    // With three, the leader keeps its office while the follower is away.
+    let mut managers = Managers::of(3);
+    let follower = managers.others(managers.leader(0))[0];
     let node = &mut managers.nodes[follower];
     node.line("kv set shop orders 1").ok();
     assert_eq!(node.terminate(), Some(0));

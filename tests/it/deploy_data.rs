@@ -82,10 +82,9 @@ fn successors_never_write_beside_a_stopping_task(kind: Kind) {
     wait_turns(&rows, "ab");
 
     // The rollback of a failed rename brings the removed service back.
-    project.compose(&file(
-        "third",
-        &format!("{}, deploy: *fast", kind.failing()),
-    ));
+    // On a busy machine the failure may take longer than a short monitor.
+    let patient = "deploy: {update_config: {monitor: 2m}, restart_policy: {delay: 100ms}}";
+    project.compose(&file("third", &format!("{}, {patient}", kind.failing())));
     assert!(project.deploy(node).failed().contains("was rolled back"));
     node.wait_running("app_postgres", 1);
 
