@@ -1,6 +1,6 @@
 //! Tasks of this node: their assignments, drivers and file.
 //!
-//! Owns: the reaction to a changed assignment and a stopped driver. `start` starts the drivers.
+//! Owns: the reaction to a changed assignment. `start` starts the drivers, `removal` cleans up after them.
 //! Invariants: stops are passed to the drivers immediately, starts once the assignment is on disk.
 //! A task is started once, even if it is assigned repeatedly, and an exited task is never started
 //! again, not even after a restart of the daemon, except by `offline`. A removed task is forgotten (row, record and log)
@@ -9,12 +9,14 @@
 
 mod leave;
 mod offline;
+mod removal;
 mod start;
+
+pub use removal::Removal;
 
 use crate::board::Board;
 use crate::call_limits::CallLimits;
 use crate::disk::{Disk, WriteResult};
-use crate::logs::paths::log_path;
 use crate::session::SentStatuses;
 use crate::set::{Set, TaskEntry};
 use crate::step::Target;
@@ -23,14 +25,14 @@ use crate::writers::Writers;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use wsw_api::session::{AssignedTask, Assignments};
 use wsw_api::{DesiredState, NodeId, TaskId, TaskState, TaskStatus};
 use wsw_ingress::Networks;
 use wsw_ingress::ports;
 use wsw_ingress::relay::Relay;
-use wsw_runtime::{AdoptedTask, Controller, Executor, ServiceDialer};
+use wsw_runtime::{AdoptedTask, Executor, ServiceDialer};
 
 /// Identity of this node and its shared services.
 #[derive(Clone)]
@@ -83,14 +85,6 @@ pub struct Tasks {
     outage: Option<offline::Outage>,
     /// Kept tasks have what they need from the disk, although no leader has sent anything yet.
     has_stored_dependencies: bool,
-}
-
-/// Request of a user to remove an exited container.
-#[derive(Debug)]
-pub struct Removal {
-    /// Also remove the volumes that were created for it alone.
-    pub volumes: bool,
-    pub done: oneshot::Sender<()>,
 }
 
 impl Tasks {
@@ -148,39 +142,6 @@ impl Tasks {
             outage: None,
             has_stored_dependencies: false,
         }
-    }
-
-    /// Releases a bundle without a driver. With `stays` the exited container remains with its files
-    /// and volumes.
-    fn reap(&mut self, task: TaskId, controller: Arc<dyn Controller>, stays: bool) {
-        let (limits, executor) = (Arc::clone(&self.limits), Arc::clone(&self.executor));
-        let access = self.writers.add_unknown(task);
-        self.reapers.spawn(async move {
-            limits.release(task, &*controller, stays).await;
-            drop(access);
-            if !stays {
-                executor.forget(task, true).await;
-            }
-        });
-    }
-
-    /// Removes the files of an exited task, releases its volumes and notifies the waiting callers.
-    fn discard(&mut self, task: TaskId, removals: Vec<Removal>) {
-        while self.reapers.try_join_next().is_some() {}
-        let executor = Arc::clone(&self.executor);
-        self.reapers.spawn(async move {
-            if let Err(error) = executor.discard(task).await {
-                tracing::warn!(%task, %error, "cannot remove the files of an exited task");
-            }
-            // Volumes created for the task alone are removed with its history, or on request of a
-            // user.
-            let with_own = removals.is_empty() || removals.iter().any(|removal| removal.volumes);
-            executor.forget(task, with_own).await;
-            for removal in removals {
-                // The caller may have stopped waiting.
-                let _ = removal.done.send(());
-            }
-        });
     }
 
     /// Applies a set of assignments or an incremental change. Returns true when published ports
@@ -354,33 +315,6 @@ impl Tasks {
         self.disk.batch().record.tasks.extend(stored);
     }
 
-    /// Removes an exited container on request of a user. `removal.done` is notified once its files
-    /// are deleted and its volumes are free.
-    pub fn remove_container(&mut self, id: TaskId, removal: Removal) {
-        if !self.targets.contains_key(&id) {
-            self.remove_container_now(id, vec![removal]);
-        } else if self
-            .board
-            .get(id)
-            .is_some_and(|row| !row.status.state.is_live())
-        {
-            // The driver releases the resources as soon as the exit status is on disk, even if the
-            // leader has not received it.
-            self.removals.entry(id).or_default().push(removal);
-            self.store(id);
-            self.disk.batch().release.push(id);
-            self.start_write();
-        }
-    }
-
-    fn remove_container_now(&mut self, id: TaskId, removals: Vec<Removal>) {
-        if self.board.remove_container(id) {
-            self.discard(id, removals);
-            self.store(id);
-            self.start_write();
-        }
-    }
-
     /// Waits for the next completed operation; pending for ever while there is none.
     pub async fn next_completion(&mut self) -> Completion {
         let Self {
@@ -394,56 +328,6 @@ impl Tasks {
             id = next_finished(drivers) => Completion::Driver(id),
             id = next_finished(read) => Completion::LogReaders(id),
         }
-    }
-
-    /// Cleans up after a driver that has stopped.
-    pub fn driver_done(&mut self, id: TaskId) {
-        self.targets.remove(&id);
-        self.board.controllers.take(id);
-        self.board.execs.forget(id);
-        while self.reapers.try_join_next().is_some() {}
-        if let Some(removals) = self.removals.remove(&id) {
-            self.remove_container_now(id, removals);
-        }
-        self.forget_after_reading(id);
-        self.start_write();
-    }
-
-    /// Forgets an exited and removed task once all followers of its log have received the last line.
-    fn forget_after_reading(&mut self, id: TaskId) {
-        let Some(entry) = self.set.tasks.get(&id).filter(|entry| entry.removed) else {
-            return;
-        };
-        if self.board.holds.announce_removal(id, entry.task.service) {
-            let board = Arc::clone(&self.board);
-            self.read.spawn(async move {
-                board.holds.released(id).await;
-                id
-            });
-        } else {
-            self.forget(id);
-        }
-    }
-
-    /// Forgets a removed task whose log has been read.
-    pub fn log_readers_done(&mut self, id: TaskId) {
-        if !self.targets.contains_key(&id)
-            && self.set.tasks.get(&id).is_some_and(|entry| entry.removed)
-        {
-            self.forget(id);
-            self.start_write();
-        }
-    }
-
-    fn forget(&mut self, id: TaskId) {
-        self.discard(id, Vec::new());
-        self.set.forget(id);
-        self.board.forget(id);
-        let log = log_path(&self.context.logs, id);
-        let batch = self.disk.batch();
-        // The record may also contain the task itself: deletions are applied last.
-        batch.record.forgotten.push(id);
-        batch.delete.push(log);
     }
 
     /// Starts writing the collected changes, unless a write is in progress; its completion calls
@@ -470,11 +354,6 @@ impl Tasks {
             .tasks
             .get(&id)
             .and_then(|entry| stored(&self.board, entry))
-    }
-
-    /// Waits for removals in progress.
-    pub async fn reaped(&mut self) {
-        while self.reapers.join_next().await.is_some() {}
     }
 }
 
