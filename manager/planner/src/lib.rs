@@ -32,6 +32,7 @@ mod fixture;
 #[cfg(test)]
 mod garbage;
 pub mod gateway;
+mod handover;
 mod kept;
 pub mod keyvalue;
 pub mod membership;

@@ -7,7 +7,7 @@ use crate::plan::standing::has_failed;
 use crate::plan::write_job;
 use crate::refusal::{Code, invalid, out_of_sequence, refuse};
 use crate::revision::{self, next_version, ports, rollback_status, template};
-use crate::{Mint, Store, kept};
+use crate::{Mint, Store, handover, kept};
 use std::mem::discriminant;
 use std::sync::Arc;
 use wsw_api::control::Rollback;
@@ -180,6 +180,7 @@ pub(super) fn update(
     if old.meta.version != version {
         return Err(out_of_sequence());
     }
+    handover::check_start(view, &old.spec, &service.spec)?;
     // Each update of a job without a schedule runs it again, even one without a change.
     write_job(view, Some(old), &mut service, now);
     let rescale = scale::after_update(view, old, &service.spec, intent, now);

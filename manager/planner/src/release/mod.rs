@@ -9,7 +9,6 @@
 
 pub mod data;
 mod difference;
-mod handover;
 mod history;
 mod preview;
 #[cfg(test)]
@@ -21,10 +20,10 @@ pub use preview::{begin, next_number, review, successions, try_out};
 pub(crate) use writes::{Action, carry_out};
 
 use crate::control::release::changed;
+use crate::handover::Handover;
 use crate::plan::standing::{Standing, last_failure, standing};
 use crate::store::StoredRelease;
 use crate::{Store, kept};
-use handover::Handover;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::automation::{Automation, Condition};

@@ -1,8 +1,8 @@
 //! A release before it begins: its trial on a copy of the state, and the writes that store it.
 
-use super::handover::Handover;
 use super::{dependencies, writes};
 use crate::control::{self, release};
+use crate::handover::Handover;
 use crate::{Mint, Store};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -214,6 +214,29 @@ fn handover_against_a_dependency_names_the_way() {
 }
 
 #[test]
+fn stopped_service_does_not_start_beside_its_successor() {
+    let mut world = deployed(vec![service("db", &["rows"])]);
+    let id = world.store.service_by_name("app_db").unwrap().id;
+    let running = world.store.service(&id).unwrap().spec.clone();
+    world.update(id, |spec| {
+        let labels = &mut spec.annotations.labels;
+        labels.insert(wsw_api::service_labels::STOPPED.into(), "true".into());
+    });
+    world.settle();
+    begin(&mut world, vec![service("postgres", &["rows"])]).unwrap();
+    let start = Write::UpdateService {
+        id,
+        version: world.store.service(&id).unwrap().meta.version,
+        spec: Box::new((*running).clone()),
+        rollback: Rollback::No,
+        is_scaling: false,
+    };
+    let error = world.write(start).unwrap_err().message;
+    assert!(error.contains("this service and app_postgres"), "{error}");
+    assert_eq!(finish(&mut world, false), State::Complete);
+}
+
+#[test]
 fn service_without_shared_data_is_removed_last() {
     let mut world = deployed(vec![service("old", &["old"])]);
     let id = world.store.service_by_name("app_old").unwrap().id;

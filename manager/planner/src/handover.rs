@@ -5,13 +5,14 @@
 
 use crate::{Store, kept};
 use std::sync::Arc;
-use wsw_api::release::{Part, Step};
+use wsw_api::error::{Error, Result};
+use wsw_api::release::{Part, State, Step};
 use wsw_api::service_labels::is_stopped;
 use wsw_api::spec::ServiceSpec;
 use wsw_api::volume::data::{self, Data, Use};
 
 /// The services that still write to data which they will not have at the end.
-pub(super) struct Handover<'a> {
+pub(crate) struct Handover<'a> {
     givers: Vec<Giver<'a>>,
     /// Each service that is still to be written, with the data that it has now and the data that it gets.
     takers: Vec<(&'a str, Vec<Use>, Vec<Use>)>,
@@ -23,13 +24,28 @@ struct Giver<'a> {
     given: Vec<Use>,
 }
 
+impl Giver<'_> {
+    /// True if a service that has `had` so far waits for this part of the data. Services that stay and
+    /// have shared it before do not wait for each other.
+    fn holds_up(&self, had: &[Use], data: &Data) -> bool {
+        self.is_removed || !had.iter().any(|own| own.data.overlaps(data))
+    }
+}
+
 fn uses(spec: Option<&Arc<ServiceSpec>>) -> Vec<Use> {
     spec.map(|spec| kept::uses(spec)).unwrap_or_default()
 }
 
+/// Returns what a service writes to now, and not at the end.
+fn given(had: &[Use], gets: &[Use]) -> Vec<Use> {
+    let is_kept = |it: &Use| (gets.iter()).any(|own| own.writes && own.data.overlaps(&it.data));
+    let given = had.iter().filter(|it| it.writes && !is_kept(it));
+    given.cloned().collect()
+}
+
 impl<'a> Handover<'a> {
     /// Looks at the services of a release; with `is_back`, at those of its rollback.
-    pub(super) fn new(
+    pub(crate) fn new(
         view: &Store,
         parts: impl IntoIterator<Item = &'a Arc<Part>>,
         is_back: bool,
@@ -46,13 +62,7 @@ impl<'a> Handover<'a> {
                 _ => continue,
             };
             let (had, gets) = (uses(from), uses(to));
-            let is_given = |it: &&Use| {
-                it.writes
-                    && !gets
-                        .iter()
-                        .any(|own| own.writes && own.data.overlaps(&it.data))
-            };
-            let given: Vec<Use> = had.iter().filter(is_given).cloned().collect();
+            let given = given(&had, &gets);
             let may_start =
                 !is_written && current.is_some_and(|it| !is_stopped(&it.annotations.labels));
             if !given.is_empty() && (may_start || has_writer(view, &part.name, &given)) {
@@ -69,31 +79,67 @@ impl<'a> Handover<'a> {
         Self { givers, takers }
     }
 
-    /// Returns each service that has to wait, with a service that it waits for and their data. Services
-    /// that stay and have shared the data before do not wait for each other.
-    pub(super) fn waits(&self) -> impl Iterator<Item = (&'a str, &'a Part, &Data)> {
+    /// Returns each service that has to wait, with a service that it waits for and their data.
+    pub(crate) fn waits(&self) -> impl Iterator<Item = (&'a str, &'a Part, &Data)> {
         self.givers.iter().flat_map(|giver| {
             let others = self
                 .takers
                 .iter()
                 .filter(|(name, ..)| *name != giver.part.name);
             others.filter_map(|(name, had, gets)| {
-                let is_new = |data: &&Data| !had.iter().any(|own| own.data.overlaps(data));
                 let mut taken = data::contested(gets, &giver.given);
                 Some((
                     *name,
                     giver.part,
-                    taken.find(|data| giver.is_removed || is_new(data))?,
+                    taken.find(|data| giver.holds_up(had, data))?,
                 ))
             })
         })
     }
 
     /// Returns the services that one has to wait for.
-    pub(super) fn givers(&self, taker: &str) -> impl Iterator<Item = (&'a Part, &Data)> {
+    pub(crate) fn givers(&self, taker: &str) -> impl Iterator<Item = (&'a Part, &Data)> {
         let own = self.waits().filter(move |(name, ..)| *name == taker);
         own.map(|(_, giver, data)| (giver, data))
     }
+}
+
+/// Refuses to start a stopped service while a release hands its data over, to it or from it: the release
+/// has not ordered it with the other service.
+pub(crate) fn check_start(view: &Store, old: &ServiceSpec, new: &Arc<ServiceSpec>) -> Result<()> {
+    if !is_stopped(&old.annotations.labels) || is_stopped(&new.annotations.labels) {
+        return Ok(());
+    }
+    let (name, wanted) = (&new.annotations.name, uses(Some(new)));
+    for release in view.releases().filter(|it| it.head.state.is_in_progress()) {
+        let (head, parts) = (&release.head, &release.parts);
+        let Some(own) = parts.get(name) else { continue };
+        let is_back = head.state == State::RollingBack;
+        let at =
+            |part: &Part, is_old| uses(if is_old { &part.before } else { &part.spec }.as_ref());
+        let lost = given(&wanted, &at(own, is_back));
+        let taker = parts.values().find_map(|part| {
+            let data = data::contested(&at(part, is_back), &lost).next()?.clone();
+            Some((&part.name, data))
+        });
+        let had = at(own, !is_back);
+        let givers = Handover::new(view, parts.values(), is_back).givers;
+        let giver = givers
+            .iter()
+            .filter(|it| it.part.name != *name)
+            .find_map(|giver| {
+                let mut taken = data::contested(&wanted, &giver.given);
+                let data = taken.find(|data| giver.holds_up(&had, data))?;
+                Some((&giver.part.name, data.clone()))
+            });
+        if let Some((other, data)) = taker.or(giver) {
+            return Err(Error::conflict(format!(
+                "release {} of stack {} is handing {data} over between this service and {other}; wait for it to end",
+                head.number, head.stack
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// True if a task of a service with this name, even a removed one, can write to some of the data. A node
