@@ -259,6 +259,10 @@ pub struct AssignedTask {
     /// Follows the labels of its service, so the task is sent again when they change.
     #[serde(default, skip_serializing_if = "Offline::is_replace")]
     pub offline: Offline,
+    /// It has run on a claimed volume. A node that does not know it has forgotten it, and must not start
+    /// it again: the swarm was restored from a backup, and the volume may have another home by now.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_run: bool,
 }
 
 /// Nodes with tasks of a service that publishes ports.

@@ -23,14 +23,11 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use std::io::{self, Read};
 use std::path::Path;
-use wsw_api::entry::{Change, MAX_ROWS};
-use wsw_api::id::{NodeId, TaskId};
 use wsw_api::object::ManagerStatus;
 use wsw_api::spec::NodeRole;
-use wsw_api::task::{DesiredState, TaskState, TaskStatus};
 use wsw_api::unlock::UnlockKey;
 use wsw_api::{Error, Result};
-use wsw_planner::Store;
+use wsw_planner::{Store, restore};
 
 /// Name of the snapshot in the archive.
 const STATE: &str = "state.snapshot";
@@ -136,7 +133,7 @@ impl Backup {
         let first = |store: &Store, raft_id| {
             let addr = addr.clone();
             let mut entry = first_entry(store, node, ManagerStatus { raft_id, addr })?;
-            entry.changes.extend(end_tasks(store, node));
+            entry.changes.extend(restore::first_changes(store, node));
             Ok(entry)
         };
         let directory = config.data_root.join(RAFT);
@@ -166,28 +163,6 @@ fn renew(identity: &mut Identity, store: &Store) -> io::Result<()> {
     identity.certificate = sign().map_err(io::Error::other)?;
     identity.root.clone_from(&cluster.root_ca);
     Ok(())
-}
-
-/// Ends the tasks that the manager's own node ran at the time of the backup.
-fn end_tasks(store: &Store, node: NodeId) -> Vec<Change> {
-    let live = (store.tasks_on_node(&node)).filter(|task| task.status.state.is_live());
-    let live: Vec<TaskId> = live.map(|task| task.id).collect();
-    let message = "its node was restored from a backup";
-    let status = TaskStatus::new(TaskState::Orphaned, store.time(), message);
-    let end = |tasks: &[TaskId]| {
-        let (status, desired) = (status.clone(), DesiredState::Shutdown);
-        [
-            Change::Judge {
-                status,
-                tasks: tasks.to_vec(),
-            },
-            Change::SetDesired {
-                desired,
-                tasks: tasks.to_vec(),
-            },
-        ]
-    };
-    live.chunks(MAX_ROWS).flat_map(end).collect()
 }
 
 impl Manager {

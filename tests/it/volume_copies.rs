@@ -135,6 +135,30 @@ fn volume_moves_back_over_an_older_copy() {
 }
 
 #[test]
+fn restored_swarm_waits_for_the_node_that_was_made_the_home() {
+    let cluster = Workload::Wasm.database(&[]);
+    let (manager, [home, other]) = (&cluster.manager, &cluster.workers[..]) else {
+        unreachable!()
+    };
+    // No node is down while one is frozen.
+    cluster.set_heartbeat("1m");
+    let file = manager.directory().join("swarm.backup");
+    let file = file.to_str().unwrap();
+    manager.wsw(&["swarm", "backup", file]).ok();
+    let claim = format!("volume claim data {}", other.id());
+    manager.line(&format!("{claim} --force")).ok();
+    other.wait_starts("data", 1);
+
+    other.hold(true);
+    manager.line("swarm leave --force").ok();
+    manager.wsw(&["swarm", "restore", file]).ok();
+    manager.wait_reason("db", "has not said yet whether it has a newer copy");
+    other.hold(false);
+    manager.wait_reason("db", &format!("newer copy: use it with `wsw {claim}`"));
+    home.wait_starts("data", 1);
+}
+
+#[test]
 fn own_copies_leave_room_for_the_task() {
     require!(Root, Program("restic"));
     let disk = SmallDisk::mount();

@@ -42,6 +42,7 @@ pub mod plan;
 mod properties;
 mod refusal;
 pub mod release;
+pub mod restore;
 mod revision;
 pub mod store;
 pub mod strays;

@@ -20,9 +20,9 @@ pub fn best(view: &Store, claim: &VolumeClaim) -> Option<(NodeId, Kinship)> {
     Some((node, kinship))
 }
 
-/// True if a node has a newer copy than the claim names.
+/// True if a node has a newer copy than the claim names, or may have one that it has not reported yet.
 pub fn is_outdated(view: &Store, claim: &VolumeClaim) -> bool {
-    matches!(best(view, claim), Some((_, Kinship::Newer)))
+    !view.awaited_nodes().is_empty() || matches!(best(view, claim), Some((_, Kinship::Newer)))
 }
 
 /// Describes a stray copy, and the command that takes it. That names the node's ID, because a node that

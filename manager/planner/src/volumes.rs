@@ -236,6 +236,11 @@ pub(crate) fn awaits_move(view: &Store, task: &Task) -> bool {
     })
 }
 
+/// True if a task mounts a claimed volume.
+pub(crate) fn has_claims(view: &Store, task: &Task) -> bool {
+    Mounted::of_task(view, task).is_some_and(|mounted| mounted.claims(task.slot).next().is_some())
+}
+
 /// True if a volume of the task has its home on another node now, or is about to, or if the task would
 /// start on an outdated copy.
 pub fn is_displaced(view: &Store, task: &Task) -> bool {
@@ -271,6 +276,14 @@ pub fn node_name(view: &Store, id: &NodeId) -> String {
     (hostname.filter(|name| !name.is_empty()).cloned()).unwrap_or_else(|| id.to_string())
 }
 
+/// Returns the reason why a restored swarm cannot tell yet where a volume is.
+pub(crate) fn awaited(view: &Store, name: &str) -> Option<String> {
+    let node = node_name(view, view.awaited_nodes().get_min()?);
+    Some(format!(
+        "the swarm was restored, and {node} has not said yet whether it has a newer copy of volume {name}"
+    ))
+}
+
 /// Returns the reason why no task can start on a volume's home.
 pub fn obstacle(view: &Store, claim: &VolumeClaim) -> Option<String> {
     let (name, home) = (&claim.name, node_name(view, &claim.node));
@@ -284,6 +297,9 @@ pub fn obstacle(view: &Store, claim: &VolumeClaim) -> Option<String> {
     if let Some(newer @ (_, Kinship::Newer)) = stray {
         let offer = strays::offer(view, name, newer);
         return Some(format!("the claim of volume {name} is outdated; {offer}"));
+    }
+    if let Some(why) = awaited(view, name) {
+        return Some(why);
     }
     let node = view.node(&claim.node);
     let why = match node.map(|node| (node.status.state, node.spec.availability)) {

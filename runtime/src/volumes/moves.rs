@@ -332,7 +332,9 @@ impl Volumes {
     /// Puts a received copy in place, once the claim names it.
     pub(super) fn arrive(&self, state: &mut State, claim: &VolumeClaim) -> Result<()> {
         let name = &claim.name;
-        if !disk::is_received(&self.directory, claim.copy) {
+        // `volume claim` after a failed move gives a volume the stamp that the move's copy has.
+        let is_here = (state.volumes.get(name)).is_some_and(|meta| meta.copy == Some(claim.copy));
+        if is_here || !disk::is_received(&self.directory, claim.copy) {
             return Ok(());
         }
         if state.volumes.contains_key(name) {

@@ -146,10 +146,14 @@ impl Tasks {
                     self.templates[&(task.service, task.template)].clone(),
                 )
             };
+            let is_forgotten = task.has_run && !self.here.contains_key(&task.id);
             let here = self.here.entry(task.id).or_insert_with(new);
             here.desire(task.desired);
             here.is_removed = false;
             here.is_kept = !task.offline.is_replace();
+            if is_forgotten {
+                self.fail(task.id);
+            }
         }
         for task in assignments.removed {
             self.forget(&task);

@@ -243,7 +243,8 @@ impl Volumes {
         self.own(name).is_some() || self.copies.get(name).is_some_and(|copy| copy.id.is_some())
     }
 
-    fn has(&self, claim: &VolumeClaim) -> bool {
+    /// True if it has the copy that a claim names.
+    pub fn has(&self, claim: &VolumeClaim) -> bool {
         let copy = self.copies.get(&claim.name);
         copy.is_some_and(|copy| copy.id == Some(claim.copy))
     }
@@ -309,9 +310,16 @@ impl Volumes {
     /// Records that a user gives up a volume that was never claimed, such as one of Compose. The swarm
     /// promises nothing for it: as in Docker `volume prune --all` removes it, and it leaves with its node.
     pub fn give_up_unclaimed(&self, name: &str, checks: &Checks) {
+        if self.copies.get(name).is_some_and(|copy| copy.id.is_none()) {
+            self.give_up_own(name, checks);
+        }
+    }
+
+    /// Gives up the newest data of a volume, if this node has it.
+    pub fn give_up_own(&self, name: &str, checks: &Checks) {
         let shared = &mut *checks.volumes.0.lock();
-        let unclaimed = self.copies.get(name).filter(|copy| copy.id.is_none());
-        if unclaimed.is_some_and(|copy| shared.newest.get(name) == Some(&copy.data)) {
+        let own = self.copies.get(name);
+        if own.is_some_and(|copy| shared.newest.get(name) == Some(&copy.data)) {
             shared.choose(name, None);
         }
     }
@@ -376,6 +384,7 @@ impl Volumes {
                 (self.copies.get_mut(name).into_iter()).for_each(|copy| copy.id = id);
             }
         } else if claim.state == ClaimState::Confirmed
+            && !self.has(claim)
             && let Some(received) = shared.received.remove(&(self.node, claim.copy))
         {
             let data = received.data;

@@ -54,7 +54,10 @@ impl Tasks {
             match live.then(|| found.remove(id)).flatten() {
                 Some(adopted) => self.resume(entry, &row.status, adopted),
                 None if !live => {}
-                None if row.status.state == TaskState::Running || !entry.restarts.is_empty() => {
+                None if row.status.state == TaskState::Running
+                    || entry.task.has_run
+                    || !entry.restarts.is_empty() =>
+                {
                     self.fail_lost(*id)
                 }
                 None => self.start_driver(&entry.task, None, TaskState::Assigned),
@@ -194,8 +197,10 @@ impl Tasks {
                 .board
                 .get(id)
                 .is_some_and(|row| row.status.state.is_live());
-            if let Some(entry) = entry.filter(|_| live) {
-                self.start_driver(&entry.task, None, TaskState::Assigned);
+            match entry.filter(|_| live) {
+                Some(entry) if entry.task.has_run => self.fail_lost(id),
+                Some(entry) => self.start_driver(&entry.task, None, TaskState::Assigned),
+                None => {}
             }
         }
         for id in written.release {

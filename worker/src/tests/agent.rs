@@ -441,6 +441,7 @@ async fn limits_calls_while_starting_ten_thousand_tasks() {
         generic: Vec::new(),
         addresses: Vec::new(),
         offline: Default::default(),
+        has_run: false,
     };
     for part in 0..5_u32 {
         let tasks = (part * 2_000..(part + 1) * 2_000).map(task).collect();

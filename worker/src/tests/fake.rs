@@ -33,6 +33,7 @@ pub(crate) fn assigned(n: u8, desired: DesiredState) -> AssignedTask {
         generic: Vec::new(),
         addresses: Vec::new(),
         offline: Default::default(),
+        has_run: false,
     }
 }
 

@@ -175,6 +175,7 @@ fn reads_assignments_with_other_fields() {
         generic: Vec::new(),
         addresses: Vec::new(),
         offline: Default::default(),
+        has_run: false,
     };
     let wanted = StoredTask {
         task,

@@ -91,3 +91,15 @@ async fn wanted_tasks_share_their_data() {
     leader.until_state(task_id(1), S::Running).await;
     leader.until_state(task_id(2), S::Running).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn forgotten_task_of_a_restored_swarm_does_not_start_again() {
+    let (root, script) = (tempfile::tempdir().unwrap(), Script::new());
+    let worker = worker(root.path(), &script).await;
+    let mut leader = Leader::welcome(&worker).await;
+    let mut restored = set(&[(1, "rows", false, D::Running)]);
+    restored.tasks[0].has_run = true;
+    leader.assign(restored).await;
+    leader.until_state(task_id(1), S::Failed).await;
+    assert!(script.calls_of(task_id(1)).is_empty());
+}

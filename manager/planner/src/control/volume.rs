@@ -16,7 +16,7 @@ use wsw_api::feature::Feature;
 use wsw_api::id::{NodeId, VolumeId};
 use wsw_api::mount::volume_name;
 use wsw_api::time::Time;
-use wsw_api::volume::{ClaimState, MAX_CLAIMS, Repository, VolumeClaim};
+use wsw_api::volume::{ClaimState, Kinship, MAX_CLAIMS, Repository, VolumeClaim};
 
 fn done(guards: Vec<Guard>, change: Change) -> Decision {
     Decision {
@@ -163,21 +163,24 @@ pub(super) fn release(view: &Store, name: &str) -> Result<Decision> {
     Ok(done(Vec::new(), Change::RemoveVolumeClaim(name.to_owned())))
 }
 
-/// Refuses the removal of a node that is the home of data.
+/// Refuses the removal of a node that is the home of data, or has a copy that may be the only one.
 pub(super) fn check_node_removal(view: &Store, node: &NodeId) -> Result<()> {
-    let mut claims = view
-        .volume_claims_on(node)
-        .filter(|claim| claim.node == *node && claim.has_data());
-    let Some(first) = claims.next() else {
+    let homed = view.volume_claims_on(node);
+    let homed = homed.filter(|claim| claim.node == *node && claim.has_data());
+    let strays = view.strays_on(node).iter().filter(|stray| {
+        let claim = view.volume_claim(&stray.name).map(|it| &**it);
+        stray.aside.is_none() && stray.kinship(claim) != Kinship::Older
+    });
+    let mut names = (homed.map(|claim| &claim.name)).chain(strays.map(|stray| &stray.name));
+    let Some(first) = names.next() else {
         return Ok(());
     };
-    let others = match claims.count() {
+    let others = match names.count() {
         0 => String::new(),
         count => format!(" and {count} more"),
     };
     let text = format!(
-        "node {node} has the data of volume {}{others} (wsw volume ls --cluster); use --force to remove it all the same",
-        first.name
+        "node {node} has the data of volume {first}{others} (wsw volume ls --cluster); use --force to remove it all the same"
     );
     Err(refuse(Code::FailedPrecondition, text))
 }

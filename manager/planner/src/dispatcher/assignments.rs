@@ -311,6 +311,8 @@ impl AssignmentSet {
             generic: task.claims.as_deref().unwrap_or_default().to_vec(),
             addresses,
             offline,
+            has_run: task.status.state >= TaskState::Running
+                && crate::volumes::has_claims(view, task),
         });
     }
 

@@ -45,7 +45,7 @@ use std::sync::Arc;
 use wsw_api::automation::Load;
 use wsw_api::entry::Change;
 use wsw_api::error::{Error, Result};
-use wsw_api::feature::announced;
+use wsw_api::feature::{Feature, announced};
 use wsw_api::id::{NodeId, ServiceId, SessionId, TaskId};
 use wsw_api::object::{Node, NodeDescription, NodeState, NodeStatus};
 use wsw_api::offline::Offline;
@@ -238,7 +238,10 @@ impl Sessions {
         changes.extend(self.describe(known, description));
         // Without an earlier session, a change to down may still be waiting for the log.
         let is_ready = replaced.is_some() && known.status.state == NodeState::Ready;
-        if !is_ready || known.status.addr != addr {
+        // An awaited node is ready with its list of copies, if it sends one.
+        let is_awaited = view.awaited_nodes().contains(&node)
+            && announced(description) >= Feature::StrayCopies.level();
+        if !is_awaited && (!is_ready || known.status.addr != addr) {
             changes.push(live.ready(node));
         }
         self.live.insert(node, live);
@@ -286,7 +289,9 @@ impl Sessions {
         self.deadlines.heard(node, now, &self.heartbeat);
         let mut received = Effects::default();
         let known = view.node(&node);
-        if known.is_some_and(|known| known.status.state == NodeState::Unknown) {
+        let is_awaited =
+            view.awaited_nodes().contains(&node) && !matches!(frame, WorkerFrame::Strays(_));
+        if !is_awaited && known.is_some_and(|known| known.status.state == NodeState::Unknown) {
             received.changes.push(live.ready(node));
         }
         match frame {
@@ -353,7 +358,10 @@ impl Sessions {
                     received.changes.push(Change::VolumeReports { node, rows });
                 }
             }
-            WorkerFrame::Strays(rows) => received.changes.extend(self.strays(view, node, rows)?),
+            WorkerFrame::Strays(rows) => {
+                // Before the change to ready, which lets tasks start.
+                received.changes.splice(..0, self.strays(view, node, rows)?);
+            }
             WorkerFrame::Confirm(index) => self.tables.gateway.confirm(&node, index),
             WorkerFrame::Goodbye(why) => {
                 received.closed = true;
@@ -395,7 +403,9 @@ impl Sessions {
                 (NodeState::Unknown, "node is restarting")
             }
         };
+        let stays_awaited = why == Goodbye::Restarting && view.awaited_nodes().contains(&node);
         view.node(&node)
+            .filter(|_| !stays_awaited)
             .map(|known| status(node, state, message, &known.status))
             .into_iter()
             .collect()

@@ -115,6 +115,7 @@ impl<'a> Claims<'a> {
         let claims = mounted.names(slot).filter_map(|name| self.get(&name));
         let mut claims: Vec<_> = claims.filter(|claim| claim.binds()).cloned().collect();
         for name in mounted.claimable(slot) {
+            volumes::awaited(self.view, &name).map_or(Ok(()), Err)?;
             if self.get(&name).is_none()
                 && let Some((node, _)) = strays::heir(self.view, &name)?
             {

@@ -145,3 +145,18 @@ fn copies_are_forgotten_with_their_node() {
     has(&mut world, 2, stray(foreign(1), false));
     assert_eq!(world.store.strays().count(), 0);
 }
+
+#[test]
+fn node_with_an_only_copy_is_removed_by_force_only() {
+    let mut world = World::latest(2);
+    has(&mut world, 2, stray(foreign(1), false));
+    let (id, mut status) = (
+        node_id(2),
+        world.store.node(&node_id(2)).unwrap().status.clone(),
+    );
+    status.state = NodeState::Down;
+    world.apply(vec![Change::NodeStatus { id, status }]);
+    let refused = world.write(Write::RemoveNode { id, force: false });
+    assert!(refused.unwrap_err().message.contains("data of volume data"));
+    world.write(Write::RemoveNode { id, force: true }).unwrap();
+}

@@ -68,7 +68,7 @@ impl Store {
                 let mut node = (**node).clone();
                 node.meta = self.stamp(self.nodes.get(&node.id).map(|old| old.meta));
                 touched.nodes.insert(node.id);
-                self.insert_node(Arc::new(node));
+                self.insert_node(Arc::new(node), touched);
             }
             Change::NodeStatus { id, status } => {
                 self.change_node(id, touched, |node| node.status = status.clone())
@@ -179,7 +179,7 @@ impl Store {
         touched.nodes.insert(*id);
         self.detach_containers_on(id, touched);
         self.set_strays(*id, &[], touched);
-        self.remove_node(id);
+        self.remove_node(id, touched);
         self.sessions.remove(id);
         self.receipts.remove(id);
         self.forget_failures_on(id);
@@ -288,7 +288,7 @@ impl Store {
         }
         node.meta = self.stamp(Some(old.meta));
         touched.nodes.insert(*id);
-        self.insert_node(Arc::new(node));
+        self.insert_node(Arc::new(node), touched);
     }
 
     fn put_service(&mut self, service: &Service, touched: &mut ChangeSet, loose: &mut Loose) {

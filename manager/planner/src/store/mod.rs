@@ -77,6 +77,8 @@ pub struct Store {
     cluster: Option<Arc<Cluster>>,
     nodes: OrdMap<NodeId, Arc<Node>>,
     managers: OrdSet<NodeId>,
+    /// Nodes that have not reported their copies of volumes since the swarm was restored.
+    awaited: OrdSet<NodeId>,
     sessions: OrdMap<NodeId, SessionId>,
     services: OrdMap<ServiceId, Arc<Service>>,
     templates: OrdMap<(ServiceId, u64), TemplateRow>,

@@ -1,9 +1,9 @@
-//! Nodes, and the index of the managers among them: the leader needs these after each event, whatever
-//! the size of the cluster.
+//! Nodes, and the indexes of managers and awaited nodes: the leader needs these after each event,
+//! whatever the size of the cluster.
 //!
 //! Invariant: every node is inserted and removed here.
 
-use super::Store;
+use super::{ChangeSet, Store};
 use std::sync::Arc;
 use wsw_api::id::NodeId;
 use wsw_api::object::Node;
@@ -15,7 +15,20 @@ impl Store {
         self.managers.iter().filter_map(|id| self.nodes.get(id))
     }
 
-    pub(super) fn insert_node(&mut self, node: Arc<Node>) {
+    /// Status message of a node whose copies of volumes a restored swarm waits for.
+    pub(crate) const RESTORED: &str = "the swarm was restored; waiting for its list of volumes";
+
+    /// Nodes that have that status.
+    pub fn awaited_nodes(&self) -> &imbl::OrdSet<NodeId> {
+        &self.awaited
+    }
+
+    pub(super) fn insert_node(&mut self, node: Arc<Node>, touched: &mut ChangeSet) {
+        if node.status.message == Self::RESTORED {
+            self.awaited.insert(node.id);
+        } else {
+            touched.volume_homes |= self.awaited.remove(&node.id).is_some();
+        }
         if node.spec.role == NodeRole::Manager || node.manager.is_some() {
             self.managers.insert(node.id);
         } else {
@@ -24,7 +37,8 @@ impl Store {
         self.nodes.insert(node.id, node);
     }
 
-    pub(super) fn remove_node(&mut self, id: &NodeId) {
+    pub(super) fn remove_node(&mut self, id: &NodeId, touched: &mut ChangeSet) {
+        touched.volume_homes |= self.awaited.remove(id).is_some();
         self.managers.remove(id);
         self.nodes.remove(id);
     }

@@ -163,7 +163,7 @@ impl Store {
         };
         let mut touched = ChangeSet::default();
         for node in snapshot.nodes {
-            store.insert_node(node);
+            store.insert_node(node, &mut touched);
         }
         store.sessions = snapshot.sessions.into_iter().collect();
         for network in snapshot.networks {

@@ -9,6 +9,7 @@ impl Store {
         let rebuilt = Self::from_snapshot(self.to_snapshot()).unwrap();
         assert_eq!(self.names, rebuilt.names);
         assert_eq!(self.managers, rebuilt.managers);
+        assert_eq!(self.awaited, rebuilt.awaited);
         assert_eq!(self.ports, rebuilt.ports);
         assert_eq!(self.by_service, rebuilt.by_service);
         assert_eq!(self.by_node, rebuilt.by_node);

@@ -102,6 +102,7 @@ pub(super) fn assignments() -> Assignments {
         generic: generic(),
         addresses: Vec::new(),
         offline: Default::default(),
+        has_run: false,
     };
     Assignments {
         gateway: Vec::new(),

@@ -183,6 +183,7 @@ pub fn assignments() -> Assignments {
         generic: generic(),
         addresses: vec![address()],
         offline: Default::default(),
+        has_run: false,
     };
     Assignments {
         tasks: vec![assigned],

@@ -288,10 +288,25 @@ impl Operator {
 
     fn remove_node(&mut self) -> Answer {
         let host = self.host();
-        let Swarm { hosts, checks, .. } = &self.swarm;
-        let (id, volumes) = (hosts[host].node(), &hosts[host].tasks.volumes);
-        (volumes.names()).for_each(|name| volumes.give_up_unclaimed(name, checks));
-        self.swarm.write(Write::RemoveNode { id, force: true })
+        let id = self.swarm.hosts[host].node();
+        self.swarm.write(Write::RemoveNode { id, force: true })?;
+        // `--force` gives up what no claim keeps waiting for.
+        let Swarm {
+            hosts,
+            checks,
+            store,
+            ..
+        } = &self.swarm;
+        let volumes = &hosts[host].tasks.volumes;
+        for name in volumes.names() {
+            volumes.give_up_unclaimed(name, checks);
+            if (store.volume_claim(name))
+                .is_none_or(|claim| claim.node != id && !volumes.has(claim))
+            {
+                volumes.give_up_own(name, checks);
+            }
+        }
+        Ok(())
     }
 
     fn leave_and_join(&mut self) -> Answer {
@@ -312,8 +327,8 @@ impl Operator {
     }
 
     fn restore_swarm(&mut self) -> Answer {
-        self.swarm.store = self.backup.clone().ok_or("there is no backup")?;
-        self.swarm.elect();
+        let backup = self.backup.clone().ok_or("there is no backup")?;
+        self.swarm.restore(backup);
         Ok(())
     }
 
@@ -374,8 +389,6 @@ impl Operator {
             node: swarm.hosts[host].node(),
         })?;
         swarm.hosts[host].tasks.volumes.choose(&name, &swarm.checks);
-        // An earlier backup would lead the tasks back to the old copy, as docs/backup.md warns.
-        self.backup = None;
         Ok(())
     }
 

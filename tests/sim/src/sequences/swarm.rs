@@ -21,7 +21,7 @@ use wsw_api::object::{Cluster, Meta};
 use wsw_api::session::{Assignments, Goodbye, WorkerFrame};
 use wsw_api::spec::{Availability, ClusterSpec, NodeRole};
 use wsw_api::trust::JoinTokens;
-use wsw_planner::{Agenda, ChangeSet, Draft, Sessions, Store};
+use wsw_planner::{Agenda, ChangeSet, Draft, Sessions, Store, restore};
 
 pub const HOSTS: usize = 3;
 /// Steps of the tasks in a tick, and the time of each.
@@ -38,6 +38,8 @@ pub struct Host {
     session: Option<SessionId>,
     /// It reaches nobody before this time.
     cut_until: Option<Instant>,
+    /// A restored swarm has not had its list of copies.
+    is_unheard: bool,
 }
 
 impl Host {
@@ -116,6 +118,38 @@ impl Swarm {
         self.changes = self.sessions.lead(&self.store, now());
     }
 
+    /// Replaces the state by a backup. Its manager is none of the hosts.
+    pub fn restore(&mut self, backup: Store) {
+        self.store = backup;
+        let entry = Entry {
+            time: self.store.time(),
+            changes: restore::first_changes(&self.store, NodeId::default()),
+            ..Entry::default()
+        };
+        self.store.apply(self.store.index() + 1, &entry);
+        (self.hosts.iter_mut()).for_each(|host| host.is_unheard = true);
+        self.elect();
+    }
+
+    /// Excuses the data of the nodes that a restored swarm has not heard of, and waits for no longer: they
+    /// are down, or no members. What its claims place on them still counts.
+    fn excuse_unheard(&self) {
+        let unheard = self.hosts.iter().filter(|it| it.is_unheard);
+        for host in unheard.filter(|it| !self.store.awaited_nodes().contains(&it.node())) {
+            let volumes = &host.tasks.volumes;
+            for name in volumes.names() {
+                let is_known = self.store.volume_claim(name).is_some_and(|claim| {
+                    let is_home = |it: &&Host| it.node() == claim.node && it.node() != host.node();
+                    let other = self.hosts.iter().find(is_home);
+                    claim.has_data() && other.is_none_or(|it| !it.tasks.volumes.has(claim))
+                });
+                if !is_known {
+                    volumes.give_up_own(name, &self.checks);
+                }
+            }
+        }
+    }
+
     /// Makes a host a new node.
     pub fn join(&mut self, host: usize) {
         let id = NodeId::from_bytes(chance::id());
@@ -171,6 +205,7 @@ impl Swarm {
                 println!("{}", self.describe());
             }
         }
+        self.excuse_unheard();
         self.agenda.touch(&touched);
         self.sessions.touched(&self.store, &touched);
         answer
@@ -222,8 +257,11 @@ impl Swarm {
             let strays = Some(host.tasks.volumes.strays()).filter(|rows| {
                 // Its repetition lets the leader say which old copies may be deleted.
                 host.tasks.has_session
-                    && (self.store.strays_on(&host.node()) != rows || chance::below(20) == 0)
+                    && (host.is_unheard
+                        || self.store.strays_on(&host.node()) != rows
+                        || chance::below(20) == 0)
             });
+            host.is_unheard &= strays.is_none();
             let strays = strays.map(WorkerFrame::Strays);
             for frame in statuses.into_iter().chain(reports).chain(strays) {
                 self.receive(number, frame);
