@@ -31,7 +31,10 @@ pub fn first_changes(store: &Store, manager: NodeId) -> Vec<Change> {
             && volumes::has_claims(store, task)
     };
     let live = store.tasks().filter(|task| task.status.state.is_live());
-    let ended = live.filter(|task| task.node == Some(manager) || is_about_to_write(task));
+    // The exits of those that were stopping have been reported to the earlier swarm.
+    let ended = live.filter(|task| {
+        task.node == Some(manager) || !task.desired.wants_run() || is_about_to_write(task)
+    });
     let ended: Vec<TaskId> = ended.map(|task| task.id).collect();
     let message = "the swarm was restored from a backup";
     for tasks in ended.chunks(MAX_ROWS) {
@@ -45,4 +48,26 @@ pub fn first_changes(store: &Store, manager: NodeId) -> Vec<Change> {
         });
     }
     changes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{World, node_id, spec};
+
+    #[test]
+    fn no_successor_waits_for_a_task_that_was_stopping() {
+        let mut world = World::latest(2);
+        let id = world.create(spec("web", 1));
+        world.settle();
+        let tasks = world.store.tasks().map(|task| task.id).collect();
+        let desired = DesiredState::Shutdown;
+        world.apply(vec![Change::SetDesired { desired, tasks }]);
+        world.apply(first_changes(&world.store, node_id(9)));
+        let states: Vec<_> = (world.store.tasks_of_service(&id))
+            .map(|task| task.status.state)
+            .collect();
+        assert!(states.contains(&TaskState::Orphaned) && !states.contains(&TaskState::Running));
+        assert_eq!(world.store.awaited_nodes().len(), 2);
+    }
 }
