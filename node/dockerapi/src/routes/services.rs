@@ -148,7 +148,7 @@ async fn check_features(call: &Call, spec: &ServiceSpec) -> Result<(), ApiError>
 pub async fn update(mut call: Call) -> Answer {
     let version = call.query.version("service")?;
     let rollback = match call.query.get("rollback").unwrap_or_default() {
-        "" => Rollback::No,
+        "" | "none" => Rollback::No,
         "previous" => Rollback::Previous,
         other => {
             return Err(ApiError::invalid(format!(
