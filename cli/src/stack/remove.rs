@@ -83,6 +83,8 @@ async fn remove_one(session: &Session, kind: &str, id: &str, name: &str) -> Resu
         .await
     {
         Ok(_) => Ok(false),
+        // The leader removes the secrets and configs of earlier releases by itself.
+        Err(error) if error.is_not_found() => Ok(false),
         Err(error) => {
             output::warn(&format!("Failed to remove {kind} {id}: {error}"));
             Ok(true)
