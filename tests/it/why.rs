@@ -186,7 +186,13 @@ fn wasm_tasks_have_their_reasons() {
         serde_json::from_str(&manager.line("service why --json nowhere").ok()).expect("JSON");
     assert_eq!(json["Nodes"][0]["Count"], 2);
 
-    let list = manager.line("service ls").ok();
+    assert!(!manager.line("service ls").ok().contains("PROBLEM"));
+    let mut typed = crate::harness::on_a_terminal(
+        manager,
+        std::path::Path::new(*crate::harness::WSW),
+        &["service", "ls"],
+    );
+    let list = crate::harness::run(&mut typed).ok();
     let row = |name: &str| {
         list.lines()
             .find(|line| line.contains(name))

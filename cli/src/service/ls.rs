@@ -45,9 +45,9 @@ pub fn print(services: &[Service], matches: &Matches) -> Result<(), Error> {
         matches.on("quiet"),
         &COLUMNS,
     );
-    // Without problems the output is docker's.
+    // Without problems, and for scripts, the output is docker's.
     let first = services.iter().find(|service| service.problem.is_some());
-    let first = first.filter(|_| format.ends_with(COLUMNS.default));
+    let first = first.filter(|_| format.ends_with(COLUMNS.default) && output::stdout_is_terminal());
     if first.is_some() {
         format += "\t{{.Problem}}";
     }
@@ -57,7 +57,7 @@ pub fn print(services: &[Service], matches: &Matches) -> Result<(), Error> {
         .map(|service| row(service, has_problem))
         .collect();
     output::print(&table::render(&format, &COLUMNS, &rows)?)?;
-    if let Some(service) = first.filter(|_| output::stdout_is_terminal()) {
+    if let Some(service) = first {
         output::warn(&format!(
             "\nFor the reason: wsw service why {}",
             service.spec().name()

@@ -181,20 +181,5 @@ fn of_wsw(run: &Run) -> Normalized {
         }
     };
     let err = run.err.split_inclusive('\n').filter(is_common);
-    (
-        run.code,
-        without_problems(&run.out),
-        err.map(rename).collect(),
-    )
-}
-
-/// Removes the last column of `service ls` while a service has a problem; docker's client has none.
-fn without_problems(table: &str) -> String {
-    let titles = table.lines().next().filter(|it| it.ends_with("PROBLEM"));
-    let Some((ports, problem)) = titles.and_then(|it| it.find("PORTS").zip(it.find("PROBLEM")))
-    else {
-        return table.to_owned();
-    };
-    let row = |line: &str| format!("{}{}\n", &line[..ports], line[ports..problem].trim_end());
-    table.lines().map(row).collect()
+    (run.code, run.out.clone(), err.map(rename).collect())
 }
