@@ -5,7 +5,7 @@
 //! another.
 
 use crate::oci::host::tools::Tools;
-use crate::oci::shim::address::Address;
+use crate::oci::shim::address::{self, Address};
 use crate::oci::shim::client::{CALL_TIMEOUT, Shim};
 use crate::oci::shim::process::Process;
 use crate::oci::shim::watchdog;
@@ -13,8 +13,9 @@ use parking_lot::Mutex;
 use rustix::fs::{FileType, Mode};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Output, Stdio};
 use std::sync::Arc;
+use tokio::io::AsyncWriteExt;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 use tokio_util::task::AbortOnDropHandle;
@@ -144,6 +145,50 @@ impl Group {
 
     async fn start(&self, runtime: &Path) -> Result<LiveShim> {
         let log = self.make_directory()?;
+        // The shim of containerd 1.6 fails if it gets parameters, and those after 2.3 if they get none.
+        let mut output = self.run_start(runtime, &[]).await?;
+        if !output.status.success() {
+            let Tools {
+                namespace,
+                events,
+                exe,
+                ..
+            } = &*self.tools;
+            let parameters =
+                address::parameters(&self.name, namespace, events.as_ref(), exe.as_ref());
+            let second = self.run_start(runtime, &parameters).await?;
+            if !second.status.success() {
+                let [first, second] = [output, second].map(|it| {
+                    let errors = String::from_utf8_lossy(&it.stderr);
+                    format!("{}: {:.300}", it.status, errors.trim())
+                });
+                let more =
+                    (second != first).then(|| format!("; with bootstrap parameters: {second}"));
+                return Err(not_started(runtime, first + &more.unwrap_or_default()));
+            }
+            output = second;
+        }
+        let address = Address::parse(&output.stdout)?;
+        let mut record = ShimRecord {
+            address,
+            process: None,
+        };
+        self.write_record(&record)?;
+        let shim = Arc::new(Shim::connect(&record.address).await.map_err(Error::from)?);
+        record.process = Process::of(shim.pid(), &self.directory);
+        record.address.api = shim.api();
+        self.write_record(&record)?;
+        tracing::debug!(
+            group = self.name,
+            pid = shim.pid(),
+            api = record.address.api,
+            "shim started"
+        );
+        Ok(self.watch(&shim, runtime.to_owned(), record.process, log))
+    }
+
+    /// Runs the shim's `start` with this standard input.
+    async fn run_start(&self, runtime: &Path, input: &[u8]) -> Result<Output> {
         let mut command = Command::new(runtime);
         command
             .args([
@@ -164,39 +209,29 @@ impl Group {
             .env("PATH", &self.tools.path)
             .env("TTRPC_ADDRESS", &self.tools.events)
             .env("GOMAXPROCS", "4");
-        command.stdin(Stdio::null()).kill_on_drop(true);
-        let failed = |why: String| {
-            Error::Temporary(format!("shim {} did not start: {why}", runtime.display()))
+        command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .kill_on_drop(true);
+        let run = async {
+            let mut child = command.spawn()?;
+            if let Some(mut stdin) = child.stdin.take() {
+                // A shim need not read it.
+                let _ = stdin.write_all(input).await;
+            }
+            child.wait_with_output().await
         };
-        let output = tokio::time::timeout(CALL_TIMEOUT, command.output()).await;
-        let output = output
-            .map_err(|_| failed(format!("no answer within {} s", CALL_TIMEOUT.as_secs())))?
-            .map_err(|error| failed(error.to_string()))?;
-        if !output.status.success() {
-            let errors = String::from_utf8_lossy(&output.stderr);
-            return Err(failed(format!(
-                "{}: {}",
-                output.status,
-                errors.trim().chars().take(300).collect::<String>()
-            )));
-        }
-        let address = Address::parse(&String::from_utf8_lossy(&output.stdout))?;
-        let mut record = ShimRecord {
-            address,
-            process: None,
+        let late = |_| {
+            not_started(
+                runtime,
+                format!("no answer within {} s", CALL_TIMEOUT.as_secs()),
+            )
         };
-        self.write_record(&record)?;
-        let shim = Arc::new(Shim::connect(&record.address).await.map_err(Error::from)?);
-        record.process = Process::of(shim.pid(), &self.directory);
-        record.address.api = shim.api();
-        self.write_record(&record)?;
-        tracing::debug!(
-            group = self.name,
-            pid = shim.pid(),
-            api = record.address.api,
-            "shim started"
-        );
-        Ok(self.watch(&shim, runtime.to_owned(), record.process, log))
+        let output = tokio::time::timeout(CALL_TIMEOUT, run)
+            .await
+            .map_err(late)?;
+        output.map_err(|error| not_started(runtime, error.to_string()))
     }
 
     fn write_record(&self, record: &ShimRecord) -> Result<()> {
@@ -223,6 +258,10 @@ impl Group {
         .map_err(|e| failed(e.into()))?;
         read_log(&self.directory)
     }
+}
+
+fn not_started(runtime: &Path, why: String) -> Error {
+    Error::Temporary(format!("shim {} did not start: {why}", runtime.display()))
 }
 
 /// Kills what a dead shim left running of a task, by means of the shim's own `delete` action.
