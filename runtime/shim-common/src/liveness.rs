@@ -59,16 +59,15 @@ fn activity(pid: u32) -> Activity {
     }
 }
 
-/// Returns true if a child such as runc is at work. Containers are children too, but have mount
-/// namespaces of their own.
+/// Returns true if a child such as runc is at work. Containers are children too, but have cgroups of
+/// their own. Mount namespaces do not tell them apart: crun may run in one.
 fn has_helper(pid: u32) -> bool {
-    let namespace = |process: &Path| fs::read_link(process.join("ns/mnt")).ok();
-    let own = namespace(Path::new(&format!("/proc/{pid}")));
-    let is_child = |process: &PathBuf| status(process).is_some_and(|(_, parent)| parent == pid);
-    own.is_some()
-        && entries("/proc")
-            .filter(is_child)
-            .any(|child| namespace(&child) == own)
+    let cgroups = |process: &Path| fs::read(process.join("cgroup")).ok();
+    let own = cgroups(Path::new(&format!("/proc/{pid}")));
+    let is_child = |process: &PathBuf| {
+        status(process).is_some_and(|(state, parent)| parent == pid && state != 'Z')
+    };
+    own.is_some() && (entries("/proc").filter(is_child)).any(|child| cgroups(&child) == own)
 }
 
 fn entries(directory: &str) -> impl Iterator<Item = PathBuf> + use<> {
@@ -112,5 +111,8 @@ mod tests {
         assert!(is_hung("read line").await);
         assert!(!is_hung("while :; do :; done").await, "it needs the CPU");
         assert!(!is_hung("cat; exit").await, "it waits for a program");
+        if rustix::process::geteuid().is_root() {
+            assert!(!is_hung("unshare --mount cat; exit").await, "as for crun");
+        }
     }
 }
