@@ -300,6 +300,7 @@ fn write_spec(
     };
     let shm = shm.filter(is_free);
     mounts.extend(shm);
+    bundle::proc::check(&parts.root, &mounts)?;
     let devices = devices::find(host)?;
     let found = BundleInputs {
         user,

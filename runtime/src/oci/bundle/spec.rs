@@ -199,7 +199,13 @@ fn mounts(host: &HostOptions, read_only: bool, inputs: &BundleInputs<'_>) -> Vec
     }
     mounts.extend_from_slice(&inputs.mounts);
     // A mount has to follow those of its parent directories.
-    mounts.sort_by_key(|mount| target(mount).matches('/').count());
+    mounts.sort_by_key(|mount| {
+        let target = target(mount);
+        (
+            super::proc::is_mounted_last(target),
+            target.matches('/').count(),
+        )
+    });
     mounts
 }
 
