@@ -10,6 +10,8 @@ pub struct Account<'a> {
     pub id: Option<u32>,
     /// Primary group of a user, or members of a group.
     fourth_field: &'a str,
+    /// Home directory of a user.
+    pub home: &'a str,
 }
 
 impl Account<'_> {
@@ -28,12 +30,13 @@ impl Account<'_> {
 pub fn parse(table: &str) -> impl Iterator<Item = Account<'_>> {
     table.lines().map(|line| {
         let mut fields = line.trim().split(':');
-        let [name, _password, id, fourth_field] =
+        let [name, _password, id, fourth_field, _comment, home] =
             std::array::from_fn(|_| fields.next().unwrap_or_default());
         Account {
             name,
             id: parse_id(id),
             fourth_field,
+            home,
         }
     })
 }

@@ -41,14 +41,22 @@ pub(crate) fn find(root: &Path, user: &str, groups: &[String]) -> Result<User> {
     )
 }
 
-/// Gives a process whose user has no account the home directory that runc would; crun gives none.
+/// Sets `HOME` as runc would where crun does not: for a user without an account, and if it is empty.
 pub(crate) fn add_home(root: &Path, process: &mut Process) -> Result<()> {
     let uid = Some(process.user().uid());
     let env = process.env_mut().get_or_insert_default();
-    if !env.iter().any(|variable| variable.starts_with("HOME="))
-        && accounts::parse(&read(root, "etc/passwd")?).all(|account| account.id != uid)
-    {
-        env.push(NO_HOME.into());
+    let given = env
+        .iter_mut()
+        .find(|variable| variable.starts_with("HOME="));
+    if given.as_ref().is_some_and(|variable| *variable != "HOME=") {
+        return Ok(());
+    }
+    let passwd = read(root, "etc/passwd")?;
+    let account = accounts::parse(&passwd).find(|account| account.id == uid);
+    match (given, account) {
+        (Some(empty), account) => *empty += account.map_or("/", |account| account.home),
+        (None, None) => env.push(NO_HOME.into()),
+        (None, Some(_)) => {}
     }
     Ok(())
 }

@@ -11,6 +11,7 @@
 
 use crate::oci::io::log_buffer::LogBuffer;
 use crate::oci::io::output_broadcast::OutputBroadcast;
+use crate::oci::shim::error_text;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use rustix::pipe::{PipeFlags, SpliceFlags, pipe_with, tee};
@@ -205,7 +206,7 @@ fn peek(pipe: &Receiver, chunk: &mut [u8]) -> io::Result<usize> {
 async fn read(pipe: Receiver, path: PathBuf, sinks: Sinks, signals: Signals) {
     let (mut pipe, stream) = (Arc::new(pipe), sinks.stream);
     let mut chunk = vec![0_u8; CHUNK];
-    let (mut is_ending, mut last) = (false, false);
+    let (mut is_ending, mut last, mut is_first) = (false, false, true);
     loop {
         let mut is_copy = sinks.buffer.is_none();
         let mut next = || {
@@ -244,8 +245,13 @@ async fn read(pipe: Receiver, path: PathBuf, sinks: Sinks, signals: Signals) {
             }
             Err(error) => return tracing::warn!(%error, "cannot read container output"),
         };
+        let first = chunk.get(..read).filter(|_| std::mem::take(&mut is_first));
+        let reworded = first.and_then(error_text::of_first_output);
         if let Some(buffer) = &sinks.buffer {
-            let bytes = chunk.get(..read).unwrap_or_default();
+            let bytes = reworded
+                .as_deref()
+                .or(chunk.get(..read))
+                .unwrap_or_default();
             buffer.push(stream, bytes);
             sinks.broadcast.send(stream, bytes).await;
             // A container may write without a pause.
@@ -256,19 +262,18 @@ async fn read(pipe: Receiver, path: PathBuf, sinks: Sinks, signals: Signals) {
         let (sink, source) = (sinks.log.clone(), pipe.clone());
         let written = tokio::task::spawn_blocking(move || {
             let bytes = whole.get_mut(..read).unwrap_or_default();
-            sink.lock().take(stream, bytes);
+            sink.lock()
+                .take(stream, reworded.as_deref().unwrap_or(bytes));
             if is_copy {
                 // Cannot fail: these bytes are there, and nobody else reads them.
                 let _ = rustix::io::read(&source, bytes);
             }
-            whole
+            (whole, reworded)
         });
         match written.await {
-            Ok(back) => {
-                sinks
-                    .broadcast
-                    .send(stream, back.get(..read).unwrap_or_default())
-                    .await;
+            Ok((back, reworded)) => {
+                let bytes = reworded.as_deref().or(back.get(..read)).unwrap_or_default();
+                sinks.broadcast.send(stream, bytes).await;
                 chunk = back;
             }
             Err(_) => return,

@@ -10,13 +10,32 @@ use wsw_api::runtime::Error;
 const NOT_FOUND: u32 = 127;
 const NOT_EXECUTABLE: u32 = 126;
 const NOT_STARTED: u32 = 128;
-/// crun's texts: a missing program, with its name or path; a program without permission, which crun
-/// does not name.
-const CRUN_MISSING: (&str, &str) = (
-    "executable file `",
-    "` not found in $PATH: No such file or directory",
-);
-const CRUN_REFUSED: &str = "open executable: Permission denied";
+/// Beginnings and ends of crun's texts for a program that is missing, and for one that cannot be
+/// executed. They differ between its versions.
+const CRUN_MISSING: [(&str, &str); 2] = [
+    (
+        "executable file `",
+        "` not found in $PATH: No such file or directory",
+    ),
+    (
+        "executable file `",
+        "` not found: No such file or directory",
+    ),
+];
+const CRUN_REFUSED: [(&str, &str); 4] = [
+    ("open executable", ": Permission denied"),
+    ("open executable", ": Operation not permitted"),
+    (
+        "the path `",
+        "` exists but it is not executable: Operation not permitted",
+    ),
+    (
+        "the path `",
+        "` is not a regular file: Operation not permitted",
+    ),
+];
+/// Beginning of the line that crun writes to a container's output if the kernel refuses its program.
+const CRUN_EXEC_FAILED: &[u8] = br#"{"msg":"exec container process"#;
 
 /// Error of a container whose first process is `program`.
 pub(crate) fn of_task(step: &str, program: &str, refusal: Refusal) -> Error {
@@ -57,24 +76,41 @@ pub(crate) fn of_exec(program: &str, refusal: Refusal) -> Error {
 }
 
 fn as_runc(text: &str, program: &str) -> String {
-    let (before, after) = CRUN_MISSING;
-    if let Some((head, rest)) = text.split_once(before)
-        && let Some((program, tail)) = rest.split_once(after)
-    {
-        let why = if program.contains('/') {
-            format!("stat {program}: no such file or directory")
+    let split = |(before, after): &(&str, &str)| {
+        let (head, rest) = text.split_once(before)?;
+        let (named, tail) = rest.split_once(after)?;
+        Some((head, named, tail))
+    };
+    let (head, program, why, tail) =
+        if let Some((head, named, tail)) = CRUN_MISSING.iter().find_map(split) {
+            let why = if named.contains('/') {
+                format!("stat {named}: no such file or directory")
+            } else {
+                "executable file not found in $PATH".to_owned()
+            };
+            (head, named, why, tail)
+        } else if let Some((head, _, tail)) = CRUN_REFUSED.iter().find_map(split) {
+            (head, program, "permission denied".to_owned(), tail)
         } else {
-            "executable file not found in $PATH".to_owned()
+            return text.to_owned();
         };
-        return format!(
-            "{head}unable to start container process: exec: \"{program}\": {why}{tail}"
-        );
+    format!("{head}unable to start container process: exec: \"{program}\": {why}{tail}")
+}
+
+/// Returns runc's line for the first output of a container, if that is crun's report of a failed `execve`.
+pub(crate) fn of_first_output(output: &[u8]) -> Option<Vec<u8>> {
+    if !output.starts_with(CRUN_EXEC_FAILED) {
+        return None;
     }
-    text.replacen(
-        CRUN_REFUSED,
-        &format!("unable to start container process: exec: \"{program}\": permission denied"),
-        1,
-    )
+    let report: serde_json::Value = serde_json::from_slice(output).ok()?;
+    let (_, rest) = report.get("msg")?.as_str()?.split_once('`')?;
+    let (program, why) = rest.rsplit_once("`: ")?;
+    let end = if output.ends_with(b"\r\n") {
+        "\r\n"
+    } else {
+        "\n"
+    };
+    Some(format!("exec {program}: {}{end}", why.to_lowercase()).into_bytes())
 }
 
 fn exit_code(text: &str) -> u32 {
