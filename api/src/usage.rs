@@ -12,6 +12,12 @@ use std::collections::BTreeMap;
 pub struct Usage {
     /// Nanoseconds of CPU time since the task was started.
     pub cpu_nanos: u64,
+    /// The part of it in the kernel.
+    pub kernel_nanos: u64,
+    pub throttling: Throttling,
+    /// Memory without a file, and all contents of files.
+    pub anonymous_bytes: u64,
+    pub file_bytes: u64,
     /// Without [`Self::cache_bytes`].
     pub memory_bytes: u64,
     /// Contents of files that the kernel keeps in memory until it needs the space.
@@ -27,6 +33,15 @@ pub struct Usage {
     pub traffic: Option<Traffic>,
     /// Requests and connections of a Wasm task. Those of containers are counted by service.
     pub served: ServedCount,
+}
+
+/// Effect of a CPU limit since the task was started.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Throttling {
+    /// Periods in which the task has run, and those of them in which it has used up its quota.
+    pub periods: u64,
+    pub throttled_periods: u64,
+    pub throttled_nanos: u64,
 }
 
 /// Requests or connections since a counter was created.

@@ -80,8 +80,7 @@ impl Source {
             memory: Some(match now {
                 Some(_) => api::Memory {
                     usage: Some(usage.memory_bytes.saturating_add(usage.cache_bytes)),
-                    // Clients subtract it from the usage.
-                    stats: Some([("inactive_file".to_owned(), usage.cache_bytes)].into()),
+                    stats: Some(memory_counters(&usage)),
                     limit: Some(usage.memory_limit.unwrap_or(self.memory_bytes)),
                 },
                 None => api::Memory::default(),
@@ -91,6 +90,21 @@ impl Source {
                 .map(|traffic| BTreeMap::from([(INTERFACE.into(), network(traffic))])),
         }
     }
+}
+
+/// Names the parts of the memory as both versions of cgroups do, because clients know one of them.
+fn memory_counters(usage: &Usage) -> BTreeMap<String, u64> {
+    let counters = [
+        // Clients subtract it from the usage.
+        ("inactive_file", usage.cache_bytes),
+        ("anon", usage.anonymous_bytes),
+        ("rss", usage.anonymous_bytes),
+        ("file", usage.file_bytes),
+        ("cache", usage.file_bytes),
+    ];
+    counters
+        .map(|(name, bytes)| (name.to_owned(), bytes))
+        .into()
 }
 
 /// Creates one entry each for reads and writes, without a device: docker sums them up.
@@ -129,19 +143,19 @@ fn network(traffic: Traffic) -> api::Network {
 }
 
 fn cpu(reading: Option<Reading>, online: u64) -> api::Cpu {
-    let total = reading.map_or(0, |reading| reading.usage.cpu_nanos);
+    let usage = reading.map(|reading| reading.usage).unwrap_or_default();
     api::Cpu {
         usage: Some(api::CpuUsage {
-            total: Some(total),
-            kernel: Some(0),
-            user: Some(total),
+            total: Some(usage.cpu_nanos),
+            kernel: Some(usage.kernel_nanos),
+            user: Some(usage.cpu_nanos.saturating_sub(usage.kernel_nanos)),
         }),
         system: reading.map(|reading| reading.machine_nanos),
         online: reading.map(|_| online),
         throttling: Some(api::Throttling {
-            periods: Some(0),
-            throttled: Some(0),
-            time: Some(0),
+            periods: Some(usage.throttling.periods),
+            throttled: Some(usage.throttling.throttled_periods),
+            time: Some(usage.throttling.throttled_nanos),
         }),
     }
 }
@@ -149,7 +163,7 @@ fn cpu(reading: Option<Reading>, online: u64) -> api::Cpu {
 /// State of a stream.
 enum Step {
     First,
-    After(Reading),
+    After(Box<Reading>),
     Over,
 }
 
@@ -186,14 +200,14 @@ pub async fn stats(call: Call) -> Answer {
             Step::First => None,
             Step::After(reading) => {
                 tokio::time::sleep(SAMPLE_INTERVAL).await;
-                Some(reading)
+                Some(*reading)
             }
             Step::Over => return None,
         };
         let now = source.read().await;
         let mut line = serde_json::to_vec(&source.write(before, now)).ok()?;
         line.push(b'\n');
-        let next = now.map_or(Step::Over, Step::After);
+        let next = now.map(Box::new).map_or(Step::Over, Step::After);
         Some((
             Ok::<_, std::convert::Infallible>(Bytes::from(line)),
             (source, next),

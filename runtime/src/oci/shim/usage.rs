@@ -6,7 +6,7 @@ use containerd_shim_protos::api;
 use containerd_shim_protos::cgroups::metrics::Metrics as MetricsV1;
 use containerd_shim_protos::cgroups_v2::metrics::Metrics as MetricsV2;
 use containerd_shim_protos::protobuf::Message;
-use wsw_api::usage::{ServedCount, Usage};
+use wsw_api::usage::{ServedCount, Throttling, Usage};
 
 /// Value of cgroup v1 for "no limit": the largest number of whole pages.
 const NO_LIMIT: u64 = 1 << 62;
@@ -32,6 +32,14 @@ impl Shim {
             let devices = metrics.io.unwrap_or_default().usage;
             return Ok(Usage {
                 cpu_nanos: cpu.usage_usec.saturating_mul(1_000),
+                kernel_nanos: cpu.system_usec.saturating_mul(1_000),
+                throttling: Throttling {
+                    periods: cpu.nr_periods,
+                    throttled_periods: cpu.nr_throttled,
+                    throttled_nanos: cpu.throttled_usec.saturating_mul(1_000),
+                },
+                anonymous_bytes: memory.anon,
+                file_bytes: memory.file,
                 memory_bytes: memory.usage.saturating_sub(memory.inactive_file),
                 cache_bytes: memory.inactive_file.min(memory.usage),
                 memory_limit: limit(memory.usage_limit),
@@ -53,9 +61,17 @@ impl Shim {
                 .sum()
         };
         let all = memory.usage.unwrap_or_default();
-        let cpu = metrics.cpu.unwrap_or_default().usage.unwrap_or_default();
+        let cpu = metrics.cpu.unwrap_or_default();
         Ok(Usage {
-            cpu_nanos: cpu.total,
+            cpu_nanos: cpu.usage.total,
+            kernel_nanos: cpu.usage.kernel,
+            throttling: Throttling {
+                periods: cpu.throttling.periods,
+                throttled_periods: cpu.throttling.throttled_periods,
+                throttled_nanos: cpu.throttling.throttled_time,
+            },
+            anonymous_bytes: memory.total_rss,
+            file_bytes: memory.total_cache,
             memory_bytes: all.usage.saturating_sub(memory.total_inactive_file),
             cache_bytes: memory.total_inactive_file.min(all.usage),
             memory_limit: limit(all.limit),

@@ -323,6 +323,10 @@ impl Shim {
             read_bytes: 0,
             written_bytes: 0,
             traffic: None,
+            kernel_nanos: 0,
+            throttling: Default::default(),
+            anonymous_bytes: memory.usage,
+            file_bytes: memory.file,
             cpu_nanos: cpu.usage_usec.saturating_mul(1_000),
             // An idle HTTP server has no instance, only its code, which the kernel counts as part
             // of a group's usage but our shim reports separately.
