@@ -211,11 +211,12 @@ pub fn of_local(found: &LocalNetwork) -> api::Network {
         let mut named = named.iter();
         let is_same = |text: &String| text.parse() == Ok(subnet);
         let named = named.find(|pool| pool.subnet.as_ref().is_some_and(is_same));
-        api::Pool {
+        // A range that the user has named is shown as it was sent, or tools would replace the network.
+        named.cloned().unwrap_or_else(|| api::Pool {
             subnet: Some(subnet.to_string()),
             gateway: Some(gateway),
-            ..named.cloned().unwrap_or_default()
-        }
+            ..Default::default()
+        })
     };
     let ipv6 = found.ipv6.and_then(|range| {
         let gateway = found.ipv6_gateway()?;
