@@ -96,6 +96,7 @@ impl Settings {
         &mut self,
         container: &str,
         endpoint: Endpoint,
+        is_running: bool,
         is_same: IsSameNetwork<'_>,
     ) -> Result<()> {
         match self.network {
@@ -114,15 +115,18 @@ impl Settings {
         endpoint.check()?;
         let mut endpoints = self.places(is_same);
         let network = &endpoint.network;
-        if endpoints
-            .iter()
-            .any(|known| refers_to(known, network, is_same))
+        match endpoints
+            .iter_mut()
+            .find(|known| refers_to(known, network, is_same))
         {
-            return Err(Error::forbidden(format!(
-                "endpoint with name {container} already exists in network {network}"
-            )));
+            Some(_) if is_running => {
+                return Err(Error::forbidden(format!(
+                    "endpoint with name {container} already exists in network {network}"
+                )));
+            }
+            Some(known) => *known = endpoint,
+            None => endpoints.push(endpoint),
         }
-        endpoints.push(endpoint);
         self.endpoints = endpoints;
         self.has_own_endpoints = true;
         Ok(())
@@ -228,13 +232,15 @@ mod tests {
     fn changes_apply_to_the_next_start() {
         let mut settings = in_network("back", &[]);
         settings
-            .connect("web", Endpoint::on("front"), &is_same)
+            .connect("web", Endpoint::on("front"), true, &is_same)
             .unwrap();
-        let twice = settings.connect("web", Endpoint::on("b1"), &is_same);
+        let twice = settings.connect("web", Endpoint::on("b1"), true, &is_same);
         assert_eq!(
             twice.unwrap_err().message,
             "endpoint with name web already exists in network b1"
         );
+        let again = Endpoint::on("front");
+        settings.connect("web", again, false, &is_same).unwrap();
         settings.disconnect("c1", "b1", &is_same).unwrap();
         assert_eq!(names(&settings), ["front"]);
         settings.disconnect("c1", "front", &is_same).unwrap();
@@ -273,7 +279,7 @@ mod tests {
                 network,
                 ..Settings::default()
             };
-            let refused = settings.connect("web", Endpoint::on("front"), &is_same);
+            let refused = settings.connect("web", Endpoint::on("front"), true, &is_same);
             assert!(refused.unwrap_err().message.starts_with("container "));
         }
     }

@@ -377,7 +377,9 @@ pub async fn connect(node: &Node, task: &LocalTask, endpoint: Endpoint) -> Resul
     let network = endpoint.network.clone();
     let is_same = |one: &str, other: &str| endpoints::is_same(node, one, other);
     let added = endpoint.clone();
-    let edit = |name: &str, settings: &mut Settings| settings.connect(name, added, &is_same);
+    let edit = |name: &str, settings: &mut Settings| {
+        settings.connect(name, added, task.is_running(), &is_same)
+    };
     node.standalones.change_settings(task.id, edit).await?;
     if !task.is_running() {
         return Ok(());

@@ -95,7 +95,7 @@ pub async fn connect(node: &Node, task: &LocalTask, endpoint: Endpoint) -> Resul
     if task.standalone.is_some() {
         let added = endpoint.clone();
         let edit = |name: &str, settings: &mut wsw_api::standalone::Settings| {
-            settings.connect(name, added, &is_same)
+            settings.connect(name, added, task.is_running(), &is_same)
         };
         node.standalones.change_settings(task.id, edit).await?;
     } else if !task.is_running() {
