@@ -26,10 +26,20 @@ impl Node {
             let own = own.map_err(|error| Error::internal(error.to_string()))?;
             let runtime = self.runtime.clone();
             let host_gateway = move || runtime.bridge().map(|bridge| IpAddr::V4(bridge.gateway));
+            let pushing = self.runtime.clone();
             let builder = LocalBuilder {
                 builder: self.builder().await?,
                 platforms: vec![own.to_string(), WASM.to_owned()],
                 host_gateway: Box::new(host_gateway),
+                push: Box::new(move |name, auth| {
+                    let runtime = pushing.clone();
+                    Box::pin(async move {
+                        runtime
+                            .images()
+                            .push(&name, auth.as_ref(), &Default::default())
+                            .await
+                    })
+                }),
             };
             Ok(Arc::new(BuildClients(Server::new(Arc::new(builder)))))
         };

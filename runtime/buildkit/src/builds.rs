@@ -39,6 +39,8 @@ pub struct Order {
     /// Names of the image.
     pub names: Vec<String>,
     pub output: Output,
+    /// The image goes to the registries in its names.
+    pub is_pushed: bool,
     /// Flags that have no effect.
     pub warnings: Vec<String>,
 }

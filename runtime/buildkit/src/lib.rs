@@ -81,6 +81,8 @@ pub trait ImageBuilder: Send + Sync + 'static {
         client: Arc<dyn Client>,
         progress: ProgressSender,
     ) -> Result<Files, Error>;
+    /// Sends a stored image to the registry in its name, with the credentials of the client.
+    async fn push(&self, name: &str, client: &dyn Client) -> wsw_api::Result<()>;
     /// Returns the records of the build cache.
     async fn records(&self) -> Result<Vec<Record>, Error>;
     /// Removes records of the build cache and returns them.

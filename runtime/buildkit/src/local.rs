@@ -2,10 +2,13 @@
 
 use crate::{Directory, Files, ImageBuilder};
 use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use std::net::IpAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use wsw_api::reference::Reference;
+use wsw_api::registry::RegistryAuth;
 use wsw_builder::git::Repository;
 use wsw_builder::{
     Build, BuildDirectory, Builder, BuiltFiles, BuiltImage, Client, Error, ProgressSender, Prune,
@@ -19,7 +22,12 @@ pub struct LocalBuilder {
     pub platforms: Vec<String>,
     /// Returns the node's address in its network for containers, once that exists.
     pub host_gateway: Box<dyn Fn() -> Option<IpAddr> + Send + Sync>,
+    pub push: Box<Push>,
 }
+
+/// Sends the image of a name to its registry.
+type Push =
+    dyn Fn(String, Option<RegistryAuth>) -> BoxFuture<'static, wsw_api::Result<()>> + Send + Sync;
 
 struct OwnedDirectory(BuildDirectory);
 
@@ -81,6 +89,12 @@ impl ImageBuilder for LocalBuilder {
     ) -> Result<Files, Error> {
         let built = self.builder.build_files(build, client, progress).await?;
         Ok(Box::new(MountedFiles(built)))
+    }
+
+    async fn push(&self, name: &str, client: &dyn Client) -> wsw_api::Result<()> {
+        let reference = Reference::parse(name)?;
+        let registry = reference.name.split('/').next().unwrap_or_default();
+        (self.push)(name.to_owned(), client.credentials(registry).await).await
     }
 
     async fn records(&self) -> Result<Vec<Record>, Error> {

@@ -41,17 +41,47 @@ fn check_cache(cache: &CacheOptions) -> Result<Vec<String>, Status> {
         let text = "--cache-from is ignored: wsw uses the build cache of this node";
         warnings.push(text.to_owned());
     }
-    let old = (!cache.old_export.is_empty()).then_some("registry");
-    let kinds = cache.exports.iter().map(|export| export.kind.as_str());
-    for kind in old.into_iter().chain(kinds) {
-        if kind != INLINE {
+    let old = (!cache.old_export.is_empty()).then_some(("registry", false));
+    let kinds = cache.exports.iter().map(|export| {
+        let may_fail = export.attributes.get("ignore-error");
+        (export.kind.as_str(), may_fail.is_some_and(|it| is_true(it)))
+    });
+    for (kind, may_fail) in old.into_iter().chain(kinds) {
+        if kind != INLINE && !may_fail {
             let why = "the build cache stays on the node; leave out --cache-to";
             return Err(unsupported(&format!("cache export {kind:?}"), why));
         }
-        let text = "--cache-to type=inline is ignored: the image has no cache metadata";
-        warnings.push(text.to_owned());
+        warnings.push(format!(
+            "--cache-to type={kind} is ignored: the build cache stays on the node"
+        ));
     }
     Ok(warnings)
+}
+
+/// Reads a switch of an exporter, which needs no value.
+fn is_true(value: &str) -> bool {
+    matches!(value, "" | "1" | "t" | "T" | "true" | "TRUE" | "True")
+}
+
+/// Reads an attribute of an exporter. One without an effect is named in a warning.
+fn read_attribute(order: &mut Order, key: &str, value: &str) -> Result<(), Status> {
+    match key {
+        "name" => {
+            let names = value.split(',').filter(|name| !name.is_empty());
+            order.names.extend(names.map(with_tag));
+        }
+        "push" => order.is_pushed |= is_true(value),
+        "push-by-digest" if is_true(value) => {
+            return Err(unsupported("push-by-digest", "push the image with a tag"));
+        }
+        // Layers are unpacked with their first container, and the image has no attestations or metadata of
+        // its build. Clients send these by themselves.
+        "push-by-digest" | "unpack" | "attestation-inline" | "buildinfo-attrs" => {}
+        _ => order
+            .warnings
+            .push(format!("option {key:?} of the output is ignored")),
+    }
+    Ok(())
 }
 
 /// Checks the first request of a build. Returns the result that it wants.
@@ -92,10 +122,12 @@ pub fn check(request: &SolveRequest) -> Result<Order, Status> {
             let why = "build once for each output; the build cache has all steps";
             return Err(unsupported("output of files beside another one", why));
         }
-        let given = exporter.attributes.get("name").map(String::as_str);
-        let given = given.unwrap_or_default().split(',');
-        let given = given.filter(|name| !name.is_empty());
-        order.names.extend(given.map(with_tag));
+        for (key, value) in &exporter.attributes {
+            read_attribute(&mut order, key, value)?;
+        }
+    }
+    if order.is_pushed && (order.names.is_empty() || order.output != Output::Image) {
+        return Err(Status::failed("a push needs an image with a tag"));
     }
     Ok(order)
 }
@@ -185,6 +217,18 @@ pub async fn run(
     match built {
         Ok(BuilderOutput::Image(built)) => {
             show_image(&running.display, &built).await;
+            for name in built.names.iter().filter(|_| running.order.is_pushed) {
+                let line = running.display.start(&format!("pushing {name}")).await;
+                let pushed = tools
+                    .builder
+                    .push(name, &SessionClient(channel.clone()))
+                    .await;
+                let pushed =
+                    pushed.map_err(|why| Status::failed(format!("failed to push {name}: {why}")));
+                line.end(pushed.as_ref().err().map(|it| it.message.as_str()))
+                    .await;
+                pushed?;
+            }
             Ok(Some(built))
         }
         Ok(BuilderOutput::Files(files)) => {
@@ -270,6 +314,20 @@ mod tests {
             ..SolveRequest::default()
         };
         assert_eq!(check(&old).unwrap().names, ["old:latest"]);
+    }
+
+    #[test]
+    fn no_attribute_of_an_output_is_dropped_unread() {
+        let with = |name, key: &str| {
+            let mut request = request("moby", name);
+            (request.exporters[0].attributes).insert(key.into(), "true".into());
+            check(&request)
+        };
+        assert!(with("app", "push").unwrap().is_pushed);
+        assert!(with("", "push").is_err() && with("app", "push-by-digest").is_err());
+        assert!(
+            with("app", "rewrite-timestamp").unwrap().warnings[0].contains("rewrite-timestamp")
+        );
     }
 
     #[test]

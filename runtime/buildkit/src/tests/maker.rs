@@ -120,6 +120,10 @@ impl ImageBuilder for Work {
         vec!["linux/amd64".into(), "wasi/wasm".into()]
     }
 
+    async fn push(&self, _: &str, _: &dyn Client) -> wsw_api::Result<()> {
+        Err(wsw_api::Error::invalid("there is no registry"))
+    }
+
     fn host_gateway(&self) -> Option<IpAddr> {
         Some(IpAddr::from([172, 17, 0, 1]))
     }
