@@ -12,7 +12,7 @@ use http::header::{self, HeaderValue};
 use http::uri::{PathAndQuery, Uri};
 use http::{Method, StatusCode, Version, request};
 use std::borrow::Cow;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use wsw_api::gateway::path;
 use wsw_api::gateway::settings::Serving;
 
@@ -31,6 +31,9 @@ const BAD_CODING: Refusal = Refusal(
 const NO_TUNNEL: Refusal = Refusal(StatusCode::METHOD_NOT_ALLOWED, "this is no forward proxy");
 /// Limit of DNS.
 const MAX_HOST: usize = 253;
+/// Stands for a client that a trusted proxy names by something else than an address. The proxy's own
+/// address would pass the allow lists of a private network.
+const UNKNOWN_CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 pub struct Checked {
     pub head: request::Parts,
@@ -119,12 +122,9 @@ impl Checked {
         fields.append(X_FORWARDED_FOR, client_text.clone());
         if is_proxy {
             // Everything before the last untrusted address may be forged.
-            for address in tokens(fields, &X_FORWARDED_FOR)
-                .rev()
-                .map_while(|it| it.parse::<IpAddr>().ok())
-            {
-                self.client = address.to_canonical();
-                if !is_trusted(settings, self.client) {
+            for entry in tokens(fields, &X_FORWARDED_FOR).rev() {
+                self.client = forwarded_address(entry).unwrap_or(UNKNOWN_CLIENT);
+                if self.client == UNKNOWN_CLIENT || !is_trusted(settings, self.client) {
                     break;
                 }
             }
@@ -170,6 +170,14 @@ impl Checked {
         self.head.uri = Uri::try_from(whole).map_err(|_| BAD_PATH)?;
         Ok(())
     }
+}
+
+/// Reads an entry of `X-Forwarded-For`. Some proxies, such as Azure's, add the client's port.
+fn forwarded_address(entry: &str) -> Option<IpAddr> {
+    let bare = entry.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+    let with_port = || entry.parse().ok().map(|it: SocketAddr| it.ip());
+    let address = bare.unwrap_or(entry).parse().ok().or_else(with_port)?;
+    Some(address.to_canonical())
 }
 
 /// Returns the host of an authority.
@@ -256,6 +264,21 @@ mod tests {
                 "https"
             ]
         );
+    }
+
+    #[test]
+    fn a_proxy_is_never_taken_for_the_client_that_it_names() {
+        for (entry, client) in [
+            ("203.0.113.9:51234", "203.0.113.9"),
+            ("[2001:db8::9]:51234", "2001:db8::9"),
+            ("[2001:db8::9]", "2001:db8::9"),
+            ("10.1.1.1, unknown", "0.0.0.0"),
+            ("10.1.1.1, , 10.0.0.2:80", "0.0.0.0"),
+        ] {
+            let fields = [("host", "a.org"), ("x-forwarded-for", entry)];
+            let found = check("10.0.0.1", "/", &fields).unwrap().client;
+            assert_eq!(found.to_string(), client, "{entry}");
+        }
     }
 
     #[test]
