@@ -373,7 +373,7 @@ fn drip_or_echo(mut stream: std::net::TcpStream) -> std::io::Result<u64> {
     stream.write_all(
         match head.first().is_some_and(|line| line.contains("/drip")) {
             true => b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\n\r\ndrip\n",
-            false if head.contains(&"upgrade: echo".into()) => {
+            false if head.contains(&"Upgrade: echo".into()) => {
                 b"HTTP/1.1 101 \r\nConnection: upgrade\r\nUpgrade: echo\r\n\r\nboth.1\n"
             }
             false => b"HTTP/1.1 204 \r\nConnection: close\r\n\r\n",

@@ -10,7 +10,9 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::os::fd::AsFd;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::oneshot;
@@ -23,6 +25,13 @@ use wsw_shim_common::seqpacket::Seqpacket;
 
 /// Size of a response's head, and of the buffers for bodies.
 const MAX_RESPONSE_HEAD: u32 = 128 << 10;
+/// Headers of a response in HTTP/1. Some applications set hundreds of cookies or links.
+const MAX_RESPONSE_HEADERS: usize = 1_000;
+/// Requests on one connection of HTTP/2, unless its task allows fewer. Further ones get another.
+const MAX_STREAMS: usize = 100;
+/// Bytes of a response in HTTP/2 that wait for a slow client. The connection's window has room for those
+/// of all its streams, so that one never holds up another.
+const STREAM_WINDOW: u32 = 512 << 10;
 
 pub struct Channels {
     node: NodeId,
@@ -112,14 +121,27 @@ async fn open(
         let mut builder = http2::Builder::new(TokioExecutor::new());
         let handshake = builder
             .max_header_list_size(MAX_RESPONSE_HEAD)
+            .initial_stream_window_size(STREAM_WINDOW)
+            .initial_connection_window_size(STREAM_WINDOW * MAX_STREAMS as u32)
             .handshake(TokioIo::new(socket));
-        let (sender, driver) = handshake.await.ok()?;
-        tokio::spawn(driver);
-        Sender::Http2(sender)
+        let (sender, mut driver) = handshake.await.ok()?;
+        let streams = Arc::new(AtomicUsize::new(MAX_STREAMS));
+        let allowed = streams.clone();
+        tokio::spawn(std::future::poll_fn(move |cx| {
+            let end = Pin::new(&mut driver).poll(cx);
+            allowed.store(driver.current_max_send_streams().min(MAX_STREAMS), Relaxed);
+            end
+        }));
+        Sender::Http2(sender, streams)
     } else {
         let mut builder = http1::Builder::new();
         let handshake = builder
             .max_buf_size(MAX_RESPONSE_HEAD as usize)
+            .max_headers(MAX_RESPONSE_HEADERS)
+            .preserve_header_case(true)
+            // Clients get the corrected form, so these cannot split a response.
+            .allow_obsolete_multiline_headers_in_responses(true)
+            .allow_spaces_after_header_name_in_responses(true)
             .handshake(TokioIo::new(ReadsToEnd(socket)));
         let (sender, driver) = handshake.await.ok()?;
         tokio::spawn(driver.with_upgrades());

@@ -34,6 +34,7 @@ static HTTP: LazyLock<auto::Builder<TokioExecutor>> = LazyLock::new(|| {
     let mut builder = auto::Builder::new(TokioExecutor::new());
     (builder.http1())
         .max_buf_size(MAX_HEAD as usize)
+        .preserve_header_case(true)
         .header_read_timeout(None);
     (builder.http2())
         .max_concurrent_streams(MAX_STREAMS)

@@ -64,7 +64,7 @@ impl Assignment {
         request: Request<Payload>,
     ) -> Result<Response<Incoming>, Option<Box<Request<Payload>>>> {
         let sent = match &mut connection.sender {
-            Sender::Http2(shared) => {
+            Sender::Http2(shared, _) => {
                 let mut sender = shared.clone();
                 self._in_use = Some(connection.in_use.clone());
                 self.task.pool.put(connection, Instant::now());
@@ -168,6 +168,8 @@ fn copy(request: &Request<Payload>) -> Request<Payload> {
     copy.method_mut().clone_from(request.method());
     copy.uri_mut().clone_from(request.uri());
     copy.headers_mut().clone_from(request.headers());
+    // They have the spelling of the headers.
+    copy.extensions_mut().clone_from(request.extensions());
     *copy.version_mut() = request.version();
     copy
 }

@@ -7,6 +7,7 @@ use crate::body::Payload;
 use hyper::client::conn::{http1, http2};
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 /// Idle time after which a connection is closed: less than the 5 s of Node.js.
@@ -18,10 +19,11 @@ const MAX_IDLE: usize = 1_024;
 
 pub enum Sender {
     Http1(http1::SendRequest<Payload>),
-    Http2(http2::SendRequest<Payload>),
+    /// With the number of requests that it takes at once.
+    Http2(http2::SendRequest<Payload>, Arc<AtomicUsize>),
 }
 
-/// Ends the loan of a connection's socket when the last copy is dropped.
+/// Ends the loan of a connection's socket when the last copy is dropped. Each request in HTTP/2 has one.
 pub type InUse = Arc<tokio::sync::oneshot::Sender<()>>;
 
 pub struct Connection {
@@ -39,7 +41,7 @@ impl Connection {
     fn is_closed(&self) -> bool {
         match &self.sender {
             Sender::Http1(sender) => sender.is_closed(),
-            Sender::Http2(sender) => sender.is_closed(),
+            Sender::Http2(sender, _) => sender.is_closed(),
         }
     }
 }
@@ -74,7 +76,10 @@ impl Pool {
                 Sender::Http1(sender) => {
                     !is_h2c && sender.is_ready() && (is_repeatable || !connection.is_doubtful)
                 }
-                Sender::Http2(sender) => is_h2c && sender.is_ready(),
+                Sender::Http2(sender, streams) => {
+                    let open = Arc::strong_count(&connection.in_use) - 1;
+                    is_h2c && sender.is_ready() && open < streams.load(Relaxed)
+                }
             };
             is_ready && connection.port == port
         })?;

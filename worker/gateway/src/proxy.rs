@@ -17,6 +17,7 @@ use http::{Request, Response, StatusCode, Version};
 use hyper::body::{Body, Incoming};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use std::borrow::Cow;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -206,7 +207,11 @@ async fn exchange(
     visit: &mut Visit,
 ) -> Result<Response<Payload>, Refusal> {
     let target = plan.entry.route.target.as_ref().map_err(|_| DISABLED)?;
-    let upgrade = request.upgrade.filter(|_| !target.is_h2c);
+    let (upgrade, mut target) = (request.upgrade, Cow::Borrowed(target));
+    if upgrade.is_some() && target.is_h2c {
+        // HTTP/2 has no upgrades, and a server with gRPC and WebSocket on one port speaks both versions.
+        target.to_mut().is_h2c = false;
+    }
     let body = match target.is_h2c {
         true => Payload::Stream(body),
         false => Payload::gather(body).await,
@@ -215,7 +220,7 @@ async fn exchange(
     let wants_upgrade = upgrade.is_some();
     switch_to(request.headers_mut(), upgrade);
     visit.load(&plan.service);
-    let sent = forward::send(&peer.shared, (&plan.service, target), plan.cookie, request);
+    let sent = forward::send(&peer.shared, (&plan.service, &target), plan.cookie, request);
     let (mut response, assignment) = sent.await?;
     let switches = response.status() == StatusCode::SWITCHING_PROTOCOLS;
     if switches && !wants_upgrade {
@@ -223,6 +228,10 @@ async fn exchange(
     }
     let fields = response.headers_mut();
     let protocol = switches.then(|| fields.remove(header::UPGRADE)).flatten();
+    if fields.contains_key(header::TRANSFER_ENCODING) {
+        // The length does not count then (RFC 9112, 6.3).
+        fields.remove(header::CONTENT_LENGTH);
+    }
     headers::remove_hop_by_hop(fields);
     switch_to(fields, protocol);
     let own = assignment.task.cookie;
