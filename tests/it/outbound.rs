@@ -1,7 +1,7 @@
 //! Outgoing connections of Wasm tasks over TCP, UDP, HTTP and by name: only those on the task's
 //! list. All servers belong to the test.
 
-use crate::harness::{Node, Prerequisite, guest_path, require, until};
+use crate::harness::{Cluster, Net, Node, Prerequisite, Root, guest_path, require, until};
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
@@ -291,5 +291,33 @@ fn the_number_of_sockets_is_limited() {
     assert!(
         answer.contains("new-socket-limit") && answer.ends_with("after 512"),
         "{answer}"
+    );
+}
+
+#[test]
+fn containers_of_other_networks_are_out_of_reach() {
+    require!(Root);
+    let net = Net::of(1);
+    let cluster = Cluster::on(&net);
+    let node = &cluster.manager;
+    node.line("network create back").ok();
+    node.line("run -d --name db --network back -p 8080:80 eon01/infinite httpd -f -h /www")
+        .ok();
+    let address = node
+        .line("inspect -f {{.NetworkSettings.Networks.back.IPAddress}} db")
+        .ok();
+    let (own, published) = (
+        format!("{}:80", address.trim()),
+        format!("{}:8080", node.addr()),
+    );
+    net.hosts[0].enter_thread();
+    until("the server", || {
+        std::net::TcpStream::connect(&own).map_err(|it| it.to_string())
+    });
+    let words = [&own, &published].map(|it| format!("http={it}/"));
+    let (found, _) = reach(node, "guest", Some(&format!("*,{published}")), &words);
+    assert!(
+        !found[&words[0]].starts_with("ok") && found[&words[1]].starts_with("ok"),
+        "{found:?}"
     );
 }

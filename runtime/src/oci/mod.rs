@@ -151,6 +151,8 @@ impl Containers {
             config.containers.pools.clone(),
             &config.containers.network,
         )?;
+        let guests = stores.users.shim.map(|user| user.uid);
+        network.firewall().exclude_guests(guests);
         let net_shim = NetShim::new(
             stores.binary.clone(),
             stores.users.net,

@@ -1,6 +1,6 @@
 //! The rules of [`super::rules`] on a node that has iptables but no working nft.
 //!
-//! Owns: the chains `wsw-<id>-rules` in the table `filter` and `wsw-<id>` in `nat`.
+//! Owns: the chains `wsw-<id>-rules` and `wsw-<id>-guests` in the table `filter`, and `wsw-<id>` in `nat`.
 
 use super::forwarding::Guard;
 use super::rules::{self, Packets, Rule, Verdict};
@@ -21,10 +21,11 @@ pub(super) fn restore(program: &str, table: &str, lines: &[String]) -> Result<()
     .map(drop)
 }
 
-/// Table, built-in chain and own chain: for filtering, and for NAT.
-fn chains(id: &str) -> [(&'static str, &'static str, String); 2] {
+/// Table, built-in chain and own chain: for forwarded packets, for those of guests, and for NAT.
+fn chains(id: &str) -> [(&'static str, &'static str, String); 3] {
     [
         ("filter", "FORWARD", format!("wsw-{id}-rules")),
+        ("filter", "OUTPUT", format!("wsw-{id}-guests")),
         ("nat", "POSTROUTING", format!("wsw-{id}")),
     ]
 }
@@ -54,7 +55,12 @@ pub(super) fn is_in_place(id: &str, bridges: &[Bridge]) -> bool {
 }
 
 /// Replaces the rules; without bridges it removes them.
-pub(super) fn replace(id: &str, bridges: &[Bridge], guards: &[Guard]) -> Result<(), String> {
+pub(super) fn replace(
+    id: &str,
+    bridges: &[Bridge],
+    guards: &[Guard],
+    guests: Option<u32>,
+) -> Result<(), String> {
     for family in Family::ALL {
         let filter = rules::filter(bridges);
         let filter = filter.iter().flat_map(|rule| expand(rule, family));
@@ -65,7 +71,12 @@ pub(super) fn replace(id: &str, bridges: &[Bridge], guards: &[Guard]) -> Result<
             );
             format!("-s {subnet} ! -o {interface} -j {target}")
         });
-        let contents: [Vec<String>; 2] = [filter.collect(), nat.collect()];
+        let output = guests.into_iter().flat_map(|user| {
+            bridges.iter().map(move |Bridge { interface, .. }| {
+                format!("-o {interface} -m owner --uid-owner {user} -m conntrack --ctstate NEW -m conntrack ! --ctstate DNAT -j REJECT")
+            })
+        });
+        let contents: [Vec<String>; 3] = [filter.collect(), output.collect(), nat.collect()];
         for ((table, base, chain), rules) in chains(id).into_iter().zip(contents) {
             let has_jump = has_jump(family, table, base, &chain);
             let mut lines = vec![format!(":{chain} - [0:0]")];
@@ -73,7 +84,7 @@ pub(super) fn replace(id: &str, bridges: &[Bridge], guards: &[Guard]) -> Result<
             if is_used(family, bridges) {
                 lines.extend(rules.iter().map(|rule| format!("-A {chain} {rule}")));
                 lines.push(format!("-I {base} -j {chain}"));
-                if table == "filter" && guards.iter().any(|guard| guard.family == family) {
+                if base == "FORWARD" && guards.iter().any(|guard| guard.family == family) {
                     lines.insert(0, ":FORWARD DROP [0:0]".into());
                 }
             } else if has_jump {

@@ -110,6 +110,8 @@ struct State {
     /// Those that have to be run again.
     stale: BTreeSet<String>,
     is_watched: bool,
+    /// User of the Wasm shims, if they have one of their own.
+    guests: Option<u32>,
 }
 
 #[derive(Debug, Default)]
@@ -181,6 +183,12 @@ impl Firewall {
             state.stale.insert(name.to_owned());
         }
         written
+    }
+
+    /// Keeps the processes of a user from opening connections to containers, except through published
+    /// ports. Called before the first [`Self::apply`].
+    pub fn exclude_guests(&self, user: Option<u32>) {
+        self.state.lock().guests = user;
     }
 
     /// Replaces the bridges of a module. Their rules follow with [`Self::apply`].
@@ -284,16 +292,21 @@ impl Firewall {
             .forwarding
             .guards(&forwarded)
             .map_err(|error| error.to_string())?;
-        match self.nft(&rules::script(&self.main_table(), &bridges, &guards)) {
+        match self.nft(&rules::script(
+            &self.main_table(),
+            &bridges,
+            &guards,
+            state.guests,
+        )) {
             Ok(()) => {
                 if std::mem::take(&mut state.uses_iptables) {
-                    let _ = iptables::replace(&self.id, &[], &[]);
+                    let _ = iptables::replace(&self.id, &[], &[], None);
                 }
             }
             // iptables could not override the table that an earlier run of nft has left.
             Err(error) if has_tables([self.main_table()]) => return Err(first_line(&error).into()),
             Err(first) => {
-                iptables::replace(&self.id, &bridges, &guards)
+                iptables::replace(&self.id, &bridges, &guards, state.guests)
                     .map_err(|second| format!("{}; {}", first_line(&first), first_line(&second)))?;
                 state.uses_iptables = true;
             }

@@ -132,7 +132,13 @@ pub(super) fn delete(family: &str, table: &str) -> String {
 }
 
 /// Script that replaces the table and those of earlier versions; without bridges it removes them.
-pub(super) fn script(table: &str, bridges: &[Bridge], guards: &[Guard]) -> String {
+/// `guests` is the user that may not connect to containers.
+pub(super) fn script(
+    table: &str,
+    bridges: &[Bridge],
+    guards: &[Guard],
+    guests: Option<u32>,
+) -> String {
     let local = format!("{table}_local");
     let deleted = ["ip", "inet"]
         .map(|family| delete(family, table) + &delete(family, &local))
@@ -167,7 +173,17 @@ pub(super) fn script(table: &str, bridges: &[Bridge], guards: &[Guard]) -> Strin
         }
     }
     let unmark = vec![format!("meta mark {MARK} meta mark set 0")];
+    let mut output = Vec::new();
+    if let Some(user) = guests {
+        let interfaces: Vec<_> = bridges.iter().map(|it| it.interface.as_str()).collect();
+        output.push("ct status dnat accept".to_owned());
+        output.push(format!(
+            "ct state new meta skuid {user} oifname {{ \"{}\" }} reject",
+            interfaces.join("\", \"")
+        ));
+    }
     let chains = [
+        ("output", "filter hook output priority 0", &output),
         ("set_mark", "filter hook prerouting priority 1000", &mark),
         ("unmark_input", "filter hook input priority -1000", &unmark),
         (
