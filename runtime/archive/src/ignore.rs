@@ -2,7 +2,7 @@
 //!
 //! Owns: reading the patterns and applying them in their order. Never: reads a file.
 
-use crate::glob::{Glob, escaped};
+use crate::glob::Glob;
 
 /// Number of patterns in one file. Each is tried for each file of the context.
 pub const MAX_PATTERNS: usize = 10_000;
@@ -89,19 +89,6 @@ impl IgnoreFile {
         self.patterns.is_empty()
     }
 
-    /// Includes one file whatever the patterns say.
-    pub fn except(&mut self, path: &str) {
-        let text = escaped(path);
-        // A name without wildcards is always a valid pattern.
-        if let Ok(glob) = Glob::path(&text) {
-            self.patterns.push(Pattern {
-                text,
-                glob,
-                is_exception: true,
-            });
-        }
-    }
-
     /// Returns true if a file is excluded: by its own path or that of one of its directories. The last
     /// pattern that matches decides.
     pub fn excludes(&self, path: &str) -> bool {
@@ -171,12 +158,10 @@ mod tests {
 
     #[test]
     fn only_directories_with_exceptions_are_searched() {
-        let mut ignore = IgnoreFile::parse("node_modules\nsub\n!sub/keep").unwrap();
-        ignore.except("Docker[file]");
-        assert!(!ignore.excludes("Docker[file]") && !ignore.excludes_content("sub"));
-        let mut ignore = IgnoreFile::parse("*\n!sub/keep").unwrap();
-        ignore.except("Dockerfile");
-        assert!(ignore.excludes_content("node_modules") && !ignore.excludes("Dockerfile"));
+        let ignore = IgnoreFile::parse("node_modules\nsub\n!sub/keep").unwrap();
+        assert!(!ignore.excludes_content("sub"));
+        let ignore = IgnoreFile::parse("*\n!sub/keep").unwrap();
+        assert!(ignore.excludes_content("node_modules"));
     }
 
     #[test]

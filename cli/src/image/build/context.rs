@@ -1,7 +1,8 @@
 //! Context of a build: the directory's files as a tar archive, without those of `.dockerignore`.
 //!
-//! Invariants: the Dockerfile and the ignore file are always sent, since the daemon reads them. All
-//! files belong to root, as with docker, so that the same files give the same image for every user.
+//! Invariants: no ignored file is sent under its name; a Dockerfile that is ignored or elsewhere gets one
+//! that the daemon removes. All files belong to root, as with docker, so that the same files give the same
+//! image for every user.
 
 use std::{
     fs::{self, File},
@@ -19,6 +20,8 @@ use crate::{
 
 const IGNORE_FILE: &str = ".dockerignore";
 pub const DOCKERFILE: &str = "Dockerfile";
+/// Name in the archive of a Dockerfile that is no part of the context.
+const OUTSIDE: &str = ".dockerfile.outside";
 
 /// Directory with its Dockerfile.
 #[derive(Debug)]
@@ -27,7 +30,7 @@ pub struct Context {
     ignored: IgnoreFile,
     /// Name of the Dockerfile in the archive.
     pub dockerfile: String,
-    /// Content of a Dockerfile from outside of the directory.
+    /// Content of a Dockerfile that is no part of the context.
     outside: Option<Vec<u8>>,
 }
 
@@ -45,6 +48,9 @@ impl Context {
             "" => root.join(DOCKERFILE),
             given => std::path::absolute(given).unwrap_or_else(|_| given.into()),
         };
+        let mut beside = path.clone().into_os_string();
+        beside.push(IGNORE_FILE);
+        let ignored = ignored(&[beside.into(), root.join(IGNORE_FILE)])?;
         let path = fs::canonicalize(&path).map_err(|error| {
             format!(
                 "unable to prepare context: unable to evaluate symlinks in Dockerfile path: lstat {}: {}",
@@ -52,35 +58,30 @@ impl Context {
                 os_text(&error)
             )
         })?;
-        if let Ok(inside) = path.strip_prefix(&root) {
-            return Self::new(slashed(inside), root, None);
-        }
-        let content = fs::read(&path)
-            .map_err(|error| format!("unable to prepare context: {}", os_text(&error)))?;
-        Self::with_dockerfile(directory, &content)
-    }
-
-    /// Opens the directory for a Dockerfile that is not in it.
-    pub fn with_dockerfile(directory: &str, content: &[u8]) -> Result<Self, String> {
-        let name = format!(".dockerfile.{:020x}", rand::random::<u64>());
-        Self::new(name, root(directory)?, Some(content.to_vec()))
-    }
-
-    fn new(
-        dockerfile: String,
-        directory: PathBuf,
-        outside: Option<Vec<u8>>,
-    ) -> Result<Self, String> {
-        let mut ignored = ignored(&directory, &dockerfile)?;
-        if outside.is_none() {
-            ignored.except(&dockerfile);
-        }
-        ignored.except(IGNORE_FILE);
+        let inside = path.strip_prefix(&root).ok().map(slashed);
+        let (dockerfile, outside) = match inside.filter(|name| !ignored.excludes(name)) {
+            Some(name) => (name, None),
+            None => {
+                let failed = |error| format!("unable to prepare context: {}", os_text(&error));
+                (OUTSIDE.into(), Some(fs::read(&path).map_err(failed)?))
+            }
+        };
         Ok(Self {
-            directory,
+            directory: root,
             ignored,
             dockerfile,
             outside,
+        })
+    }
+
+    /// Opens the directory for a Dockerfile that is no file.
+    pub fn with_dockerfile(directory: &str, content: &[u8]) -> Result<Self, String> {
+        let directory = root(directory)?;
+        Ok(Self {
+            ignored: ignored(&[directory.join(IGNORE_FILE)])?,
+            directory,
+            dockerfile: OUTSIDE.into(),
+            outside: Some(content.to_vec()),
         })
     }
 
@@ -166,10 +167,9 @@ pub fn append(archive: &mut Builder<impl Write>, name: &str, content: &[u8]) -> 
     archive.append_data(&mut header, name, content)
 }
 
-/// Reads the ignore file: that of the Dockerfile (`web.Dockerfile.dockerignore`), or the directory's.
-fn ignored(directory: &Path, dockerfile: &str) -> Result<IgnoreFile, String> {
-    for name in [format!("{dockerfile}{IGNORE_FILE}"), IGNORE_FILE.to_owned()] {
-        let path = directory.join(name);
+/// Reads the first of these ignore files that exists.
+fn ignored(paths: &[PathBuf]) -> Result<IgnoreFile, String> {
+    for path in paths {
         // Anything else with this name is an error: without its patterns too much would be sent.
         if !path.exists() {
             continue;
@@ -177,7 +177,7 @@ fn ignored(directory: &Path, dockerfile: &str) -> Result<IgnoreFile, String> {
         let failed = |why: &dyn std::fmt::Display| {
             format!("error checking context: {}: {why}", path.display())
         };
-        let text = text_file::read(&path).map_err(|why| failed(&why))?;
+        let text = text_file::read(path).map_err(|why| failed(&why))?;
         return IgnoreFile::parse(&text).map_err(|why| failed(&why));
     }
     Ok(IgnoreFile::default())
@@ -246,11 +246,13 @@ mod tests {
         }
         let path = directory.path().to_string_lossy();
         let context = Context::open(&path, "").unwrap();
-        assert_eq!(context.dockerfile, "Dockerfile");
-        assert_eq!(
-            packed(&context),
-            [".dockerignore", "Dockerfile", "sub/keep"]
-        );
+        assert_eq!(packed(&context), ["sub/keep", &context.dockerfile]);
+
+        let other = tempfile::tempdir().unwrap();
+        fs::write(other.path().join("web"), "FROM scratch").unwrap();
+        fs::write(other.path().join("web.dockerignore"), "*\n!a").unwrap();
+        let context = Context::open(&path, &other.path().join("web").to_string_lossy()).unwrap();
+        assert_eq!(packed(&context), ["a", &context.dockerfile]);
     }
 
     #[test]
