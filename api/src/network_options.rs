@@ -1,9 +1,9 @@
 //! Driver options of bridge and overlay networks, and of their endpoints.
 //!
-//! Invariant: each key that Docker knows has an effect or is refused by name. Other keys are stored
-//! without an effect, as Docker stores them.
+//! Invariant: each key that Docker knows has an effect, or is named in an error or a warning. Other keys
+//! are stored without an effect, as Docker stores them.
 
-use crate::error::{Error, Result};
+use crate::error::{Class, Error, Result};
 use crate::network::{NetworkScope, NetworkSpec};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -173,33 +173,42 @@ pub fn switch(options: Option<&Options>, name: &str) -> Result<Option<bool>> {
     value.map(|value| boolean(&key, value)).transpose()
 }
 
-/// Checks the options of a new network.
-pub fn check(spec: &NetworkSpec) -> Result<()> {
+/// Checks the options of a new network. Returns warnings of those without an effect, which version 0.2.0
+/// has accepted.
+pub fn check(spec: &NetworkSpec) -> Result<Vec<String>> {
+    let mut warnings = Vec::new();
     if !["", "default"].contains(&spec.ipam.driver.as_str()) {
-        return Err(Error::not_found(format!(
-            "IPAM.Driver: plugin {:?} not found: use the driver default",
+        warnings.push(format!(
+            "IPAM.Driver {:?} is not supported: addresses come from the driver default",
             spec.ipam.driver
-        )));
+        ));
     }
     if !["bridge", "overlay"].contains(&spec.driver.as_str()) {
-        return Ok(());
+        return Ok(warnings);
     }
+    let is_local = spec.scope == NetworkScope::Local;
     for (key, value) in &spec.options {
         let mut read = BridgeOptions::default();
-        read.set(key, value)?;
-        if spec.scope == NetworkScope::Swarm && read != BridgeOptions::default() {
-            return Err(unsupported(
-                key,
-                "it is an option of bridge networks of one node",
-            ));
-        }
-        if !spec.internal && [read.mode_ipv4, read.mode_ipv6].contains(&GatewayMode::Isolated) {
-            return Err(Error::invalid(format!(
-                "{key}: isolated needs an internal network; add --internal"
-            )));
+        match read.set(key, value) {
+            Err(error) if is_local && error.class == Class::InvalidArgument => return Err(error),
+            Err(error) => warnings.push(error.message),
+            Ok(()) if !is_local && read != BridgeOptions::default() => {
+                warnings.push(
+                    unsupported(key, "it is an option of bridge networks of one node").message,
+                );
+            }
+            Ok(())
+                if !spec.internal
+                    && [read.mode_ipv4, read.mode_ipv6].contains(&GatewayMode::Isolated) =>
+            {
+                return Err(Error::invalid(format!(
+                    "{key}: isolated needs an internal network; add --internal"
+                )));
+            }
+            Ok(()) => {}
         }
     }
-    Ok(())
+    Ok(warnings)
 }
 
 /// Checks the options of a container's or a service's endpoint in a network.

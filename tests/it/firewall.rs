@@ -244,17 +244,18 @@ fn neighbours_reach_only_what_the_options_open() {
     assert_ne!(host.sh("cat /proc/sys/net/ipv6/conf/eth0/accept_ra"), "1\n");
 
     node.line("swarm init").ok();
-    for (flags, named) in [
+    for (name, flags) in [
         (
-            format!("-d overlay {OPTION}.enable_icc=false"),
             "enable_icc",
+            format!("-d overlay {OPTION}.enable_icc=false"),
         ),
-        (format!("{OPTION}.gateway_mode_ipv4=isolated"), "--internal"),
-        ("--ipam-driver dhcp".into(), "IPAM.Driver"),
+        ("IPAM.Driver", "--ipam-driver dhcp".into()),
     ] {
-        let refused = node.line(&format!("network create {flags} bad")).failed();
-        assert!(refused.contains(named), "{refused}");
+        let made = node.line(&format!("network create {flags} net-{}", name.len()));
+        assert!(made.code == 0 && made.err.contains(name), "{made}");
     }
+    let isolated = format!("network create {OPTION}.gateway_mode_ipv4=isolated bad");
+    assert!(node.line(&isolated).failed().contains("--internal"));
 }
 
 #[test]

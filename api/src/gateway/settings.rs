@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// Name of the config.
 pub const CONFIG: &str = "wsw-gateway";
+const UNKNOWN: &str = "unknown setting";
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -101,6 +102,13 @@ impl Settings {
         read().map_err(|why: String| Error::invalid(format!("config {CONFIG}: {why}")))
     }
 
+    /// True if a line begins with the name of a setting.
+    pub fn are_named_in(content: &[u8]) -> bool {
+        let is_known = |name: &str| Self::default().set(name.trim(), "") != Err(UNKNOWN.into());
+        let text = String::from_utf8_lossy(content);
+        (text.lines()).any(|line| line.split([':', '=']).next().is_some_and(is_known))
+    }
+
     fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         let wrong = |wanted: &str| format!("{value:?} is not valid; use {wanted}");
         let flag = || value.parse().map_err(|_| wrong("true or false"));
@@ -140,7 +148,7 @@ impl Settings {
             "traefik-exposed-by-default" => self.traefik.is_exposed_by_default = flag()?,
             "traefik-http-entrypoints" => self.traefik.http_entrypoints = list(value),
             "traefik-https-entrypoints" => self.traefik.https_entrypoints = list(value),
-            _ => return Err("unknown setting".into()),
+            _ => return Err(UNKNOWN.into()),
         }
         Ok(())
     }

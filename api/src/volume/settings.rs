@@ -40,6 +40,32 @@ const CHOICES: [(&str, [&str; 2]); 2] = [(SCOPE, ["cluster", "node"]), (MOVE, ["
 
 type Labels = BTreeMap<String, String>;
 
+/// Checks the labels of a service or mount, and returns warnings of unknown ones, which version 0.2.0 has
+/// accepted.
+pub fn review(labels: &Labels) -> Result<Vec<String>> {
+    let known = [
+        SCOPE,
+        MOVE,
+        BACKUP,
+        BACKUP_ZONE,
+        BACKUP_TO,
+        BACKUP_SECRET,
+        BACKUP_KEEP,
+        BACKUP_BEFORE,
+        BACKUP_PAUSE,
+    ];
+    let own = labels
+        .clone()
+        .into_iter()
+        .filter(|(name, _)| name.starts_with(PREFIX));
+    let (known, unknown): (Labels, Labels) =
+        own.partition(|(name, _)| known.contains(&name.as_str()));
+    check(&known)?;
+    let warning =
+        |name| format!("label {name} is unknown and has no effect; remove it or correct its name");
+    Ok(unknown.into_keys().map(warning).collect())
+}
+
 /// Refuses unknown labels of the prefix, and values that are not valid.
 pub fn check(labels: &Labels) -> Result<()> {
     for (name, value) in labels.iter().filter(|(name, _)| name.starts_with(PREFIX)) {

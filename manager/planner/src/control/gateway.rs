@@ -74,9 +74,14 @@ fn check_ports(view: &Store, old: Option<&Service>, spec: &ServiceSpec) -> Resul
     }
 }
 
-/// Checks the content of the gateway's config.
-pub(super) fn check_payload(kind: PayloadKind, spec: &PayloadSpec) -> Result<()> {
-    if kind == PayloadKind::Config && spec.annotations.name == CONFIG {
+/// Checks the content of the gateway's config. Version 0.2.0 had no gateway, so a swarm without routes may
+/// have an unrelated config of that name.
+pub(super) fn check_payload(view: &Store, kind: PayloadKind, spec: &PayloadSpec) -> Result<()> {
+    let is_meant = || {
+        Settings::are_named_in(spec.data.reveal())
+            || view.services().any(|it| view.is_routed(&it.spec))
+    };
+    if kind == PayloadKind::Config && spec.annotations.name == CONFIG && is_meant() {
         Settings::parse(spec.data.reveal()).map_err(|error| invalid(error.message))?;
     }
     Ok(())

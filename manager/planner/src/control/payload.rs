@@ -34,7 +34,7 @@ pub(super) fn create(
 ) -> Result<Decision> {
     view.require(Feature::Payloads)?;
     check_annotations(&spec.annotations)?;
-    check_data(kind, spec)?;
+    check_data(view, kind, spec)?;
     let name = spec.annotations.name.as_str();
     let earlier = spec
         .annotations
@@ -89,7 +89,7 @@ pub(super) fn update(
     check_labels(&spec.annotations)?;
     let is_other_template = has_data && spec.templated != old.spec.templated;
     if is_of_stack && (is_other_data || is_other_template) {
-        check_data(old.kind, spec)?;
+        check_data(view, old.kind, spec)?;
         let decision = replace(view, old, spec, false, mint);
         return Ok(Decision {
             outcome: Outcome::Done,
@@ -243,10 +243,10 @@ fn check_labels(annotations: &Annotations) -> Result<()> {
     Ok(())
 }
 
-fn check_data(kind: PayloadKind, spec: &PayloadSpec) -> Result<()> {
+fn check_data(view: &Store, kind: PayloadKind, spec: &PayloadSpec) -> Result<()> {
     let (bytes, limit) = (spec.data.reveal().len(), kind.max_bytes());
     if (1..limit).contains(&bytes) {
-        return super::gateway::check_payload(kind, spec);
+        return super::gateway::check_payload(view, kind, spec);
     }
     Err(invalid(format!(
         "{} data must be larger than 0 and less than {limit} bytes",

@@ -22,12 +22,13 @@ pub(crate) fn check_service(
     spec: &ServiceSpec,
 ) -> Result<Vec<String>> {
     let (labels, mounts) = (&spec.annotations.labels, &spec.task.container.mounts);
+    let mut unknown = Vec::new();
     if old.is_none_or(|old| old.annotations.labels != *labels) {
-        settings::check(labels)?;
+        unknown.extend(settings::review(labels)?);
     }
     let is_known = |mount| old.is_some_and(|old| old.task.container.mounts.contains(mount));
     for mount in mounts.iter().filter(|mount| !is_known(mount)) {
-        mount.labels().map_or(Ok(()), settings::check)?;
+        unknown.extend(mount.labels().map_or(Ok(Vec::new()), settings::review)?);
     }
     let (faults, mut warnings) = check_backups(view, spec);
     let previous = view.service_by_name(&spec.annotations.name);
@@ -38,7 +39,7 @@ pub(crate) fn check_service(
     if let Some(fault) = faults.iter().find(|fault| !accepted.contains(fault)) {
         return Err(Error::invalid(fault.clone()));
     }
-    warnings.extend(faults);
+    warnings.extend(faults.into_iter().chain(unknown));
     if view.claims_volumes() {
         warnings.extend(claim_warnings(view, spec));
         warnings.extend(old.into_iter().flat_map(|old| dropped(old, spec)));

@@ -117,13 +117,16 @@ fn secrets_of_routes_exist_and_stay() {
 }
 
 #[test]
-fn a_wrong_config_is_refused() {
-    let error = World::latest(1).write(Write::CreatePayload {
-        kind: PayloadKind::Config,
-        spec: Box::new(payload_spec("wsw-gateway", "http-prot: 81", &[])),
-    });
+fn a_wrong_config_is_refused_unless_it_is_unrelated() {
+    let create = |content| {
+        World::latest(1).write(Write::CreatePayload {
+            kind: PayloadKind::Config,
+            spec: Box::new(payload_spec("wsw-gateway", content, &[])),
+        })
+    };
+    create("server { listen 80; }").unwrap();
     assert!(
-        error
+        create("https-port: 444\nhttp-prot: 81")
             .unwrap_err()
             .message
             .contains("http-prot: unknown setting")

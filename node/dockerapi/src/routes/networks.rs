@@ -286,10 +286,10 @@ pub(super) async fn check_new(call: &Call, spec: &NetworkSpec) -> Result<(), Api
     Ok(())
 }
 
-fn created(id: NetworkId) -> Answer {
+fn created(id: NetworkId, warning: String) -> Answer {
     let created = api::NetworkCreated {
         id: Some(id.to_string()),
-        warning: Some(String::new()),
+        warning: Some(warning),
     };
     call::json(StatusCode::CREATED, &created)
 }
@@ -305,9 +305,10 @@ pub async fn create(mut call: Call) -> Answer {
     }
     let spec = network::read(body)?;
     check_new(&call, &spec).await?;
+    let warning = wsw_api::network_options::check(&spec)?.join("; ");
     if spec.scope == NetworkScope::Local {
         let made = call.backend.local_network_create(spec).await?;
-        return created(made.id);
+        return created(made.id, warning);
     }
     if !spec.is_overlay() {
         // The leader may have an earlier version, which would create an overlay network.
@@ -320,7 +321,7 @@ pub async fn create(mut call: Call) -> Answer {
         })
         .await?
     {
-        Outcome::NetworkCreated { id } => created(id),
+        Outcome::NetworkCreated { id } => created(id, warning),
         other => {
             Err(Error::internal(format!("creating a network was answered with {other:?}")).into())
         }
