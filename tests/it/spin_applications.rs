@@ -77,6 +77,7 @@ fn components_call_each_other_within_one_place() {
         "only here",
     );
     lab.answers("fetch", "http://self.alt/users/bo/env ROLE", "back");
+    lab.answers("fetch", "http://:80/users/bo/env ROLE", "back");
     lab.refuses("fetch", "http://none.spin.internal/", "DestinationNotFound");
     lab.refuses("again", "", "LoopDetected");
     wait_logged(&node, "shop", "8 deep at most");

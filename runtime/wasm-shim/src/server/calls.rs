@@ -1,7 +1,7 @@
 //! Requests from one component of an application to another, which stay in the process.
 //!
 //! `http://ID.spin.internal` names a component, also one without a route; `http://self.alt` takes the
-//! application's routes.
+//! application's routes, as does a relative URL, for which Spin's SDKs send a port without a host.
 //! Invariants: a call needs no permit of the replica, because its caller has one. It counts as a socket of
 //! the task, and ends with its caller. Each depth has instances of its own, so an instance knows its depth.
 
@@ -40,7 +40,7 @@ pub struct Caller {
 
 impl Siblings for Caller {
     fn serves(&self, host: &str) -> bool {
-        host == OWN_HOST || host.ends_with(INTERNAL_DOMAIN)
+        host.is_empty() || host == OWN_HOST || host.ends_with(INTERNAL_DOMAIN)
     }
 
     fn call(&self, request: Request<WasiBody>) -> ResponseFuture {
