@@ -6,11 +6,16 @@
 
 mod certificate;
 mod direct;
+#[cfg(feature = "http")]
+mod http;
 mod served;
 #[cfg(test)]
 mod tests;
 mod verifier;
 
+pub use certificate::channel_binding;
+#[cfg(feature = "http")]
+pub use http::http_client;
 pub use served::Served;
 pub use verifier::Verifier;
 

@@ -39,7 +39,8 @@ impl Client {
                 .trust(root.context("acme-ca")?)
                 .context("acme-ca")?;
         }
-        let inner = reqwest::Client::builder()
+        let inner = wsw_x509::http_client()
+            .map_err(reqwest::Error::without_url)?
             .tls_backend_preconfigured(wsw_x509::client(verifier, None)?)
             .https_only(true)
             .timeout(REQUEST_TIMEOUT);

@@ -113,6 +113,8 @@ impl Connection {
                     }
                 }
             }
+            // Loki refuses a push without lines.
+            Kind::Http(_) if batch.data.is_empty() => {}
             Kind::Http(request) => {
                 let request = request.try_clone().ok_or(io::ErrorKind::InvalidInput)?;
                 let answer = request
@@ -122,8 +124,12 @@ impl Connection {
                     .map_err(cause)?;
                 match answer.status() {
                     status if status.is_success() => {}
-                    // Lines that are too old, or labels that it refuses: it has taken all others.
-                    StatusCode::BAD_REQUEST => tracing::warn!("Loki has refused some log lines"),
+                    // It refuses the content, such as lines that are too old, so no further attempt would succeed.
+                    status @ (StatusCode::BAD_REQUEST
+                    | StatusCode::PAYLOAD_TOO_LARGE
+                    | StatusCode::UNPROCESSABLE_ENTITY) => {
+                        tracing::warn!(%status, "Loki has refused some log lines");
+                    }
                     status => return Err(io::Error::other(format!("it answers {status}"))),
                 }
             }
@@ -195,7 +201,9 @@ async fn connect(receiver: &Receiver) -> io::Result<Kind> {
             }
         }
         Address::Http(url) => {
-            let client = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none());
+            let client = wsw_x509::http_client()
+                .map_err(cause)?
+                .redirect(reqwest::redirect::Policy::none());
             let client = client.tls_backend_preconfigured(tls(&receiver.tls).await?);
             let mut request = client
                 .build()

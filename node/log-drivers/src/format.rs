@@ -5,9 +5,11 @@
 
 use crate::shipment::Origin;
 use flate2::write::{GzEncoder, ZlibEncoder};
+use jiff::tz::TimeZone;
 use rmp::encode as msgpack;
 use serde_json::{Map, Value, json};
 use std::io::Write;
+use std::sync::LazyLock;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use wsw_api::Time;
@@ -20,6 +22,9 @@ const GELF_CHUNK: usize = 1_408;
 const GELF_CHUNKS: u8 = 128;
 /// Digits of a container's short id.
 const SHORT_ID: usize = 12;
+
+/// Time zone of the node; UTC if it has none.
+static ZONE: LazyLock<TimeZone> = LazyLock::new(|| TimeZone::try_system().unwrap_or(TimeZone::UTC));
 
 /// Encoded lines.
 #[derive(Debug, Default)]
@@ -86,6 +91,12 @@ fn date(time: Time) -> OffsetDateTime {
     OffsetDateTime::from_unix_timestamp_nanos(time.0.into()).unwrap_or(OffsetDateTime::UNIX_EPOCH)
 }
 
+/// Difference between the local time of a zone and UTC.
+fn offset(zone: &TimeZone, time: Time) -> time::Duration {
+    let at = jiff::Timestamp::from_nanosecond(time.0.into()).unwrap_or_default();
+    time::Duration::seconds(zone.to_offset(at).seconds().into())
+}
+
 fn rfc3339(time: Time) -> String {
     date(time).format(&Rfc3339).unwrap_or_default()
 }
@@ -94,6 +105,7 @@ fn rfc3339(time: Time) -> String {
 pub(crate) struct Encoder<'a> {
     receiver: &'a Receiver,
     hostname: &'a str,
+    zone: TimeZone,
     batch: Batch,
 }
 
@@ -103,6 +115,7 @@ impl<'a> Encoder<'a> {
         Self {
             receiver,
             hostname,
+            zone: ZONE.clone(),
             batch,
         }
     }
@@ -124,8 +137,9 @@ impl<'a> Encoder<'a> {
     }
 
     pub fn finish(mut self) -> Batch {
-        if matches!(self.receiver.format, Format::Loki { .. }) {
-            let streams = self.batch.data.strip_suffix(b",").unwrap_or_default();
+        if matches!(self.receiver.format, Format::Loki { .. })
+            && let Some(streams) = self.batch.data.strip_suffix(b",")
+        {
             self.batch.data = [b"{\"streams\":[", streams, b"]}"].concat();
         }
         self.batch
@@ -190,7 +204,11 @@ impl<'a> Encoder<'a> {
         let has_length = is_new && matches!(self.receiver.address, Address::Tls(_));
         let mut line = Vec::new();
         for message in messages {
-            let at = date(message.time);
+            let mut at = date(message.time);
+            if !is_new {
+                // These forms have no zone, so receivers take them for local time.
+                at += offset(&self.zone, message.time);
+            }
             let ((year, month, day), (hour, minute, second)) = (at.to_calendar_date(), at.to_hms());
             let clock = format_args!("{hour:02}:{minute:02}:{second:02}");
             line.clear();
@@ -422,6 +440,7 @@ mod tests {
             text: text.into(),
         };
         let mut encoder = Encoder::new(&receiver, "node");
+        encoder.zone = TimeZone::fixed(jiff::tz::offset(9));
         encoder.add(&origin, &[line]);
         encoder.finish()
     }
@@ -433,12 +452,12 @@ mod tests {
             (
                 "",
                 "udp://a",
-                format!("<27>Jan  2 00:00:00 web[{pid}]: x\n"),
+                format!("<27>Jan  2 09:00:00 web[{pid}]: x\n"),
             ),
             (
                 "rfc3164",
                 "tcp://a",
-                format!("<27>Jan  2 00:00:00 node web[{pid}]: x\n"),
+                format!("<27>Jan  2 09:00:00 node web[{pid}]: x\n"),
             ),
             (
                 "rfc5424",
@@ -462,6 +481,12 @@ mod tests {
                 length + &wanted
             );
         }
+    }
+
+    #[test]
+    fn an_empty_line_makes_no_push() {
+        let batch = encode("loki", &[("loki-url", "http://a/loki/api/v1/push")], b"\n");
+        assert!(batch.data.is_empty());
     }
 
     #[test]

@@ -49,12 +49,20 @@ impl LogShipper for Origins {
                     .map(|(key, text)| (key.clone(), stable(text))),
             );
             let service = task.standalone.is_none().then_some(service);
-            let of_swarm = [
+            let owners = [
                 ("swarm_service", service),
                 ("swarm_stack", task.service_labels.get(STACK)),
+                (
+                    "compose_project",
+                    container.labels.get("com.docker.compose.project"),
+                ),
+                (
+                    "compose_service",
+                    container.labels.get("com.docker.compose.service"),
+                ),
             ];
             labels.extend(
-                of_swarm
+                owners
                     .into_iter()
                     .filter_map(|(key, value)| Some((key.to_owned(), value?.clone()))),
             );

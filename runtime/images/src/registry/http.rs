@@ -63,7 +63,10 @@ impl Transport {
         // The only TLS provider of this binary. An error means that it is already installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let make = || async move {
-            let builder = Client::builder()
+            let builder = wsw_x509::http_client()
+                .map_err(|error| {
+                    Error::Temporary(format!("invalid proxy: {}", chain(&error.without_url())))
+                })?
                 .user_agent(USER_AGENT)
                 .connect_timeout(CONNECT_TIMEOUT)
                 .redirect(Policy::none());

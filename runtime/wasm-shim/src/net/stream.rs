@@ -37,6 +37,9 @@ pub struct HostStream {
     inner: Box<dyn TlsTransport>,
     /// Unlimited at first.
     pub budget: ReadBudget,
+    /// Hash of the server's certificate, by which a login can prove that nobody relays it.
+    #[cfg_attr(not(feature = "databases"), allow(dead_code))]
+    pub binding: Option<Vec<u8>>,
     net: Arc<TaskNet>,
     _permit: Permit,
 }
@@ -46,6 +49,7 @@ impl HostStream {
         let permit = net.socket();
         Ok(Self {
             inner,
+            binding: None,
             budget: ReadBudget(Arc::new(i64::MAX.into())),
             _permit: permit.ok_or_else(|| io::Error::other("the task has too many sockets"))?,
             net,
@@ -68,7 +72,14 @@ impl HostStream {
     /// machine.
     pub async fn encrypt(mut self, host: String, root: Option<String>) -> io::Result<Self> {
         let tls = &self.net.shared.tls;
-        self.inner = Box::new(tls.wrap(host, root.as_deref(), self.inner).await?);
+        let stream = tls.wrap(host, root.as_deref(), self.inner).await?;
+        let certificate = stream
+            .get_ref()
+            .1
+            .peer_certificates()
+            .and_then(<[_]>::first);
+        self.binding = certificate.and_then(|der| wsw_x509::channel_binding(der));
+        self.inner = Box::new(stream);
         Ok(self)
     }
 }

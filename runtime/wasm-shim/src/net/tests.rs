@@ -10,7 +10,7 @@ use ::http::{Request, StatusCode, Version};
 use http_body_util::{BodyExt, Full};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustix::net::{AddressFamily, SocketFlags, SocketType};
-use rustls::{RootCertStore, ServerConfig, crypto::ring, pki_types::PrivateKeyDer};
+use rustls::{ServerConfig, crypto::ring, pki_types::PrivateKeyDer};
 use std::os::fd::OwnedFd;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -176,10 +176,9 @@ fn nothing() -> WasiBody {
 
 /// Starts a TLS server for `localhost` on loopback; returns the certificate that clients have to
 /// trust.
-async fn server() -> (SocketAddr, RootCertStore) {
+async fn server() -> (SocketAddr, Vec<rustls::pki_types::CertificateDer<'static>>) {
     let own = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
-    let mut roots = RootCertStore::empty();
-    roots.add(own.cert.der().clone()).unwrap();
+    let roots = vec![own.cert.der().clone()];
     let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
     let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
@@ -243,11 +242,7 @@ async fn https_requires_a_trusted_certificate() {
     driving.await.unwrap().unwrap();
     let all: Vec<_> = (0..MAX_SOCKETS).filter_map(|_| net.socket()).collect();
     assert_eq!(all.len(), MAX_SOCKETS as usize, "its place is free again");
-    let (untrusting, _directory) = task(
-        "localhost",
-        Tls::with_roots(RootCertStore::empty()),
-        localhost,
-    );
+    let (untrusting, _directory) = task("localhost", Tls::with_roots([]), localhost);
     assert!(matches!(
         http::send(untrusting, get("/"), None).await,
         Err(Error::TlsCertificateError)

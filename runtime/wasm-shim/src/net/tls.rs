@@ -6,8 +6,7 @@
 //! Never: lets a guest disable verification.
 
 use rustls::{
-    ClientConfig, RootCertStore,
-    crypto::ring,
+    ClientConfig,
     pki_types::{CertificateDer, ServerName, pem::PemObject},
 };
 use std::{io, sync::Arc};
@@ -32,23 +31,17 @@ impl Tls {
 
     /// Loads the machine's certificates.
     pub fn load() -> Self {
-        let found = rustls_native_certs::load_native_certs();
-        let mut roots = RootCertStore::empty();
-        let (added, ignored) = roots.add_parsable_certificates(found.certs);
-        tracing::debug!(
-            added,
-            ignored,
-            errors = found.errors.len(),
-            "root certificates loaded"
-        );
-        Self::with_roots(roots)
+        Self::with_roots(rustls_native_certs::load_native_certs().certs)
     }
 
-    pub fn with_roots(roots: RootCertStore) -> Self {
-        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-            .with_safe_default_protocol_versions();
-        let config = builder.map(|builder| {
-            let mut config = builder.with_root_certificates(roots).with_no_client_auth();
+    /// Trusts these authorities, and servers that have one of these certificates themselves.
+    pub fn with_roots(roots: impl IntoIterator<Item = CertificateDer<'static>>) -> Self {
+        let mut verifier = wsw_x509::Verifier::default();
+        for root in roots {
+            // Some systems have roots that rustls cannot use.
+            let _ = verifier.trust(root);
+        }
+        let config = wsw_x509::client(verifier, None).map(|mut config| {
             config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).to_vec();
             Arc::new(config)
         });
@@ -85,11 +78,7 @@ impl Tls {
     ) -> io::Result<TlsStream<S>> {
         let mut config = self.0.clone();
         if let Some(root) = root {
-            let mut roots = RootCertStore::empty();
-            roots.add_parsable_certificates(
-                CertificateDer::pem_slice_iter(root.as_bytes()).flatten(),
-            );
-            config = Self::with_roots(roots).0;
+            config = Self::with_roots(CertificateDer::pem_slice_iter(root.as_bytes()).flatten()).0;
         }
         let mut config = config.ok_or(io::ErrorKind::Unsupported)?;
         Arc::make_mut(&mut config).alpn_protocols.clear();

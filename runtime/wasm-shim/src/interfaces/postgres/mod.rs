@@ -56,7 +56,8 @@ impl TlsConnect<HostStream> for Encryption {
 
 impl TlsStream for HostStream {
     fn channel_binding(&self) -> ChannelBinding {
-        ChannelBinding::none()
+        (self.binding.clone())
+            .map_or_else(ChannelBinding::none, ChannelBinding::tls_server_end_point)
     }
 }
 
