@@ -137,9 +137,9 @@ fetch_sshd() {
   mkdir -p /run/sshd
 }
 
-# Installs a package of conda-forge in the cache directory; fails without micromamba.
-fetch_conda() { # DIRECTORY PACKAGE
-  [ -d "$cache/$1/bin" ] || { have micromamba && micromamba create -y -q -p "$cache/$1" -c conda-forge "$2" >&2; }
+# Installs packages of conda-forge in the cache directory; fails without micromamba.
+fetch_conda() { # DIRECTORY PACKAGE…
+  [ -d "$cache/$1/bin" ] || { have micromamba && micromamba create -y -q -p "$cache/$1" -c conda-forge "${@:2}" >&2; }
 }
 
 # Unpacks firewalld, ufw and iptables in the cache directory. Installing them would start a firewall.

@@ -57,6 +57,66 @@ fn check_exit_codes(node: &Node) {
     }
 }
 
+/// Checks what users know from runc, and what crun does not do by itself.
+fn check_like_runc(node: &Node) {
+    let run =
+        |flags: &str, command: &str| node.line(&format!("run --rm {flags} {INFINITE} {command}"));
+    for target in ["/proc", "/proc/sys", "/proc/self/attr"] {
+        assert!(
+            run(&format!("-v {target}"), "true")
+                .failed()
+                .contains("inside /proc")
+        );
+    }
+    let script = node.directory().join("script");
+    program(node.directory(), "script", "");
+    std::fs::write(&script, "#!/bin/sh\r\n").expect("the file is writable");
+    let mounted = |target: &str| format!("-v {}:{target}", script.display());
+    assert_eq!(
+        run(&mounted("/proc/meminfo"), "cat /proc/meminfo").ok(),
+        "#!/bin/sh\r\n"
+    );
+    let failed = run(&mounted("/entry"), "/entry").failed();
+    assert_eq!(failed, "exec /entry: no such file or directory\n");
+    assert_eq!(
+        ["/www", "/etc/passwd", "/none", "none"].map(|it| run("--network none", it).code),
+        [126, 126, 127, 127]
+    );
+    assert!(run("-u web -e HOME=", "env").ok().contains("HOME=/www\n"));
+}
+
+#[test]
+fn newest_runtimes_behave_alike() {
+    let [crun, runc] = ["crun", "runc"].map(harness::conda_program);
+    require!(Root, Prerequisite::Path(crun.clone(), "run scripts/setup"));
+    for (name, path, other) in [("crun", crun, "runc"), ("runc", runc, "crun")] {
+        let start = format!("exec {} \"$@\"", path.display());
+        let (node, _programs) = node_with(&[(name, &start), (other, "exit 1")], &[]);
+        check_exit_codes(&node);
+        check_like_runc(&node);
+    }
+}
+
+/// A stand-in for the shim after containerd 2.3: it needs `BootstrapParams`, and prints `BootstrapResult`.
+#[test]
+fn supports_the_bootstrap_protocol() {
+    require!(Root);
+    let shim = format!(
+        r#"case " $* " in *" start ") ;; *) exec {SHIM} "$@" ;; esac
+input=$(cat)
+case $input in *"$4"*"$2"*) ;; *) echo no parameters >&2; exit 1 ;; esac
+address=$({SHIM} "$@" </dev/null) || exit
+version=2
+case $address in {{*) version=3 address=$(echo "$address" | grep -o 'unix:[^"]*') ;; esac
+printf "\\010\\00$version\\022\\$(printf %o ${{#address}})%s\\032\\005ttrpc" "$address""#
+    );
+    let (node, _programs) = node_with(&[("containerd-shim-runc-v2", &shim)], &[]);
+    assert_eq!(
+        node.line(&format!("run --rm {INFINITE} echo hello")).ok(),
+        "hello\n"
+    );
+}
+
 /// Waits until the first task of a service shows why it has no node.
 fn wait_reason(node: &Node, service: &str, reason: &str) {
     let error = || {
@@ -110,6 +170,7 @@ fn check_runtime(working: &str, broken: &str) {
         |now| now.len() == 5 && !now.contains_key(victim),
     );
     check_exit_codes(&node);
+    check_like_runc(&node);
     node.wsw(&["service", "rm", "box", "nosuch", "text", "three"])
         .ok();
     wait_gone(&node);

@@ -101,6 +101,11 @@ pub fn cache() -> Option<std::path::PathBuf> {
         })
 }
 
+/// Newest docker, Compose, buildx, runc or crun of conda-forge.
+pub fn conda_program(name: &str) -> std::path::PathBuf {
+    cache().expect("HOME is set").join("newest/bin").join(name)
+}
+
 /// Shim of containerd 2, which implements version 3 of the Task API.
 pub fn newer_shim() -> std::path::PathBuf {
     let directory = cache().expect("HOME is set");
