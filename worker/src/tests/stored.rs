@@ -25,6 +25,7 @@ fn stored(number: u8) -> StoredTask {
         }],
         addresses: Vec::new(),
         offline: Default::default(),
+        has_run: false,
     };
     let status = TaskStatus {
         exit_code: Some(3),

@@ -113,7 +113,7 @@ impl Fixture {
             })
         };
         match change {
-            Ok(endpoint) => settings.connect("web", endpoint, &is_same),
+            Ok(endpoint) => settings.connect("web", endpoint, true, &is_same),
             Err(network) => settings.disconnect("web", network, &is_same),
         }
     }

@@ -467,7 +467,7 @@ mod tests {
             format!("unix://{socket}"),
             format!(r#"{{"version":3,"address":"unix://{socket}","protocol":"ttrpc"}}"#),
         ] {
-            let shim = Shim::connect(&Address::parse(&text).unwrap())
+            let shim = Shim::connect(&Address::parse(text.as_bytes()).unwrap())
                 .await
                 .unwrap();
             assert_eq!((shim.api(), shim.pid()), (3, 77), "{text}");
