@@ -9,13 +9,9 @@ use crate::{
     args::{Matches, values::pairs},
     client::escape,
     errors::Error,
-    json::Editable,
+    json::{Editable, until_current},
     output,
 };
-
-/// Attempts to write a change. The version of a node also rises with its own reports, so one that
-/// was just read may be outdated without another user.
-const ATTEMPTS: u32 = 5;
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let name = &matches.args[0];
@@ -82,17 +78,14 @@ pub(super) async fn rewrite(
     name: &str,
     change: impl Fn(&mut Editable<Node>) -> Result<bool, Error>,
 ) -> Result<RewriteResult, Error> {
-    let mut attempt = 1;
-    loop {
+    until_current(|| async {
         let mut node = read(session, name).await?;
         if !change(&mut node)? {
             return Ok(RewriteResult::Unchanged(node.current.id().to_owned()));
         }
-        match write(session, &node).await {
-            Err(error) if error.is_outdated() && attempt < ATTEMPTS => attempt += 1,
-            done => return done.map(|()| RewriteResult::Changed),
-        }
-    }
+        write(session, &node).await.map(|()| RewriteResult::Changed)
+    })
+    .await
 }
 
 async fn read(session: &Session, name: &str) -> Result<Editable<Node>, Error> {

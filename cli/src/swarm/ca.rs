@@ -21,7 +21,7 @@ use crate::{
 const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(200);
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
-    let mut swarm: Editable<Swarm> = session.client.get("/swarm", &[]).await?;
+    let swarm: Swarm = session.client.get("/swarm", &[]).await?;
     if !matches.on("rotate") {
         for flag in ["ca-cert", "ca-key", "cert-expiry", "external-ca"] {
             if matches.changed(flag) {
@@ -30,7 +30,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
                 )));
             }
         }
-        return show_root(&swarm.current);
+        return show_root(&swarm);
     }
     let (cert, key, external) = (
         matches.text("ca-cert"),
@@ -53,15 +53,18 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
             .map_err(Error::Plain)
     };
     let (cert, key) = (read(cert)?, read(key)?);
-    let spec = &mut swarm.spec;
-    flags::change_ca(spec, &matches, Some(&cert))?;
-    if cert.is_empty() && key.is_empty() {
-        spec["CAConfig"]["ForceRotate"] = json!(swarm.current.spec().ca().force_rotate() + 1);
-    } else {
-        spec["CAConfig"]["SigningCACert"] = json!(cert);
-        spec["CAConfig"]["SigningCAKey"] = json!(key);
-    }
-    update::send(&session, &swarm, update::Rotate::default()).await?;
+    let change = |swarm: &mut Editable<Swarm>| {
+        let spec = &mut swarm.spec;
+        flags::change_ca(spec, &matches, Some(&cert))?;
+        if cert.is_empty() && key.is_empty() {
+            spec["CAConfig"]["ForceRotate"] = json!(swarm.current.spec().ca().force_rotate() + 1);
+        } else {
+            spec["CAConfig"]["SigningCACert"] = json!(cert);
+            spec["CAConfig"]["SigningCAKey"] = json!(key);
+        }
+        Ok(())
+    };
+    update::rewrite(&session, update::Rotate::default(), change).await?;
     if matches.on("detach") {
         return Ok(());
     }

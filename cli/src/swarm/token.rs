@@ -15,17 +15,12 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     }
     let quiet = matches.on("quiet");
     if matches.on("rotate") {
-        let swarm = session.client.get("/swarm", &[]).await?;
-        update::send(
-            &session,
-            &swarm,
-            update::Rotate {
-                worker,
-                manager,
-                unlock_key: false,
-            },
-        )
-        .await?;
+        let rotate = update::Rotate {
+            worker,
+            manager,
+            unlock_key: false,
+        };
+        update::rewrite(&session, rotate, |_| Ok(())).await?;
         if !quiet {
             output::print(&format!("Successfully rotated {role} join token.\n\n"))?;
         }

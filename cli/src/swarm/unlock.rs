@@ -48,21 +48,17 @@ pub(super) fn read_key(prompt: &str) -> Result<String, Error> {
 pub async fn key(session: Session, matches: Matches) -> Result<(), Error> {
     let quiet = matches.on("quiet");
     if matches.on("rotate") {
-        let swarm: Editable<Swarm> = session.client.get("/swarm", &[]).await?;
-        if !swarm.current.spec().encryption().auto_lock() {
-            return Err(Error::plain(
-                "cannot rotate because autolock is not turned on",
-            ));
-        }
-        update::send(
-            &session,
-            &swarm,
-            Rotate {
-                unlock_key: true,
-                ..Rotate::default()
-            },
-        )
-        .await?;
+        let rotate = Rotate {
+            unlock_key: true,
+            ..Rotate::default()
+        };
+        let check = |swarm: &mut Editable<Swarm>| {
+            let is_locked = swarm.current.spec().encryption().auto_lock();
+            is_locked
+                .then_some(())
+                .ok_or_else(|| Error::plain("cannot rotate because autolock is not turned on"))
+        };
+        update::rewrite(&session, rotate, check).await?;
         if !quiet {
             output::line("Successfully rotated manager unlock key.")?;
         }

@@ -7,7 +7,7 @@ use crate::{
     Session,
     args::{Matches, help::help},
     errors::Error,
-    json::Editable,
+    json::{Editable, until_current},
     output,
 };
 
@@ -23,11 +23,11 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     if matches.changed_flags().next().is_none() {
         return output::print(&help(&UPDATE, "wsw swarm update"));
     }
-    let mut swarm: Editable<Swarm> = session.client.get("/swarm", &[]).await?;
-    let locked_before = swarm.current.spec().encryption().auto_lock();
-    let root = swarm.current.tls().trust_root().to_owned();
-    flags::change_spec(&mut swarm.spec, &matches, Some(&root))?;
-    send(&session, &swarm, Rotate::default()).await?;
+    let before = rewrite(&session, Rotate::default(), |swarm| {
+        let root = swarm.current.tls().trust_root().to_owned();
+        flags::change_spec(&mut swarm.spec, &matches, Some(&root))
+    });
+    let locked_before = before.await?.spec().encryption().auto_lock();
     output::line("Swarm updated.")?;
     if matches.on("autolock") && !locked_before {
         unlock::print_command(&unlock::fetch_key(&session).await?)?;
@@ -35,17 +35,26 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     Ok(())
 }
 
-/// Writes the spec back with the version that was read.
-pub async fn send(session: &Session, swarm: &Editable<Swarm>, rotate: Rotate) -> Result<(), Error> {
-    let query = [
-        ("version", swarm.current.version().index().to_string()),
-        ("rotateWorkerToken", rotate.worker.to_string()),
-        ("rotateManagerToken", rotate.manager.to_string()),
-        ("rotateManagerUnlockKey", rotate.unlock_key.to_string()),
-    ];
-    session
-        .client
-        .post("/swarm/update", &query, Some(&swarm.spec))
-        .await
-        .map(drop)
+/// Reads the swarm, changes its spec and writes it back. Returns the swarm as it was read.
+pub async fn rewrite(
+    session: &Session,
+    rotate: Rotate,
+    change: impl Fn(&mut Editable<Swarm>) -> Result<(), Error>,
+) -> Result<Swarm, Error> {
+    until_current(|| async {
+        let mut swarm: Editable<Swarm> = session.client.get("/swarm", &[]).await?;
+        change(&mut swarm)?;
+        let query = [
+            ("version", swarm.current.version().index().to_string()),
+            ("rotateWorkerToken", rotate.worker.to_string()),
+            ("rotateManagerToken", rotate.manager.to_string()),
+            ("rotateManagerUnlockKey", rotate.unlock_key.to_string()),
+        ];
+        let client = &session.client;
+        client
+            .post("/swarm/update", &query, Some(&swarm.spec))
+            .await?;
+        Ok(swarm.current)
+    })
+    .await
 }
