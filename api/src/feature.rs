@@ -100,6 +100,8 @@ pub enum Feature {
     StrayCopies,
     /// Requests between managers for the checksum of the state, and for the state itself.
     Checksums,
+    /// `ResourceRequirements::swap`.
+    Swap,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -122,7 +124,7 @@ impl Feature {
             Self::Gateway => 9,
             Self::Releases | Self::ServiceOptions | Self::PeerApi => 10,
             Self::PackedRows => 11,
-            Self::KeptData | Self::StrayCopies | Self::Checksums => 12,
+            Self::KeptData | Self::StrayCopies | Self::Checksums | Self::Swap => 12,
             Self::Test => 1_000,
         }
     }

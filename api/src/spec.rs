@@ -158,6 +158,23 @@ pub struct ResourceRequirements {
     /// Reservations besides CPUs and memory, in the user's order.
     #[serde(default)]
     pub generic: Vec<GenericReservation>,
+    #[serde(default, skip_serializing_if = "Swap::is_default")]
+    pub swap: Swap,
+}
+
+/// Use of swap space by a task.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Swap {
+    /// Beyond the memory limit; -1 for no limit.
+    pub bytes: Option<i64>,
+    /// From 0 to 100.
+    pub swappiness: Option<u64>,
+}
+
+impl Swap {
+    pub fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// Amounts; zero means "not set".

@@ -24,10 +24,13 @@ answers! {
         state: String = "State",
         status: String = "Status",
         host_config: NetworkMode = "HostConfig",
+        health: HealthSummary = "Health",
         network: Networks = "NetworkSettings",
         mounts: Vec<MountPoint> = "Mounts",
         manifest: ManifestDescriptor = "ImageManifestDescriptor",
     }
+    /// The part of [`Health`] that lists have.
+    HealthSummary { status: String = "Status", failing: u32 = "FailingStreak" }
     /// A mounted file or directory of the node.
     MountPoint {
         kind: String = "Type",

@@ -61,7 +61,14 @@ answers! {
         labels: Map = "Labels",
         peers: Vec<Peer> = "Peers",
         services: BTreeMap<String, AttachedService> = "Services",
+        status: NetworkStatus = "Status",
     }
+    /// Use of a network's addresses.
+    NetworkStatus { ipam: IpamStatus = "IPAM" }
+    /// The same by subnet.
+    IpamStatus { subnets: BTreeMap<String, SubnetStatus> = "Subnets" }
+    /// Numbers of addresses in one subnet.
+    SubnetStatus { in_use: u64 = "IPsInUse", available: u64 = "DynamicIPsAvailable" }
     /// [`Ipam`] in responses, where a missing map or list is `null`.
     WrittenIpam { driver: String = "Driver", options: Option<Map> = "Options", config: Option<Vec<Pool>> = "Config" }
     /// Attachment of a task to a network; without addresses once the task has terminated.

@@ -8,6 +8,7 @@ answers! {
     Stats {
         name: String = "name",
         id: String = "id",
+        os_type: String = "os_type",
         read: String = "read",
         preread: String = "preread",
         pids: Pids = "pids_stats",

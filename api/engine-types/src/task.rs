@@ -125,8 +125,8 @@ model! {
     Resources as "swarm.ResourceRequirements" {
         limits: Amounts = "Limits" as Limits,
         reservations: Amounts = "Reservations" as NodeResources,
-        swap_bytes: Unserved = "SwapBytes" [unknown],
-        memory_swappiness: Unserved = "MemorySwappiness" [unknown],
+        swap_bytes: i64 = "SwapBytes" [unknown],
+        memory_swappiness: i64 = "MemorySwappiness" [unknown],
     }
     /// Amounts as a request may name them. Docker's client has a type each for limits ([`Limits`]) and
     /// reservations; a field in the wrong one is refused by name.

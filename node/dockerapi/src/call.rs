@@ -57,6 +57,12 @@ impl Query {
             .map(|(_, value)| value.as_str())
     }
 
+    /// Returns all values of a parameter.
+    pub fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        let named = self.0.iter().filter(move |(key, _)| key == name);
+        named.map(|(_, value)| value.as_str())
+    }
+
     /// Returns the parameters as a part of a path.
     pub fn encode(&self) -> String {
         let escape =

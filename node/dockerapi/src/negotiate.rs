@@ -7,16 +7,16 @@ use crate::error::ApiError;
 use http::{HeaderMap, HeaderValue};
 use std::{fmt, str::FromStr};
 
-/// Newest supported version: everything that 1.50 added to swarm objects is implemented (docker
-/// 28.2).
+/// Newest supported version. Fields that Docker has removed are sent in every version, because
+/// requests without a version get this one, and scripts read them.
 pub const NEWEST: ApiVersion = ApiVersion {
     major: 1,
-    minor: 50,
+    minor: 55,
 };
 /// Version reported as that of the engine: Docker's engine with the API version [`NEWEST`]. Several
 /// tools refuse an engine older than 1.0 and expect three numbers, so wsw's own version is reported
 /// as a separate component.
-pub const ENGINE: &str = "28.2.2+wsw";
+pub const ENGINE: &str = "29.6.0+wsw";
 /// Oldest supported version: the first one with swarm mode.
 pub const OLDEST: ApiVersion = ApiVersion {
     major: 1,
@@ -97,7 +97,7 @@ pub fn add_headers(headers: &mut HeaderMap) {
         "server",
         HeaderValue::from_static(concat!("wsw/", env!("CARGO_PKG_VERSION"), " (linux)")),
     );
-    headers.insert("api-version", HeaderValue::from_static("1.50"));
+    headers.insert("api-version", HeaderValue::from_static("1.55"));
     headers.insert("ostype", HeaderValue::from_static("linux"));
 }
 
@@ -122,7 +122,7 @@ mod tests {
         assert!(check(Some("1.24")).is_ok());
         assert_eq!(
             check(Some("1.99")).unwrap_err().message,
-            "client version 1.99 is too new. Maximum supported API version is 1.50"
+            "client version 1.99 is too new. Maximum supported API version is 1.55"
         );
         assert!(
             check(Some("1.12"))

@@ -6,10 +6,10 @@
 use crate::call::Call;
 use crate::error::Answer;
 use crate::routes::{
-    archive, attach, build, buildkit, cluster_volumes, connect, connections, containers, control,
-    create, diagnosis, events, exec, gateway, images, keyvalue, layers, logs, monitoring, networks,
-    nodes, overview, payloads, picture, plugins, releases, remove, services, stats, swarm, system,
-    tasks, top, transfers, usage, volumes, wait,
+    archive, attach, build, build_cache, buildkit, cluster_volumes, connect, connections,
+    containers, control, create, diagnosis, disk_usage, events, exec, gateway, images, keyvalue,
+    layers, logs, monitoring, networks, nodes, overview, payloads, picture, plugins, releases,
+    remove, services, stats, swarm, system, tasks, top, transfers, usage, volumes, wait,
 };
 use futures_util::future::BoxFuture;
 use http::Method;
@@ -60,7 +60,7 @@ static ROUTES: &[Route] = table! {
     GET "/version" => system::version;
     GET "/info" => system::info;
     GET "/events" => events::stream;
-    GET "/system/df" => system::disk_usage;
+    GET "/system/df" => disk_usage::show;
     POST "/auth" => transfers::login;
 
     GET "/metrics" => monitoring::metrics;
@@ -87,7 +87,7 @@ static ROUTES: &[Route] = table! {
     POST "/images/{*}/tag" => images::tag;
     POST "/images/prune" => images::prune;
     POST "/commit" => layers::commit;
-    POST "/build/prune" => build::prune;
+    POST "/build/prune" => build_cache::prune;
 
     GET "/containers/json" => containers::list;
     GET "/containers/{}/json" => containers::inspect;

@@ -9,8 +9,10 @@
 //! Never: decides what a key depends on.
 
 mod mounts;
+mod prune;
 
 pub(crate) use mounts::MountDirectory;
+pub use prune::{Prune, Selection};
 
 use crate::host::{Host, Layer};
 use crate::{Error, files};
@@ -49,17 +51,19 @@ pub struct Record {
     /// An image has the same layers, so a removal frees no space.
     #[serde(skip)]
     pub is_shared: bool,
+    #[serde(skip)]
+    pub is_mount: bool,
 }
 
-/// Records to remove.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Prune {
-    /// Also those that images share.
-    pub all: bool,
-    /// Only those that were last used before this time.
-    pub before: Option<Time>,
-    /// Keeps the latest ones up to this size.
-    pub keep_bytes: u64,
+impl Record {
+    /// Returns BuildKit's name for its type.
+    pub const fn kind(&self) -> &'static str {
+        if self.is_mount {
+            "exec.cachemount"
+        } else {
+            "regular"
+        }
+    }
 }
 
 #[derive(Default)]
@@ -185,21 +189,12 @@ impl Cache {
     }
 
     /// Removes records that no running build uses. Returns them.
-    pub(crate) async fn prune(&self, prune: Prune) -> Result<Vec<Record>, Error> {
-        let (mut kept_bytes, mut gone) = (0, Vec::new());
-        for record in self.records().await? {
-            let is_young = prune
-                .before
-                .is_some_and(|before| record.last_used >= before);
-            let is_wanted = record.in_use || is_young || (record.is_shared && !prune.all);
-            let fits = prune.keep_bytes > 0 && kept_bytes + record.bytes <= prune.keep_bytes;
-            if is_wanted || fits {
-                kept_bytes += record.bytes;
-            } else {
-                gone.push(record);
-            }
-        }
-        self.remove(gone).await
+    pub(crate) async fn prune(&self, prune: &Prune) -> Result<Vec<Record>, Error> {
+        let disk = rustix::fs::statvfs(&self.directory)
+            .map_err(|error| files::at("statfs", "build cache", std::io::Error::from(error)))?;
+        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+        self.remove(prune.surplus(self.records().await?, free))
+            .await
     }
 
     /// Removes those records that no build has begun to use since the list was made. Returns them.

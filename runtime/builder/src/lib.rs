@@ -33,7 +33,7 @@ mod steps;
 mod tests;
 
 pub use build_directory::BuildDirectory;
-pub use cache::{Prune, Record};
+pub use cache::{Prune, Record, Selection};
 pub use changes::change_config;
 pub use client::{Client, Progress, ProgressSender};
 pub use contexts::Contexts;
@@ -150,11 +150,11 @@ impl Builder {
 
     /// Removes records of the build cache and returns them.
     pub async fn prune(&self, prune: Prune) -> Result<Vec<Record>, Error> {
-        if prune.before.is_none() {
-            let (contexts, bytes) = (self.contexts(), prune.keep_bytes);
+        if prune.before.is_none() && prune.selection.is_all() && prune.min_free == 0 {
+            let (contexts, bytes) = (self.contexts(), prune.reserved.max(prune.max_used));
             // An error means that the daemon is shutting down.
             let _ = tokio::task::spawn_blocking(move || contexts.trim(bytes)).await;
         }
-        self.cache.prune(prune).await
+        self.cache.prune(&prune).await
     }
 }

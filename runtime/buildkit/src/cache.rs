@@ -3,12 +3,12 @@
 use crate::grpc::{Code, Status};
 use crate::messages::Timestamp;
 use crate::messages::control::{PruneRequest, UsageRecord};
-use crate::options::unsupported;
 use wsw_api::Time;
-use wsw_builder::{Prune, Record};
+use wsw_builder::{Prune, Record, Selection};
 
 pub fn usage(record: Record) -> UsageRecord {
     UsageRecord {
+        kind: record.kind().into(),
         id: record.key,
         in_use: record.in_use,
         size: i64::try_from(record.bytes).unwrap_or(i64::MAX),
@@ -16,30 +16,16 @@ pub fn usage(record: Record) -> UsageRecord {
         last_used: Timestamp::of(record.last_used),
         uses: i64::try_from(record.uses).unwrap_or(i64::MAX),
         description: record.description,
-        kind: "regular".into(),
         shared: record.is_shared,
     }
 }
 
-/// Refuses filters: an ignored one would show or remove too much. Clients send an empty one when the
-/// user gives none.
-pub fn check_filters(filters: &[String]) -> Result<(), Status> {
-    match filters.iter().find(|filter| !filter.is_empty()) {
-        Some(filter) => {
-            let what = format!("filter {filter:?} of the build cache");
-            Err(unsupported(&what, "the only one is until"))
-        }
-        None => Ok(()),
-    }
+pub fn selection(filters: &[String]) -> Result<Selection, Status> {
+    Selection::parse(filters).map_err(|why| Status::new(Code::INVALID_ARGUMENT, why))
 }
 
 /// Converts a request to remove records.
 pub fn prune(request: &PruneRequest, now: Time) -> Result<Prune, Status> {
-    check_filters(&request.filters)?;
-    if request.min_free_space != 0 {
-        let why = "use --max-used-space";
-        return Err(unsupported("--min-free-space", why));
-    }
     // Negative values make no sense, and clients do not send them.
     let amount = |name: &str, value: i64| {
         u64::try_from(value).map_err(|_| {
@@ -49,13 +35,14 @@ pub fn prune(request: &PruneRequest, now: Time) -> Result<Prune, Status> {
             )
         })
     };
-    let reserved = amount("reserved space", request.reserved_space)?;
-    let allowed = amount("maximum used space", request.max_used_space)?;
     let kept = amount("keep duration", request.keep_duration)?;
     Ok(Prune {
         all: request.all,
         before: (kept > 0).then(|| Time(now.0.saturating_sub(kept))),
-        keep_bytes: reserved.max(allowed),
+        selection: selection(&request.filters)?,
+        reserved: amount("reserved space", request.reserved_space)?,
+        max_used: amount("maximum used space", request.max_used_space)?,
+        min_free: amount("minimum free space", request.min_free_space)?,
     })
 }
 
@@ -73,12 +60,12 @@ mod tests {
             max_used_space: 20,
             ..PruneRequest::default()
         };
-        let expected = Prune {
-            all: true,
-            before: Some(Time(95)),
-            keep_bytes: 20,
-        };
-        assert_eq!(prune(&request, Time(100)), Ok(expected));
+        let read = prune(&request, Time(100)).unwrap();
+        assert!(read.all && read.selection.is_all());
+        assert_eq!(
+            (read.before, read.reserved, read.max_used),
+            (Some(Time(95)), 10, 20)
+        );
         let all = prune(&PruneRequest::default(), Time(100)).unwrap();
         assert_eq!(all.before, None);
     }
@@ -86,11 +73,11 @@ mod tests {
     #[test]
     fn refuses_filters_it_does_not_know() {
         let request = PruneRequest {
-            filters: vec!["type==frontend".into()],
+            filters: vec!["size==1".into()],
             ..PruneRequest::default()
         };
         let error = prune(&request, Time(100)).unwrap_err();
-        assert!(error.message.contains("type==frontend"));
+        assert!(error.message.contains("size==1"));
         let request = PruneRequest {
             keep_duration: -1,
             ..PruneRequest::default()

@@ -4,7 +4,7 @@
 //! clients understand as the answer of an older daemon.
 
 use crate::builds::{Builds, Running};
-use crate::cache::{check_filters, prune, usage};
+use crate::cache::{prune, selection, usage};
 use crate::grpc::server::{read, refuse, respond, respond_all};
 use crate::grpc::{Body, Code, Messages, Status, encode};
 use crate::messages::control::{
@@ -202,10 +202,14 @@ impl State {
 
     async fn disk_usage(&self, body: Incoming) -> Result<DiskUsageResponse, Status> {
         let request: DiskUsageRequest = read(body).await?;
-        check_filters(&request.filters)?;
+        let selection = selection(&request.filters)?;
         let records = self.builder.records().await.map_err(failed)?;
         Ok(DiskUsageResponse {
-            record: records.into_iter().map(usage).collect(),
+            record: records
+                .into_iter()
+                .filter(|it| selection.has(it))
+                .map(usage)
+                .collect(),
         })
     }
 

@@ -18,6 +18,9 @@ pub(super) fn check(
     old: Option<&Service>,
     spec: &ServiceSpec,
 ) -> Result<Option<String>> {
+    if !spec.task.resources.swap.is_default() {
+        view.require(Feature::Swap)?;
+    }
     if !spec.has_service_options() || old.is_some_and(|old| has_same_options(&old.spec, spec)) {
         return Ok(None);
     }

@@ -24,11 +24,7 @@ const NANO: f64 = 1e9;
 /// Reads the parameters of a build.
 pub fn options(query: &Query) -> Result<Options> {
     let text = |name: &str| query.get(name).unwrap_or_default();
-    let names = query
-        .0
-        .iter()
-        .filter(|(key, value)| key == "t" && !value.is_empty());
-    let hosts = query.0.iter().filter(|(key, _)| key == "extrahosts");
+    let names = query.all("t").filter(|name| !name.is_empty());
     let network = match text("networkmode") {
         "" | "default" | "bridge" => "default",
         mode if !mode.starts_with("container:") => mode,
@@ -44,9 +40,7 @@ pub fn options(query: &Query) -> Result<Options> {
         period => period,
     };
     Ok(Options {
-        names: names
-            .map(|(_, name)| checked_tag(name))
-            .collect::<Result<_>>()?,
+        names: names.map(checked_tag).collect::<Result<_>>()?,
         arguments: parsed(query, "buildargs")?,
         labels: parsed(query, "labels")?,
         target: text("target").to_owned(),
@@ -55,8 +49,9 @@ pub fn options(query: &Query) -> Result<Options> {
         no_cache_stages: Vec::new(),
         pull: query.flag("pull"),
         network: network.to_owned(),
-        hosts: hosts
-            .map(|(_, line)| host_line(line))
+        hosts: query
+            .all("extrahosts")
+            .map(host_line)
             .collect::<Result<_>>()?,
         shm_bytes: number(query, "shmsize")?,
         ulimits: ulimits(query)?,
@@ -67,6 +62,29 @@ pub fn options(query: &Query) -> Result<Options> {
         },
         contexts: BTreeMap::new(),
     })
+}
+
+/// Parameters that released versions accept, although they have no effect.
+const WITHOUT_EFFECT: [&str; 8] = [
+    "cachefrom",
+    "cgroupparent",
+    "cpusetcpus",
+    "cpusetmems",
+    "cpushares",
+    "isolation",
+    "memswap",
+    "securityopt",
+];
+
+/// Returns a warning for each parameter that is set and has no effect.
+pub fn warnings(query: &Query) -> Vec<String> {
+    let is_set = |value| !matches!(value, "" | "0" | "null" | "[]" | "default");
+    let ignored = WITHOUT_EFFECT
+        .into_iter()
+        .filter(|name| query.all(name).any(is_set));
+    ignored
+        .map(|name| format!("[Warning] the parameter {name} is ignored"))
+        .collect()
 }
 
 /// Parses a parameter with JSON; without one it has its default.
@@ -245,7 +263,7 @@ pub fn failure(error: &wsw_builder::Error) -> Value {
 pub fn record(record: &Record) -> CacheRecord {
     CacheRecord {
         id: Some(record.key.clone()),
-        kind: Some("regular".into()),
+        kind: Some(record.kind().into()),
         description: Some(record.description.clone()),
         in_use: Some(record.in_use),
         shared: Some(record.is_shared),

@@ -130,6 +130,14 @@ impl Container<'_> {
         })
     }
 
+    pub fn health_summary(&self) -> api::HealthSummary {
+        let health = self.health();
+        api::HealthSummary {
+            failing: Some(health.as_ref().map_or(0, |it| it.failing)),
+            status: Some(health.map_or_else(|| "none".into(), |it| it.status)),
+        }
+    }
+
     /// Returns the health check of the service, else of the image.
     fn check(&self) -> Option<&HealthConfig> {
         let own = self

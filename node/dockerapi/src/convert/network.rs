@@ -4,6 +4,7 @@
 
 mod config;
 pub mod members;
+pub mod status;
 
 use super::{predefined, some_list, some_map, some_text};
 use crate::time;

@@ -9,7 +9,7 @@ use super::{
 };
 use wsw_api::spec::{
     ContainerSpec, LogDriver, Placement, Platform, ResourceRequirements, Resources,
-    RestartCondition, RestartPolicy, TaskSpec,
+    RestartCondition, RestartPolicy, Swap, TaskSpec,
 };
 use wsw_api::{Error, Result};
 use wsw_engine_types::{self as model, task as api};
@@ -100,8 +100,7 @@ fn stop_signal(given: Option<String>) -> Result<String> {
 }
 
 fn read_resources(spec: api::Resources) -> Result<ResourceRequirements> {
-    refuse_unsupported("Resources.SwapBytes", &spec.swap_bytes)?;
-    refuse_unsupported("Resources.MemorySwappiness", &spec.memory_swappiness)?;
+    let swap = read_swap(&spec)?;
     let (limits, mut reservations) = (
         spec.limits.unwrap_or_default(),
         spec.reservations.unwrap_or_default(),
@@ -116,7 +115,36 @@ fn read_resources(spec: api::Resources) -> Result<ResourceRequirements> {
         limits: read_amounts("Resources.Limits", limits)?,
         reservations: read_amounts("Resources.Reservations", reservations)?,
         generic: generic::read("Resources.Reservations.GenericResources", generic)?,
+        swap,
     })
+}
+
+fn read_swap(spec: &api::Resources) -> Result<Swap> {
+    let has_limit = spec.limits().memory_bytes > Some(0);
+    let bytes = match spec.swap_bytes {
+        Some(..-1) => {
+            return Err(Error::invalid(
+                "Resources.SwapBytes: use a size, or -1 for no limit",
+            ));
+        }
+        Some(1..) if !has_limit => {
+            return Err(Error::invalid(
+                "Resources.SwapBytes: needs a limit of memory",
+            ));
+        }
+        // Without a limit 0 has no meaning, but released versions accept it.
+        bytes => bytes.filter(|_| has_limit),
+    };
+    let swappiness = match spec.memory_swappiness {
+        None | Some(-1) => None,
+        Some(percent @ 0..=100) => Some(percent.unsigned_abs()),
+        Some(_) => {
+            return Err(Error::invalid(
+                "Resources.MemorySwappiness: use 0 to 100, or -1 for the node's value",
+            ));
+        }
+    };
+    Ok(Swap { bytes, swappiness })
 }
 
 fn read_amounts(path: &str, amounts: api::Amounts) -> Result<Resources> {
@@ -192,7 +220,8 @@ pub fn write(store: &Store, spec: &TaskSpec, defaults: bool) -> api::TaskSpec {
                 generic: generic::write(&spec.resources.generic),
                 ..write_amounts(&spec.resources.reservations)
             }),
-            ..Default::default()
+            swap_bytes: spec.resources.swap.bytes,
+            memory_swappiness: spec.resources.swap.swappiness.map(u64::cast_signed),
         }),
         restart,
         placement: Some(write_placement(&spec.placement)),

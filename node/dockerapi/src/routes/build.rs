@@ -1,5 +1,5 @@
 //! Classic builds: `POST /build` with a tar as its body or the address of a git repository,
-//! `/build/cancel`, `/build/prune`.
+//! and `/build/cancel`.
 //!
 //! Owns: unpacking the context, the stream of JSON lines, the logins of `X-Registry-Config`.
 //! Invariants: an error in front of the first line is an HTTP error, a later one is the last line; a
@@ -7,7 +7,7 @@
 //! Never: reads a Dockerfile (the crate `builder` does).
 
 use crate::call::{self, Call};
-use crate::convert::{build, image};
+use crate::convert::build;
 use crate::error::{Answer, ApiError};
 use async_trait::async_trait;
 use axum::body::Body;
@@ -29,10 +29,7 @@ use tokio_util::sync::CancellationToken;
 use wsw_api::registry::{MAX_REGISTRY_AUTH, RegistryAuth};
 use wsw_builder::files::context;
 use wsw_builder::git::Repository;
-use wsw_builder::{
-    Build, BuildDirectory, Builder, BuiltImage, Client, Contexts, Error, Progress, Prune,
-};
-use wsw_engine_types::image::{CachePruneReport, CacheRecord};
+use wsw_builder::{Build, BuildDirectory, Builder, BuiltImage, Client, Contexts, Error, Progress};
 
 const LOGINS_HEADER: &str = "x-registry-config";
 /// Base64 of a JSON object, which has each secret in base64 by its id.
@@ -301,7 +298,8 @@ pub async fn start(mut call: Call) -> Answer {
         options,
     };
     let lines = build::Lines::new(&call.query);
-    let running = run(builder, build, client, cancel, directory);
+    let warnings = build::warnings(&call.query);
+    let running = run(builder, build, client, cancel, directory, warnings);
     answer(running, lines).await
 }
 
@@ -318,6 +316,7 @@ fn run(
     client: Arc<dyn Client>,
     cancel: Cancel,
     directory: BuildDirectory,
+    warnings: Vec<String>,
 ) -> mpsc::Receiver<Item> {
     let (sender, items) = mpsc::channel(1);
     tokio::spawn(async move {
@@ -329,9 +328,13 @@ fn run(
             }
         };
         let forwarding = async {
+            // They follow the first event, so that an error in front of it stays an HTTP error.
+            let mut warnings = warnings.into_iter().map(Progress::Warning);
             while let Some(event) = events.recv().await {
-                if sender.send(Item::Event(event)).await.is_err() {
-                    return;
+                for event in [event].into_iter().chain(&mut warnings) {
+                    if sender.send(Item::Event(event)).await.is_err() {
+                        return;
+                    }
                 }
             }
         };
@@ -384,69 +387,6 @@ pub async fn cancel(call: Call) -> Answer {
     }
     drop(running);
     call::empty()
-}
-
-/// Filters of the build cache that docker's client documents.
-const FILTERS: &[&str] = &[
-    "until", "label", "label!", "id", "inuse", "shared", "private", "type",
-];
-
-/// `POST /build/prune`: removes steps of earlier builds, and compiled code of Wasm modules.
-pub async fn prune(call: Call) -> Answer {
-    let filters = call.query.filters(FILTERS)?;
-    let until = filters.until(call.backend.now())?;
-    let others = ["label", "id", "inuse", "shared", "private", "type"];
-    // Records have no labels; a filter that nothing can match keeps everything.
-    if others.into_iter().any(|key| filters.has(key)) {
-        return call::ok(&image::code_pruned(&[]));
-    }
-    let size = ["reserved-space", "keep-storage"]
-        .into_iter()
-        .find_map(|name| call.query.get(name).filter(|text| !text.is_empty()));
-    let keep_bytes = match size.map(str::parse) {
-        None => 0,
-        Some(Ok(bytes)) => bytes,
-        Some(Err(_)) => {
-            return Err(ApiError::invalid(
-                "reserved-space is in bytes and expects an integer",
-            ));
-        }
-    };
-    let mut report = image::code_pruned(&call.backend.image_code_prune(until).await?);
-    if let Ok(builder) = call.backend.builder().await {
-        let prune = Prune {
-            all: call.query.flag("all"),
-            before: until,
-            keep_bytes,
-        };
-        let gone = builder
-            .prune(prune)
-            .await
-            .map_err(|error| wsw_api::Error::internal(error.to_string()))?;
-        add(&mut report, &gone);
-    }
-    call.backend
-        .pruned(wsw_api::event::Kind::Builder, report.reclaimed);
-    call::ok(&report)
-}
-
-fn add(report: &mut CachePruneReport, gone: &[wsw_builder::Record]) {
-    if gone.is_empty() {
-        return;
-    }
-    let ids = gone.iter().map(|record| record.key.clone());
-    report.deleted.get_or_insert_default().extend(ids);
-    report.reclaimed += gone.iter().map(|record| record.bytes).sum::<u64>();
-}
-
-/// Returns the build cache for `GET /system/df`, with compiled code.
-pub async fn cache(call: &Call) -> Vec<CacheRecord> {
-    let mut records: Vec<CacheRecord> = call.backend.image_code().iter().map(image::code).collect();
-    if let Ok(builder) = call.backend.builder().await {
-        let steps = builder.records().await.unwrap_or_default();
-        records.extend(steps.iter().map(build::record));
-    }
-    records
 }
 
 #[cfg(test)]

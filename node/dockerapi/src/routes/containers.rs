@@ -177,7 +177,10 @@ pub async fn list(call: Call) -> Answer {
         .filter(|found| (all || found.is_running()) && found.matches(&filters));
     let lines: Vec<_> = shown
         .take(limit.unwrap_or(usize::MAX))
-        .map(|found| found.summary(call.query.flag("size")))
+        .map(|found| ContainerSummary {
+            health: call.version.has(52).then(|| found.health_summary()),
+            ..found.summary(call.query.flag("size"))
+        })
         .collect();
     call::ok(&lines)
 }

@@ -7,7 +7,6 @@ use crate::error::{Answer, ApiError};
 use crate::forward;
 use axum::body::Body;
 use axum::response::IntoResponse;
-use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt, future::ready};
 use http::header;
@@ -59,25 +58,31 @@ pub async fn stream(call: Call) -> Answer {
         .filter(move |found| {
             ready(found.time <= last && is_visible(found) && event::matches(found, &filters))
         })
-        .map(|found| {
-            let mut line =
-                serde_json::to_vec(&event::write(&found)).map_err(std::io::Error::other)?;
-            line.push(b'\n');
-            Ok::<_, std::io::Error>(Bytes::from(line))
-        });
-    Ok((
-        [(header::CONTENT_TYPE, "application/json")],
-        Body::from_stream(futures_util::stream::select(
-            until_end(lines, end),
-            of_swarm,
-        )),
-    )
-        .into_response())
+        .map(|found| serde_json::to_string(&event::write(&found)).map_err(std::io::Error::other));
+    let kind = content_type(&call);
+    let separator = if kind == JSON_SEQUENCE { "\x1e" } else { "" };
+    let lines = futures_util::stream::select(until_end(lines, end), of_swarm)
+        .map_ok(move |line| format!("{separator}{line}\n"));
+    Ok(([(header::CONTENT_TYPE, kind)], Body::from_stream(lines)).into_response())
+}
+
+/// RFC 7464: a control character precedes each line.
+const JSON_SEQUENCE: &str = "application/json-seq";
+
+/// Returns the first format for streams that the client names.
+fn content_type(call: &Call) -> &'static str {
+    let known = ["application/jsonl", "application/x-ndjson", JSON_SEQUENCE];
+    let accepted = call.headers.get_all(header::ACCEPT).iter();
+    accepted
+        .filter_map(|value| value.to_str().ok())
+        .flat_map(|list| list.split([',', ';']))
+        .find_map(|name| known.into_iter().find(|kind| *kind == name.trim()))
+        .unwrap_or("application/json")
 }
 
 /// Returns the events of the swarm for a tool on a worker, as a manager sends them; otherwise none.
 /// Without its manager the stream fails, so that the tool connects again.
-async fn of_swarm(call: &Call) -> Result<BoxStream<'static, std::io::Result<Bytes>>, ApiError> {
+async fn of_swarm(call: &Call) -> Result<BoxStream<'static, std::io::Result<String>>, ApiError> {
     if !matches!(call.client, Client::Tool) || call.backend.applied().is_ok() {
         return Ok(futures_util::stream::empty().boxed());
     }
@@ -91,10 +96,7 @@ async fn of_swarm(call: &Call) -> Result<BoxStream<'static, std::io::Result<Byte
         StreamReader::new(chunks),
         LinesCodec::new_with_max_length(MAX_JSON_BYTES),
     );
-    Ok(lines
-        .map_ok(|line| Bytes::from(line + "\n"))
-        .map_err(std::io::Error::other)
-        .boxed())
+    Ok(lines.map_err(std::io::Error::other).boxed())
 }
 
 /// Ends the stream at `end`, but first returns the events that are already available, even if `end`

@@ -30,8 +30,14 @@ const FILTERS: &[&str] = &[
 pub async fn list(call: Call) -> Answer {
     let filters = call.query.filters(FILTERS)?;
     let dangling = filters.bool("dangling")?;
+    // Clients before API 1.41 may send a reference in a parameter of its own.
+    let old = call
+        .query
+        .get("filter")
+        .filter(|text| !text.is_empty() && !call.version.has(41));
     let references = filters
         .get("reference")
+        .chain(old)
         .map(References::parse)
         .collect::<Result<Vec<_>, _>>()?;
     let until = until(&filters, call.backend.local().now)?;
@@ -61,10 +67,11 @@ pub async fn list(call: Call) -> Answer {
     let shared = sizes
         .as_ref()
         .map(|sizes| SharedLayers::new(&images, sizes));
-    let users = if call.query.flag("manifests") {
-        Some(super::containers::by_image(&call, &images).await)
-    } else {
-        None
+    // No image has an identity: that needs signatures.
+    let has_manifests = call.query.flag("manifests") || call.query.flag("identity");
+    let users = match has_manifests || call.version.has(51) {
+        true => super::containers::by_image(&call, &images).await,
+        false => BTreeMap::new(),
     };
     let mut lines = Vec::new();
     for found in images.iter().filter(|found| wanted(found)) {
@@ -79,7 +86,10 @@ pub async fn list(call: Call) -> Answer {
         if let Some(shared) = &shared {
             line.shared_size = Some(shared.size_in(found));
         }
-        line.manifests = users.as_ref().map(|users| manifests(found, users));
+        if call.version.has(51) {
+            line.containers = Some(users.get(&found.digest).map_or(0, Vec::len) as i64);
+        }
+        line.manifests = has_manifests.then(|| manifests(found, &users));
         lines.push(line);
     }
     call::ok(&lines)

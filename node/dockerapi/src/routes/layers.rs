@@ -93,6 +93,5 @@ fn name(call: &Call) -> Result<Option<String>, ApiError> {
 
 /// Instructions that change the configuration. Old clients put several into one text.
 fn changes_of(call: &Call) -> Vec<String> {
-    let all = call.query.0.iter().filter(|(key, _)| key == "changes");
-    all.map(|(_, change)| change.clone()).collect()
+    call.query.all("changes").map(str::to_owned).collect()
 }

@@ -66,6 +66,10 @@ pub async fn access(call: Call) -> Answer {
 /// `GET /containers/{id}/logs`: logs of one container of this node.
 pub async fn container(call: Call) -> Answer {
     let id = super::containers::find(&call).await?;
+    if call.version.has(54) && call.query.get("format").is_some_and(|it| !it.is_empty()) {
+        let why = "it is an experiment of Docker; leave it out";
+        return Err(ApiError::missing("the parameter format", why));
+    }
     let query = query(&call, container_tail(&call))?;
     let spec = spec_of(&call, id).unwrap_or_default();
     if is_without_log(&spec) {

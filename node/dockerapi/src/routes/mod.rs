@@ -6,6 +6,7 @@
 pub mod archive;
 pub mod attach;
 pub mod build;
+pub mod build_cache;
 pub mod buildkit;
 pub mod cluster_volumes;
 pub mod connect;
@@ -14,6 +15,7 @@ pub mod containers;
 pub mod control;
 pub mod create;
 pub mod diagnosis;
+pub mod disk_usage;
 pub mod events;
 pub mod exec;
 pub mod gateway;

@@ -4,13 +4,15 @@
 use super::containers;
 use crate::backend::SwarmState;
 use crate::call::{self, Call};
-use crate::convert::{network, network::members, predefined};
+use crate::convert::network::{self, members, status};
+use crate::convert::predefined;
 use crate::error::{Answer, ApiError};
 use crate::filters::Filters;
 use crate::resolve;
 use axum::response::IntoResponse;
 use http::StatusCode;
 use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use wsw_api::control::Write;
 use wsw_api::entry::Outcome;
@@ -184,10 +186,11 @@ pub async fn inspect(call: Call) -> Answer {
     let built_in = built_in.or_else(|| find_of_swarm(&call, store.as_ref().ok()));
     let local = find_local(&call, &call.name).filter(|_| built_in.is_none() && scope != "swarm");
     if let Some(found) = local {
-        return call::ok(&api::Network {
+        let found = api::Network {
             containers: Some(containers::in_network(&call, Some(found.id)).await),
             ..network::of_local(&found)
-        });
+        };
+        return call::ok(&with_status(&call, found, &[]));
     }
     let found = match (built_in, &store) {
         (_, Err(cause)) if scope == "swarm" && is_manager(&call) => return Err(cause.clone()),
@@ -197,10 +200,17 @@ pub async fn inspect(call: Call) -> Answer {
                 predefined::of_swarm(cluster, found.name.as_deref().unwrap_or_default())
             })
             .ok_or_else(not_found)?,
-        (Some(found), _) if is_bridge(&found) => api::Network {
-            containers: Some(containers::in_network(&call, None).await),
-            ..found
-        },
+        (Some(found), _) if is_bridge(&found) => {
+            let containers = Some(containers::in_network(&call, None).await);
+            with_status(
+                &call,
+                api::Network {
+                    containers,
+                    ..found
+                },
+                &[],
+            )
+        }
         (Some(found), _) => found,
         (None, Ok(store)) => {
             let found = resolve::network(store, &call.name)?;
@@ -239,12 +249,21 @@ fn is_bridge(found: &api::Network) -> bool {
 async fn detailed(call: &Call, store: &Store, found: &Network) -> api::Network {
     let peers = members::peers(store, &found.id);
     let is_verbose = call.query.flag("verbose");
-    api::Network {
+    let shown = api::Network {
         containers: Some(containers::in_network(call, Some(found.id)).await),
         peers: (!peers.is_empty()).then_some(peers),
         services: is_verbose.then(|| members::services(store, &found.id)),
         ..network::write(found)
-    }
+    };
+    with_status(call, shown, &members::addresses(store, &found.id))
+}
+
+fn with_status(call: &Call, found: api::Network, assigned: &[Ipv4Addr]) -> api::Network {
+    let status = call
+        .version
+        .has(52)
+        .then(|| status::write(&found, assigned));
+    api::Network { status, ..found }
 }
 
 /// Finds a network of this node's containers by name, id or id prefix.

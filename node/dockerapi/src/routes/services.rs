@@ -138,6 +138,9 @@ async fn check_features(call: &Call, spec: &ServiceSpec) -> Result<(), ApiError>
     if mounts.iter().any(|mount| !mount.propagation().is_default()) {
         call.view().await?.require(Feature::BindPropagation)?;
     }
+    if !spec.task.resources.swap.is_default() {
+        call.view().await?.require(Feature::Swap)?;
+    }
     if spec.has_service_options() {
         call.view().await?.require(Feature::ServiceOptions)?;
     }

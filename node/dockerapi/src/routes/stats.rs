@@ -42,6 +42,7 @@ struct Source {
     /// Number of CPUs of the machine.
     cpus: u64,
     memory_bytes: u64,
+    os_type: Option<String>,
 }
 
 impl Source {
@@ -66,6 +67,7 @@ impl Source {
         api::Stats {
             name: Some(format!("/{}", self.name)),
             id: Some(container_id(self.task)),
+            os_type: self.os_type.clone(),
             read: moment(now),
             preread: moment(before),
             pids: Some(api::Pids {
@@ -183,6 +185,7 @@ pub async fn stats(call: Call) -> Answer {
         name,
         cpus: local.cpus,
         memory_bytes: local.memory_bytes,
+        os_type: call.version.has(52).then_some(local.platform.os),
     };
     if !is_stream(&call.query) {
         let mut before = None;

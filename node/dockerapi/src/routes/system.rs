@@ -1,15 +1,12 @@
-//! `/_ping`, `/version`, `/info`, `/system/df`.
+//! `/_ping`, `/version`, `/info`.
 
-use crate::backend::Image;
 use crate::call::{self, Call};
-use crate::convert::layers::SharedLayers;
-use crate::convert::{image, system};
-use crate::error::{Answer, ApiError};
+use crate::convert::system;
+use crate::error::Answer;
 use axum::response::IntoResponse;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, PRAGMA};
 use http::{HeaderName, HeaderValue, StatusCode};
-use wsw_engine_types::image::ImageSummary;
-use wsw_engine_types::system::{DiskUsage, Info};
+use wsw_engine_types::system::Info;
 
 /// `/_ping`: first request of the CLI. Describes the daemon in headers and must not be cached.
 pub async fn ping(call: Call) -> Answer {
@@ -53,58 +50,5 @@ pub async fn info(call: Call) -> Answer {
         bridge_iptables: bridged,
         bridge_ip6tables: bridged,
         ..info
-    })
-}
-
-/// Valid values of the parameter `type`.
-const USERS_OF_DISK: [&str; 4] = ["container", "image", "volume", "build-cache"];
-
-/// `GET /system/df`: disk usage of all kinds of objects, or of those in `type`.
-pub async fn disk_usage(call: Call) -> Answer {
-    let named: Vec<&str> = call
-        .query
-        .0
-        .iter()
-        .filter(|(key, _)| key == "type")
-        .map(|(_, value)| value.as_str())
-        .collect();
-    if let Some(unknown) = named.iter().find(|kind| !USERS_OF_DISK.contains(kind)) {
-        return Err(ApiError::invalid(format!("unknown object type: {unknown}")));
-    }
-    let wanted = |kind: &str| named.is_empty() || named.contains(&kind);
-    let images = call.backend.images().await?;
-    let containers = super::containers::summaries(&call, &images, true).await;
-    let users = |digest: &str| {
-        containers
-            .iter()
-            .filter(|container| container.image_id.as_deref() == Some(digest))
-            .count() as i64
-    };
-    let sizes = call.backend.image_layer_sizes().await;
-    let shared = SharedLayers::new(&images, &sizes);
-    let used = |found: &Image| ImageSummary {
-        containers: Some(users(&found.digest)),
-        shared_size: Some(shared.size_in(found)),
-        ..image::summary(found, call.version.minor, |_| true)
-    };
-    let size: u64 = images.iter().map(|image| image.size).sum();
-    call::ok(&DiskUsage {
-        layers_size: Some(size.saturating_sub(shared.repeated())),
-        images: wanted("image").then(|| images.iter().map(used).collect()),
-        volumes: if wanted("volume") {
-            Some(super::volumes::measured(&call).await)
-        } else {
-            None
-        },
-        build_cache: if wanted("build-cache") {
-            Some(super::build::cache(&call).await)
-        } else {
-            None
-        },
-        containers: if wanted("container") {
-            Some(containers)
-        } else {
-            None
-        },
     })
 }

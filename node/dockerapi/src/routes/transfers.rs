@@ -4,7 +4,7 @@
 //! header `X-Registry-Auth`.
 
 use crate::call::{self, Call};
-use crate::convert::{image, platform, some_text};
+use crate::convert::{image, platform};
 use crate::error::{Answer, ApiError};
 use crate::image_store::{Progress, ProgressStream};
 use axum::body::Body;
@@ -39,8 +39,17 @@ pub fn auth(headers: &HeaderMap) -> Result<Option<RegistryAuth>, ApiError> {
 
 /// Returns the platform in a parameter, if there is one.
 pub fn platform(call: &Call, parameter: &str) -> Result<Option<String>, ApiError> {
-    let text = call.query.get(parameter).unwrap_or_default();
-    Ok(some_text(&platform::read(text)?))
+    let platforms = call.query.all(parameter).map(platform::read);
+    let mut platforms = platforms.collect::<wsw_api::Result<Vec<_>>>()?;
+    platforms.dedup();
+    if platforms.len() > 1 {
+        let why = "an image of this node has one platform; name one, or none";
+        return Err(ApiError::missing(
+            &format!("more than one value of {parameter}"),
+            why,
+        ));
+    }
+    Ok(platforms.pop().filter(|text| !text.is_empty()))
 }
 
 /// Sends lines as they become available.
@@ -176,13 +185,8 @@ pub async fn save(call: Call) -> Answer {
 
 /// `GET /images/get?names=…&names=…`.
 pub async fn save_all(call: Call) -> Answer {
-    let names = call
-        .query
-        .0
-        .iter()
-        .filter(|(key, _)| key == "names")
-        .flat_map(|(_, value)| value.split(','))
-        .map(str::to_owned);
+    let names = call.query.all("names").flat_map(|value| value.split(','));
+    let names = names.map(str::to_owned);
     let names = names.filter(|name| !name.is_empty()).collect();
     archive(&call, names).await
 }

@@ -15,7 +15,7 @@ async fn ping_returns_headers_for_head_and_get() {
             let headers = response.headers();
             assert_eq!(response.status(), 200);
             for (name, value) in [
-                ("api-version", "1.50"),
+                ("api-version", "1.55"),
                 ("ostype", "linux"),
                 ("builder-version", "2"),
                 ("docker-experimental", "false"),
@@ -44,7 +44,7 @@ async fn every_response_has_headers_and_json_errors() {
         "GET /info",
     ] {
         let response = send(&fixture, request, "").await;
-        assert_eq!(response.headers()["api-version"], "1.50", "{request}");
+        assert_eq!(response.headers()["api-version"], "1.55", "{request}");
         assert_eq!(
             response.headers()["content-type"],
             "application/json",
@@ -57,7 +57,7 @@ async fn every_response_has_headers_and_json_errors() {
 async fn refuses_versions_out_of_range() {
     let fixture = Fixture::inactive();
     expect![[r#"
-        400 {"message":"client version 1.99 is too new. Maximum supported API version is 1.50"}
+        400 {"message":"client version 1.99 is too new. Maximum supported API version is 1.55"}
         400 {"message":"client version 1.12 is too old. Minimum supported API version is 1.24, please upgrade your client to a newer version"}
         404 {"message":"page not found"}
     "#]]
@@ -95,7 +95,7 @@ async fn returns_info_and_version() {
     assert!(info["Runtimes"]["io.wsw.wasm.v1"].is_object());
     let inactive = json(&Fixture::inactive(), "GET /info").await;
     assert_eq!(inactive["Swarm"]["LocalNodeState"], "inactive");
-    expect![[r#"{"ApiVersion":"1.50","Arch":"amd64","BuildTime":"","Components":[{"Details":{"ApiVersion":"1.50","Arch":"amd64","BuildTime":"","Experimental":"false","GitCommit":"","GoVersion":"","KernelVersion":"6.1.0","MinAPIVersion":"1.24","Os":"linux"},"Name":"Engine","Version":"28.2.2+wsw"},{"Details":{},"Name":"wsw","Version":"0.1.0"}],"GitCommit":"","GoVersion":"","KernelVersion":"6.1.0","MinAPIVersion":"1.24","Os":"linux","Platform":{"Name":"wsw"},"Version":"28.2.2+wsw"}"#]]
+    expect![[r#"{"ApiVersion":"1.55","Arch":"amd64","BuildTime":"","Components":[{"Details":{"ApiVersion":"1.55","Arch":"amd64","BuildTime":"","Experimental":"false","GitCommit":"","GoVersion":"","KernelVersion":"6.1.0","MinAPIVersion":"1.24","Os":"linux"},"Name":"Engine","Version":"29.6.0+wsw"},{"Details":{},"Name":"wsw","Version":"0.1.0"}],"GitCommit":"","GoVersion":"","KernelVersion":"6.1.0","MinAPIVersion":"1.24","Os":"linux","Platform":{"Name":"wsw"},"Version":"29.6.0+wsw"}"#]]
         .assert_eq(&json(&fixture, "GET /version").await.to_string());
 }
 

@@ -115,6 +115,7 @@ fn read_records(directory: &Path) -> Vec<Record> {
             created: time,
             last_used: time,
             bytes: crate::files::size(&path),
+            is_mount: true,
             ..Record::default()
         }
     };

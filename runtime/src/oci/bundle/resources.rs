@@ -33,9 +33,17 @@ pub(crate) fn build(
     kernel: KernelLimits,
     own: &Devices,
 ) -> Result<LinuxResources> {
-    let none = HostOptions::default();
-    let host = request.host().unwrap_or(&none);
-    let mut resources = limits(&request.spec.resources.limits, host, kernel)?;
+    let (wanted, host) = (
+        &request.spec.resources,
+        &mut request.host().cloned().unwrap_or_default(),
+    );
+    host.memory_swappiness = wanted.swap.swappiness.or(host.memory_swappiness);
+    host.memory_swap = match wanted.swap.bytes {
+        None => host.memory_swap,
+        Some(..0) => -1,
+        Some(bytes) => bytes.saturating_add_unsigned(wanted.limits.memory_bytes),
+    };
+    let mut resources = limits(&wanted.limits, host, kernel)?;
     let mut block_io = resources.block_io_mut().take().unwrap_or_default();
     if !kernel.missing.block_weight {
         block_io.set_weight_device(non_empty(own.weights.clone()));

@@ -204,6 +204,7 @@ pub fn task_spec() -> TaskSpec {
                 kind: "gpu".into(),
                 value: 1,
             }],
+            ..ResourceRequirements::default()
         },
         restart: RestartPolicy {
             condition: RestartCondition::OnFailure,

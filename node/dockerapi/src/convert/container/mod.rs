@@ -418,6 +418,7 @@ impl Container<'_> {
                     .standalone()
                     .and_then(|own| super::some_map(&own.settings.host.annotations)),
             }),
+            health: None,
             network: Some(api::Networks {
                 networks: Some(self.listed_networks()),
             }),

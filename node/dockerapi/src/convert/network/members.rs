@@ -42,6 +42,17 @@ pub fn peers(store: &Store, network: &NetworkId) -> Vec<api::Peer> {
     nodes.map(write).collect()
 }
 
+/// Returns the addresses that the swarm has assigned in the network.
+pub fn addresses(store: &Store, network: &NetworkId) -> Vec<Ipv4Addr> {
+    let vips = store.services().flat_map(|service| &service.vips);
+    let vips = vips
+        .filter(|vip| vip.network == *network)
+        .map(|vip| vip.address);
+    let containers = store.containers_in(network).map(|found| found.address);
+    let tasks = attached(store, network).map(|(_, address)| address);
+    vips.chain(containers).chain(tasks).collect()
+}
+
 /// Returns the services in the network by name.
 pub fn services(store: &Store, network: &NetworkId) -> BTreeMap<String, api::AttachedService> {
     let is_attached = |service: &&Arc<Service>| {

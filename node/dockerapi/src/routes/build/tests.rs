@@ -106,7 +106,14 @@ async fn built(dockerfile: &str, is_quiet: bool) -> Result<String, ApiError> {
     };
     let lines = build::Lines::new(&call::Query(vec![("q".into(), is_quiet.to_string())]));
     let client = Arc::new(Sent::read(&HeaderMap::new())?);
-    let items = run(builder, build, client, Cancel::register(""), directory);
+    let items = run(
+        builder,
+        build,
+        client,
+        Cancel::register(""),
+        directory,
+        Vec::new(),
+    );
     let body = answer(items, lines).await?.into_body();
     let bytes = body.collect().await.unwrap().to_bytes();
     Ok(String::from_utf8(bytes.to_vec()).unwrap())
