@@ -28,7 +28,7 @@ use wsw_api::usage::{NodeUsage, Usage};
 use wsw_api::{ClusterId, Error, LocalTask, NodeId, Result, TaskId, Time, log};
 use wsw_planner::Store;
 
-pub use crate::buildkit::{Buildkit, RawStream};
+pub use crate::buildkit::{Body, Buildkit, RawStream, Request, Response};
 pub use crate::container_store::ContainerStore;
 pub use crate::exec_store::{ExecStore, ExecStreams};
 pub use crate::file_store::{ArchiveStream, FileStore};

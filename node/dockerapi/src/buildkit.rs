@@ -1,6 +1,7 @@
-//! Interface to the server for BuildKit's protocol, which speaks HTTP/2 on upgraded connections:
+//! Interface to the server for BuildKit's protocol, which speaks HTTP/2:
 //! part of the [`crate::backend::Backend`].
 
+pub use axum::{body::Body, extract::Request, response::Response};
 use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
 use wsw_api::Result;
@@ -12,6 +13,8 @@ pub type RawStream = Box<dyn Duplex>;
 
 /// BuildKit's protocol, with which the stock `docker build` works.
 pub trait Buildkit: Send + Sync + 'static {
+    /// Answers one call of gRPC.
+    fn call(&self, request: Request) -> BoxFuture<'static, Response>;
     /// Serves a connection of `POST /grpc` until the client closes it.
     fn serve(&self, connection: RawStream) -> BoxFuture<'static, ()>;
     /// Checks whether a client can open a session with this id.

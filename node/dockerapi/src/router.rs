@@ -12,7 +12,7 @@ use crate::drain;
 use crate::error::{Answer, ApiError};
 use crate::picture::feed::Feed;
 use crate::route_table::{Action, find};
-use crate::routes::containers;
+use crate::routes::{buildkit, containers};
 use crate::stream_limit::StreamLimit;
 use crate::{forward, negotiate, redact, resolve};
 use axum::Router;
@@ -85,6 +85,11 @@ pub fn discovery_router(backend: Arc<dyn Backend>) -> Router {
 /// Processes a request. Every response has the common headers, a panic becomes an error, and the
 /// request's body is read or discarded before the response.
 async fn answer(shared: Shared, request: Request) -> Response {
+    if buildkit::is_call(&request) && shared.client.may(request.method(), "/grpc") {
+        return buildkit::call(&*shared.backend, request)
+            .await
+            .into_response();
+    }
     let (request, rest) = drain::track(request);
     let done = AssertUnwindSafe(dispatch(shared, request))
         .catch_unwind()

@@ -1,4 +1,4 @@
-//! HTTP/1.1 server on a Unix socket, and on streams of other nodes.
+//! HTTP server on a Unix socket, where it also speaks HTTP/2, and on streams of other nodes.
 //!
 //! Owns: the limits on connections and their shutdown. Streams that a client follows (`logs -f`,
 //! `events`) never end by themselves, so stopping only waits for short requests.
@@ -60,7 +60,10 @@ async fn connection(stream: UnixStream, router: Router, watcher: Watcher) {
     let own = stream.as_fd().try_clone_to_owned();
     let is_upgraded = Arc::new(AtomicBool::new(false));
     let (service, flag) = (TowerToHyperService::new(router), is_upgraded.clone());
+    let first_request = CancellationToken::new();
+    let arrived = first_request.clone();
     let service = service_fn(move |request: http::Request<Incoming>| {
+        arrived.cancel();
         let (answer, flag) = (service.call(request), flag.clone());
         async move {
             let response = answer.await?;
@@ -71,14 +74,21 @@ async fn connection(stream: UnixStream, router: Router, watcher: Watcher) {
             Ok::<_, std::convert::Infallible>(response)
         }
     });
-    let mut builder = auto::Builder::new(TokioExecutor::new()).http1_only();
+    let mut builder = auto::Builder::new(TokioExecutor::new());
     builder
         .http1()
         .timer(TokioTimer::new())
         .header_read_timeout(HEADER_TIMEOUT);
     let serving = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);
-    if let Err(error) = watcher.watch(serving).await {
-        tracing::debug!(%error, "API connection closed");
+    // The library's limit begins only when it knows the version of HTTP.
+    let silence = tokio::time::timeout(HEADER_TIMEOUT, first_request.cancelled());
+    tokio::select! {
+        served = watcher.watch(serving) => {
+            if let Err(error) = served {
+                tracing::debug!(%error, "API connection closed");
+            }
+        }
+        Err(_) = silence => return,
     }
     if !is_upgraded.load(Ordering::Relaxed)
         && let Ok(stream) = own.and_then(|own| UnixStream::from_std(own.into()))

@@ -150,7 +150,7 @@ fn users(all: impl Iterator<Item = (String, TaskId, bool)>) -> BTreeMap<String, 
 }
 
 /// Sends an event of an image; `tag` is the name that it was given.
-pub(super) fn send_event(node: &Node, action: Action, id: &str, tag: Option<&str>) {
+pub(crate) fn send_event(node: &Node, action: Action, id: &str, tag: Option<&str>) {
     let labels = node
         .runtime
         .images()

@@ -27,6 +27,8 @@ pub enum Output {
     /// Image in the store of this node.
     #[default]
     Image,
+    /// Image in an archive of the client. It gets no name on this node.
+    ImageArchive,
     /// Files in a directory of the client.
     Directory,
     /// Files in an archive of the client.

@@ -2,19 +2,19 @@
 //!
 //! Invariant: nothing of them is logged or kept.
 
-use crate::grpc::{Channel, Code, Status, encode};
+use crate::grpc::{Channel, Code, Status};
 use crate::messages::Empty;
 use crate::messages::session::{
     AgentRequest, CredentialsRequest, CredentialsResponse, Piece, SecretRequest, SecretResponse,
 };
+use crate::transfer::pieces;
 use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE;
-use bytes::{Bytes, BytesMut};
-use futures_util::stream;
+use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use serde_json::json;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncWriteExt;
 use tokio::net::UnixStream;
 use wsw_api::registry::RegistryAuth;
 use wsw_builder::Client;
@@ -25,8 +25,6 @@ const CHECK_AGENT: &str = "/moby.sshforward.v1.SSH/CheckAgent";
 const FORWARD_AGENT: &str = "/moby.sshforward.v1.SSH/ForwardAgent";
 /// Header that names the agent.
 const AGENT_ID: &str = "buildkit.ssh.id";
-/// Bytes of an agent's connection in one message; requests and answers are shorter.
-const PIECE: usize = 8 << 10;
 const DOCKER_HUB: &str = "docker.io";
 /// Subdomain by which clients know the credentials for Docker Hub.
 const DOCKER_HUB_NODE: &str = "registry-1";
@@ -76,12 +74,7 @@ impl Client for SessionClient {
         };
         let metadata = HeaderMap::from_iter([(HeaderName::from_static(AGENT_ID), id)]);
         let (requests, mut replies) = process.into_split();
-        let frames = stream::unfold(requests, |mut requests| async move {
-            let mut data = BytesMut::with_capacity(PIECE);
-            let read = requests.read_buf(&mut data).await.unwrap_or_default();
-            let data = data.freeze();
-            (read > 0).then(|| (encode(&Piece { data }), requests))
-        });
+        let frames = pieces(requests);
         let Ok(mut answers) = self.0.stream(FORWARD_AGENT, metadata, frames).await else {
             return;
         };

@@ -8,10 +8,10 @@
 //! Never: builds an image ([`ImageBuilder`] does), accepts a connection itself.
 //!
 //! ```text
-//! POST /grpc    ─> server ─> builds ─> run ─> ImageBuilder
-//!                              │        │ ▲
-//!                           display   sources ─> transfer (files of the client, or for it)
-//! POST /session ─> sessions ────────────┴─────> client   (its secrets and credentials)
+//! calls    ─> server ─> builds ─> run ─> ImageBuilder
+//!                         │        │ ▲
+//!                      display   sources ─> transfer (files of the client, or for it)
+//! sessions ────────────────────────┴─────> client   (its secrets and credentials)
 //! ```
 
 mod builds;
@@ -23,6 +23,7 @@ mod inputs;
 mod local;
 mod messages;
 mod options;
+mod order;
 mod run;
 mod server;
 mod sessions;
@@ -32,7 +33,7 @@ mod steps;
 mod tests;
 mod transfer;
 
-pub use local::LocalBuilder;
+pub use local::{LocalBuilder, StoredImages};
 pub use server::Server;
 
 use async_trait::async_trait;
@@ -48,6 +49,9 @@ pub type Directory = Arc<dyn AsRef<Path> + Send + Sync>;
 
 /// Top directory of an image's files, which are there as long as this exists.
 pub type Files = Box<dyn AsFd + Send + Sync>;
+
+/// An image in the format of `docker save`, which is an OCI layout, too.
+pub type ImageArchive = std::pin::Pin<Box<dyn tokio::io::AsyncRead + Send>>;
 
 /// Builder behind the protocol.
 #[async_trait]
@@ -83,6 +87,8 @@ pub trait ImageBuilder: Send + Sync + 'static {
     ) -> Result<Files, Error>;
     /// Sends a stored image to the registry in its name, with the credentials of the client.
     async fn push(&self, name: &str, client: &dyn Client) -> wsw_api::Result<()>;
+    /// Packs a stored image under these names.
+    async fn save(&self, image: &str, names: &[String]) -> wsw_api::Result<ImageArchive>;
     /// Returns the records of the build cache.
     async fn records(&self) -> Result<Vec<Record>, Error>;
     /// Removes records of the build cache and returns them.

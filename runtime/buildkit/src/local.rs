@@ -1,8 +1,7 @@
 //! The node's own builder for clients of BuildKit.
 
-use crate::{Directory, Files, ImageBuilder};
+use crate::{Directory, Files, ImageArchive, ImageBuilder};
 use async_trait::async_trait;
-use futures_util::future::BoxFuture;
 use std::net::IpAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Path, PathBuf};
@@ -22,12 +21,17 @@ pub struct LocalBuilder {
     pub platforms: Vec<String>,
     /// Returns the node's address in its network for containers, once that exists.
     pub host_gateway: Box<dyn Fn() -> Option<IpAddr> + Send + Sync>,
-    pub push: Box<Push>,
+    pub images: Box<dyn StoredImages>,
 }
 
-/// Sends the image of a name to its registry.
-type Push =
-    dyn Fn(String, Option<RegistryAuth>) -> BoxFuture<'static, wsw_api::Result<()>> + Send + Sync;
+/// The images of this node.
+#[async_trait]
+pub trait StoredImages: Send + Sync {
+    /// Sends the image of a name to its registry.
+    async fn push(&self, name: &str, auth: Option<RegistryAuth>) -> wsw_api::Result<()>;
+    /// See [`ImageBuilder::save`].
+    async fn save(&self, image: &str, names: &[String]) -> wsw_api::Result<ImageArchive>;
+}
 
 struct OwnedDirectory(BuildDirectory);
 
@@ -94,7 +98,13 @@ impl ImageBuilder for LocalBuilder {
     async fn push(&self, name: &str, client: &dyn Client) -> wsw_api::Result<()> {
         let reference = Reference::parse(name)?;
         let registry = reference.name.split('/').next().unwrap_or_default();
-        (self.push)(name.to_owned(), client.credentials(registry).await).await
+        self.images
+            .push(name, client.credentials(registry).await)
+            .await
+    }
+
+    async fn save(&self, image: &str, names: &[String]) -> wsw_api::Result<ImageArchive> {
+        self.images.save(image, names).await
     }
 
     async fn records(&self) -> Result<Vec<Record>, Error> {

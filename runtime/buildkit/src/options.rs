@@ -158,7 +158,7 @@ fn set(request: &mut Request, key: &str, value: &str) -> Result<bool, Status> {
         // `check` of the first request warns about them.
         "cache-imports" | "cache-from" => {}
         "requestid" => {
-            let why = "a build makes an image; leave out --check and --call";
+            let why = "there are no build checks, so none could find a fault; leave out --check and --call";
             return Err(unsupported(&format!("request {value:?}"), why));
         }
         // Read together by `limits`; abilities that the client expects of other frontends.

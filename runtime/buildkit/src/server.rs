@@ -1,4 +1,4 @@
-//! BuildKit's services on upgraded connections.
+//! BuildKit's services.
 //!
 //! Owns: the methods that are served and their answers. Everything else is "unimplemented", which
 //! clients understand as the answer of an older daemon.
@@ -6,7 +6,7 @@
 use crate::builds::{Builds, Running};
 use crate::cache::{prune, selection, usage};
 use crate::grpc::server::{read, refuse, respond, respond_all};
-use crate::grpc::{Body, Code, Messages, Status, encode};
+use crate::grpc::{Body, Code, Messages, Received, Status, encode};
 use crate::messages::control::{
     DiskUsageRequest, DiskUsageResponse, InfoResponse, ListWorkersResponse, PruneRequest,
     SolveRequest, SolveResponse, StatusRequest, Version, WorkerRecord,
@@ -14,12 +14,17 @@ use crate::messages::control::{
 use crate::messages::gateway::{
     self, BuildResult, Capability, PongResponse, Reference, ReturnRequest,
 };
+use crate::messages::session::Piece;
 use crate::messages::{Empty, Platform, now};
-use crate::run::{Tools, check, check_frontend, run};
+use crate::order::{check, check_frontend};
+use crate::run::{Tools, run};
 use crate::sessions::Sessions;
+use crate::transfer::pieces;
 use crate::{ImageBuilder, inputs};
-use futures_util::{StreamExt, future, stream};
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
 use http::{HeaderMap, Request, Response};
+use http_body_util::{BodyExt, combinators::UnsyncBoxBody};
 use hyper::body::Incoming;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
@@ -27,11 +32,15 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio_stream::wrappers::ReceiverStream;
 
 /// Header with the id of the build that a call of `LLBBridge` belongs to.
 const BUILD_ID: &str = "buildkit-controlapi-buildid";
+/// Header with the id of a session.
+const SESSION_ID: &str = "x-docker-expose-session-uuid";
+/// Bytes of a session's connection that wait in each direction.
+const SESSION_BUFFER: usize = 64 << 10;
 /// Label of the worker with the address for `host-gateway`.
 const HOST_GATEWAY: &str = "org.mobyproject.buildkit.worker.moby.host-gateway-ip";
 /// Calls that a client's build function may use.
@@ -49,6 +58,8 @@ const FRONTEND: [&str; 8] = [
 const SNAPSHOTTER: &str = "org.mobyproject.buildkit.worker.snapshotter";
 /// Clients refuse a daemon without these, although they send no steps of their own.
 const LLB: [&str; 2] = ["source.image", "source.local"];
+
+type CallBody = UnsyncBoxBody<Bytes, String>;
 
 /// Server for all connections of this node; clones share its state.
 #[derive(Clone)]
@@ -74,10 +85,10 @@ impl Server {
     where
         T: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
-        let state = self.0.clone();
-        let service = service_fn(move |request| {
-            let state = state.clone();
-            async move { Ok::<_, Infallible>(Box::pin(state.answer(request)).await) }
+        let server = self.clone();
+        let service = service_fn(move |request: Request<Incoming>| {
+            let server = server.clone();
+            async move { Ok::<_, Infallible>(server.answer(request).await) }
         });
         let served = http2::Builder::new(TokioExecutor::new())
             .serve_connection(TokioIo::new(connection), service)
@@ -85,6 +96,12 @@ impl Server {
         if let Err(error) = served {
             tracing::debug!(%error, "connection of a build client closed");
         }
+    }
+
+    /// Answers one call. A build is aborted when the future of its call is dropped.
+    pub async fn answer(&self, request: Request<impl Received>) -> Response<Body> {
+        let request = request.map(|body| body.map_err(|error| error.to_string()).boxed_unsync());
+        Box::pin(self.0.answer(request)).await
     }
 
     /// Checks whether a session with this id can be opened.
@@ -102,14 +119,18 @@ impl Server {
 }
 
 impl State {
-    async fn answer(&self, request: Request<Incoming>) -> Response<Body> {
+    async fn answer(self: &Arc<Self>, request: Request<CallBody>) -> Response<Body> {
         let (parts, body) = request.into_parts();
         let path = parts.uri.path();
         if let Some(method) = path.strip_prefix("/moby.buildkit.v1.Control/") {
             match method {
                 "ListWorkers" => return respond(asked(body).await.map(|()| self.workers())),
                 "Info" => return respond(asked(body).await.map(|()| info())),
-                "Session" => return shared_session(body),
+                "Session" => {
+                    return self
+                        .session(&parts.headers, body)
+                        .unwrap_or_else(|e| refuse(&e));
+                }
                 "Solve" => return respond(self.solve(body).await),
                 "Status" => return self.status(body).await.unwrap_or_else(|e| refuse(&e)),
                 "DiskUsage" => return respond(self.disk_usage(body).await),
@@ -151,7 +172,7 @@ impl State {
 
     /// `Control/Solve`: lasts as long as the build, which the client drives through `LLBBridge`. A
     /// client may also name the frontend here; then there are no other calls.
-    async fn solve(&self, body: Incoming) -> Result<SolveResponse, Status> {
+    async fn solve(&self, body: CallBody) -> Result<SolveResponse, Status> {
         let request: SolveRequest = read(body).await?;
         // A refused build is listed, too, so that its other calls end at once.
         let order = check(&request);
@@ -188,8 +209,33 @@ impl State {
         })
     }
 
+    /// `Control/Session`: a session whose connection is the messages of this call.
+    fn session(
+        self: &Arc<Self>,
+        headers: &HeaderMap,
+        body: CallBody,
+    ) -> Result<Response<Body>, Status> {
+        let id = headers.get(SESSION_ID).and_then(|id| id.to_str().ok());
+        let (id, state) = (id.unwrap_or_default().to_owned(), self.clone());
+        self.sessions
+            .check(&id)
+            .map_err(|error| Status::failed(error.message))?;
+        let (near, far) = tokio::io::duplex(SESSION_BUFFER);
+        let (reader, mut writer) = tokio::io::split(near);
+        let receiving = async move {
+            let mut messages = Messages::new(body);
+            while let Ok(Some(Piece { data })) = messages.next().await
+                && writer.write_all(&data).await.is_ok()
+            {}
+            // Ends the session; the pipe cannot fail.
+            let _ = writer.shutdown().await;
+        };
+        tokio::spawn(async move { tokio::join!(receiving, state.sessions.serve(id, far)) });
+        Ok(respond_all(pieces(reader)))
+    }
+
     /// `Control/Status`: the progress of a build.
-    async fn status(&self, body: Incoming) -> Result<Response<Body>, Status> {
+    async fn status(&self, body: CallBody) -> Result<Response<Body>, Status> {
         let request: StatusRequest = read(body).await?;
         let build = self.builds.find(&request.build).await?;
         let events = build.display.read().ok_or_else(|| {
@@ -200,7 +246,7 @@ impl State {
         Ok(respond_all(frames))
     }
 
-    async fn disk_usage(&self, body: Incoming) -> Result<DiskUsageResponse, Status> {
+    async fn disk_usage(&self, body: CallBody) -> Result<DiskUsageResponse, Status> {
         let request: DiskUsageRequest = read(body).await?;
         let selection = selection(&request.filters)?;
         let records = self.builder.records().await.map_err(failed)?;
@@ -213,7 +259,7 @@ impl State {
         })
     }
 
-    async fn prune(&self, body: Incoming) -> Result<Response<Body>, Status> {
+    async fn prune(&self, body: CallBody) -> Result<Response<Body>, Status> {
         let request: PruneRequest = read(body).await?;
         let removed = self.builder.prune(prune(&request, now())?).await;
         let records = removed.map_err(failed)?.into_iter();
@@ -226,7 +272,7 @@ impl State {
     async fn build(
         &self,
         headers: &HeaderMap,
-        body: Incoming,
+        body: CallBody,
     ) -> Result<gateway::SolveResponse, Status> {
         let request: gateway::SolveRequest = read(body).await?;
         let (id, build) = self.find(headers).await?;
@@ -262,7 +308,7 @@ impl State {
     }
 
     /// `LLBBridge/Return`: the client's build function has finished.
-    async fn end(&self, headers: &HeaderMap, body: Incoming) -> Result<Empty, Status> {
+    async fn end(&self, headers: &HeaderMap, body: CallBody) -> Result<Empty, Status> {
         let request: ReturnRequest = read(body).await?;
         let (_, build) = self.find(headers).await?;
         build.end(match request.error {
@@ -283,19 +329,8 @@ impl State {
     }
 }
 
-/// `Control/Session`: a session within this connection, for directories that several builds share. It is
-/// not used, because each build's own session offers these directories, too; but clients that cannot
-/// open it print an error, and they wait for its end after they have closed it.
-fn shared_session(body: Incoming) -> Response<Body> {
-    let closed = async move {
-        let mut messages = Messages::new(body);
-        while let Ok(Some(_)) = messages.next::<Empty>().await {}
-    };
-    respond_all(stream::once(closed).filter_map(|()| future::ready(None)))
-}
-
 /// Reads a request whose content does not matter.
-async fn asked(body: Incoming) -> Result<(), Status> {
+async fn asked(body: CallBody) -> Result<(), Status> {
     read::<Empty>(body).await.map(drop)
 }
 

@@ -1,10 +1,14 @@
-//! `POST /grpc` and `POST /session`: connections for BuildKit's protocol.
+//! BuildKit's protocol: calls of gRPC on the API's own connections, and the connections of
+//! `POST /grpc` and `POST /session`, which Docker has deprecated.
 //!
 //! Owns: the requests and the limit on connections. Never: reads or writes on a connection.
 
 use super::hijack;
+use crate::backend::Backend;
 use crate::call::Call;
 use crate::error::Answer;
+use axum::extract::Request;
+use http::{Version, header};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use wsw_api::Error;
 
@@ -13,6 +17,18 @@ const MAX_BUILD_CONNECTIONS: usize = 1_024;
 static PERMITS: Semaphore = Semaphore::const_new(MAX_BUILD_CONNECTIONS);
 
 const SESSION_ID: &str = "x-docker-expose-session-uuid";
+
+/// Returns true for a call of gRPC.
+pub fn is_call(request: &Request) -> bool {
+    let kind = request.headers().get(header::CONTENT_TYPE);
+    request.version() == Version::HTTP_2
+        && kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+}
+
+/// Answers a call of gRPC.
+pub async fn call(backend: &dyn Backend, request: Request) -> Answer {
+    Ok(backend.buildkit().await?.call(request).await)
+}
 
 /// `POST /grpc`.
 pub async fn grpc(mut call: Call) -> Answer {

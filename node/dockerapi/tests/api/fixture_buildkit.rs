@@ -3,7 +3,7 @@
 use futures_util::future::BoxFuture;
 use tokio::io::AsyncWriteExt;
 use wsw_api::{Error, Result};
-use wsw_dockerapi::backend::{Buildkit, RawStream};
+use wsw_dockerapi::backend::{Buildkit, RawStream, Request, Response};
 
 /// Server that greets with what it was called for, and returns what it reads.
 pub struct Echo;
@@ -16,6 +16,9 @@ async fn echo(greeting: String, connection: RawStream) {
 }
 
 impl Buildkit for Echo {
+    fn call(&self, request: Request) -> BoxFuture<'static, Response> {
+        Box::pin(async { Response::new(request.into_body()) })
+    }
     fn serve(&self, connection: RawStream) -> BoxFuture<'static, ()> {
         Box::pin(echo("grpc ".into(), connection))
     }

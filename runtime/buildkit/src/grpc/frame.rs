@@ -6,7 +6,7 @@ use super::status::{Code, Status};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use http::HeaderMap;
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
+use http_body_util::combinators::UnsyncBoxBody;
 use prost::Message;
 
 /// Size of one received message. BuildKit accepts the same.
@@ -46,17 +46,24 @@ fn take(buffer: &mut BytesMut) -> Result<Option<Bytes>, Status> {
     Ok(Some(buffer.split_to(length).freeze()))
 }
 
+/// Body of a request or response that is received.
+pub trait Received:
+    hyper::body::Body<Data = Bytes, Error: std::fmt::Display> + Send + 'static
+{
+}
+impl<B: hyper::body::Body<Data = Bytes, Error: std::fmt::Display> + Send + 'static> Received for B {}
+
 /// Messages of a received body.
 pub struct Messages {
-    body: Incoming,
+    body: UnsyncBoxBody<Bytes, String>,
     buffer: BytesMut,
     pub(super) trailers: Option<HeaderMap>,
 }
 
 impl Messages {
-    pub fn new(body: Incoming) -> Self {
+    pub fn new(body: impl Received) -> Self {
         Self {
-            body,
+            body: body.map_err(|error| error.to_string()).boxed_unsync(),
             buffer: BytesMut::new(),
             trailers: None,
         }

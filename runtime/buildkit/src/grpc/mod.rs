@@ -8,7 +8,7 @@ pub mod server;
 mod status;
 
 pub use client::Channel;
-pub use frame::{Messages, encode};
+pub use frame::{Messages, Received, encode};
 pub use status::{Code, Status};
 
 use bytes::Bytes;

@@ -1,18 +1,18 @@
 //! Server's side of a call: reading the request, writing the response.
 
-use super::frame::{Messages, encode};
+use super::frame::{Messages, Received, encode};
 use super::status::{self, Code, Status};
 use super::{Body, CONTENT_TYPE};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, future, stream};
 use http::{HeaderMap, Response, header};
 use http_body_util::{BodyExt, Empty, StreamBody};
-use hyper::body::{Frame, Incoming};
+use hyper::body::Frame;
 use prost::Message;
 use std::convert::Infallible;
 
 /// Reads the only message of a request.
-pub async fn read<M: Message + Default>(body: Incoming) -> Result<M, Status> {
+pub async fn read<M: Message + Default>(body: impl Received) -> Result<M, Status> {
     let message = Messages::new(body).next().await?;
     message.ok_or_else(|| Status::new(Code::INVALID_ARGUMENT, "the request has no message"))
 }

@@ -124,6 +124,10 @@ impl ImageBuilder for Work {
         Err(wsw_api::Error::invalid("there is no registry"))
     }
 
+    async fn save(&self, _: &str, _: &[String]) -> wsw_api::Result<crate::ImageArchive> {
+        Err(wsw_api::Error::invalid("there is no store"))
+    }
+
     fn host_gateway(&self) -> Option<IpAddr> {
         Some(IpAddr::from([172, 17, 0, 1]))
     }

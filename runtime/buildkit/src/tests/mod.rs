@@ -116,12 +116,12 @@ async fn names_what_it_does_not_serve() {
     let message = result.unwrap_err().message;
     assert!(message.contains("frontend \"gateway.v0\""), "{message}");
     let flags = Flags {
-        output: "oci",
+        output: "cache",
         ..Flags::default()
     };
     let (result, _) = user.build(flags).await;
     let message = result.unwrap_err().message;
-    assert!(message.contains("output \"oci\""), "{message}");
+    assert!(message.contains("output \"cache\""), "{message}");
     let history = "/moby.buildkit.v1.Control/ListenBuildHistory";
     let error = user.ask::<Empty>(history).await.unwrap_err();
     assert_eq!(error.code, Code::UNIMPLEMENTED);

@@ -185,10 +185,13 @@ impl User {
     /// Opens a session for several builds and closes it at once.
     pub async fn share_session(&self) -> Result<(), Status> {
         let path = "/moby.buildkit.v1.Control/Session";
-        let frames = stream::iter([encode(&Empty {})]);
-        let opened = self.channel.stream(path, HeaderMap::new(), frames);
-        let answer = opened.await?.next::<Empty>().await?;
-        assert_eq!(answer, None);
+        let mut metadata = HeaderMap::new();
+        metadata.insert(
+            "x-docker-expose-session-uuid",
+            HeaderValue::from_static("shared"),
+        );
+        let mut answers = self.channel.stream(path, metadata, stream::empty()).await?;
+        while answers.next::<Piece>().await?.is_some() {}
         Ok(())
     }
 

@@ -10,7 +10,7 @@ mod send;
 mod upload;
 
 pub use receive::{Limits, TransferSummary};
-pub use send::{send_archive, send_directory};
+pub use send::{pieces, send_archive, send_directory, send_image};
 pub use upload::unpack;
 
 use crate::Directory;

@@ -1,13 +1,14 @@
-//! Files of a finished build on their way to the client: `--output type=local` and `type=tar`.
+//! Files of a finished build on their way to the client: `--output` with a `dest`.
 //!
 //! Owns: the list of files, and their content as the client asks for it.
 //! Invariant: only files, directories and symbolic links are listed; none is followed.
 
 use super::receive::{GO_DIRECTORY, GO_LINK, go_mode};
-use crate::Files;
 use crate::grpc::{Channel, Code, Status, encode};
 use crate::messages::session::{Packet, Piece, Stat};
-use bytes::Bytes;
+use crate::{Files, ImageArchive};
+use bytes::{Bytes, BytesMut};
+use futures_util::{Stream, StreamExt, stream};
 use http::HeaderMap;
 use rustix::fs::{Mode, OFlags, openat};
 use std::ffi::OsString;
@@ -17,6 +18,9 @@ use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use wsw_archive::{ChunkWriter, Packer, Root, proc_path};
@@ -62,6 +66,28 @@ pub async fn send_archive(channel: &Channel, files: Files) -> Result<u64, Status
         Ok(())
     };
     join(sent.await, packing).await
+}
+
+/// Sends the archive of an image. Returns its size.
+pub async fn send_image(channel: &Channel, archive: ImageArchive) -> Result<u64, Status> {
+    let size = Arc::new(AtomicU64::new(0));
+    let sent = size.clone();
+    let frames = pieces(archive).inspect(move |frame| {
+        sent.fetch_add(frame.len() as u64, Relaxed);
+    });
+    let mut answers = channel.stream(FILE_SEND, HeaderMap::new(), frames).await?;
+    while answers.next::<Piece>().await?.is_some() {}
+    Ok(size.load(Relaxed))
+}
+
+/// Encodes everything that is read as messages.
+pub fn pieces(reader: impl AsyncRead + Unpin + Send) -> impl Stream<Item = Bytes> + Send {
+    stream::unfold(reader, |mut reader| async move {
+        let mut data = BytesMut::with_capacity(PIECE);
+        let read = reader.read_buf(&mut data).await.unwrap_or_default();
+        let data = data.freeze();
+        (read > 0).then(|| (encode(&Piece { data }), reader))
+    })
 }
 
 /// Sends all files to a directory of the client. Returns the size of their content.

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Write};
-use tokio::io::AsyncRead;
+use tokio::io::{AsyncRead, DuplexStream};
 use tokio_util::io::SyncIoBridge;
 use wsw_api::reference::{Reference, familiar};
 use wsw_api::runtime::{Error, Result};
@@ -63,7 +63,30 @@ impl Images {
                 wanted.entry(digest).or_default().extend(name);
             }
         }
-        let blobs = self.blobs().clone();
+        self.archive(wanted).await
+    }
+
+    /// Writes one image to a tar archive, in which it has these names.
+    pub async fn save_as(
+        &self,
+        digest: &str,
+        names: &[String],
+    ) -> wsw_api::Result<impl AsyncRead + Send + use<>> {
+        if self.snapshot().image(digest).is_none() {
+            return Err(wsw_api::Error::unimplemented(
+                "an archive of an image for several platforms is not supported; build one for each",
+            ));
+        }
+        self.archive([(digest.to_owned(), names.to_vec())].into())
+            .await
+    }
+
+    /// `wanted` has the names of each image, by its digest.
+    async fn archive(
+        &self,
+        wanted: BTreeMap<String, Vec<String>>,
+    ) -> wsw_api::Result<DuplexStream> {
+        let (index, blobs) = (self.snapshot(), self.blobs().clone());
         let plan = files::blocking(move || {
             let mut plan = Plan {
                 index: Vec::new(),
