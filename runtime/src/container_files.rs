@@ -15,8 +15,10 @@ use std::sync::Arc;
 use tokio::io::AsyncRead;
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use tokio_util::io::SyncIoBridge;
+use wsw_api::TaskId;
 use wsw_api::files::{Extract, PathStat};
 use wsw_api::runtime::{Error, Result};
+use wsw_api::standalone::names::container_id;
 use wsw_archive::{
     ChunkWriter, CopyError, Decompressor, Owner, Packer, Renames, Root, UnpackOptions, path, unpack,
 };
@@ -57,8 +59,18 @@ impl Drop for RootMount {
     }
 }
 
-/// Opens a file below `/proc/<pid>` of a process that has to be in the cgroup of this name. Blocking.
-pub(crate) fn open_of_process(pid: u32, group: &str, file: &str, flags: OFlags) -> Result<OwnedFd> {
+/// Names that the cgroup of a task has, in this version and in earlier ones.
+pub(crate) fn cgroup_names(task: TaskId) -> [String; 2] {
+    [container_id(task), task.to_string()]
+}
+
+/// Opens a file below `/proc/<pid>` of a process that has to be in the cgroup of a task. Blocking.
+pub(crate) fn open_of_process(
+    pid: u32,
+    task: TaskId,
+    file: &str,
+    flags: OFlags,
+) -> Result<OwnedFd> {
     let not_running = || Error::Conflict("the container is not running".into());
     // This descriptor stays bound to the process: if the pid is reused, opening anything through
     // it fails.
@@ -74,7 +86,11 @@ pub(crate) fn open_of_process(pid: u32, group: &str, file: &str, flags: OFlags) 
         .take(MAX_CGROUP_FILE)
         .read_to_string(&mut text)
         .map_err(|_| not_running())?;
-    let is_in_group = |line: &str| line.split('/').any(|part| part == group);
+    let names = cgroup_names(task);
+    let is_in_group = |line: &str| {
+        line.split('/')
+            .any(|part| names.iter().any(|it| it == part))
+    };
     if !text.lines().any(is_in_group) {
         return Err(not_running());
     }
@@ -82,10 +98,10 @@ pub(crate) fn open_of_process(pid: u32, group: &str, file: &str, flags: OFlags) 
 }
 
 impl ContainerFiles {
-    /// Opens the root of a process that has to be in the cgroup of this name. Blocking.
-    pub(crate) fn of_running(pid: u32, group: &str, user: Option<(u32, u32)>) -> Result<Self> {
+    /// Opens the root of a process that has to be in the cgroup of a task. Blocking.
+    pub(crate) fn of_running(pid: u32, task: TaskId, user: Option<(u32, u32)>) -> Result<Self> {
         let flags = OFlags::PATH | OFlags::DIRECTORY;
-        let root = open_of_process(pid, group, "root", flags)?;
+        let root = open_of_process(pid, task, "root", flags)?;
         Ok(Self {
             root: Root::untrusted(root),
             user,

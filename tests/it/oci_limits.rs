@@ -1,7 +1,7 @@
 //! Resource limits of containers in cgroups of both versions: in force, displayed, and kept
 //! over a crash of the daemon.
 
-use crate::harness::containers::{group_bases, infinite, node_with_image, wait_gone};
+use crate::harness::containers::{container_of, group_bases, infinite, node_with_image, wait_gone};
 use crate::harness::{self, Node, Prerequisite, Root, Setup, guest, require, until, until_value};
 use std::path::{Path, PathBuf};
 
@@ -25,10 +25,12 @@ const LIMITS: [&str; 6] = [
 
 /// Cgroups of a task's container, one per hierarchy.
 fn groups(node: &Node, service: &str) -> Vec<PathBuf> {
-    let task = node.running(service).into_keys().next().expect("it runs");
+    let short = container_of(node, service);
+    let found = node.json(&format!("/containers/{short}/json"));
+    let id = found["Id"].as_str().expect("it runs");
     group_bases(node.data_root())
         .into_iter()
-        .map(|base| base.join("oci").join(&task))
+        .map(|base| base.join("oci").join(id))
         .filter(|group| group.is_dir())
         .collect()
 }

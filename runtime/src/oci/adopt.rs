@@ -7,6 +7,7 @@
 //! cgroups and shims without a record are removed.
 //! Invariant: a standalone container keeps its files and volumes in each case.
 
+use crate::container_files::cgroup_names;
 use crate::executor::{AdoptedState, AdoptedTask, Exit};
 use crate::kernel;
 use crate::oci::bundle::Record;
@@ -81,7 +82,8 @@ async fn sweep(oci: &Arc<Containers>, kept: &BTreeSet<TaskId>, with_files: BTree
     let done = wsw_archive::files::blocking(move || {
         let names = kept
             .iter()
-            .map(ToString::to_string)
+            .copied()
+            .flat_map(cgroup_names)
             .collect::<BTreeSet<_>>();
         own.network.sweep(&kept);
         own.router.sweep(&kept);
@@ -261,7 +263,7 @@ async fn ask(oci: &Arc<Containers>, record: &Record, state: &mut State) -> Optio
         }
     }
     if let AdoptedState::Exited(exit) = &found {
-        let group = cgroup::task_path(&oci.tools, &record.cgroup_parent, record.task);
+        let group = cgroup::task_path(&oci.tools, record);
         let reason = cgroup::killed_for_memory(&oci.tools, &group)
             .then(|| "out of memory: the memory limit was reached".to_owned());
         let exit = Exit {

@@ -55,8 +55,7 @@ impl ApiSockets {
 pub(super) fn repair(record: &Record, pid: u32) {
     for (source, target) in &record.api_sockets {
         let repaired = (|| {
-            let namespace =
-                open_of_process(pid, &record.task.to_string(), "ns/mnt", OFlags::RDONLY);
+            let namespace = open_of_process(pid, record.task, "ns/mnt", OFlags::RDONLY);
             let namespace = namespace.map_err(io::Error::other)?;
             let socket = kernel::clone_of(Path::new(source))?;
             if kernel::has_recursive_read_only() {

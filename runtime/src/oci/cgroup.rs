@@ -5,23 +5,27 @@
 //! It also lifts the limit of processes.
 //! Never: sets a limit (the runtime does).
 
+use crate::oci::bundle::Record;
 use crate::oci::bundle::resources::KernelLimits;
 use crate::oci::host::tools::Tools;
 use crate::volumes::pause::Freezer;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
-use wsw_api::TaskId;
 use wsw_api::cgroup::MissingLimits;
+use wsw_api::standalone::names::container_id;
 
 const ROOT: &str = "/sys/fs/cgroup";
 
-/// Cgroup of a task. `parent` is the one that its settings name; empty for that of all
-/// containers.
-pub(super) fn task_path(tools: &Tools, parent: &str, task: TaskId) -> String {
-    match parent.trim_matches('/') {
-        "" => format!("{}/{task}", tools.cgroups),
-        parent => format!("/{parent}/{task}"),
+/// Cgroup of a container. Tools such as cAdvisor find it by the container's id in its name.
+pub(super) fn task_path(tools: &Tools, record: &Record) -> String {
+    let name = match record.cgroup_has_id {
+        true => container_id(record.task),
+        false => record.task.to_string(),
+    };
+    match record.cgroup_parent.trim_matches('/') {
+        "" => format!("{}/{name}", tools.cgroups),
+        parent => format!("/{parent}/{name}"),
     }
 }
 

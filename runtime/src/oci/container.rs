@@ -261,13 +261,13 @@ impl Container {
         let has_exited = answer.is_ok();
         let exit = match answer {
             Ok((code, at)) => {
-                let parent = self
+                let group = self
                     .lock()
                     .record
                     .as_ref()
-                    .map(|one| one.cgroup_parent.clone());
-                let group = cgroup::task_path(&oci.tools, &parent.unwrap_or_default(), self.task);
-                let reason = cgroup::killed_for_memory(&oci.tools, &group)
+                    .map(|record| cgroup::task_path(&oci.tools, record));
+                let reason = group
+                    .is_some_and(|group| cgroup::killed_for_memory(&oci.tools, &group))
                     .then(|| "out of memory: the memory limit was reached".to_owned());
                 Exit {
                     code,
@@ -400,7 +400,7 @@ impl Container {
         let text = serde_json::to_vec(&resources).map_err(bundle::entries::invalid)?;
         shim.update(&self.task.to_string(), text).await?;
         if resources.pids().is_none() && !kernel.missing.pids {
-            let group = cgroup::task_path(&oci.tools, &record.cgroup_parent, self.task);
+            let group = cgroup::task_path(&oci.tools, &record);
             cgroup::lift_pids_limit(&oci.tools, &group)
                 .map_err(|error| Error::io(format_args!("lift the limit of processes"), &error))?;
         }
@@ -453,7 +453,7 @@ impl Container {
     /// Freezer of its cgroup, while it runs.
     pub(super) fn freezer(&self) -> Option<crate::volumes::pause::Freezer> {
         let (oci, (_, record)) = (self.oci.upgrade()?, self.running().ok()?);
-        let group = cgroup::task_path(&oci.tools, &record.cgroup_parent, self.task);
+        let group = cgroup::task_path(&oci.tools, &record);
         Some(cgroup::freezer(&oci.tools, &group))
     }
 }

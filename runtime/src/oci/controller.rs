@@ -327,10 +327,10 @@ impl Interactive for Container {
             .pid()
             .ok_or_else(|| Error::Refused("the task does not run".into()))?;
         let bundle = self.oci()?.bundles.path(self.task);
-        let group = self.task.to_string();
+        let task = self.task;
         files::blocking(move || {
             let user = exited_files::user(bundle::config_file::read_process(&bundle)?.user());
-            ContainerFiles::of_running(pid, &group, user).map(Arc::new)
+            ContainerFiles::of_running(pid, task, user).map(Arc::new)
         })
         .await?
     }

@@ -232,6 +232,7 @@ fn make(
         root,
         mounts,
         netns,
+        cgroup: cgroup::task_path(&oci.tools, &record),
     };
     let spec = write_spec(oci, request, image, layers, parts)?;
     let donated = mounts::to_donate(request.task, &listed);
@@ -258,6 +259,7 @@ struct Parts<'a> {
     root: PathBuf,
     mounts: Vec<Mount>,
     netns: Option<PathBuf>,
+    cgroup: String,
 }
 
 /// Writes the runtime spec into the bundle and returns it.
@@ -316,7 +318,7 @@ fn write_spec(
             .unwrap_or(false)
             .then(|| confine::init(&oci.tools.path))
             .transpose()?,
-        cgroup: cgroup::task_path(&oci.tools, &host.cgroup_parent, request.task),
+        cgroup: parts.cgroup,
         limits: cgroup::kernel_limits(&oci.tools),
         ulimits: &oci.defaults.ulimits,
         kernel: &oci.kernel,
@@ -325,6 +327,7 @@ fn write_spec(
         service_options: none.clone(),
     };
     let mut spec = spec::runtime_spec(request, image, found)?;
+    bundle::show_id(parts.bundle, request.task, &mut spec)?;
     let reserved = reserved_gpus(request);
     if !host.device_requests.is_empty() || reserved.is_some() {
         let directories = oci.defaults.node.cdi_directories.iter();
@@ -439,6 +442,7 @@ fn record(oci: &Containers, request: &TaskRequest, image: &Image) -> Result<Reco
             .host()
             .map(|host| host.cgroup_parent.clone())
             .unwrap_or_default(),
+        cgroup_has_id: true,
     })
 }
 

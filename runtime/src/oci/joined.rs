@@ -44,7 +44,7 @@ fn running(oci: &Containers, id: &str, what: &str) -> Result<(TaskId, u32)> {
         ))
     })?;
     let pid = oci.bundles.pid(task);
-    match ContainerFiles::of_running(pid, &task.to_string(), None) {
+    match ContainerFiles::of_running(pid, task, None) {
         Ok(_) => Ok((task, pid)),
         Err(_) => Err(Error::Conflict(format!(
             "cannot join {what} namespace of a non running container: container {id} is not running"

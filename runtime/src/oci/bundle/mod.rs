@@ -4,6 +4,7 @@
 //! ```text
 //! b/<task id>/config.json  OCI runtime spec     record.json   ours; written before `Create`, removed with the task
 //!             rootfs/      mounted root         stdin stdout stderr   FIFOs     hosts hostname resolv.conf
+//!             containers/<container id>/hostname   the same file
 //! ```
 //!
 //! Invariants: a directory with a record exists before the shim gets the task; one without is a
@@ -33,7 +34,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use wsw_api::health::Check;
 use wsw_api::runtime::{Error, Result};
-use wsw_api::standalone::Owner;
+use wsw_api::standalone::{Owner, names::container_id};
 use wsw_api::{ServiceId, TaskId, Time};
 use wsw_archive::files;
 use wsw_container_net::overlay::Attachments;
@@ -97,6 +98,9 @@ pub(crate) struct Record {
     /// Parent of its cgroup; empty for that of all containers.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cgroup_parent: String,
+    /// Its cgroup has the id of the container. Up to version 0.3.0 it has that of the task.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cgroup_has_id: bool,
     /// Sources and targets of its mounts of the daemon's API sockets.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub api_sockets: Vec<(String, String)>,
@@ -118,6 +122,26 @@ impl Record {
         let own = self.address.map(|address| (address.into(), false));
         own.or_else(|| self.router_address.map(|address| (address, true)))
     }
+}
+
+/// Gives the file `hostname` a path with the container's id, and mounts it from there: programs look
+/// for their container in `/proc/self/mountinfo`.
+pub(crate) fn show_id(
+    bundle: &Path,
+    task: TaskId,
+    spec: &mut oci_spec::runtime::Spec,
+) -> Result<()> {
+    let own = bundle.join("hostname");
+    let directory = bundle.join("containers").join(container_id(task));
+    let named = directory.join("hostname");
+    fs::create_dir_all(&directory)
+        .and_then(|()| fs::hard_link(&own, &named))
+        .map_err(|e| Error::io("link the file hostname", &e))?;
+    let mut mounts = spec.mounts_mut().iter_mut().flatten();
+    if let Some(mount) = mounts.find(|mount| mount.source().as_ref() == Some(&own)) {
+        mount.set_source(Some(named));
+    }
+    Ok(())
 }
 
 /// Exit, once it is known: the shim forgets it then.
@@ -345,6 +369,7 @@ mod tests {
             router_address: None,
             stdin_once: false,
             cgroup_parent: String::new(),
+            cgroup_has_id: false,
             api_sockets: Vec::new(),
         };
         let today = Record {
