@@ -275,7 +275,8 @@ impl Runtime {
 
     fn choose(&self, request: &TaskRequest, image: Image) -> Result<Arc<dyn Controller>> {
         if image.is_linux() {
-            self.container(request, image)
+            let controller = self.container(request, image.clone())?;
+            check_platform(&image).map(|()| controller)
         } else {
             self.wasm_task(request, image)
         }
@@ -307,17 +308,25 @@ impl Runtime {
             .containers
             .as_ref()
             .map_err(|why| refused(&format!("this node has no containers: {why}")))?;
-        let own = runnable();
-        if !own.iter().any(|own| wsw_images::fits(&image.platform, own)) {
-            let names = own
-                .iter()
-                .map(|own| format!("{}/{}", own.os, own.architecture));
-            let names = names.collect::<Vec<_>>().join(" and ");
-            return Err(refused(&format!("this node is {names}")));
-        }
         crate::process_spec::check_linux(&request.spec.container)?;
         Ok(containers.controller(request.clone(), image))
     }
+}
+
+fn check_platform(image: &Image) -> Result<()> {
+    let own = runnable();
+    if own.iter().any(|own| wsw_images::fits(&image.platform, own)) {
+        return Ok(());
+    }
+    let names: Vec<_> = own
+        .iter()
+        .map(|own| format!("{}/{}", own.os, own.architecture))
+        .collect();
+    Err(Error::Unsupported(format!(
+        "{}; this node is {}",
+        image.describe(),
+        names.join(" and ")
+    )))
 }
 
 /// Names of the volumes that a task's spec mounts.
@@ -422,9 +431,12 @@ impl Executor for Runtime {
 
     async fn create_files(&self, container: TaskRequest) -> Result<()> {
         let image = task_image::find_or_pull(&self.images, &container).await?;
-        // Refuses what no start would accept.
+        // Refuses what no start would accept, but not another architecture: its files can be copied.
         self.add_labelled(&mut container.clone(), &image).await?;
-        self.choose(&container, image.clone())?;
+        match image.is_linux() {
+            true => self.container(&container, image.clone())?,
+            false => self.wasm_task(&container, image.clone())?,
+        };
         match &self.containers {
             Ok(containers) if image.is_linux() => containers.create_files(&container, &image).await,
             // A WebAssembly program has no files of its own.

@@ -228,6 +228,8 @@ fn dockers_path_leads_to_the_daemon() {
         .ok();
         swarm.restart_runner();
     }
+    let volumes = format!("run --rm -v /var/lib/docker/volumes:/all {INFINITE} ls /all/v0");
+    assert!(swarm.line(&volumes).ok().contains("_data"));
 }
 
 #[test]

@@ -117,9 +117,12 @@ impl Table {
             }
         }
         let ipv4 = addresses.iter().map(|(four, _)| *four);
+        // In a network of one node, which has no number, a row has its address if there is one.
+        let is_derived = self.network(network).is_some_and(|row| row.number != 0);
+        let derived = |four| self.ipv6_of(network, four).filter(|_| is_derived);
         let ipv6 = addresses
             .iter()
-            .filter_map(|(four, six)| six.or_else(|| self.ipv6_of(network, *four)));
+            .filter_map(|(four, six)| six.or_else(|| derived(*four)));
         Answer {
             network: *network,
             addresses: ipv4.filter(|four| !four.is_unspecified()).collect(),

@@ -17,6 +17,9 @@ pub struct MountOptions {
     pub propagation: String,
     /// Options of a tmpfs, which take precedence over the defaults: `exec`, `uid=1000`.
     pub tmpfs: Vec<String>,
+    /// The volume is an anonymous one of another container (`--volumes-from`), so `rm -v` removes it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_anonymous: bool,
 }
 
 /// Files of an image that are mounted into a container (`--mount type=image`).
@@ -167,7 +170,7 @@ pub fn read_bind(text: &str) -> Result<(Mount, MountOptions), String> {
     };
     let more = MountOptions {
         propagation: mode.propagation.unwrap_or_default().to_owned(),
-        tmpfs: Vec::new(),
+        ..MountOptions::default()
     };
     Ok((mount, more))
 }
@@ -190,8 +193,8 @@ pub fn read_tmpfs(target: &str, options: &str) -> Result<(Mount, MountOptions), 
         ..Mount::default()
     };
     let more = MountOptions {
-        propagation: String::new(),
         tmpfs: given,
+        ..MountOptions::default()
     };
     Ok((mount, more))
 }

@@ -39,6 +39,8 @@ pub struct Options {
     pub shm_bytes: u64,
     pub ulimits: Vec<Ulimit>,
     pub limits: Resources,
+    /// `VOLUME` creates its directory, which steps of Docker's classic builder find there.
+    pub makes_volumes: bool,
     /// Further contexts, which replace the images and stages with their names.
     pub contexts: BTreeMap<String, NamedContext>,
 }

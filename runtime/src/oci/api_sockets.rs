@@ -1,4 +1,4 @@
-//! Mounts of the daemon's [API sockets](wsw_api::api_socket) in containers.
+//! Mounts of the daemon's [API sockets](wsw_api::api_socket) and directories in place of Docker's.
 //!
 //! Owns: the test for Docker, and the repair of these mounts. A mount shows the socket of one daemon
 //! process, so the next one replaces it in each running container.
@@ -12,7 +12,7 @@ use rustix::mount::UnmountFlags;
 use rustix::thread::{LinkNameSpaceType, UnshareFlags};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::fs::FileTypeExt;
+use std::os::unix::fs::{DirBuilderExt, FileTypeExt};
 use std::path::{Path, PathBuf};
 use wsw_api::api_socket::{self, DOCKER_PATHS};
 use wsw_api::spec::{Mount, MountKind};
@@ -25,8 +25,44 @@ const DOCKERD: [&str; 4] = [
     "/snap/docker",
 ];
 
-/// Directory of the sockets.
-pub(super) struct ApiSockets(pub PathBuf);
+/// Directories of Docker that tools and plugins mount, and those in the data root that stand for them.
+const DOCKER_DIRECTORIES: [(&str, &str); 2] = [
+    ("/var/lib/docker/volumes", "volumes"),
+    ("/var/lib/docker/plugins", "plugin-state"),
+];
+
+pub(super) struct ApiSockets {
+    /// Directory of the sockets.
+    pub directory: PathBuf,
+    pub data_root: PathBuf,
+}
+
+/// Points binds of Docker's directories at wsw's, unless the node has Docker or files of it there.
+fn redirect_directories(data_root: &Path, mounts: &mut [Mount]) {
+    for mount in mounts
+        .iter_mut()
+        .filter(|mount| mount.kind == MountKind::Bind)
+    {
+        let source = Path::new(&mount.source);
+        let is_empty = || {
+            source.read_dir().map_or_else(
+                |e| e.kind() == io::ErrorKind::NotFound,
+                |mut files| files.next().is_none(),
+            )
+        };
+        if let Some((_, own)) = DOCKER_DIRECTORIES
+            .iter()
+            .find(|(path, _)| Path::new(path) == source)
+            && !has_docker()
+            && is_empty()
+        {
+            let own = data_root.join(own);
+            // If this fails, the mount reports that its source is missing.
+            let _ = std::fs::DirBuilder::new().mode(0o700).create(&own);
+            mount.source = own.to_string_lossy().into_owned();
+        }
+    }
+}
 
 /// True if something listens at Docker's path, or will: its daemon may start after this one.
 fn has_docker() -> bool {
@@ -41,9 +77,10 @@ impl ApiSockets {
         request: &TaskRequest,
         mounts: &mut Vec<Mount>,
     ) -> Vec<(String, String)> {
-        api_socket::redirect(&request.spec.container, mounts, &self.0, has_docker);
+        redirect_directories(&self.data_root, mounts);
+        api_socket::redirect(&request.spec.container, mounts, &self.directory, has_docker);
         let is_ours = |it: &&Mount| {
-            it.kind == MountKind::Bind && Path::new(&it.source).parent() == Some(&self.0)
+            it.kind == MountKind::Bind && Path::new(&it.source).parent() == Some(&self.directory)
         };
         let ours = mounts.iter().filter(is_ours);
         ours.map(|it| (it.source.clone(), it.target.clone()))

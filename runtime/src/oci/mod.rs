@@ -193,9 +193,10 @@ impl Containers {
             volumes: stores.volumes.clone(),
             roots: stores.roots.clone(),
             payloads: stores.payloads.clone(),
-            api_sockets: api_sockets::ApiSockets(
-                config.exec_root.join(wsw_api::api_socket::DIRECTORY),
-            ),
+            api_sockets: api_sockets::ApiSockets {
+                directory: config.exec_root.join(wsw_api::api_socket::DIRECTORY),
+                data_root: config.data_root.clone(),
+            },
             wasm_cgroups,
             bundles,
             tools,

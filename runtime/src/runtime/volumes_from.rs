@@ -3,6 +3,7 @@
 //! Invariant: they are copied into its settings, so that they outlive the other containers.
 
 use super::Runtime;
+use crate::volumes::own_name;
 use std::path::Path;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::{Mount, MountKind};
@@ -24,7 +25,9 @@ impl Runtime {
                 ))
             })?;
             for mount in mounts {
-                inherit(settings, mount, read_only);
+                let is_anonymous = container(&id)
+                    .is_some_and(|task| mount.source == own_name(task, &mount.target));
+                inherit(settings, mount, read_only, is_anonymous);
             }
         }
         Ok(())
@@ -32,7 +35,7 @@ impl Runtime {
 }
 
 /// Adds a mount unless its target is taken. A target alone (`-v /data`) gives way.
-fn inherit(settings: &mut Settings, mut mount: Mount, read_only: bool) {
+fn inherit(settings: &mut Settings, mut mount: Mount, read_only: bool, is_anonymous: bool) {
     let is_same = |target: &str| Path::new(target) == Path::new(&mount.target);
     let own = &mut settings.spec.container.mounts;
     own.retain(|own| {
@@ -47,6 +50,14 @@ fn inherit(settings: &mut Settings, mut mount: Mount, read_only: bool) {
     mount.read_only |= read_only;
     if mount.kind == MountKind::Volume {
         mount.volume.get_or_insert_default().no_copy = true;
+    }
+    if is_anonymous {
+        settings
+            .host
+            .mount_options
+            .entry(mount.target.clone())
+            .or_default()
+            .is_anonymous = true;
     }
     own.push(mount);
 }

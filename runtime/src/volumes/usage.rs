@@ -12,6 +12,7 @@ use std::path::Path;
 use std::time::Duration;
 use wsw_api::TaskId;
 use wsw_api::runtime::{Error, Result};
+use wsw_api::standalone::Settings;
 use wsw_api::volume::{ANONYMOUS, NewVolume, Volume};
 
 /// Label with the task that a volume was created for. The volume is removed with this task.
@@ -20,13 +21,13 @@ const OWNER: &str = "wsw.task";
 const TASK_PATIENCE: Duration = Duration::from_secs(2);
 
 impl State {
-    /// True if the volume was created for this task alone, and no service has claimed it since.
-    fn is_own(&self, name: &str, task: TaskId) -> bool {
-        self.volumes
+    /// Returns the task for which alone the volume was created, unless a service has claimed it since.
+    fn owner(&self, name: &str) -> Option<TaskId> {
+        let meta = self
+            .volumes
             .get(name)
-            .filter(|meta| !self.claims.has_or_had(name, meta))
-            .and_then(|meta| meta.labels.get(OWNER))
-            .is_some_and(|owner| *owner == task.to_string())
+            .filter(|meta| !self.claims.has_or_had(name, meta));
+        meta?.labels.get(OWNER)?.parse().ok()
     }
 }
 
@@ -179,12 +180,26 @@ impl Volumes {
             let mut names = state.users.remove(task, with_own);
             // Another container may still use it (`--volumes-from`).
             names.retain(|name| {
-                with_own && state.is_own(name, task) && state.users.of(name).is_empty()
+                with_own && state.owner(name) == Some(task) && state.users.of(name).is_empty()
             });
             names
         };
         own.into_iter()
             .try_for_each(|name| self.remove_now(&name, true))
+    }
+
+    /// Removes the anonymous volumes that a removed container has taken from others, if it was their last
+    /// user.
+    pub async fn remove_inherited(&self, settings: &Settings) {
+        for mount in &settings.spec.container.mounts {
+            let options = settings.host.mount_options.get(&mount.target);
+            if options.is_some_and(|it| it.is_anonymous)
+                && self.lock().owner(&mount.source).is_some()
+            {
+                // Fails while another container uses it.
+                let _ = self.remove(&mount.source, true).await;
+            }
+        }
     }
 
     /// Releases the volumes of a task whose preparation failed.

@@ -233,6 +233,9 @@ impl Shared {
             .await
             .map_err(|error| failed(error.to_string()))?;
         self.executor.forget(id, volumes).await;
+        if let Some(store) = self.executor.volume_store().filter(|_| volumes) {
+            store.remove_inherited(&container.record().settings).await;
+        }
         container
             .delete_record(&self.directory)
             .await

@@ -60,6 +60,7 @@ pub fn options(query: &Query) -> Result<Options> {
             memory_bytes: number(query, "memory")?,
             pids: 0,
         },
+        makes_volumes: false,
         contexts: BTreeMap::new(),
     })
 }

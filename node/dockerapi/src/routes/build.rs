@@ -264,7 +264,11 @@ pub async fn start(mut call: Call) -> Answer {
         return Err(ApiError::missing("squash", "build with fewer instructions"));
     }
     let cancel = Cancel::register(&text("buildid"));
-    let options = build::options(&call.query)?;
+    let mut options = build::options(&call.query)?;
+    // wsw's own client stands in for one with BuildKit.
+    let is_own =
+        (call.headers.get(header::USER_AGENT)).is_some_and(|it| it.as_bytes().starts_with(b"wsw/"));
+    options.makes_volumes = !is_own && call.query.get("version") != Some("2");
     let client: Arc<dyn Client> = Arc::new(Sent::read(&call.headers)?);
     let builder = call.backend.builder().await?;
     let directory = builder.new_directory().map_err(refused)?;

@@ -277,9 +277,20 @@ impl Session {
         );
         let mut hasher = Hasher::new(&state.key);
         hasher.add(text.as_bytes());
-        let key = hasher.finish();
+        self.make_directories(state, (hasher.finish(), text), vec![directory], user)
+            .await
+    }
+
+    /// A step that creates those of these directories that are missing, for a user.
+    pub(super) async fn make_directories(
+        &mut self,
+        state: &mut State,
+        (key, text): (String, String),
+        mut directories: Vec<String>,
+        user: String,
+    ) -> Result<bool, Error> {
         // A guest of WebAssembly has no directories but those of its module.
-        if directory == "/" || state.config.os == "wasi" {
+        if directories == ["/"] || state.config.os == "wasi" {
             return self.settle(state, key, &text).await;
         }
         let _permit = self.lock_step(&key).await;
@@ -295,13 +306,14 @@ impl Session {
         let (root, written) = self.host.open(&state.layers).await?;
         let (is_new, written) = blocking(move || {
             let tree = Root::untrusted(root);
-            if tree.find(&directory).is_ok_and(|node| node.is_directory()) {
-                return Ok((false, written));
+            directories
+                .retain(|directory| !tree.find(directory).is_ok_and(|node| node.is_directory()));
+            for directory in &directories {
+                let owner = files::owner(&tree, &user).ok().filter(|_| !user.is_empty());
+                let made = NewDirectories { owner, mode: None }.create(&tree, directory);
+                made.map_err(|error| files::at("mkdir", directory, error))?;
             }
-            let owner = files::owner(&tree, &user).ok().filter(|_| !user.is_empty());
-            let made = NewDirectories { owner, mode: None }.create(&tree, &directory);
-            made.map_err(|error| files::at("mkdir", &directory, error))?;
-            Ok((true, written))
+            Ok((!directories.is_empty(), written))
         })
         .await?;
         let layer_key = self.uses.reserve_key(&key);

@@ -346,6 +346,21 @@ impl Session {
                 let created_by = settings::apply(state, instruction, self, escape)?;
                 let mut key = Hasher::new(&state.key);
                 key.add(created_by.as_bytes());
+                if self.build.options.makes_volumes && matches!(instruction.kind, Kind::Volume(_)) {
+                    key.add(b"with directories");
+                    let volumes = state.config.config.volumes.keys();
+                    let directories = volumes
+                        .map(|it| wsw_archive::path::clean(&format!("/{it}")))
+                        .collect();
+                    return self
+                        .make_directories(
+                            state,
+                            (key.finish(), created_by),
+                            directories,
+                            String::new(),
+                        )
+                        .await;
+                }
                 let before = state.key.clone();
                 let cached = self.settle(state, key.finish(), &created_by).await?;
                 // An argument matters only to the instructions that use it.

@@ -55,6 +55,8 @@ pub struct ContainerRecord {
     pub is_standalone: bool,
     /// It has a DNS server already, for its overlay networks.
     pub has_overlay: bool,
+    /// A sysctl turns IPv6 off in it, so it gets no such addresses.
+    pub lacks_ipv6: bool,
     /// Its macvlan networks of the swarm, which exist on this node only while they have containers.
     pub of_swarm: Vec<LocalNetwork>,
 }

@@ -72,7 +72,7 @@ impl LocalNetworks {
             );
             for member in &mut joined.members {
                 let derived = || ipv6_of(&networks.get(&member.network)?.ipv6?, member.address);
-                member.ipv6 = member.ipv6.or_else(derived);
+                member.ipv6 = member.ipv6.or_else(derived).filter(|_| !joined.lacks_ipv6);
             }
         }
         self.begin(task, joined.clone(), bundle, namespace);
@@ -330,7 +330,8 @@ impl LocalNetworks {
             .map_err(refused)?;
         let ipv6 = network
             .choose_ipv6(endpoint.ipv6, address, &taken6)
-            .map_err(refused)?;
+            .map_err(refused)?
+            .filter(|_| !entry.joined.lacks_ipv6);
         let member = Member {
             network: network.id,
             position,

@@ -21,6 +21,7 @@ use wsw_container_net::ContainerRecord;
 use wsw_container_net::etc_files;
 use wsw_container_net::overlay::Attachments;
 
+const DISABLE_IPV6: &str = "net.ipv6.conf.all.disable_ipv6";
 /// moby's prefix of errors about a container's networks.
 const SETTING_UP: &str = "failed to set up container networking";
 
@@ -136,6 +137,13 @@ fn described(request: &TaskRequest, container: &Standalone) -> ContainerRecord {
             .map(|binding| binding.container)
             .collect(),
         env: settings.spec.container.env.clone(),
+        lacks_ipv6: (settings
+            .spec
+            .container
+            .confinement
+            .sysctls
+            .get(DISABLE_IPV6))
+        .is_some_and(|it| it == "1"),
         dns: request.spec.container.confinement.dns.clone(),
         ..ContainerRecord::default()
     }

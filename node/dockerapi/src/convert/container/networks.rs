@@ -139,7 +139,9 @@ impl Container<'_> {
     ) -> api::EndpointSettings {
         let network = &link.network;
         let pool = network.pool_of(link.address);
-        let range = network.ipv6.as_ref();
+        // In a network of the node the address is assigned, and a container may have none.
+        let is_local = || (self.backend.local_networks().iter()).any(|it| it.id == network.id);
+        let range = network.ipv6.as_ref().filter(|_| !is_local());
         let ipv6 = range.and_then(|range| Some((ipv6_of(range, link.address)?, range.prefix())));
         let (global_ipv6, global_ipv6_prefix) = ipv6
             .map(|(address, prefix)| (address.to_string(), prefix.into()))
