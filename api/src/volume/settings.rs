@@ -31,6 +31,18 @@ pub const BACKUP_BEFORE: &str = "wsw.volume.backup.before";
 /// Longest pause of the tasks.
 pub const BACKUP_PAUSE: &str = "wsw.volume.backup.pause";
 
+const LABELS: [&str; 9] = [
+    SCOPE,
+    MOVE,
+    BACKUP,
+    BACKUP_ZONE,
+    BACKUP_TO,
+    BACKUP_SECRET,
+    BACKUP_KEEP,
+    BACKUP_BEFORE,
+    BACKUP_PAUSE,
+];
+
 const DEFAULT_PAUSE: Nanos = 2 * SECOND;
 /// Length of a value that is copied into a claim.
 const MAX_VALUE: usize = 4_096;
@@ -43,23 +55,12 @@ type Labels = BTreeMap<String, String>;
 /// Checks the labels of a service or mount, and returns warnings of unknown ones, which version 0.2.0 has
 /// accepted.
 pub fn review(labels: &Labels) -> Result<Vec<String>> {
-    let known = [
-        SCOPE,
-        MOVE,
-        BACKUP,
-        BACKUP_ZONE,
-        BACKUP_TO,
-        BACKUP_SECRET,
-        BACKUP_KEEP,
-        BACKUP_BEFORE,
-        BACKUP_PAUSE,
-    ];
     let own = labels
         .clone()
         .into_iter()
         .filter(|(name, _)| name.starts_with(PREFIX));
     let (known, unknown): (Labels, Labels) =
-        own.partition(|(name, _)| known.contains(&name.as_str()));
+        own.partition(|(name, _)| LABELS.contains(&name.as_str()));
     check(&known)?;
     let warning =
         |name| format!("label {name} is unknown and has no effect; remove it or correct its name");
@@ -103,7 +104,7 @@ pub fn check(labels: &Labels) -> Result<()> {
                 )));
             }
             (BACKUP_PAUSE, _) => drop(pause(value)?),
-            (BACKUP_SECRET | BACKUP_KEEP | BACKUP_BEFORE, _) => {}
+            (name, _) if LABELS.contains(&name) => {}
             _ => {
                 return Err(bad(&format!(
                     "unknown label of the reserved prefix {PREFIX:?}; remove it or correct its name"

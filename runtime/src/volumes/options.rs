@@ -134,6 +134,8 @@ impl Kind {
     pub(crate) fn bounded(&self) -> Self {
         let mut kind = self.clone();
         if let Self::Tmpfs { data, .. } = &mut kind {
+            // Zero means "no limit".
+            data.retain(|key, value| value != "0" || !matches!(key.as_str(), "size" | "nr_inodes"));
             let size = data.entry("size".into());
             let size = size.or_insert_with(|| DEFAULT_TMPFS_BYTES.to_string());
             if let Some(files) = bytes(size).map(tmpfs_files) {
@@ -213,6 +215,7 @@ fn tmpfs(flags: MountFlags, words: &[&str]) -> Result<Kind, String> {
                 .parse::<NonZeroU8>()
                 .ok()
                 .map(|part| format!("{part}%")),
+            ("size" | "nr_inodes", _) if value == "0" => Some(value.to_owned()),
             ("size" | "nr_inodes", _) => bytes(value).map(|number| number.to_string()),
             ("mode", _) => u32::from_str_radix(value, 8)
                 .ok()
@@ -231,8 +234,7 @@ fn tmpfs(flags: MountFlags, words: &[&str]) -> Result<Kind, String> {
     Ok(Kind::Tmpfs { flags, data })
 }
 
-/// Parses the kernel's sizes: a number, optionally followed by k, m or g. Zero is refused, because
-/// it would mean "no limit".
+/// Parses the kernel's sizes: a number, above zero, optionally followed by k, m or g.
 fn bytes(text: &str) -> Option<u64> {
     let (digits, shift) = match text.bytes().last()?.to_ascii_lowercase() {
         b'k' => (text.get(..text.len() - 1)?, 10),
@@ -253,10 +255,9 @@ fn bind(device: &str, flags: MountFlags, words: &[&str]) -> Result<Kind, String>
             "option device={device}: a directory's path must be absolute"
         ));
     }
-    if let Some(word) = words
-        .iter()
-        .find(|word| !matches!(**word, "bind" | "rbind"))
-    {
+    // As the kernel does, it ignores options of a file system, such as `uid=1000`.
+    let is_known = |word: &str| matches!(word, "bind" | "rbind") || word.contains('=');
+    if let Some(word) = words.iter().find(|word| !is_known(word)) {
         return Err(format!(
             "option o={word}: not supported with bind by this version of wsw; use bind, rbind or a flag such as ro"
         ));
@@ -305,6 +306,10 @@ mod tests {
             tmpfs("").unwrap().bounded(),
             tmpfs("size=64m,nr_inodes=16k").unwrap()
         );
+        assert_eq!(
+            tmpfs("size=0").unwrap().bounded(),
+            tmpfs("").unwrap().bounded()
+        );
         let bind = |o: &str| read(&[("type", "none"), ("device", "/srv"), ("o", o)]);
         assert_eq!(
             bind("bind,ro"),
@@ -315,7 +320,7 @@ mod tests {
             })
         );
         assert_eq!(
-            bind("rbind"),
+            bind("rbind,uid=1000"),
             Ok(Kind::Bind {
                 device: "/srv".into(),
                 flags: MountFlags::empty(),
@@ -391,8 +396,8 @@ mod tests {
             (vec![("type", "none"), ("device", "/x")], "type=none"),
             (vec![("type", "nfs"), ("device", ":/x\0")], "option device"),
             (
-                vec![("type", "tmpfs"), ("device", "tmpfs"), ("o", "size=0")],
-                "o=size=0",
+                vec![("type", "tmpfs"), ("device", "tmpfs"), ("o", "size=x")],
+                "o=size=x",
             ),
             (
                 vec![

@@ -2,10 +2,10 @@
 //!
 //! Owns: the calls, which are blocking. Only those that change nothing have a time limit.
 
-use serde::Deserialize;
+use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::io::{self, Read, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
@@ -33,6 +33,7 @@ struct Answer {
     implements: Vec<String>,
     mountpoint: PathBuf,
     volumes: Vec<Listed>,
+    volume: Option<Listed>,
 }
 
 #[derive(Default, Deserialize)]
@@ -60,7 +61,7 @@ impl Endpoint {
 
     fn has(&self, name: &str) -> bool {
         self.call("VolumeDriver.Get", &json!({"Name": name}), None)
-            .is_ok()
+            .is_ok_and(|answer| answer.volume.is_some())
     }
 
     /// Creates a volume, unless the plugin has it.
@@ -128,38 +129,79 @@ impl Endpoint {
         let exchange = || {
             let (mut stream, body) = (UnixStream::connect(&self.socket)?, body.to_string());
             stream.set_read_timeout(limit)?;
-            // With HTTP/1.0 the answer ends with the connection.
             let request = format!(
-                "POST /{method} HTTP/1.0\r\nHost: plugin\r\nAccept: {MEDIA_TYPE}\r\nContent-Type: {MEDIA_TYPE}\r\nContent-Length: {}\r\n\r\n{body}",
+                "POST /{method} HTTP/1.1\r\nConnection: close\r\nHost: plugin\r\nAccept: {MEDIA_TYPE}\r\nContent-Type: {MEDIA_TYPE}\r\nContent-Length: {}\r\n\r\n{body}",
                 body.len()
             );
             stream.write_all(request.as_bytes())?;
-            let mut answer = Vec::new();
-            stream
-                .take(MAX_ANSWER)
-                .read_to_end(&mut answer)
-                .map(|_| answer)
+            receive(stream.take(MAX_ANSWER))
         };
         let answer =
             exchange().map_err(|error: io::Error| format!("{}: {error}", self.socket.display()));
         answer
-            .and_then(|bytes| read(&bytes))
+            .and_then(|(code, body)| read(code, &body))
             .map_err(|why| format!("{method}: {}", wsw_api::volume::cut(&why)))
     }
 }
 
-fn read(bytes: &[u8]) -> Result<Answer, String> {
+/// Reads a response, and returns its status and body. A plugin need not close the connection.
+fn receive(stream: impl Read) -> io::Result<(u16, Vec<u8>)> {
+    let not_http = || io::Error::other("the plugin's answer is not HTTP");
+    let (mut stream, mut head) = (BufReader::new(stream), Vec::new());
+    while stream.read_until(b'\n', &mut head)? > b"\r\n".len() {}
     let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
     let mut response = httparse::Response::new(&mut headers);
-    let Ok(httparse::Status::Complete(head)) = response.parse(bytes) else {
-        return Err("the plugin's answer is not HTTP".into());
+    if !response
+        .parse(&head)
+        .is_ok_and(|parsed| parsed.is_complete())
+    {
+        return Err(not_http());
+    }
+    let header = |name: &str| {
+        let found = response
+            .headers
+            .iter()
+            .find(|it| it.name.eq_ignore_ascii_case(name));
+        str::from_utf8(found?.value).ok()
     };
-    let body = bytes.get(head..).unwrap_or_default().trim_ascii();
-    let answer = wsw_gojson::from_slice::<Answer>(if body.is_empty() { b"{}" } else { body });
-    match (answer, response.code.unwrap_or_default()) {
+    let mut body = Vec::new();
+    if header("transfer-encoding").is_none() {
+        let length = header("content-length").and_then(|it| it.parse().ok());
+        stream
+            .take(length.unwrap_or(u64::MAX))
+            .read_to_end(&mut body)?;
+    } else {
+        loop {
+            let mut line = Vec::new();
+            stream.read_until(b'\n', &mut line)?;
+            match httparse::parse_chunk_size(&line) {
+                Ok(httparse::Status::Complete((_, 0))) => break,
+                Ok(httparse::Status::Complete((_, size))) => {
+                    (&mut stream).take(size).read_to_end(&mut body)?
+                }
+                _ => return Err(not_http()),
+            };
+            stream.read_until(b'\n', &mut line)?;
+        }
+    }
+    Ok((response.code.unwrap_or_default(), body))
+}
+
+/// Reads the first JSON value of a body, as dockerd does.
+fn read(code: u16, body: &[u8]) -> Result<Answer, String> {
+    let mut values = serde_json::Deserializer::from_slice(body).into_iter::<IgnoredAny>();
+    values.next();
+    let first = body.get(..values.byte_offset()).unwrap_or_default();
+    match (
+        wsw_gojson::from_slice::<Option<Answer>>(first).map(Option::unwrap_or_default),
+        code,
+    ) {
         (Ok(answer), _) if !answer.err.is_empty() => Err(answer.err),
         (Ok(answer), 200) => Ok(answer),
-        (_, code) => Err(format!("status {code}: {}", String::from_utf8_lossy(body))),
+        _ => Err(format!(
+            "status {code}: {}",
+            String::from_utf8_lossy(body.trim_ascii())
+        )),
     }
 }
 
@@ -170,7 +212,17 @@ mod tests {
     #[test]
     fn an_answer_is_an_error_unless_it_is_none() {
         for (text, error) in [
-            ("HTTP/1.0 200 OK\r\n\r\n", None),
+            ("HTTP/1.0 200 OK\r\n\r\n", Some("status 200: ")),
+            ("HTTP/1.0 200 OK\r\n\r\nnull", None),
+            ("HTTP/1.0 200 OK\r\n\r\n{}\n{\"Err\":\"second\"}", None),
+            (
+                "HTTP/1.1 500 No\r\nContent-Length: 2\r\n\r\nno more",
+                Some("status 500: no"),
+            ),
+            (
+                "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n7\r\n{\"Err\":\r\n4\r\n\"x\"}\r\n0\r\n",
+                Some("x"),
+            ),
             (
                 "HTTP/1.0 200 OK\r\n\r\n{\"err\":null,\"Volumes\":null}\n",
                 None,
@@ -186,7 +238,15 @@ mod tests {
             ),
             ("", Some("the plugin's answer is not HTTP")),
         ] {
-            assert_eq!(read(text.as_bytes()).err().as_deref(), error, "{text}");
+            let received = receive(text.as_bytes()).map_err(|error| error.to_string());
+            assert_eq!(
+                received
+                    .and_then(|(code, body)| read(code, &body))
+                    .err()
+                    .as_deref(),
+                error,
+                "{text}"
+            );
         }
     }
 }
