@@ -5,7 +5,7 @@
 
 use super::{Layer, digest, spin_files};
 use crate::{errors::os_text, text_file};
-use serde::Deserialize;
+use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -25,13 +25,22 @@ struct Manifest {
     trigger: BTreeMap<String, Vec<Trigger>>,
     #[serde(default)]
     component: BTreeMap<String, Component>,
+    #[serde(flatten)]
+    other: Fields,
 }
+
+type Fields = BTreeMap<String, IgnoredAny>;
+
+/// Fields of `[application]` that describe it, or are for its build.
+const DESCRIPTIVE: [&str; 5] = ["authors", "description", "targets", "tool", "version"];
 
 #[derive(Deserialize)]
 struct About {
     name: String,
     #[serde(default)]
     trigger: Value,
+    #[serde(flatten)]
+    other: Fields,
 }
 
 #[derive(Deserialize)]
@@ -100,6 +109,12 @@ pub(super) fn pack(path: &Path) -> Result<Packed, String> {
     let mut manifest = parse(&text_file::read(path).map_err(|why| why.to_string())?)?;
     let path = path.canonicalize().map_err(|error| os_text(&error))?;
     let directory = path.parent().unwrap_or(&path);
+    for field in unread(&manifest) {
+        crate::output::warn(&format!(
+            "WARNING: {}: {field} has no effect",
+            path.display()
+        ));
+    }
     let triggers = triggers(&mut manifest)?;
     let (mut layers, mut inputs) = (Vec::new(), vec![path.clone()]);
     let (mut components, mut bundle) = (Vec::new(), spin_files::Bundle::default());
@@ -139,7 +154,7 @@ pub(super) fn pack(path: &Path) -> Result<Packed, String> {
     }
     let variables = manifest.variables.iter();
     let variables = variables.map(|(name, own)| (name, json!({"default": own.default})));
-    let About { name, trigger } = manifest.application;
+    let About { name, trigger, .. } = manifest.application;
     let locked = json!({
         "spin_lock_version": 1,
         "metadata": {"name": name, "triggers": trigger},
@@ -165,6 +180,42 @@ fn parse(text: &str) -> Result<Manifest, String> {
         );
     }
     toml::from_str(text).map_err(failed)
+}
+
+/// Lists the fields that may mean something to Spin and that wsw does not read.
+fn unread(manifest: &Manifest) -> Vec<String> {
+    let top = manifest
+        .other
+        .keys()
+        .filter(|name| *name != "spin_manifest_version");
+    let mut all: Vec<String> = top.cloned().collect();
+    let about = manifest
+        .application
+        .other
+        .keys()
+        .filter(|name| !DESCRIPTIVE.contains(&name.as_str()));
+    all.extend(about.map(|name| format!("application.{name}")));
+    for (kind, triggers) in &manifest.trigger {
+        let names = triggers.iter().flat_map(|trigger| trigger.config.keys());
+        let others = names.filter(|name| {
+            !matches!(
+                name.as_str(),
+                "id" | "route" | "executor" | "static_response"
+            )
+        });
+        all.extend(others.map(|name| format!("trigger.{kind}.{name}")));
+    }
+    for (id, own) in &manifest.component {
+        let fields = [
+            ("ai_models", &own.ai_models),
+            ("allowed_http_hosts", &own.allowed_http_hosts),
+        ];
+        let set = fields
+            .into_iter()
+            .filter(|(_, value)| value.as_ref().is_some_and(|it| *it != json!([])));
+        all.extend(set.map(|(name, _)| format!("component.{id}.{name}")));
+    }
+    all
 }
 
 /// Returns the triggers in the artifact's form. Components that are part of one get an id.

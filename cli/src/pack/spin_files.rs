@@ -51,7 +51,9 @@ pub(super) fn find(
             return Err(leaves());
         }
         let whole = directory.join(source);
-        if destination.is_some() && !whole.exists() {
+        let text = source.to_string_lossy();
+        let is_pattern = destination.is_none() && Pattern::escape(&text) != text;
+        if !is_pattern && !whole.exists() {
             return Err(format!("{} does not exist", source.display()));
         }
         for file in matches(directory, source)? {

@@ -44,10 +44,14 @@ pub(crate) enum Content {
 #[serde(default)]
 struct Locked {
     metadata: Value,
+    host_requirements: Requirements,
     variables: BTreeMap<String, Variable>,
     triggers: Vec<Trigger>,
     components: Vec<Component>,
 }
+
+/// Features of a host by name, each `required` or `optional`.
+type Requirements = BTreeMap<String, Value>;
 
 #[derive(Deserialize)]
 struct Variable {
@@ -84,6 +88,7 @@ struct StaticResponse {
 #[serde(default)]
 struct Component {
     id: String,
+    host_requirements: Requirements,
     source: ContentRef,
     metadata: Metadata,
     env: BTreeMap<String, String>,
@@ -112,6 +117,16 @@ struct ContentRef {
 pub(crate) fn read(json: &[u8]) -> Result<(Application, Vec<PackagedFile>), String> {
     let locked: Locked = serde_json::from_slice(json).map_err(|error| error.to_string())?;
     let routes = routes(&locked)?;
+    let of_components = locked
+        .components
+        .iter()
+        .flat_map(|it| &it.host_requirements);
+    let mut needs = locked.host_requirements.iter().chain(of_components);
+    if let Some((name, _)) =
+        needs.find(|(name, need)| *need != "optional" && *name != "local_service_chaining")
+    {
+        return Err(format!("host_requirements: {name} is not supported"));
+    }
     let (mut components, mut files) = (Vec::new(), Vec::new());
     for (position, component) in locked.components.into_iter().enumerate() {
         let id = component.id;
@@ -228,6 +243,7 @@ mod tests {
         let trigger = |config: Value| json!({"trigger_type": "http", "trigger_config": config});
         json!({
             "metadata": {"trigger": {"type": "http", "base": "/shop/"}},
+            "host_requirements": {"local_service_chaining": "required", "new": "optional"},
             "variables": {"key": {"secret": true}},
             "triggers": [
                 trigger(json!({"component": "a", "route": "/..."})),
@@ -280,6 +296,11 @@ mod tests {
                 "match the same paths",
             ),
             ("/triggers", json!([]), "no route"),
+            (
+                "/host_requirements/new",
+                json!("required"),
+                "new is not supported",
+            ),
         ] {
             let mut manifest = valid();
             *manifest.pointer_mut(at).unwrap() = value;

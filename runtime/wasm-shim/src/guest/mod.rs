@@ -91,8 +91,9 @@ pub struct ModuleGuest {
 
 impl ModuleGuest {
     pub fn new(task: &Task) -> Self {
-        let mut wasi = context(task, &task.spec.identity).build_p1();
-        task.spec.identity.directories.give_module(&mut wasi);
+        let identity = task.spec.identity_of(0);
+        let mut wasi = context(task, identity).build_p1();
+        identity.directories.give_module(&mut wasi);
         wasi.ctx().table.set_max_capacity(MAX_RESOURCES);
         Self {
             wasi,

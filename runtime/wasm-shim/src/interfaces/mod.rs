@@ -35,6 +35,7 @@ mod remote;
 #[cfg(feature = "databases")]
 mod sqlite;
 pub mod store;
+mod telemetry;
 mod variables;
 
 pub use keyvalue::adapt;
@@ -49,6 +50,7 @@ pub fn add_to_linker(linker: &mut Linker<ComponentGuest>) -> wasmtime::Result<()
     config::add_to_linker(linker)?;
     keyvalue::add_to_linker(linker)?;
     logging::add_to_linker(linker)?;
+    telemetry::add_to_linker(linker)?;
     variables::add_to_linker(linker)?;
     #[cfg(feature = "databases")]
     {

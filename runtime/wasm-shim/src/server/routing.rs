@@ -11,6 +11,8 @@ use wsw_api::application::{
 
 /// End of the host names under which components call each other.
 pub const INTERNAL_DOMAIN: &str = ".spin.internal";
+/// Path that Spin answers itself, for probes.
+const HEALTH: &str = "/.well-known/spin/health";
 const PARAMETER: &str = "spin-path-match-";
 
 /// Sender of a request.
@@ -28,6 +30,9 @@ pub fn route<B>(
     origin: Origin,
 ) -> Result<usize, Box<Response<String>>> {
     let uri = request.uri().clone();
+    if uri.path() == HEALTH {
+        return Err(plain(StatusCode::OK, "OK"));
+    }
     let Some(found) = routes::find(&application.routes, uri.path()) else {
         return Err(plain(
             StatusCode::NOT_FOUND,
