@@ -15,20 +15,23 @@ use wsw_api::usage::ServedCount;
 const TYPE_URL: &str = "io.containerd.cgroups.v2.Metrics";
 
 /// Size of the compiled code, which stays mapped while the task exists, even when a server handles
-/// no request. Tasks of one program share the mapping, but each reports it.
+/// no request.
 fn code(task: &Task) -> u64 {
     let size = |path: &std::path::Path| path.metadata().map_or(0, |file| file.len());
     task.spec.artefacts().into_iter().map(size).sum()
 }
 
-/// Returns the current metrics of the task.
-pub fn task_metrics(task: &Task) -> Result<Any, containerd_shim_protos::protobuf::Error> {
+/// Returns the current metrics of a task. `sharing` tasks have its code, and each reports its part.
+pub fn task_metrics(
+    task: &Task,
+    sharing: u64,
+) -> Result<Any, containerd_shim_protos::protobuf::Error> {
     let mut cpu = CPUStat::new();
     cpu.usage_usec = task.cpu.spent() / 1_000;
     cpu.user_usec = cpu.usage_usec;
     let mut memory = MemoryStat::new();
     memory.usage = task.memory.used();
-    memory.file = code(task);
+    memory.file = code(task) / sharing.max(1);
     // cgroup v2 writes "max" for no limit; containerd reports that as the largest number.
     memory.usage_limit = task.memory.limit().unwrap_or(u64::MAX);
     let mut pids = PidsStat::new();

@@ -258,7 +258,8 @@ impl shim_async::Task for TaskApi {
         let metrics = if request.id == ALL_TASKS {
             stats::shim_metrics(self.tasks.served())
         } else {
-            stats::task_metrics(&*answer(self.tasks.get(&request.id))?)
+            let task = answer(self.tasks.get(&request.id))?;
+            stats::task_metrics(&task, self.tasks.with_code_of(&task))
         };
         let metrics = metrics.map_err(|wrong| error(Code::INTERNAL, wrong.to_string()))?;
         let mut response = api::StatsResponse::new();

@@ -131,6 +131,14 @@ impl Tasks {
         })
     }
 
+    /// Counts the tasks that have the same compiled code, this one included.
+    pub fn with_code_of(&self, task: &Task) -> u64 {
+        let table = self.table();
+        let all = table.tasks.values().flatten();
+        all.filter(|loaded| loaded.task.spec.compiled == task.spec.compiled)
+            .count() as u64
+    }
+
     /// Returns the task with this id.
     pub fn get(&self, id: &str) -> Result<Arc<Task>, Error> {
         let table = self.table();

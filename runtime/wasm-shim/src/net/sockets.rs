@@ -145,6 +145,26 @@ impl Sockets {
         socket.local.map(reached_at)
     }
 
+    /// Refuses a TCP address at which the instance listens already. The kernel cannot, because each socket
+    /// has a real port of its own.
+    pub fn check_free(&self, wanted: SocketAddr) -> Result<(), BindRefusal> {
+        let overlaps = |own: SocketAddr| {
+            own.port() == wanted.port()
+                && own.is_ipv4() == wanted.is_ipv4()
+                && (own.ip() == wanted.ip()
+                    || own.ip().is_unspecified()
+                    || wanted.ip().is_unspecified())
+        };
+        let mut listening = self
+            .known
+            .values()
+            .filter(|socket| socket.own_port.is_some());
+        match listening.any(|socket| socket.local.is_some_and(overlaps)) {
+            true => Err(BindRefusal::InUse),
+            false => Ok(()),
+        }
+    }
+
     pub fn bound(&mut self, number: u32, local: SocketAddr) {
         if let Some(socket) = self.known.get_mut(&number) {
             socket.local = Some(local);
@@ -222,6 +242,8 @@ pub enum BindRefusal {
     Denied,
     /// The address belongs to none of the task's networks.
     NotBindable,
+    /// Another socket of the instance listens there.
+    InUse,
 }
 
 impl TaskNet {

@@ -55,13 +55,13 @@ impl TaskNet {
             IpAddressFamily::Ipv4
         }
     }
+}
 
-    fn bind(&self, protocol: Protocol, wanted: SocketAddr) -> SocketResult<SocketAddr> {
-        let refused = |refusal| match refusal {
-            BindRefusal::Denied => ErrorCode::AccessDenied.into(),
-            BindRefusal::NotBindable => ErrorCode::AddressNotBindable.into(),
-        };
-        self.real_address(protocol, wanted).map_err(refused)
+fn refused(refusal: BindRefusal) -> SocketError {
+    match refusal {
+        BindRefusal::Denied => ErrorCode::AccessDenied.into(),
+        BindRefusal::NotBindable => ErrorCode::AddressNotBindable.into(),
+        BindRefusal::InUse => ErrorCode::AddressInUse.into(),
     }
 }
 
@@ -80,7 +80,11 @@ impl ComponentGuest {
         wanted: IpSocketAddress,
     ) -> SocketResult<()> {
         let (number, wanted) = (this.rep(), SocketAddr::from(wanted));
-        let real = self.net.bind(Protocol::Tcp, wanted)?;
+        self.open.check_free(wanted).map_err(refused)?;
+        let real = self
+            .net
+            .real_address(Protocol::Tcp, wanted)
+            .map_err(refused)?;
         HostTcpSocket::start_bind(&mut self.sockets(), this, network, real.into()).await?;
         if wanted.port() != 0 {
             self.open.bound(number, wanted);
@@ -131,7 +135,10 @@ impl ComponentGuest {
         wanted: IpSocketAddress,
     ) -> SocketResult<()> {
         let (number, wanted) = (this.rep(), SocketAddr::from(wanted));
-        let real = self.net.bind(Protocol::Udp, wanted)?;
+        let real = self
+            .net
+            .real_address(Protocol::Udp, wanted)
+            .map_err(refused)?;
         HostUdpSocket::start_bind(&mut self.sockets(), this, network, real.into()).await?;
         if wanted.port() != 0 {
             let real =

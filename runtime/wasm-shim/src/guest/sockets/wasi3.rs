@@ -64,6 +64,7 @@ fn refused(refusal: BindRefusal) -> SocketError {
     match refusal {
         BindRefusal::Denied => ErrorCode::AccessDenied.into(),
         BindRefusal::NotBindable => ErrorCode::AddressNotBindable.into(),
+        BindRefusal::InUse => ErrorCode::AddressInUse.into(),
     }
 }
 
@@ -107,6 +108,7 @@ async fn bind_tcp(
     wanted: IpSocketAddress,
 ) -> SocketResult<()> {
     let (number, wanted) = (this.rep(), SocketAddr::from(wanted));
+    guest.open.check_free(wanted).map_err(refused)?;
     let real = guest
         .net
         .real_address(Protocol::Tcp, wanted)
