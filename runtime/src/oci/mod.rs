@@ -117,6 +117,8 @@ pub(crate) struct Containers {
     starting: Semaphore,
     me: Weak<Containers>,
     /// Accepts the shims' events until it is dropped.
+    /// Why the shim did not start. Containers that run already are adopted all the same.
+    shim_problem: Option<String>,
     _events: Mutex<Server>,
 }
 
@@ -145,6 +147,7 @@ impl Containers {
         let tools = Arc::new(tools);
         let bundles = Bundles::open(directory.join("b"))?;
         let groups = Groups::open(directory.join("g"), tools.clone())?;
+        let shim_problem = groups.probe().await;
         let network = Network::open(
             directory,
             &stores.id,
@@ -201,6 +204,7 @@ impl Containers {
             bundles,
             tools,
             groups,
+            shim_problem,
             network,
             removals: Removals::default(),
             filters: Default::default(),
@@ -258,7 +262,10 @@ impl Containers {
                 "WARNING: networks with {PLAIN_OPTION}=true do not reach other nodes: {why}. Fix: run modprobe vxlan, and free UDP port 4790"
             ))
         };
-        blocked
+        let shim = self.shim_problem.as_ref().map(|why| {
+            format!("WARNING: containers cannot start: {why}. Fix: install a supported version of containerd, and restart the daemon")
+        });
+        shim.or(blocked)
             .or_else(missing)
             .or_else(separate)
             .or_else(|| self.ports.problem())

@@ -158,7 +158,8 @@ pub(crate) async fn choose(
     Ok(chosen)
 }
 
-fn stamp(program: &Path) -> String {
+/// Identifies the file of a program.
+pub(crate) fn stamp(program: &Path) -> String {
     let meta = program.metadata().ok();
     let of = |get: fn(&std::fs::Metadata) -> i64| meta.as_ref().map_or(0, get);
     format!(

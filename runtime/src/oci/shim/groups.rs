@@ -7,6 +7,7 @@
 //! one that does not is killed. One of standalone containers exits [`IDLE_TIMEOUT`] after its last task.
 //! Never: decides what a dead shim means for a task.
 
+use crate::oci::host::runtime_select::stamp;
 use crate::oci::host::tools::Tools;
 use crate::oci::shim::client::Shim;
 use crate::oci::shim::group::{Group, read_record};
@@ -32,6 +33,8 @@ const MAX_CREATING: usize = 8;
 /// Time for which a shim of standalone containers stays without any. The steps of a build and the
 /// commands of a script follow each other, and each of them would start a shim again.
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Longest delay of the daemon's start by the probe of the shim.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Group of all standalone containers.
 pub(crate) const STANDALONE: &str = "standalone";
 
@@ -123,6 +126,27 @@ impl Groups {
             groups: Mutex::default(),
             expected: Arc::default(),
         })
+    }
+
+    /// Starts a shim and stops it again, unless that has worked with the same file. Returns why it fails.
+    pub(crate) async fn probe(&self) -> Option<String> {
+        let (note, stamp) = (
+            self.directory.with_file_name("shim-probed"),
+            stamp(&self.tools.shim),
+        );
+        if std::fs::read_to_string(&note).is_ok_and(|known| known == stamp) {
+            return None;
+        }
+        let slot = self.rejoin("probe");
+        let started = tokio::time::timeout(PROBE_TIMEOUT, slot.group.shim(&self.tools.shim)).await;
+        self.leave(slot).await;
+        // A slow one is no broken one.
+        let failure = started.ok()?.err();
+        if failure.is_none() {
+            // Without the note the next daemon process probes again.
+            let _ = std::fs::write(note, stamp);
+        }
+        failure.map(|error| error.to_string())
     }
 
     /// Announces a task of this service.
