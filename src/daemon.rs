@@ -28,6 +28,10 @@ const UNMAP_INTERVAL: std::time::Duration = std::time::Duration::from_secs(30);
 /// Runs the daemon until a signal ends it.
 pub fn run(args: Args) -> Result<()> {
     init_log(if args.debug { "debug" } else { &args.log_level })?;
+    for key in &args.without_effect {
+        warn!("configuration file: {key}");
+    }
+    wsw_node::use_proxies(&args)?;
     let listen = args
         .listen_addr
         .as_deref()
@@ -78,6 +82,10 @@ pub fn run(args: Args) -> Result<()> {
         insecure_registries: args.insecure_registries,
         registry_mirrors: args.registry_mirrors,
         registry_certs,
+        transfers: wsw_runtime::Transfers {
+            downloads: args.max_concurrent_downloads,
+            uploads: args.max_concurrent_uploads,
+        },
         offline_key: args.offline_key.unwrap_or_else(wsw_settings::offline_key),
         runtimes,
         containers,

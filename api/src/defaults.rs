@@ -16,6 +16,9 @@ pub struct NodeDefaults {
     pub private_cgroups: Option<bool>,
     /// Other containers may join a container's IPC namespace.
     pub shareable_ipc: bool,
+    /// Size of `/dev/shm`; zero for Docker's.
+    pub shm_bytes: u64,
+    pub no_new_privileges: bool,
     /// Directories with the files of the Container Device Interface; later ones take precedence.
     pub cdi_directories: Vec<String>,
 }
@@ -48,6 +51,7 @@ impl NodeDefaults {
     pub fn service_options(&self) -> HostOptions {
         let mut options = HostOptions {
             private_cgroups_on_v1: self.private_cgroups == Some(true),
+            shm_bytes: self.shm_bytes,
             ..HostOptions::default()
         };
         if self.private_cgroups == Some(false) {

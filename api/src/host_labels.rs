@@ -213,7 +213,7 @@ fn image_mount(name: &str, value: &str) -> Option<ImageMount> {
 }
 
 /// Parses a positive size in powers of 1,024: `64m`, `1gb`, `4096`.
-fn bytes(text: &str) -> Option<u64> {
+pub fn bytes(text: &str) -> Option<u64> {
     let text = text.to_ascii_lowercase();
     let digits = text.trim_end_matches(|it: char| it.is_ascii_alphabetic());
     let shift = match text.get(digits.len()..)?.trim_end_matches("ib") {

@@ -22,6 +22,8 @@ pub const CONFIG_ONLY: &str = "null";
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NetworkDefaults {
     pub dns: Dns,
+    /// IPv4 subnet of the default bridge; none for one from the address pools.
+    pub subnet: Option<Subnet>,
     /// MTU of the default bridge.
     pub mtu: Option<u16>,
     /// The default bridge has IPv6 addresses, from `subnet6` or else from a unique local range.

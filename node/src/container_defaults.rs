@@ -27,7 +27,7 @@ pub fn container_defaults(args: &Args) -> Result<ContainerDefaults> {
         ulimits,
         pools,
         network: crate::network_defaults::read(args)?,
-        no_dnat: args.dnat == Some(false),
+        dnat: args.dnat,
         host_gateway: args.host_gateway_ip,
         node: node_defaults(args)?,
     })
@@ -48,7 +48,13 @@ fn node_defaults(args: &Args) -> Result<NodeDefaults> {
         return Err(anyhow!("--cdi-spec-dir: {path:?} is not an absolute path"));
     }
     let cgroups = args.default_cgroupns_mode.as_deref();
+    let shm = args.default_shm_size.as_deref().map(|text| {
+        wsw_api::host_labels::bytes(text)
+            .ok_or_else(|| anyhow!("--default-shm-size: {text:?} is not a size such as 256m"))
+    });
     Ok(NodeDefaults {
+        shm_bytes: shm.transpose()?.unwrap_or_default(),
+        no_new_privileges: args.no_new_privileges,
         log,
         private_cgroups: cgroups.map(|mode| mode == "private"),
         shareable_ipc: args.default_ipc_mode == "shareable",

@@ -1,13 +1,49 @@
-//! Checks the daemon's flags for the networks of containers.
+//! Checks the daemon's flags for the networks of containers, and for its own proxies.
 
 use anyhow::{Result, anyhow, ensure};
+use std::net::{IpAddr, Ipv4Addr};
 use wsw_api::confine::Dns;
 use wsw_api::network::{BRIDGE, MACVLAN, NetworkDefaults};
 use wsw_api::subnet::Subnet;
 use wsw_settings::Args;
+use wsw_x509::Proxies;
 
 /// Longest IPv6 prefix with an address for each of the 1,024 ports of a bridge.
 const MAX_PREFIX: u8 = 118;
+
+/// Applies the flags for proxies. An error does not quote them: they may have a password.
+pub fn use_proxies(args: &Args) -> Result<()> {
+    for (flag, proxy) in [
+        ("--http-proxy", &args.http_proxy),
+        ("--https-proxy", &args.https_proxy),
+    ] {
+        ensure!(
+            proxy.as_deref().is_none_or(Proxies::is_valid),
+            "{flag}: use a URL such as http://proxy.example:3128"
+        );
+    }
+    Proxies {
+        http: args.http_proxy.clone(),
+        https: args.https_proxy.clone(),
+        direct: args.no_proxy.clone(),
+    }
+    .install();
+    Ok(())
+}
+
+fn subnet_of_gateway(text: &str) -> Option<Subnet> {
+    let (address, prefix) = text.split_once('/')?;
+    let base = IpAddr::V4(
+        address
+            .parse::<Ipv4Addr>()
+            .ok()?
+            .to_bits()
+            .checked_sub(1)?
+            .into(),
+    );
+    let prefix = prefix.parse().ok().filter(|it| (8..=30).contains(it))?;
+    Subnet::new(base, prefix).filter(|subnet| subnet.base() == base)
+}
 
 /// Reads the flags. An error names the flag.
 pub fn read(args: &Args) -> Result<NetworkDefaults> {
@@ -34,6 +70,14 @@ pub fn read(args: &Args) -> Result<NetworkDefaults> {
             defaults.subnet6.is_some(),
             "--fixed-cidr-v6: {text:?} is not an IPv6 subnet with a prefix of at most {MAX_PREFIX}"
         );
+    }
+    if let Some(text) = &args.bip {
+        let wrong = || {
+            anyhow!(
+                "--bip: {text:?} is not the first address of an IPv4 subnet with its prefix, such as 172.26.0.1/16"
+            )
+        };
+        defaults.subnet = Some(subnet_of_gateway(text).ok_or_else(wrong)?);
     }
     for text in &args.default_network_opts {
         let wrong = || anyhow!("--default-network-opt: {text:?} is not DRIVER=KEY=VALUE");

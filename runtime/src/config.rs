@@ -27,6 +27,7 @@ pub struct Config {
     pub registry_mirrors: Vec<String>,
     /// Directory of certificates by registry (docker's `certs.d`).
     pub registry_certs: PathBuf,
+    pub transfers: wsw_images::Transfers,
     /// Additional container shims: name and binary.
     pub runtimes: BTreeMap<String, PathBuf>,
     pub containers: ContainerDefaults,

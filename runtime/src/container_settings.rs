@@ -25,8 +25,8 @@ pub struct ContainerDefaults {
     /// Address that `host-gateway` stands for; none for the node's address in the containers'
     /// network.
     pub host_gateway: Option<IpAddr>,
-    /// The kernel forwards no published ports.
-    pub no_dnat: bool,
+    /// The kernel forwards published ports; none if no flag says so, and it does.
+    pub dnat: Option<bool>,
     /// Log driver, namespaces and devices.
     pub node: wsw_api::defaults::NodeDefaults,
 }

@@ -83,3 +83,4 @@ pub use wsw_container_net::{
     AdoptedTunnels, ConnectedContainer, JoinWatch, NetworkChange, OpenPort, Overlay, PortOwner,
     ServiceDialer, address_pools,
 };
+pub use wsw_images::Transfers;

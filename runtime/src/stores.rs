@@ -64,6 +64,7 @@ impl Stores {
             insecure: Insecure::parse(&config.insecure_registries)?,
             mirrors: Mirrors::parse(&config.registry_mirrors)?,
             certs: config.registry_certs.clone(),
+            transfers: config.transfers,
         };
         let data_root = &config.data_root;
         let is_root = rustix::process::geteuid().is_root();

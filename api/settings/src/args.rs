@@ -1,6 +1,7 @@
 //! Flags of `wsw daemon`.
 
 use crate::{config_file, help};
+use std::num::NonZeroU8;
 use std::path::PathBuf;
 
 /// Flags of `wsw daemon`; dockerd's names wherever dockerd has the flag.
@@ -69,6 +70,21 @@ pub struct Args {
     /// Mirror of Docker Hub (https://HOST[:PORT]) to pull from first; several are tried in order
     #[arg(long = "registry-mirror", value_name = "URL")]
     pub registry_mirrors: Vec<String>,
+    /// Layers that are downloaded at a time [default: 3 for each image, 6 in all]
+    #[arg(long, value_name = "NUMBER")]
+    pub max_concurrent_downloads: Option<NonZeroU8>,
+    /// Layers of an image that are uploaded at a time [default: 5]
+    #[arg(long, value_name = "NUMBER")]
+    pub max_concurrent_uploads: Option<NonZeroU8>,
+    /// Proxy for the daemon's own HTTP requests [default: $HTTP_PROXY]
+    #[arg(long, value_name = "URL")]
+    pub http_proxy: Option<String>,
+    /// Proxy for its HTTPS requests [default: $HTTPS_PROXY]
+    #[arg(long, value_name = "URL")]
+    pub https_proxy: Option<String>,
+    /// Hosts and networks that it reaches without a proxy [default: $NO_PROXY]
+    #[arg(long, value_name = "LIST")]
+    pub no_proxy: Option<String>,
     /// Directory of registries' certificates, one directory HOST[:PORT] each: *.crt are authorities,
     /// *.cert with *.key are shown to it [default: /etc/docker/certs.d, or
     /// $XDG_CONFIG_HOME/docker/certs.d when not root]
@@ -91,6 +107,10 @@ pub struct Args {
     /// no route to them]
     #[arg(long = "default-address-pool", value_name = "POOL")]
     pub default_address_pools: Vec<String>,
+    /// Address of the node in the default network, bridge: the first one of its subnet, such as
+    /// 172.26.0.1/16 [default: from the address pools]
+    #[arg(long, value_name = "IP/PREFIX")]
+    pub bip: Option<String>,
     /// MTU of the default network, bridge [default: 1500]
     #[arg(long, value_name = "BYTES")]
     pub mtu: Option<u16>,
@@ -146,12 +166,21 @@ pub struct Args {
     /// Default IPC namespace of containers
     #[arg(long, value_name = "MODE", value_parser = ["private", "shareable"], default_value = "private")]
     pub default_ipc_mode: String,
+    /// Default size of /dev/shm in containers [default: 64m]
+    #[arg(long, value_name = "SIZE")]
+    pub default_shm_size: Option<String>,
+    /// Keep processes in containers from gaining privileges, unless a standalone container says otherwise
+    #[arg(long)]
+    pub no_new_privileges: bool,
     /// Directory with files of the Container Device Interface; a later one takes precedence
     #[arg(long = "cdi-spec-dir", value_name = "DIR", default_values = ["/etc/cdi", "/var/run/cdi"])]
     pub cdi_spec_dirs: Vec<String>,
     /// Refused with the reason
     #[arg(long, value_name = "USER", hide = true, value_parser = no_remapping)]
     pub userns_remap: Option<String>,
+    /// Keys of the configuration file that have no effect, each with the reason
+    #[arg(long, hide = true)]
+    pub without_effect: Vec<String>,
     /// JSON file with further flags, under the keys of dockerd's daemon.json [default:
     /// /etc/wsw/daemon.json, or $XDG_CONFIG_HOME/wsw/daemon.json]
     #[arg(long, value_name = "FILE")]

@@ -2,7 +2,8 @@
 //!
 //! Owns: the translation of keys to flags. A key is the name of a flag, or its plural, so a new flag
 //! needs nothing here.
-//! Invariant: a key has its effect, states what the daemon does anyway, or is refused by name.
+//! Invariant: a key has its effect, states what the daemon does anyway, or is named in a warning
+//! or an error.
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::parser::ValueSource;
@@ -28,8 +29,22 @@ const FIXED: [(&str, &str); 10] = [
     ("storage-driver", "overlay2"),
 ];
 
+/// Keys that tune a part of dockerd which wsw does not have, with the reason.
+const WITHOUT_EFFECT: [(&str, &str); 4] = [
+    ("builder", "the build cache keeps up to 20 GiB"),
+    ("exec-opts", "wsw makes the cgroups of containers itself"),
+    (
+        "shutdown-timeout",
+        "tasks keep running when the daemon stops",
+    ),
+    (
+        "userland-proxy",
+        "--dnat decides how published ports are forwarded",
+    ),
+];
+
 /// Flags that make no sense in the file.
-const COMMAND_LINE_ONLY: [&str; 2] = ["config-file", "validate"];
+const COMMAND_LINE_ONLY: [&str; 3] = ["config-file", "validate", "without-effect"];
 
 /// Returns the flags that the file adds to a command line. Only the default file may be missing.
 pub(crate) fn flags(command: &Command, given: &ArgMatches) -> Result<Vec<String>> {
@@ -62,7 +77,13 @@ fn translate(text: &str, command: &Command, given: &ArgMatches) -> Result<Vec<St
     if text.trim().is_empty() {
         return Ok(Vec::new());
     }
-    let keys: Map<String, Value> = serde_json::from_str(text)?;
+    let mut keys: Map<String, Value> = serde_json::from_str(text)?;
+    // The only flags that dockerd keeps in an object.
+    match keys.remove("proxies") {
+        Some(Value::Object(proxies)) => keys.extend(proxies),
+        None | Some(Value::Null) => {}
+        Some(_) => bail!("\"proxies\": must be an object"),
+    }
     let (mut words, mut errors) = (Vec::new(), Vec::new());
     for (key, value) in &keys {
         match flags_of_key(key, value, command, given) {
@@ -93,6 +114,11 @@ fn flags_of_key(
     command: &Command,
     given: &ArgMatches,
 ) -> Result<Vec<String>> {
+    if let Some((_, why)) = WITHOUT_EFFECT.iter().find(|(name, _)| *name == key) {
+        return Ok(vec![format!(
+            "--without-effect={key:?} has no effect: {why}"
+        )]);
+    }
     let Some((name, flag)) = flag_of(key, command) else {
         let fixed = FIXED.iter().find(|(name, _)| *name == key);
         let (_, only) = fixed.context("not a setting of wsw (see wsw daemon --help)")?;

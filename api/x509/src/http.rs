@@ -1,27 +1,86 @@
 //! HTTP clients that choose their proxy as Go, and so Docker, does.
 
 use reqwest::{Client, ClientBuilder, NoProxy, Proxy};
+use std::sync::OnceLock;
 
 /// Hosts that no proxy could reach on this machine. It would only learn their passwords.
 const LOOPBACK: &str = "localhost,127.0.0.0/8,::1";
 
-/// Begins a client with the proxies of the environment.
+static PROXIES: OnceLock<Proxies> = OnceLock::new();
+
+/// Proxies of this process.
+#[derive(Clone, Default)]
+pub struct Proxies {
+    pub http: Option<String>,
+    pub https: Option<String>,
+    /// Hosts and networks that are reached without one.
+    pub direct: Option<String>,
+}
+
+impl Proxies {
+    /// Lets these take precedence over the environment. Call it before the first request.
+    pub fn install(self) {
+        PROXIES.get_or_init(|| self.or_of_environment());
+    }
+
+    fn or_of_environment(self) -> Self {
+        Self {
+            http: self.http.or_else(|| variable("HTTP_PROXY")),
+            https: self.https.or_else(|| variable("HTTPS_PROXY")),
+            direct: self.direct.or_else(|| variable("NO_PROXY")),
+        }
+    }
+
+    fn current() -> &'static Self {
+        PROXIES.get_or_init(|| Self::default().or_of_environment())
+    }
+
+    /// Returns the three settings that are in effect, without users and passwords.
+    pub fn shown() -> [String; 3] {
+        let own = Self::current();
+        let hidden = |proxy: &Option<String>| {
+            let proxy = proxy.as_deref().unwrap_or_default();
+            let scheme = proxy
+                .split_inclusive("://")
+                .next()
+                .filter(|it| it.ends_with("://") && !it.contains('@'));
+            match proxy.rsplit_once('@') {
+                Some((_, host)) => format!("{}xxxxx:xxxxx@{host}", scheme.unwrap_or_default()),
+                None => proxy.to_owned(),
+            }
+        };
+        [
+            hidden(&own.http),
+            hidden(&own.https),
+            own.direct.clone().unwrap_or_default(),
+        ]
+    }
+
+    /// Returns true for a text that names a proxy.
+    pub fn is_valid(proxy: &str) -> bool {
+        Proxy::all(proxy).is_ok()
+    }
+}
+
 #[allow(clippy::disallowed_methods)] // The environment is its subject.
+fn variable(name: &str) -> Option<String> {
+    let names = [name.to_owned(), name.to_lowercase()];
+    let mut values = names.into_iter().filter_map(|it| std::env::var(it).ok());
+    values.find(|value| !value.is_empty())
+}
+
+/// Begins a client with the proxies of this process.
 pub fn http_client() -> reqwest::Result<ClientBuilder> {
-    let variable = |name: &str| {
-        let names = [name.to_owned(), name.to_lowercase()];
-        let mut values = names.into_iter().filter_map(|it| std::env::var(it).ok());
-        values.find(|value| !value.is_empty())
-    };
-    let direct = variable("NO_PROXY").unwrap_or_default();
+    let own = Proxies::current();
+    let direct = own.direct.as_deref().unwrap_or_default();
     let mut builder = Client::builder().no_proxy();
     if direct.split(',').any(|host| host.trim() == "*") {
         return Ok(builder);
     }
     let direct = NoProxy::from_string(&format!("{LOOPBACK},{direct}"));
     let proxies = [
-        variable("HTTP_PROXY").map(Proxy::http),
-        variable("HTTPS_PROXY").map(Proxy::https),
+        own.http.as_ref().map(Proxy::http),
+        own.https.as_ref().map(Proxy::https),
         variable("ALL_PROXY").map(Proxy::all),
     ];
     for proxy in proxies.into_iter().flatten() {

@@ -89,6 +89,8 @@ pub struct LocalNode {
     pub insecure_registries: Vec<String>,
     /// URLs of the mirrors of Docker Hub.
     pub registry_mirrors: Vec<String>,
+    /// Proxies for HTTP and HTTPS without their passwords, and the hosts that need none.
+    pub proxies: [String; 3],
     /// The daemon logs at debug level.
     pub debug: bool,
     pub operating_system: String,

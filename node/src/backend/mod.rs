@@ -122,6 +122,7 @@ impl Backend for DaemonBackend {
             data_root: node.paths.data_root.display().to_string(),
             insecure_registries: node.insecure_registries().to_vec(),
             registry_mirrors: node.runtime.images().mirrors(),
+            proxies: wsw_x509::Proxies::shown(),
             debug: tracing::enabled!(tracing::Level::DEBUG),
             operating_system: node.host.operating_system.clone(),
             os_version: node.host.os_version.clone(),

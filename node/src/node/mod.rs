@@ -81,6 +81,7 @@ pub struct Flags {
     pub registry_mirrors: Vec<String>,
     /// Docker's `certs.d`.
     pub registry_certs: PathBuf,
+    pub transfers: wsw_runtime::Transfers,
     /// Key of the secrets that are stored for starts without a manager.
     pub offline_key: PathBuf,
     /// Additional OCI runtimes by name.
@@ -161,6 +162,7 @@ impl Node {
             insecure_registries: flags.insecure_registries.clone(),
             registry_mirrors: flags.registry_mirrors.clone(),
             registry_certs: flags.registry_certs.clone(),
+            transfers: flags.transfers,
             runtimes: flags.runtimes.clone(),
             containers: flags.containers.clone(),
             budget: wsw_worker::memory::budget(),

@@ -94,6 +94,15 @@ pub struct Pool {
 }
 
 impl Pool {
+    /// A pool of one network; none for IPv6.
+    pub(crate) fn single(subnet: wsw_api::subnet::Subnet) -> Option<Self> {
+        let ((base, _), prefix) = (subnet.bounds_v4()?, subnet.prefix());
+        Some(Self {
+            range: Subnet { base, prefix },
+            size: prefix,
+        })
+    }
+
     fn has(&self, subnet: Subnet) -> bool {
         subnet.prefix == self.size && subnet.overlaps(self.range)
     }

@@ -338,6 +338,10 @@ fn write_spec(
         registry.apply(&requests.collect::<Vec<_>>(), &mut spec)?;
     }
     if let Some(process) = spec.process_mut() {
+        // A standalone container has got the default when it was created.
+        if oci.defaults.node.no_new_privileges && request.standalone.is_none() {
+            process.set_no_new_privileges(Some(true));
+        }
         users::add_home(&parts.bundle.join(bundle::ROOT), process)?;
     }
     oci.filters.add_to(&mut spec, request.task);

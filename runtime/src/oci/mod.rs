@@ -166,7 +166,7 @@ impl Containers {
         let ports = Ports::new(
             &network,
             shim_user,
-            config.containers.no_dnat,
+            config.containers.dnat == Some(false),
             &adopted.targets,
         );
         let kernel = rustix::system::uname()

@@ -97,6 +97,7 @@ async fn open_runtime(order: &Order, binary: &Path) -> Result<Arc<Runtime>> {
         insecure_registries: Vec::new(),
         registry_mirrors: Vec::new(),
         registry_certs: directory.join("certs"),
+        transfers: wsw_runtime::Transfers::default(),
         runtimes: std::collections::BTreeMap::new(),
         containers: ContainerDefaults::default(),
         budget: wsw_node::budget(),

@@ -39,7 +39,11 @@ pub fn info(local: &LocalNode, store: Option<&Store>, trouble: Option<&str>) -> 
     } else {
         (shim::RUNTIME_NAME, "none")
     };
+    let [http_proxy, https_proxy, no_proxy] = local.proxies.clone();
     api::Info {
+        http_proxy,
+        https_proxy,
+        no_proxy,
         id: local.installation_id.clone(),
         containers: local.running + local.stopped,
         running: local.running,

@@ -56,6 +56,7 @@ impl Backend for Fixture {
             data_root: "/var/lib/wsw".into(),
             insecure_registries: vec!["reg.example:5000".into()],
             registry_mirrors: Vec::new(),
+            proxies: Default::default(),
             debug: false,
             operating_system: "Test Linux".into(),
             os_version: "12".into(),

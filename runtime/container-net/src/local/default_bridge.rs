@@ -92,7 +92,10 @@ impl DefaultBridge {
         let this = Self {
             template: template(id, defaults),
             mtu: defaults.mtu,
-            pools,
+            pools: defaults
+                .subnet
+                .and_then(Pool::single)
+                .map_or(pools, |own| vec![own]),
             seed: plan::seed(id),
             file,
             subnet: watch::Sender::new(subnet),

@@ -135,6 +135,7 @@ pub struct Trust {
     pub mirrors: super::Mirrors,
     /// Docker's `certs.d`; empty for none.
     pub certs: PathBuf,
+    pub transfers: super::Transfers,
 }
 
 impl Trust {

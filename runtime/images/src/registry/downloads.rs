@@ -19,6 +19,7 @@ use reqwest::header::CONTENT_RANGE;
 use reqwest::{Response, StatusCode};
 use std::collections::BTreeMap;
 use std::io::{self, Read};
+use std::num::NonZeroU8;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -37,6 +38,23 @@ const MAX_AGE: Duration = Duration::from_secs(24 * 3_600);
 /// Interval between progress messages of one blob.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Numbers of blobs that are transferred at a time; none for the defaults.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Transfers {
+    pub downloads: Option<NonZeroU8>,
+    pub uploads: Option<NonZeroU8>,
+}
+
+impl Transfers {
+    pub(crate) fn downloads_or(self, default: usize) -> usize {
+        self.downloads.map_or(default, |most| most.get().into())
+    }
+
+    pub(crate) fn uploads_or(self, default: usize) -> usize {
+        self.uploads.map_or(default, |most| most.get().into())
+    }
+}
+
 /// A blob to download.
 #[derive(Debug, Clone)]
 pub(crate) struct BlobSpec {
@@ -54,14 +72,14 @@ pub(crate) struct Downloads {
 
 impl Downloads {
     /// Opens the directory and deletes expired partial downloads.
-    pub(crate) fn open(images: &Path) -> Result<Self> {
+    pub(crate) fn open(images: &Path, transfers: Transfers) -> Result<Self> {
         let directory = images.join("downloads");
         files::directory(&directory, 0o700)?;
         let this = Self {
             directory,
             manifests: super::manifests::ManifestCache::open(images)?,
             active: Mutex::default(),
-            slots: Semaphore::new(AT_ONCE),
+            slots: Semaphore::new(transfers.downloads_or(AT_ONCE)),
         };
         this.expire();
         this.recheck_complete()?;

@@ -33,6 +33,7 @@ pub(crate) mod upload;
 
 pub use certs::Trust;
 pub use credentials::Credentials;
+pub use downloads::Transfers;
 pub use insecure::Insecure;
 pub use mirrors::Mirrors;
 pub use retries::RetryPolicy;

@@ -59,7 +59,7 @@ impl Images {
             fetch
         });
         let all: Vec<()> = futures_util::stream::iter(fetches.collect::<Vec<_>>())
-            .buffer_unordered(BLOBS_AT_ONCE)
+            .buffer_unordered(self.trust.transfers.downloads_or(BLOBS_AT_ONCE))
             .try_collect()
             .await?;
         debug_assert_eq!(all.len(), jobs.len());

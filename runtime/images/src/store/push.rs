@@ -113,8 +113,8 @@ impl Images {
             upload
         });
         // Buffered in order, so that the progress lines are always the same.
-        let mut done =
-            futures_util::stream::iter(uploads.collect::<Vec<_>>()).buffered(BLOBS_AT_ONCE);
+        let mut done = futures_util::stream::iter(uploads.collect::<Vec<_>>())
+            .buffered(self.trust.transfers.uploads_or(BLOBS_AT_ONCE));
         while let Some((digest, word)) = done.try_next().await.map_err(named)? {
             sink.layer(&short(digest), word).await;
         }

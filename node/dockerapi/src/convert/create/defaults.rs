@@ -18,6 +18,15 @@ pub fn with_defaults(mut config: Config, defaults: &NodeDefaults) -> Config {
     {
         host.cgroup_namespace = Some(if is_private { "private" } else { "host" }.to_owned());
     }
+    if defaults.shm_bytes > 0 && host.shm_size.unwrap_or_default() == 0 {
+        host.shm_size = Some(defaults.shm_bytes.cast_signed());
+    }
+    if defaults.no_new_privileges {
+        // The container's own options follow it, and take precedence.
+        host.security
+            .get_or_insert_default()
+            .insert(0, "no-new-privileges".to_owned());
+    }
     let own = host.log.take().map(|log| LogDriver {
         name: log.kind.unwrap_or_default(),
         options: log.config.unwrap_or_default(),
