@@ -25,19 +25,23 @@ Recommends: (containerd or containerd.io), (crun or runc), nftables, iproute, ca
 
 %install
 cp -a %{tree}/. %{buildroot}
+touch %{buildroot}/usr/libexec/wsw/variant-%{name}
 
 # $1 is the number of installed versions after the transaction. An upgrade restarts only the daemon:
 # its socket and its tasks stay.
 %post
 systemd-sysusers wsw.conf
+# A change of the variant is an upgrade.
+if [ -e /usr/libexec/wsw/variant-%{other_name} ]; then set -- 2; fi
 if [ "$1" = 1 ]; then systemctl -q enable wsw.socket wsw.service || :; fi
 if [ -d /run/systemd/system ]; then
   systemctl daemon-reload || :
   if [ "$1" = 1 ]; then systemctl start wsw.socket wsw.service || :; else systemctl try-restart wsw.service || :; fi
 fi
 
+# $1 is 0 also when the other variant replaces this one. That has installed its files by then.
 %preun
-if [ "$1" = 0 ]; then
+if [ "$1" = 0 ] && [ ! -e /usr/libexec/wsw/variant-%{other_name} ]; then
   systemctl -q disable wsw.socket wsw-docker.socket wsw.service || :
   /usr/libexec/wsw/stop-node remove
 fi

@@ -17,6 +17,8 @@ use wsw_settings::Paths;
 /// Version of the directory's layout that this build writes and the newest that it reads. It is
 /// raised whenever the previous release would misread a record or could not take over from the shims.
 const FORMAT: u32 = 2;
+/// File in a data root that had format 1, whose versions left published ports to the firewall.
+pub(crate) const FROM_FORMAT_1: &str = "from-format-1";
 /// Entries of the data root and of the exec root that 0.1.0 and 0.2.0 left open to other users.
 const ONCE_OPEN: [&[&str]; 2] = [
     &[
@@ -108,7 +110,10 @@ fn check_format(root: &Path) -> Result<()> {
         Ok(text) => match text.trim().parse::<u32>() {
             Ok(FORMAT) => Ok(()),
             // Older records are read as they are. The number changes before the first new one is written.
-            Ok(found) if found < FORMAT => write_synced(&path, format!("{FORMAT}\n").as_bytes()),
+            Ok(found) if found < FORMAT => {
+                write_synced(&root.join(FROM_FORMAT_1), b"")?;
+                write_synced(&path, format!("{FORMAT}\n").as_bytes())
+            }
             Ok(found) => bail!(
                 "data root {} has format {found}, this wsw reads up to {FORMAT}: run a newer wsw, nothing was changed",
                 root.display()

@@ -33,12 +33,23 @@ receive() { # NAME SHA256
   echo "$2  $1" | sha256sum -c >/dev/null
 }
 
+# A new machine often installs its own updates first, and holds apt's locks meanwhile.
+LOCK_SECONDS=600
+
+# apt itself does not wait for the lock of its lists.
+update_lists() {
+  for _ in $(seq $((LOCK_SECONDS / 5))); do
+    LC_ALL=C apt-get -q update 2>&1 | grep -q 'Could not get lock' || return 0
+    sleep 5
+  done
+}
+
 install_deb() { # SHA256
   receive wsw.deb "$1"
   export DEBIAN_FRONTEND=noninteractive
   # apt adds the programs that containers need, if it reaches a mirror.
-  command -v wsw >/dev/null || apt-get -q update || true
-  apt-get -qy install ./wsw.deb || dpkg -i wsw.deb
+  command -v wsw >/dev/null || update_lists
+  apt-get -qy -o DPkg::Lock::Timeout=$LOCK_SECONDS install ./wsw.deb || dpkg -i wsw.deb
   systemctl start wsw.service
 }
 

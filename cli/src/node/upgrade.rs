@@ -30,16 +30,21 @@ pub async fn upgrade(session: Session, matches: Matches) -> Result<(), Error> {
             node.created_at().to_owned(),
         )
     });
-    let mut due = Vec::new();
+    let (mut due, mut skipped) = (Vec::new(), 0);
+    let count = nodes.len();
     for node in nodes {
         let name = format!("node {} ({})", node.description().hostname(), node.id());
         match node.spec().labels().get(SSH_LABEL) {
             _ if node.status().state() != "ready" => {
+                skipped += 1;
                 output::warn(&format!("{name} is skipped: it is not ready"))
             }
-            None => output::warn(&format!(
-                "{name} is skipped: give it an address with `wsw node add ssh://…`"
-            )),
+            None => {
+                skipped += 1;
+                output::warn(&format!(
+                    "{name} is skipped: give it an address with `wsw node add ssh://…`"
+                ))
+            }
             Some(url) => {
                 let machine = Machine::parse(url)?;
                 let facts = machine.check().await?;
@@ -55,7 +60,17 @@ pub async fn upgrade(session: Session, matches: Matches) -> Result<(), Error> {
             }
         }
     }
+    if skipped == count {
+        return Err(Error::plain("no node was upgraded: all were skipped"));
+    }
     for (node, machine, package) in due {
+        // Versions 0.1.0 and 0.2.0 both report this one.
+        if node.description().engine().version() == "0.1.0" {
+            output::warn(&format!(
+                "WARNING: on {}, published ports of containers will bypass the firewall's input rules; `wsw doctor` there says how to change that",
+                node.description().hostname()
+            ));
+        }
         check_quorum(&session, node.id()).await?;
         machine.install(&package).await?;
         wait_ready(&session, &matches, &machine, (node.id(), &package)).await?;

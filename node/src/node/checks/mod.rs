@@ -37,12 +37,30 @@ pub(crate) async fn warnings(node: &Node, probe: bool) -> Vec<String> {
     let local = tokio::task::spawn_blocking(move || machine::check(&kernel, &paths, &description));
     let mut all = local.await.unwrap_or_default();
     all.extend(membership(node));
+    all.extend(opened_ports(node));
     all.extend(node.probes.warnings());
     let receivers = node.shipper.problems().into_iter();
     all.extend(
         receivers.map(|it| warning(it, "start the receiver; lines wait in the local files")),
     );
     all
+}
+
+/// Warns after an upgrade that may have opened ports, until the operator has decided.
+fn opened_ports(node: &Node) -> Option<String> {
+    let is_affected = node.flags.containers.dnat.is_none()
+        && node.runtime.bridge().is_some()
+        && node
+            .paths
+            .data_root
+            .join(crate::data_root::FROM_FORMAT_1)
+            .exists();
+    is_affected.then(|| {
+        warning(
+            "since the upgrade from 0.2.0 or earlier, published ports of containers bypass the firewall's input rules",
+            "set \"dnat\" in daemon.json to false, which applies the rules again, or to true, and restart the daemon",
+        )
+    })
 }
 
 fn membership(node: &Node) -> Option<String> {
