@@ -16,8 +16,19 @@ pub fn normalize(path: &str) -> Option<Cow<'_, str>> {
     if path.bytes().all(is_plain) && !path.contains("//") && !path.contains("/.") {
         return Some(Cow::Borrowed(path));
     }
-    let is_unreserved = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
     Some(Cow::Owned(resolve(&decode(path, is_unreserved)?)))
+}
+
+/// Normalizes a path but for its empty segments. None if it has none, or if it has `.` or `..`, which
+/// servers resolve differently beside empty ones. It begins with one slash: with two it reads as a host.
+pub fn with_slashes(path: &str) -> Option<String> {
+    let rest = decode(path.trim_start_matches('/'), is_unreserved)?;
+    let has_dots = rest.split('/').any(|segment| matches!(segment, "." | ".."));
+    (rest.contains("//") && !has_dots).then(|| format!("/{rest}"))
+}
+
+fn is_unreserved(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"-._~".contains(&byte)
 }
 
 /// How a lenient server may read a normalized path.
@@ -130,6 +141,10 @@ mod tests {
                 prop_assert_eq!(normalize(&once), Some(once.clone()));
                 prop_assert!(!once.contains("//") && once.split('/').all(|it| it != ".." && it != "."));
                 lenient(&once);
+                if let Some(kept) = with_slashes(&path) {
+                    prop_assert!(!kept.starts_with("//"));
+                    prop_assert_eq!(normalize(&kept), Some(once));
+                }
             }
         }
     }

@@ -27,6 +27,9 @@ pub struct Serving {
     /// Clients whose `X-Forwarded-*` headers are believed.
     pub trusted_proxies: Vec<Subnet>,
     pub access_log: AccessLog,
+    /// Tasks get the empty segments of a path.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_slashes: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,6 +129,7 @@ impl Settings {
                 self.serving.trusted_proxies =
                     ranges.ok_or_else(|| wrong("networks such as 10.0.0.0/8"))?;
             }
+            "merge-slashes" => self.serving.keeps_slashes = !flag()?,
             "access-log" => {
                 self.serving.access_log = match value {
                     "on" | "true" => AccessLog::On,

@@ -67,7 +67,7 @@ pub async fn issue(job: &mut Job<'_>, settings: &Acme) -> Result<Issued, (Cause,
                 .and_then(|it| it.as_nanos().try_into().ok()),
         ),
         "badNonce" | "serverInternal" | "orderNotReady" => Cause::Outage,
-        "accountDoesNotExist" => {
+        _ if is_account_gone(problem) => {
             job.own.order = None;
             // If this fails, the next attempt gets the same answer.
             let _ = job
@@ -84,6 +84,13 @@ pub async fn issue(job: &mut Job<'_>, settings: &Acme) -> Result<Issued, (Cause,
 fn kind(problem: &Problem) -> &str {
     let kind = problem.r#type.as_deref().unwrap_or_default();
     kind.rsplit(':').next().unwrap_or_default()
+}
+
+/// Returns true if a new account is needed. RFC 8555 has no type of its own for a deactivated one.
+fn is_account_gone(problem: &Problem) -> bool {
+    let detail = problem.detail.as_deref().unwrap_or_default().to_lowercase();
+    let is_deactivated = detail.contains("account") && detail.contains("deactivated");
+    kind(problem) == "accountDoesNotExist" || (kind(problem) == "unauthorized" && is_deactivated)
 }
 
 fn describe(problem: &Problem) -> String {

@@ -2,22 +2,32 @@
 
 use crate::compress::Gzip;
 use bytes::Bytes;
-use http::{HeaderValue, Response, StatusCode, header};
+use http::{HeaderValue, Request, Response, StatusCode, header};
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
+use tokio::sync::Notify;
 
 /// A body that servers read at once with its head, and the time for which it is awaited.
 const SMALL_BODY: u64 = 4 << 10;
 const SMALL_BODY_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Wait for a task's "100 Continue"; some servers never send it. Go waits as long.
+const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub enum Payload {
     Text(Bytes),
     Stream(Incoming),
     /// A stream whose first frame was read already.
     Begun(Option<hyper::Result<Frame<Bytes>>>, Incoming),
+    /// A stream that is not read before the future completes.
+    Held(
+        Pin<Box<dyn Future<Output = ()> + Send + Sync>>,
+        Box<Payload>,
+    ),
     Gzip(Box<Gzip>),
 }
 
@@ -45,6 +55,22 @@ impl Payload {
     }
 }
 
+/// Leaves the answer to `Expect: 100-continue` to the task: the client gets "100 Continue" when its
+/// body is read, so it sends none that the task refuses.
+pub fn hold_until_asked(request: Request<Incoming>) -> Request<Payload> {
+    let asked = Arc::new(Notify::new());
+    let waiter = asked.clone();
+    let wait = async move { drop(tokio::time::timeout(CONTINUE_TIMEOUT, waiter.notified()).await) };
+    let mut request =
+        request.map(|body| Payload::Held(Box::pin(wait), Box::new(Payload::Stream(body))));
+    hyper::ext::on_informational(&mut request, move |response| {
+        if response.status() == StatusCode::CONTINUE {
+            asked.notify_one();
+        }
+    });
+    request
+}
+
 impl Body for Payload {
     type Data = Bytes;
     type Error = hyper::Error;
@@ -53,7 +79,13 @@ impl Body for Payload {
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
-        match self.get_mut() {
+        let this = self.get_mut();
+        match this {
+            Self::Held(wait, body) => {
+                ready!(wait.as_mut().poll(cx));
+                *this = std::mem::take(body);
+                Pin::new(this).poll_frame(cx)
+            }
             Self::Text(text) if text.is_empty() => Poll::Ready(None),
             Self::Text(text) => Poll::Ready(Some(Ok(Frame::data(std::mem::take(text))))),
             Self::Begun(first @ Some(_), _) => Poll::Ready(first.take()),
@@ -66,7 +98,7 @@ impl Body for Payload {
         match self {
             Self::Text(text) => text.is_empty(),
             Self::Stream(stream) => stream.is_end_stream(),
-            Self::Begun(..) | Self::Gzip(_) => false,
+            Self::Begun(..) | Self::Held(..) | Self::Gzip(_) => false,
         }
     }
 
@@ -79,6 +111,7 @@ impl Body for Payload {
                 let (first, rest) = (data.map_or(0, Bytes::len), rest.size_hint().exact());
                 rest.map_or_else(SizeHint::new, |it| SizeHint::with_exact(it + first as u64))
             }
+            Self::Held(_, body) => body.size_hint(),
             Self::Gzip(_) => SizeHint::new(),
         }
     }

@@ -202,21 +202,26 @@ async fn serve(
 
 async fn exchange(
     peer: &Peer,
-    (request, body): (Checked, Incoming),
+    (mut request, body): (Checked, Incoming),
     plan: &Plan,
     visit: &mut Visit,
 ) -> Result<Response<Payload>, Refusal> {
     let target = plan.entry.route.target.as_ref().map_err(|_| DISABLED)?;
+    request.restore_slashes()?;
     let (upgrade, mut target) = (request.upgrade, Cow::Borrowed(target));
     if upgrade.is_some() && target.is_h2c {
         // HTTP/2 has no upgrades, and a server with gRPC and WebSocket on one port speaks both versions.
         target.to_mut().is_h2c = false;
     }
-    let body = match target.is_h2c {
-        true => Payload::Stream(body),
-        false => Payload::gather(body).await,
+    let head = request.head;
+    let waits = head.version == Version::HTTP_11
+        && head.headers.contains_key(header::EXPECT)
+        && !body.is_end_stream();
+    let mut request = match target.is_h2c {
+        true => Request::from_parts(head, Payload::Stream(body)),
+        false if waits => body::hold_until_asked(Request::from_parts(head, body)),
+        false => Request::from_parts(head, Payload::gather(body).await),
     };
-    let mut request = Request::from_parts(request.head, body);
     let wants_upgrade = upgrade.is_some();
     switch_to(request.headers_mut(), upgrade);
     visit.load(&plan.service);

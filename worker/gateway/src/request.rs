@@ -46,6 +46,8 @@ pub struct Checked {
     pub is_secure: bool,
     /// Protocol to which it wants to switch.
     pub upgrade: Option<HeaderValue>,
+    /// The path with the empty segments that the task is to get.
+    with_slashes: Option<String>,
 }
 
 pub fn is_trusted(settings: &Serving, address: IpAddr) -> bool {
@@ -94,6 +96,10 @@ impl Checked {
         }
         fields.insert(header::HOST, authority.clone());
         let mut checked = Self {
+            with_slashes: settings
+                .keeps_slashes
+                .then(|| path::with_slashes(head.uri.path()))
+                .flatten(),
             head,
             host,
             authority,
@@ -162,10 +168,22 @@ impl Checked {
     /// Replaces the path; the query stays.
     pub fn set_path(&mut self, path: &str) -> Result<(), Refusal> {
         let path = format!("/{path}").replace('?', "%3F").replace('#', "%23");
-        let path = path::normalize(&path).ok_or(BAD_PATH)?;
+        self.put_path(&path::normalize(&path).ok_or(BAD_PATH)?)
+    }
+
+    /// Puts the empty segments back, after routes and guards have seen the path without them. A path
+    /// that a step has changed stays as it is.
+    pub fn restore_slashes(&mut self) -> Result<(), Refusal> {
+        let is_unchanged =
+            |own: &String| path::normalize(own).is_some_and(|it| it == self.head.uri.path());
+        let own = self.with_slashes.take().filter(is_unchanged);
+        own.map_or(Ok(()), |own| self.put_path(&own))
+    }
+
+    fn put_path(&mut self, path: &str) -> Result<(), Refusal> {
         let whole = match self.head.uri.query() {
             Some(query) => format!("{path}?{query}"),
-            None => path.into_owned(),
+            None => path.to_owned(),
         };
         self.head.uri = Uri::try_from(whole).map_err(|_| BAD_PATH)?;
         Ok(())
