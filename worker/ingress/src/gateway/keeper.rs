@@ -4,7 +4,7 @@
 //! stops accepting only then. A process that exits is replaced, at most once a second.
 
 use super::listeners::Listeners;
-use super::process::{Running, build, retire_all};
+use super::process::{Running, build, expire_logs, retire_all};
 use super::{Pending, Question, Shared, Status, fallback};
 use futures_util::future::OptionFuture;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,16 +14,19 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
-use wsw_api::gateway::PROBLEM;
 use wsw_api::gateway::settings::Serving;
 use wsw_api::gateway::shim::{Answer, Channel, Command, State};
 use wsw_api::gateway::table::{Key, Row};
+use wsw_api::gateway::{PROBLEM, host};
 use wsw_api::shim::OLDEST_HANDOVER;
 use wsw_runtime::GatewayHome;
 use wsw_shim_common::seqpacket::Seqpacket;
 
 /// Least time between two starts, two attempts to bind a port, and two searches for shims.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// Time between two searches for the logs of removed hosts.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
 pub(super) struct Keeper {
     shared: Arc<Shared>,
@@ -62,6 +65,8 @@ impl Keeper {
             self.lose(&error).await;
         }
         let (mut retry_at, mut next_search) = (None, Instant::now());
+        let mut expiry =
+            tokio::time::interval_at(Instant::now() + EXPIRY_INTERVAL, EXPIRY_INTERVAL);
         loop {
             let closed = OptionFuture::from(self.running.as_ref().map(Running::closed));
             let fell_back = async {
@@ -77,6 +82,10 @@ impl Keeper {
                     next_search = Instant::now() + RETRY_DELAY;
                     self.search_shims();
                 }
+                _ = expiry.tick() => {
+                    self.expire_logs(home).await;
+                    continue;
+                }
                 Some((command, asker)) = questions.recv() => {
                     // A process that has exited is noticed in the next round.
                     if let Ok(answer) = self.call(&command, &[]).await {
@@ -88,6 +97,22 @@ impl Keeper {
             let needs_retry = self.update(home).await;
             retry_at = needs_retry.then(|| Instant::now() + RETRY_DELAY);
         }
+    }
+
+    async fn expire_logs(&self, home: Option<&GatewayHome>) {
+        let (Some(home), Some(table)) = (home, &self.table) else {
+            return;
+        };
+        let mut hosts = Vec::new();
+        for row in table.values() {
+            if let Row::Routes(routes) = row {
+                let named = routes.iter().flat_map(|route| route.hosts());
+                hosts.extend(named.chain([host::ANY]).map(str::to_owned));
+            }
+        }
+        let directory = home.logs.clone();
+        // An error means that the daemon exits.
+        let _ = tokio::task::spawn_blocking(move || expire_logs(&directory, &hosts)).await;
     }
 
     async fn adopt(&mut self, home: &GatewayHome) -> io::Result<()> {

@@ -2,11 +2,13 @@
 //!
 //! Invariant: the socket of the newest process has the highest number.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use wsw_api::NodeId;
+use wsw_api::gateway::log_id;
 use wsw_api::gateway::shim::{Answer, Command, SUBCOMMAND};
 use wsw_archive::files;
 use wsw_runtime::GatewayHome;
@@ -15,8 +17,8 @@ use wsw_shim_common::seqpacket::Seqpacket;
 use wsw_shim_common::shim_process::{Process, connect_soon, log_tail, open_log};
 use wsw_shim_common::users::User;
 
-/// Age of the access logs that a new process does not inherit: their routes are probably gone.
-const LOG_RETENTION: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+/// Time for which the access log of a host without a route is kept: the route may come back.
+const LOG_RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Connection to a process.
 pub(super) struct Running {
@@ -132,7 +134,7 @@ impl Running {
     }
 }
 
-/// Makes the directories, and removes old access logs.
+/// Makes the directories.
 fn prepare(home: &GatewayHome) -> io::Result<()> {
     for directory in [&home.sockets, &home.logs] {
         files::directory(directory, 0o700).map_err(io::Error::other)?;
@@ -140,6 +142,12 @@ fn prepare(home: &GatewayHome) -> io::Result<()> {
     if let Some(User { uid, gid }) = home.user {
         std::os::unix::fs::lchown(&home.logs, Some(uid), Some(gid))?;
     }
+    Ok(())
+}
+
+/// Removes the old access logs of all other hosts than these. Blocking.
+pub(super) fn expire_logs(directory: &Path, hosts: &[String]) {
+    let kept: BTreeSet<String> = hosts.iter().map(|host| log_id(host).to_string()).collect();
     let age = |path: &Path| {
         path.symlink_metadata()
             .ok()?
@@ -148,10 +156,40 @@ fn prepare(home: &GatewayHome) -> io::Result<()> {
             .elapsed()
             .ok()
     };
-    for path in home.logs.read_dir()?.flatten().map(|entry| entry.path()) {
-        if age(&path).is_some_and(|age| age > LOG_RETENTION) {
-            let _ = files::remove(&path);
+    for entry in directory.read_dir().into_iter().flatten().flatten() {
+        let name = entry.file_name();
+        let id = name.to_str().and_then(|name| name.split('.').next());
+        if !id.is_some_and(|id| kept.contains(id))
+            && age(&entry.path()).is_some_and(|age| age > LOG_RETENTION)
+        {
+            // The next round tries again.
+            let _ = files::remove(&entry.path());
         }
     }
-    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_old_logs_of_removed_hosts_expire() {
+        let directory = tempfile::tempdir().unwrap();
+        let files = [
+            ("a.org", "log", 2),
+            ("b.org", "log", 0),
+            ("b.org", "log.1", 2),
+        ]
+        .map(|(host, end, days)| {
+            let path = directory.path().join(format!("{}.{end}", log_id(host)));
+            let written = std::time::SystemTime::now() - LOG_RETENTION * days;
+            std::fs::File::create(&path)
+                .unwrap()
+                .set_modified(written)
+                .unwrap();
+            path
+        });
+        expire_logs(directory.path(), &["a.org".into()]);
+        assert_eq!(files.map(|path| path.exists()), [true, true, false]);
+    }
 }
