@@ -31,6 +31,16 @@ pub const CLIENT: SocketAddr = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED)
 pub const DEFAULT_PORT: u16 = 80;
 /// Node label whose value `false` keeps the gateway, and all keys of certificates, off a node.
 pub const NODE_LABEL: &str = "wsw.gateway";
+
+/// Reads [`NODE_LABEL`]; none for a value that is neither true nor false.
+pub fn is_wanted(labels: &BTreeMap<String, String>) -> Option<bool> {
+    let value = labels.get(NODE_LABEL).map(|it| it.to_ascii_lowercase());
+    match value.as_deref() {
+        None | Some("true" | "yes" | "on" | "1") => Some(true),
+        Some("false" | "no" | "off" | "0") => Some(false),
+        Some(_) => None,
+    }
+}
 /// Beginning of a node's problems that concern its gateway.
 pub const PROBLEM: &str = "gateway: ";
 

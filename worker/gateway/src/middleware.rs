@@ -14,6 +14,11 @@ use wsw_api::gateway::route::{BasicAuth, ForwardAuth, HeaderChanges, Middleware}
 const FORBIDDEN: Refusal = Refusal(StatusCode::FORBIDDEN, "this address has no access");
 const UNAUTHORIZED: Refusal = Refusal(StatusCode::UNAUTHORIZED, "a user and a password are needed");
 
+const NO_VERDICT: Refusal = Refusal(
+    StatusCode::SERVICE_UNAVAILABLE,
+    "the address of the login is not valid",
+);
+
 /// The response that ends a request before it reaches its task.
 pub struct Answer(pub Box<Response<Payload>>);
 
@@ -192,7 +197,8 @@ async fn forward_auth(
     request: &mut Checked,
 ) -> Result<(), Answer> {
     let mut question = Request::new(Payload::default());
-    *question.uri_mut() = auth.path.parse().unwrap_or_default();
+    // The server's own `/` would answer 200 to everybody.
+    *question.uri_mut() = auth.path.parse().map_err(|_| NO_VERDICT)?;
     let fields = question.headers_mut();
     fields.clone_from(&request.head.headers);
     headers::remove_if(fields, |name| {

@@ -4,15 +4,15 @@ use super::Store;
 use wsw_api::error::Result;
 use wsw_api::feature::{Feature, announced};
 use wsw_api::gateway::settings::{CONFIG, Settings};
-use wsw_api::gateway::{NODE_LABEL, labels, traefik};
+use wsw_api::gateway::{is_wanted, labels, traefik};
 use wsw_api::object::Node;
 use wsw_api::payload::PayloadKind;
 use wsw_api::spec::ServiceSpec;
 
-/// True for a node that runs a gateway while there is a route.
+/// True for a node that runs a gateway while there is a route. One whose label cannot be read gets
+/// no keys.
 pub fn has_gateway(node: &Node) -> bool {
-    let label = node.spec.annotations.labels.get(NODE_LABEL);
-    label.is_none_or(|value| value != "false")
+    is_wanted(&node.spec.annotations.labels) == Some(true)
         && announced(&node.description) >= Feature::Gateway.level()
 }
 

@@ -12,7 +12,7 @@ use wsw_api::control::Write;
 use wsw_api::feature::Feature;
 use wsw_api::gateway::certificate::{INTERNAL, KEY_START};
 use wsw_api::gateway::route::{Route, Tls};
-use wsw_api::gateway::{NODE_LABEL, PROBLEM, host, labels};
+use wsw_api::gateway::{PROBLEM, host, is_wanted, labels};
 use wsw_api::payload::PayloadKind;
 use wsw_api::spec::ServiceSpec;
 use wsw_api::time::SECOND;
@@ -58,12 +58,16 @@ pub async fn list(call: Call) -> Answer {
 fn node_warnings(view: &Store) -> impl Iterator<Item = String> {
     view.nodes().flat_map(|node| {
         let problems = node.description.problems.iter();
-        let is_excluded = node.spec.annotations.labels.contains_key(NODE_LABEL);
-        let old =
-            (!has_gateway(node) && !is_excluded).then_some("its version of wsw has no gateway");
+        let absence = match is_wanted(&node.spec.annotations.labels) {
+            None => {
+                Some("it has no gateway, because its label wsw.gateway is neither true nor false")
+            }
+            Some(true) if !has_gateway(node) => Some("its version of wsw has no gateway"),
+            Some(_) => None,
+        };
         let all = problems
             .filter_map(|it| it.strip_prefix(PROBLEM))
-            .chain(old);
+            .chain(absence);
         all.map(|text| format!("node {}: {text}", node.description.hostname))
     })
 }

@@ -16,7 +16,7 @@ fn routed() -> (Desk, ServiceId) {
         node.spec
             .annotations
             .labels
-            .insert(NODE_LABEL.into(), "false".into());
+            .insert(NODE_LABEL.into(), "flase".into());
     });
     desk.hello(1);
     desk.hello(2);
