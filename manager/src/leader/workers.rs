@@ -188,7 +188,9 @@ impl Workers {
                     .receive(view, node, session, frame, now)
                     .map(|mut received| {
                         if let Some(addr) = moved {
-                            received.changes.extend(self.sessions.seen_at(node, addr));
+                            received
+                                .changes
+                                .extend(self.sessions.seen_at(view, node, addr));
                         }
                         if let Some(seq) = received.seq {
                             self.unacknowledged.push((id, seq));

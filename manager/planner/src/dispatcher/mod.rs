@@ -26,6 +26,7 @@ mod node_changes;
 mod peers;
 mod rows;
 mod sending;
+mod statuses;
 mod strays;
 mod table_frames;
 mod touched;
@@ -40,17 +41,17 @@ use crate::store::Store;
 use assignments::AssignmentSet;
 use deadlines::{Deadlines, Reason};
 use endpoints::Tables;
+use statuses::{bounded, status};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::automation::Load;
 use wsw_api::entry::Change;
 use wsw_api::error::{Error, Result};
 use wsw_api::feature::{Feature, announced};
-use wsw_api::id::{NodeId, ServiceId, SessionId, TaskId};
+use wsw_api::id::{NodeId, ServiceId, SessionId};
 use wsw_api::object::{Node, NodeDescription, NodeState, NodeStatus};
 use wsw_api::offline::Offline;
 use wsw_api::session::{Goodbye, MAX_LOADS, MAX_STATUSES, WorkerFrame};
-use wsw_api::task::TaskStatus;
 use wsw_api::time::{MILLISECOND, Nanos, SECOND, Time};
 use wsw_api::volume::{CopyState, MAX_REPORTS, MoveProgress};
 
@@ -265,10 +266,11 @@ impl Sessions {
     }
 
     /// Handles the source address of a live session's packets: returns a change if it is a new one.
-    pub fn seen_at(&mut self, node: NodeId, addr: String) -> Option<Change> {
+    pub fn seen_at(&mut self, view: &Store, node: NodeId, addr: String) -> Option<Change> {
         let live = self.live.get_mut(&node).filter(|live| live.addr != addr)?;
         live.addr = addr;
-        Some(live.ready(node))
+        // A restored swarm waits for the node's copies, whose report brings the address, too.
+        (!view.awaited_nodes().contains(&node)).then(|| live.ready(node))
     }
 
     /// Handles any later frame; each counts as a heartbeat. An error means that the session is
@@ -311,7 +313,7 @@ impl Sessions {
                     )));
                 }
                 received.seq = Some(seq);
-                let rows: Vec<(TaskId, TaskStatus)> = rows
+                let rows: Vec<_> = rows
                     .into_iter()
                     .map(|(id, status)| (id, bounded(status)))
                     .collect();
@@ -476,29 +478,4 @@ impl Sessions {
     pub fn boot(&self, node: &NodeId) -> Option<SessionId> {
         self.live.get(node).map(|session| session.sent.boot())
     }
-}
-
-fn status(id: NodeId, state: NodeState, message: &str, old: &NodeStatus) -> Change {
-    Change::NodeStatus {
-        id,
-        status: NodeStatus {
-            state,
-            message: message.to_owned(),
-            addr: old.addr.clone(),
-        },
-    }
-}
-
-/// Cuts texts that are too long, at a character boundary.
-fn bounded(mut status: TaskStatus) -> TaskStatus {
-    for text in [&mut status.message, &mut status.err] {
-        if text.len() > MAX_STATUS_TEXT {
-            let end = (0..=MAX_STATUS_TEXT)
-                .rev()
-                .find(|at| text.is_char_boundary(*at))
-                .unwrap_or(0);
-            *text = text.get(..end).unwrap_or_default().into();
-        }
-    }
-    status
 }

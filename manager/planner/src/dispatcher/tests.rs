@@ -13,7 +13,7 @@ use crate::fixture::{World, cluster, node, node_id, spec};
 use crate::store::ChangeSet;
 use wsw_api::session::{Assignments, MAX_TASKS};
 use wsw_api::spec::{PortConfig, ServiceMode};
-use wsw_api::task::{DesiredState, TaskState};
+use wsw_api::task::{DesiredState, TaskState, TaskStatus};
 
 /// A world whose workers have sessions with a dispatcher that sees each applied entry.
 struct Desk {
