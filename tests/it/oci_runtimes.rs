@@ -82,6 +82,8 @@ fn check_like_runc(node: &Node) {
         ["/www", "/etc/passwd", "/none", "none"].map(|it| run("--network none", it).code),
         [126, 126, 127, 127]
     );
+    let refused = run("-v files:/files:ro", "sh -c echo>/files/a").failed();
+    assert!(refused.contains("Read-only file system"), "{refused}");
     assert!(run("-u web -e HOME=", "env").ok().contains("HOME=/www\n"));
 }
 
@@ -114,6 +116,17 @@ printf "\\010\\00$version\\022\\$(printf %o ${{#address}})%s\\032\\005ttrpc" "$a
     assert_eq!(
         node.line(&format!("run --rm {INFINITE} echo hello")).ok(),
         "hello\n"
+    );
+}
+
+#[test]
+fn doctor_names_a_shim_that_cannot_work() {
+    require!(Root);
+    let (node, _programs) = node_with(&[("containerd-shim-runc-v2", "echo no address")], &[]);
+    let report = node.line("doctor").out;
+    assert!(
+        report.contains("Problem: containers cannot start: "),
+        "{report}"
     );
 }
 

@@ -26,21 +26,26 @@ pub(super) async fn find_tools(
         .map_err(|error| error.to_string())??;
     files::directory(directory, 0o700).map_err(|error| error.to_string())?;
     let cgroups = format!("/wsw/{id}/oci");
-    let request = |program: &Path| runtime_probe::ProbeRequest {
+    let request = |program: &Path, with_rro| runtime_probe::ProbeRequest {
         directory: directory.join("probe"),
         program: program.to_owned(),
         path: path.clone(),
         cgroup: format!("{cgroups}/probe"),
+        with_rro,
     };
     let data_root = config.data_root.clone();
     let wrapper = files::blocking(move || runtime_select::crun_wrapper(&data_root))
         .await
         .map_err(|error| error.to_string())?;
-    let oci_runtime =
-        runtime_select::choose(directory, &path, wrapper.as_deref(), async |program| {
-            runtime_probe::run_probe(&config.exe, &request(program)).await
-        })
-        .await?;
+    let oci_runtime = runtime_select::choose(
+        directory,
+        &path,
+        wrapper.as_deref(),
+        async |program, with_rro| {
+            runtime_probe::run_probe(&config.exe, &request(program, with_rro)).await
+        },
+    )
+    .await?;
     let search = path.clone();
     let apparmor = files::blocking(move || apparmor::load(Path::new("/sys"), &search))
         .await

@@ -38,6 +38,8 @@ pub(crate) struct ProbeRequest {
     pub program: PathBuf,
     pub path: String,
     pub cgroup: String,
+    /// The container has a mount that is read-only with all mounts below it.
+    pub with_rro: bool,
 }
 
 /// Reason why a probe has no result.
@@ -119,6 +121,7 @@ pub(crate) async fn probe(
         program,
         path,
         cgroup,
+        with_rro,
     }: &ProbeRequest,
 ) -> Result<Duration, ProbeError> {
     let failed =
@@ -128,6 +131,7 @@ pub(crate) async fn probe(
     for made in [
         &root.join("proc"),
         &root.join("dev"),
+        &root.join("mnt"),
         &directory.join("state"),
     ] {
         std::fs::create_dir_all(made).map_err(failed)?;
@@ -137,11 +141,13 @@ pub(crate) async fn probe(
         .and_then(|()| std::fs::set_permissions(root.join("x"), PermissionsExt::from_mode(0o755)))
         .map_err(failed)?;
     let spaces = ["pid", "ipc", "uts", "mount", "network"].map(|kind| json!({"type": kind}));
+    let options = ["rbind", if *with_rro { "rro" } else { "ro" }];
+    let bind = json!({"destination": "/mnt", "type": "bind", "source": root.join("mnt"), "options": options});
     let config = json!({
         "ociVersion": "1.0.2",
         "process": {"terminal": false, "user": {"uid": 0, "gid": 0}, "args": ["/x"], "env": ["PATH=/"], "cwd": "/"},
         "root": {"path": root, "readonly": true},
-        "mounts": [{"destination": "/proc", "type": "proc", "source": "proc"}, {"destination": "/dev", "type": "tmpfs", "source": "tmpfs"}],
+        "mounts": [{"destination": "/proc", "type": "proc", "source": "proc"}, {"destination": "/dev", "type": "tmpfs", "source": "tmpfs"}, bind],
         "linux": {"namespaces": spaces, "cgroupsPath": cgroup, "resources": {"devices": [{"allow": false, "access": "rwm"}]}},
     });
     std::fs::write(directory.join("config.json"), config.to_string()).map_err(failed)?;
@@ -226,6 +232,7 @@ esac
                 program: Path::new(&directory).join("runc"),
                 path: "/usr/bin:/bin".into(),
                 cgroup: "/x".into(),
+                with_rro: true,
             };
             assert_eq!(main(&[json!(request).to_string()]), ExitCode::SUCCESS);
             return;

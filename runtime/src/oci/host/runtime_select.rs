@@ -36,6 +36,8 @@ const BINARY_NAME: u32 = 6;
 pub(crate) struct OciRuntime {
     pub name: String,
     pub program: PathBuf,
+    /// It fails with the mount option `rro`, as a crun does that was built for older kernels.
+    refuses_rro: bool,
     /// Identifies the files that were probed.
     stamp: String,
 }
@@ -43,6 +45,9 @@ pub(crate) struct OciRuntime {
 impl OciRuntime {
     /// True if the binary knows the mount option `rro`; earlier versions ignore it. Blocking.
     pub(crate) fn has_rro(&self) -> bool {
+        if self.refuses_rro {
+            return false;
+        }
         // A failure is not kept: it may pass.
         static KNOWN: OnceLock<bool> = OnceLock::new();
         KNOWN.get().copied().unwrap_or_else(|| {
@@ -95,13 +100,13 @@ fn knows_rro(version: &str) -> bool {
     parts.ge(if name == "crun" { [1_u32, 8] } else { [1, 1] })
 }
 
-/// Returns the best working binary, or why none works. `probe` tries a binary and returns the
-/// time it took.
+/// Returns the best working binary, or why none works. `probe` tries a binary, with the mount option
+/// `rro` or without, and returns the time it took.
 pub(crate) async fn choose(
     directory: &Path,
     path: &str,
     crun_wrapper: Option<&Path>,
-    probe: impl AsyncFn(&Path) -> Result<Duration, ProbeError>,
+    probe: impl AsyncFn(&Path, bool) -> Result<Duration, ProbeError>,
 ) -> Result<OciRuntime, String> {
     let found = PROGRAMS
         .iter()
@@ -127,15 +132,20 @@ pub(crate) async fn choose(
     let mut slow = None;
     for (name, program) in &found {
         let program = crun_wrapper.filter(|_| *name == "crun").unwrap_or(program);
-        match probe(program).await {
+        let mut result = probe(program, true).await;
+        let refuses_rro = matches!(result, Err(ProbeError::Failed(_)));
+        if refuses_rro {
+            result = probe(program, false).await;
+        }
+        match result {
             Ok(took) => {
                 tracing::debug!(program = %program.display(), ?took, "container runtime probed");
-                best = Some((*name, program));
+                best = Some((*name, program, refuses_rro));
                 break;
             }
             Err(ProbeError::Slow) => {
                 tracing::warn!(program = %program.display(), "container runtime is too slow to be probed");
-                slow = Some((*name, program));
+                slow = Some((*name, program, refuses_rro));
             }
             Err(ProbeError::Failed(error)) => {
                 tracing::info!(program = %program.display(), error, "container runtime rejected");
@@ -143,10 +153,11 @@ pub(crate) async fn choose(
             }
         }
     }
-    let (name, program) = best.or(slow).ok_or_else(|| why.join("; "))?;
+    let (name, program, refuses_rro) = best.or(slow).ok_or_else(|| why.join("; "))?;
     let chosen = OciRuntime {
         name: name.to_owned(),
         program: program.to_owned(),
+        refuses_rro,
         stamp,
     };
     if slow.is_none()
@@ -191,15 +202,16 @@ mod tests {
         std::fs::create_dir(&path).unwrap();
         let text = path.to_str().unwrap();
         let search = format!("{text}:/bin:/usr/bin");
-        let request = |program: &Path| ProbeRequest {
+        let request = |program: &Path, with_rro| ProbeRequest {
+            with_rro,
             directory: dir.path().join("probe"),
             program: program.to_owned(),
             path: search.clone(),
             cgroup: "/wsw/x/probe".into(),
         };
         let choose = || {
-            choose(dir.path(), &search, None, async |program| {
-                probe(&request(program)).await
+            choose(dir.path(), &search, None, async |program, with_rro| {
+                probe(&request(program, with_rro)).await
             })
         };
         // The binaries of the machine itself are not used.
@@ -225,7 +237,10 @@ mod tests {
             chosen,
             "as long as the files are the same"
         );
-        assert!(!dir.path().join("probe").exists());
+        assert!(!chosen.refuses_rro && !dir.path().join("probe").exists());
+        program(&path, "crun", "! grep -q '\"rro\"' config.json");
+        let chosen = choose().await.unwrap();
+        assert!(chosen.name == "crun" && chosen.refuses_rro);
     }
 
     #[tokio::test]
@@ -235,9 +250,9 @@ mod tests {
             program(dir.path(), name, "");
         }
         let search = dir.path().to_str().unwrap();
-        let slow = choose(dir.path(), search, None, async |_| Err(ProbeError::Slow));
+        let slow = choose(dir.path(), search, None, async |_, _| Err(ProbeError::Slow));
         assert_eq!(slow.await.unwrap().name, "runc");
-        let fast = choose(dir.path(), search, None, async |_| Ok(Duration::ZERO));
+        let fast = choose(dir.path(), search, None, async |_, _| Ok(Duration::ZERO));
         assert_eq!(fast.await.unwrap().name, "crun");
     }
 
@@ -254,6 +269,7 @@ mod tests {
         let oci_runtime = OciRuntime {
             name: "crun".into(),
             program: "/bin/crun".into(),
+            refuses_rro: false,
             stamp: String::new(),
         };
         assert_eq!(
