@@ -95,6 +95,8 @@ pub fn run(args: Args) -> Result<()> {
         labels: wsw_node::engine_labels(&args.labels)?,
     };
     if args.validate {
+        wsw_runtime::Insecure::parse(&flags.insecure_registries)?;
+        wsw_runtime::Mirrors::parse(&flags.registry_mirrors)?;
         return Ok(writeln!(std::io::stdout(), "configuration OK")?);
     }
     runtime.block_on(serve(paths, sockets, flags))

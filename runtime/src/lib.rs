@@ -83,4 +83,4 @@ pub use wsw_container_net::{
     AdoptedTunnels, ConnectedContainer, JoinWatch, NetworkChange, OpenPort, Overlay, PortOwner,
     ServiceDialer, address_pools,
 };
-pub use wsw_images::Transfers;
+pub use wsw_images::{Insecure, Mirrors, Transfers};

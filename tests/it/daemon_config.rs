@@ -34,8 +34,15 @@ fn containers_get_the_defaults_of_the_file() {
     let node = node_with(&json!({
         "labels": ["disk=ssd"], "log-driver": "local", "log-opts": {"max-file": "3"},
         "default-cgroupns-mode": mode, "default-ipc-mode": "shareable", "cdi-spec-dirs": [cdi.path()],
+        "bip": "172.28.79.1/24", "default-shm-size": "8M", "no-new-privileges": true, "max-concurrent-downloads": 1,
+        "proxies": {"http-proxy": "http://me:secret@127.0.0.1:9"}, "shutdown-timeout": 5, "userland-proxy": false,
     }));
     assert_eq!(node.json("/info")["LoggingDriver"], "local");
+    assert_eq!(
+        node.json("/info")["HttpProxy"],
+        "http://xxxxx:xxxxx@127.0.0.1:9"
+    );
+    assert!(node.log().contains("\"shutdown-timeout\" has no effect"));
     node.wsw(&["load", "-i", &infinite(node.directory()).to_string_lossy()])
         .ok();
     let line = |typed: &str| node.line(&typed.replace("IMAGE", INFINITE)).ok();
@@ -47,6 +54,12 @@ fn containers_get_the_defaults_of_the_file() {
     for name in ["one", &container_of(&node, "box")] {
         let found = inspect(name);
         let host = &found["HostConfig"];
+        assert_eq!(found["NetworkSettings"]["Gateway"], "172.28.79.1");
+        let facts = line(&format!("exec {name} cat /proc/self/status /proc/mounts"));
+        assert!(
+            facts.contains("NoNewPrivs:\t1") && facts.contains("size=8192k"),
+            "{facts}"
+        );
         assert_eq!(
             host["LogConfig"],
             json!({"Type": "local", "Config": {"max-file": "3"}})
@@ -106,6 +119,16 @@ fn validation_names_the_wrong_setting() {
         ),
         (json!({"labels": ["a"]}), "--label: \"a\" is not KEY=VALUE"),
         (json!({"labels": ["a=1", "a=2"]}), "two values"),
+        (json!({"bip": "10.1.0.7/24"}), "--bip"),
+        (
+            json!({"proxies": {"http-proxy": "htp://proxy"}}),
+            "--http-proxy",
+        ),
+        (
+            json!({"registry-mirrors": ["mirror.example"]}),
+            "--registry-mirror",
+        ),
+        (json!({"default-shm-size": "much"}), "--default-shm-size"),
         (json!({"labels": ["WSW.feature-level=9"]}), "reserved"),
         (
             json!({"log-driver": "splunk"}),

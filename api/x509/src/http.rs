@@ -58,7 +58,20 @@ impl Proxies {
 
     /// Returns true for a text that names a proxy.
     pub fn is_valid(proxy: &str) -> bool {
-        Proxy::all(proxy).is_ok()
+        let scheme = proxy.split_once("://").map_or("http", |(scheme, _)| scheme);
+        matches!(scheme, "http" | "https") && Proxy::all(proxy).is_ok()
+    }
+}
+
+/// Reads an unknown scheme as `http`, as Go does. The library would bypass such a proxy.
+fn with_known_scheme(proxy: &str) -> String {
+    match proxy.split_once("://") {
+        Some((scheme, rest))
+            if !scheme.eq_ignore_ascii_case("https") && !scheme.starts_with("socks") =>
+        {
+            format!("http://{rest}")
+        }
+        _ => proxy.to_owned(),
     }
 }
 
@@ -79,12 +92,31 @@ pub fn http_client() -> reqwest::Result<ClientBuilder> {
     }
     let direct = NoProxy::from_string(&format!("{LOOPBACK},{direct}"));
     let proxies = [
-        own.http.as_ref().map(Proxy::http),
-        own.https.as_ref().map(Proxy::https),
-        variable("ALL_PROXY").map(Proxy::all),
+        own.http.as_deref().map(with_known_scheme).map(Proxy::http),
+        own.https
+            .as_deref()
+            .map(with_known_scheme)
+            .map(Proxy::https),
+        variable("ALL_PROXY")
+            .as_deref()
+            .map(with_known_scheme)
+            .map(Proxy::all),
     ];
     for proxy in proxies.into_iter().flatten() {
         builder = builder.proxy(proxy?.no_proxy(direct.clone()));
     }
     Ok(builder)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mistyped_proxy_is_not_bypassed() {
+        assert_eq!(with_known_scheme("htp://me@proxy:1"), "http://me@proxy:1");
+        for known in ["proxy:1", "https://proxy", "socks5://proxy"] {
+            assert_eq!(with_known_scheme(known), known);
+        }
+    }
 }

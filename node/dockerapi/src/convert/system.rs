@@ -90,7 +90,7 @@ pub fn info(local: &LocalNode, store: Option<&Store>, trouble: Option<&str>) -> 
         default_runtime: default_runtime.into(),
         swarm: swarm_info(local, store, trouble),
         live_restore: true,
-        security: security(described, has_containers),
+        security: security(local, has_containers),
         warnings: some_list(&described.problems),
         ..Default::default()
     }
@@ -170,11 +170,14 @@ fn labels(node: &NodeDescription) -> Vec<String> {
 
 /// Returns the isolation of tasks in the format of Docker's security options (`name=…,key=value`),
 /// which the CLI splits at commas.
-fn security(node: &NodeDescription, has_containers: bool) -> Vec<String> {
-    let isolation = node.wasm_isolation.replace(',', ";");
+fn security(local: &LocalNode, has_containers: bool) -> Vec<String> {
+    let restricted =
+        (local.defaults.no_new_privileges).then(|| "name=no-new-privileges".to_owned());
+    let isolation = local.description.wasm_isolation.replace(',', ";");
     let containers = has_containers.then(|| "name=seccomp,profile=builtin".to_owned());
     containers
         .into_iter()
+        .chain(restricted)
         .chain((!isolation.is_empty()).then(|| format!("name=wasm,isolation={isolation}")))
         .collect()
 }
