@@ -1,4 +1,5 @@
-//! A short walk with the newest docker, Compose and buildx of conda-forge. Requires root.
+//! What the newest docker and buildx of conda-forge do beyond `differential_everyday`, whose dockerd is
+//! older. Requires root.
 
 use crate::harness::containers::{INFINITE, infinite};
 use crate::harness::{
@@ -7,18 +8,8 @@ use crate::harness::{
 };
 use serde_json::Value;
 
-/// Without a build: the buildx of conda-forge does not know its version, so Compose refuses it.
-const COMPOSE: &str = "name: shop
-services:
-  web:
-    image: eon01/infinite
-    volumes: ['files:/data']
-    healthcheck: {test: 'true', interval: 100ms}
-volumes: {files: {}}
-";
-
 #[test]
-fn everyday_commands_work() {
+fn new_functions_work() {
     let client = conda_program("docker");
     require!(
         Root,
@@ -30,7 +21,7 @@ fn everyday_commands_work() {
         ..Setup::default()
     });
     let (registry, project) = (Registry::with_login(), node.directory().join("project"));
-    let plugins = ["docker-buildx", "docker-compose"].map(conda_program);
+    let plugins = [conda_program("docker-buildx")];
     link_plugins(&node.directory().join("docker"), &plugins);
     std::fs::create_dir(&project).unwrap();
     std::fs::write(
@@ -38,7 +29,6 @@ fn everyday_commands_work() {
         format!("FROM {INFINITE}\nRUN echo built >/note"),
     )
     .unwrap();
-    std::fs::write(project.join("compose.yaml"), COMPOSE).unwrap();
     let docker = |line: &str| {
         let words: Vec<&str> = line.split(' ').collect();
         run(node.client(&client, &words).current_dir(&project))
@@ -46,7 +36,7 @@ fn everyday_commands_work() {
     docker(&format!("load -i {}", infinite(node.directory()).display())).ok();
 
     let (host, image) = (registry.host(), format!("{}/app:1", registry.host()));
-    let push = format!("build --push -t {image} .");
+    let push = format!("build --load --push -t {image} .");
     assert!(docker(&push).failed().contains("failed to push"));
     docker(&format!("login -u wendy -p s3cret-pass {host}")).ok();
     docker(&push).ok();
@@ -56,19 +46,44 @@ fn everyday_commands_work() {
         "built\n"
     );
 
+    // That driver speaks gRPC on the socket itself, and has the image sent to the client, which loads it.
+    let socket = node.directory().join("s");
+    docker(&format!(
+        "buildx create --name direct --driver remote unix://{}",
+        socket.display()
+    ))
+    .ok();
+    docker("buildx build --builder direct --load -t loaded .").ok();
+    docker("build -o type=oci,dest=../packed.tar -t packed .").ok();
+    docker("image inspect packed").failed();
+    docker("load -i ../packed.tar").ok();
+    for image in ["loaded", "packed"] {
+        assert_eq!(
+            docker(&format!("run --rm {image} cat /note")).ok(),
+            "built\n"
+        );
+    }
+
+    let cache = || docker("buildx du --format {{.ID}}").ok();
+    let before = cache();
+    docker("buildx prune -af --max-used-space 10GB").ok();
+    assert!(!before.is_empty() && cache() == before, "{before}");
+
+    let swap = "--limit-memory 64m --memory-swap 16m --memory-swappiness 10";
+    docker(&format!(
+        "service create -d --no-resolve-image --name web {swap} {INFINITE}"
+    ))
+    .ok();
+    docker("service update -d --label-add a=b web").ok();
+    let shown = docker("service inspect -f {{.Spec.TaskTemplate.Resources.SwapBytes}} web").ok();
+    assert_eq!(shown, format!("{}\n", 16 << 20));
+    let (task, _) = node.wait_running("web", 1).pop_first().unwrap();
+    let spec = std::fs::read(node.directory().join(format!("e/oci/b/{task}/config.json"))).unwrap();
+    let spec: Value = serde_json::from_slice(&spec).unwrap();
+    let swap = &spec["linux"]["resources"]["memory"]["swap"];
+    assert_eq!(*swap == 80 << 20, node.json("/info")["SwapLimit"], "{swap}");
+
     for line in [
-        &format!("service create -d --no-resolve-image --name web {INFINITE}"),
-        "service update -d --env-add A=1 web",
-        "service scale -d web=2",
-        "service rollback -d web",
-        "service ps web",
-        "service rm web",
-        "node ls",
-        "compose up -d --wait",
-        "compose exec -T web ls /data",
-        "compose down -v",
-        "images",
-        "system df",
         "network create --subnet 172.28.77.0/24 back",
         &format!(
             "create --name box --cpus 0.05 --network back {INFINITE} sh -c while(true)do(true)done"
@@ -82,6 +97,11 @@ fn everyday_commands_work() {
         .line("network inspect -f {{json .IPAM.Config}} back")
         .ok();
     assert!(!gateway.contains("172.28.77.1"), "{gateway}");
+    let status = &node.json("/networks/back")["Status"]["IPAM"]["Subnets"]["172.28.77.0/24"];
+    assert_eq!(
+        *status,
+        serde_json::json!({"IPsInUse": 4, "DynamicIPsAvailable": 252})
+    );
     let stats = || {
         let answer = node.api(
             "GET",

@@ -7,10 +7,13 @@ use crate::grpc::Status;
 use crate::messages::control::{CacheOptions, Exporter, SolveRequest};
 use crate::messages::{Definition, gateway};
 use crate::options::{DOCKERFILE, unsupported};
+use std::collections::BTreeSet;
 use wsw_api::reference::with_tag;
 
 /// Cache metadata in the image itself (`--cache-to type=inline`).
 const INLINE: &str = "inline";
+/// The values that Go reads as false.
+const FALSE: [&str; 6] = ["0", "f", "F", "false", "FALSE", "False"];
 
 /// Checks the flags of a remote build cache. A build does not fail for them: with BuildKit, too, a
 /// cache that is not there makes it slower only.
@@ -48,6 +51,9 @@ fn read_attribute(order: &mut Order, key: &str, value: &str) -> Result<(), Statu
         "name" => {
             let names = value.split(',').filter(|name| !name.is_empty());
             order.names.extend(names.map(with_tag));
+        }
+        "push" if !is_true(value) && !FALSE.contains(&value) => {
+            return Err(Status::failed(format!("push={value}: use true or false")));
         }
         "push" => order.is_pushed |= is_true(value),
         "push-by-digest" if is_true(value) => {
@@ -112,6 +118,9 @@ pub fn check(request: &SolveRequest) -> Result<Order, Status> {
             read_attribute(&mut order, key, value)?;
         }
     }
+    // `--load` and `--push` are two outputs with the same names.
+    let mut seen = BTreeSet::new();
+    order.names.retain(|name| seen.insert(name.clone()));
     if order.is_pushed && (order.names.is_empty() || order.output != Output::Image) {
         return Err(Status::failed("a push needs an image with a tag"));
     }
@@ -178,6 +187,7 @@ mod tests {
             check(&request)
         };
         assert!(with("app", "push").unwrap().is_pushed);
+        assert!(read_attribute(&mut Order::default(), "push", "ture").is_err());
         assert!(with("", "push").is_err() && with("app", "push-by-digest").is_err());
         assert!(
             with("app", "rewrite-timestamp").unwrap().warnings[0].contains("rewrite-timestamp")

@@ -56,8 +56,14 @@ const FRONTEND: [&str; 8] = [
 ];
 /// Label without which clients refuse to build for several platforms.
 const SNAPSHOTTER: &str = "org.mobyproject.buildkit.worker.snapshotter";
-/// Clients refuse a daemon without these, although they send no steps of their own.
-const LLB: [&str; 2] = ["source.image", "source.local"];
+/// Clients refuse a daemon without the first two, although they send no steps of their own. The
+/// others allow `--load` beside `--push`, and the limits of space in `buildx prune`.
+const LLB: [&str; 4] = [
+    "source.image",
+    "source.local",
+    "exporter.multiple",
+    "gc.freespacefilter",
+];
 
 type CallBody = UnsyncBoxBody<Bytes, String>;
 
