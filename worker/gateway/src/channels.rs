@@ -142,6 +142,7 @@ async fn open(
             // Clients get the corrected form, so these cannot split a response.
             .allow_obsolete_multiline_headers_in_responses(true)
             .allow_spaces_after_header_name_in_responses(true)
+            .ignore_invalid_headers_in_responses(true)
             .handshake(TokioIo::new(ReadsToEnd(socket)));
         let (sender, driver) = handshake.await.ok()?;
         tokio::spawn(driver.with_upgrades());

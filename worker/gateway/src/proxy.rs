@@ -231,11 +231,20 @@ async fn exchange(
     if switches && !wants_upgrade {
         return Err(NO_RESPONSE);
     }
+    let is_empty = response.status() == StatusCode::NO_CONTENT;
     let fields = response.headers_mut();
     let protocol = switches.then(|| fields.remove(header::UPGRADE)).flatten();
-    if fields.contains_key(header::TRANSFER_ENCODING) {
+    if is_empty || fields.contains_key(header::TRANSFER_ENCODING) {
         // The length does not count then (RFC 9112, 6.3).
         fields.remove(header::CONTENT_LENGTH);
+    } else if let Some(same) = fields
+        .get_all(header::CONTENT_LENGTH)
+        .iter()
+        .nth(1)
+        .cloned()
+    {
+        // Clients of HTTP/2 refuse a repeated one.
+        fields.insert(header::CONTENT_LENGTH, same);
     }
     headers::remove_hop_by_hop(fields);
     switch_to(fields, protocol);
