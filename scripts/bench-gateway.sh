@@ -91,6 +91,60 @@ measure_gateway() {
   end_swarm
 }
 
+# request_time PORT: microseconds for each small request of a single client of HTTP/2.
+request_time() {
+  inside 1 h2load -c 1 -D "$seconds" --connect-to "10.78.0.1:$1" "http://api.example.com:$1/" |
+    awk '/^finished in/ { rate = $4 } /^status codes/ { if ($5 + $7 + $9 == 0 && rate > 0) printf "%d", 1e6 / rate; else exit 1 }'
+}
+
+# hold PORT: starts 50 clients that read a large response slowly, and 50 whose response hardly moves.
+hold() {
+  local path
+  for path in large watch; do
+    for _ in {1..50}; do
+      nsenter --net="/run/netns/$switch-1" -- curl -s --noproxy '*' --http2-prior-knowledge --limit-rate 1k -o /dev/null \
+        --connect-to ::10.78.0.1: "http://api.example.com:$1/$path" &
+      holders+=($!)
+    done
+  done
+  await 0.1 has_clients "$1"
+  sleep 2 # lets their buffers fill
+}
+has_clients() { [ "$(inside 1 ss -Ht state established "dst 10.78.0.1:$1" | wc -l)" -ge 100 ]; }
+
+measure_grpc() {
+  local task proxy alone held holders
+  "$root/scripts/programs"
+  fetch_conda traefik traefik || die "Traefik needs micromamba"
+  have h2load || install_packages nghttp2-client
+  swarm 1 0
+  truncate -s 1G "$base/large"
+  at 1 import "$cache/programs/nginx.tar" web >/dev/null
+  at 1 config create nginx - >/dev/null <<<"daemon off; pid /dev/shm/pid; events {} http { access_log off; keepalive_requests 1000000; send_timeout 1h;
+    $(printf '%s_temp_path /dev/shm; ' client_body proxy fastcgi uwsgi scgi) server { listen 8000 http2; location / { return 200 x; }
+    location /large { alias /large; } location /watch { alias /large; limit_rate 10; } } }"
+  at 1 service create -q --name api --user 33 --config nginx --mount "type=bind,src=$base/large,dst=/large,ro" \
+    --label=wsw.http.{route=api.example.com,port=8000,tls=off,protocol=h2c} --no-resolve-image web /usr/sbin/nginx -e stderr -c /nginx >/dev/null
+  task=$(at 1 inspect --format '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' "$(at 1 ps -q)"):8000
+  echo "{http: {routers: {api: {rule: 'Host(\`api.example.com\`)', service: api}}, services: {api: {loadBalancer: {servers: [{url: 'h2c://$task'}]}}}}}" >"$base/traefik.yml"
+  start_beside Traefik "$cache/traefik/bin/traefik" --entrypoints.web.address=:81 --providers.file.filename="$base/traefik.yml" --global.checknewversion=false
+  for proxy in wsw:80 Traefik:81; do
+    await 0.1 visit 1 "http://api.example.com:${proxy#*:}/"
+    alone='' held=''
+    for _ in $(seq "$runs"); do
+      alone+="$(request_time "${proxy#*:}") " holders=()
+      hold "${proxy#*:}"
+      held+="$(request_time "${proxy#*:}") "
+      kill "${holders[@]}"
+      wait "${holders[@]}" || true
+    done
+    row "µs of a small request on a gRPC route of ${proxy%:*}, beside 100 slow clients : alone" "$(ratio_of "${held% }" "${alone% }")"
+  done
+  stop_peers
+  at 1 swarm leave --force >/dev/null
+  end_swarm
+}
+
 start_pebble() {
   "$root/scripts/setup"
   make_certificate pebble IP:127.0.0.1
