@@ -2,9 +2,11 @@
 
 use crate::harness::gateway::{Kind, for_each_kind};
 use crate::harness::{
-    Authority, Cluster, Node, Root, Setup, free_tcp_port, guest, require, sized, until_value,
+    Authority, Client, Cluster, Node, Root, Setup, free_tcp_port, guest, require, sized,
+    until_value,
 };
 use parking_lot::Mutex;
+use serde_json::Value;
 use std::io::{Read, Write};
 use std::net::{TcpListener, UdpSocket};
 use std::os::unix::net::UnixDatagram;
@@ -76,7 +78,7 @@ impl Received {
 }
 
 /// Creates a service that prints `sleep:0` and so on, one line for each number, and exits.
-fn print(node: &Node, kind: Kind, name: &str, flags: &str, lines: usize) {
+pub fn print(node: &Node, kind: Kind, name: &str, flags: &str, lines: usize) {
     let steps: Vec<String> = (0..lines).map(|at| format!("read:{at}")).collect();
     let program = match kind {
         Kind::Container => vec![
@@ -100,7 +102,7 @@ fn print(node: &Node, kind: Kind, name: &str, flags: &str, lines: usize) {
 }
 
 /// A node with a `/run` of its own, so that the journal's socket is the test's.
-fn node(kind: Kind) -> (Node, tempfile::TempDir) {
+pub fn node(kind: Kind) -> (Node, tempfile::TempDir) {
     let run = tempfile::tempdir().unwrap();
     let script = format!(
         "mkdir -p /run/systemd && mount --bind {} /run/systemd && exec \"$@\"",
@@ -357,5 +359,60 @@ fn fluentd_gets_a_line_again_until_it_acknowledges() {
             };
             until_value("the end of the shipment", unsent, |files| *files == 0);
         }
+    }
+}
+
+/// Answers a push as Loki does: 401 without a tenant, 422 without a stream, 400 for a label's name. The
+/// first valid one exceeds the rate.
+fn loki_status(head: &[String], push: &Value, is_limited: &mut bool) -> u16 {
+    let streams = push["streams"].as_array().cloned().unwrap_or_default();
+    let is_name = |name: &String| {
+        !name.starts_with(|it: char| it.is_ascii_digit())
+            && name
+                .bytes()
+                .all(|it| it.is_ascii_alphanumeric() || it == b'_')
+    };
+    let is_valid = |stream: &Value| {
+        stream["stream"]
+            .as_object()
+            .is_some_and(|it| it.keys().all(is_name))
+    };
+    match () {
+        () if !head.iter().any(|line| line.starts_with("x-scope-orgid:")) => 401,
+        () if streams.is_empty() => 422,
+        () if !streams.iter().all(is_valid) => 400,
+        () if std::mem::take(is_limited) => 429,
+        () => 204,
+    }
+}
+
+#[test]
+fn loki_gets_valid_streams_and_a_refused_push_again() {
+    require!(Root);
+    let node = crate::harness::containers::node_with_image();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let run = format!(
+        "run --log-driver loki --log-opt loki-url=http://{}/loki/api/v1/push --log-opt loki-tenant-id=team \
+         --log-opt labels=1st.tier -l 1st.tier=a -l com.docker.compose.project=shop -l com.docker.compose.service=web eon01/infinite sh -c",
+        listener.local_addr().unwrap()
+    );
+    node.line_with(&run, &[&["echo; echo line"]]).ok();
+    let mut is_limited = true;
+    for expected in [429, 204] {
+        let mut daemon = Client::of(listener.accept().unwrap().0);
+        let head = daemon.head();
+        let push: Value = serde_json::from_str(&daemon.body(&head)).unwrap();
+        let status = loki_status(&head, &push, &mut is_limited);
+        assert_eq!(status, expected, "{push}");
+        daemon.send(&format!(
+            "HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"
+        ));
+        let stream = &push["streams"][0];
+        assert_eq!(stream["values"][0][1], "line");
+        let labels = ["compose_project", "compose_service", "_1st_tier"];
+        assert_eq!(
+            labels.map(|name| &stream["stream"][name]),
+            ["shop", "web", "a"]
+        );
     }
 }

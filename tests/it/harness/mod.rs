@@ -114,14 +114,20 @@ pub fn newer_shim() -> std::path::PathBuf {
 
 /// Docker's plugin for builds, with which the stock `docker build` speaks BuildKit's protocol.
 pub fn buildx() -> std::path::PathBuf {
-    let directory = cache().expect("HOME is set");
-    directory.join("docker-buildx/docker-buildx")
+    plugin("docker-buildx")
 }
 
 /// Docker Compose: the plugin, which also is a program of its own.
 pub fn docker_compose() -> std::path::PathBuf {
-    let directory = cache().expect("HOME is set");
-    directory.join("docker-compose/docker-compose")
+    plugin("docker-compose")
+}
+
+/// Debian's build of a plugin, or that of conda-forge if `WSW_TEST_NEWEST` names it.
+fn plugin(name: &str) -> std::path::PathBuf {
+    match std::env::var("WSW_TEST_NEWEST").is_ok_and(|names| names.contains(name)) {
+        true => conda_program(name),
+        false => cache().expect("HOME is set").join(name).join(name),
+    }
 }
 
 /// Prometheus, with `promtool` in the same directory.
