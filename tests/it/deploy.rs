@@ -370,6 +370,8 @@ secrets: {token: {file: token}}",
         |all| *all == ["two"; 2],
     );
     assert_eq!(outputs("built", "cat /context/pages/index.html"), ["one"]);
+    // The leader removes the earlier version of the files at the same time.
+    node.line("stack rm --detach=false app").ok();
 }
 
 #[test]

@@ -227,9 +227,12 @@ fn orders_survive_an_outage_a_rate_limit_and_a_closed_port() {
     );
     assert!(site.log().contains("the authority answers 503"));
     assert_eq!(authority.orders(), [None]);
+    let gone = json!({"type": "urn:ietf:params:acme:error:unauthorized", "detail": "Account has been deactivated", "status": 403});
+    authority.inject("/order-plz", Fault::Answer(403, "1", gone.to_string()));
     site.line(&format!("route renew {HOST}")).ok();
     // Without port 80 only TLS-ALPN-01 can succeed.
     authority.visitor(&site).wait(URL, 200);
+    assert_eq!(authority.accounts(), 2);
 }
 
 fn certificates_come_from_secrets(kind: Kind) {

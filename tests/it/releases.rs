@@ -439,6 +439,8 @@ fn one_manager_keeps_all_objects(version: Version) {
         || node.log(),
         |log| log.contains("raising the feature level"),
     );
+    let is_warned = node.line("info").err.contains("bypass the firewall");
+    assert_eq!(is_warned, version < Version::V0_3);
     node.line("swarm join-token --rotate worker").ok();
     node.terminate();
     assert_eq!(encodings(&node), version.continued_encodings());

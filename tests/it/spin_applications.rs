@@ -50,6 +50,7 @@ fn components_get_their_own_routes_variables_and_files() {
         "spin-path-info",
     );
     assert!(forged.ends_with("\r\n/header"), "{forged}");
+    assert!(raw(lab, "/.well-known/spin/health", "Host: shop", "").ends_with("\r\n\r\nOK"));
 
     // The manifest asks for all of these, and the service grants none.
     lab.refuses("put", "a b", "AccessDenied");

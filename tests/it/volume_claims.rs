@@ -1,7 +1,8 @@
 //! Claimed volumes: a task runs where its data is, or waits.
 
 use crate::harness::{
-    Cluster, Node, Root, Setup, Workload, guest, require, run_with_input, until, until_value,
+    Cluster, Node, Root, Setup, Workload, guest, guest_path, require, run_with_input, until,
+    until_value,
 };
 
 const STATUS: &str = "{{.Name}} {{.Status}}";
@@ -170,4 +171,17 @@ fn upgrade_claims_the_volumes_of_running_tasks() {
     });
     node.wait_claims(STATUS, "data ready");
     assert_eq!(node.wait_running("db", 1), running);
+}
+
+#[test]
+fn an_unknown_label_of_a_mount_is_accepted_with_a_warning() {
+    let node = Node::swarm();
+    let mount = "--mount src=rows,dst=/data,volume-label=wsw.volume.owner=ada";
+    let tick = guest_path("tick");
+    let created = node.line(&format!("service create -d --name db {mount} {tick}"));
+    assert!(
+        created.err.contains("label wsw.volume.owner is unknown"),
+        "{created}"
+    );
+    node.wait_running("db", 1);
 }

@@ -50,6 +50,9 @@ fn tcp(target: &str) -> Result<String, String> {
 
 fn own(address: &str) -> std::io::Result<String> {
     let listener = TcpListener::bind(address)?;
+    if !address.ends_with(":0") && TcpListener::bind(address).is_ok() {
+        return Err(std::io::Error::other("the address was bound twice"));
+    }
     TcpStream::connect(listener.local_addr()?)?.write_all(b"itself")?;
     std::io::read_to_string(listener.accept()?.0)
 }

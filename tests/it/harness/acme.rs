@@ -159,6 +159,14 @@ impl Pebble {
         self.proxy.faults.lock().len()
     }
 
+    /// Number of accounts that were created.
+    pub fn accounts(&self) -> usize {
+        let seen = self.proxy.seen.lock();
+        seen.iter()
+            .filter(|(path, _)| path == "/sign-me-up")
+            .count()
+    }
+
     /// Pebble's responses to requests for new orders; none for one that a fault has met.
     pub fn orders(&self) -> Vec<Option<String>> {
         let seen = self.proxy.seen.lock();

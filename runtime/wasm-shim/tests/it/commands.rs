@@ -11,6 +11,16 @@ use wsw_api::shim::ExitReport;
 const SIGKILL: u32 = 9;
 const SIGTERM: u32 = 15;
 
+/// Exits with the result of an export of metrics.
+const TELEMETRY: &str = r#"(component
+  (import "wasi:otel/metrics@0.2.0-rc.2" (instance $metrics (export "export" (func (result (result))))))
+  (core func $export (canon lower (func $metrics "export")))
+  (core module $code (import "host" "export" (func $export (result i32))) (func (export "run") (result i32) call $export))
+  (core instance $own (instantiate $code (with "host" (instance (export "export" (func $export))))))
+  (func $run (result (result)) (canon lift (core func $own "run")))
+  (instance $cli (export "run" (func $run)))
+  (export "wasi:cli/run@0.2.0" (instance $cli)))"#;
+
 fn exit_report(code: u32, reason: Option<&str>) -> ExitReport {
     ExitReport {
         code,
@@ -49,6 +59,7 @@ async fn reports_exit_codes_and_reasons() {
         ("nothing", guests::NOTHING.to_owned(), exit_report(0, None)),
         ("exit", guests::EXIT_3.to_owned(), exit_report(3, None)),
         ("ok", guests::command(0), exit_report(0, None)),
+        ("telemetry", TELEMETRY.to_owned(), exit_report(0, None)),
         ("err", guests::command(1), exit_report(1, None)),
         (
             "trap",
