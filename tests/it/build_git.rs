@@ -79,6 +79,7 @@ fn create_repository(directory: &Path) -> String {
              RUN test -e /web/page && test ! -e /web/.git\n"
         );
         std::fs::write(web.join("Dockerfile"), dockerfile).expect("the directory is writable");
+        std::fs::write(web.join("Dockerfile.rego"), "").expect("the directory is writable");
         std::fs::write(web.join("page"), version).expect("the directory is writable");
         git(&site, &["add", "."]);
         git(&site, &["commit", "--quiet", "-m", version]);
@@ -114,7 +115,11 @@ fn builds_use_git_repositories() {
     assert_eq!(version("old"), "one");
     let address = server.url("#main:web");
     let words = ["build", "--progress=plain", "-t", "new", &address];
-    run(&mut node.client(&newest_docker(), &words)).ok();
+    let built = run(&mut node.client(&newest_docker(), &words));
+    assert!(
+        built.err.contains("Dockerfile.rego is not applied"),
+        "{built}"
+    );
     assert_eq!(version("new"), "two");
     let missing = node.wsw(&["build", &server.url("#none")]).failed();
     assert!(missing.contains("no branch or tag"), "{missing}");

@@ -50,12 +50,20 @@ pub fn resolve(request: &SolveRequest) -> Result<BTreeMap<String, String>, Statu
     Ok(options)
 }
 
+/// Returns true for the files of a git repository, in which buildx looks for a policy.
+pub fn is_repository(definition: &Definition) -> bool {
+    source_of(definition).is_some_and(|address| address.starts_with("git://"))
+}
+
 fn image_of(definition: &Definition) -> Option<String> {
+    source_of(definition).filter(|address| address.starts_with(IMAGE))
+}
+
+fn source_of(definition: &Definition) -> Option<String> {
     let [source, _result] = definition.steps.as_slice() else {
         return None;
     };
-    let address = Operation::decode(source.clone()).ok()?.source?.text;
-    address.starts_with(IMAGE).then_some(address)
+    Some(Operation::decode(source.clone()).ok()?.source?.text)
 }
 
 #[cfg(test)]

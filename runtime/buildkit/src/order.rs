@@ -90,6 +90,10 @@ pub fn check(request: &SolveRequest) -> Result<Order, Status> {
     if let Some(cache) = &request.cache {
         order.warnings = check_cache(cache)?;
     }
+    if !request.policy_session.is_empty() {
+        let warning = "the policy is not applied: sources are not checked";
+        order.warnings.push(warning.to_owned());
+    }
     let old = Exporter {
         kind: request.old_exporter.clone(),
         attributes: request.old_exporter_attributes.clone(),

@@ -56,13 +56,23 @@ const FRONTEND: [&str; 8] = [
 ];
 /// Label without which clients refuse to build for several platforms.
 const SNAPSHOTTER: &str = "org.mobyproject.buildkit.worker.snapshotter";
-/// Clients refuse a daemon without the first two, although they send no steps of their own. The
-/// others allow `--load` beside `--push`, and the limits of space in `buildx prune`.
-const LLB: [&str; 4] = [
+/// Capabilities that clients look for, although they build no steps of their own.
+const LLB: [&str; 12] = [
     "source.image",
     "source.local",
+    // `--load` beside `--push`.
     "exporter.multiple",
+    // The limits of space in `buildx prune`.
     "gc.freespacefilter",
+    // The search for a policy in a git repository.
+    "constraints",
+    "meta.description",
+    "platform",
+    "source.git",
+    "source.git.checksum",
+    "source.git.fullurl",
+    "source.git.httpauth",
+    "source.git.keepgitdir",
 ];
 
 type CallBody = UnsyncBoxBody<Bytes, String>;
@@ -281,6 +291,17 @@ impl State {
         body: CallBody,
     ) -> Result<gateway::SolveResponse, Status> {
         let request: gateway::SolveRequest = read(body).await?;
+        if request
+            .definition
+            .as_ref()
+            .is_some_and(inputs::is_repository)
+        {
+            // buildx builds on after these words. If the repository has a policy, the build warns of it.
+            return Err(Status::new(
+                Code::NOT_FOUND,
+                "not found: wsw reads no policies",
+            ));
+        }
         let (id, build) = self.find(headers).await?;
         let result = tokio::select! {
             biased;

@@ -5,7 +5,7 @@
 //! Invariant: only what `.dockerignore` leaves of a client's directory is transferred.
 
 use crate::client::SessionClient;
-use crate::display::{Display, Line};
+use crate::display::{Display, Line, of_warning};
 use crate::grpc::{Channel, Status};
 use crate::options::{Context, Request};
 use crate::transfer::{Limits, Selection, TransferSummary, fetch, unpack};
@@ -75,6 +75,17 @@ impl Loader<'_> {
             _ => self.dockerfile(&line).await,
         };
         let definition = end(line, read).await?;
+        let policy = format!("{name}.rego");
+        if matches!(self.request.context, Context::Repository(_))
+            && complete
+                .as_ref()
+                .is_some_and(|it| it.join(&policy).symlink_metadata().is_ok())
+        {
+            let warning = format!("the policy {policy} is not applied");
+            self.display
+                .show(of_warning(&self.display.digest(&text), &warning))
+                .await;
+        }
         let context = match complete {
             Some(context) => context,
             None => self.main_context(source, definition.ignore).await?,

@@ -62,6 +62,9 @@ pub struct SolveRequest {
     pub frontend_inputs: BTreeMap<String, Definition>,
     #[prost(message, optional, tag = "12")]
     pub source_policy: Option<Empty>,
+    /// Session in which the client judges sources by a `Dockerfile.rego`.
+    #[prost(string, tag = "15")]
+    pub policy_session: String,
     #[prost(message, repeated, tag = "13")]
     pub exporters: Vec<Exporter>,
 }
