@@ -125,7 +125,8 @@ async fn forgotten(oci: &Arc<Containers>, kept: &BTreeSet<TaskId>) {
     let root = oci.tools.states();
     for entry in std::fs::read_dir(&root).into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
-        if kept.iter().any(|task| task.to_string() == name) {
+        // crun keeps files of its own in hidden directories.
+        if name.starts_with('.') || kept.iter().any(|task| task.to_string() == name) {
             continue;
         }
         let mut command = Command::new(&oci.tools.oci_runtime.program);

@@ -182,6 +182,9 @@ pub fn contained(data_root: &Path) -> Vec<i32> {
         .collect()
 }
 
+/// Directories that newer versions of crun keep beside the states of containers.
+const CRUNS_OWN: [&str; 2] = [".cache", ".empty-directory"];
+
 /// Traces of a node's containers on the machine: processes, mounts, interfaces, cgroups and
 /// runc's state. Empty after a complete cleanup.
 pub fn traces(data_root: &Path, exec_root: &Path) -> Vec<String> {
@@ -215,6 +218,7 @@ pub fn traces(data_root: &Path, exec_root: &Path) -> Vec<String> {
                 .into_iter()
                 .flatten()
                 .flatten()
+                .filter(|entry| !CRUNS_OWN.iter().any(|name| entry.file_name() == *name))
                 .map(|entry| format!("{}", entry.path().display())),
         );
     }
