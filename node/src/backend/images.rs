@@ -1,10 +1,10 @@
 //! Images of this node, and registries, for the Engine API.
 //!
-//! Owns: the conversion between the crates' types, events of images, and the set of images in use.
+//! Owns: the conversion between the crates' types and the set of images in use.
 
 use super::DaemonBackend;
 use crate::host;
-use crate::node::Node;
+use crate::node::image_events::send_event;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
@@ -147,24 +147,6 @@ fn users(all: impl Iterator<Item = (String, TaskId, bool)>) -> BTreeMap<String, 
         }
     }
     users
-}
-
-/// Sends an event of an image; `tag` is the name that it was given.
-pub(crate) fn send_event(node: &Node, action: Action, id: &str, tag: Option<&str>) {
-    let labels = node
-        .runtime
-        .images()
-        .resolve(id)
-        .map(|image| image.labels)
-        .unwrap_or_default();
-    // An error means that nobody subscribes.
-    let _ = node.local_events.send(wsw_dockerapi::image_event(
-        host::now(),
-        action,
-        id,
-        tag,
-        labels,
-    ));
 }
 
 fn platform(text: Option<&str>) -> Result<Option<Platform>> {

@@ -7,8 +7,8 @@
 
 use super::DaemonBackend;
 use super::image_config::{self, Config};
-use super::images::send_event;
 use crate::host;
+use crate::node::image_events::send_event;
 use futures_util::StreamExt;
 use serde_json::{Value, json};
 use time::OffsetDateTime;

@@ -17,8 +17,6 @@ mod plugins;
 mod standalone;
 mod volumes;
 
-pub(crate) use images::send_event as send_image_event;
-
 use crate::host;
 use crate::metrics;
 use crate::node::Node;

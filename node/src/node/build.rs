@@ -168,14 +168,9 @@ impl BuildHost {
     }
 
     fn send_event(&self, action: Action, digest: &str, name: Option<&str>) {
-        let Some(node) = self.node.upgrade() else {
-            return;
-        };
-        let labels = self.runtime.images().resolve(digest);
-        let labels = labels.map(|image| image.labels).unwrap_or_default();
-        let event = wsw_dockerapi::image_event(host::now(), action, digest, name, labels);
-        // An error means that nobody subscribes.
-        let _ = node.local_events.send(event);
+        if let Some(node) = self.node.upgrade() {
+            super::image_events::send_event(&node, action, digest, name);
+        }
     }
 }
 

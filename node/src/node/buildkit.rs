@@ -60,7 +60,7 @@ impl StoredImages for NodeImages {
             .images()
             .push(name, auth.as_ref(), &Default::default())
             .await?;
-        crate::backend::send_image_event(&node, Action::Push, name, None);
+        super::image_events::send_event(&node, Action::Push, name, None);
         Ok(())
     }
 

@@ -16,6 +16,7 @@ pub(crate) mod checks;
 mod clock_watch;
 mod endpoints;
 mod force_new_cluster;
+pub(crate) mod image_events;
 mod keyvalue;
 mod leave;
 pub(crate) mod local_networks;
