@@ -89,10 +89,17 @@ fn read_only_binds_of_the_root_hold_no_mounts_of_other_tasks() {
 
     let late = "mount -t tmpfs t /mnt/late && echo late >/mnt/late/f";
     run(Command::new("nsenter").args(["-m", "-t", &node.pid().to_string(), "sh", "-c", late])).ok();
+    let runtime =
+        std::fs::read_to_string(node.directory().join("e/oci/runtime.json")).unwrap_or_default();
     for (name, seen) in [("one", "below"), ("other", "below"), ("two", "belowlate\n")] {
-        let script = "cat /host/mnt/f /host/mnt/late/f; echo >/host/mnt/f";
+        let script = "cat /host/mnt/f /host/mnt/late/f; true >>/host/mnt/f";
         let done = node.wsw(&["exec", &container_of(&node, name), "sh", "-c", script]);
-        assert!(done.out == seen && done.err.contains("Read-only"), "{done}");
+        // The manual names this exception.
+        let is_writable = name == "two" && runtime.contains(r#""refuses_rro":true"#);
+        assert!(
+            done.out == seen && done.err.contains("Read-only") != is_writable,
+            "{done}"
+        );
     }
     let read = steps(&node, "reader", &["--mount", root], &["read:/host/mnt/f"]);
     assert!(read[0].contains("below"), "{read:?}");

@@ -26,12 +26,12 @@ pub(super) async fn find_tools(
         .map_err(|error| error.to_string())??;
     files::directory(directory, 0o700).map_err(|error| error.to_string())?;
     let cgroups = format!("/wsw/{id}/oci");
-    let request = |program: &Path, with_rro| runtime_probe::ProbeRequest {
+    let request = |program: &Path, with_rro: bool| runtime_probe::ProbeRequest {
         directory: directory.join("probe"),
         program: program.to_owned(),
         path: path.clone(),
         cgroup: format!("{cgroups}/probe"),
-        with_rro,
+        with_rro: with_rro && crate::kernel::has_recursive_read_only(),
     };
     let data_root = config.data_root.clone();
     let wrapper = files::blocking(move || runtime_select::crun_wrapper(&data_root))

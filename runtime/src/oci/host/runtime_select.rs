@@ -140,8 +140,13 @@ pub(crate) async fn choose(
         match result {
             Ok(took) => {
                 tracing::debug!(program = %program.display(), ?took, "container runtime probed");
-                best = Some((*name, program, refuses_rro));
-                break;
+                // With `rro` read-only mounts are safer, so the next one may still be better.
+                if best.is_none() || !refuses_rro {
+                    best = Some((*name, program, refuses_rro));
+                }
+                if !refuses_rro {
+                    break;
+                }
             }
             Err(ProbeError::Slow) => {
                 tracing::warn!(program = %program.display(), "container runtime is too slow to be probed");
@@ -239,6 +244,8 @@ mod tests {
         );
         assert!(!chosen.refuses_rro && !dir.path().join("probe").exists());
         program(&path, "crun", "! grep -q '\"rro\"' config.json");
+        assert_eq!(choose().await.unwrap().name, "runc");
+        program(&path, "runc", "false");
         let chosen = choose().await.unwrap();
         assert!(chosen.name == "crun" && chosen.refuses_rro);
     }
