@@ -7,7 +7,7 @@ use std::sync::Arc;
 use wsw_api::control::Write;
 use wsw_api::entry::Change;
 use wsw_api::release::{Failure, Part, Release, State, Step};
-use wsw_api::spec::ServiceMode;
+use wsw_api::spec::{ServiceMode, Swap};
 use wsw_api::{TaskId, Time};
 use wsw_planner::Encoding;
 use wsw_planner::store::Snapshot;
@@ -84,10 +84,17 @@ pub fn all() -> Vec<Form> {
         Write::CancelRelease { stack: stack() },
         Write::PruneReleases { stack: stack() },
     ];
+    // Added by level 12.
+    let mut swapping = service(ServiceMode::Global);
+    swapping.task.resources.swap = Swap {
+        bytes: Some(-1),
+        swappiness: Some(10),
+    };
     let stored = How::Stored(Encoding::Numbered);
     vec![
         form(stored, "releases.changes", &changes),
         form(stored, "releases.snapshot", &snapshot),
+        form(stored, "releases.swap", &swapping),
         form(How::Named, "releases.writes", &writes),
     ]
 }
