@@ -3,19 +3,22 @@
 //! Owns: the shapes. `planner::control` turns a write into guards and changes on a copy of the
 //! applied state. The manager assigns a request id, so that a retry gets the recorded answer.
 
+use crate::alert::Alert;
 use crate::entry::Outcome;
 use crate::gateway::certificate::Certificate;
-use crate::id::{NetworkId, NodeId, PayloadId, RequestId, ServiceId, TaskId};
+use crate::id::{JobId, NetworkId, NodeId, PayloadId, RequestId, ServiceId, TaskId};
 use crate::keyvalue::{Batch, Key, Value};
 use crate::network::NetworkSpec;
 use crate::overlay::{ContainerRequest, WantedAttachment};
 use crate::payload::{PayloadData, PayloadKind, PayloadSpec};
+use crate::problem::Subject;
 use crate::registry::{AuthFrom, RegistryAuth};
 use crate::release::{Part, Release};
 use crate::spec::{Availability, ClusterSpec, NodeRole, NodeSpec, ServiceSpec};
+use crate::time::Nanos;
 use crate::trust::RootChange;
 use crate::unlock::UnlockKey;
-use crate::volume::Repository;
+use crate::volume::{BackupProgress, Repository};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -198,6 +201,22 @@ pub enum Write {
     /// Removes the history of a stack, except the release that it runs.
     PruneReleases {
         stack: String,
+    },
+    /// Stores what the leader has decided about alerts, and has delivered.
+    SetAlerts(Vec<(Subject, Option<Arc<Alert>>)>),
+    /// Holds back the messages about an object, or with an empty name all, for this long from now on.
+    MuteAlerts {
+        name: String,
+        period: Nanos,
+    },
+    /// Begins a backup of the swarm's state and images, or a check of its repository.
+    BackUpSwarm {
+        is_check: bool,
+    },
+    /// Ends one of these.
+    EndSwarmBackup {
+        id: JobId,
+        result: BackupProgress,
     },
 }
 

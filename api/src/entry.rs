@@ -5,6 +5,7 @@
 //! Invariants: a refused entry changes nothing; ids and times are part of the entry; at most
 //! [`MAX_ENTRY_BYTES`] encoded.
 
+use crate::alert::Alert;
 use crate::automation::Scale;
 use crate::error::Error;
 use crate::gateway::certificate::Certificate;
@@ -15,12 +16,13 @@ use crate::network::{Allocation, Network, NetworkAddress};
 use crate::object::{Cluster, Node, NodeDescription, NodeStatus, Service, Template, UpdateStatus};
 use crate::overlay::ContainerAttachment;
 use crate::payload::{Payload, PayloadData, PayloadKind};
+use crate::problem::Subject;
 use crate::registry::ServiceAuth;
 use crate::release::{Part, Release, Step};
 use crate::spec::Annotations;
 use crate::task::{DesiredState, TaskStatus};
 use crate::time::Time;
-use crate::volume::{StrayCopy, VolumeClaim, VolumeReport};
+use crate::volume::{StrayCopy, SwarmBackups, VolumeClaim, VolumeReport};
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -234,6 +236,11 @@ pub enum Change {
         stack: String,
         number: u64,
     },
+    /// Sets or removes alerts.
+    SetAlerts(Vec<(Subject, Option<Arc<Alert>>)>),
+    /// Sets or removes the ends of mutes, by the name of what they mute.
+    SetMutes(Vec<(String, Option<Time>)>),
+    SetSwarmBackups(Option<Arc<SwarmBackups>>),
 }
 
 /// New tasks of one service and template, as columns.

@@ -91,6 +91,8 @@ pub enum Action {
     Backup,
     Enable,
     Disable,
+    /// A move or restore of a volume has begun, has succeeded or has failed.
+    Move,
 }
 
 /// One event of a task on this node.

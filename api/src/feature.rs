@@ -102,6 +102,10 @@ pub enum Feature {
     Checksums,
     /// `ResourceRequirements::swap`.
     Swap,
+    /// Alerts and their mutes.
+    Alerts,
+    /// Backups of the whole swarm to one repository.
+    SwarmBackups,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -124,7 +128,12 @@ impl Feature {
             Self::Gateway => 9,
             Self::Releases | Self::ServiceOptions | Self::PeerApi => 10,
             Self::PackedRows => 11,
-            Self::KeptData | Self::StrayCopies | Self::Checksums | Self::Swap => 12,
+            Self::KeptData
+            | Self::StrayCopies
+            | Self::Checksums
+            | Self::Swap
+            | Self::Alerts
+            | Self::SwarmBackups => 12,
             Self::Test => 1_000,
         }
     }

@@ -11,6 +11,8 @@ use std::collections::BTreeMap;
 
 /// Prefix of the labels of volumes.
 pub(crate) const VOLUME_PREFIX: &str = "wsw.volume.";
+/// Label of a service or node: `off`, or the time after which its problems are alerts.
+pub const ALERT: &str = "wsw.alert";
 pub const ALLOW_OUTBOUND: &str = "wsw.wasm.allow-outbound";
 pub const LOOPBACK: &str = "wsw.wasm.loopback";
 pub const MAX_INSTANCES: &str = "wsw.wasm.max-instances";
@@ -147,6 +149,7 @@ pub fn parse(labels: &BTreeMap<String, String>) -> Result<WasmLabels> {
 pub fn is_of_service(name: &str) -> bool {
     automation::LABELS.contains(&name)
         || [crate::offline::OFFLINE, crate::offline::OFFLINE_SECRETS].contains(&name)
+        || name == ALERT
         || name.starts_with(VOLUME_PREFIX)
         || name.starts_with(crate::gateway::labels::PREFIX)
         || crate::service_labels::is_known(name)

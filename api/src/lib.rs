@@ -8,6 +8,7 @@
 //! Never: decides anything (crate `planner`), knows a Docker spelling (crate `dockerapi`) or a file
 //! path on disk.
 
+pub mod alert;
 pub mod api_socket;
 pub mod application;
 pub mod architecture;
@@ -50,6 +51,7 @@ pub mod payload;
 pub mod peer_api;
 pub mod placeholders;
 pub mod plugin;
+pub mod problem;
 pub mod ranges;
 pub mod reference;
 pub mod registry;
@@ -59,6 +61,7 @@ pub mod runtime;
 pub mod sandbox;
 pub mod service_labels;
 pub mod session;
+mod settings_file;
 pub mod shim;
 pub mod signal;
 pub mod spec;

@@ -11,6 +11,8 @@ use crate::time::{MILLISECOND, Nanos, Time};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// Beginning of the note in the status of a task that its node has started again.
+pub const RESTARTED: &str = "restarted offline";
 /// Label of a service, or of the swarm for all services without one.
 pub const OFFLINE: &str = "wsw.offline";
 /// Label of a service that lets its nodes store its secrets.
@@ -139,8 +141,8 @@ impl Restarts {
     pub fn note(&self) -> String {
         match self.count {
             0 => String::new(),
-            1 => format!("restarted offline after {}", self.last),
-            count => format!("restarted offline {count} times, last after {}", self.last),
+            1 => format!("{RESTARTED} after {}", self.last),
+            count => format!("{RESTARTED} {count} times, last after {}", self.last),
         }
     }
 }

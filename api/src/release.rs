@@ -22,6 +22,9 @@ pub const MAX_RELEASE_SERVICES: usize = 1_000;
 /// Time without progress after which a release fails, unless its user sets another one.
 pub const DEFAULT_TIMEOUT: Nanos = 600 * SECOND;
 
+/// [`Failure::message`] of a release that a user has ended.
+pub const CANCELLED: &str = "cancelled by a user";
+
 /// One release of a stack, without its services.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Release {
@@ -41,6 +44,19 @@ pub struct Release {
     /// Earlier release whose services this one brings back. It runs no job.
     pub restores: Option<u64>,
     pub failure: Option<Failure>,
+}
+
+impl Release {
+    /// True if it has ended without success, and no user has asked for that.
+    pub fn has_failed(&self) -> bool {
+        match self.state {
+            State::RolledBack => self
+                .failure
+                .as_ref()
+                .is_none_or(|it| it.message != CANCELLED),
+            state => state == State::Paused,
+        }
+    }
 }
 
 /// State of a release.

@@ -15,6 +15,9 @@ pub type Nanos = u64;
 
 /// One second in nanoseconds.
 pub const SECOND: Nanos = 1_000_000_000;
+pub const MINUTE: Nanos = 60 * SECOND;
+pub const HOUR: Nanos = 60 * MINUTE;
+pub const DAY: Nanos = 24 * HOUR;
 /// One millisecond in nanoseconds.
 pub const MILLISECOND: Nanos = 1_000_000;
 

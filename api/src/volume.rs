@@ -10,7 +10,10 @@ pub mod data;
 mod moving;
 pub mod settings;
 
-pub use backup::{Backup, BackupProgress, Backups, Repository, Snapshot, credentials};
+pub use backup::{
+    Backup, BackupProgress, Backups, CANCELLED, Repository, STATE_REPOSITORY, Snapshot,
+    SwarmBackups, credentials, is_credential,
+};
 pub use claim::{
     ClaimState, CopyId, CopyState, MAX_CLAIMS, MAX_REPORTS, VolumeClaim, VolumeReport,
 };

@@ -60,6 +60,8 @@ whole! {
     }
     /// Item of `GET /wsw/stacks/{name}/releases`.
     ReleaseSummary {
+        stack: String = "Stack",
+        since: String = "Since",
         number: u64 = "Number",
         state: String = "State",
         created_at: String = "CreatedAt",

@@ -33,15 +33,20 @@ whole! {
         move_error: String = "MoveError",
         backup: VolumeBackup = "Backup",
         is_stray: bool = "Stray",
+        is_lost: bool = "Lost",
     }
-    /// Backups of a claimed volume. The bytes are those of a backup in progress.
+    /// Backups of a claimed volume. The bytes are those of a backup in progress. `Plan` is `scheduled`,
+    /// `manual`, `off`, or empty without a repository.
     VolumeBackup {
         sent: Option<u64> = "SentBytes",
         last: Option<VolumeSnapshot> = "Last",
         error: String = "Error",
         warning: String = "Warning",
         is_overdue: bool = "Overdue",
+        plan: String = "Plan",
     }
+    /// Response of `GET /wsw/swarm/backups`: those of the state, and the checks of the repository.
+    SwarmBackups { to: String = "To", saves: VolumeBackup = "Backup", checks: VolumeBackup = "Check" }
     /// Element of the response of `GET /wsw/volumes/{name}/snapshots`.
     VolumeSnapshot { id: String = "ID", created_at: String = "CreatedAt" }
     /// Move in progress, or the restore of a snapshot. The phase is `copying`, `stopping` or `finishing`.

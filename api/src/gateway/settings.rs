@@ -1,9 +1,10 @@
 //! Settings of all gateways: the config [`CONFIG`], a YAML mapping of names to values or lists.
 
 use crate::error::{Error, Result};
+use crate::settings_file::entries;
+pub(super) use crate::settings_file::list;
 use crate::shim::Ranges;
 use crate::subnet::Subnet;
-use saphyr_parser::{Event, Parser};
 use serde::{Deserialize, Serialize};
 
 /// Name of the config.
@@ -87,11 +88,8 @@ impl Settings {
     /// Reads the content of the config.
     pub fn parse(content: &[u8]) -> Result<Self> {
         let read = || {
-            let text = std::str::from_utf8(content).ok();
-            let text = text.filter(|it| !it.contains('\0'));
-            let text = text.ok_or("it is not UTF-8 text")?;
             let mut settings = Self::default();
-            for (name, value) in entries(text.trim_start_matches('\u{feff}'))? {
+            for (name, value) in entries(content, 1)? {
                 let set = settings.set(&name, value.trim());
                 set.map_err(|why| format!("{name}: {why}"))?;
             }
@@ -156,50 +154,6 @@ impl Settings {
         }
         Ok(())
     }
-}
-
-/// Splits a list at its commas.
-pub(super) fn list(text: &str) -> Vec<String> {
-    let items = text.split(',').map(str::trim).filter(|it| !it.is_empty());
-    items.map(str::to_owned).collect()
-}
-
-/// Returns the names and values of a mapping. The items of a list are joined by commas.
-fn entries(text: &str) -> Result<Vec<(String, String)>, String> {
-    let mut entries: Vec<(String, String)> = Vec::new();
-    let (mut mappings, mut awaits_value, mut is_in_list) = (0, false, false);
-    for event in Parser::new_from_str(text) {
-        let (event, span) = event.map_err(|error| error.to_string())?;
-        let line = span.start.line();
-        match event {
-            Event::MappingStart(..) if mappings == 0 => mappings += 1,
-            Event::SequenceStart(..) if awaits_value && !is_in_list => is_in_list = true,
-            Event::SequenceEnd => (awaits_value, is_in_list) = (false, false),
-            Event::Scalar(item, ..) if awaits_value => {
-                if let Some((_, value)) = entries.last_mut() {
-                    value.extend((!value.is_empty()).then_some(','));
-                    value.push_str(&item);
-                }
-                awaits_value = is_in_list;
-            }
-            Event::Scalar(name, ..) if mappings > 0 => {
-                if entries.iter().any(|(known, _)| *known == name) {
-                    return Err(format!("{name}: it is set twice"));
-                }
-                entries.push((name.into_owned(), String::new()));
-                awaits_value = true;
-            }
-            Event::Scalar(text, ..) if text.is_empty() || text == "~" => {}
-            Event::Scalar(..)
-            | Event::Alias(_)
-            | Event::MappingStart(..)
-            | Event::SequenceStart(..) => {
-                return Err(format!("line {line}: write each setting as NAME: VALUE"));
-            }
-            _ => {}
-        }
-    }
-    Ok(entries)
 }
 
 #[cfg(test)]

@@ -12,6 +12,10 @@ use std::collections::BTreeMap;
 /// Variables of a secret, by their prefixes. Others of restic would run commands or read files.
 const VARIABLES: [&str; 3] = ["AWS_", "RESTIC_REST_USERNAME", "RESTIC_REST_PASSWORD"];
 const PASSWORD: &str = "RESTIC_PASSWORD";
+/// Name of the repository with the swarm's state. That of a volume begins with a letter or digit.
+pub const STATE_REPOSITORY: &str = "_swarm";
+/// Reason of work that a user has ended.
+pub const CANCELLED: &str = "it was cancelled";
 
 /// Repository of restic with the snapshots of one volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +48,17 @@ pub struct Backups {
     /// Reason why old snapshots were not removed after the last one.
     pub warning: Option<String>,
     pub is_overdue: bool,
+}
+
+/// Backups of the swarm's state and images.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SwarmBackups {
+    pub repository: Repository,
+    pub saves: Backups,
+    /// Runs that read the last snapshots back.
+    pub checks: Backups,
+    /// A user has asked for the backup in progress.
+    pub is_requested: bool,
 }
 
 /// Backup in progress.
@@ -87,7 +102,7 @@ impl Backups {
     }
 
     /// Applies a report about the backup with this id, if that is the running one.
-    pub(super) fn apply(&mut self, id: JobId, progress: &BackupProgress) {
+    pub fn apply(&mut self, id: JobId, progress: &BackupProgress) {
         let Some(mut running) = self.running.take_if(|running| running.id == id) else {
             return;
         };
@@ -111,6 +126,11 @@ impl Backups {
     }
 }
 
+/// True for the name of a variable that [`credentials`] can have.
+pub fn is_credential(name: &str) -> bool {
+    name == PASSWORD || VARIABLES.iter().any(|known| name.starts_with(known))
+}
+
 /// Reads the secret of a repository as environment variables of restic. It has lines `NAME=VALUE`, or
 /// the password alone. No error quotes it.
 pub fn credentials(secret: &[u8]) -> Result<BTreeMap<String, String>, String> {
@@ -127,9 +147,7 @@ pub fn credentials(secret: &[u8]) -> Result<BTreeMap<String, String>, String> {
             continue;
         }
         let line = line.strip_prefix("export ").unwrap_or(line);
-        let is_known =
-            |name: &str| name == PASSWORD || VARIABLES.iter().any(|known| name.starts_with(known));
-        let pair = line.split_once('=').filter(|(name, _)| is_known(name));
+        let pair = line.split_once('=').filter(|(name, _)| is_credential(name));
         let (name, value) = pair.ok_or_else(|| {
             format!(
                 "line {number} is not NAME=VALUE with one of the names {PASSWORD}, RESTIC_REST_USERNAME, RESTIC_REST_PASSWORD and AWS_…"

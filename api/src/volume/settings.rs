@@ -16,7 +16,7 @@ pub const SCOPE: &str = "wsw.volume.scope";
 /// `manual` (the default); `drain` moves the volume when its home is drained.
 pub const MOVE: &str = "wsw.volume.move";
 
-/// Schedule of backups, as a cron expression.
+/// Schedule of backups as a cron expression, or [`OFF`].
 pub const BACKUP: &str = "wsw.volume.backup";
 /// Time zone of the schedule; UTC by default.
 pub const BACKUP_ZONE: &str = "wsw.volume.backup.zone";
@@ -30,6 +30,11 @@ pub const BACKUP_KEEP: &str = "wsw.volume.backup.keep";
 pub const BACKUP_BEFORE: &str = "wsw.volume.backup.before";
 /// Longest pause of the tasks.
 pub const BACKUP_PAUSE: &str = "wsw.volume.backup.pause";
+
+/// Label of the swarm: the schedule by which its repository is read back, or [`OFF`].
+pub const BACKUP_CHECK: &str = "wsw.backup.check";
+/// A volume with this schedule does not follow the swarm's. A swarm with it follows none at all.
+pub const OFF: &str = "off";
 
 const LABELS: [&str; 9] = [
     SCOPE,
@@ -84,18 +89,13 @@ pub fn check(labels: &Labels) -> Result<()> {
                     "{value:?} is not valid; use {default} or {other}"
                 )));
             }
+            (BACKUP, _) if value == OFF => {}
             (BACKUP | BACKUP_ZONE, _) => {
                 let parsed = match name.as_str() {
                     BACKUP => Schedule::parse(value, None),
                     _ => Schedule::parse("@daily", Some(value)),
                 };
-                // The error begins with the label of jobs.
-                parsed.map_err(|error| {
-                    bad(error
-                        .message
-                        .split_once(": ")
-                        .map_or(&error.message, |(_, why)| why))
-                })?;
+                parsed.map_err(|error| bad(why(&error)))?;
             }
             (BACKUP_TO, _) => check_destination(value).map_err(bad)?,
             (BACKUP_KEEP, _) if keep(value).is_none() => {
@@ -169,6 +169,10 @@ pub struct BackupSettings<'a> {
     pub keep: Vec<String>,
     pub before: Option<&'a str>,
     pub pause: Nanos,
+    /// The schedule is [`OFF`].
+    pub is_off: bool,
+    /// Repository and secret are the swarm's.
+    pub is_shared: bool,
 }
 
 impl<'a> BackupSettings<'a> {
@@ -183,8 +187,47 @@ impl<'a> BackupSettings<'a> {
             keep: get(BACKUP_KEEP).and_then(keep).unwrap_or_default(),
             before: get(BACKUP_BEFORE).filter(|command| !command.is_empty()),
             pause: (get(BACKUP_PAUSE).and_then(|value| pause(value).ok())).unwrap_or(DEFAULT_PAUSE),
+            is_off: get(BACKUP) == Some(OFF),
+            is_shared: false,
         }
     }
+
+    /// Takes the swarm's repository, unless there is an own one. That keeps its own rule for old
+    /// snapshots, too: the swarm's would remove what a user meant to keep.
+    #[must_use]
+    pub fn or_repository_of(mut self, swarm: &Self) -> Self {
+        if self.to.is_none() && swarm.to.is_some() {
+            (self.to, self.secret, self.is_shared) = (swarm.to, swarm.secret, true);
+            if self.keep.is_empty() {
+                self.keep.clone_from(&swarm.keep);
+            }
+        }
+        self
+    }
+
+    /// Takes what is not set from the swarm's settings.
+    #[must_use]
+    pub fn within(mut self, swarm: &Self) -> Self {
+        if swarm.is_off {
+            self.schedule = None;
+        } else if self.schedule.is_none() && !self.is_off && swarm.to.is_some() {
+            self.schedule.clone_from(&swarm.schedule);
+        }
+        self.or_repository_of(swarm)
+    }
+}
+
+/// Reads the schedule of [`BACKUP_CHECK`] from the labels of a swarm.
+pub fn check_schedule(labels: &Labels) -> Result<Option<Schedule>> {
+    let zone = labels.get(BACKUP_ZONE).map(String::as_str);
+    let cron = labels.get(BACKUP_CHECK).filter(|cron| *cron != OFF);
+    let parsed = cron.map(|cron| Schedule::parse(cron, zone)).transpose();
+    parsed.map_err(|error| Error::invalid(format!("label {BACKUP_CHECK}: {}", why(&error))))
+}
+
+/// The error of a schedule, without the label of jobs at its beginning.
+fn why(error: &Error) -> &str {
+    (error.message.split_once(": ")).map_or(&error.message, |(_, why)| why)
 }
 
 /// True for the scope `node`. `places` are the labels of a volume and its surroundings, the most

@@ -1,7 +1,12 @@
 //! HTTP clients that choose their proxy as Go, and so Docker, does.
 
+use crate::Verifier;
+use reqwest::header::{HeaderMap, RETRY_AFTER};
 use reqwest::{Client, ClientBuilder, NoProxy, Proxy};
+use rustls::ClientConfig;
+use rustls::pki_types::{CertificateDer, pem::PemObject};
 use std::sync::OnceLock;
+use std::time::Duration;
 
 /// Hosts that no proxy could reach on this machine. It would only learn their passwords.
 const LOOPBACK: &str = "localhost,127.0.0.0/8,::1";
@@ -106,6 +111,36 @@ pub fn http_client() -> reqwest::Result<ClientBuilder> {
         builder = builder.proxy(proxy?.no_proxy(direct.clone()));
     }
     Ok(builder)
+}
+
+/// Returns the configuration of a client that trusts the roots of the machine, and those in `ca`. Blocking.
+pub fn machine_client(ca: &str) -> Result<ClientConfig, rustls::Error> {
+    let mut verifier = Verifier::default();
+    for root in rustls_native_certs::load_native_certs().certs {
+        // Some systems have roots that rustls cannot use.
+        let _ = verifier.trust(root);
+    }
+    for root in CertificateDer::pem_slice_iter(ca.as_bytes()) {
+        verifier.trust(root.map_err(|error| rustls::Error::General(error.to_string()))?)?;
+    }
+    crate::client(verifier, None)
+}
+
+/// Reads the header `Retry-After`: a number of seconds, or a date.
+#[allow(clippy::disallowed_methods)] // The date is relative to the clock.
+pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+    let text = headers.get(RETRY_AFTER)?.to_str().ok()?;
+    match text.parse() {
+        Ok(seconds) => Some(Duration::from_secs(seconds)),
+        // A date in the future is an error that has the time until then.
+        Err(_) => Some(
+            httpdate::parse_http_date(text)
+                .ok()?
+                .elapsed()
+                .err()?
+                .duration(),
+        ),
+    }
 }
 
 #[cfg(test)]

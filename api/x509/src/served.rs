@@ -20,6 +20,12 @@ pub struct Served {
 }
 
 impl Served {
+    /// Returns the names, and the beginning and end of the validity, of what [`Self::read`] accepts.
+    pub fn describe(pem: &[u8]) -> Option<(Vec<String>, u64, u64)> {
+        let read = Self::read(pem).ok()?;
+        Some((read.names, read.not_before, read.not_after))
+    }
+
     /// Reads a chain and a key in any order, or says what is wrong.
     pub fn read(pem: &[u8]) -> Result<Self, &'static str> {
         // Files that were concatenated may each have a byte order mark, and lack their last newline.
