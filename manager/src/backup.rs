@@ -27,7 +27,8 @@ use wsw_api::object::ManagerStatus;
 use wsw_api::spec::NodeRole;
 use wsw_api::unlock::UnlockKey;
 use wsw_api::{Error, Result};
-use wsw_planner::{Store, restore};
+use wsw_planner::Store;
+use wsw_planner::restore::{self, Recovery};
 
 /// Name of the snapshot in the archive.
 const STATE: &str = "state.snapshot";
@@ -83,7 +84,9 @@ fn unpack(archive: &[u8], to: &Path) -> io::Result<()> {
 /// Contents of a backup.
 pub struct Backup {
     pub identity: Identity,
-    store: Store,
+    pub store: Store,
+    /// Set for one from the swarm's repository.
+    pub recovery: Option<Recovery>,
 }
 
 impl Backup {
@@ -113,27 +116,37 @@ impl Backup {
         unpack(archive, scratch)?;
         let state = scratch.join(STATE);
         let identity = Identity::load(scratch, unlock)?.filter(|_| state.exists());
-        let identity =
+        let mut identity =
             identity.ok_or_else(|| io::Error::other("it lacks the identity or the state"))?;
         let directory = Directory::of_machine(scratch.to_owned(), identity.data_key.clone());
         let snapshot = Reader::open(&directory, &state)?.state()?;
         let store = Store::from_snapshot(snapshot).map_err(io::Error::other)?;
-        Ok(Self { identity, store })
+        renew(&mut identity, &store)?;
+        Ok(Self {
+            identity,
+            store,
+            recovery: None,
+        })
     }
 
     /// Writes the identity, and a Raft directory with this manager as the only voter.
     fn install(self, config: &Config) -> io::Result<()> {
         let Self {
-            mut identity,
+            identity,
             store,
+            recovery,
         } = self;
-        renew(&mut identity, &store)?;
         identity.save(&config.data_root)?;
         let (node, addr) = (identity.node, config.advertise_addr.to_string());
         let first = |store: &Store, raft_id| {
             let addr = addr.clone();
             let mut entry = first_entry(store, node, ManagerStatus { raft_id, addr })?;
             entry.changes.extend(restore::first_changes(store, node));
+            if let Some(recovery) = &recovery {
+                let mut restored = store.clone();
+                restored.apply(store.index() + 1, &entry);
+                entry.changes.extend(recovery.changes(&restored, node));
+            }
             Ok(entry)
         };
         let directory = config.data_root.join(RAFT);

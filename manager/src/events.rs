@@ -1,4 +1,4 @@
-//! Docker events of services, nodes, networks, secrets, configs and backups, derived from the changes
+//! Docker events of services, nodes, networks, secrets, configs and claims, derived from the changes
 //! of each applied entry.
 //!
 //! Owns: the buffer of recent events and the broadcast to subscribers.
@@ -205,7 +205,7 @@ impl PriorObjects {
         });
         let objects = services.chain(nodes).chain(networks).chain(payloads);
         let volumes = self.volumes.iter().filter_map(|(name, old)| {
-            Some(backup_events(
+            Some(volume_events(
                 old.as_deref()?,
                 store.volume_claim(name)?,
                 entry.time,
@@ -215,27 +215,35 @@ impl PriorObjects {
     }
 }
 
-/// Derives the events about a volume's backups.
-fn backup_events(old: &VolumeClaim, claim: &VolumeClaim, time: Time) -> Vec<Event> {
-    let (old, new) = (&old.backups, &claim.backups);
+/// Derives the events about a volume's backups, moves and restores.
+fn volume_events(before: &VolumeClaim, claim: &VolumeClaim, time: Time) -> Vec<Event> {
+    let (old, new) = (&before.backups, &claim.backups);
     let succeeded = new.last.as_ref().filter(|_| new.last != old.last);
     let failed = new.failure.as_ref().filter(|_| new.failure != old.failure);
-    let steps = [
+    let backups = [
         succeeded.map(|(_, last)| ("succeeded", Some(("snapshot", &last.id)))),
         failed.map(|failure| ("failed", Some(("error", &failure.reason)))),
         (new.is_overdue && !old.is_overdue).then_some(("overdue", None)),
     ];
-    let event = |(detail, attribute): (&str, Option<(&str, &String)>)| Event {
+    let moved = match (&before.moving, &claim.moving, &claim.failed_move) {
+        (None, Some(_), _) => Some(("started", None)),
+        (Some(_), None, Some(failure)) => Some(("failed", Some(("error", &failure.reason)))),
+        (Some(_), None, None) => Some(("succeeded", None)),
+        _ => None,
+    };
+    let steps = backups.into_iter().flatten().map(|it| (Action::Backup, it));
+    let steps = steps.chain(moved.map(|it| (Action::Move, it)));
+    let events = steps.map(|(action, (detail, attribute))| Event {
         time,
         kind: Kind::Volume,
-        action: Action::Backup,
+        action,
         id: claim.name.clone(),
         detail: detail.to_owned(),
         attributes: (attribute.into_iter())
             .map(|(name, value)| (name.to_owned(), value.clone()))
             .collect(),
-    };
-    steps.into_iter().flatten().map(event).collect()
+    });
+    events.collect()
 }
 
 type Attributes = BTreeMap<String, String>;

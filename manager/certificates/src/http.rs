@@ -5,11 +5,9 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
 use parking_lot::Mutex;
-use rustls::pki_types::{CertificateDer, pem::PemObject};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
-use wsw_x509::Verifier;
+use std::time::Duration;
 
 /// Time limit of one request. The order goes on with the next attempt.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -26,22 +24,11 @@ pub struct Client {
 impl Client {
     /// Trusts the roots of the machine, and those in `ca`.
     pub async fn new(ca: &str) -> Result<Self> {
-        let mut verifier = Verifier::default();
-        for root in tokio::task::spawn_blocking(rustls_native_certs::load_native_certs)
-            .await?
-            .certs
-        {
-            // Some systems have roots that rustls cannot use.
-            let _ = verifier.trust(root);
-        }
-        for root in CertificateDer::pem_slice_iter(ca.as_bytes()) {
-            verifier
-                .trust(root.context("acme-ca")?)
-                .context("acme-ca")?;
-        }
+        let ca = ca.to_owned();
+        let tls = tokio::task::spawn_blocking(move || wsw_x509::machine_client(&ca)).await?;
         let inner = wsw_x509::http_client()
             .map_err(reqwest::Error::without_url)?
-            .tls_backend_preconfigured(wsw_x509::client(verifier, None)?)
+            .tls_backend_preconfigured(tls.context("acme-ca")?)
             .https_only(true)
             .timeout(REQUEST_TIMEOUT);
         Ok(Self {
@@ -59,25 +46,13 @@ impl Client {
         let request = http::Request::from_parts(head, body.collect().await?.to_bytes());
         let response = self.inner.execute(request.try_into()?).await?;
         let (head, body) = http::Response::from(response).into_parts();
-        let asked = head.headers.get(http::header::RETRY_AFTER);
-        *self.retry_after.lock() = asked.and_then(|value| pause(value.to_str().ok()?));
+        *self.retry_after.lock() = wsw_x509::retry_after(&head.headers);
         let body = Limited::new(body, MAX_RESPONSE).collect().await;
         let body = body.map_err(anyhow::Error::from_boxed)?.to_bytes();
         // That of a proxy in front of the authority has no reason in JSON.
         let is_readable = !head.status.is_server_error() || body.starts_with(b"{");
         anyhow::ensure!(is_readable, "the authority answers {}", head.status);
         Ok(http::Response::from_parts(head, Full::new(body)).into())
-    }
-}
-
-/// Reads a number of seconds or a date.
-fn pause(text: &str) -> Option<Duration> {
-    match text.parse() {
-        Ok(seconds) => Some(Duration::from_secs(seconds)),
-        Err(_) => httpdate::parse_http_date(text)
-            .ok()?
-            .duration_since(SystemTime::now())
-            .ok(),
     }
 }
 

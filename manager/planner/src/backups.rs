@@ -1,24 +1,46 @@
 //! Settings for the backups of claimed volumes, and their repositories.
 //!
-//! Owns: which service's labels count for a volume, and the names of its repository and secret.
+//! Owns: which labels count for a volume (its own, a service's or the swarm's), and the names of its repository and secret.
 //! Never: changes a claim (`plan/backups.rs`).
 
 use crate::Store;
 use crate::volumes::Mounted;
 use std::collections::BTreeMap;
 use wsw_api::automation::STACK;
+use wsw_api::feature::Feature;
+use wsw_api::id::ServiceId;
 use wsw_api::object::Service;
 use wsw_api::payload::{PayloadData, PayloadKind};
 use wsw_api::spec::ServiceSpec;
 use wsw_api::volume::settings::{self, BACKUP_SECRET, BACKUP_TO, BackupSettings};
-use wsw_api::volume::{Repository, VolumeClaim, credentials};
+use wsw_api::volume::{Repository, STATE_REPOSITORY, VolumeClaim, credentials};
 
-/// A claimed volume whose labels name a schedule or a repository.
+/// A claimed volume with a schedule or a repository.
 pub struct Configured<'a> {
     pub(crate) claim: &'a VolumeClaim,
-    pub(crate) settings: BackupSettings<'a>,
-    pub(crate) service: &'a Service,
-    pub(crate) slot: u32,
+    pub settings: BackupSettings<'a>,
+    /// None if no service names it.
+    pub(crate) slot: Option<(ServiceId, u32)>,
+}
+
+/// The swarm's own settings.
+pub fn of_swarm(view: &Store) -> BackupSettings<'_> {
+    let cluster = view.cluster().filter(|_| view.knows(Feature::SwarmBackups));
+    BackupSettings::read(cluster.map(|it| &it.spec.annotations.labels).as_slice())
+}
+
+/// Repository of the swarm's state and images.
+pub fn state_repository(view: &Store) -> Option<Repository> {
+    let own = of_swarm(view);
+    Some(Repository {
+        url: url(own.to?, STATE_REPOSITORY),
+        secret: own.secret?.to_owned(),
+    })
+}
+
+/// True if the volumes of a service may have settings for backups.
+pub(crate) fn concern(view: &Store, service: &Service) -> bool {
+    view.swarm_backups().is_some() || has_labels(service)
 }
 
 /// True if any label of the service or its mounts concerns backups.
@@ -31,24 +53,32 @@ pub(crate) fn has_labels(service: &Service) -> bool {
 
 /// Finds all configured volumes. Of several services that have settings for one, the oldest counts.
 pub fn configured(view: &Store) -> BTreeMap<&str, Configured<'_>> {
-    let mut services: Vec<_> = view.services().filter(|own| has_labels(own)).collect();
-    services.sort_by_key(|service| (service.meta.created_at, service.id));
-    let mut found = BTreeMap::new();
-    for service in services {
-        let Some(mounted) = Mounted::of_service(view, service) else {
-            continue;
-        };
+    let swarm = of_swarm(view);
+    let services = view
+        .services()
+        .filter(|own| swarm.to.is_some() || has_labels(own));
+    let mut mounting: Vec<_> = services
+        .filter_map(|service| Some((service, Mounted::of_service(view, service)?)))
+        .collect();
+    mounting.sort_by_cached_key(|(it, _)| (!has_labels(it), it.meta.created_at, it.id));
+    let mut all = Vec::new();
+    for (service, mounted) in mounting {
         for slot in mounted.slots() {
-            for (claim, settings) in mounted.backups(slot) {
-                if settings.schedule.is_some() || settings.to.is_some() {
-                    found.entry(claim.name.as_str()).or_insert(Configured {
-                        claim,
-                        settings,
-                        service,
-                        slot,
-                    });
-                }
-            }
+            let own = mounted.backups(slot);
+            all.extend(own.map(|(claim, settings)| (claim, settings, Some((service.id, slot)))));
+        }
+    }
+    let unnamed = (view.volume_claims()).filter(|claim| swarm.to.is_some() && claim.binds());
+    all.extend(unnamed.map(|claim| (claim, BackupSettings::read(&[]).within(&swarm), None)));
+    let mut found = BTreeMap::new();
+    for (claim, settings, slot) in all {
+        if settings.schedule.is_some() || settings.to.is_some() {
+            let new = Configured {
+                claim,
+                settings,
+                slot,
+            };
+            found.entry(claim.name.as_str()).or_insert(new);
         }
     }
     found
@@ -60,10 +90,18 @@ impl Configured<'_> {
         let missing = |label| format!("it has no label {label}");
         let to = self.settings.to.ok_or_else(|| missing(BACKUP_TO))?;
         let secret = self.settings.secret.ok_or_else(|| missing(BACKUP_SECRET))?;
+        let owner = self.service(view).filter(|_| !self.settings.is_shared);
         Ok(Repository {
             url: url(to, &self.claim.name),
-            secret: secret_name(view, &self.service.spec, secret),
+            secret: owner.map_or_else(
+                || secret.to_owned(),
+                |it| secret_name(view, &it.spec, secret),
+            ),
         })
+    }
+
+    pub(crate) fn service<'a>(&self, view: &'a Store) -> Option<&'a Service> {
+        view.service(&self.slot?.0).map(|it| &**it)
     }
 }
 
@@ -76,7 +114,7 @@ pub(crate) fn secret_name(view: &Store, spec: &ServiceSpec, given: &str) -> Stri
 }
 
 /// A repository for each volume: no two nodes create or lock the same one.
-fn url(to: &str, volume: &str) -> String {
+pub fn url(to: &str, volume: &str) -> String {
     match to.ends_with(':') {
         true => format!("{to}{volume}"),
         false => format!("{}/{volume}", to.trim_end_matches('/')),
@@ -94,7 +132,12 @@ pub fn repository(
     let last = view.volume_claim(volume);
     let last = last.and_then(|claim| Some(claim.backups.last.as_ref()?.0.clone()));
     let labelled = configured(view).get(volume).map(|own| own.repository(view));
-    let known = labelled.and_then(Result::ok).or(last);
+    let swarm = of_swarm(view);
+    let shared = swarm.to.zip(swarm.secret).map(|(to, secret)| Repository {
+        url: url(to, volume),
+        secret: secret.to_owned(),
+    });
+    let known = labelled.and_then(Result::ok).or(last).or(shared);
     to.map_or(Ok(()), settings::check_destination)
         .map_err(|why| format!("to: {why}"))?;
     let (known_url, known_secret) = known.map(|known| (known.url, known.secret)).unzip();

@@ -16,6 +16,7 @@
 //! ```
 
 mod agenda;
+pub mod alerts;
 pub mod autoscale;
 pub mod backups;
 #[cfg(any(test, feature = "checks"))]
@@ -38,6 +39,7 @@ pub mod keyvalue;
 pub mod membership;
 mod mint;
 pub mod plan;
+pub mod problems;
 #[cfg(test)]
 mod properties;
 mod refusal;

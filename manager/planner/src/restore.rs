@@ -3,12 +3,22 @@
 //! Invariant: its claims may be older than the disks, so no task starts on a claimed volume before each
 //! node has reported its copies or is down.
 
-use crate::{Store, volumes};
+use crate::{Store, backups, volumes};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use wsw_api::alert::settings::CONFIG;
 use wsw_api::entry::{Change, MAX_ROWS};
 use wsw_api::feature::Feature;
 use wsw_api::id::{NodeId, TaskId};
-use wsw_api::object::{NodeState, NodeStatus};
+use wsw_api::object::{Cluster, Node, NodeState, NodeStatus};
+use wsw_api::payload::{Payload, PayloadData, PayloadKind};
+use wsw_api::spec::Availability;
 use wsw_api::task::{DesiredState, Task, TaskState, TaskStatus};
+use wsw_api::time::Time;
+use wsw_api::volume::settings::{BACKUP, BACKUP_TO, OFF};
+use wsw_api::volume::{
+    Backups, ClaimState, Repository, STATE_REPOSITORY, Snapshot, SwarmBackups, VolumeClaim,
+};
 
 /// Returns the changes that follow the state of a backup. `manager` is the node that has made it.
 pub fn first_changes(store: &Store, manager: NodeId) -> Vec<Change> {
@@ -47,7 +57,110 @@ pub fn first_changes(store: &Store, manager: NodeId) -> Vec<Change> {
             tasks: tasks.to_vec(),
         });
     }
+    // Those whose problems are still there open again. The others are not worth a message.
+    let alerts: Vec<_> = store.alerts().keys().map(|it| (it.clone(), None)).collect();
+    changes.extend((!alerts.is_empty()).then_some(Change::SetAlerts(alerts)));
     changes
+}
+
+/// Circumstances of a restore from the swarm's repository.
+#[derive(Debug, Clone)]
+pub struct Recovery {
+    /// Place of the repositories, as this node reaches it.
+    pub from: String,
+    /// They have just opened it.
+    pub credentials: PayloadData,
+    pub snapshot: Snapshot,
+    /// Other nodes that answer. They keep their volumes.
+    pub survivors: BTreeSet<NodeId>,
+    /// Names of the volumes on this node's disk.
+    pub volumes: BTreeSet<String>,
+    /// The result runs beside the real swarm: it has no other node, and neither backs up nor alerts.
+    pub is_copy: bool,
+    /// By the wall clock.
+    pub now: Time,
+}
+
+impl Recovery {
+    /// Returns the changes that follow [`first_changes`]. No volume starts empty: each is lost until it is
+    /// restored, or its node returns with it.
+    pub fn changes(&self, store: &Store, manager: NodeId) -> Vec<Change> {
+        let mut changes = self.settings(store);
+        for node in store.nodes().filter(|it| !self.survivors.contains(&it.id)) {
+            if node.id == manager {
+                let mut own = Node::clone(node);
+                own.spec.availability = Availability::Active;
+                changes.extend(
+                    self.survivors
+                        .is_empty()
+                        .then(|| Change::PutNode(Box::new(own))),
+                );
+                continue;
+            }
+            let status = NodeStatus {
+                state: NodeState::Down,
+                message: "it did not answer when the swarm was restored".into(),
+                addr: node.status.addr.clone(),
+            };
+            changes.push(Change::NodeStatus {
+                id: node.id,
+                status,
+            });
+            changes.extend(self.is_copy.then_some(Change::RemoveNode(node.id)));
+        }
+        for claim in store.volume_claims() {
+            let is_there = self.survivors.contains(&claim.node)
+                || (claim.node == manager && self.volumes.contains(&claim.name));
+            let mut new = VolumeClaim::clone(claim);
+            new.backups.running = None;
+            // The time without a swarm has missed no backup.
+            new.backups.since = new.backups.since.and(Some(self.now));
+            if claim.has_data() && !is_there {
+                (new.state, new.moving) = (ClaimState::Lost, None);
+            }
+            changes.push(Change::PutVolumeClaim(Arc::new(new)));
+        }
+        changes
+    }
+
+    /// Makes the repository that was read the swarm's own.
+    fn settings(&self, store: &Store) -> Vec<Change> {
+        let (Some(cluster), Some(old)) = (store.cluster(), store.swarm_backups()) else {
+            return Vec::new();
+        };
+        let mut cluster = Cluster::clone(cluster);
+        let labels = &mut cluster.spec.annotations.labels;
+        labels.insert(BACKUP_TO.into(), self.from.clone());
+        labels.extend(self.is_copy.then(|| (BACKUP.into(), OFF.into())));
+        let repository = Repository {
+            url: backups::url(&self.from, STATE_REPOSITORY),
+            secret: old.repository.secret.clone(),
+        };
+        let secret = store.payload_by_name(PayloadKind::Secret, &repository.secret);
+        let secret = secret.map(|old| {
+            let mut new = Payload::clone(old);
+            new.spec.data = self.credentials.clone();
+            Change::PutPayload(Arc::new(new))
+        });
+        let alerts = store.payload_by_name(PayloadKind::Config, CONFIG);
+        let alerts = alerts.filter(|it| self.is_copy && store.payload_in_use(&it.id).is_none());
+        let record = SwarmBackups {
+            saves: Backups {
+                since: Some(self.now),
+                last: Some((repository.clone(), self.snapshot.clone())),
+                ..Backups::default()
+            },
+            checks: Backups::default(),
+            is_requested: false,
+            repository,
+        };
+        let own = [
+            Change::PutCluster(Box::new(cluster)),
+            Change::SetSwarmBackups(Some(Arc::new(record))),
+        ];
+        let alerts = alerts.map(|it| Change::RemovePayload(it.id));
+        own.into_iter().chain(secret).chain(alerts).collect()
+    }
 }
 
 #[cfg(test)]

@@ -170,7 +170,7 @@ impl<'a> Mounted<'a> {
         self,
         slot: u32,
     ) -> impl Iterator<Item = (&'a Arc<VolumeClaim>, BackupSettings<'a>)> {
-        let spec = &self.service.spec;
+        let (spec, swarm) = (&self.service.spec, crate::backups::of_swarm(self.view));
         self.sources().filter_map(move |source| {
             let claim = self.view.volume_claim(&self.name(source, slot)?)?;
             let mut mounts = spec.task.container.mounts.iter();
@@ -179,7 +179,7 @@ impl<'a> Mounted<'a> {
             let places: Vec<_> = places.chain([&spec.annotations.labels]).collect();
             claim
                 .binds()
-                .then(|| (claim, BackupSettings::read(&places)))
+                .then(|| (claim, BackupSettings::read(&places).within(&swarm)))
         })
     }
 
@@ -310,6 +310,9 @@ pub fn obstacle(view: &Store, claim: &VolumeClaim) -> Option<String> {
         Some((_, Availability::Pause)) => "is paused",
         Some((NodeState::Unknown | NodeState::Disconnected, _)) => "is not connected",
         Some(_) if claim.state == ClaimState::Lost && stray.is_some() => "does not have it",
+        Some(_) if claim.state == ClaimState::Lost && claim.backups.last.is_some() => {
+            "has lost it; get its last backup with `wsw volume restore`"
+        }
         Some(_) if claim.state == ClaimState::Lost => {
             "has lost it; restore its directory, or accept the loss with `wsw volume claim`"
         }

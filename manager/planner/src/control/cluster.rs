@@ -45,6 +45,11 @@ pub(super) fn update(
     }
     check(spec)?;
     super::service_volumes::check_cluster(view, spec)?;
+    super::swarm_backups::check_labels(
+        view,
+        &old.spec.annotations.labels,
+        &spec.annotations.labels,
+    )?;
     let mut cluster = (**old).clone();
     cluster.spec = spec.clone();
     // Networks already have their subnets from it.

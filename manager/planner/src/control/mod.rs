@@ -4,6 +4,7 @@
 //! writes nothing.
 //! Invariant: a refusal names the field, and a refused request changes nothing.
 
+mod alerts;
 mod automation;
 mod cluster;
 mod container;
@@ -20,6 +21,7 @@ pub(crate) mod release;
 mod scale;
 mod service;
 pub(crate) mod service_volumes;
+mod swarm_backups;
 mod validate;
 mod volume;
 
@@ -146,5 +148,9 @@ pub fn handle(view: &Store, write: &Write, now: Time, mint: &mut Mint<'_>) -> Re
         } => release::begin(view, stack, *id, versions, now),
         Write::CancelRelease { stack } => release::cancel(view, stack, now),
         Write::PruneReleases { stack } => release::prune(view, stack),
+        Write::SetAlerts(rows) => alerts::set(view, rows),
+        Write::MuteAlerts { name, period } => alerts::mute(view, name, *period, now),
+        Write::BackUpSwarm { is_check } => swarm_backups::begin(view, *is_check, now, mint),
+        Write::EndSwarmBackup { id, result } => Ok(swarm_backups::end(view, *id, result)),
     }
 }

@@ -129,6 +129,7 @@ pub(super) fn update(view: &Store, id: &NodeId, version: u64, spec: &NodeSpec) -
             return Err(refuse(Code::FailedPrecondition, worker_only::NO_PROMOTION));
         }
     }
+    super::alerts::check_label(Some(&old.spec.annotations.labels), &spec.annotations.labels)?;
     let mut node = old.clone();
     node.spec = spec.clone();
     Ok(Decision {

@@ -18,6 +18,8 @@ pub(super) fn check(
     old: Option<&Service>,
     spec: &ServiceSpec,
 ) -> Result<Option<String>> {
+    let known = old.map(|old| &old.spec.annotations.labels);
+    super::alerts::check_label(known, &spec.annotations.labels)?;
     if !spec.task.resources.swap.is_default() {
         view.require(Feature::Swap)?;
     }

@@ -113,6 +113,8 @@ pub(super) fn remove(view: &Store, id: &PayloadId) -> Result<Decision> {
     if let Some(reason) = view.payload_in_use(id) {
         return Err(invalid(reason));
     }
+    super::alerts::check_unused(view, find(view, id)?)?;
+    super::swarm_backups::check_unused(view, find(view, id)?)?;
     super::release::check_unused(view, find(view, id)?)?;
     super::service_volumes::check_unused(view, find(view, id)?)?;
     Ok(Decision {
@@ -246,6 +248,8 @@ fn check_labels(annotations: &Annotations) -> Result<()> {
 fn check_data(view: &Store, kind: PayloadKind, spec: &PayloadSpec) -> Result<()> {
     let (bytes, limit) = (spec.data.reveal().len(), kind.max_bytes());
     if (1..limit).contains(&bytes) {
+        super::alerts::check_payload(view, kind, spec)?;
+        super::swarm_backups::check_payload(view, kind, spec)?;
         return super::gateway::check_payload(view, kind, spec);
     }
     Err(invalid(format!(

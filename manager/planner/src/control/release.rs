@@ -13,7 +13,7 @@ use wsw_api::error::{Error, Result};
 use wsw_api::feature::Feature;
 use wsw_api::id::PayloadId;
 use wsw_api::payload::Payload;
-use wsw_api::release::{Failure, MAX_RELEASE_SERVICES, Part, Release, State};
+use wsw_api::release::{CANCELLED, Failure, MAX_RELEASE_SERVICES, Part, Release, State};
 use wsw_api::time::Time;
 
 /// Size of the parts in one write: the largest spec twice.
@@ -112,7 +112,7 @@ pub(super) fn cancel(view: &Store, stack: &str, now: Time) -> Result<Decision> {
         )));
     };
     let failure = Failure {
-        message: "cancelled by a user".into(),
+        message: CANCELLED.into(),
         ..Failure::default()
     };
     let head = changed(&release.head, State::RollingBack, Some(failure), now);

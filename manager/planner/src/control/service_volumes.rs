@@ -128,8 +128,9 @@ impl<'a> Volume<'a> {
 /// Returns the reasons why a schedule would make no backup, and warnings of volumes that it leaves out.
 fn check_backups(view: &Store, spec: &ServiceSpec) -> (Vec<String>, Vec<String>) {
     let (mut faults, mut left_out, mut saves_any) = (Vec::new(), Vec::new(), false);
+    let swarm = backups::of_swarm(view);
     for volume in Volume::all(spec) {
-        let backups = BackupSettings::read(&volume.places());
+        let backups = BackupSettings::read(&volume.places()).or_repository_of(&swarm);
         let is_own =
             (volume.mount.and_then(Mount::labels)).is_some_and(|own| own.contains_key(BACKUP));
         if backups.schedule.is_none() {
@@ -148,6 +149,7 @@ fn check_backups(view: &Store, spec: &ServiceSpec) -> (Vec<String>, Vec<String>)
             (_, None) => faults.push(format!("also set {}", settings::BACKUP_SECRET)),
             _ if !volume.has_home(view) && is_own => faults.push(homeless),
             _ if !volume.has_home(view) => left_out.push(homeless),
+            _ if backups.is_shared => saves_any = true,
             (_, Some(secret)) => {
                 saves_any = true;
                 let secret = backups::secret_name(view, spec, secret);
@@ -289,10 +291,16 @@ pub(crate) fn check_cluster(view: &Store, spec: &ClusterSpec) -> Result<()> {
     }
     let mut all = backups::configured(view).into_iter();
     match all.find(|(_, it)| it.settings.schedule.is_some()) {
-        Some((name, it)) => Err(Error::conflict(format!(
-            "the scope node would end the backups of volume {name}; remove the label {BACKUP} from service {} first",
-            it.service.name()
-        ))),
+        Some((name, it)) => {
+            let owner = it.service(view).filter(|it| backups::has_labels(it));
+            let first = owner.map_or_else(
+                || "end the swarm's with --backup-to off".to_owned(),
+                |it| format!("remove the label {BACKUP} from service {}", it.name()),
+            );
+            Err(Error::conflict(format!(
+                "the scope node would end the backups of volume {name}; {first} first"
+            )))
+        }
         None => Ok(()),
     }
 }

@@ -295,7 +295,8 @@ fn task_row(view: &Store, network: NetworkId, id: &TaskId) -> Option<TaskRow> {
         hostname: hostname(view, task, node).unwrap_or_default(),
         serving: task.status.state == TaskState::Running
             && task.desired.wants_run()
-            && !view.is_kept_offline(task),
+            // It may stay wanted there: offline, or with its volume.
+            && node.status.state != NodeState::Down,
         relayed: !has_interfaces(node),
         ipv6: None,
     })

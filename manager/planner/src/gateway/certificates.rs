@@ -8,10 +8,8 @@ use crate::Store;
 use std::collections::BTreeMap;
 use wsw_api::gateway::certificate::{Certificate, Failure, INTERNAL, Issued};
 use wsw_api::gateway::route::Tls;
-use wsw_api::time::{Nanos, SECOND, Time};
+use wsw_api::time::{HOUR, MINUTE, Nanos, SECOND, Time};
 
-const MINUTE: Nanos = 60 * SECOND;
-const HOUR: Nanos = 60 * MINUTE;
 /// Pauses after the first refusals of a host; the last one repeats. The second attempt follows soon,
 /// because it uses the other kind of challenge.
 const REFUSAL_PAUSES: [Nanos; 7] = [

@@ -21,7 +21,7 @@ use wsw_api::spec::ServiceMode;
 use wsw_api::task::{DesiredState, Task, TaskState};
 
 /// Beginning of the text of a [`Hold`].
-pub(super) const WAITS: &str = "waits for service";
+pub(crate) const WAITS: &str = "waits for service";
 
 /// Reason why no task of a service starts yet.
 #[derive(Debug, Clone)]

@@ -240,3 +240,33 @@ fn restore_needs_no_word_from_a_lost_home() {
     assert_eq!(claims(&world), "data n2 Confirmed");
     assert_eq!(wanted(&world, id), "1 n2 running running");
 }
+
+/// Gives the swarm itself the settings of [`label`].
+fn schedule_swarm(world: &mut World) {
+    let mut own = crate::fixture::spec("any", 1);
+    label(&mut own);
+    let mut cluster = world.store.cluster().unwrap().clone();
+    cluster.spec.annotations.labels = own.annotations.labels;
+    world.apply(vec![wsw_api::entry::Change::PutCluster(Box::new(cluster))]);
+    world.settle();
+}
+
+#[test]
+fn swarm_backs_up_its_state_at_once_and_each_volume_that_does_not_opt_out() {
+    for opts_out in [false, true] {
+        let (mut world, id) = database();
+        world.create_secret("keys", "word", &[]);
+        if opts_out {
+            world.update(id, |it| {
+                it.annotations.labels.insert(BACKUP.into(), "off".into());
+            });
+        }
+        schedule_swarm(&mut world);
+        pass(&mut world, HOUR / 60);
+        let state = world.store.swarm_backups().unwrap().saves.running.clone();
+        assert_eq!(state.unwrap().repository.url, "/backups/_swarm");
+        pass(&mut world, 24 * HOUR);
+        let running = backups(&world).running.map(|it| it.repository);
+        assert_eq!(running, (!opts_out).then(repository));
+    }
+}

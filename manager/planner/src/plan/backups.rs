@@ -17,23 +17,24 @@ use wsw_api::volume::settings::BackupSettings;
 use wsw_api::volume::{Backup, Backups, ClaimState, Failure, Repository, VolumeClaim};
 
 /// Pause before a scheduled backup is tried again.
-const RETRY_DELAY: Nanos = 600 * SECOND;
+pub(super) const RETRY_DELAY: Nanos = 600 * SECOND;
 /// A backup is overdue this long after its time, or when the next one is due.
 const GRACE: Nanos = 6 * 3_600 * SECOND;
 
-fn wall_clock(view: &Store, now: Time) -> Time {
-    Time(now.0.saturating_add_signed(view.wall_ahead()))
-}
-
 /// Times of the next backup.
-struct Times {
-    attempt: Time,
-    overdue: Time,
+pub(super) struct Times {
+    pub(super) attempt: Time,
+    pub(super) overdue: Time,
 }
 
 impl Times {
     /// Times after `wall` come from a clock that was set back since, and do not count.
-    fn of(schedule: &Schedule, backups: &Backups, wall: Time) -> Option<Self> {
+    pub(super) fn of(
+        schedule: &Schedule,
+        backups: &Backups,
+        retry: Nanos,
+        wall: Time,
+    ) -> Option<Self> {
         let last = backups.last.as_ref().map(|(_, last)| last.at);
         let from = backups.since.max(last.filter(|at| *at <= wall))?;
         let due = schedule.next_after(from)?;
@@ -41,7 +42,7 @@ impl Times {
         let again = |at: Time, delay| Some(schedule.next_after(at)?.min(at.after(delay)));
         Some(Self {
             attempt: match failed.filter(|at| (due..=wall).contains(at)) {
-                Some(at) => again(at, RETRY_DELAY)?,
+                Some(at) => again(at, retry)?,
                 None => due,
             },
             overdue: again(due, GRACE)?,
@@ -61,7 +62,12 @@ fn obstacle(view: &Store, claim: &VolumeClaim) -> Option<String> {
     }
 }
 
-fn backup(id: JobId, at: Time, repository: Repository, settings: &BackupSettings<'_>) -> Backup {
+pub(super) fn backup(
+    id: JobId,
+    at: Time,
+    repository: Repository,
+    settings: &BackupSettings<'_>,
+) -> Backup {
     Backup {
         id,
         at,
@@ -90,14 +96,14 @@ pub(crate) fn request(
 ) -> Result<Vec<Change>, String> {
     obstacle(view, claim).map_or(Ok(()), Err)?;
     backups::secret(view, repository)?;
-    let (id, at) = (JobId::from_bytes(mint()), wall_clock(view, now));
+    let (id, at) = (JobId::from_bytes(mint()), view.by_wall_clock(now));
     let all = backups::configured(view);
     let own = all.get(claim.name.as_str());
     let start = |claim, backup| put(claim, |claim| claim.backups.running = Some(backup));
     if let Some(own) = own.filter(|own| own.repository(view).as_ref() == Ok(repository)) {
         let group = all.values().filter(|other| {
-            (other.service.id, other.slot) == (own.service.id, own.slot)
-                && obstacle(view, other.claim).is_none()
+            let is_mate = own.slot.is_some() && other.slot == own.slot && !other.settings.is_off;
+            (is_mate || other.claim.name == claim.name) && obstacle(view, other.claim).is_none()
         });
         let begun = |volume: &Configured<'_>| begin(view, volume, id, at).ok();
         return Ok(group
@@ -114,7 +120,7 @@ pub(crate) fn request(
 
 /// Begins the backups that are due, and marks those that are overdue.
 pub(super) fn pieces(view: &Store, now: Time, mint: &mut Mint<'_>) -> Vec<Piece> {
-    let (wall, all) = (wall_clock(view, now), backups::configured(view));
+    let (wall, all) = (view.by_wall_clock(now), backups::configured(view));
     // The volumes of one task begin in one entry.
     let mut tasks: BTreeMap<_, (Option<JobId>, Vec<Change>)> = BTreeMap::new();
     for claim in view.volume_claims() {
@@ -124,14 +130,14 @@ pub(super) fn pieces(view: &Store, now: Time, mint: &mut Mint<'_>) -> Vec<Piece>
         if scheduled.is_none() && claim.backups.since.is_none() {
             continue;
         }
-        let task = scheduled.map(|(volume, _)| (volume.service.id, volume.slot));
+        let task = scheduled.and_then(|(volume, _)| volume.slot);
         let key = task.ok_or(&claim.name);
         let (id, changes) = tasks.entry(key).or_default();
         let mut new = claim.backups.clone();
         new.since = scheduled.map(|_| new.since.unwrap_or(wall).min(wall));
         new.is_overdue = false;
         if let Some((volume, schedule)) = scheduled
-            && let Some(times) = Times::of(schedule, &new, wall)
+            && let Some(times) = Times::of(schedule, &new, RETRY_DELAY, wall)
         {
             new.is_overdue = times.overdue <= wall;
             if times.attempt <= wall && obstacle(view, claim).is_none() {
@@ -148,6 +154,7 @@ pub(super) fn pieces(view: &Store, now: Time, mint: &mut Mint<'_>) -> Vec<Piece>
     }
     let changes = tasks.into_values().map(|(_, changes)| changes);
     changes
+        .chain(super::swarm_backups::change(view, wall, mint).map(|it| vec![it]))
         .filter(|changes| !changes.is_empty())
         .map(piece)
         .collect()
@@ -159,12 +166,13 @@ pub(super) fn next_turn(
     mounted: crate::volumes::Mounted<'_>,
     now: Time,
 ) -> Option<Time> {
-    let wall = wall_clock(view, now);
+    let wall = view.by_wall_clock(now);
     let volumes = mounted
         .slots()
         .into_iter()
         .flat_map(|slot| mounted.backups(slot));
-    let times = volumes.filter_map(|(claim, own)| Times::of(&own.schedule?, &claim.backups, wall));
+    let times = volumes
+        .filter_map(|(claim, own)| Times::of(&own.schedule?, &claim.backups, RETRY_DELAY, wall));
     let next = times
         .flat_map(|times| [times.attempt, times.overdue])
         .filter(|at| *at > wall)

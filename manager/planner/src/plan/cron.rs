@@ -50,7 +50,7 @@ pub(crate) fn write(view: &Store, old: Option<&Arc<Service>>, service: &mut Serv
     let is_forced = old.is_some_and(|old| old.spec.task.force_update != forced);
     // A run that is due now would be lost: the schedule counts from this write on.
     let is_due = || old.is_some_and(|old| matches!(decide(view, old, now), Next::Begins));
-    let shown = by_wall_clock(view, now);
+    let shown = view.by_wall_clock(now);
     if schedule(&service.spec).is_none() || is_forced || is_due() {
         service.job = Some(following(last, shown));
         return;
@@ -73,7 +73,7 @@ pub(super) fn pieces<'a>(
 }
 
 fn piece(view: &Store, service: &Arc<Service>, now: Time) -> Option<Piece> {
-    let shown = by_wall_clock(view, now);
+    let shown = view.by_wall_clock(now);
     let change = match decide(view, service, now) {
         Next::Waits => return None,
         Next::Begins => Change::PutService(Box::new(Service {
@@ -100,7 +100,7 @@ fn decide(view: &Store, service: &Arc<Service>, now: Time) -> Next {
     let Some(schedule) = schedule(&service.spec).filter(|_| !service.pending_delete) else {
         return Next::Waits;
     };
-    if changed_at(view, service) > by_wall_clock(view, now) {
+    if changed_at(view, service) > view.by_wall_clock(now) {
         // The clock was set back. With a note of its time, the runs that it repeats take place again.
         return Next::Noted(SCHEDULED.to_owned());
     }
@@ -134,7 +134,7 @@ pub fn next_run_by_wall_clock(view: &Store, service: &Service) -> Option<Time> {
 /// Converted from cluster time, it would be too late if the clock was set forward since. It would be
 /// too early if an earlier leader's was: cluster time catches up with the clock at each election.
 fn changed_at(view: &Store, service: &Service) -> Time {
-    let converted = by_wall_clock(view, service.meta.updated_at);
+    let converted = view.by_wall_clock(service.meta.updated_at);
     let recorded = match &service.update_status {
         None => service.job.unwrap_or_default().last_execution,
         Some(status) if is_note(status) => status.started_at,
@@ -152,11 +152,6 @@ fn changed_at(view: &Store, service: &Service) -> Time {
     }
 }
 
-/// Converts a cluster time to the one that the leader's wall clock shows.
-fn by_wall_clock(view: &Store, time: Time) -> Time {
-    Time(time.0.saturating_add_signed(view.wall_ahead()))
-}
-
 fn schedule(spec: &ServiceSpec) -> Option<Schedule> {
     if !spec.mode.is_job() {
         return None;
@@ -165,7 +160,7 @@ fn schedule(spec: &ServiceSpec) -> Option<Schedule> {
     Automation::parse(&spec.annotations.labels).ok()?.schedule
 }
 
-pub(super) fn has_schedule(spec: &ServiceSpec) -> bool {
+pub(crate) fn has_schedule(spec: &ServiceSpec) -> bool {
     schedule(spec).is_some()
 }
 

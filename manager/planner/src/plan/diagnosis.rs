@@ -1,88 +1,59 @@
 //! Why a service does not run as it should: its problem, and the scheduler's reason for each node.
 //!
-//! Owns: what counts as a problem, and the advice for each kind.
+//! Invariant: a service has no problem only if the tasks that it asks for are seen to run on nodes that
+//! answer, or have done their work. `crate::problems` adds the advice.
 //! Never: changes anything. It reads the state for people.
 
 use super::filter::Pipeline;
 use super::nodes::{Table, takes_tasks};
 use super::restart::Cause;
 use super::standing::may_end;
-use super::{after, is_current, job};
+use super::{after, cron, is_current, job};
 use crate::Store;
-use std::collections::BTreeMap;
+use crate::volumes::{self, Mounted, node_name};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::id::{NodeId, TaskId};
 use wsw_api::object::{Node, Service, UpdateState};
+use wsw_api::offline::RESTARTED;
+use wsw_api::problem::Kind;
 use wsw_api::service_labels::is_stopped;
+use wsw_api::spec::ServiceMode;
 use wsw_api::task::{DesiredState, OUT_OF_MEMORY, Task, TaskState, UNHEALTHY};
 use wsw_api::time::{Nanos, SECOND, Time};
+use wsw_api::volume::VolumeClaim;
 
 /// A slot that has needed this many restarts is in a crash loop until its task has run for
 /// [`STABLE_PERIOD`]. Otherwise the problem would come and go with each attempt.
 const LOOP_RESTARTS: u32 = 2;
 const STABLE_PERIOD: Nanos = 30 * SECOND;
 
-/// Kinds of problems. Of several, the first is reported.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kind {
-    OutOfMemory,
-    Unhealthy,
-    Crashing,
-    NoImage,
-    CannotStart,
-    NoNode,
-    UpdatePaused,
-    Degraded,
-    Waiting,
-}
-
-impl Kind {
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::OutOfMemory => "out of memory",
-            Self::Unhealthy => "unhealthy",
-            Self::Crashing => "crashing",
-            Self::NoImage => "no image",
-            Self::CannotStart => "cannot start",
-            Self::NoNode => "no node",
-            Self::UpdatePaused => "update paused",
-            Self::Degraded => "degraded",
-            Self::Waiting => "waiting",
-        }
-    }
-
-    /// Says what to do about it.
-    pub fn advice(self, service: &str) -> String {
-        let update = "wsw service update";
-        match self {
-            Self::OutOfMemory => format!("Let it use less memory, or raise its limit: {update} --limit-memory SIZE {service}"),
-            Self::Unhealthy => format!("Fix what the check reports. If the program only starts slowly: {update} --health-start-period TIME {service}"),
-            Self::Crashing => format!("The program exits by itself. Look for the cause in its log: wsw service logs {service}"),
-            Self::NoImage => format!("Check the name and tag. For a private registry run wsw login, then: {update} --with-registry-auth --force {service}"),
-            Self::CannotStart => format!("Correct the setting that the error names: {update} {service}"),
-            Self::NoNode => "Add or change a node so that it fits, or relax the service's constraints and reservations.".into(),
-            Self::UpdatePaused => format!("Update it again, or go back: wsw service rollback {service}"),
-            Self::Degraded => "Its tasks run. Remove the cause on their node.".into(),
-            Self::Waiting => "It starts when the other service is ready. Ask why that one is not.".into(),
-        }
-    }
-}
-
+/// The problem of a service's tasks.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Problem {
+pub struct Finding {
     pub kind: Kind,
     pub reason: String,
     /// The task that shows it.
     pub task: Option<TaskId>,
 }
 
-impl Problem {
+impl Finding {
     fn new(kind: Kind, reason: &str, task: Option<&Task>) -> Self {
         Self {
             kind,
             reason: reason.to_owned(),
             task: task.map(|task| task.id),
         }
+    }
+
+    fn of_volume(view: &Store, task: &Task) -> Option<Self> {
+        let (claim, reason) =
+            blocking_volume(view, task).filter(|_| !view.is_kept_offline(task))?;
+        let kind = match claim.moving {
+            Some(_) => Kind::Starting,
+            None => Kind::NoVolume,
+        };
+        Some(Self::new(kind, &reason, Some(task)))
     }
 
     /// Classifies the error of a task that has exited, or could not start.
@@ -126,7 +97,7 @@ pub fn has_failed(service: &Service, task: &Task) -> bool {
 }
 
 /// Returns the most serious problem of a service. `now` is the wall clock's time.
-pub fn problem(view: &Store, service: &Service, now: Time) -> Option<Problem> {
+pub fn problem(view: &Store, service: &Service, now: Time) -> Option<Finding> {
     let spec = &service.spec;
     if service.pending_delete || is_stopped(&spec.annotations.labels) || job::is_skipped(service) {
         return None;
@@ -135,10 +106,10 @@ pub fn problem(view: &Store, service: &Service, now: Time) -> Option<Problem> {
     let of_tasks = slots.filter_map(|slot| slot.problem(view, service, now));
     let paused = (service.update_status.as_ref())
         .filter(|it| matches!(it.state, UpdateState::Paused | UpdateState::RollbackPaused))
-        .map(|it| Problem::new(Kind::UpdatePaused, &it.message, None));
+        .map(|it| Finding::new(Kind::UpdatePaused, &it.message, None));
     let asleep = view
         .wake_failure(service)
-        .map(|why| Problem::new(Kind::CannotStart, why, None));
+        .map(|why| Finding::new(Kind::CannotStart, why, None));
     let is_nowhere = spec.mode.is_global()
         && !spec.mode.is_job()
         && !view.tasks_of_service(&service.id).any(|task| {
@@ -146,12 +117,92 @@ pub fn problem(view: &Store, service: &Service, now: Time) -> Option<Problem> {
                 || has_failed(service, task)
                 || task.status.state == TaskState::Complete
         });
-    let nowhere = is_nowhere.then(|| Problem::new(Kind::NoNode, "no suitable node", None));
-    of_tasks
-        .chain(paused)
-        .chain(asleep)
-        .chain(nowhere)
-        .min_by_key(|problem| problem.kind)
+    let nowhere = is_nowhere.then(|| Finding::new(Kind::NoNode, "no suitable node", None));
+    let all = of_tasks.chain(paused).chain(asleep).chain(nowhere);
+    let known = all.chain(last_run(view, service));
+    let mut found = match (known.min_by_key(|it| it.kind), shortfall(view, service)) {
+        (Some(known), Some(lack)) if matches!(lack.kind, Kind::NoVolume | Kind::CutOff) => {
+            std::cmp::min_by_key(known, lack, |it| it.kind)
+        }
+        (known, lack) => known.or(lack)?,
+    };
+    if found.kind == Kind::Crashing && spec.mode.is_job() {
+        found.kind = Kind::JobFailed;
+    }
+    Some(found)
+}
+
+/// Returns the failure of a scheduled job's previous run, until the current one has completed.
+fn last_run(view: &Store, service: &Service) -> Option<Finding> {
+    let current = service.job?.iteration;
+    let tasks = view.tasks_of_service(&service.id);
+    let earlier = tasks.filter(|task| task.job_iteration < current);
+    let last = earlier.max_by_key(|task| (task.job_iteration, task.meta.created_at))?;
+    (has_failed(service, last) && cron::has_schedule(&service.spec))
+        .then(|| Finding::of_failure(last))
+        .filter(|_| !after::is_complete(view, service))
+}
+
+/// Number of the service's tasks that run on nodes that answer.
+pub fn running(view: &Store, service: &Service) -> u64 {
+    let placed = view.placed(&service.id);
+    let seen = placed.filter(|(node, _)| view.answers(node));
+    seen.map(|(_, tasks)| u64::from(tasks.running)).sum()
+}
+
+/// Returns what is missing for the proof that a service runs.
+fn shortfall(view: &Store, service: &Service) -> Option<Finding> {
+    let (id, mode, running) = (&service.id, &service.spec.mode, running(view, service));
+    let is_proved = match mode {
+        ServiceMode::Replicated { .. } => running >= view.replicas(service),
+        ServiceMode::Global => {
+            let active = view.placed(id).map(|(_, tasks)| u64::from(tasks.active));
+            running > 0 && running == active.sum() && view.waiting_tasks(*id).next().is_none()
+        }
+        ServiceMode::ReplicatedJob { .. } | ServiceMode::GlobalJob => false,
+    };
+    if is_proved {
+        return None;
+    }
+    let wanted = || view.tasks_of_service(id).filter(|task| task.is_runnable());
+    let away = |task: &Task| task.node.filter(|node| !view.answers(node));
+    if let Some((task, node)) = wanted().find_map(|task| Some((task, away(task)?))) {
+        return Some(Finding::of_volume(view, task).unwrap_or_else(|| {
+            let reason = format!("{} does not answer", node_name(view, &node));
+            Finding::new(Kind::CutOff, &reason, Some(task))
+        }));
+    }
+    let unstarted = wanted().filter(|task| task.status.state != TaskState::Running);
+    if let Some(task) = unstarted.min_by_key(|task| task.meta.created_at) {
+        let reason = format!("a task is {}", task.status.state.as_str());
+        return Some(Finding::new(Kind::Starting, &reason, Some(task)));
+    }
+    let finished = view.tasks_of_service(id).filter(|task| {
+        task.status.state == TaskState::Complete
+            && task.desired != DesiredState::Remove
+            && may_end(service)
+            && is_current(view, service, task)
+    });
+    let finished: BTreeSet<u32> = finished.map(|task| task.slot).collect();
+    let is_well = match (mode, service.job) {
+        (ServiceMode::Replicated { .. }, _) => {
+            running + finished.len() as u64 >= view.replicas(service)
+        }
+        (_, Some(job)) => {
+            running > 0
+                || job.last_execution == Time::default()
+                || after::is_complete(view, service)
+        }
+        _ => running > 0 || !finished.is_empty(),
+    };
+    let reason = "a task has ended, and the restart policy starts no other";
+    (!is_well).then(|| Finding::new(Kind::NotRunning, reason, None))
+}
+
+/// Returns the claim that keeps a task from running, with the reason.
+pub fn blocking_volume<'a>(view: &'a Store, task: &Task) -> Option<(&'a VolumeClaim, String)> {
+    let mut claims = Mounted::of_task(view, task)?.claims(task.slot);
+    claims.find_map(|claim| Some((&**claim, volumes::obstacle(view, claim)?)))
 }
 
 /// Returns the slots of a service; none if no task shows a sign of a problem, as with most services.
@@ -191,20 +242,25 @@ fn slots<'a>(view: &'a Store, service: &Service) -> BTreeMap<(u32, Option<NodeId
 }
 
 impl Slot<'_> {
-    fn problem(&self, view: &Store, service: &Service, now: Time) -> Option<Problem> {
+    fn problem(&self, view: &Store, service: &Service, now: Time) -> Option<Finding> {
         let failure = self.ended.filter(|task| has_failed(service, task));
         let Some(task) = self.wanted else {
-            return failure.map(Problem::of_failure);
+            return failure.map(Finding::of_failure);
         };
         let (state, error) = (task.status.state, &*task.status.err);
-        if !error.is_empty() {
+        if !error.is_empty() && !error.starts_with(RESTARTED) {
             let kind = match state {
                 _ if error.starts_with(after::WAITS) => Kind::Waiting,
+                TaskState::New | TaskState::Pending
+                    if let Some(found) = Finding::of_volume(view, task) =>
+                {
+                    return Some(found);
+                }
                 TaskState::New | TaskState::Pending => Kind::NoNode,
                 TaskState::Running => Kind::Degraded,
                 _ => Kind::CannotStart,
             };
-            return Some(Problem::new(kind, error, Some(task)));
+            return Some(Finding::new(kind, error, Some(task)));
         }
         // Cluster time stands still without entries, and the node's clock may be ahead.
         let by_cluster = task.running_at.map_or(0, |at| view.time().since(at));
@@ -214,9 +270,9 @@ impl Slot<'_> {
         }
         if self.ended.is_none() && task.attempts > 0 {
             let reason = "its tasks exit, and the history limit keeps none of them";
-            return Some(Problem::new(Kind::Crashing, reason, None));
+            return Some(Finding::new(Kind::Crashing, reason, None));
         }
-        failure.map(Problem::of_failure)
+        failure.map(Finding::of_failure)
     }
 }
 

@@ -1,10 +1,11 @@
 //! Scenarios of services with problems, and of those that only look like it.
 
-use super::diagnosis::{Kind, problem, refusals};
+use super::diagnosis::{problem, refusals};
 use crate::fixture::{World, node_id, spec};
 use wsw_api::entry::Change;
 use wsw_api::id::ServiceId;
 use wsw_api::object::NodeState;
+use wsw_api::problem::Kind;
 use wsw_api::spec::{Availability, RestartCondition, ServiceMode};
 use wsw_api::task::{TaskState, TaskStatus};
 use wsw_api::time::SECOND;
@@ -43,7 +44,7 @@ fn restart(world: &mut World) {
 fn crash_loop_stays_a_problem_while_an_attempt_runs() {
     let mut world = World::latest(1);
     let web = world.create(spec("web", 1));
-    assert_eq!(kind(&world, web), None);
+    assert_eq!(kind(&world, web), Some(Kind::Starting));
     world.settle();
     end(
         &mut world,
@@ -99,7 +100,7 @@ fn errors_of_tasks_name_their_kind() {
         end(&mut world, web, state, error);
         assert_eq!(kind(&world, web), Some(wanted), "{error}");
         world.update(web, |spec| spec.task.force_update += 1);
-        assert_eq!(kind(&world, web), None, "a new version has not failed");
+        assert_eq!(kind(&world, web), Some(Kind::Starting), "a new version has not failed");
     }
 }
 

@@ -37,6 +37,7 @@ mod slot;
 mod spread;
 mod stale;
 pub(crate) mod standing;
+pub(crate) mod swarm_backups;
 mod update;
 mod work;
 
@@ -84,8 +85,10 @@ mod update_change_tests;
 mod update_tests;
 
 pub(crate) use addresses::no_address;
+pub(crate) use after::WAITS;
 pub use backlog::Backlog;
 pub use converged::has_converged_by_load;
+pub(crate) use cron::has_schedule;
 pub use cron::next_run_by_wall_clock;
 pub(crate) use cron::write as write_job;
 pub use emit::Piece;
@@ -204,8 +207,9 @@ pub fn plan(view: &Store, dirty: &Dirty, now: Time, mint: &mut Mint<'_>) -> Plan
         // After the other changes of claims: both write whole ones.
         let has_volumes = |id| {
             view.service(id).is_none_or(|own| {
-                crate::volumes::Mounted::of_service(view, own)
-                    .is_some_and(|_| crate::backups::has_labels(own) || dirty.services.contains(id))
+                crate::volumes::Mounted::of_service(view, own).is_some_and(|_| {
+                    crate::backups::concern(view, own) || dirty.services.contains(id)
+                })
             })
         };
         if first.is_empty() && (dirty.all || scope.keys().any(has_volumes)) {
@@ -357,7 +361,9 @@ fn orchestrate<'a>(
         {
             work.wake_at(at);
         }
-        let backed_up = work.mounted.filter(|_| crate::backups::has_labels(service));
+        let backed_up = work
+            .mounted
+            .filter(|_| crate::backups::concern(view, service));
         if let Some(at) = backed_up.and_then(|mounted| backups::next_turn(view, mounted, now)) {
             work.wake_at(at);
         }

@@ -20,7 +20,8 @@ use wsw_api::object::{Node, Template};
 use wsw_api::spec::Availability;
 use wsw_api::time::{Nanos, SECOND, Time};
 use wsw_api::volume::{
-    ClaimState, Failure, MAX_MOVES, Move, MovePhase, MoveProgress, Repository, VolumeClaim,
+    CANCELLED, ClaimState, Failure, MAX_MOVES, Move, MovePhase, MoveProgress, Repository,
+    VolumeClaim,
 };
 
 /// Pause before a drain tries a move again.
@@ -237,7 +238,6 @@ pub(crate) fn request(
 
 /// Ends the move of a volume, or else its backup.
 pub(crate) fn cancel(view: &Store, claim: &VolumeClaim, now: Time) -> Vec<Change> {
-    const CANCELLED: &str = "it was cancelled";
     if claim.moving.is_none() && claim.backups.running.is_some() {
         return vec![put(claim, |claim| claim.backups.abort(CANCELLED))];
     }

@@ -5,6 +5,7 @@
 //! no effect.
 //! Never: panics, whatever the entry contains.
 
+use super::alerts::set_rows;
 use super::template::templates_of;
 use super::{ChangeSet, Store};
 use std::collections::BTreeSet;
@@ -171,6 +172,9 @@ impl Store {
             Change::RemoveRelease { stack, number } => {
                 self.releases.remove(&(stack.clone(), *number));
             }
+            Change::SetAlerts(rows) => set_rows(&mut self.alerts, rows),
+            Change::SetMutes(rows) => set_rows(&mut self.mutes, rows),
+            Change::SetSwarmBackups(new) => self.swarm_backups.clone_from(new),
         }
     }
 

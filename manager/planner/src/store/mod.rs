@@ -8,6 +8,7 @@
 //! Never: decides anything, reads a clock.
 
 mod addresses;
+mod alerts;
 mod apply;
 mod apply_tasks;
 mod certificates;
@@ -53,6 +54,7 @@ pub use snapshot::{SNAPSHOT_VERSION, Snapshot};
 use imbl::{OrdMap, OrdSet, Vector};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
+use wsw_api::alert::Alert;
 use wsw_api::automation::Scale;
 use wsw_api::entry::Outcome;
 use wsw_api::gateway::certificate::Certificate;
@@ -63,11 +65,12 @@ use wsw_api::object::{Cluster, Node, NodeState, Service, Template};
 use wsw_api::offline::Offline;
 use wsw_api::overlay::ContainerAttachment;
 use wsw_api::payload::{Payload, PayloadData, PayloadKind};
+use wsw_api::problem::Subject;
 use wsw_api::registry::ServiceAuth;
 use wsw_api::spec::Protocol;
 use wsw_api::task::Task;
 use wsw_api::time::Time;
-use wsw_api::volume::{StrayCopy, VolumeClaim};
+use wsw_api::volume::{StrayCopy, SwarmBackups, VolumeClaim};
 
 /// State of the cluster at one index of the log. A clone is a snapshot.
 #[derive(Debug, Clone, Default)]
@@ -132,6 +135,9 @@ pub struct Store {
     certificates: OrdMap<String, Arc<Certificate>>,
     issuers: OrdMap<String, PayloadData>,
     releases: OrdMap<(String, u64), StoredRelease>,
+    alerts: OrdMap<Subject, Arc<Alert>>,
+    mutes: OrdMap<String, Time>,
+    swarm_backups: Option<Arc<SwarmBackups>>,
     /// Nanoseconds that the leader's wall clock is ahead of cluster time. Set by the manager for
     /// readers and drafts: no part of the replicated state.
     wall_ahead: i64,
@@ -153,6 +159,11 @@ impl Store {
     /// Cluster time of the last applied entry.
     pub fn time(&self) -> Time {
         self.time
+    }
+
+    /// Converts a cluster time to the one that the leader's wall clock shows.
+    pub(crate) fn by_wall_clock(&self, time: Time) -> Time {
+        Time(time.0.saturating_add_signed(self.wall_ahead))
     }
 
     /// Nanoseconds that the wall clock is ahead of cluster time. Schedules of jobs follow it.

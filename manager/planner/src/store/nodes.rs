@@ -6,13 +6,23 @@
 use super::{ChangeSet, Store};
 use std::sync::Arc;
 use wsw_api::id::NodeId;
-use wsw_api::object::Node;
+use wsw_api::object::{Node, NodeState};
 use wsw_api::spec::NodeRole;
 
 impl Store {
     /// Nodes that are managers, also while their promotion or demotion is under way, ordered by id.
     pub fn managers(&self) -> impl Iterator<Item = &Arc<Node>> + '_ {
         self.managers.iter().filter_map(|id| self.nodes.get(id))
+    }
+
+    /// True if no node can have changed since an earlier state. Takes constant time.
+    pub fn has_same_nodes(&self, earlier: &Self) -> bool {
+        self.nodes.ptr_eq(&earlier.nodes)
+    }
+
+    /// True if the leader has a session with the node, so that the statuses of its tasks are current.
+    pub fn answers(&self, id: &NodeId) -> bool {
+        (self.node(id)).is_some_and(|node| node.status.state == NodeState::Ready)
     }
 
     /// Status message of a node whose copies of volumes a restored swarm waits for.

@@ -2,6 +2,7 @@
 
 use super::Store;
 use imbl::OrdMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use wsw_api::id::PayloadId;
 use wsw_api::release::{Part, Release, State, Step};
@@ -54,6 +55,14 @@ impl Store {
     pub fn last_release(&self, stack: &str) -> Option<&StoredRelease> {
         self.releases_of(stack)
             .rfind(|it| it.head.state != State::Staged)
+    }
+
+    /// The last release that has begun, of each stack.
+    pub fn last_releases(&self) -> impl Iterator<Item = &Release> {
+        let heads = self.releases().map(|it| &*it.head);
+        let begun = heads.filter(|it| it.state != State::Staged);
+        let last: BTreeMap<&str, &Release> = begun.map(|it| (it.stack.as_str(), it)).collect();
+        last.into_values()
     }
 
     /// True unless all services that the releases of a stack name are gone.

@@ -5,6 +5,7 @@
 use super::{ChangeSet, Failures, Store};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use wsw_api::alert::Alert;
 use wsw_api::automation::Scale;
 use wsw_api::entry::Outcome;
 use wsw_api::error::{Error, Result};
@@ -19,7 +20,7 @@ use wsw_api::registry::ServiceAuth;
 use wsw_api::release::{Part, Release};
 use wsw_api::task::Task;
 use wsw_api::time::Time;
-use wsw_api::volume::{StrayCopy, VolumeClaim};
+use wsw_api::volume::{StrayCopy, SwarmBackups, VolumeClaim};
 
 /// Version of the format that is written, and the highest that can be read.
 pub const SNAPSHOT_VERSION: u32 = 1;
@@ -81,6 +82,13 @@ pub struct Snapshot {
     /// Stray copies of volumes, from the twelfth feature level on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub strays: Vec<(NodeId, Arc<[StrayCopy]>)>,
+    /// From the same level on, like the next two.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub alerts: Vec<Arc<Alert>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub mutes: Vec<(String, Time)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub swarm_backups: Option<Arc<SwarmBackups>>,
 }
 
 impl Store {
@@ -137,6 +145,9 @@ impl Store {
                 .collect(),
             volumes: self.volumes.values().cloned().collect(),
             strays: self.strays.clone().into_iter().collect(),
+            alerts: self.alerts.values().cloned().collect(),
+            mutes: self.mutes.clone().into_iter().collect(),
+            swarm_backups: self.swarm_backups.clone(),
             values: self.values.rows(),
             receipts: self.receipts.values().cloned().collect(),
             certificates: self.certificates().cloned().collect(),
@@ -159,6 +170,8 @@ impl Store {
             index: snapshot.index,
             time: snapshot.time,
             cluster: snapshot.cluster,
+            mutes: snapshot.mutes.into_iter().collect(),
+            swarm_backups: snapshot.swarm_backups,
             ..Self::default()
         };
         let mut touched = ChangeSet::default();
@@ -211,6 +224,8 @@ impl Store {
         }
         let certificates = snapshot.certificates.into_iter();
         store.certificates = certificates.map(|own| (own.host.clone(), own)).collect();
+        let alerts = snapshot.alerts.into_iter();
+        store.alerts = alerts.map(|own| (own.subject.clone(), own)).collect();
         store.issuers = snapshot.issuers.into_iter().collect();
         for (head, parts) in &snapshot.releases {
             store.put_release(head, parts);

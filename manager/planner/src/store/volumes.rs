@@ -7,7 +7,7 @@ use super::{ChangeSet, Store};
 use std::sync::Arc;
 use wsw_api::feature::Feature;
 use wsw_api::id::NodeId;
-use wsw_api::volume::{MoveProgress, StrayCopy, VolumeClaim, VolumeReport, settings};
+use wsw_api::volume::{MoveProgress, StrayCopy, SwarmBackups, VolumeClaim, VolumeReport, settings};
 
 impl Store {
     /// True if volumes of this swarm are claimed.
@@ -35,6 +35,11 @@ impl Store {
     /// Claims of the volumes that are moving.
     pub fn moving_volumes(&self) -> impl Iterator<Item = &Arc<VolumeClaim>> + '_ {
         (self.moving_volumes.iter()).filter_map(|name| self.volumes.get(name))
+    }
+
+    /// Backups of the swarm's state, while it has a repository.
+    pub fn swarm_backups(&self) -> Option<&SwarmBackups> {
+        self.swarm_backups.as_deref()
     }
 
     /// Stray copies of a node.

@@ -238,6 +238,18 @@ fn earlier_versions_get_whole_rows_of_tasks() {
 }
 
 #[test]
+fn task_that_stays_on_a_dead_node_gets_no_connections() {
+    let mut desk = desk();
+    say(&mut desk, 12, TaskState::Running);
+    assert!(row(&difference(&mut desk, 1), 12).serving);
+    let (id, store) = (node_id(2), &desk.world.store);
+    let mut status = store.node(&id).unwrap().status.clone();
+    status.state = wsw_api::object::NodeState::Down;
+    desk.commit(vec![Change::NodeStatus { id, status }]);
+    assert_eq!(serving(&mut desk, 1), [(address(1, 12), false)]);
+}
+
+#[test]
 fn stopping_task_keeps_its_address() {
     let mut desk = desk();
     say(&mut desk, 12, TaskState::Running);

@@ -1,0 +1,114 @@
+//! Problems of claimed volumes, and of backups.
+
+use super::Problem;
+use crate::{Store, backups, strays, volumes};
+use std::cell::LazyCell;
+use wsw_api::problem::{Kind, Object};
+use wsw_api::spec::Availability;
+use wsw_api::volume::{Backups, CANCELLED, ClaimState, Kinship, VolumeClaim};
+
+/// True if a person has to say where the volume's data is.
+pub(super) fn is_lost(view: &Store, claim: &VolumeClaim) -> bool {
+    let is_outdated = matches!(strays::best(view, claim), Some((_, Kinship::Newer)));
+    let is_gone = claim.state == ClaimState::Lost || view.node(&claim.node).is_none();
+    claim.binds() && claim.moving.is_none() && (is_gone || is_outdated)
+}
+
+/// Returns the advice and the command for a volume on which no task can start. They prefer a copy that a
+/// node has to a backup, and that to an empty volume.
+pub(super) fn remedy(view: &Store, claim: &VolumeClaim) -> (String, String) {
+    let (name, home) = (&claim.name, view.node(&claim.node));
+    let is_lost = is_lost(view, claim);
+    let is_closed = home.is_some_and(|it| it.spec.availability != Availability::Active);
+    let has_backups = claim.backups.last.is_some() || claim.backups.since.is_some();
+    let (advice, fix) = match strays::best(view, claim) {
+        _ if !is_lost && is_closed && view.answers(&claim.node) => {
+            let fix = format!("wsw node update --availability active {}", claim.node);
+            return ("Let the volume's node take tasks again".into(), fix);
+        }
+        Some((node, kinship)) if kinship >= Kinship::Same || (is_lost && !has_backups) => (
+            "use the copy that wsw volume ls --cluster lists",
+            format!("wsw volume claim {name} {node}"),
+        ),
+        _ if has_backups => (
+            "go back to the last backup",
+            format!("wsw volume restore --node NODE {name}"),
+        ),
+        _ => (
+            "begin with an empty volume, as it has no backup",
+            format!("wsw volume claim {name} NODE"),
+        ),
+    };
+    let first = match is_lost {
+        true => "Put its files back, or",
+        false => "Start the volume's node. Only if that is gone for good,",
+    };
+    (format!("{first} {advice}"), fix)
+}
+
+/// Returns the kind and the reason of a problem with backups.
+fn trouble(backups: &Backups) -> Option<(Kind, String)> {
+    let failure = backups.failure.as_ref().map(|it| it.reason.clone());
+    let unremoved = |why| format!("old snapshots were not removed: {why}");
+    match failure.filter(|reason| reason != CANCELLED) {
+        Some(reason) if backups.is_overdue => Some((Kind::BackupOverdue, reason)),
+        None if backups.is_overdue => Some((Kind::BackupOverdue, "none has ended in time".into())),
+        failure => {
+            let reason = failure.or_else(|| backups.warning.as_ref().map(unremoved))?;
+            Some((Kind::BackupFailed, reason))
+        }
+    }
+}
+
+pub(super) fn problems(view: &Store) -> Vec<Problem> {
+    const REPAIR: &str = "Remove the cause, which wsw doctor shows. Then";
+    let uses = LazyCell::new(|| volumes::uses(view));
+    let configured = LazyCell::new(|| backups::configured(view));
+    let mut all = Vec::new();
+    for claim in view.volume_claims() {
+        let name = claim.name.as_str();
+        let users = || uses.get(name).into_iter().flat_map(|it| &it.services);
+        let is_lost = is_lost(view, claim);
+        if let Some(reason) = is_lost.then(|| volumes::obstacle(view, claim)).flatten() {
+            let (advice, fix) = match users().next() {
+                Some(_) => remedy(view, claim),
+                None => (
+                    "No service uses it. Restore it, or forget it".into(),
+                    format!("wsw volume release {name}"),
+                ),
+            };
+            let found = Problem {
+                services: users().copied().collect(),
+                ..Problem::new(Object::Volume.with(name), Kind::VolumeLost, reason)
+            };
+            all.push(found.fixed_by(advice, fix));
+        }
+        let is_wanted = || configured.get(name).is_some_and(|it| !it.settings.is_off);
+        if let Some((kind, reason)) = trouble(&claim.backups).filter(|_| is_wanted()) {
+            let found = Problem {
+                services: users().copied().collect(),
+                cause: Some(match is_lost {
+                    true => Object::Volume.with(name),
+                    false => Object::Node.with(claim.node),
+                }),
+                ..Problem::new(Object::Backup.with(name), kind, reason)
+            };
+            all.push(found.fixed_by(REPAIR, format!("wsw volume backup {name}")));
+        }
+    }
+    let Some(own) = view.swarm_backups() else {
+        return all;
+    };
+    let of_swarm = |object: Object, kind, reason, fix| Problem {
+        name: "swarm".into(),
+        ..Problem::new(object.with(""), kind, reason).fixed_by(REPAIR, fix)
+    };
+    if let Some((kind, reason)) = trouble(&own.saves) {
+        all.push(of_swarm(Object::Backup, kind, reason, "wsw swarm backup"));
+    }
+    if let Some(failure) = &own.checks.failure {
+        let (reason, fix) = (failure.reason.clone(), "wsw swarm backup --check");
+        all.push(of_swarm(Object::Repository, Kind::CheckFailed, reason, fix));
+    }
+    all
+}
