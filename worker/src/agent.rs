@@ -64,6 +64,8 @@ pub enum Command {
     Announce(String),
     /// Set or remove an engine label.
     Label(&'static str, Option<&'static str>),
+    /// Report these problems beside the worker's own.
+    Problems(Vec<String>),
     /// The capabilities of the executor have changed.
     Describe,
     /// Report this root and the issuer of the node's certificate to the leader.
@@ -189,6 +191,10 @@ impl Agent {
                     let labels = &mut run.agent.base.engine_labels;
                     labels.remove(key);
                     labels.extend(value.map(|value| (key.to_owned(), value.to_owned())));
+                    run.describe();
+                }
+                Event::Command(Some(Command::Problems(found))) => {
+                    run.agent.base.problems = found;
                     run.describe();
                 }
                 Event::Command(Some(Command::Removed)) => run.removed(),

@@ -203,10 +203,11 @@ impl Run {
         self.health_checker = None;
         match result {
             Ok(mut exit) => {
-                if self.facts.health == State::Unhealthy && exit.reason.is_none() {
+                let is_unhealthy = self.facts.health == State::Unhealthy;
+                if is_unhealthy && exit.reason.is_none() {
                     exit.reason = Some(UNHEALTHY.into());
                 }
-                let (failed, ran) = (exit.code != 0 || !exit.ran, exit.ran);
+                let (failed, ran) = (exit.code != 0 || !exit.ran || is_unhealthy, exit.ran);
                 self.exit = Some(exit);
                 Event::Exited { failed, ran }
             }

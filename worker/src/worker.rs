@@ -336,6 +336,12 @@ impl Worker {
         let _ = self.commands.send(Command::Label(key, value)).await;
     }
 
+    /// Reports the problems that the node's checks have found to the leader.
+    pub async fn set_problems(&self, problems: Vec<String>) {
+        // An error means that the agent has stopped.
+        let _ = self.commands.send(Command::Problems(problems)).await;
+    }
+
     /// Reports changes of the executor's capabilities to the leader.
     pub async fn describe(&self) {
         // An error means that the agent has stopped.

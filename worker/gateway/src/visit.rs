@@ -7,6 +7,7 @@ use crate::peer::Peer;
 use crate::request::Checked;
 use crate::table::Entry;
 use bytes::Bytes;
+use http::HeaderName;
 use http::uri::PathAndQuery;
 use http::{HeaderValue, Method, Request, StatusCode};
 use http_body::{Body, Frame, SizeHint};
@@ -26,6 +27,14 @@ const CANCELLED: u16 = 499;
 /// Bytes of a path that are logged.
 const MAX_LOGGED_TARGET: usize = 2_048;
 
+const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
+
+/// Reads `VERSION-TRACE-PARENT-FLAGS` of W3C's Trace Context.
+fn trace_id(value: &HeaderValue) -> Option<u128> {
+    let id = value.to_str().ok()?.split('-').nth(1)?;
+    u128::from_str_radix(id, 16).ok().filter(|_| id.len() == 32)
+}
+
 pub struct Visit {
     peer: Arc<Peer>,
     begun: Instant,
@@ -36,6 +45,7 @@ pub struct Visit {
     /// With the id of its host's log.
     route: Option<(Arc<Entry>, TaskId)>,
     service: Option<Arc<Service>>,
+    trace: Option<u128>,
     pub log: AccessLog,
     pub assignment: Option<Assignment>,
     pub status: Option<StatusCode>,
@@ -53,6 +63,7 @@ impl Visit {
             url: None,
             route: None,
             service: None,
+            trace: None,
             log: AccessLog::Off,
             assignment: None,
             status: None,
@@ -64,6 +75,7 @@ impl Visit {
     pub fn describe(&mut self, request: &Checked) {
         if self.log != AccessLog::Off {
             self.client = request.client;
+            self.trace = request.head.headers.get(TRACEPARENT).and_then(trace_id);
             self.url = Some((
                 request.scheme(),
                 request.authority.clone(),
@@ -82,7 +94,7 @@ impl Visit {
         self.service = Some(service.clone());
     }
 
-    /// Writes `CLIENT METHOD URL STATUS BYTES SECONDS TASK`. No field can contain a space or a control
+    /// Writes `CLIENT METHOD URL STATUS BYTES SECONDS TASK [TRACE]`. No field can contain a space or a control
     /// character. Writes to a vector cannot fail.
     fn write(&self, line: &mut Vec<u8>, status: u16, took: Duration) {
         let _ = write!(line, "{} {} ", self.client, self.method);
@@ -117,6 +129,9 @@ impl Visit {
                 };
             }
             None => line.push(b'-'),
+        }
+        if let Some(trace) = self.trace {
+            let _ = write!(line, " {trace:032x}");
         }
     }
 }

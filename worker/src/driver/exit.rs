@@ -21,7 +21,7 @@ const SIGKILL: u32 = 9;
 impl Run {
     pub(super) async fn stop(&mut self, how: Stop, limit: Duration) -> Event {
         let is_unhealthy = self.facts.health == State::Unhealthy;
-        // A Wasm server that is asked to stop exits with 0, which would not count as a failure.
+        // A Wasm server that is asked to stop would wait for its requests, which may hang.
         let is_killed = is_unhealthy && !self.driver.controller.handles_signals();
         let how = if is_killed { Stop::Killed } else { how };
         self.facts.stop = how;
@@ -142,6 +142,8 @@ impl Run {
 /// Returns SwarmKit's error text for an exit, with the limit or trap that caused it.
 fn exit_text(exit: &Exit, state: TaskState) -> String {
     let text = match (state, exit.code, exit.ran) {
+        // It was stopped for its health.
+        (TaskState::Failed, 0, true) if exit.reason.is_some() => String::new(),
         (TaskState::Failed, _, true) => format!("task: non-zero exit ({})", exit.code),
         (TaskState::Failed, _, false) => String::new(),
         _ => return String::new(),

@@ -7,6 +7,7 @@ use std::io;
 use std::net::IpAddr;
 use wsw_api::gateway::settings::Serving;
 use wsw_api::gateway::shim::Listener;
+use wsw_api::problem::OTHER_PORT;
 
 /// Ports for a daemon that may not bind those of the settings. Services often publish 8080.
 const UNPRIVILEGED_HTTP: u16 = 8_880;
@@ -57,9 +58,7 @@ impl Listeners {
                 .iter()
                 .filter_map(|(Listener { port, .. }, socket)| {
                     let bound = socket.local_addr().ok()?.as_socket()?.port();
-                    (bound != *port).then(|| {
-                        format!("port {port}/tcp: permission denied; it listens on {bound}")
-                    })
+                    (bound != *port).then(|| format!("port {port}/tcp: {OTHER_PORT} {bound}"))
                 }),
         );
         problems.dedup();
