@@ -149,6 +149,13 @@ pub struct RestoreRequest {
     pub unlock_key: Option<String>,
 }
 
+/// Parameters of `swarm restore --from`, beside a [`RestoreRequest`] without an archive.
+pub struct RecoverRequest {
+    pub from: String,
+    pub credentials: wsw_api::payload::PayloadData,
+    pub is_copy: bool,
+}
+
 /// Condition of `container wait`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WaitCondition {
@@ -208,6 +215,19 @@ pub trait Backend:
     /// Makes this node the only manager of a backup's swarm.
     async fn swarm_restore(&self, _request: RestoreRequest) -> Result<NodeId> {
         Err(Error::unimplemented("this node restores no backups"))
+    }
+    /// Does the same from the swarm's repository, with its images. Dropping the stream cancels it until the
+    /// swarm begins.
+    async fn swarm_recover(
+        &self,
+        _: RestoreRequest,
+        _: RecoverRequest,
+    ) -> Result<crate::image_store::ProgressStream> {
+        Err(Error::unimplemented("this node restores no backups"))
+    }
+    /// Sends a test message to a receiver of alerts, and returns its status.
+    async fn alert_test(&self, _receiver: &str) -> Result<String> {
+        Err(Error::unavailable("This node is not a swarm manager."))
     }
     /// Unlocks the swarm with the key as entered by the user.
     async fn swarm_unlock(&self, key: &str) -> Result<()>;

@@ -8,8 +8,8 @@ use crate::error::Answer;
 use crate::routes::{
     archive, attach, build, build_cache, buildkit, cluster_volumes, connect, connections,
     containers, control, create, diagnosis, disk_usage, events, exec, gateway, images, keyvalue,
-    layers, logs, monitoring, networks, nodes, overview, payloads, picture, plugins, releases,
-    remove, services, stats, swarm, system, tasks, top, transfers, usage, volumes, wait,
+    layers, logs, monitoring, networks, nodes, overview, payloads, picture, plugins, problems,
+    releases, remove, services, stats, swarm, system, tasks, top, transfers, usage, volumes, wait,
 };
 use futures_util::future::BoxFuture;
 use http::Method;
@@ -159,7 +159,13 @@ static MANAGER_ROUTES: &[Route] = table! { Manager:
     GET "/wsw/usage" => usage::of_swarm;
     GET "/wsw/services/{}/why" => diagnosis::why;
     GET "/wsw/services/{}/overview" => overview::of_service;
+    GET "/wsw/problems" => problems::list;
+    POST "/wsw/alerts/test" => problems::test;
+    POST "/wsw/alerts/mute" => problems::mute;
     GET "/wsw/swarm/backup" => swarm::backup;
+    GET "/wsw/swarm/backups" => swarm::backups;
+    POST "/wsw/swarm/backups" => swarm::back_up;
+    POST "/wsw/swarm/recover" => swarm::recover;
     POST "/wsw/swarm/restore" => swarm::restore;
     GET "/wsw/volumes" => cluster_volumes::list;
     POST "/wsw/volumes/{}/claim" => cluster_volumes::claim;
@@ -173,6 +179,7 @@ static MANAGER_ROUTES: &[Route] = table! { Manager:
     GET "/wsw/routes/ca" => gateway::authority;
     POST "/wsw/routes/{}/renew" => gateway::renew;
     GET "/wsw/routes/{}/logs" => logs::access;
+    GET "/wsw/releases" => releases::latest;
     GET "/wsw/stacks/{}/releases" => releases::list;
     POST "/wsw/stacks/{}/releases" => releases::create;
     DELETE "/wsw/stacks/{}/releases" => releases::prune;

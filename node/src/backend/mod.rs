@@ -30,6 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 use wsw_api::control::{Rotation, Write};
 use wsw_api::entry::Outcome;
 use wsw_api::event::{Event, Kind, What};
@@ -44,11 +45,14 @@ use wsw_api::spec::ClusterSpec;
 use wsw_api::standalone::state::WaitFor;
 use wsw_api::usage::{NodeUsage, Usage};
 use wsw_api::worker_only::IS_WORKER_ONLY;
+use wsw_api::worker_only::Part;
 use wsw_api::{LocalTask, NodeId, Result, TaskId, Time, log};
+use wsw_dockerapi::backend::RecoverRequest;
 use wsw_dockerapi::backend::{
     Backend, Buildkit, InitRequest, JoinSwarm, LocalNode, LogStream, RawStream, RestoreRequest,
     SwarmState, WaitCondition,
 };
+use wsw_dockerapi::image_store::ProgressStream;
 use wsw_ingress::relay::{Backends, Shims};
 use wsw_planner::Store;
 
@@ -196,6 +200,29 @@ impl Backend for DaemonBackend {
         restore
             .await
             .map_err(|error| wsw_api::Error::internal(error.to_string()))?
+    }
+
+    async fn swarm_recover(
+        &self,
+        request: RestoreRequest,
+        source: RecoverRequest,
+    ) -> Result<ProgressStream> {
+        let node = self.node.clone();
+        let work = move |sink| async move {
+            // A client that goes away interrupts only the transfer.
+            let cancelled = CancellationToken::new();
+            let _client = cancelled.clone().drop_guard();
+            let done = tokio::spawn(node.recover(request, source, sink, cancelled)).await;
+            done.map_err(|error| wsw_api::Error::internal(error.to_string()))?
+        };
+        Part::Manager.run(|| images::follow(work)).await
+    }
+
+    async fn alert_test(&self, receiver: &str) -> Result<String> {
+        let view = self.known().await?;
+        Part::Manager
+            .run(|| wsw_alerts::test(&view, receiver))
+            .await
     }
 
     async fn swarm_join(&self, request: JoinSwarm) -> Result<()> {

@@ -116,6 +116,8 @@ families! {
         "End of the certificate of a route's host in Unix time.";
     CERTIFICATE_FAILURES = Gauge "wsw_swarm_certificate_failures" by "host":
         "Failed attempts in a row to get or renew the certificate of a route's host.";
+    PROBLEMS = Gauge "wsw_swarm_problems" by "kind":
+        "Problems of the swarm, as `wsw alert ls` lists them.";
     OVERDUE_BACKUPS = Gauge "wsw_swarm_overdue_backups":
         "Volumes whose scheduled backup is overdue.";
     BACKUP_AGE = Gauge "wsw_swarm_oldest_backup_age_seconds":

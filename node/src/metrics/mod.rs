@@ -19,8 +19,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use wsw_api::metrics::{Family, Format, Page};
 use wsw_api::object::NodeState;
+use wsw_api::problem::Kind;
 use wsw_api::{TaskState, Time};
 use wsw_manager::Manager;
+use wsw_planner::problems::Problems;
 use wsw_worker::Worker;
 
 /// States of nodes.
@@ -31,7 +33,7 @@ const NODE_STATES: [NodeState; 4] = [
     NodeState::Disconnected,
 ];
 /// Families of the leader.
-const OF_LEADER: [&Family; 12] = [
+const OF_LEADER: [&Family; 13] = [
     &PLANS,
     &COMMITS,
     &SESSIONS,
@@ -42,6 +44,7 @@ const OF_LEADER: [&Family; 12] = [
     &SWARM_NETWORKS,
     &CERTIFICATE_EXPIRY,
     &CERTIFICATE_FAILURES,
+    &PROBLEMS,
     &OVERDUE_BACKUPS,
     &BACKUP_AGE,
 ];
@@ -260,6 +263,12 @@ fn swarm(page: &mut Page, leader: Option<&Manager>) {
     page.value(&MISSING_REPLICAS, missing.sum::<u64>());
     page.value(&SWARM_NETWORKS, store.networks().count());
     gateway::certificates(page, &store);
+    let problems = Problems::of(&store, &wsw_alerts::facts(leader));
+    let count = |kind: &Kind| problems.iter().filter(|it| it.kind == *kind).count();
+    page.values(
+        &PROBLEMS,
+        Kind::ALL.iter().map(|kind| (kind.as_str(), count(kind))),
+    );
     let backups = || store.volume_claims().map(|claim| &claim.backups);
     page.value(
         &OVERDUE_BACKUPS,

@@ -7,6 +7,7 @@ use super::Node;
 use super::addresses::invalid;
 use crate::member::Membership;
 use bytes::Bytes;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use tracing::info;
 use wsw_api::spec::NodeRole;
@@ -18,7 +19,9 @@ use wsw_manager::Manager;
 use wsw_manager::backup::{self, Backup};
 use wsw_settings::address;
 
-const IS_MEMBER: &str = "This node is part of a swarm. Restore on a node that is in none, or leave the swarm first (wsw swarm leave --force).";
+pub(super) const IS_MEMBER: &str = "This node is part of a swarm. Restore on a node that is in none, or leave the swarm first (wsw swarm leave --force).";
+
+type Addresses = (SocketAddr, SocketAddr, bool);
 
 impl Node {
     /// Returns a backup of the swarm's state.
@@ -50,19 +53,36 @@ impl Node {
         if self.member().is_some() {
             return Err(Error::unavailable(IS_MEMBER));
         }
-        let (listen, advertise, chosen) = self
-            .addresses(
-                &request.listen_addr,
-                &request.advertise_addr,
-                address::choose,
-            )
-            .map_err(invalid)?;
-        self.check_port(listen)?;
+        let addresses = self.restore_addresses(&request)?;
+        let backup = self.open_backup(request.archive, request.unlock_key.as_deref());
+        self.begin_restored(backup.await?, addresses).await
+    }
+
+    /// Returns the addresses to listen on and to advertise, and whether the daemon has chosen the latter.
+    pub(super) fn restore_addresses(&self, request: &RestoreRequest) -> Result<Addresses> {
+        let addresses = self.addresses(
+            &request.listen_addr,
+            &request.advertise_addr,
+            address::choose,
+        );
+        let addresses = addresses.map_err(invalid)?;
+        self.check_port(addresses.0).map(|()| addresses)
+    }
+
+    pub(super) async fn open_backup(&self, archive: Bytes, key: Option<&str>) -> Result<Backup> {
         let parse =
             |key: &str| UnlockKey::parse(key).ok_or_else(|| Error::invalid("invalid key string"));
-        let key = request.unlock_key.as_deref().map(parse).transpose()?;
-        let open = || Backup::open(&self.paths.data_root, request.archive, key);
-        let backup = Part::Manager.run(open).await?;
+        let key = key.map(parse).transpose()?;
+        let open = || Backup::open(&self.paths.data_root, archive, key);
+        Part::Manager.run(open).await
+    }
+
+    /// The caller has the permit for transitions.
+    pub(super) async fn begin_restored(
+        self: &Arc<Self>,
+        backup: Backup,
+        (listen, advertise, chosen): Addresses,
+    ) -> Result<NodeId> {
         let record = Membership {
             node: backup.identity.node,
             cluster: backup.identity.cluster,

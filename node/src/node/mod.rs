@@ -25,8 +25,10 @@ mod parts;
 pub(crate) mod peer_api;
 mod platform;
 mod plugins;
+mod recovery;
 mod resume;
 mod swarm;
+mod swarm_backups;
 pub(crate) mod volume_backups;
 mod volume_events;
 mod volume_jobs;
@@ -39,6 +41,7 @@ use anyhow::{Context, Result};
 use attachments::{Attachments, SwarmLink};
 use autolock::Seal;
 use buildkit::BuildClients;
+use futures_util::FutureExt;
 use parking_lot::{Mutex, RwLock};
 use std::fs;
 use std::net::SocketAddr;
@@ -130,6 +133,7 @@ pub struct Node {
     transition: tokio::sync::Mutex<()>,
     /// Failed probes of the network.
     probes: checks::Probes,
+    disks: Arc<checks::Disks>,
     /// Seal of its keys on disk.
     seal: Seal,
     /// Connections to the APIs of other nodes.
@@ -199,6 +203,7 @@ impl Node {
             trust: watch::Sender::default(),
             transition: tokio::sync::Mutex::new(()),
             probes: Default::default(),
+            disks: Arc::default(),
             seal: Seal::default(),
             backend: watch::Sender::default(),
             peer_links: Default::default(),
@@ -227,6 +232,7 @@ impl Node {
                         .send(volume_events::event(name, driver, change));
                 }
             }));
+        drop(swarm_backups::Scratch::of(&node.paths));
         node.open_plugins().await;
         match membership {
             Some(record) => node.resume(record).await?,
@@ -237,6 +243,8 @@ impl Node {
             }
         }
         tokio::spawn(checks::retry(Arc::downgrade(&node)));
+        let managers = node.managers.subscribe();
+        tokio::spawn(Part::Manager.run(|| wsw_alerts::watch_leader(managers).map(Ok)));
         tokio::spawn(crate::trust::keep(Arc::downgrade(&node)));
         tokio::spawn(attachments::keep(Arc::downgrade(&node)));
         let volumes = node.runtime.volumes().clone();
@@ -338,9 +346,8 @@ impl Node {
         let mut description = self
             .worker()
             .map_or_else(alone, |worker| worker.description());
-        for problem in &mut description.problems {
-            *problem = checks::of_worker(problem);
-        }
+        let reported = description.problems.iter();
+        description.problems = reported.filter_map(|it| checks::of_worker(it)).collect();
         description
             .problems
             .extend(self.runtime.missing_limits().warnings());

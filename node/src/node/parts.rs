@@ -4,7 +4,7 @@
 //! Owns: how each part is made from the node's stores and the record, and how they are connected.
 //! Never: decides when a membership begins or ends.
 
-use super::{Node, autolock, force_new_cluster, volume_moves};
+use super::{Node, autolock, checks, force_new_cluster, swarm_backups, volume_moves};
 use crate::blob_sources::PeerImages;
 use crate::link::Link;
 use crate::member::{Control, Member, Membership, Record, Trouble};
@@ -268,9 +268,21 @@ impl Node {
                 ]
             })
             .chain(manager.clone().map(|manager| {
-                let keep = || wsw_certificates::keep(manager).map(Ok);
+                let node = self.me.clone();
+                let keep = || async move {
+                    tokio::join!(
+                        wsw_certificates::keep(manager.clone()),
+                        wsw_alerts::keep(manager.clone()),
+                        swarm_backups::keep(node, manager),
+                    );
+                    Ok(())
+                };
                 AbortOnDropHandle::new(tokio::spawn(Part::Manager.run(keep).map(drop)))
             }))
+            .chain([AbortOnDropHandle::new(tokio::spawn(checks::report(
+                self.me.clone(),
+                worker.clone(),
+            )))])
             .chain(self.keep_tunnels(&worker, record.get().node, &network))
             .chain([AbortOnDropHandle::new(tokio::spawn(report_reach(
                 network.clone(),

@@ -20,7 +20,8 @@ impl Sink {
         (Self(Some(sender)), receiver)
     }
 
-    pub(crate) async fn message(&self, id: &str, status: impl Into<String>) {
+    /// Sends a line of text.
+    pub async fn message(&self, id: &str, status: impl Into<String>) {
         self.send(Progress {
             id: id.to_owned(),
             status: status.into(),

@@ -209,7 +209,9 @@ impl Volumes {
         for (((name, backup), restic), shadow) in job.iter().zip(repositories).zip(shadows) {
             let upload = async {
                 let sent = |bytes| self.report_backup(name, backup, BackupProgress::Sending(bytes));
-                let snapshot = restic.back_up(shadow.path(), disk::DATA, sent).await?;
+                let snapshot = restic
+                    .back_up(shadow.path(), disk::DATA, None, sent)
+                    .await?;
                 let warning = restic.forget(&backup.keep).await.err().as_deref().map(cut);
                 Ok(BackupProgress::Done { snapshot, warning })
             };

@@ -34,6 +34,7 @@ pub use backups::{BackupJob, Writer, Writers, snapshots};
 pub use moves::Outgoing;
 pub use options::Kind;
 pub use plugin_api::Endpoint;
+pub use restic::Restic;
 pub use usage::own_name;
 pub use watch::{Change, Watch};
 

@@ -23,7 +23,7 @@ const MAX_LINE: u64 = 32 << 20;
 const ERROR_LINES: usize = 4;
 
 /// See the module's documentation.
-pub(super) struct Restic {
+pub struct Restic {
     url: String,
     credentials: BTreeMap<String, String>,
 }
@@ -53,10 +53,11 @@ pub(super) struct RestorePlan {
 struct Listed {
     id: String,
     time: String,
+    tags: Option<Vec<String>>,
 }
 
 impl Restic {
-    pub(super) fn new(url: &str, secret: &PayloadData) -> Result<Self, String> {
+    pub fn new(url: &str, secret: &PayloadData) -> Result<Self, String> {
         let credentials =
             credentials(secret.reveal()).map_err(|why| format!("its secret: {why}"))?;
         Ok(Self {
@@ -66,7 +67,7 @@ impl Restic {
     }
 
     /// Creates the repository unless it exists, and removes the locks of processes that have died.
-    pub(super) async fn open(&self) -> Result<(), String> {
+    pub async fn open(&self) -> Result<(), String> {
         let Err(error) = self.run(&["unlock"], None, |_| ()).await else {
             return Ok(());
         };
@@ -85,10 +86,11 @@ impl Restic {
     }
 
     /// Saves `name` in a directory, and returns the id of the snapshot.
-    pub(super) async fn back_up(
+    pub async fn back_up(
         &self,
         directory: &Path,
         name: &str,
+        tag: Option<&str>,
         mut progress: impl FnMut(u64),
     ) -> Result<String, String> {
         let mut snapshot = None;
@@ -99,7 +101,8 @@ impl Restic {
             }
         };
         // Without `--force` it would trust the times of files, which writes through `mmap` may keep.
-        let arguments = ["backup", "--json", "--force", name];
+        let mut arguments = vec!["backup", "--json", "--force", name];
+        arguments.extend(tag.into_iter().flat_map(|tag| ["--tag", tag]));
         match (self.run(&arguments, Some(directory), read).await, snapshot) {
             (Ok(()), snapshot) => snapshot.ok_or_else(|| "restic has named no snapshot".to_owned()),
             (Err(error), None) => Err(error),
@@ -112,7 +115,7 @@ impl Restic {
     }
 
     /// Removes the snapshots that these options do not keep, whichever node has made them.
-    pub(super) async fn forget(&self, keep: &[String]) -> Result<(), String> {
+    pub async fn forget(&self, keep: &[String]) -> Result<(), String> {
         if keep.is_empty() {
             return Ok(());
         }
@@ -123,19 +126,25 @@ impl Restic {
 
     /// Lists the snapshots, the oldest first.
     pub(super) async fn snapshots(&self) -> Result<Vec<Snapshot>, String> {
+        let all = self.tagged_snapshots().await?.into_iter();
+        Ok(all.map(|(snapshot, _)| snapshot).collect())
+    }
+
+    /// The same with the tags of each.
+    pub async fn tagged_snapshots(&self) -> Result<Vec<(Snapshot, Vec<String>)>, String> {
         let mut listed: Option<Vec<Listed>> = None;
         let read = |line: &str| listed = serde_json::from_str(line).ok().or(listed.take());
         self.run(&["snapshots", "--json", "--no-lock"], None, read)
             .await?;
-        let snapshot = |Listed { id, time }| {
+        let snapshot = |Listed { id, time, tags }| {
             let at = OffsetDateTime::parse(&time, &Rfc3339).ok()?;
             let at = Time(at.unix_timestamp_nanos().try_into().ok()?);
-            Some(Snapshot { id, at })
+            Some((Snapshot { id, at }, tags.unwrap_or_default()))
         };
         let snapshots: Option<Vec<_>> =
             listed.and_then(|all| all.into_iter().map(snapshot).collect());
         let mut snapshots = snapshots.ok_or("restic's list of snapshots cannot be read")?;
-        snapshots.sort_by_key(|snapshot| snapshot.at);
+        snapshots.sort_by_key(|(snapshot, _)| snapshot.at);
         Ok(snapshots)
     }
 
@@ -166,13 +175,49 @@ impl Restic {
         self.run(&arguments, Some(directory), |_| ()).await
     }
 
+    /// Writes one file or directory of a snapshot below a directory.
+    pub async fn extract(
+        &self,
+        snapshot: &str,
+        path: &str,
+        directory: &Path,
+    ) -> Result<(), String> {
+        let arguments = [
+            "restore",
+            "--no-lock",
+            "--verify",
+            "--target=.",
+            "--include",
+            path,
+            snapshot,
+        ];
+        self.run(&arguments, Some(directory), |_| ()).await
+    }
+
+    /// Reads all files of a snapshot, which verifies their hashes.
+    pub async fn read_back(&self, snapshot: &str) -> Result<(), String> {
+        let arguments = ["dump", "--no-lock", snapshot, "/"];
+        self.run_to(Stdio::null(), &arguments, None, |_| ()).await
+    }
+
     /// Runs one command, and passes the lines of its output to `read`.
+    async fn run(
+        &self,
+        arguments: &[&str],
+        directory: Option<&Path>,
+        read: impl FnMut(&str),
+    ) -> Result<(), String> {
+        self.run_to(Stdio::piped(), arguments, directory, read)
+            .await
+    }
+
     #[allow(
         unsafe_code,
         reason = "the standard library has no safe way to these calls"
     )]
-    async fn run(
+    async fn run_to(
         &self,
+        output: Stdio,
         arguments: &[&str],
         directory: Option<&Path>,
         read: impl FnMut(&str),
@@ -190,7 +235,7 @@ impl Restic {
             .env("RESTIC_PROGRESS_FPS", "0.2")
             .current_dir(directory.unwrap_or(Path::new("/")))
             .stdin(Stdio::null())
-            .stdout(Stdio::piped())
+            .stdout(output)
             .stderr(Stdio::piped())
             .kill_on_drop(true);
         let prepare = || {
@@ -211,7 +256,8 @@ impl Restic {
         let mut errors = VecDeque::new();
         let remember = |line: &str| {
             let line = without_login(line, &self.url);
-            errors.extend((!line.is_empty()).then(|| wsw_api::volume::cut(&line)));
+            // The lines of a stack trace have no space, and would displace the cause.
+            errors.extend(line.contains(' ').then(|| wsw_api::volume::cut(&line)));
             errors.drain(..errors.len().saturating_sub(ERROR_LINES));
         };
         tokio::join!(

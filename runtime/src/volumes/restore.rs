@@ -8,7 +8,11 @@ use super::moves::{Outgoing, over};
 use super::{State, Volumes};
 use std::collections::BTreeMap;
 use std::io;
+use std::path::Path;
+use std::time::Duration;
 use wsw_api::volume::{CopyId, MoveProgress, Repository};
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Volumes {
     /// Restores a snapshot as the next copy of a volume, through all phases of a move.
@@ -32,8 +36,13 @@ impl Volumes {
             disk::make_incoming(&this.directory)
         })
         .await?;
-        self.while_wanted(is_wanted, restic.restore(snapshot, &plan, incoming.path()))
-            .await?;
+        let restored = async {
+            tokio::select! {
+                done = restic.restore(snapshot, &plan, incoming.path()) => done,
+                failed = self.report_size(moving, incoming.path()) => failed,
+            }
+        };
+        self.while_wanted(is_wanted, restored).await?;
         let (this, moving) = (self.clone(), moving.clone());
         blocking(move || {
             if std::fs::read_dir(incoming.path())?.count() != 1 {
@@ -55,6 +64,16 @@ impl Volumes {
             Ok(())
         })
         .await
+    }
+
+    /// Reports what restic has written so far, again and again. Old versions of it print no progress.
+    async fn report_size(&self, moving: &Outgoing, directory: &Path) -> Result<(), String> {
+        loop {
+            tokio::time::sleep(PROGRESS_INTERVAL).await;
+            let directory = directory.to_owned();
+            let bytes = blocking(move || Ok(disk::size(&directory))).await?;
+            self.report_move(moving, MoveProgress::Sending(bytes));
+        }
     }
 
     /// Checks that a restore replaces no other volume. Returns the identity of the new copy, and the size

@@ -6,11 +6,13 @@ use crate::filters::Filters;
 use crate::time;
 use crate::volume_store::{NewVolume, Volume};
 use wsw_api::NodeId;
+use wsw_api::volume::settings::BackupSettings;
 use wsw_api::volume::{
     Backups, ClaimState, Kinship, Move, MovePhase, MoveProgress, OwnCopy, Snapshot, StrayCopy,
     VolumeClaim,
 };
 use wsw_engine_types::volume as api;
+use wsw_planner::backups::Configured;
 use wsw_planner::volumes::{Use, node_name};
 use wsw_planner::{Store, strays};
 
@@ -71,7 +73,12 @@ pub fn write_stray(store: &Store, node: NodeId, stray: &StrayCopy) -> api::Clust
 }
 
 /// Converts a claim for `GET /wsw/volumes`.
-pub fn write_claim(store: &Store, claim: &VolumeClaim, used: Option<&Use>) -> api::ClusterVolume {
+pub fn write_claim(
+    store: &Store,
+    claim: &VolumeClaim,
+    used: Option<&Use>,
+    configured: Option<&Configured<'_>>,
+) -> api::ClusterVolume {
     let stray = strays::best(store, claim).map(|(_, kinship)| kinship);
     let status = match claim.state {
         ClaimState::PerNode => "per node",
@@ -90,6 +97,7 @@ pub fn write_claim(store: &Store, claim: &VolumeClaim, used: Option<&Use>) -> ap
     let mut services: Vec<String> = services.collect();
     services.sort();
     let home = claim.binds().then_some(claim.node);
+    let is_up = store.node(&claim.node).is_some() && !store.is_down(&claim.node);
     api::ClusterVolume {
         name: claim.name.clone(),
         node_id: home.map(|home| home.to_string()).unwrap_or_default(),
@@ -103,16 +111,39 @@ pub fn write_claim(store: &Store, claim: &VolumeClaim, used: Option<&Use>) -> ap
             .map(|moving| write_move(store, moving)),
         move_error: (claim.failed_move.as_ref())
             .map_or_else(String::new, |failed| failed.reason.clone()),
-        backup: write_backups(&claim.backups),
+        backup: write_backups(&claim.backups, configured.map(|it| &it.settings), is_up),
         is_stray: false,
+        is_lost: claim.state == ClaimState::Lost,
     }
 }
 
-fn write_backups(backups: &Backups) -> api::VolumeBackup {
+/// A backup on a node that is down is not in progress. It begins again when the node returns.
+pub fn write_backups(
+    backups: &Backups,
+    settings: Option<&BackupSettings<'_>>,
+    is_up: bool,
+) -> api::VolumeBackup {
+    let plan = match settings {
+        None => "",
+        Some(own) if own.is_off => "off",
+        Some(own) if own.schedule.is_some() => "scheduled",
+        Some(_) => "manual",
+    };
     api::VolumeBackup {
-        sent: backups.running.as_ref().map(|running| running.sent),
+        plan: plan.to_owned(),
+        sent: backups
+            .running
+            .as_ref()
+            .filter(|_| is_up)
+            .map(|running| running.sent),
         last: backups.last.as_ref().map(|(_, last)| write_snapshot(last)),
-        error: (backups.failure.as_ref()).map_or_else(String::new, |failed| failed.reason.clone()),
+        error: match &backups.failure {
+            _ if backups.running.is_some() && !is_up => "its node is down".into(),
+            failure => failure
+                .as_ref()
+                .map(|it| it.reason.clone())
+                .unwrap_or_default(),
+        },
         warning: backups.warning.clone().unwrap_or_default(),
         is_overdue: backups.is_overdue,
     }

@@ -29,7 +29,7 @@ use wsw_api::spec::{Availability, PortConfig, Protocol, ServiceMode};
 use wsw_api::{NodeId, ServiceId, Task, TaskId, Time};
 use wsw_planner::Store;
 use wsw_planner::gateway::Routing;
-use wsw_planner::plan::{diagnosis, is_current};
+use wsw_planner::plan::{diagnosis, is_current, next_run_by_wall_clock};
 use wsw_planner::store::TaskChange;
 
 const RESET: u8 = 1;
@@ -96,6 +96,8 @@ struct ServiceRow<'a> {
     removed: bool,
     stack: Option<&'a String>,
     stopped: bool,
+    /// A job runs by a schedule.
+    scheduled: bool,
     ports: Vec<String>,
     #[serde(flatten)]
     notes: Notes,
@@ -177,6 +179,8 @@ impl Picture {
         let touched: BTreeSet<ServiceId> = (earlier.task_changes(later))
             .map(|(TaskChange::Present(task) | TaskChange::Removed(task))| task.service)
             .collect();
+        // A task's node may be the cause.
+        let has_node_news = !later.has_same_nodes(earlier);
         let mut routes = (!later.has_same_routes(earlier)).then(|| routes(later));
         self.notes.retain(|id, _| later.service(id).is_some());
         let mut changed = BTreeSet::new();
@@ -186,7 +190,7 @@ impl Picture {
             let is_same = earlier
                 .service(&id)
                 .is_some_and(|known| Arc::ptr_eq(known, service));
-            if !is_same || touched.contains(&id) || notes.problem.is_some() {
+            if !is_same || has_node_news || touched.contains(&id) || notes.problem.is_some() {
                 let found =
                     diagnosis::problem(later, service, now).map(|it| (it.kind.as_str(), it.reason));
                 changed.extend((notes.problem != found).then_some(id));
@@ -386,6 +390,7 @@ fn service_row<'a>(
         removed: service.pending_delete,
         stack: service.spec.annotations.labels.get(STACK),
         stopped: is_stopped(&service.spec.annotations.labels),
+        scheduled: next_run_by_wall_clock(store, service).is_some(),
         ports: service.ports.iter().map(port).collect(),
         notes,
     }

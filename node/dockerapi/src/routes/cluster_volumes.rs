@@ -14,10 +14,17 @@ use wsw_planner::{Store, backups, volumes};
 pub async fn list(call: Call) -> Answer {
     let filters = call.query.filters(&["name"])?;
     let store = call.view().await?;
-    let uses = volumes::uses(&store);
+    let (uses, configured) = (volumes::uses(&store), backups::configured(&store));
     let shown = (store.volume_claims())
         .filter(|claim| filters.matches_name(&claim.name))
-        .map(|claim| volume::write_claim(&store, claim, uses.get(&claim.name)));
+        .map(|claim| {
+            volume::write_claim(
+                &store,
+                claim,
+                uses.get(&claim.name),
+                configured.get(claim.name.as_str()),
+            )
+        });
     let strays = (store.strays())
         .filter(|(_, stray)| store.claims_volumes() && filters.matches_name(&stray.name))
         .map(|(node, stray)| volume::write_stray(&store, node, stray));

@@ -2,6 +2,7 @@
 //!
 //! Invariant: it needs no leader, and a node that does not answer causes a warning only.
 
+use super::problems;
 use crate::call::{self, Call};
 use crate::convert::service::counts;
 use crate::convert::task::container_id;
@@ -14,11 +15,12 @@ use wsw_api::log::Query;
 use wsw_api::log_stream::LogSelector;
 use wsw_api::object::UpdateState;
 use wsw_api::peer_api::Purpose;
+use wsw_api::problem::Kind;
 use wsw_api::service_labels::is_stopped;
 use wsw_api::{Error, Service, Task, TaskState};
 use wsw_engine_types::diagnosis::{DiagnosedTask, Diagnosis, RefusingNodes};
 use wsw_planner::Store;
-use wsw_planner::plan::diagnosis::{self, Kind, has_failed};
+use wsw_planner::plan::diagnosis::{self, has_failed};
 use wsw_planner::plan::next_run_by_wall_clock;
 use wsw_planner::volumes::node_name;
 
@@ -33,20 +35,22 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 pub async fn why(call: Call) -> Answer {
     let store = call.backend.known().await?;
     let service = resolve::service(&store, &call.name)?;
-    let problem = diagnosis::problem(&store, &service, call.backend.now());
+    let problems = problems::of(&call, &store).await;
+    let mut own = problems.of_service(&service.id).into_iter();
+    let problem = own.next();
     let mut answer = Diagnosis {
         service: service.name().to_owned(),
         summary: summary(&store, &service),
+        further: own.map(|it| problems::listed(&store, it)).collect(),
         ..Diagnosis::default()
     };
     let mut task = problem
-        .as_ref()
         .and_then(|it| store.task(&it.task?))
         .map(|task| &**task);
     if let Some(problem) = problem {
         answer.problem = problem.kind.as_str().to_owned();
-        answer.advice = problem.kind.advice(service.name());
-        answer.reason = problem.reason;
+        answer.advice = problem.remedy();
+        answer.reason = problem.explanation();
         if problem.kind == Kind::NoNode {
             answer.nodes = refusing_nodes(&store, &service);
         }

@@ -31,6 +31,7 @@ pub mod overview;
 pub mod payloads;
 pub mod picture;
 pub mod plugins;
+pub mod problems;
 pub mod releases;
 pub mod remove;
 mod service_networks;

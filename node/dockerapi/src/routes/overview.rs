@@ -13,6 +13,7 @@ use wsw_api::spec::{Mount, MountKind};
 use wsw_api::{Service, Task, TaskState};
 use wsw_planner::Store;
 use wsw_planner::plan::diagnosis::has_failed;
+use wsw_planner::release::difference;
 use wsw_planner::volumes::node_name;
 
 /// Tasks that should run, and others, in one answer.
@@ -28,6 +29,8 @@ struct Overview<'a> {
     wasm: bool,
     /// Image of the version that a rollback restores; none without one.
     previous: Option<&'a str>,
+    /// What a rollback changes.
+    rollback: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -85,6 +88,9 @@ pub async fn of_service(call: Call) -> Answer {
             .map(|mount| mount_row(&store, mount))
             .collect(),
         wasm: systems.first() == Some(&true),
+        rollback: (service.previous_spec.iter())
+            .flat_map(|previous| difference(&service.spec, previous))
+            .collect(),
         previous: service
             .previous_spec
             .as_ref()

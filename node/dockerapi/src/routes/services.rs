@@ -17,7 +17,7 @@ use wsw_api::registry::{AuthFrom, RegistryAuth};
 use wsw_api::spec::{ServiceMode, ServiceSpec, TaskSpec};
 use wsw_api::{Error, Service};
 use wsw_engine_types::{self as model, service as api};
-use wsw_planner::plan::{diagnosis, has_converged_by_load};
+use wsw_planner::plan::has_converged_by_load;
 
 /// Beginning of the name with which docker's client introduces itself.
 const DOCKER_CLIENT: &[u8] = b"Docker-Client/";
@@ -33,16 +33,20 @@ pub async fn list(call: Call) -> Answer {
     let store = call.view().await?;
     let (defaults, status) = (call.query.flag("insertDefaults"), call.query.flag("status"));
     let found = store.services().filter(|found| matches(found, &filters));
-    let problem = |found| {
-        let problem = diagnosis::problem(&store, found, call.backend.now())?;
+    let problems = match status {
+        true => super::problems::of(&call, &store).await,
+        false => Default::default(),
+    };
+    let problem = |found: &Service| {
+        let problem = *problems.of_service(&found.id).first()?;
         Some(api::Problem {
             kind: Some(problem.kind.as_str().to_owned()),
-            reason: Some(problem.reason),
+            reason: Some(problem.explanation()),
         })
     };
     let services: Vec<_> = found
         .map(|found| api::Service {
-            problem: status.then(|| problem(found)).flatten(),
+            problem: problem(found),
             ..service::object(&store, found, defaults, status)
         })
         .collect();

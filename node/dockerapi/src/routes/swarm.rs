@@ -1,14 +1,19 @@
 //! `/swarm`: inspect, init, join, leave, update, the unlock key, backups.
 
-use crate::backend::RestoreRequest;
+use crate::backend::{RecoverRequest, RestoreRequest};
 use crate::call::{self, Call};
 use crate::convert::swarm;
+use crate::convert::volume::write_backups;
 use crate::error::Answer;
 use axum::response::IntoResponse;
 use http::header;
 use wsw_api::Error;
-use wsw_api::control::Rotation;
+use wsw_api::control::{Rotation, Write};
+use wsw_api::feature::Feature;
+use wsw_api::payload::{PayloadData, PayloadKind};
+use wsw_api::volume::settings::check_destination;
 use wsw_engine_types::swarm as api;
+use wsw_engine_types::volume::SwarmBackups;
 
 /// Size limit of a backup, which is read into memory like the state itself.
 const MAX_BACKUP_BYTES: usize = 1 << 30;
@@ -43,18 +48,57 @@ pub async fn backup(call: Call) -> Answer {
     Ok(([(header::CONTENT_TYPE, "application/gzip")], archive).into_response())
 }
 
-/// `POST /wsw/swarm/restore`: the body is a backup. Returns the node's id as a JSON string.
-pub async fn restore(mut call: Call) -> Answer {
-    let archive = call.bytes(MAX_BACKUP_BYTES).await?;
+fn restore_request(call: &Call, archive: bytes::Bytes) -> RestoreRequest {
     let text = |name: &str| call.query.get(name).unwrap_or_default().to_owned();
     let key = call.headers.get(api::UNLOCK_KEY_HEADER);
-    let request = RestoreRequest {
+    RestoreRequest {
         listen_addr: text("listenAddr"),
         advertise_addr: text("advertiseAddr"),
         archive,
         unlock_key: key.map(|key| String::from_utf8_lossy(key.as_bytes()).into_owned()),
-    };
+    }
+}
+
+/// `POST /wsw/swarm/restore`: the body is a backup. Returns the node's id as a JSON string.
+pub async fn restore(mut call: Call) -> Answer {
+    let archive = call.bytes(MAX_BACKUP_BYTES).await?;
+    let request = restore_request(&call, archive);
     call::ok(&call.backend.swarm_restore(request).await?.to_string())
+}
+
+/// `POST /wsw/swarm/recover?from=URL&copy=1`: the body has the credentials. Answers with lines of progress.
+pub async fn recover(mut call: Call) -> Answer {
+    let secret = call.bytes(PayloadKind::Secret.max_bytes()).await?;
+    let from = call.query.get("from").unwrap_or_default();
+    check_destination(from).map_err(|why| Error::invalid(format!("from: {why}")))?;
+    let source = RecoverRequest {
+        from: from.to_owned(),
+        credentials: PayloadData::new(secret.to_vec()),
+        is_copy: call.query.flag("copy"),
+    };
+    let request = restore_request(&call, Default::default());
+    super::transfers::progress(call.backend.swarm_recover(request, source).await?)
+}
+
+/// `GET /wsw/swarm/backups`. Without a repository, `To` is empty.
+pub async fn backups(call: Call) -> Answer {
+    let store = call.view().await?;
+    let settings = wsw_planner::backups::of_swarm(&store);
+    let found = store.swarm_backups().map(|own| SwarmBackups {
+        to: settings.to.unwrap_or_default().to_owned(),
+        saves: write_backups(&own.saves, Some(&settings), true),
+        checks: write_backups(&own.checks, None, true),
+    });
+    call::ok(&found.unwrap_or_default())
+}
+
+/// `POST /wsw/swarm/backups?check=1`: begins a backup of the state, or a check.
+pub async fn back_up(call: Call) -> Answer {
+    // A leader of an earlier version could not read it.
+    call.view().await?.require(Feature::SwarmBackups)?;
+    let is_check = call.query.flag("check");
+    call.backend.write(Write::BackUpSwarm { is_check }).await?;
+    call::empty()
 }
 
 /// `POST /swarm/leave`.

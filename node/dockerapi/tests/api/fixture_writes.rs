@@ -106,6 +106,10 @@ impl Fixture {
             | Write::RemoveCertificate { .. }
             | Write::RenewCertificate { .. }
             | Write::SetIssuer { .. }
+            | Write::SetAlerts(_)
+            | Write::MuteAlerts { .. }
+            | Write::BackUpSwarm { .. }
+            | Write::EndSwarmBackup { .. }
             | Write::ReleaseVolume { .. }
             | Write::AttachContainer { .. }
             | Write::DetachContainers { .. }) => {

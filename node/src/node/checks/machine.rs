@@ -4,22 +4,26 @@
 
 use super::warning;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 use wsw_api::object::{CONTAINERS_LABEL, NodeDescription};
+use wsw_api::problem::FILE_SYSTEM;
 use wsw_settings::Paths;
 
 /// Oldest kernel with every feature in the table of `docs/installation.md`.
 const OLDEST_KERNEL: (u32, u32) = (5, 13);
-/// A file system is nearly full with less than a twentieth of its bytes or inodes free...
-const LOW_SHARE: u64 = 20;
-/// ...unless that is still enough for a large image.
-const ENOUGH_BYTES: u64 = 2 << 30;
-const ENOUGH_INODES: u64 = 100_000;
+/// A file system is nearly full from the first percentage of its bytes or inodes on, until it is below the
+/// second.
+const FULL_PERCENT: (u128, u128) = (90, 85);
 /// Allows for a binary that was copied from a machine in another time zone.
 const CLOCK_SKEW_WINDOW: Duration = Duration::from_secs(2 * 24 * 3_600);
 
-/// Returns the problems of the machine. Blocking.
-pub(super) fn check(release: &str, paths: &Paths, description: &NodeDescription) -> Vec<String> {
+/// Returns the problems of the machine, with those of its disks. Blocking.
+pub(super) fn check(
+    release: &str,
+    description: &NodeDescription,
+    disks: Vec<String>,
+) -> Vec<String> {
     // A user's daemon is not meant to run containers.
     let expects_containers = cfg!(feature = "containers") && rustix::process::geteuid().is_root();
     let label = description.engine_labels.get(CONTAINERS_LABEL);
@@ -30,11 +34,9 @@ pub(super) fn check(release: &str, paths: &Paths, description: &NodeDescription)
             .filter(|_| expects_containers)
             .and_then(|label| runtime(label)),
         sandbox(&description.wasm_isolation),
-        disk(&paths.data_root),
-        disk(&paths.exec_root),
         built.ok().and_then(|built| clock(SystemTime::now(), built)),
     ];
-    all.into_iter().flatten().collect()
+    all.into_iter().flatten().chain(disks).collect()
 }
 
 fn kernel(release: &str) -> Option<String> {
@@ -74,28 +76,59 @@ fn sandbox(isolation: &str) -> Option<String> {
     })
 }
 
-/// False for a total of zero, which file systems without such a limit report.
-fn is_low(free: u64, total: u64, enough: u64) -> bool {
-    free < (total / LOW_SHARE).min(enough)
+/// Counts as `df` does. False without any, which file systems without such a limit report.
+fn is_full(used: u64, available: u64, was_full: bool) -> bool {
+    let percent = if was_full {
+        FULL_PERCENT.1
+    } else {
+        FULL_PERCENT.0
+    };
+    used > 0 && u128::from(used) * 100 >= (u128::from(used) + u128::from(available)) * percent
 }
 
-fn disk(root: &Path) -> Option<String> {
+/// Whether the data root and the exec root had a problem at the last check.
+#[derive(Default)]
+pub(crate) struct Disks([AtomicBool; 2]);
+
+impl Disks {
+    /// Returns their problems, which have no number that changes. Blocking.
+    pub(super) fn check(&self, paths: &Paths) -> Vec<String> {
+        let roots = [&paths.data_root, &paths.exec_root]
+            .into_iter()
+            .zip(&self.0);
+        let found = roots.filter_map(|(root, was_full)| {
+            let found = disk(root, was_full.load(Ordering::Relaxed));
+            was_full.store(found.is_some(), Ordering::Relaxed);
+            found
+        });
+        found.collect()
+    }
+}
+
+fn disk(root: &Path, was_full: bool) -> Option<String> {
     const REPAIR: &str = "look for disk errors in dmesg, and mount it writable";
     const PRUNE: &str = "enlarge it, or free space (wsw system df, wsw system prune)";
     let found = |state: &str, fix| {
-        let problem = format!("the file system of {} {state}", root.display());
+        let problem = format!("{FILE_SYSTEM}{} {state}", root.display());
         Some(warning(problem, fix))
     };
     let usage = match rustix::fs::statvfs(root) {
         Ok(usage) => usage,
         Err(error) => return found(&format!("cannot be read: {error}"), REPAIR),
     };
-    let bytes = |blocks: u64| blocks.saturating_mul(usage.f_frsize);
     if usage.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY) {
         found("is read-only", REPAIR)
-    } else if is_low(bytes(usage.f_bavail), bytes(usage.f_blocks), ENOUGH_BYTES) {
+    } else if is_full(
+        usage.f_blocks.saturating_sub(usage.f_bfree),
+        usage.f_bavail,
+        was_full,
+    ) {
         found("is nearly full", PRUNE)
-    } else if is_low(usage.f_favail, usage.f_files, ENOUGH_INODES) {
+    } else if is_full(
+        usage.f_files.saturating_sub(usage.f_ffree),
+        usage.f_favail,
+        was_full,
+    ) {
         found("is nearly out of inodes", PRUNE)
     } else {
         None
@@ -126,7 +159,7 @@ mod tests {
             (runtime("v2 with crun, without AppArmor: x"), "apparmor"),
             (sandbox("user, seccomp"), "without landlock."),
             (clock(early, late), "clock"),
-            (disk(Path::new("/no/such")), "cannot be read"),
+            (disk(Path::new("/no/such"), false), "cannot be read"),
         ] {
             assert!(found.unwrap().contains(expected), "{expected}");
         }
@@ -140,6 +173,7 @@ mod tests {
         ] {
             assert_eq!(found, None);
         }
-        assert!(is_low(4, 100, 10) && !is_low(10, 1_000, 10) && !is_low(0, 0, 10));
+        assert!(is_full(90, 10, false) && !is_full(89, 11, false) && !is_full(0, 0, false));
+        assert!(is_full(85, 15, true) && !is_full(84, 16, true));
     }
 }

@@ -1,30 +1,42 @@
 //! Checks of this node, for the warnings of `info` and for `wsw doctor`.
 //!
 //! Owns: the problems that no part of the node reports by itself in its description. `machine` reads
-//! local facts for each request; `probes` sends packets, and only on demand.
+//! local facts for each request; `probes` sends packets, and only on demand; `report` tells the leader.
 //! Never: repairs anything.
 
 mod machine;
 mod probes;
+mod report;
 
+pub(crate) use machine::Disks;
 pub(crate) use probes::{Probes, retry};
+pub(crate) use report::report;
 
 use crate::node::Node;
 use std::fmt::Display;
+use wsw_api::problem::{FIX, Report};
 use wsw_dockerapi::backend::SwarmState;
+
+const WARNING: &str = "WARNING: ";
 
 /// Formats a problem as `info` lists it; `wsw doctor` prints the fix on a line of its own.
 fn warning(problem: impl Display, fix: impl Display) -> String {
-    format!("WARNING: {problem}. Fix: {fix}")
+    format!("{WARNING}{problem}{FIX}{fix}")
 }
 
-/// Adds the fix to a problem that the worker reports to the leader: one of a port or of its disk.
-pub(crate) fn of_worker(problem: &str) -> String {
-    if problem.starts_with("port ") {
-        warning(problem, "free the port (ss -tulp), or publish another one")
-    } else {
-        warning(problem, "check the disk of the data root")
+/// Adds the fix to a problem in the node's description. Those of [`report`] are left out: [`warnings`] has
+/// them as they are now.
+pub(crate) fn of_worker(problem: &str) -> Option<String> {
+    match Report::of(problem) {
+        Report::OfWorker(fix) => Some(warning(problem, fix)),
+        Report::Remark | Report::FailingRoutes(_) | Report::Checked(_) => None,
     }
+}
+
+/// Problems of the receivers of logs.
+fn log_receivers(node: &Node) -> impl Iterator<Item = String> + use<> {
+    let receivers = node.shipper.problems().into_iter();
+    receivers.map(|it| warning(it, "start the receiver; lines wait in the local files"))
 }
 
 /// Returns the current problems. With `probe`, the other nodes and the DNS servers are asked first.
@@ -33,16 +45,14 @@ pub(crate) async fn warnings(node: &Node, probe: bool) -> Vec<String> {
         node.probes.run(node, false).await;
     }
     let (kernel, paths) = (node.host.kernel_version.clone(), node.paths.clone());
-    let description = node.description();
-    let local = tokio::task::spawn_blocking(move || machine::check(&kernel, &paths, &description));
+    let (description, disks) = (node.description(), node.disks.clone());
+    let check = move || machine::check(&kernel, &description, disks.check(&paths));
+    let local = tokio::task::spawn_blocking(check);
     let mut all = local.await.unwrap_or_default();
     all.extend(membership(node));
     all.extend(opened_ports(node));
     all.extend(node.probes.warnings());
-    let receivers = node.shipper.problems().into_iter();
-    all.extend(
-        receivers.map(|it| warning(it, "start the receiver; lines wait in the local files")),
-    );
+    all.extend(log_receivers(node));
     all
 }
 

@@ -18,6 +18,7 @@
 mod admission;
 mod arrivals;
 mod assemble;
+mod backup;
 mod claims;
 mod code;
 mod compilations;

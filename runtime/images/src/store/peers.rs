@@ -206,7 +206,7 @@ impl Images {
         Ok(false)
     }
 
-    async fn complete_from(
+    pub(super) async fn complete_from(
         &self,
         peers: &dyn Peers,
         request: &PullRequest,

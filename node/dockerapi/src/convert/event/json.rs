@@ -61,6 +61,7 @@ pub const fn action(action: Action) -> &'static str {
         Action::Commit => "commit",
         Action::Export => "export",
         Action::Backup => "backup",
+        Action::Move => "move",
         Action::Enable => "enable",
         Action::Disable => "disable",
     }
@@ -87,7 +88,7 @@ pub fn scope(event: &Event) -> &'static str {
         event.action,
         Action::Prune | Action::Connect | Action::Disconnect
     );
-    let is_of_swarm = event.action == Action::Backup;
+    let is_of_swarm = matches!(event.action, Action::Backup | Action::Move);
     if (is_local(event.kind) && !is_of_swarm) || is_local_network || is_of_node {
         "local"
     } else {

@@ -26,6 +26,9 @@ use wsw_planner::{Store, release};
 /// Size of a stack with its secrets and configs.
 const MAX_RELEASE_BYTES: usize = 64 << 20;
 
+/// Releases in the list of all stacks.
+const MAX_LATEST: usize = 20;
+
 /// `GET /wsw/stacks/{name}/releases[?number=N]`, the oldest first.
 pub async fn list(call: Call) -> Answer {
     let view = call.view().await?;
@@ -36,6 +39,21 @@ pub async fn list(call: Call) -> Answer {
     };
     let all = view.releases_of(&call.name).filter(is_asked);
     call::ok(&all.map(|it| summary(&view, it)).collect::<Vec<_>>())
+}
+
+/// `GET /wsw/releases`: the newest releases of all stacks, without their services.
+pub async fn latest(call: Call) -> Answer {
+    let view = call.backend.known().await?;
+    let mut all: Vec<_> = view
+        .releases()
+        .filter(|it| it.head.state != State::Staged)
+        .collect();
+    all.sort_by_key(|it| std::cmp::Reverse(it.head.created_at));
+    let heads = all.into_iter().take(MAX_LATEST).map(|it| StoredRelease {
+        head: it.head.clone(),
+        parts: Default::default(),
+    });
+    call::ok(&heads.map(|it| summary(&view, &it)).collect::<Vec<_>>())
 }
 
 fn summary(view: &Store, stored: &StoredRelease) -> ReleaseSummary {
@@ -53,6 +71,8 @@ fn summary(view: &Store, stored: &StoredRelease) -> ReleaseSummary {
         }
     });
     ReleaseSummary {
+        stack: head.stack.clone(),
+        since: rfc3339(head.since),
         number: head.number,
         state: head.state.as_str().to_owned(),
         created_at: rfc3339(head.created_at),
@@ -79,6 +99,13 @@ pub async fn create(mut call: Call) -> Answer {
     let hints = images::hints(&call, &view, &request, &mut warnings).await;
     let trial = Trial::run(&call, &view, (&request, &hints)).await?;
     let mut plan = trial.plan(&view, number);
+    // After a failure, a release without changes records that the stack is as it is meant to be.
+    if view
+        .last_release(&call.name)
+        .is_some_and(|it| it.head.has_failed())
+    {
+        plan.number = number;
+    }
     warnings.extend(images::review(&call, &view, &trial.parts).await?);
     plan.warnings.extend(warnings);
     if request

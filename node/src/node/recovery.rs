@@ -1,0 +1,162 @@
+//! `swarm restore --from`: the swarm's state and images, from its repository.
+//!
+//! Owns: the order of the steps. The client then restores the volumes that the new swarm lists as lost.
+//! Invariants: nothing is written to the repository. Until the last step the node is in no swarm, and after
+//! it a second request has nothing to do, so an interrupted restore can be begun again.
+
+use super::Node;
+use super::backup::IS_MEMBER;
+use super::swarm_backups::{BLOBS, IMAGES, STATE, Scratch};
+use crate::{host, network};
+use futures_util::{StreamExt, stream};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+use wsw_api::volume::STATE_REPOSITORY;
+use wsw_api::{Error, NodeId, Result};
+use wsw_dockerapi::backend::{RecoverRequest, RestoreRequest};
+use wsw_images::Sink;
+use wsw_manager::backup::Backup;
+use wsw_net::{Endpoint, ExpectedPeer, Protocol};
+use wsw_planner::backups;
+use wsw_planner::restore::Recovery;
+use wsw_planner::volumes::node_name;
+use wsw_runtime::volumes::Restic;
+
+/// Longest wait for a node of the old swarm, and the number of those that are asked at a time.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+const MAX_PROBES: usize = 256;
+
+impl Node {
+    /// Makes this node the only manager of the swarm in a repository.
+    pub async fn recover(
+        self: Arc<Self>,
+        request: RestoreRequest,
+        source: RecoverRequest,
+        sink: Sink,
+        cancelled: CancellationToken,
+    ) -> Result<()> {
+        let _permit = self.transition.lock().await;
+        let url = backups::url(&source.from, STATE_REPOSITORY);
+        if self.member().is_some() {
+            let store = self.manager().map(|it| it.store()).unwrap_or_default();
+            let is_restored = store.cluster().is_some_and(|it| it.incarnation > 0)
+                && store
+                    .swarm_backups()
+                    .is_some_and(|it| it.repository.url == url);
+            if !is_restored {
+                return Err(Error::unavailable(IS_MEMBER));
+            }
+            sink.message("", "state: this node has it already").await;
+            return Ok(());
+        }
+        let addresses = self.restore_addresses(&request)?;
+        let fetch = self.fetch(&url, &request, source, addresses.0, &sink);
+        let backup = cancelled.run_until_cancelled(Box::pin(fetch)).await;
+        let backup = backup.ok_or_else(|| Error::unavailable("it was cancelled"))??;
+        self.begin_restored(backup, addresses).await?;
+        sink.message("", "state: restored").await;
+        Ok(())
+    }
+
+    /// Reads the last snapshot, and stores its images.
+    async fn fetch(
+        &self,
+        url: &str,
+        request: &RestoreRequest,
+        source: RecoverRequest,
+        listen: SocketAddr,
+        sink: &Sink,
+    ) -> Result<Backup> {
+        let unread =
+            |why: String| Error::invalid(format!("cannot read the swarm's backup in {url}: {why}"));
+        let restic = Restic::new(url, &source.credentials).map_err(unread)?;
+        let last = restic.tagged_snapshots().await.map_err(unread)?.pop();
+        let (snapshot, _) = last.ok_or_else(|| unread("it has no snapshot".into()))?;
+        let scratch = Scratch::create(&self.paths).map_err(Error::internal)?;
+        let id = snapshot.id.as_str();
+        let extract = async |path: &str| {
+            let extracted = restic.extract(id, &format!("/{path}"), &scratch.0).await;
+            extracted.map(|()| scratch.0.join(path)).map_err(unread)
+        };
+        let read = |path| std::fs::read(path).map_err(|error| unread(error.to_string()));
+        // The state comes alone, so that a missing key or a running swarm costs no long transfer.
+        let archive = read(extract(STATE).await?)?;
+        let mut backup = self
+            .open_backup(archive.into(), request.unlock_key.as_deref())
+            .await?;
+        let mut survivors = BTreeSet::new();
+        if !source.is_copy {
+            survivors = answering(&backup, listen).await?;
+        }
+        if let Some(old) = backup
+            .store
+            .managers()
+            .find(|it| survivors.contains(&it.id))
+        {
+            return Err(Error::conflict(format!(
+                "the swarm still runs: its manager {} answers at {}. Join that one, or stop it first. For a test beside it, use --copy",
+                node_name(&backup.store, &old.id),
+                old.description.addr,
+            )));
+        }
+        let age = humantime::format_duration(Duration::from_secs(
+            host::now().since(snapshot.at) / 1_000_000_000,
+        ));
+        sink.message("", format!("state: snapshot {id:.8}, made {age} ago"))
+            .await;
+        sink.message("", "images: reading").await;
+        extract(super::swarm_backups::TOP).await?;
+        let images = serde_json::from_slice(&read(scratch.0.join(IMAGES))?);
+        let images: BTreeMap<String, String> = images.map_err(|error| unread(error.to_string()))?;
+        for (image, digest) in &images {
+            let blobs = scratch.0.join(BLOBS);
+            let imported = self.runtime.images().import(image, digest, &blobs).await;
+            imported.map_err(|error| Error::internal(format!("image {image}: {error}")))?;
+            let name = image.split('@').next().unwrap_or_default();
+            sink.message("", format!("image {name}: restored")).await;
+        }
+        for survivor in &survivors {
+            let name = node_name(&backup.store, survivor);
+            sink.message("", format!("node {name}: it still runs, and keeps its volumes; if this manager has a new address, run wsw swarm join there")).await;
+        }
+        let volumes = self.runtime.volumes().list().into_iter();
+        backup.recovery = Some(Recovery {
+            from: source.from,
+            credentials: source.credentials,
+            snapshot: snapshot.clone(),
+            survivors,
+            volumes: volumes
+                .filter(|it| it.is_claimed)
+                .map(|it| it.name)
+                .collect(),
+            is_copy: source.is_copy,
+            now: host::now(),
+        });
+        Ok(backup)
+    }
+}
+
+/// Returns the nodes of a backup that prove their identity at their last addresses.
+async fn answering(backup: &Backup, listen: SocketAddr) -> Result<BTreeSet<NodeId>> {
+    let endpoint =
+        network::credentials(&backup.identity).and_then(|own| Endpoint::dialler(listen, own));
+    let endpoint = endpoint
+        .map_err(|error| Error::internal(format!("cannot look for the old nodes: {error}")))?;
+    let known = backup.store.nodes();
+    let known: Vec<(NodeId, SocketAddr)> = known
+        .filter_map(|it| Some((it.id, it.description.addr.parse().ok()?)))
+        .collect();
+    let probes = stream::iter(known).map(|(id, addr)| {
+        let endpoint = endpoint.clone();
+        async move {
+            let dialled = endpoint.dial_direct(addr, ExpectedPeer::Node(id), Protocol::Blob);
+            let connection = tokio::time::timeout(PROBE_TIMEOUT, dialled).await;
+            matches!(connection, Ok(Ok(_))).then_some(id)
+        }
+    });
+    let answers: Vec<_> = probes.buffer_unordered(MAX_PROBES).collect().await;
+    Ok(answers.into_iter().flatten().collect())
+}

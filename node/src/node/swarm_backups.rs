@@ -1,0 +1,231 @@
+//! The leader's backups of the state and of images to the swarm's repository, and its checks.
+//!
+//! ```text
+//! swarm/state     the archive of `wsw swarm backup`
+//! swarm/images    JSON: the digest of each image, by its name in services
+//! swarm/blobs/    the parts of these images
+//! ```
+//! Owns: this layout of a snapshot, and its tag: the swarm's id and incarnation.
+//! Never: decides what is due (`wsw_planner::plan::swarm_backups`).
+
+use super::Node;
+use std::collections::BTreeMap;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use wsw_api::control::Write;
+use wsw_api::host_labels;
+use wsw_api::id::JobId;
+use wsw_api::volume::{Backup, BackupProgress, Repository, SwarmBackups, cut};
+use wsw_manager::Manager;
+use wsw_planner::{Store, backups};
+use wsw_runtime::volumes::Restic;
+use wsw_settings::Paths;
+
+pub(super) const TOP: &str = "swarm";
+pub(super) const STATE: &str = "swarm/state";
+pub(super) const IMAGES: &str = "swarm/images";
+pub(super) const BLOBS: &str = "swarm/blobs";
+
+/// Interval of checks that work is still wanted.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Directory for the files of one snapshot. It is removed on drop, and when the daemon starts.
+pub(super) struct Scratch(pub PathBuf);
+
+impl Scratch {
+    pub(super) fn of(paths: &Paths) -> Self {
+        Self(paths.data_root.join("snapshot"))
+    }
+
+    /// Creates it empty. It gets the swarm's keys.
+    pub(super) fn create(paths: &Paths) -> Result<Self, String> {
+        drop(Self::of(paths));
+        let own = Self::of(paths);
+        let mut builder = std::fs::DirBuilder::new();
+        let made = builder
+            .recursive(true)
+            .mode(0o700)
+            .create(own.0.join(BLOBS));
+        made.map_err(|error| format!("cannot create {}: {error}", own.0.display()))?;
+        Ok(own)
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        // It is usually not there.
+        let _ = std::fs::remove_dir_all(&self.0);
+    }
+}
+
+fn running(own: &SwarmBackups) -> Option<&Backup> {
+    own.saves.running.as_ref().or(own.checks.running.as_ref())
+}
+
+/// Does the work that the state asks for, whenever this manager leads. Runs until it is dropped.
+pub(super) async fn keep(node: Weak<Node>, manager: Manager) {
+    let mut applied = manager.applied();
+    let wanted = || -> Option<JobId> { Some(running(manager.store().swarm_backups()?)?.id) };
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        applied.mark_unchanged();
+        let Some(id) = wanted() else {
+            match applied.changed().await {
+                Ok(()) => continue,
+                Err(_) => return,
+            }
+        };
+        let is_wanted = || manager.leads() && wanted() == Some(id);
+        let work = async {
+            let done = Box::pin(run(node.upgrade()?, manager.store())).await;
+            let result = done.unwrap_or_else(|reason| {
+                tracing::warn!(reason, "a backup or check of the swarm has failed");
+                BackupProgress::Failed(cut(&reason))
+            });
+            while manager
+                .write(Write::EndSwarmBackup {
+                    id,
+                    result: result.clone(),
+                })
+                .await
+                .is_err()
+            {
+                tokio::time::sleep(CHECK_INTERVAL).await;
+            }
+            Some(())
+        };
+        let cancelled = async {
+            while is_wanted() {
+                tokio::time::sleep(CHECK_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = cancelled => {}
+            _ = work => {}
+        }
+    }
+}
+
+fn restic(view: &Store, repository: &Repository) -> Result<Restic, String> {
+    Restic::new(&repository.url, backups::secret(view, repository)?)
+}
+
+async fn run(node: Arc<Node>, view: Store) -> Result<BackupProgress, String> {
+    let own = view.swarm_backups().ok_or("it was cancelled")?;
+    let Some(backup) = &own.saves.running else {
+        return check(&view, own).await;
+    };
+    let (restic, cluster) = (
+        restic(&view, &own.repository)?,
+        view.cluster().ok_or("no swarm")?,
+    );
+    let tag = format!("{}.{}", cluster.id, cluster.incarnation);
+    restic.open().await?;
+    check_owner(&restic, own, &tag).await?;
+    let scratch = Scratch::create(&node.paths)?;
+    let state = node.backup().await.map_err(|error| error.message)?;
+    let (images, missing) = export(&node, &view, &scratch.0.join(BLOBS)).await?;
+    let images = serde_json::to_vec(&images).map_err(|error| error.to_string())?;
+    for (name, content) in [(STATE, &*state), (IMAGES, &images)] {
+        let written = tokio::fs::write(scratch.0.join(name), content).await;
+        written.map_err(|error| format!("cannot write to {}: {error}", scratch.0.display()))?;
+    }
+    let snapshot = restic.back_up(&scratch.0, TOP, Some(&tag), |_| ()).await?;
+    // Earlier snapshots may have it, so they stay.
+    if let Some(image) = missing {
+        return Err(format!(
+            "it lacks the image {image}, which no registry and no node that answers has"
+        ));
+    }
+    let warning = restic.forget(&backup.keep).await.err().as_deref().map(cut);
+    Ok(BackupProgress::Done { snapshot, warning })
+}
+
+/// Refuses to bury the last snapshot of another swarm, or without a user's request one of a second
+/// incarnation of this swarm.
+async fn check_owner(restic: &Restic, own: &SwarmBackups, tag: &str) -> Result<(), String> {
+    let Some((latest, tags)) = restic.tagged_snapshots().await?.pop() else {
+        return Ok(());
+    };
+    let swarm = |tag: &str| tag.split('.').next().map(str::to_owned);
+    let is_known =
+        (own.saves.last.as_ref()).is_some_and(|(_, last)| latest.id.starts_with(&last.id));
+    match tags.first().map_or("", String::as_str) {
+        other if swarm(other) != swarm(tag) => Err(
+            "the repository belongs to another swarm; restore that one, or name another place"
+                .into(),
+        ),
+        other
+            if other != tag
+                && !is_known
+                && !own.is_requested
+                && Some(latest.at) > own.saves.since =>
+        {
+            Err("a second copy of this swarm writes to the repository; stop one of the two".into())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Puts the images of services that are at no registry into a directory, with those that a rollback needs.
+/// Returns their digests, and one that tasks run and that is missing.
+async fn export(
+    node: &Node,
+    view: &Store,
+    to: &Path,
+) -> Result<(BTreeMap<String, String>, Option<String>), String> {
+    let mut wanted = BTreeMap::<String, (_, bool)>::new();
+    for service in view.services() {
+        let auth = view
+            .registry_auth(&service.id)
+            .and_then(|it| it.current.as_ref());
+        let runs = view.placed(&service.id).any(|(_, tasks)| tasks.running > 0);
+        let previous = service.previous_spec.iter().map(|spec| (spec, false));
+        for (spec, is_needed) in previous.chain([(&service.spec, runs)]) {
+            for image in host_labels::images(&spec.task.container) {
+                wanted.entry(image).or_insert((auth, false)).1 |= is_needed;
+            }
+        }
+    }
+    let (store, mut saved, mut missing) = (node.runtime.images(), BTreeMap::new(), None);
+    for (image, (auth, is_needed)) in wanted {
+        if store.is_at_registry(&image, auth).await {
+            continue;
+        }
+        match store.export(&image, to).await {
+            Ok(Some(digest)) => drop(saved.insert(image, digest)),
+            Ok(None) if is_needed => missing = Some(image),
+            Err(error) if is_needed => return Err(format!("image {image}: {error}")),
+            Ok(None) | Err(_) => {}
+        }
+    }
+    Ok((saved, missing))
+}
+
+/// Reads the last snapshot of the state, and of each volume in the swarm's repository.
+async fn check(view: &Store, own: &SwarmBackups) -> Result<BackupProgress, String> {
+    let to = backups::of_swarm(view).to.unwrap_or_default();
+    let volumes = view.volume_claims().filter_map(|claim| {
+        let (repository, _) = claim.backups.last.as_ref()?;
+        (repository.url == backups::url(to, &claim.name))
+            .then(|| (format!("volume {}", claim.name), repository))
+    });
+    let state = ("the swarm's state".to_owned(), &own.repository);
+    let all: Vec<_> = [state].into_iter().chain(volumes).collect();
+    for (what, repository) in all {
+        let restic = restic(view, repository)?;
+        // A backup may have removed the snapshot meanwhile.
+        if restic.read_back("latest").await.is_err() {
+            let again = restic.read_back("latest").await;
+            again.map_err(|why| format!("{what}: {why}"))?;
+        }
+    }
+    let last = own.saves.last.as_ref().map(|(_, last)| last.id.clone());
+    Ok(BackupProgress::Done {
+        snapshot: last.unwrap_or_default(),
+        warning: None,
+    })
+}

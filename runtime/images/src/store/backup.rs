@@ -1,0 +1,188 @@
+//! Images in a backup of the swarm: a directory with their blobs, each named by its digest.
+//!
+//! Invariant: an image comes back with the digest that services name, also one for several platforms. It is
+//! verified like one from another node.
+
+use super::Images;
+use super::fetch::wants;
+use super::offers::CodeAnswer;
+use super::origins::PeerName;
+use super::peers::{PeerBlob, Peers};
+use super::pull::PullRequest;
+use crate::layout::parse;
+use crate::staging::MAX_JSON;
+use async_trait::async_trait;
+use oci_spec::image::{ImageIndex, ImageManifest};
+use std::collections::BTreeSet;
+use std::io::{self, SeekFrom};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tokio::io::AsyncSeekExt;
+use wsw_api::code::CodeRequest;
+use wsw_api::reference::{self, Reference};
+use wsw_api::registry::RegistryAuth;
+use wsw_api::runtime::{Error, Result};
+
+/// Longest wait for a registry. The image of a slow one is saved.
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
+/// Name of the directory among the peers.
+const SOURCE: &str = "a backup";
+
+struct Directory<'a>(&'a Path);
+
+impl Directory<'_> {
+    /// None for a text that is no digest, which could lead out of the directory.
+    fn path(&self, digest: &str) -> Option<PathBuf> {
+        reference::is_digest(digest).then(|| self.0.join(digest.replace(':', "-")))
+    }
+
+    async fn read(&self, digest: &str) -> Result<Vec<u8>> {
+        let path = self.path(digest).unwrap_or_default();
+        let read = tokio::fs::read(path).await;
+        read.map_err(|error| Error::io(format_args!("read blob {digest}"), &error))
+    }
+}
+
+/// Returns the digests in a platform index; none for another document.
+fn entries(document: &[u8]) -> Option<Vec<String>> {
+    let index: ImageIndex = parse(document, "index").ok()?;
+    Some(
+        index
+            .manifests()
+            .iter()
+            .map(|it| it.digest().to_string())
+            .collect(),
+    )
+}
+
+impl Images {
+    /// True if the image of a service can be pulled again.
+    pub async fn is_at_registry(&self, image: &str, auth: Option<&RegistryAuth>) -> bool {
+        match self.of_task(image) {
+            Ok(here) if self.copied_from(image).is_none() => !here.repo_digests.is_empty(),
+            _ => matches!(
+                tokio::time::timeout(REGISTRY_TIMEOUT, self.look(image, auth)).await,
+                Ok(Ok(_))
+            ),
+        }
+    }
+
+    /// Puts the blobs of a service's image into a directory, from this node or from others. Returns its
+    /// digest; none if no node has it.
+    pub async fn export(&self, image: &str, to: &Path) -> Result<Option<String>> {
+        let (to, named) = (Directory(to), Reference::parse(image)?.digest);
+        let here =
+            || (self.snapshot().list_of(image)).or_else(|| Some(self.of_task(image).ok()?.digest));
+        let top = match named.or_else(here) {
+            Some(top) => top,
+            None if let Some(found) = self.look_at_peers(image).await => found.digest,
+            None => return Ok(None),
+        };
+        if !self.put(&top, MAX_JSON, &to).await? {
+            return Ok(None);
+        }
+        let mut has_any = false;
+        for digest in entries(&to.read(&top).await?).unwrap_or_else(|| vec![top.clone()]) {
+            has_any |= self.put_image(&digest, &to).await?;
+        }
+        Ok(has_any.then_some(top))
+    }
+
+    /// Returns false if a part is missing. The directory then lacks its manifest.
+    async fn put_image(&self, digest: &str, to: &Directory<'_>) -> Result<bool> {
+        if !self.put(digest, MAX_JSON, to).await? {
+            return Ok(false);
+        }
+        let manifest: ImageManifest = parse(&to.read(digest).await?, "manifest")?;
+        for blob in wants(&manifest)? {
+            if !self.put(&blob.digest, blob.size, to).await? {
+                let removed = std::fs::remove_file(to.path(digest).unwrap_or_default());
+                return removed
+                    .map(|()| false)
+                    .map_err(|error| Error::io("remove a blob", &error));
+            }
+        }
+        Ok(true)
+    }
+
+    async fn put(&self, digest: &str, limit: u64, to: &Directory<'_>) -> Result<bool> {
+        let Some(target) = to.path(digest) else {
+            return Ok(false);
+        };
+        let own = self.blobs().path(digest);
+        // The directory may be on another file system.
+        let is_there = target.exists()
+            || std::fs::hard_link(&own, &target).is_ok()
+            || (own.exists() && tokio::fs::copy(&own, &target).await.is_ok());
+        match self.peers().filter(|_| !is_there) {
+            Some(peers) => self.copy_from_peers(&*peers, digest, limit, &target).await,
+            None => Ok(is_there),
+        }
+    }
+
+    /// Takes an image from such a directory, for all platforms that it has there.
+    pub async fn import(&self, image: &str, top: &str, from: &Path) -> Result<()> {
+        let (source, reference) = (Source(from.to_owned()), Reference::parse(image)?);
+        let (from, request) = (Directory(from), PullRequest::default());
+        let named = reference.digest.is_none().then(|| PeerName {
+            digest: top.to_owned(),
+            from: SOURCE.into(),
+            is_of_manager: true,
+        });
+        let own = self.complete_from(&source, &request, Some(&reference), top, named.as_ref());
+        let (own, document) = (own.await, from.read(top).await?);
+        let missing = || Error::NoSuchImage(image.to_owned());
+        let Some(entries) = entries(&document) else {
+            return own?.map(drop).ok_or_else(missing);
+        };
+        let mut images = Vec::from_iter(own.ok().flatten().map(|it| it.image));
+        for digest in entries {
+            if !images.contains(&digest) {
+                let other = self.complete_from(&source, &request, None, &digest, None);
+                images.extend(other.await?.map(|it| it.image));
+            }
+        }
+        images.first().ok_or_else(missing)?;
+        let names = named.map(|_| reference.tagged());
+        self.keep_list(document, images, Vec::from_iter(names))
+            .await
+            .map(drop)
+    }
+}
+
+/// The directory as the only peer.
+struct Source(PathBuf);
+
+#[async_trait]
+impl Peers for Source {
+    async fn open(
+        &self,
+        digest: &str,
+        offset: u64,
+        avoid: &BTreeSet<String>,
+    ) -> io::Result<Option<PeerBlob>> {
+        let path = Directory(&self.0).path(digest);
+        let Some(path) = path.filter(|path| avoid.is_empty() && path.is_file()) else {
+            return Ok(None);
+        };
+        let mut file = tokio::fs::File::open(path).await?;
+        file.seek(SeekFrom::Start(offset)).await?;
+        Ok(Some(PeerBlob {
+            size: file.metadata().await?.len(),
+            from: SOURCE.into(),
+            bytes: Box::new(file),
+        }))
+    }
+
+    async fn named(&self, _: &str) -> Option<PeerName> {
+        None
+    }
+
+    async fn code(&self, _: &CodeRequest, _: bool) -> io::Result<CodeAnswer> {
+        Ok(CodeAnswer::Missing)
+    }
+
+    fn is_manager(&self) -> bool {
+        true
+    }
+}
