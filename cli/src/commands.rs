@@ -4,6 +4,7 @@
 //! Owns: the root, and the commands that belong to no group.
 
 use super::{
+    alert,
     args::{Arity, Command, Flag, check, common::go},
     binary, completion,
     container::commands as container,
@@ -96,6 +97,12 @@ const TREE: Command = Command::group(
     binary::WSW,
     "A workload orchestrator: containers and WebAssembly side by side",
     &[
+        Command::group(
+            "alert",
+            "Show problems, and manage the messages about them",
+            alert::ALERT,
+        )
+        .needs(Part::Manager),
         Command::group("builder", "Manage builds", image::commands::BUILDER),
         Command::group("config", "Manage Swarm configs", payload::commands::CONFIG)
             .needs(Part::Manager),

@@ -4,6 +4,7 @@
 //! takes the command line apart, `format` and `template` lay out what is shown, the other modules
 //! are the commands, named after docker's groups.
 
+mod alert;
 pub mod args;
 mod binary;
 mod client;

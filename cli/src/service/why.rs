@@ -58,6 +58,10 @@ fn lines(found: &Diagnosis) -> Vec<String> {
     if !found.advice.is_empty() {
         lines.extend([String::new(), found.advice.clone()]);
     }
+    for problem in &found.further {
+        lines.push(String::new());
+        lines.extend(crate::alert::explain(problem).lines().map(str::to_owned));
+    }
     lines
 }
 

@@ -3,7 +3,7 @@
 use http::Method;
 use wsw_engine_types::swarm::UNLOCK_KEY_HEADER;
 
-use super::{flags, unlock};
+use super::{flags, recover, repository, unlock};
 use crate::{
     Session,
     args::Matches,
@@ -17,6 +17,15 @@ fn file(matches: &Matches) -> &str {
 }
 
 pub async fn backup(session: Session, matches: Matches) -> Result<(), Error> {
+    match (matches.args.is_empty(), matches.on("check")) {
+        (true, is_check) => return repository::back_up(&session, is_check).await,
+        (false, true) => {
+            return Err(Error::plain(
+                "--check is for the swarm's repository, not for a file",
+            ));
+        }
+        (false, false) => {}
+    }
     let path = Some(file(&matches)).filter(|path| *path != "-");
     let target = Target::at(path, "write the backup")?;
     let answer = session
@@ -35,6 +44,18 @@ pub async fn restore(session: Session, matches: Matches) -> Result<(), Error> {
         ),
     ];
     let path = file(&matches);
+    let is_for_repository = matches.changed("copy") || matches.changed("secret-file");
+    match matches.text("from") {
+        Some(from) if path.is_empty() => {
+            return recover::run(&session, &matches, from, &query).await;
+        }
+        None if !path.is_empty() && !is_for_repository => {}
+        _ => {
+            return Err(Error::plain(
+                "name either a file, or a repository with --from; --copy and --secret-file belong to that",
+            ));
+        }
+    }
     match send(&session, path, &query, &[]).await {
         Err(Error::Daemon { status: 401, .. }) => {
             let key = unlock::read_key("Enter the unlock key of the backup: ")?;

@@ -7,11 +7,12 @@ use wsw_api::worker_only::Part;
 pub const SWARM: &[Command] = &[
     Command::leaf(
         "backup",
-        "FILE|-",
-        "Write the state of the swarm to a file",
-        Arity::Exact(1),
+        "[OPTIONS] [FILE|-]",
+        "Back up everything to the swarm's repository, or write its state to a file",
+        Arity::AtMost(1),
         go!(super::backup),
     )
+    .flags(&[flags::BACKUP])
     .needs(Part::Manager),
     Command::leaf(
         "ca",
@@ -50,9 +51,9 @@ pub const SWARM: &[Command] = &[
     .flags(&[flags::LEAVE]),
     Command::leaf(
         "restore",
-        "[OPTIONS] FILE",
+        "[OPTIONS] [FILE]",
         "Make this node the manager of the swarm in a backup",
-        Arity::Exact(1),
+        Arity::AtMost(1),
         go!(super::restore),
     )
     .flags(&[flags::RESTORE])
@@ -93,4 +94,4 @@ pub const UPDATE: Command = Command::leaf(
     Arity::None,
     go!(super::update),
 )
-.flags(&[flags::UPDATE, flags::SPEC, flags::CA_SPEC]);
+.flags(&[flags::UPDATE, flags::BACKUPS, flags::SPEC, flags::CA_SPEC]);

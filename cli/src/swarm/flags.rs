@@ -76,7 +76,52 @@ pub const JOIN: &[Flag] = &[
     Flag::string("token", "Token for entry into the swarm"),
 ];
 
-pub const RESTORE: &[Flag] = &[ADVERTISE, LISTEN];
+pub const BACKUP: &[Flag] = &[Flag::boolean(
+    "check",
+    "Read the last snapshots back instead",
+)];
+
+pub const RESTORE: &[Flag] = &[
+    ADVERTISE,
+    Flag::boolean(
+        "copy",
+        "Restore beside the running swarm, without its nodes, backups and alerts",
+    ),
+    Flag::string(
+        "from",
+        "Restore state, images and volumes from the swarm's repository",
+    ),
+    LISTEN,
+    Flag::string(
+        "secret-file",
+        "File with the repository's password or credentials",
+    ),
+];
+
+/// Flags of `update` for the swarm's backups.
+pub const BACKUPS: &[Flag] = &[
+    Flag::string(
+        "backup-check",
+        "Schedule for reading the backups back, or off (default \"0 5 * * 0\")",
+    ),
+    Flag::string(
+        "backup-keep",
+        "Snapshots to keep, or all (default \"7d,4w,6m\")",
+    ),
+    Flag::string(
+        "backup-schedule",
+        "Schedule of backups, or off (default \"0 3 * * *\")",
+    ),
+    Flag::string("backup-secret", "Secret with the password of the backups"),
+    Flag::string(
+        "backup-to",
+        "Directory or URL for backups of state, images and volumes, or off",
+    ),
+    Flag::string(
+        "backup-zone",
+        "Time zone of these schedules (default \"UTC\")",
+    ),
+];
 
 /// Flags of `init` and `update`.
 pub const SPEC: &[Flag] = &[

@@ -8,6 +8,8 @@ pub mod flags;
 mod init;
 mod join;
 mod leave;
+mod recover;
+mod repository;
 mod token;
 mod unlock;
 mod update;

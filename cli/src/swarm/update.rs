@@ -2,7 +2,7 @@
 
 use wsw_engine_types::swarm::Swarm;
 
-use super::{commands::UPDATE, flags, unlock};
+use super::{commands::UPDATE, flags, repository, unlock};
 use crate::{
     Session,
     args::{Matches, help::help},
@@ -25,10 +25,14 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     }
     let before = rewrite(&session, Rotate::default(), |swarm| {
         let root = swarm.current.tls().trust_root().to_owned();
+        repository::change_labels(&mut swarm.spec, &matches);
         flags::change_spec(&mut swarm.spec, &matches, Some(&root))
     });
     let locked_before = before.await?.spec().encryption().auto_lock();
     output::line("Swarm updated.")?;
+    if matches.text("backup-to").is_some_and(|to| to != "off") {
+        output::warn("To make the first backup now, and to see that it works: wsw swarm backup");
+    }
     if matches.on("autolock") && !locked_before {
         unlock::print_command(&unlock::fetch_key(&session).await?)?;
     }

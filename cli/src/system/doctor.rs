@@ -1,12 +1,16 @@
-//! `doctor`: lets the daemon probe its network, and prints the warnings of `info` with their fixes.
+//! `doctor`: lets the daemon probe its network, and prints the warnings of `info` and the swarm's
+//! problems with their fixes.
 
 use wsw_engine_types::system::Info;
 
-use crate::{Session, args::Matches, errors::Error, output};
+use wsw_engine_types::diagnosis::ProblemList;
+
+use crate::{Session, alert, args::Matches, errors::Error, format::text::harmless, output};
 
 pub const DETAILS: &str = "\
 Checks the kernel, cgroups, the container runtime, the firewall, the clock, the disks, the UDP port
-of each other node, and the DNS servers. Changes nothing. The exit code is 1 if there is a problem.";
+of each other node, and the DNS servers. On a manager it adds the problems of the whole swarm.
+Changes nothing. The exit code is 1 if there is a problem.";
 
 const NO_DAEMON: &str = "start the daemon (systemctl start wsw, or wsw up), and run this as root or as a member of the group wsw";
 
@@ -19,13 +23,30 @@ pub async fn run(session: Session, _matches: Matches) -> Result<(), Error> {
         other => other?,
     };
     let warnings = info.warnings();
-    if warnings.is_empty() {
-        return output::line(&format!("No problems found on {}.", info.name()));
-    }
     for warning in warnings {
         let problem = warning.trim_start_matches("WARNING: ");
         let lines = problem.replacen(". Fix: ", "\n    Fix: ", 1);
         output::line(&format!("Problem: {lines}"))?;
     }
-    Err(Error::Silent(1))
+    let mut swarm = match info.swarm().control() {
+        true => match alert::problems(&session).await {
+            // An earlier version.
+            Err(error) if error.is_not_found() => ProblemList::default(),
+            list => list?,
+        },
+        false => ProblemList::default(),
+    };
+    // The warnings have these.
+    (swarm.problems).retain(|it| it.object != "machine" || it.key != info.swarm().node_id());
+    for problem in &swarm.problems {
+        output::line(&alert::explain(problem))?;
+    }
+    let is_well = warnings.is_empty() && swarm.problems.is_empty();
+    if is_well {
+        output::line(&format!("No problems found on {}.", info.name()))?;
+    }
+    for advice in &swarm.advice {
+        output::line(&format!("Advice: {}", harmless(advice)))?;
+    }
+    is_well.then_some(()).ok_or(Error::Silent(1))
 }

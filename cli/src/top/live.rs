@@ -145,10 +145,7 @@ fn size() -> Size {
 
 fn take(view: &mut View, news: News) {
     match news {
-        News::Lists(lists) => {
-            take_lists(view, lists);
-            view.problem.clear();
-        }
+        News::Lists(lists) => take_lists(view, lists),
         News::Problem(text) => view.problem = text,
         News::Event(line) => view.add_event(line),
         News::Notice(text) => view.notice = text,
@@ -156,6 +153,7 @@ fn take(view: &mut View, news: News) {
 }
 
 fn take_lists(view: &mut View, lists: Lists) {
+    view.problem = lists.problems;
     if let Some(nodes) = lists.nodes {
         view.cluster.nodes = nodes;
     }

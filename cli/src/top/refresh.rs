@@ -14,6 +14,8 @@ use tokio::{
     time::sleep,
 };
 use tokio_util::task::AbortOnDropHandle;
+use wsw_api::problem::Kind;
+use wsw_engine_types::diagnosis::ProblemList;
 use wsw_engine_types::system::Event;
 
 use super::model::{self, Node, Service, Task, event_line};
@@ -56,6 +58,8 @@ pub struct Lists {
     pub nodes: Option<Vec<Node>>,
     pub services: Vec<Service>,
     pub tasks: Option<Vec<Task>>,
+    /// The swarm's problems in one line; empty without any.
+    pub problems: String,
 }
 
 /// Reasons to refresh before the period is over.
@@ -95,6 +99,26 @@ impl Refresher {
             nodes,
             services: model::services(&services),
             tasks: self.tasks().await?,
+            problems: self.problems().await?,
+        })
+    }
+
+    /// Names the first serious problem, and counts all.
+    async fn problems(&self) -> Result<String, Error> {
+        let list: ProblemList = match self.client.get("/wsw/problems", &[]).await {
+            // An earlier version.
+            Err(error) if error.is_not_found() => ProblemList::default(),
+            list => list?,
+        };
+        let all = list
+            .problems
+            .iter()
+            .filter(|it| it.kind != Kind::Starting.as_str());
+        let first = all.clone().min_by_key(|it| it.is_mild);
+        let first = first.map(|it| it.summary.clone()).unwrap_or_default();
+        Ok(match all.count() as u64 + list.more {
+            0 | 1 => first,
+            count => format!("{first}, and {} more (wsw alert ls)", count - 1),
         })
     }
 

@@ -121,7 +121,7 @@ pub struct View {
     pub events: VecDeque<String>,
     /// Result of the last action, shown until the next key.
     pub notice: String,
-    /// Reason why the lists are not up to date.
+    /// Reason why the lists are not up to date, or else the swarm's problems.
     pub problem: String,
 }
 

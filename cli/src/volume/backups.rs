@@ -10,7 +10,7 @@ use crate::{
     output,
     template::Val,
 };
-use wsw_engine_types::volume::{ClusterVolume, VolumeSnapshot};
+use wsw_engine_types::volume::{ClusterVolume, VolumeBackup, VolumeSnapshot};
 use wsw_engine_types::{human_duration, human_size::human_size};
 
 const COLUMNS: table::Columns = table::Columns {
@@ -60,20 +60,85 @@ pub async fn back_up(session: Session, matches: Matches) -> Result<(), Error> {
     if matches.on("detach") {
         return output::line(name);
     }
-    let backup = moving::watch(&session, &matches, name, progress)
-        .await?
-        .backup;
+    let volume = moving::watch(&session, moving::printer(&matches), name, progress).await?;
+    output::line(&outcome(&format!("volume {name}"), volume.backup)?)
+}
+
+/// Returns the id of the snapshot that a backup has made.
+pub fn outcome(what: &str, backup: VolumeBackup) -> Result<String, Error> {
     match backup.last.filter(|_| backup.error.is_empty()) {
-        Some(last) if backup.warning.is_empty() => output::line(short_id(&last)),
+        Some(last) if backup.warning.is_empty() => Ok(short_id(&last).to_owned()),
         Some(last) => Err(Error::Plain(format!(
             "snapshot {} was saved, but old ones were not removed: {}",
             short_id(&last),
             backup.warning
         ))),
         None => Err(Error::Plain(format!(
-            "volume {name} was not backed up: {}",
+            "{what} was not backed up: {}",
             backup.error
         ))),
+    }
+}
+
+/// Prints a step of the work on one of several volumes.
+fn show(name: &str, step: &str) -> Result<(), Error> {
+    output::line(&format!("volume {name}: {step}"))
+}
+
+/// Backs a volume up, unless that has happened since it was listed: the volumes of a task go together.
+pub async fn back_up_since(session: &Session, before: &ClusterVolume) -> Result<String, Error> {
+    let name = before.name.as_str();
+    let idle = || moving::watch(session, |step| show(name, step), name, progress);
+    let mut backup = idle().await?.backup;
+    if backup.last == before.backup.last || before.backup.sent.is_some() {
+        session
+            .client
+            .post(&(path(name) + "/backup"), &[], None)
+            .await?;
+        backup = idle().await?.backup;
+    }
+    outcome(&format!("volume {name}"), backup)
+}
+
+/// Restores the last snapshot of a lost volume on this node. One that opts out of backups starts empty.
+pub async fn recover(session: &Session, volume: &ClusterVolume) -> Result<(), Error> {
+    let (name, here) = (volume.name.as_str(), [("node", "self".to_owned())]);
+    let failed = |why: String| Error::Plain(format!("volume {name} was not restored: {why}"));
+    if volume.backup.plan == "off" && volume.backup.last.is_none() {
+        session
+            .client
+            .post(&(path(name) + "/claim"), &here, None)
+            .await?;
+        return show(name, "empty, because it opts out of backups");
+    }
+    if volume.moving.is_none() {
+        let listed = session
+            .client
+            .get(&(path(name) + "/snapshots"), &here)
+            .await;
+        let all: Vec<VolumeSnapshot> = listed.map_err(|error| failed(error.to_string()))?;
+        let last = all
+            .iter()
+            .rfind(|it| !volume.backup.error.contains(short_id(it)));
+        let last = last.ok_or_else(|| failed("it has no snapshot".into()))?;
+        show(
+            name,
+            &format!(
+                "snapshot {}, made {}",
+                short_id(last),
+                age(last).to_lowercase()
+            ),
+        )?;
+        let query = [&here[..], &[("snapshot", last.id.clone())]].concat();
+        session
+            .client
+            .post(&(path(name) + "/restore"), &query, None)
+            .await?;
+    }
+    let after = moving::watch(session, |step| show(name, step), name, moving::progress).await?;
+    match after.move_error.as_str() {
+        "" => show(name, "restored"),
+        why => Err(failed(why.to_owned())),
     }
 }
 

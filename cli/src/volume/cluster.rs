@@ -74,6 +74,8 @@ fn row(volume: &ClusterVolume) -> Val {
         .map_or_else(|| never.to_owned(), backups::age);
     if backup.is_overdue {
         last += " (overdue)";
+    } else if backup.plan == "off" {
+        last += " (off)";
     }
     Val::row(
         "*formatter.volumeContext",

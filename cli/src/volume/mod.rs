@@ -9,7 +9,7 @@ mod ls;
 mod moving;
 mod prune;
 
-pub use backups::{back_up, restore, snapshots};
+pub use backups::{back_up, back_up_since, outcome, recover, restore, snapshots};
 pub use cluster::{claim, release};
 pub use create::run as create;
 pub use ls::run as ls;

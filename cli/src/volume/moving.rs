@@ -42,7 +42,9 @@ pub(super) async fn finish(
     done: &str,
 ) -> Result<(), Error> {
     if !matches.on("detach") {
-        let why = watch(session, matches, name, progress).await?.move_error;
+        let why = watch(session, printer(matches), name, progress)
+            .await?
+            .move_error;
         if !why.is_empty() {
             return Err(Error::Plain(format!("volume {name} was not {done}: {why}")));
         }
@@ -50,10 +52,21 @@ pub(super) async fn finish(
     output::line(name)
 }
 
-/// Prints each step of some work, and returns the volume after it.
+/// Prints a step, unless `--quiet` is given.
+pub(super) fn printer(matches: &Matches) -> impl Fn(&str) -> Result<(), Error> {
+    |line| {
+        if matches.on("quiet") {
+            Ok(())
+        } else {
+            output::line(line)
+        }
+    }
+}
+
+/// Shows each step of some work, and returns the volume after it.
 pub(super) async fn watch(
     session: &Session,
-    matches: &Matches,
+    show: impl Fn(&str) -> Result<(), Error>,
     name: &str,
     step: fn(&ClusterVolume) -> Option<String>,
 ) -> Result<ClusterVolume, Error> {
@@ -74,8 +87,8 @@ pub(super) async fn watch(
                     .ok_or_else(|| Error::Plain(format!("volume {name} has no claim any more")))?;
                 match step(&volume) {
                     None => return Ok(volume),
-                    Some(line) if line != shown && !matches.on("quiet") => {
-                        output::line(&line)?;
+                    Some(line) if line != shown => {
+                        show(&line)?;
                         shown = line;
                     }
                     Some(_) => {}
